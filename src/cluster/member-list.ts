@@ -54,7 +54,7 @@ export class MemberDirectory {
     this.#underlay = underlay
     this.#clock = clock
     this.#clusterName = clusterName
-    this.#startedMs = clock.now()
+    this.#startedMs = clock.monotonic()
   }
 
   /** Returns all nodes, including the local one, sorted by name. Workers are not listed. */
@@ -71,7 +71,7 @@ export class MemberDirectory {
       const state = host.state === 'dead' && this.isDecommissioned(host.id) ? 'left' : host.state
       return memberOf(host, state, nowMs - (this.#underlay.stateAgeMs(host.id) ?? 0), false)
     })
-    const members = [memberOf(self, 'alive', this.#startedMs, true), ...others]
+    const members = [memberOf(self, 'alive', nowMs - (this.#clock.monotonic() - this.#startedMs), true), ...others]
     return members.sort((a, b) => compareUtf16(a.name, b.name) || compareUtf16(a.id, b.id))
   }
 }

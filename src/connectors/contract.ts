@@ -7,6 +7,7 @@
  * - The manager starts the runners on the right nodes.
  */
 
+import type { CivilMs } from '../base/civil-time.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { NodeId, TenantId } from '../base/ids.ts'
@@ -102,6 +103,8 @@ export interface OutboundMessage {
    * event as JSON.
    */
   kind: 'message' | 'event'
+  /** When the broker accepted the message. Drivers report this, and never the message's `timestamp`. */
+  timeMs: CivilMs
   message: Message
 }
 

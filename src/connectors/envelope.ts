@@ -2,10 +2,11 @@
 
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/binary.ts'
-import { hlcToMs } from '../base/hlc.ts'
+import type { CivilMs } from '../base/civil-time.ts'
 import type { Message, QoS } from '../base/message.ts'
 import { decodeForwarded } from '../mqtt/codec/index.ts'
 import type { BrokerEvent } from '../plugin/contract.ts'
+import type { OutboundMessage } from './contract.ts'
 
 export interface MessageEnvelope {
   /** The id of the queue entry. It is the same in every delivery attempt, so a receiver can drop duplicates. */
@@ -14,7 +15,7 @@ export interface MessageEnvelope {
   tenant: string
   clientId: string
   /** Unix time in ms at which the broker accepted the message. */
-  timeMs: number
+  timeMs: CivilMs
   topic: string
   qos: QoS
   retain: boolean
@@ -45,7 +46,7 @@ export interface EventEnvelope extends BrokerEvent {
   id: string
 }
 
-export function messageEnvelope(id: string, tenant: string, message: Message): MessageEnvelope {
+export function messageEnvelope(tenant: string, { id, timeMs, message }: OutboundMessage): MessageEnvelope {
   const { topic, qos, retain, publisher: clientId } = message
   const bytes = asBuffer(message.payload)
   const encoding = isUtf8(bytes) ? 'utf8' : 'base64'
@@ -54,7 +55,7 @@ export function messageEnvelope(id: string, tenant: string, message: Message): M
     type: 'message',
     tenant,
     clientId,
-    timeMs: hlcToMs(message.timestamp),
+    timeMs,
     topic,
     qos,
     retain,

@@ -39,7 +39,7 @@ export class EventBus implements MetricSource {
    * this field.
    */
   messages = false
-  readonly #clock: Clock
+  #clock: Clock
   readonly #logger: Logger
   readonly #byType = new Map<EventType, readonly EventPlugin[]>()
   readonly #failures = new Map<string, number>()
@@ -70,6 +70,11 @@ export class EventBus implements MetricSource {
       }
       this.#updateMessagesFlag()
     }
+  }
+
+  /** Stamps later events with `clock`. A node opens its clock for civil time only after it has loaded its plugins. */
+  useClock(clock: Clock): void {
+    this.#clock = clock
   }
 
   /** True if this event type has a listener. */

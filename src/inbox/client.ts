@@ -131,6 +131,7 @@ export class InboxClient {
   }
 }
 
+/** Unlike in a head from the store, `detachedAtMs` is civil time here. */
 function headOf(tenant: TenantId, session: Session): InboxHead {
   const { clientId, connection, protocol, disconnectedAtMs, ...same } = session
   return {

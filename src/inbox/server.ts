@@ -1,3 +1,4 @@
+import { type TimeSource, toCivil } from '../base/civil-time.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
@@ -63,7 +64,7 @@ export class InboxServer implements proto.InboxRpc {
   }
 
   async getSession(request: proto.GetSessionRequest): Promise<proto.Session> {
-    return sessionOf(await this.#head(request))
+    return sessionOf(await this.#head(request), this.#parts.clock)
   }
 
   async listSessions(request: proto.ListSessionsRequest): Promise<proto.ListSessionsResponse> {
@@ -71,7 +72,8 @@ export class InboxServer implements proto.InboxRpc {
     const page = { ...cursorOf(after), limit: pageLimit(limit, PAGE_MAX), prefix, detached }
     const { heads, next } = await this.#parts.inbox.list(tenant as TenantId, page)
     const kept = fitting(heads, ({ inbox, user }) => inbox + user)
-    return { sessions: kept.map(sessionOf), next: kept.length < heads.length ? kept.at(-1)!.inbox : next }
+    const sessions = kept.map((head) => sessionOf(head, this.#parts.clock))
+    return { sessions, next: kept.length < heads.length ? kept.at(-1)!.inbox : next }
   }
 
   async peekMessages(request: proto.PeekMessagesRequest): Promise<proto.PeekMessagesResponse> {
@@ -191,7 +193,7 @@ function fitting<Item>(items: readonly Item[], textOf: (item: Item) => string): 
   return items.filter((item, i) => (bytes += Buffer.byteLength(textOf(item))) <= PAGE_BYTES || i === 0)
 }
 
-function sessionOf(head: InboxHead): proto.Session {
+function sessionOf(head: InboxHead, clock: TimeSource): proto.Session {
   const { incarnation, user, address, protocol, expirySeconds, subscriptions, queuedMessages, queuedBytes } = head
   return {
     clientId: head.inbox,
@@ -201,7 +203,7 @@ function sessionOf(head: InboxHead): proto.Session {
     address,
     protocol,
     expirySeconds,
-    disconnectedAtMs: head.detachedAtMs === null ? null : Math.trunc(head.detachedAtMs),
+    disconnectedAtMs: head.detachedAtMs === null ? null : toCivil(clock, head.detachedAtMs),
     subscriptions,
     queuedMessages,
     queuedBytes,

@@ -3,6 +3,7 @@ import { NodeNames } from '../admin/node-names.ts'
 import { NodeClient } from '../admin/node-service/client.ts'
 import { legacyNodeAdapter } from '../admin/node-service/legacy.ts'
 import type { ClusterSummary } from '../admin/node-service/status.ts'
+import { civilClock } from '../base/civil-time.ts'
 import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { HealthReason } from '../base/health.ts'
@@ -82,7 +83,7 @@ export class ClusterNode {
     this.#stopPeerSync = [syncPeersWithMembership(underlay, rpc.peers), disconnectLostMembers(underlay, rpc)]
     this.overlay = new Overlay({ underlay, clock, random })
     this.registry = new OverlayRegistry(this.overlay, underlay)
-    this.memberList = new MemberDirectory(underlay, clock.system, config.cluster.name)
+    this.memberList = new MemberDirectory(underlay, civilClock(clock), config.cluster.name)
     this.services = new ServiceHub({
       members: () => this.memberList.withWorkers(),
       registry: this.registry,

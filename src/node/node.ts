@@ -10,6 +10,7 @@ import { rebalanceRoutes } from '../api/v1/rebalance.ts'
 import { FirstUser } from '../auth/builtin/first-user.ts'
 import { BanList } from '../auth/index.ts'
 import type { AuditSink } from '../base/audit.ts'
+import { civilClock } from '../base/civil-time.ts'
 import { systemClock, systemRandom, within } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import { type Health, healthFrom } from '../base/health.ts'
@@ -111,6 +112,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   const { log, hostId } = context
   const { engine, lossy, settled } = served
   const clock = openClusterClock(context, stops)
+  plugins.events.useClock(civilClock(clock))
   let connections = () => 0
   let isOverloaded = () => false
   let ownConnections = () => 0
@@ -140,7 +142,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   connectPlugins(plugins, ranges, log)
   const core = { config, context, plugins, cluster, ranges, clock }
   const clientsLog = rateLimitedLogger(cluster.withNodeNames(log), clock)
-  const bans = new BanList(ranges.records, clock, cluster.overlay.keys)
+  const bans = new BanList(ranges.records, civilClock(clock), cluster.overlay.keys)
   const services = startNodeServices(core, clientsLog, bans)
   stops.push(() => services.stop(budget.msFor('services')))
   if (plugins.splitPoints !== null && context.worker === undefined) {
@@ -240,7 +242,11 @@ async function serve(
   const reloader = createReloader({ ...parts, context, connectors, logLevels, listening, api: () => starting })
   metrics.push(connectors.metrics)
   const adminRoutes = [...configRoutes(reloader), ...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes]
-  adminRoutes.push(...connectors.routes, ...banRoutes(new BanAdmin(ranges.records, bans, clock)), ...audit.routes)
+  adminRoutes.push(
+    ...connectors.routes,
+    ...banRoutes(new BanAdmin(ranges.records, bans, civilClock(clock))),
+    ...audit.routes,
+  )
   const { routes: monitorRoutes, usage } = startMonitor(parts, rangeAdmin, stops)
   adminRoutes.push(...monitorRoutes)
   const allRoutes = [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...adminRoutes]
@@ -292,7 +298,12 @@ function connectPlugins(plugins: Assembly['plugins'], ranges: RangeNode, log: Lo
 async function createFirstUser({ config, context, ranges, clock }: NodeCore, stops: Assembly['stops']): Promise<void> {
   if (!usesAuth(config, 'builtin')) return
   const { authBuiltin, tenantFromUser } = config.plugins
-  const firstUser = new FirstUser({ ...authBuiltin.firstUser, tenantFromUser }, ranges.records, clock, context.log)
+  const firstUser = new FirstUser(
+    { ...authBuiltin.firstUser, tenantFromUser },
+    ranges.records,
+    civilClock(clock),
+    context.log,
+  )
   stops.push(async () => firstUser.stop())
   await firstUser.start(CONFIGURED_MS_MAX)
 }
@@ -376,7 +387,7 @@ async function startHttp(
   const api = await startApi({
     ...apiOptions(config),
     filesMax: openFilesMax(),
-    storedTokens: new Tokens(parts.ranges.records, clock),
+    storedTokens: new Tokens(parts.ranges.records, civilClock(clock)),
     clock: clock.system,
     log,
     health,
@@ -390,8 +401,8 @@ async function startHttp(
 }
 
 /**
- * Opens the clock that is synchronized across the cluster. All parts of the node use it, with one exception: calendar
- * dates, such as a certificate's expiry, are checked against the machine's own time (`wallClock`).
+ * Opens the clock that is synchronized across the cluster. A part that handles only calendar times gets its `civilClock`.
+ * Certificates and JWTs are checked against the machine's own time (`wallClock`).
  */
 function openClusterClock(
   { dataPath, log, clock = systemClock }: ServingContext,

@@ -1,3 +1,4 @@
+import { toCivil, whenCivilSettled } from '../base/civil-time.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { hlcToMs } from '../base/hlc.ts'
@@ -107,9 +108,11 @@ export class Presence implements PresencePublisher {
   async #publish({ tenant, state, retentionSeconds }: PresenceChange): Promise<boolean> {
     const { router, clock } = this.#parts
     const { clientId, online, version } = state
+    const settling = whenCivilSettled(clock)
+    if (settling !== null) await settling
     const message: Message = {
       topic: presenceTopic(clientId),
-      payload: encodePresence(state),
+      payload: encodePresence({ ...state, timeMs: toCivil(clock, state.timeMs) }),
       qos: 1,
       retain: true,
       properties: NO_BYTES,

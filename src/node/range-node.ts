@@ -1,4 +1,5 @@
 import { recordChecks } from '../admin/tenants/prefix-gates.ts'
+import { CIVIL_TIME_GATE } from '../base/civil-time.ts'
 import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { HealthReason } from '../base/health.ts'
@@ -6,7 +7,7 @@ import type { NodeId } from '../base/ids.ts'
 import { isKeySpace, KEY_SPACE_NAMES, KEY_SPACES, type KeySpaceName } from '../base/key-spaces.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { identityOf } from '../cluster/member-metadata.ts'
+import { identityOf, parentOf } from '../cluster/member-metadata.ts'
 import type { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
@@ -46,6 +47,7 @@ import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import { NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Peers } from '../rpc/index.ts'
 import { STREAM_MARKS_GATE, STREAM_PREFIX_GATE } from '../stream/index.ts'
+import { TimelineKeeper } from './timeline-keeper.ts'
 
 /** The part of `ClusterNode` that the range layer uses. */
 export interface RangeCluster {
@@ -95,6 +97,7 @@ export const FEATURES: readonly string[] = [
   SPLIT_POINTS_GATE,
   STORE_HEARTBEATS,
   NODE_REGISTRY_GATE,
+  CIVIL_TIME_GATE,
   STREAM_PREFIX_GATE,
   ...KEY_SPACE_NAMES.map((name) => KEY_SPACES[name].gate),
 ]
@@ -126,6 +129,7 @@ export class RangeNode implements MetricSource {
   readonly #calls: RangeCalls
   readonly #sizes: SizeEstimator
   readonly #metaBootstrap: MetaBootstrap
+  readonly #timeline: TimelineKeeper
   readonly #splitKeyFinders = new Map<ServiceName, (key: Uint8Array) => Uint8Array | null>()
   readonly #keySpaces = new Map<ServiceName, MetaKeySpace>()
   readonly #unwatch: () => void
@@ -158,6 +162,7 @@ export class RangeNode implements MetricSource {
     this.#mayBootstrap = mayBootstrap(cluster)
     this.metadata = new MetadataCopy(this.meta, id, clock)
     this.metaRanges = this.#serveMeta()
+    this.#timeline = this.#createTimelineKeeper()
     this.records = new MetaRecordStore({
       meta: this.metaRanges,
       local: this.meta,
@@ -363,6 +368,7 @@ export class RangeNode implements MetricSource {
   async close(): Promise<void> {
     this.#unwatch()
     this.#metaBootstrap.stop()
+    this.#timeline.stop()
     this.balanceController.stop()
     this.readiness.stop()
     this.#sizes.stop()
@@ -373,6 +379,7 @@ export class RangeNode implements MetricSource {
   }
 
   abandon(): void {
+    this.#timeline.stop()
     this.balanceController.stop()
     this.readiness.stop()
     this.matchLeases.stop()
@@ -410,6 +417,27 @@ export class RangeNode implements MetricSource {
     if (clock.rank % 2 === 0) return
     const meta = this.store.ranges().find(({ descriptor }) => descriptor.service === 'cluster')
     if (meta !== undefined && votersOf(meta.descriptor) === votersOf(range)) clock.establish()
+  }
+
+  #createTimelineKeeper(): TimelineKeeper {
+    const { cluster, clock, log } = this.#options
+    const { underlay, peers } = cluster
+    const { id: self } = underlay.self
+    // A machine has one vote, however many workers it runs. A member that gossip has not found yet still counts.
+    const isMachine = (id: NodeId) => {
+      const member = underlay.member(id)
+      return id !== self && (member === null || parentOf(member) === undefined)
+    }
+    const members = () => new Set([...this.meta.state.members.keys(), ...this.#membersIn('alive')] as NodeId[])
+    return new TimelineKeeper({
+      self,
+      clock,
+      meta: this.metaRanges,
+      local: this.meta,
+      leadsMeta: () => this.store.led('cluster').length > 0,
+      wallOffsets: () => [...members()].filter(isMachine).map((id) => peers.clocks.wallOffsetOf(id)),
+      log,
+    })
   }
 
   /** Opens the range that stores the cluster's metadata. */

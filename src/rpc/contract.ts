@@ -207,6 +207,8 @@ export interface PeerClocks {
    * ahead in ms.
    */
   readonly skewed: ReadonlyMap<NodeId, number>
+  /** Returns how far a node's wall clock is ahead of cluster time in ms, or null if it has not reported that lately. */
+  wallOffsetOf(node: NodeId): number | null
   /**
    * Sends this node's hybrid logical clock to all connected nodes, so that their future timestamps are greater than any
    * that this node has issued so far. The promise resolves when that is done, which takes one or two round trips and at

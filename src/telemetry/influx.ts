@@ -1,6 +1,7 @@
 import { unescape as percentDecode } from 'node:querystring'
 import { backoffMs } from '../base/backoff.ts'
-import { type Clock, wallClock, within } from '../base/clock.ts'
+import { civilNow } from '../base/civil-time.ts'
+import { type Clock, within } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { Fifo } from '../base/fifo.ts'
 import { describeStatus, HttpClient, isRedirect } from '../base/io/http-client.ts'
@@ -105,7 +106,7 @@ export class InfluxPush implements MetricSource {
 
   async #collectAndSend(): Promise<void> {
     const { node, reader, clock } = this.#parts
-    const writer = new LineWriter({ node }, wallClock(clock).now())
+    const writer = new LineWriter({ node }, civilNow(clock))
     await reader.read(writer)
     for (const batch of writer.end()) {
       this.#waiting.push(batch)

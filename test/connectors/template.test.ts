@@ -1,4 +1,6 @@
 import { expect, test } from 'vitest'
+import { asCivil } from '../../src/base/civil-time.ts'
+import { hlcToMs } from '../../src/base/hlc.ts'
 import { encodeEvent, eventEnvelope, messageEnvelope } from '../../src/connectors/envelope.ts'
 import { compileTemplate, messagePlaceholders, templateProblem } from '../../src/connectors/template.ts'
 import { encodeForwarded } from '../../src/mqtt/codec/index.ts'
@@ -27,7 +29,10 @@ test.each([
 
 test('the envelope of a binary message has base64 and the properties', () => {
   const properties = encodeForwarded({ correlationData: Buffer.from('hi'), userProperties: [['a', 'b']] })
-  expect(messageEnvelope('7', 'acme', messageOf('t', Buffer.of(255), { properties, expirySeconds: 9 }))).toEqual({
+  const message = messageOf('t', Buffer.of(255), { properties, expirySeconds: 9 })
+  expect(
+    messageEnvelope('acme', { id: '7', kind: 'message', timeMs: asCivil(hlcToMs(message.timestamp)), message }),
+  ).toEqual({
     id: '7',
     type: 'message',
     tenant: 'acme',

@@ -1,6 +1,7 @@
 import { ANONYMOUS } from '../../base/api-access.ts'
 import type { AuditedCall } from '../../base/audit.ts'
-import { type Clock, toWallMs, within } from '../../base/clock.ts'
+import { civilNow } from '../../base/civil-time.ts'
+import { type Clock, within } from '../../base/clock.ts'
 import { FairPool, holderOf, type Share } from '../../base/fair-pool.ts'
 import type { Logger } from '../../base/logging.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
@@ -85,7 +86,7 @@ export class AuditWriter {
     const { clock, node, log } = this.#options
     if (call.caller === null && !this.#unauthenticated.tryTakeLazily(clock.monotonic())) return
     if (this.#isRecordedDownload(call)) return
-    const entry = entryOf(call, Math.floor(toWallMs(clock, clock.now())), node)
+    const entry = entryOf(call, civilNow(clock), node)
     const value = Buffer.from(JSON.stringify(entry))
     const holder = holderOf(call.caller ?? ANONYMOUS)
     for (const tenant of logsOf(call)) {

@@ -1,3 +1,4 @@
+import { civilNow } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -37,7 +38,7 @@ export function downloadBackup(parts: BackupDownloadParts, scope: BackupScope, b
     }
   }
   return assembleBackup({
-    header: { createdAtMs: Math.floor(clock.now()), source, tenant },
+    header: { createdAtMs: civilNow(clock), source, tenant },
     readPage,
     onEnd: ({ bytes, checksum }) => log.info({ tenant, by, bytes, checksum }, 'Sent a backup to an API client'),
   })

@@ -1,5 +1,6 @@
 /** The rules for presence states in a backup. A backup holds no connections, so it can never prove that a client is online. */
-import { type Clock, toWallMs } from '../../base/clock.ts'
+import { civilNow } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
 import { hlcToMs } from '../../base/hlc.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import {
@@ -25,7 +26,7 @@ interface PresenceRestoreParts {
 /** Returns a retained message as a backup stores it: a client that is online was last seen now. */
 export function forBackup(message: Message, clock: Clock): Message {
   const state = stateOf(message)
-  return state?.online ? offlineAt(message, state, Math.trunc(toWallMs(clock, clock.now()))) : message
+  return state?.online ? offlineAt(message, state, civilNow(clock)) : message
 }
 
 /**

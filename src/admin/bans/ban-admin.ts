@@ -10,7 +10,7 @@ import {
   encodeBan,
   isExpired,
 } from '../../auth/bans/records.ts'
-import { type Clock, wallClock } from '../../base/clock.ts'
+import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
@@ -55,7 +55,7 @@ export class BanAdmin {
   constructor(records: RecordStore, bans: BanList, clock: Clock) {
     this.#records = records
     this.#bans = bans
-    this.#clock = wallClock(clock)
+    this.#clock = clock
   }
 
   /** Lists the bans that this node enforces. It reads the local replica, so it needs no quorum. */

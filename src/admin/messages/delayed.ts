@@ -1,4 +1,5 @@
-import { type Clock, toWallMs } from '../../base/clock.ts'
+import { formatEventTime } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
@@ -70,7 +71,7 @@ export class DelayedAdmin {
     const stored = toStoredMessage({ ...message, expirySeconds: NO_EXPIRY }, clock, content)
     return {
       id,
-      dueAt: new Date(toWallMs(clock, dueMs)).toISOString(),
+      dueAt: formatEventTime(clock, dueMs),
       ...showStoredMessage(stored, content),
       ...(expirySeconds === NO_EXPIRY ? {} : { expirySeconds }),
       ...(sender?.user ? { user: sender.user } : {}),

@@ -1,6 +1,6 @@
 import { asBuffer } from '../../base/binary.ts'
-import { type Clock, toWallMs } from '../../base/clock.ts'
-import { hlcToMs } from '../../base/hlc.ts'
+import { civilOfTimestamp, formatCivil } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
 import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import { isValidTopicName } from '../../base/topic.ts'
 import { decodeForwarded, encodeForwarded, type ForwardedProperties } from '../../mqtt/codec/index.ts'
@@ -88,7 +88,7 @@ export function showMessage(message: Message, clock: Clock, payload: boolean): M
     bytes: message.payload.length,
     qos,
     retain,
-    time: new Date(toWallMs(clock, hlcToMs(timestamp))).toISOString(),
+    time: formatCivil(civilOfTimestamp(clock, timestamp)),
     ...(expirySeconds === NO_EXPIRY ? {} : { expirySeconds }),
     ...(payload && message.properties.length > 0 ? showProperties(decodeForwarded(message.properties)) : {}),
     ...(publisher === '' ? {} : { clientId: publisher }),

@@ -1,6 +1,6 @@
 /** Converts stored messages from the broker's form to protobuf, and from protobuf to the JSON form of the HTTP API. */
-import { type Clock, toWallMs } from '../../base/clock.ts'
-import { hlcToMs } from '../../base/hlc.ts'
+import { civilOfTimestamp } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
 import { showBytes, showMessageProperties } from '../../mqtt/message-json.ts'
@@ -13,7 +13,7 @@ export function toStoredMessage(message: Message, clock: Clock, content: boolean
   return {
     message: protoOf({ ...shown, expirySeconds: remainingExpirySeconds(message, clock.now()) }),
     payloadBytes: message.payload.length,
-    acceptedAtMs: Math.trunc(toWallMs(clock, hlcToMs(message.timestamp))),
+    acceptedAtMs: civilOfTimestamp(clock, message.timestamp),
   }
 }
 

@@ -1,4 +1,5 @@
-import { type Clock, toWallMs } from '../../base/clock.ts'
+import { toCivil } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { Member, MemberList } from '../../cluster/member-list.ts'
@@ -90,7 +91,7 @@ export class Monitor {
     const { answers, silent } = await monitors.all((node) => node.getHistory({ tenant: tenant ?? '', fromSlot }))
     const samples = answers.map(({ answer }) => answer.samples)
     const { slots, ...columns } = mergeHistories(samples, fromSlot, toSlot)
-    const times = slots.map((slot) => Math.round(toWallMs(clock, slot * SLOT_MS)))
+    const times = slots.map((slot) => toCivil(clock, slot * SLOT_MS))
     return { intervalSeconds: SLOT_MS / 1_000, times, ...columns, silent }
   }
 

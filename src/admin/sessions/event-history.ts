@@ -1,4 +1,3 @@
-import { type Clock, toWallMs } from '../../base/clock.ts'
 import { EVENTS } from '../../events/index.ts'
 import type { ListRecentEventsRequest } from '../../rpc/generated/diagnostics.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
@@ -23,11 +22,9 @@ export interface HistoryPage {
 /** Merges the recent events of all nodes. */
 export class EventHistory {
   readonly #nodes: DiagnosticsClient
-  readonly #clock: Clock
 
-  constructor(nodes: DiagnosticsClient, clock: Clock) {
+  constructor(nodes: DiagnosticsClient) {
     this.#nodes = nodes
-    this.#clock = clock
   }
 
   /**
@@ -54,7 +51,7 @@ export class EventHistory {
       before[node.id] = Math.min(before[node.id]!, sequence)
       return {
         id: `${node.id}-${sequence}`,
-        time: new Date(toWallMs(this.#clock, timeMs)).toISOString(),
+        time: new Date(timeMs).toISOString(),
         node: node.name,
         tenant: tenantOfEvent({ tenant, detail: event.detail }),
         description: EVENTS[event.type]?.sentence ?? event.type,

@@ -1,4 +1,5 @@
-import { type Clock, toWallMs } from '../../base/clock.ts'
+import { formatEventTime } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
 import { chooseOwnerToEvict } from '../../base/fair-eviction.ts'
 import { FairPool, tenantHolder } from '../../base/fair-pool.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
@@ -165,7 +166,7 @@ class Search {
 
   async run(): Promise<SearchResult> {
     const { clock } = this.#options
-    const time = new Date(toWallMs(clock, clock.now())).toISOString()
+    const time = formatEventTime(clock, clock.now())
     const found = await this.#find()
     return { ...found, time, silent: [...this.#silent.values()] }
   }
@@ -303,7 +304,7 @@ class Search {
    * are left out.
    */
   async #describe(clients: readonly { client: string; head?: InboxHead | null }[]): Promise<FoundSession[]> {
-    const { inbox, names, clock } = this.#options
+    const { inbox, names } = this.#options
     const { connections, queueDrops } = await this.#lookUp(clients, true)
     const sessions = await Promise.all(
       clients.map(async ({ client, head = null }) => {
@@ -318,7 +319,7 @@ class Search {
           open === null
             ? known.head !== null && this.#accepts(known.head)
             : this.#isPlaced(node!.id) && this.#matches(open)
-        return matches ? [sessionOf(known, (id) => names.of(id), clock)] : []
+        return matches ? [sessionOf(known, (id) => names.of(id))] : []
       }),
     )
     return sessions.flat().map((session) => withDrops(session, queueDrops))

@@ -1,4 +1,3 @@
-import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { InboxClient, InboxKey } from '../../inbox/index.ts'
@@ -14,7 +13,6 @@ export interface SessionAdminOptions {
   mqtt: MqttServiceClient
   names: NodeNames
   inbox: Pick<InboxClient, 'head' | 'list' | 'peek' | 'remove' | 'expire'>
-  clock: Clock
 }
 
 export interface SessionQuery {
@@ -67,7 +65,7 @@ export class SessionAdmin {
     ])
     const { known, next } = mergePages({ open, stored }, limit)
     if (connected) await this.#addHeads(tenant, known)
-    return { sessions: known.map((each) => sessionOf(each, (id) => names.of(id), this.#options.clock)), next, silent }
+    return { sessions: known.map((each) => sessionOf(each, (id) => names.of(id))), next, silent }
   }
 
   /** Returns one session. Throws NOT_FOUND if the client is not connected and has no persistent session. */
@@ -78,7 +76,7 @@ export class SessionAdmin {
     if (known.open !== null) await this.#addHeads(tenant, [known])
     else known.head = await inbox.head(keyOf(tenant, client))
     if (known.open === null && known.head === null) throw sessionNotFound(client, silent)
-    return sessionOf(known, (id) => names.of(id), this.#options.clock)
+    return sessionOf(known, (id) => names.of(id))
   }
 
   /** Returns a page of a persistent session's queue. Without `payload`, payloads and properties are omitted. */

@@ -1,5 +1,5 @@
 import type { Grant } from '../../base/api-access.ts'
-import { type Clock, type Random, randomName, toWallMs } from '../../base/clock.ts'
+import { type Clock, type Random, randomName } from '../../base/clock.ts'
 import { BrokerError, nullIfNotFound } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { noResponseSuffix } from '../../mqtt/index.ts'
@@ -11,6 +11,7 @@ import type { TracedEvent, TraceFilter } from './trace.ts'
 
 export interface TracesOptions {
   nodes: DiagnosticsClient
+  /** Shows civil time. */
   clock: Clock
   random: Random
 }
@@ -72,7 +73,7 @@ export class Traces {
     const until = new Date(clock.now() + seconds * 1_000).toISOString()
     const info: TraceInfo = { id: randomName(random, ID_LENGTH), until, ...filter }
     const { answers, silent } = await nodes.all((stub) => stub.beginTrace({ tenant, info, byTenantToken }))
-    if (answers.length > 0) return { ...this.#withWallClock(info), silent }
+    if (answers.length > 0) return { ...info, silent }
     throw new BrokerError('OVERLOADED', `Cannot trace: ${silent[0]?.error ?? 'no node serves clients'}`)
   }
 
@@ -98,10 +99,10 @@ export class Traces {
     const { answers, silent } = await this.#options.nodes.all((stub) => stub.listTraces({ tenant }))
     const traces = new Map(answers.flatMap(({ answer }) => answer.traces.map((info) => [info.id, info])))
     const sorted = [...traces.values()].sort((a, b) => (a.until < b.until ? -1 : 1))
-    return { traces: sorted.map((info) => this.#withWallClock(info)), silent }
+    return { traces: sorted, silent }
   }
 
-  /** Returns a page of a trace's events from all nodes, ordered by their timestamps on the cluster-wide clock. */
+  /** Returns a page of a trace's events from all nodes, ordered by time. */
   async read(tenant: TenantId, id: string, { after, limit }: { after: string; limit: number }): Promise<TracePage> {
     const { nodes, clock } = this.#options
     const read = readCursor(after)
@@ -126,12 +127,12 @@ export class Traces {
     const page = merged.slice(0, limit)
     for (const { node, event } of page) read[node.id] = Math.max(read[node.id] ?? 0, event.sequence)
     const events = page.map(({ node, event: { timeMs, sequence: _, ...event } }): TraceEventOutput => {
-      return { time: new Date(toWallMs(clock, timeMs)).toISOString(), node: node.name, ...event }
+      return { time: new Date(timeMs).toISOString(), node: node.name, ...event }
     })
     const contributing = answers.filter(({ node }) => page.some((each) => each.node === node))
     const lost = contributing.reduce((sum, { answer }) => sum + answer.lost, 0)
     const next = isOver && page.length < limit ? null : writeCursor(read)
-    return { ...this.#withWallClock(info), events, lost, next, silent }
+    return { ...info, events, lost, next, silent }
   }
 
   async end(tenant: TenantId, id: string): Promise<TraceEnd> {
@@ -139,14 +140,6 @@ export class Traces {
     const { answers, silent } = await this.#options.nodes.all((stub) => stub.endTrace({ tenant, id }))
     if (answers.some(({ answer }) => answer.ended)) return { id, silent }
     throw noTrace(id, silent)
-  }
-
-  /**
-   * Converts a trace's end time from the cluster clock, which nodes use among themselves, to wall-clock time for the
-   * API caller.
-   */
-  #withWallClock(info: TraceInfo): TraceInfo {
-    return { ...info, until: new Date(toWallMs(this.#options.clock, Date.parse(info.until))).toISOString() }
   }
 }
 

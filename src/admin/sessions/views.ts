@@ -3,7 +3,6 @@
  * API.
  */
 
-import { type Clock, toWallMs } from '../../base/clock.ts'
 import type { InboxHead } from '../../inbox/index.ts'
 import { type CollectedSession, cutMergedPage } from '../../mqtt/merge-pages.ts'
 import type { StoredTenant } from '../../rpc/generated/diagnostics.ts'
@@ -97,12 +96,8 @@ export function mergeTenants(pages: readonly TenantParts[], limit: number): Omit
 const PROTOCOLS = { 3: '3.1', 4: '3.1.1', 5: '5.0' } as const
 
 /** @param nameOf returns the name of a node id */
-export function sessionOf(
-  { client, open, node, head }: CollectedSession,
-  nameOf: (id: string) => string,
-  clock: Pick<Clock, 'toWallMs'> = {},
-): SessionInfo {
-  if (open === null) return storedSession(head!, nameOf, clock)
+export function sessionOf({ client, open, node, head }: CollectedSession, nameOf: (id: string) => string): SessionInfo {
+  if (open === null) return storedSession(head!, nameOf)
   const { user, address, protocol, persistent, keepAliveSeconds, expirySeconds, subscriptions, inFlight } = open
   // For a persistent session, take the number of queued messages from the stored queue alone. Messages stay there until
   // they are acknowledged, so that number already includes those buffered at the connection.
@@ -114,7 +109,7 @@ export function sessionOf(
     user,
     address,
     protocol: PROTOCOLS[protocol],
-    connectedAt: timeOf(clock, open.connectedAtMs),
+    connectedAt: timeOf(open.connectedAtMs),
     disconnectedAt: null,
     persistent,
     keepAliveSeconds,
@@ -131,7 +126,7 @@ export function sessionOf(
   }
 }
 
-function storedSession(head: InboxHead, nameOf: (id: string) => string, clock: Pick<Clock, 'toWallMs'>): SessionInfo {
+function storedSession(head: InboxHead, nameOf: (id: string) => string): SessionInfo {
   const { inbox: client, user, address, protocol, expirySeconds, subscriptions, queuedMessages, queuedBytes } = head
   const node = head.node === null ? null : nameOf(head.node)
   return {
@@ -142,7 +137,7 @@ function storedSession(head: InboxHead, nameOf: (id: string) => string, clock: P
     address,
     protocol: PROTOCOLS[protocol],
     connectedAt: null,
-    disconnectedAt: head.detachedAtMs === null ? null : timeOf(clock, head.detachedAtMs),
+    disconnectedAt: head.detachedAtMs === null ? null : timeOf(head.detachedAtMs),
     persistent: true,
     keepAliveSeconds: null,
     expirySeconds,
@@ -158,6 +153,7 @@ function storedSession(head: InboxHead, nameOf: (id: string) => string, clock: P
   }
 }
 
-function timeOf(clock: Pick<Clock, 'toWallMs'>, ms: number): string {
-  return new Date(toWallMs(clock, ms)).toISOString()
+/** The gRPC services already report civil time. */
+function timeOf(unixMs: number): string {
+  return new Date(unixMs).toISOString()
 }

@@ -1,4 +1,5 @@
-import { type Clock, toWallMs } from '../../base/clock.ts'
+import { formatEventTime } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
 import { NO_EXPIRY } from '../../base/message.ts'
 import { type Inbox, type InboxKey, isSessionName } from '../../inbox/index.ts'
 import type { MessageOutput } from '../messages/dto.ts'
@@ -27,7 +28,7 @@ export class SessionWills {
     const message = showStoredMessage(toStoredMessage(will.message, this.#clock, payload), payload)
     // A will's expiry interval starts only when it is published.
     if (will.message.expirySeconds !== NO_EXPIRY) message.expirySeconds = will.message.expirySeconds
-    const dueAt = will.dueMs === 0 ? null : new Date(toWallMs(this.#clock, will.dueMs)).toISOString()
+    const dueAt = will.dueMs === 0 ? null : formatEventTime(this.#clock, will.dueMs)
     return { known: true, will: { message, delaySeconds: will.delaySeconds, dueAt } }
   }
 }

@@ -1,4 +1,5 @@
-import { type Clock, toWallMs } from '../../base/clock.ts'
+import { formatEventTime, whenCivilSettled } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isShared, isValidTopicFilter } from '../../base/topic.ts'
 import {
@@ -45,6 +46,7 @@ export class StreamHistory {
     { reverse, limit, ...selection }: Selection & { reverse: boolean; limit: number },
     checkpoint: () => Promise<void>,
   ): Promise<{ messages: RecordOutput[]; next: string | null }> {
+    await whenCivilSettled(this.#clock)
     const query = { ...this.#parse(selection), reverse, limit, cursor: selection.after || null }
     const { records, next } = await queryStream(this.#store, stream, query)
     const messages: RecordOutput[] = []
@@ -57,6 +59,7 @@ export class StreamHistory {
     selection: Selection,
     checkpoint: () => Promise<void>,
   ): Promise<{ purged: number; next: string | null }> {
+    await whenCivilSettled(this.#clock)
     const purge = this.#parse(selection)
     const deadlineMs = this.#clock.monotonic() + PURGE_MS_MAX
     let purged = 0
@@ -85,7 +88,7 @@ export class StreamHistory {
   }
 
   #show({ message, timeMs, partition, offset }: StreamRecord): RecordOutput {
-    const time = new Date(toWallMs(this.#clock, timeMs)).toISOString()
+    const time = formatEventTime(this.#clock, timeMs)
     return { ...showMessage(message, this.#clock, true), time, partition, offset }
   }
 }

@@ -1,4 +1,5 @@
-import { type Clock, toWallMs, within } from '../../base/clock.ts'
+import { formatEventTime } from '../../base/civil-time.ts'
+import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import {
@@ -163,7 +164,7 @@ export class StreamAdmin {
       retentionBytes,
       partitions,
       state,
-      createdAt: this.#wallTime(stream.createdMs),
+      createdAt: this.#civilTime(stream.createdMs),
       declaredBy: stream.declaredBy.map((node) => this.#parts.names.of(node)),
       ...(typeof status === 'string'
         ? { messages: null, bytes: null, oldestAt: null, newestAt: null, error: status }
@@ -176,13 +177,13 @@ export class StreamAdmin {
     return {
       messages: partitions.reduce((sum, { messages }) => sum + messages, 0),
       bytes: partitions.reduce((sum, { bytes }) => sum + bytes, 0),
-      oldestAt: times.length === 0 ? null : this.#wallTime(Math.min(...times)),
-      newestAt: times.length === 0 ? null : this.#wallTime(Math.max(...times)),
+      oldestAt: times.length === 0 ? null : this.#civilTime(Math.min(...times)),
+      newestAt: times.length === 0 ? null : this.#civilTime(Math.max(...times)),
     }
   }
 
-  #wallTime(timeMs: number): string {
-    return new Date(toWallMs(this.#parts.clock, timeMs)).toISOString()
+  #civilTime(timeMs: number): string {
+    return formatEventTime(this.#parts.clock, timeMs)
   }
 }
 

@@ -1,6 +1,7 @@
 import { type BackupDownloadParts, downloadBackup } from '../../admin/backup/download.ts'
 import type { BackupScope } from '../../admin/backup/export.ts'
 import { encodePage } from '../../admin/backup/pages.ts'
+import { civilNow, formatCivil } from '../../base/civil-time.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { downloadRoute, type Scope } from '../define-route.ts'
 import type { ApiRequest } from '../index.ts'
@@ -26,7 +27,7 @@ export function backupRoutes(parts: BackupDownloadParts) {
       result: file,
       download: (request) => {
         const scope = scopeOf(request, request.query.history)
-        const time = new Date(parts.clock.now()).toISOString().replaceAll(/[-:]|\.\d+/g, '')
+        const time = formatCivil(civilNow(parts.clock)).replaceAll(/[-:]|\.\d+/g, '')
         const filename = `flockmq-${scope.tenant ?? 'cluster'}-${time}.backup`
         return { filename, body: downloadBackup(parts, scope, request.caller.name) }
       },

@@ -1,4 +1,4 @@
-import { type Clock, wallClock } from '../../base/clock.ts'
+import type { Clock } from '../../base/clock.ts'
 import {
   RECORD_LIMITS,
   type RecordKey,
@@ -56,7 +56,7 @@ export class BanList {
   constructor(records: RecordReader, clock: Clock, gossip: BanGossip) {
     this.#records = records
     this.#gossip = gossip
-    this.#clock = wallClock(clock)
+    this.#clock = clock
     records.watch((changed) => this.#onChange(changed))
     this.#announce()
   }

@@ -148,7 +148,8 @@ class HttpConnection implements RemoteConnection {
     const deferredTopics = new Set<string>()
     let request: BatchRequest | null = null
     let bytes = 0
-    for (const [index, { id, kind, message }] of messages.entries()) {
+    for (const [index, outbound] of messages.entries()) {
+      const { id, kind, message } = outbound
       if (deferredTopics.has(message.topic)) continue
       let target: RequestTarget
       let json: string
@@ -163,7 +164,7 @@ class HttpConnection implements RemoteConnection {
           results[index] = { rejected: problem }
           continue
         }
-        json = JSON.stringify(kind === 'event' ? eventEnvelope(id, message) : messageEnvelope(id, tenant, message))
+        json = JSON.stringify(kind === 'event' ? eventEnvelope(id, message) : messageEnvelope(tenant, outbound))
       } catch (error) {
         results[index] = { rejected: `Cannot encode the message: ${errorMessage(error)}` }
         continue

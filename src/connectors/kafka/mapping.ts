@@ -2,8 +2,7 @@
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { hlcToMs } from '../../base/hlc.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
 import { topicMatches } from '../../base/topic.ts'
 import { decodeForwarded, encodeForwarded, hasControlCharacters } from '../../mqtt/codec/index.ts'
 import type { Connector, InboundMessage, OutboundMessage } from '../contract.ts'
@@ -56,7 +55,8 @@ export function outboundMapping({
 }: KafkaDefinition): (entry: OutboundMessage) => OutboundRecord[] {
   const rules = out.map((rule) => ({ rule, build: recordBuilder(rule, messagePlaceholders(tenant)) }))
   const buildEvent = events.topic && recordBuilder({ ...events, topic: events.topic }, eventPlaceholders(tenant))
-  return ({ id, kind, message }) => {
+  return (outbound) => {
+    const { id, kind, message } = outbound
     if (kind === 'event') {
       if (!buildEvent) return []
       const event = eventEnvelope(id, message)
@@ -67,9 +67,9 @@ export function outboundMapping({
     let forwarded: Header[] | undefined
     for (const { rule, build } of rules) {
       if (!topicMatches(rule.filter, message.topic)) continue
-      if (rule.format === 'json') json ??= jsonOf(id, tenant, message, recordBytesMax)
+      if (rule.format === 'json') json ??= jsonOf(tenant, outbound, recordBytesMax)
       const value = rule.format === 'json' ? json! : asBuffer(message.payload)
-      const record = build(message, message.topic, value, hlcToMs(message.timestamp))
+      const record = build(message, message.topic, value, outbound.timeMs)
       if (records.some(({ topic }) => topic === record.topic)) continue
       if (message.properties.length > 0) {
         forwarded ??= forwardedHeaders(message.properties)
@@ -147,7 +147,8 @@ function recordBuilder<Input>(
 }
 
 /** Returns the JSON envelope. The size of a large one is checked first, because building it takes heap. */
-function jsonOf(id: string, tenant: string, message: Message, bytesMax: number): Buffer {
+function jsonOf(tenant: string, outbound: OutboundMessage, bytesMax: number): Buffer {
+  const { message } = outbound
   const { payload } = message
   let bytes = payload.length
   if (bytes <= bytesMax && bytes * ESCAPE_BYTES_MAX > bytesMax && isUtf8(payload)) {
@@ -159,7 +160,7 @@ function jsonOf(id: string, tenant: string, message: Message, bytesMax: number):
     const problem = `The Kafka record has at least ${bytes} bytes, which exceeds recordBytesMax (${bytesMax})`
     throw new BrokerError('INVALID_ARGUMENT', problem)
   }
-  return Buffer.from(JSON.stringify(messageEnvelope(id, tenant, message)))
+  return Buffer.from(JSON.stringify(messageEnvelope(tenant, outbound)))
 }
 
 function forwardedHeaders(properties: Uint8Array): Header[] {

@@ -8,6 +8,7 @@
  *   is returned before any later one.
  * - Pages alternate with batches from the queue, so a long scan does not hold up live messages.
  */
+import { civilOfTimestamp } from '../../base/civil-time.ts'
 import { type Clock, within } from '../../base/clock.ts'
 import { connectorClientId, partitionOf } from '../../base/connector-inbox.ts'
 import { Fifo } from '../../base/fifo.ts'
@@ -183,6 +184,7 @@ class ResendingQueue implements PartitionQueue {
       .map((message) => ({
         id: `${id}-retained-${message.timestamp}-${hashText(message.topic) >>> 0}`,
         kind: 'message',
+        timeMs: civilOfTimestamp(this.#parts.clock, message.timestamp),
         message: { ...message, retain: true },
       }))
   }

@@ -3,7 +3,6 @@
  * never a clock or the node's state, so that a resent message gives the same row on any node.
  */
 import { asBuffer } from '../../base/binary.ts'
-import { hlcToMs } from '../../base/hlc.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
 import type { OutboundMessage } from '../contract.ts'
 import { type EventEnvelope, eventEnvelope } from '../envelope.ts'
@@ -45,7 +44,7 @@ export class SourceInput {
 const SOURCES: Record<OutboundMessage['kind'], Readonly<Record<string, Source>>> = {
   message: {
     id: ({ outbound }) => outbound.id,
-    time: ({ outbound }) => new Date(hlcToMs(outbound.message.timestamp)),
+    time: ({ outbound }) => new Date(outbound.timeMs),
     tenant: ({ tenant }) => tenant,
     clientId: ({ outbound }) => outbound.message.publisher,
     topic: ({ outbound }) => outbound.message.topic,

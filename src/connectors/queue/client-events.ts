@@ -1,5 +1,5 @@
 /** Appends this node's client events to the queues of the connectors that ask for them. */
-import { randomName, toWallMs } from '../../base/clock.ts'
+import { randomName } from '../../base/clock.ts'
 import { partitionOf } from '../../base/connector-inbox.ts'
 import type { InboxId } from '../../base/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
@@ -72,7 +72,7 @@ export class ClientEventFeed {
     if (event.tenant !== tenant) return
     const { hlc, clock } = this.#parts
     const partition = partitionOf(event.clientId, definition.partitions)
-    const payload = encodeEvent({ ...event, timeMs: toWallMs(clock, event.timeMs) })
+    const payload = encodeEvent(event)
     if (this.#count >= WAITING_MAX || this.#bytes + payload.length > WAITING_BYTES_MAX)
       return this.#drop('overload', partitionKey(this.#connector, partition), event.type)
     const message: Message = {

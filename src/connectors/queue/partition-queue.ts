@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.ts'
+import { civilOfTimestamp, whenCivilSettled } from '../../base/civil-time.ts'
 import { randomName } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
@@ -81,7 +82,10 @@ export class InboxPartitionQueue implements PartitionQueue {
       const nowMs = clock.monotonic()
       if (nowMs >= inbox.lease.untilMs) inbox.lease.check(nowMs)
       if (this.#ended !== null) throw this.#ended
-      const messages = this.#isSuspended ? [] : this.#take(messagesMax, bytesMax)
+      // A message must have the same time in every attempt, so none is read while civil time is provisional.
+      const settling = whenCivilSettled(clock)
+      void settling?.then(() => this.#wake?.())
+      const messages = this.#isSuspended || settling !== null ? [] : this.#take(messagesMax, bytesMax)
       if (messages.length > 0) return messages
       await new Promise<void>((resolve) => {
         this.#wake = resolve
@@ -123,7 +127,8 @@ export class InboxPartitionQueue implements PartitionQueue {
       this.#unread.shift()
       bytes += message.payload.length
       this.#unacknowledged.push(sequence)
-      messages.push({ id: this.#idPrefix + sequence, kind: standing ? 'event' : 'message', message })
+      const timeMs = civilOfTimestamp(this.#parts.clock, message.timestamp)
+      messages.push({ id: this.#idPrefix + sequence, kind: standing ? 'event' : 'message', timeMs, message })
     }
     return messages
   }

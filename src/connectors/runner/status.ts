@@ -1,4 +1,5 @@
-import { type Clock, toWallMs } from '../../base/clock.ts'
+import { civilNow } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
 import type { Connector, PartitionStatus } from '../contract.ts'
@@ -71,6 +72,6 @@ export class StatusRecorder {
   }
 
   #nowMs(): number {
-    return toWallMs(this.#clock, this.#clock.now())
+    return civilNow(this.#clock)
   }
 }

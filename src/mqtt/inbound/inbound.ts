@@ -8,7 +8,7 @@
  */
 
 import { isUtf8 } from 'node:buffer'
-import { wallClock } from '../../base/clock.ts'
+import { civilNow } from '../../base/civil-time.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { IdSet } from '../../base/id-set.ts'
 import type { Message, QoS } from '../../base/message.ts'
@@ -660,7 +660,7 @@ export class Inbound implements PublishHandler, PublishOrder {
     const { topic, properties } = publication
     const given = decodeForwarded(properties)
     const { user } = session.identity!
-    const timeMs = wallClock(this.#services.clock).now()
+    const timeMs = civilNow(this.#services.clock)
     const { userProperties: before = [] } = given
     const after = plugin.userProperties({ tenant, clientId, user, topic, timeMs, userProperties: before })
     if (after === null) return

@@ -1,3 +1,4 @@
+import { toCivil } from '../../base/civil-time.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
 import type {
@@ -255,7 +256,7 @@ export class OpenSessions {
       address: socket.remoteAddress,
       listener: socket.listener,
       protocol: driver.version,
-      connectedAtMs: clock.now() - (clock.monotonic() - driver.openedAtMs),
+      connectedAtMs: toCivil(clock, clock.now() - (clock.monotonic() - driver.openedAtMs)),
       subscriptions: driver.subscriptionHandler!.subscriptions.size,
       waitingMessages: outbound.queuedMessages,
       waitingBytes: outbound.queuedBytes + output.waitingBytes,

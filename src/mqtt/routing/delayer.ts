@@ -1,4 +1,5 @@
-import { type Clock, systemClock, wallClock } from '../../base/clock.ts'
+import { civilNow } from '../../base/civil-time.ts'
+import { type Clock, systemClock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Message } from '../../base/message.ts'
@@ -44,7 +45,7 @@ export class Delayer {
 
   parse(tenant: TenantId, topic: string): DelayedTopic | InvalidDelayedTopic {
     const { reservedTopics, clock = systemClock } = this.#parts
-    const parsed = parseDelayedTopic(topic, wallClock(clock).now())
+    const parsed = parseDelayedTopic(topic, civilNow(clock))
     if (parsed instanceof Error || !reservedTopics.has(tenant, parsed.topic)) return parsed
     return new InvalidDelayedTopic('the inner topic is reserved for the broker')
   }

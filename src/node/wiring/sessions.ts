@@ -23,6 +23,7 @@ import { clientSearchRoutes } from '../../api/v1/clients.ts'
 import { diagnosticRoutes } from '../../api/v1/diagnostics.ts'
 import { eventRoutes } from '../../api/v1/events.ts'
 import { clientRoutes, tenantsRoute } from '../../api/v1/sessions.ts'
+import { civilClock } from '../../base/civil-time.ts'
 import { systemRandom } from '../../base/clock.ts'
 import { MQTT_SERVICE, type MqttServiceClient, MqttServiceServer, serveLegacyMqtt } from '../../mqtt/index.ts'
 import { startDist, startInbox } from './data-services.ts'
@@ -39,7 +40,7 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const { control, names } = cluster
   const inbox = startInbox(parts)
 
-  const sessions = new SessionAdmin({ mqtt, names, inbox, clock })
+  const sessions = new SessionAdmin({ mqtt, names, inbox })
   const subscriptions = new SessionSubscriptions({ mqtt, inbox, clock })
   serveMqtt(parts, subscriptions)
   const explain = new Explain({
@@ -51,7 +52,7 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
     gossiped: () => ranges.storeReports.ranges().filter(({ descriptor }) => descriptor.service === 'inbox'),
   })
   const nodes = startDiagnostics(parts)
-  const traces = new Traces({ nodes, clock, random: systemRandom })
+  const traces = new Traces({ nodes, clock: civilClock(clock), random: systemRandom })
   const top = new TopClients(mqtt)
   const tenants = new TenantLister(mqtt, nodes)
   const store = parts.services.parts.inbox
@@ -64,7 +65,7 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
       new SubscriptionSearch(nodes, store),
       new SessionWills(store, clock),
     ),
-    ...eventRoutes(new EventHistory(nodes, clock)),
+    ...eventRoutes(new EventHistory(nodes)),
     ...diagnosticRoutes({ explain, traces, top, clock }),
   ]
 }
@@ -80,7 +81,7 @@ function startDiagnostics({ cluster, mqtt, services, plugins, clock }: NodeParts
   const { settings, events } = plugins
   const self = cluster.underlay.self.id
   const sessions = mqtt?.sessions ?? null
-  const traces = new LocalTraces({ sessions, events, clock })
+  const traces = new LocalTraces({ sessions, events, clock: civilClock(clock) })
   const recentEvents = new RecentEvents(events, clock)
   const storedByTenant = () => services.storedByTenant()
   cluster.services.serve(

@@ -50,7 +50,7 @@ export const DIAGNOSTICS_PROTO: ProtoService<DiagnosticsRpc> = {
 /** The definition of a trace. An event must match every filter field that is present. */
 export interface TraceDefinition {
   id: string
-  /** When the trace stops recording, in ISO 8601 on the cluster clock. */
+  /** When the trace stops recording, in ISO 8601. */
   until: string
   /** Selects the events of this client id. */
   client: string | null
@@ -67,7 +67,7 @@ export interface TraceEvent {
   /** The event type, such as client.connected. */
   type: string
   clientId: string
-  /** When the event occurred, as Unix time in ms on the cluster clock. */
+  /** When the event occurred, as Unix time in ms. */
   timeMs: number
   /** The MQTT reason code, or 0. */
   reasonCode: number

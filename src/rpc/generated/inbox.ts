@@ -62,7 +62,7 @@ export interface Session {
   protocol: number
   /** The Session Expiry Interval. 4294967295 means that the session never expires. */
   expirySeconds: number
-  /** When the session went offline, as Unix time in ms on the cluster clock. Absent while a client is connected. */
+  /** When the session went offline, as Unix time in ms. Absent while a client is connected. */
   disconnectedAtMs: number | null
   /** The number of subscriptions. */
   subscriptions: number

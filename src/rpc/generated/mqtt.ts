@@ -84,7 +84,7 @@ export interface Client {
   protocol: number
   /** Whether the session's subscriptions and queue outlive the connection. */
   persistent: boolean
-  /** When the client connected, as Unix time in ms on the cluster clock. */
+  /** When the client connected, as Unix time in ms. */
   connectedAtMs: number
   /** The keep-alive interval. 0 means none. */
   keepAliveSeconds: number

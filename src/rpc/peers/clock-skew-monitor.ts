@@ -29,6 +29,10 @@ export class ClockSkewMonitor implements PeerClocks {
     this.#cluster?.sync.stop()
   }
 
+  wallOffsetOf(node: NodeId): number | null {
+    return this.#cluster?.sync.wallOffsetOf(node) ?? null
+  }
+
   propagate(): Promise<void> | null {
     return this.#cluster?.sync.propagate() ?? null
   }
@@ -41,7 +45,7 @@ export class ClockSkewMonitor implements PeerClocks {
   /** Forgets the clock skew recorded for a node that was removed from the cluster. */
   forget(host: NodeId): void {
     this.skewed.delete(host)
-    this.#cluster?.sync.nodes.delete(host)
+    this.#cluster?.sync.forget(host)
     if (this.apart.delete(host)) this.#notify()
   }
 
@@ -61,7 +65,7 @@ export class ClockSkewMonitor implements PeerClocks {
     if (this.#cluster === null) return
     const { clock, sync } = this.#cluster
     if (time === undefined) {
-      sync.nodes.delete(host)
+      sync.forget(host)
       this.skewed.delete(host)
       if (wallMs > 0) clock.observeWall(wallMs)
     } else {
@@ -97,5 +101,5 @@ export function describeRefusedClock(node: string, aheadMs: number): string {
 /** Returns the log and health check message for a connected node whose wall clock differs from this node's. */
 export function describeClockSkew(node: string, aheadMs: number): string {
   const difference = `${Math.round(Math.abs(aheadMs) / 1_000)} s ${aheadMs < 0 ? 'behind' : 'ahead of'}`
-  return `The wall clock of node "${node}" is ${difference} this node's: token checks, certificate checks and displayed times differ between them. Check NTP on both`
+  return `The wall clock of node "${node}" is ${difference} this node's: JWT checks, certificate checks and log times differ between them. Check NTP on both`
 }

@@ -1,5 +1,5 @@
 import { atNextPeriod } from '../../base/aligned-timer.ts'
-import type { ClockSample, ClusterClock } from '../../base/cluster-clock.ts'
+import { type ClockSample, type ClusterClock, TOLERANCE_MS, WALL_MS_MAX } from '../../base/cluster-clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL } from '../channels.ts'
 import type { Codec, Peers, RequestChannel } from '../contract.ts'
@@ -12,6 +12,8 @@ export interface ClockReport extends ClockSample {
    */
   timestamp: number
   wallMs: number
+  /** Present after a reboot, until the timeline accounts for it. See `CivilState.outageMs`. */
+  outageMs?: number
 }
 
 const REPORT_BYTES = 32
@@ -23,14 +25,15 @@ const REPORT_BYTES = 32
  * - a hybrid logical timestamp
  * - the wall clock time
  *
- * Decoding ignores trailing bytes.
+ * After a reboot, a fifth value follows: the cluster time of the outage. Every release ignores trailing bytes.
  */
 export const clockReportCodec: Codec<ClockReport> = {
-  bytes: () => REPORT_BYTES,
-  write(target, offset, { rank, timeMs, timestamp, wallMs }) {
+  bytes: ({ outageMs }) => REPORT_BYTES + (outageMs === undefined ? 0 : 8),
+  write(target, offset, { rank, timeMs, timestamp, wallMs, outageMs }) {
     for (const [index, value] of [rank, timeMs, timestamp, wallMs].entries()) {
       target.writeDoubleBE(value, offset + index * 8)
     }
+    if (outageMs !== undefined) target.writeDoubleBE(outageMs, offset + REPORT_BYTES)
   },
   read(source) {
     const field = (index: number): number => {
@@ -39,7 +42,9 @@ export const clockReportCodec: Codec<ClockReport> = {
         throw new RangeError(`Field ${index} of another node's clock synchronization message is not an integer`)
       return value
     }
-    return { rank: field(0), timeMs: field(1), timestamp: field(2), wallMs: field(3) }
+    const report: ClockReport = { rank: field(0), timeMs: field(1), timestamp: field(2), wallMs: field(3) }
+    if (source.length >= REPORT_BYTES + 8) report.outageMs = field(4)
+    return report
   },
 }
 
@@ -66,6 +71,8 @@ const SYNC_MS = 1_000
  * own clocks have passed the timestamp anyway.
  */
 const ROUND_MS_MAX = 100
+/** How long a reading of another node's wall clock is used. */
+const READING_MS_MAX = 5_000
 
 /**
  * Corrects drift between the nodes' copies of the shared cluster clock, which are first aligned when two nodes connect.
@@ -74,6 +81,7 @@ const ROUND_MS_MAX = 100
 export class ClockSync {
   /** The nodes that support clock synchronization, as shown by their handshake. Earlier releases do not. */
   readonly nodes = new Set<NodeId>()
+  readonly #readings = new Map<NodeId, { offsetMs: number; rank: number; atMs: number }>()
   readonly #peers: Peers
   readonly #clock: ClusterClock
   readonly #wallCompared: (host: NodeId, aheadMs: number) => void
@@ -115,6 +123,18 @@ export class ClockSync {
     return this.#next.done
   }
 
+  /** Returns how far a node's wall clock is ahead of cluster time, or null if there is no recent reading. */
+  wallOffsetOf(node: NodeId): number | null {
+    const reading = this.#readings.get(node)
+    const isRecent = reading?.rank === this.#clock.rank && this.#clock.monotonic() - reading.atMs < READING_MS_MAX
+    return isRecent ? reading.offsetMs : null
+  }
+
+  forget(node: NodeId): void {
+    this.nodes.delete(node)
+    this.#readings.delete(node)
+  }
+
   stop(): void {
     this.#unwatch()
     this.#cancelTimer()
@@ -154,6 +174,7 @@ export class ClockSync {
         // the clocks again.
         if (response !== null) {
           this.#observe(response)
+          this.#noteReading(node, response)
           const roundTripMs = this.#clock.monotonic() - sentMs
           this.#wallCompared(node, compareClocks(response.wallMs, this.#clock.system.now(), roundTripMs).aheadMs)
         }
@@ -164,11 +185,27 @@ export class ClockSync {
 
   #report(): ClockReport {
     const { rank, timeMs } = this.#clock.sample()
-    return { rank, timeMs, timestamp: this.#clock.hlc.next(timeMs), wallMs: this.#clock.system.now() }
+    const report: ClockReport = {
+      rank,
+      timeMs,
+      timestamp: this.#clock.hlc.next(timeMs),
+      wallMs: this.#clock.system.now(),
+    }
+    if (this.#clock.civil.outageMs > 0) report.outageMs = this.#clock.civil.outageMs
+    return report
+  }
+
+  /** Both times of a report are read together, so their difference contains no network delay. */
+  #noteReading(node: NodeId, { rank, timeMs, wallMs }: ClockReport): void {
+    if (Math.abs(timeMs - this.#clock.now()) > TOLERANCE_MS) return
+    this.#readings.set(node, { offsetMs: Math.min(wallMs, WALL_MS_MAX) - timeMs, rank, atMs: this.#clock.monotonic() })
   }
 
   #observe(report: ClockReport): void {
     this.#clock.observe(report)
+    // The outage began when the last machine stopped.
+    const { civil } = this.#clock
+    if (civil.outageMs > 0) civil.outageMs = Math.max(civil.outageMs, report.outageMs ?? 0)
     // Advance the hybrid logical clock to the peer's timestamp only if both nodes already follow the same time source,
     // as shown by an equal `rank`.
     if (report.rank === this.#clock.rank) this.#clock.hlc.observe(report.timestamp)

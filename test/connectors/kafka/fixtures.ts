@@ -1,3 +1,4 @@
+import { asCivil } from '../../../src/base/civil-time.ts'
 import { lastTimestamp } from '../../../src/base/hlc.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
 import type { Connector, OutboundMessage } from '../../../src/connectors/contract.ts'
@@ -23,5 +24,5 @@ export function outbound(topic: string, payload: string | Buffer, changes: Parti
     publisher: 'device-1',
     ...changes,
   }
-  return { id: 'entry-1', kind: 'message', message }
+  return { id: 'entry-1', kind: 'message', timeMs: asCivil(ACCEPTED_MS), message }
 }

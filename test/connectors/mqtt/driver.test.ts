@@ -1,9 +1,11 @@
 /** Tests the bridge's driver against a scripted broker, for the responses that real brokers do not give on demand. */
+
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { createServer as createTlsServer } from 'node:tls'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { asCivil } from '../../../src/base/civil-time.ts'
 import { seededRandom, systemClock } from '../../../src/base/clock.ts'
 import { lastTimestamp } from '../../../src/base/hlc.ts'
 import { DEFAULT_TENANT } from '../../../src/base/ids.ts'
@@ -150,7 +152,7 @@ function outbound(topic: string, more: Partial<Message> = {}): OutboundMessage {
     publisher: 'p',
     ...more,
   } as const
-  return { id: topic, kind: 'message', message }
+  return { id: topic, kind: 'message', timeMs: asCivil(0), message }
 }
 
 function inbound(packetId: number, topic: string, more: Partial<Publish> = {}): Publish {

@@ -1,4 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
+import { civilOfTimestamp } from '../../../src/base/civil-time.ts'
+import { systemClock } from '../../../src/base/clock.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
 import type {
@@ -42,7 +44,10 @@ export class FakeQueues implements Pick<ConnectorQueues, 'open' | 'publish'> {
   #wake = (): void => {}
 
   add(...messages: Message[]): void {
-    for (const message of messages) this.messages.push({ id: `${this.messages.length + 1}`, kind: 'message', message })
+    for (const message of messages) {
+      const timeMs = civilOfTimestamp(systemClock, message.timestamp)
+      this.messages.push({ id: `${this.messages.length + 1}`, kind: 'message', timeMs, message })
+    }
     this.#wake()
   }
 

@@ -1,3 +1,4 @@
+import { civilNow } from '../../../base/civil-time.ts'
 import type { Clock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { NO_EXPIRY } from '../../../base/message.ts'
@@ -50,7 +51,7 @@ export async function restoreBatch(
   const ofType = <Type extends BackupRecord['type']>(type: Type) =>
     records.filter((record): record is Extract<BackupRecord, { type: Type }> => record.type === type)
   const report = new RestoreReport()
-  if (records.length === 0) report.hasOnlyFirstUser = await hasOnlyFirstUser(parts, parts.clock.now())
+  if (records.length === 0) report.hasOnlyFirstUser = await hasOnlyFirstUser(parts, civilNow(parts.clock))
   await restoreSettings(parts, ofType('setting'), options, report)
   await restoreRows(parts, ofType('row'), options, report)
   await keepPrefixesOrdinary(parts, records, options, report)

@@ -1,0 +1,243 @@
+/**
+ * Keeps this node's timeline, which maps cluster time to civil time, equal to that of the other nodes.
+ *
+ * The leader of the meta range compares the machines' wall clocks with the timeline, and records each change in the
+ * cluster metadata, from which the others take it. A node decides for itself while it is the only member, or while the
+ * feature gate is closed.
+ */
+import { atNextPeriod } from '../base/aligned-timer.ts'
+import { asBuffer } from '../base/binary.ts'
+import { CIVIL_TIME_GATE, civilNow } from '../base/civil-time.ts'
+import { type ClusterClock, WALL_MS_MAX } from '../base/cluster-clock.ts'
+import type { NodeId } from '../base/ids.ts'
+import type { Logger } from '../base/logging.ts'
+import { constantTimeline, offsetOf, type Timeline, timelineFromJson, timelineToJson } from '../base/timeline.ts'
+import { agreedOffset, CIVIL_TOLERANCE_MS, DRIFT_MS_MAX, steer, type WallReading } from '../base/timeline-steering.ts'
+import type { MetaRanges } from '../kv/controller/bootstrap.ts'
+import type { MetaObserver, Setting } from '../kv/meta/index.ts'
+
+const RECORD = { section: 'clock', name: 'timeline' } as const
+/** One range stores all of the cluster metadata, so any key addresses it. */
+const ANY_KEY = new Uint8Array(1)
+const CHECK_MS = 1_000
+const UNSETTLED_CHECK_MS = 100
+/** A recorded change begins this far in the future, so that every node has it before it affects an event. */
+const NOTICE_MS = 1_000
+/** How long a decision waits for the wall clocks of all machines, and for that of any other machine. */
+const ALL_CLOCKS_MS_MAX = 2_000
+const ANY_CLOCK_MS_MAX = 10_000
+
+export interface TimelineRecord {
+  /** The rank of the cluster's clock at the last decision. Another rank means that an outage is not yet accounted for. */
+  rank: number
+  timeline: Timeline
+}
+
+export function encodeTimelineRecord({ rank, timeline }: TimelineRecord): Buffer {
+  return Buffer.from(JSON.stringify({ rank, timeline: timelineToJson(timeline) }))
+}
+
+/** Returns null if the record is malformed. The leader then replaces it. */
+export function decodeTimelineRecord(value: Uint8Array): TimelineRecord | null {
+  try {
+    const json = JSON.parse(asBuffer(value).toString()) as { rank: number; timeline: unknown }
+    const timeline = timelineFromJson(json.timeline)
+    return timeline !== null && Number.isSafeInteger(json.rank) ? { rank: json.rank, timeline } : null
+  } catch {
+    return null
+  }
+}
+
+export interface TimelineKeeperParts {
+  self: NodeId
+  clock: ClusterClock
+  meta: Pick<MetaRanges, 'mutate'>
+  local: Pick<MetaObserver, 'state' | 'follow'>
+  leadsMeta(): boolean
+  /** Returns how far each other machine's wall clock is ahead of cluster time, or null where that is unknown. */
+  wallOffsets(): (number | null)[]
+  log: Logger
+}
+
+export class TimelineKeeper {
+  readonly #parts: TimelineKeeperParts
+  readonly #unwatch: (() => void)[]
+  /** The timeline without the provisional step of an outage. Null until the node has one. */
+  #agreed: Timeline | null
+  #provisional: { agreed: Timeline; outageMs: number; timeline: Timeline } | null = null
+  #stored: { setting: Setting | null; record: TimelineRecord | null } = { setting: null, record: null }
+  /** The monotonic times at which all other wall clocks, and any of them, were last known. */
+  #heard = { rank: -1, allMs: 0, anyMs: 0 }
+  #behindSinceMs: number | null = null
+  #hasWarned = false
+  #isWriting = false
+  #settle: () => void = () => {}
+  #cancelTimer: () => void = () => {}
+  #isStopped = false
+
+  constructor(parts: TimelineKeeperParts) {
+    const { clock, local } = parts
+    this.#parts = parts
+    this.#agreed = clock.civil.timeline
+    this.#unwatch = [
+      clock.watch(() => this.#check()),
+      local.follow((change) => {
+        if (change.type === 'gate' || (change.type === 'setting' && change.setting.section === RECORD.section)) {
+          this.#check()
+        }
+      }),
+    ]
+    this.#check()
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#cancelTimer()
+    for (const unwatch of this.#unwatch) unwatch()
+    this.#setSettled(true)
+  }
+
+  #check(): void {
+    if (this.#isStopped) return
+    const { clock, local, self } = this.#parts
+    const { civil } = clock
+    const { members } = local.state
+    const isOpen = local.state.isOpen(CIVIL_TIME_GATE)
+    const isAlone = members.size === 1 && members.has(self)
+    const isLocal = isAlone || !isOpen
+    const record = this.#readRecord()
+    const isCurrent = record?.rank === clock.rank
+    if (!civil.isKnown) this.#agreed = null
+    if (record !== null && (!isAlone || this.#agreed === null)) this.#agree(record.timeline)
+    if (!isLocal && isCurrent) civil.outageMs = 0
+
+    const isLeader = isOpen && this.#parts.leadsMeta()
+    const isEstablished = clock.rank > 0 && (isAlone || clock.rank % 2 === 0)
+    const offsetsMs = isEstablished ? this.#readClocks() : null
+    if (offsetsMs === null || !(isLocal || isLeader)) this.#behindSinceMs = null
+    else {
+      const timeline = this.#decide(offsetsMs, isLocal ? 1 : NOTICE_MS)
+      if (isLocal) {
+        this.#agree(timeline)
+        civil.outageMs = 0
+      }
+      if (isLeader && !(isCurrent && isSame(timeline, record.timeline))) void this.#write(timeline)
+    }
+
+    if (this.#agreed !== null) clock.setTimeline(this.#withOutage(this.#agreed))
+    this.#setSettled(isLocal || isCurrent)
+    this.#cancelTimer()
+    this.#cancelTimer = atNextPeriod(clock, civil.settling === null ? CHECK_MS : UNSETTLED_CHECK_MS, () =>
+      this.#check(),
+    )
+  }
+
+  #readRecord(): TimelineRecord | null {
+    const setting = this.#parts.local.state.setting(RECORD.section, RECORD.name)
+    if (setting !== this.#stored.setting)
+      this.#stored = { setting, record: setting && decodeTimelineRecord(setting.value) }
+    return this.#stored.record
+  }
+
+  /** Returns the offsets of the machines' wall clocks from cluster time, or null while too few are known. */
+  #readClocks(): number[] | null {
+    const { clock, wallOffsets } = this.#parts
+    const nowMs = clock.monotonic()
+    const others = wallOffsets()
+    const known = others.filter((offsetMs) => offsetMs !== null)
+    if (this.#heard.rank !== clock.rank) this.#heard = { rank: clock.rank, allMs: nowMs, anyMs: nowMs }
+    const heard = this.#heard
+    if (known.length > 0) heard.anyMs = nowMs
+    if (known.length === others.length) heard.allMs = nowMs
+    else if (nowMs < (known.length > 0 ? heard.allMs + ALL_CLOCKS_MS_MAX : heard.anyMs + ANY_CLOCK_MS_MAX)) return null
+    return [this.#ownOffset(), ...known]
+  }
+
+  /** Reads the wall clock first, so that a pause between the two readings cannot cause a step. */
+  #ownOffset(): number {
+    const { clock } = this.#parts
+    const wallMs = Math.floor(clock.system.now())
+    clock.countSuspend()
+    return Math.min(wallMs, WALL_MS_MAX) - clock.now()
+  }
+
+  #decide(offsetsMs: number[], noticeMs: number): Timeline {
+    const { clock, log } = this.#parts
+    if (this.#agreed === null) {
+      const offsetMs = agreedOffset(offsetsMs, 0)
+      return constantTimeline(Math.abs(offsetMs) <= CIVIL_TOLERANCE_MS ? 0 : offsetMs)
+    }
+    const offsetMs = agreedOffset(offsetsMs, offsetOf(this.#agreed.at(-1)!))
+    const behindMs = civilNow(clock) - clock.now() - offsetMs
+    this.#behindSinceMs = behindMs > CIVIL_TOLERANCE_MS ? (this.#behindSinceMs ?? clock.monotonic()) : null
+    const timeline = steer(this.#agreed, this.#reading(offsetMs, noticeMs))
+    const isIgnored = behindMs > DRIFT_MS_MAX && timeline === this.#agreed
+    if (isIgnored && !this.#hasWarned) {
+      const message = 'Wall clock is behind the times already reported: ignoring it to keep events in order. Check NTP'
+      log.warn({ behindMs }, message)
+    }
+    this.#hasWarned = isIgnored
+    return timeline
+  }
+
+  #reading(offsetMs: number, noticeMs: number): WallReading {
+    const { clock, local } = this.#parts
+    const { outageMs } = clock.civil
+    return {
+      offsetMs,
+      fromMs: outageMs > 0 ? Math.min(outageMs, clock.now()) : clock.now() + noticeMs,
+      isOutage: outageMs > 0,
+      behindForMs: clock.monotonic() - (this.#behindSinceMs ?? clock.monotonic()),
+      foundedMs: local.state.cluster?.foundedMs ?? 0,
+      rank: clock.rank % 2 === 0 ? clock.rank : clock.rank + 3,
+    }
+  }
+
+  /** Until the cluster has accounted for an outage, this node's own wall clock gives the best estimate of its length. */
+  #withOutage(agreed: Timeline): Timeline {
+    const { outageMs } = this.#parts.clock.civil
+    if (outageMs === 0) return agreed
+    if (this.#provisional?.agreed !== agreed || this.#provisional.outageMs !== outageMs) {
+      this.#provisional = { agreed, outageMs, timeline: steer(agreed, this.#reading(this.#ownOffset(), 0)) }
+    }
+    return this.#provisional.timeline
+  }
+
+  #agree(timeline: Timeline): void {
+    const byMs = this.#agreed === null ? 0 : offsetOf(timeline.at(-1)!) - offsetOf(this.#agreed.at(-1)!)
+    if (byMs !== 0) this.#parts.log.info({ byMs }, 'Civil time adjusted to the wall clocks')
+    this.#agreed = timeline
+  }
+
+  async #write(timeline: Timeline): Promise<void> {
+    if (this.#isWriting) return
+    const { clock, meta, log } = this.#parts
+    const value = encodeTimelineRecord({ rank: clock.rank, timeline })
+    const change = { value, expected: this.#stored.setting?.version ?? 0, ...RECORD }
+    this.#isWriting = true
+    try {
+      await meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
+    } catch (error) {
+      log.debug({ err: error }, 'Cannot record the timeline of civil time: retrying at the next check')
+    }
+    this.#isWriting = false
+  }
+
+  #setSettled(isSettled: boolean): void {
+    const { civil } = this.#parts.clock
+    if (isSettled) {
+      civil.settling = null
+      this.#settle()
+    } else {
+      civil.settling ??= new Promise((resolve) => {
+        this.#settle = resolve
+      })
+    }
+  }
+}
+
+function isSame(a: Timeline, b: Timeline): boolean {
+  const isEqual = ({ fromMs, civilMs, rate }: Timeline[number], at: number) =>
+    fromMs === b[at]!.fromMs && civilMs === b[at]!.civilMs && rate === b[at]!.rate
+  return a === b || (a.length === b.length && a.every(isEqual))
+}
