@@ -1,5 +1,6 @@
 import { type ClockState, TOLERANCE_MS } from './cluster-clock.ts'
 import { constantTimeline, FULL_RATE, offsetOf, type Timeline } from './timeline.ts'
+import { REBOOT_SKIP_MS } from './timeline-steering.ts'
 
 /** The clocks of a machine at one moment. */
 export interface MachineTime {
@@ -17,7 +18,7 @@ export interface MachineTime {
 export interface ClockCheckpoint extends ClockState, MachineTime {}
 
 /** Interval at which a running node saves the cluster time (the clock shared by all nodes) to disk. */
-export const CHECKPOINT_MS = 10_000
+export const CHECKPOINT_MS = REBOOT_SKIP_MS
 /** Maximum number of earlier boots whose wall clock offset is saved. */
 const OFFSETS_MAX = 32
 /** A saved offset that exceeds the latest one by more than this came from a wall clock that was ahead. */

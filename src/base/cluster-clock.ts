@@ -1,6 +1,7 @@
 import type { Clock } from './clock.ts'
 import { HybridClock } from './hlc.ts'
 import { civilMsAt, clusterMsAt, constantTimeline, type Timeline } from './timeline.ts'
+import { steer } from './timeline-steering.ts'
 
 /**
  * One node's reading of cluster time (the clock that all nodes share), in the form that nodes exchange to synchronize
@@ -38,9 +39,10 @@ export interface ClockState extends ClockSample {
 
 /** A node's view of civil time. `TimelineKeeper` maintains it. */
 export interface CivilState {
+  /** The timeline that the cluster has agreed on, or null if the node has neither saved nor received one. */
+  agreed: Timeline | null
+  /** The timeline in use: the agreed one, with a provisional step if an outage is not yet accounted for. */
   timeline: Timeline
-  /** False while `timeline` is only the default, because the node has neither saved nor received one. */
-  isKnown: boolean
   /**
    * After a reboot, the cluster time that separates the events before the outage from those after it. It is 0 once the
    * timeline accounts for the outage.
@@ -97,15 +99,10 @@ export class ClusterClock implements Clock {
     this.system = system
     this.#rank = state?.rank ?? 0
     this.#offsets = state?.offsets ?? []
-    const { timeline, outageMs = 0 } = state ?? {}
-    this.civil = {
-      timeline: timeline ?? constantTimeline(0),
-      isKnown: timeline !== undefined,
-      outageMs,
-      settling: null,
-    }
+    this.civil = { agreed: null, timeline: constantTimeline(0), outageMs: state?.outageMs ?? 0, settling: null }
     this.#baseMs = (state?.timeMs ?? 0) - system.monotonic()
     this.#suspendedMs = this.suspendedMs()
+    if (state?.timeline !== undefined) this.setTimeline(state.timeline)
   }
 
   readonly now = (): number => {
@@ -129,16 +126,29 @@ export class ClusterClock implements Clock {
 
   state(): ClockState {
     this.countSuspend()
-    const { timeline, isKnown, outageMs } = this.civil
-    const state = { rank: this.#rank, timeMs: this.now(), offsets: this.#offsets }
-    return { outageMs, timeline: isKnown ? timeline : undefined, ...state }
+    const { agreed, outageMs } = this.civil
+    return { rank: this.#rank, timeMs: this.now(), offsets: this.#offsets, timeline: agreed ?? undefined, outageMs }
   }
 
-  setTimeline(timeline: Timeline): void {
-    if (this.civil.isKnown && timeline === this.civil.timeline) return
-    this.civil.timeline = timeline
-    this.civil.isKnown = true
-    for (const listener of this.#timelineListeners) listener()
+  /** Returns how far this machine's wall clock is ahead of cluster time. */
+  wallOffsetMs(): number {
+    // Read the wall clock first, so that a pause between the two readings cannot look like an outage.
+    const wallMs = Math.min(Math.floor(this.system.now()), WALL_MS_MAX)
+    this.countSuspend()
+    return wallMs - this.now()
+  }
+
+  /** Sets the agreed timeline. While an outage is not accounted for, this machine's wall clock estimates its length. */
+  setTimeline(agreed: Timeline): void {
+    const { civil } = this
+    const isNew = agreed !== civil.agreed
+    civil.agreed = civil.timeline = agreed
+    if (civil.outageMs > 0) {
+      const fromMs = Math.min(civil.outageMs, this.now())
+      const reading = { offsetMs: this.wallOffsetMs(), fromMs, isOutage: true, behindForMs: 0, foundedMs: 0 }
+      civil.timeline = steer(agreed, { rank: -1, ...reading })
+    }
+    if (isNew) for (const listener of this.#timelineListeners) listener()
   }
 
   /** Calls `listener` when the timeline changes. Returns a function that unsubscribes. */
@@ -222,7 +232,7 @@ export class ClusterClock implements Clock {
   reset(): void {
     this.#floorMs = 1
     this.#offsets = []
-    Object.assign(this.civil, { timeline: constantTimeline(0), isKnown: false, outageMs: 0 })
+    Object.assign(this.civil, { agreed: null, timeline: constantTimeline(0), outageMs: 0 })
     this.#set(0, this.now())
   }
 

@@ -5,7 +5,6 @@
  * corrected date, and are followed immediately. Wall clocks that are behind are probably wrong, and following them would
  * reverse the order of events.
  */
-import { CHECKPOINT_MS } from './clock-checkpoint.ts'
 import {
   civilMsAt,
   constantTimeline,
@@ -17,6 +16,8 @@ import {
   type Timeline,
 } from './timeline.ts'
 
+/** A reboot advances cluster time by at least this, however short it was. */
+export const REBOOT_SKIP_MS = 10_000
 /** Civil time may differ from the wall clocks by this much before the timeline changes. */
 export const CIVIL_TOLERANCE_MS = 500
 /** A wall clock that is further behind civil time than this has a wrong date, and has not merely drifted. */
@@ -67,7 +68,7 @@ export function steer(timeline: Timeline, reading: WallReading): Timeline {
     return extend(timeline, { fromMs, civilMs: Math.max(civilMs, fromMs + offsetMs), rate: FULL_RATE, rank })
   }
   if (leadMs <= CIVIL_TOLERANCE_MS) return timeline
-  if (reading.isOutage && leadMs <= CHECKPOINT_MS && timeline.at(-1)!.fromMs <= fromMs - leadMs) {
+  if (reading.isOutage && leadMs <= REBOOT_SKIP_MS && timeline.at(-1)!.fromMs <= fromMs - leadMs) {
     // The reboot took less time than cluster time skipped, so the end of the skipped span has no events.
     const stopped = { fromMs: fromMs - leadMs, civilMs: civilMs - leadMs, rate: 0, rank }
     return extend(timeline, stopped, { ...stopped, fromMs, rate: FULL_RATE })

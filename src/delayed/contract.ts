@@ -15,9 +15,9 @@ export interface DelayedSender {
 /** A message that waits for its due time. */
 export interface DelayedMessage {
   tenant: TenantId
-  /** 36 hexadecimal digits. Ids sort in delivery order, and a restore keeps them. */
+  /** 36 hexadecimal digits. A restore keeps them, unless it must move the due time to another cluster's clock. */
   id: string
-  /** In cluster time. It is part of the id. */
+  /** The due time as the id has it. `civilDueTime` converts it. */
   dueMs: number
   /** The message with its inner topic. `timestamp` is the time of the publish, and `publisher` the client id. */
   message: Message

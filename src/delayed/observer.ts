@@ -8,8 +8,8 @@ import { decodeHead, PART, parseKey, partKey, tenantEnd, tenantStart } from './s
 export class DelayedObserver implements RangeObserver<TenantUpdate> {
   /** The tenants of each range, by range id. */
   readonly ranges = new Map<string, Map<TenantId, TenantUpdate>>()
-  /** Called with a tenant's next due time whenever that may have changed. */
-  onDue: (dueMs: number) => void = () => {}
+  /** Called with a tenant's state whenever its next due time may have changed. */
+  onDue: (update: TenantUpdate) => void = () => {}
 
   opened(range: RangeDescriptor, reader: Reader): void {
     this.ranges.set(range.id, new Map())
@@ -43,6 +43,6 @@ export class DelayedObserver implements RangeObserver<TenantUpdate> {
     const tenants = this.ranges.get(range.id)
     if (update.dueMs === null) return void tenants?.delete(update.tenant)
     tenants?.set(update.tenant, update)
-    this.onDue(update.dueMs)
+    this.onDue(update)
   }
 }

@@ -5,6 +5,7 @@ import type { Logger } from '../base/logging.ts'
 import type { QueueingDelay } from '../base/queueing-delay.ts'
 import { TaskTracker } from '../base/task-tracker.ts'
 import { BatchPublisher, type DelayedOutlet } from './batch-publisher.ts'
+import { claimTime, nextDueMs } from './due-time.ts'
 import type { DelayedObserver } from './observer.ts'
 import { type DelayedRanges, mutate, read } from './ranges.ts'
 import { toMessage } from './store-client.ts'
@@ -73,7 +74,7 @@ export class DelayedScheduler {
 
   constructor(parts: SchedulerParts) {
     this.#parts = parts
-    parts.observer.onDue = (dueMs) => this.#wakeIn(dueMs - parts.clock.now())
+    parts.observer.onDue = (update) => this.#wakeIn(nextDueMs(update, claimTime(parts.clock)) - parts.clock.now())
     if ([...parts.observer.ranges.values()].some(({ size }) => size > 0)) this.#wakeIn(0)
   }
 
@@ -115,6 +116,7 @@ export class DelayedScheduler {
   /** Keeps a lane for each tenant that has due messages in a range that this node leads, and sets the next timer. */
   #updateLanes(): void {
     const { observer, clock } = this.#parts
+    const civil = claimTime(clock)
     const nowMs = clock.now()
     const led = this.#parts.led()
     const lanes = new Map<TenantId, Lane>()
@@ -122,8 +124,9 @@ export class DelayedScheduler {
     for (const [range, tenants] of observer.ranges) {
       if (tenants.size > 0) nextMs = Math.min(nextMs, nowMs + POLL_MS)
       if (led?.has(range) === false) continue
-      for (const { tenant, dueMs } of tenants.values()) {
-        if (dueMs! > nowMs) nextMs = Math.min(nextMs, dueMs!)
+      for (const [tenant, update] of tenants) {
+        const dueMs = nextDueMs(update, civil)
+        if (dueMs > nowMs) nextMs = Math.min(nextMs, dueMs)
         else lanes.set(tenant, this.#lanes.get(tenant) ?? this.#newLane(tenant))
       }
     }
@@ -151,12 +154,15 @@ export class DelayedScheduler {
   }
 
   async #publishBatch(tenant: TenantId, lane: Lane): Promise<void> {
-    const { ranges, outlet, clock } = this.#parts
+    const { ranges, observer, outlet, clock } = this.#parts
     if (lane.batch === null) {
       // A claimed message cannot be cancelled, so none is claimed while it could not be routed.
       await outlet.whenReady(tenant)
+      // An older release cannot read a claim with a time, and has no message that needs one.
+      const hasCivil = [...observer.ranges.values()].some((tenants) => tenants.get(tenant)?.civilDueMs !== undefined)
+      const now = hasCivil ? claimTime(clock) : undefined
       const messagesMax = Math.min(this.#batchSize, lane.batchMax)
-      const claim = { type: 'claim', tenant, messagesMax, bytesMax: BATCH_BYTES_MAX } as const
+      const claim = { type: 'claim', tenant, messagesMax, bytesMax: BATCH_BYTES_MAX, now } as const
       const { outcome, firstNumber } = await mutate(ranges, claim)
       if (outcome === 'none-due') return
       lane.batch = new BatchPublisher(firstNumber, outlet, clock)

@@ -1,16 +1,15 @@
-import type { Clock } from '../base/clock.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { ReservedTopics } from '../events/index.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import type { DelayedOutlet, DropReason } from './batch-publisher.ts'
+import { claimTime, nextDueMs } from './due-time.ts'
 import { DelayedObserver } from './observer.ts'
 import type { DelayedRanges } from './ranges.ts'
 import { DelayedScheduler, type SchedulerParts } from './scheduler.ts'
 import { commandBytes } from './store/codec.ts'
 import { type DelayedCoprocessor, delayedCoprocessor } from './store/coprocessor.ts'
-import { DelayedStoreClient } from './store-client.ts'
+import { type DelayedClientParts, DelayedStoreClient } from './store-client.ts'
 
-export interface DelayedOptions extends Pick<SchedulerParts, 'led' | 'delay' | 'log'> {
+export interface DelayedOptions extends DelayedClientParts, Pick<SchedulerParts, 'led' | 'delay' | 'log'> {
   serve(
     coprocessor: DelayedCoprocessor,
     observer: DelayedObserver,
@@ -18,8 +17,6 @@ export interface DelayedOptions extends Pick<SchedulerParts, 'led' | 'delay' | '
   ): DelayedRanges
   /** Returns the key space, or undefined if `serve` creates its range immediately. Called after `serve`. */
   space(): KeySpace | undefined
-  reservedTopics: Pick<ReservedTopics, 'has'>
-  clock: Clock
 }
 
 /** The `delayed` service of one node: its replicas, its client, and the scheduler for the ranges that it leads. */
@@ -55,14 +52,15 @@ export class DelayedService implements MetricSource {
 
   collect(sink: MetricSink): void {
     const led = this.#options.led()
+    const civil = claimTime(this.#options.clock)
     const nowMs = this.#options.clock.now()
     const total = { messages: 0, bytes: 0, overdueMs: 0 }
     for (const [range, tenants] of this.#observer.ranges) {
       if (led?.has(range) === false) continue
-      for (const { messages, bytes, dueMs } of tenants.values()) {
-        total.messages += messages
-        total.bytes += bytes
-        total.overdueMs = Math.max(total.overdueMs, nowMs - dueMs!)
+      for (const update of tenants.values()) {
+        total.messages += update.messages
+        total.bytes += update.bytes
+        total.overdueMs = Math.max(total.overdueMs, nowMs - nextDueMs(update, civil))
       }
     }
     const { stored, cancelled } = this.client.counts

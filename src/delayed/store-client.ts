@@ -1,4 +1,5 @@
-import { type Clock, wallClock } from '../base/clock.ts'
+import { CIVIL_TIME_GATE, toCivil } from '../base/civil-time.ts'
+import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
 import { isPresenceTopic } from '../base/presence.ts'
@@ -14,6 +15,7 @@ import type {
   DelayedScan,
   DelayedUsage,
 } from './contract.ts'
+import { storedDueMs } from './due-time.ts'
 import { type DelayedRanges, mutate, read } from './ranges.ts'
 import type { AddCommand } from './store/codec.ts'
 import { type DelayedQueryResult, type Row, SCAN_ROWS_MAX } from './store/queries.ts'
@@ -28,12 +30,15 @@ import {
 } from './store/schema.ts'
 import { type DelayedTopic, isDelayedTopic } from './topic.ts'
 
-/** The offset between cluster time and the wall clock is measured again only if it has changed by more than this. */
-const OFFSET_TOLERANCE_MS = 10
-
 export interface DelayedAdd extends MessageRecord, Pick<DelayedTopic, 'delayMs' | 'atMs'> {
   limits: { delayedMessagesMax: number; delayedBytesMax: number }
   dedup: AddCommand['dedup']
+}
+
+export interface DelayedClientParts {
+  clock: Clock
+  reservedTopics: Pick<ReservedTopics, 'has'>
+  isOpen(gate: string): boolean
 }
 
 /** Validates requests, and sends them to the range of their tenant. The first write creates the key space. */
@@ -43,20 +48,21 @@ export class DelayedStoreClient implements Delayed {
   readonly #ranges: DelayedRanges
   readonly #space: KeySpace | undefined
   readonly #clock: Clock
+  readonly #isOpen: (gate: string) => boolean
   readonly #reserved: Pick<ReservedTopics, 'has'>
   #creation: Promise<void> | null = null
   #awaitingCreation = 0
-  #offsetMs = 0
 
   constructor(
     ranges: DelayedRanges,
     space: KeySpace | undefined,
-    { clock, reservedTopics }: { clock: Clock; reservedTopics: Pick<ReservedTopics, 'has'> },
+    { clock, reservedTopics, isOpen }: DelayedClientParts,
   ) {
     this.#reserved = reservedTopics
     this.#ranges = ranges
     this.#space = space
     this.#clock = clock
+    this.#isOpen = isOpen
   }
 
   /** Resolves once the message is committed. Messages are stored in the order of the calls. */
@@ -67,7 +73,7 @@ export class DelayedStoreClient implements Delayed {
       tenant,
       record: encodeRecord(request),
       delayMs,
-      notBeforeMs: atMs === null ? 0 : this.#toClusterMs(atMs),
+      notBeforeMs: atMs === null ? 0 : storedDueMs(this.#clock, atMs, this.#isOpen(CIVIL_TIME_GATE)),
       messagesMax: limits.delayedMessagesMax,
       bytesMax: limits.delayedBytesMax,
       dedup,
@@ -86,7 +92,9 @@ export class DelayedStoreClient implements Delayed {
     }
     const position = after === null ? null : parseId(after)
     if (!(await this.#exists())) return { messages: [], next: null }
-    const query = { type: 'list', tenant, filter, after: position, limit: Math.max(1, limit) } as const
+    const nowMs = Math.floor(this.#clock.now())
+    const offsetMs = toCivil(this.#clock, nowMs) - nowMs
+    const query = { type: 'list', tenant, filter, after: position, limit: Math.max(1, limit), offsetMs } as const
     const { messages, next } = await read(this.#ranges, query)
     return { messages, next }
   }
@@ -182,13 +190,6 @@ export class DelayedStoreClient implements Delayed {
       if (--this.#awaitingCreation === 0) this.#creation = null
     }
     return write()
-  }
-
-  /** The offset is kept stable, so that messages for one absolute time get one due time and keep their order. */
-  #toClusterMs(wallMs: number): number {
-    const offsetMs = Math.round(this.#clock.now() - wallClock(this.#clock).now())
-    if (Math.abs(offsetMs - this.#offsetMs) > OFFSET_TOLERANCE_MS) this.#offsetMs = offsetMs
-    return Math.max(0, wallMs + this.#offsetMs + OFFSET_TOLERANCE_MS)
   }
 }
 

@@ -1,3 +1,4 @@
+import { asCivil, type CivilMs } from '../base/civil-time.ts'
 import { BrokerError } from '../base/errors.ts'
 
 const PREFIX = '$delayed/'
@@ -21,16 +22,16 @@ export interface DelayedTopic {
   topic: string
   /** 0 if the message has an absolute time. */
   delayMs: number
-  /** The absolute time by the wall clock, or null. */
-  atMs: number | null
+  /** The absolute time, or null. */
+  atMs: CivilMs | null
 }
 
 export function isDelayedTopic(topic: string): boolean {
   return topic.startsWith(PREFIX)
 }
 
-/** Parses a topic that begins with `$delayed/`. `wallMs` is the time by the wall clock. */
-export function parseDelayedTopic(full: string, wallMs: number): DelayedTopic | InvalidDelayedTopic {
+/** Parses a topic that begins with `$delayed/`. */
+export function parseDelayedTopic(full: string, nowMs: CivilMs): DelayedTopic | InvalidDelayedTopic {
   const topic = innerTopic(full)
   if (topic === '') return new InvalidDelayedTopic('the topic must have the form $delayed/SECONDS/TOPIC')
   const digits = full.slice(PREFIX.length, -topic.length - 1)
@@ -38,7 +39,8 @@ export function parseDelayedTopic(full: string, wallMs: number): DelayedTopic | 
   if (isDelayedTopic(topic)) return new InvalidDelayedTopic('the inner topic must not begin with $delayed/')
   const seconds = Number(digits)
   if (seconds < DELAY_SECONDS_LIMIT) return { topic, delayMs: seconds * 1_000, atMs: null }
-  if (Math.abs(seconds - wallMs / 1_000) < DELAY_SECONDS_LIMIT) return { topic, delayMs: 0, atMs: seconds * 1_000 }
+  if (Math.abs(seconds - nowMs / 1_000) < DELAY_SECONDS_LIMIT)
+    return { topic, delayMs: 0, atMs: asCivil(seconds * 1_000) }
   return new InvalidDelayedTopic(
     `SECONDS must be a delay below ${DELAY_SECONDS_LIMIT}, or a Unix time in seconds within 497 days of now`,
   )

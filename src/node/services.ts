@@ -231,6 +231,7 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
     serve,
     space: () => ranges.keySpace?.('delayed'),
     led: () => idsOf(ranges, 'delayed'),
+    isOpen: (gate) => ranges.isOpen?.(gate) ?? true,
     reservedTopics: plugins.reservedTopics,
     delay,
     clock,

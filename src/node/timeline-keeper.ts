@@ -8,7 +8,7 @@
 import { atNextPeriod } from '../base/aligned-timer.ts'
 import { asBuffer } from '../base/binary.ts'
 import { CIVIL_TIME_GATE, civilNow } from '../base/civil-time.ts'
-import { type ClusterClock, WALL_MS_MAX } from '../base/cluster-clock.ts'
+import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import { constantTimeline, offsetOf, type Timeline, timelineFromJson, timelineToJson } from '../base/timeline.ts'
@@ -62,9 +62,6 @@ export interface TimelineKeeperParts {
 export class TimelineKeeper {
   readonly #parts: TimelineKeeperParts
   readonly #unwatch: (() => void)[]
-  /** The timeline without the provisional step of an outage. Null until the node has one. */
-  #agreed: Timeline | null
-  #provisional: { agreed: Timeline; outageMs: number; timeline: Timeline } | null = null
   #stored: { setting: Setting | null; record: TimelineRecord | null } = { setting: null, record: null }
   /** The monotonic times at which all other wall clocks, and any of them, were last known. */
   #heard = { rank: -1, allMs: 0, anyMs: 0 }
@@ -78,7 +75,6 @@ export class TimelineKeeper {
   constructor(parts: TimelineKeeperParts) {
     const { clock, local } = parts
     this.#parts = parts
-    this.#agreed = clock.civil.timeline
     this.#unwatch = [
       clock.watch(() => this.#check()),
       local.follow((change) => {
@@ -107,9 +103,9 @@ export class TimelineKeeper {
     const isLocal = isAlone || !isOpen
     const record = this.#readRecord()
     const isCurrent = record?.rank === clock.rank
-    if (!civil.isKnown) this.#agreed = null
-    if (record !== null && (!isAlone || this.#agreed === null)) this.#agree(record.timeline)
     if (!isLocal && isCurrent) civil.outageMs = 0
+    const agreed = isAlone ? (civil.agreed ?? record?.timeline) : (record?.timeline ?? civil.agreed)
+    if (agreed) this.#agree(agreed)
 
     const isLeader = isOpen && this.#parts.leadsMeta()
     const isEstablished = clock.rank > 0 && (isAlone || clock.rank % 2 === 0)
@@ -118,13 +114,12 @@ export class TimelineKeeper {
     else {
       const timeline = this.#decide(offsetsMs, isLocal ? 1 : NOTICE_MS)
       if (isLocal) {
-        this.#agree(timeline)
         civil.outageMs = 0
+        this.#agree(timeline)
       }
       if (isLeader && !(isCurrent && isSame(timeline, record.timeline))) void this.#write(timeline)
     }
 
-    if (this.#agreed !== null) clock.setTimeline(this.#withOutage(this.#agreed))
     this.#setSettled(isLocal || isCurrent)
     this.#cancelTimer()
     this.#cancelTimer = atNextPeriod(clock, civil.settling === null ? CHECK_MS : UNSETTLED_CHECK_MS, () =>
@@ -150,28 +145,21 @@ export class TimelineKeeper {
     if (known.length > 0) heard.anyMs = nowMs
     if (known.length === others.length) heard.allMs = nowMs
     else if (nowMs < (known.length > 0 ? heard.allMs + ALL_CLOCKS_MS_MAX : heard.anyMs + ANY_CLOCK_MS_MAX)) return null
-    return [this.#ownOffset(), ...known]
-  }
-
-  /** Reads the wall clock first, so that a pause between the two readings cannot cause a step. */
-  #ownOffset(): number {
-    const { clock } = this.#parts
-    const wallMs = Math.floor(clock.system.now())
-    clock.countSuspend()
-    return Math.min(wallMs, WALL_MS_MAX) - clock.now()
+    return [clock.wallOffsetMs(), ...known]
   }
 
   #decide(offsetsMs: number[], noticeMs: number): Timeline {
     const { clock, log } = this.#parts
-    if (this.#agreed === null) {
+    const { agreed } = clock.civil
+    if (agreed === null) {
       const offsetMs = agreedOffset(offsetsMs, 0)
       return constantTimeline(Math.abs(offsetMs) <= CIVIL_TOLERANCE_MS ? 0 : offsetMs)
     }
-    const offsetMs = agreedOffset(offsetsMs, offsetOf(this.#agreed.at(-1)!))
+    const offsetMs = agreedOffset(offsetsMs, offsetOf(agreed.at(-1)!))
     const behindMs = civilNow(clock) - clock.now() - offsetMs
     this.#behindSinceMs = behindMs > CIVIL_TOLERANCE_MS ? (this.#behindSinceMs ?? clock.monotonic()) : null
-    const timeline = steer(this.#agreed, this.#reading(offsetMs, noticeMs))
-    const isIgnored = behindMs > DRIFT_MS_MAX && timeline === this.#agreed
+    const timeline = steer(agreed, this.#reading(offsetMs, noticeMs))
+    const isIgnored = behindMs > DRIFT_MS_MAX && timeline === agreed
     if (isIgnored && !this.#hasWarned) {
       const message = 'Wall clock is behind the times already reported: ignoring it to keep events in order. Check NTP'
       log.warn({ behindMs }, message)
@@ -189,24 +177,17 @@ export class TimelineKeeper {
       isOutage: outageMs > 0,
       behindForMs: clock.monotonic() - (this.#behindSinceMs ?? clock.monotonic()),
       foundedMs: local.state.cluster?.foundedMs ?? 0,
+      // A lone node decides before its election raises an odd rank.
       rank: clock.rank % 2 === 0 ? clock.rank : clock.rank + 3,
     }
   }
 
-  /** Until the cluster has accounted for an outage, this node's own wall clock gives the best estimate of its length. */
-  #withOutage(agreed: Timeline): Timeline {
-    const { outageMs } = this.#parts.clock.civil
-    if (outageMs === 0) return agreed
-    if (this.#provisional?.agreed !== agreed || this.#provisional.outageMs !== outageMs) {
-      this.#provisional = { agreed, outageMs, timeline: steer(agreed, this.#reading(this.#ownOffset(), 0)) }
-    }
-    return this.#provisional.timeline
-  }
-
   #agree(timeline: Timeline): void {
-    const byMs = this.#agreed === null ? 0 : offsetOf(timeline.at(-1)!) - offsetOf(this.#agreed.at(-1)!)
-    if (byMs !== 0) this.#parts.log.info({ byMs }, 'Civil time adjusted to the wall clocks')
-    this.#agreed = timeline
+    const { clock, log } = this.#parts
+    const { agreed } = clock.civil
+    const byMs = agreed === null ? 0 : offsetOf(timeline.at(-1)!) - offsetOf(agreed.at(-1)!)
+    if (byMs !== 0) log.info({ byMs }, 'Civil time adjusted to the wall clocks')
+    clock.setTimeline(timeline)
   }
 
   async #write(timeline: Timeline): Promise<void> {

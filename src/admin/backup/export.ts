@@ -1,4 +1,5 @@
 import { asBuffer } from '../../base/binary.ts'
+import { CIVIL_TIME_GATE, whenCivilSettled } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { connectorInboxPrefix, parseConnectorInbox } from '../../base/connector-inbox.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -17,11 +18,19 @@ import type { RetainExporter } from '../../retain/index.ts'
 import { STREAMS_GATE } from '../../stream/index.ts'
 import { TENANT_SECTION } from '../tenants/records.ts'
 import { type BackupCursor, decodeCursor, encodeCursor, STAGES } from './cursor.ts'
-import { BLOCK_BYTES, BLOCK_RECORDS_MAX, RecordEncoder, SETTING_SECTIONS, type SettingRecord } from './format/index.ts'
+import {
+  type BackupRecord,
+  BLOCK_BYTES,
+  BLOCK_RECORDS_MAX,
+  RecordEncoder,
+  SETTING_SECTIONS,
+  type SettingRecord,
+} from './format/index.ts'
 import { recordsOfInbox } from './inbox-records.ts'
 import type { BackupPage } from './pages.ts'
 import { forBackup } from './presence.ts'
 import { exportStreams, type StreamExportParts } from './streams.ts'
+import { withCivilTimes } from './times.ts'
 
 export interface BackupExportParts {
   meta: Pick<MetaObserver, 'state'>
@@ -80,10 +89,14 @@ export class BackupExport {
     const given = after === null ? null : decodeCursor(after)
     await this.#catchUp()
     const cluster = this.#checkCluster(given)
+    const { meta, clock } = this.#parts
+    await whenCivilSettled(clock)
     const encoder = new RecordEncoder()
+    const isCivil = meta.state.isOpen(CIVIL_TIME_GATE)
+    const add = (record: BackupRecord) => encoder.add(isCivil ? withCivilTimes(record, clock) : record)
     let cursor: BackupCursor | null = given ?? { cluster, stage: STAGES[0], position: null }
     for (let reads = 0; cursor !== null && reads < READS_MAX && !isFull(encoder); reads++) {
-      const position: ExportPosition | null = await this.#read(scope, cursor, encoder)
+      const position: ExportPosition | null = await this.#read(scope, cursor, encoder, add)
       const stage: BackupCursor['stage'] | undefined = position === null ? this.#stageAfter(cursor.stage) : cursor.stage
       cursor = stage === undefined ? null : { cluster, stage, position }
     }
@@ -143,6 +156,7 @@ export class BackupExport {
     scope: BackupScope,
     { stage, position }: BackupCursor,
     encoder: RecordEncoder,
+    add: RecordEncoder['add'],
   ): Promise<ExportPosition | null> {
     const { inbox, retain, delayed, streams } = this.#parts
     switch (stage) {
@@ -151,27 +165,27 @@ export class BackupExport {
       case 'connectors':
         return this.#readConnectors(scope, position, encoder)
       case 'streams': {
-        const next = await exportStreams(streams, scope, position?.from ?? null, encoder)
+        const next = await exportStreams(streams, scope, position?.from ?? null, { add })
         return next === null ? null : { from: next, inside: null }
       }
       case 'sessions':
       case 'shared': {
         const { inboxes, next } = await inbox.page(stage, scope.tenant, position)
         for (const each of inboxes) {
-          if (!this.#isOrphan(each)) for (const record of recordsOfInbox(each)) encoder.add(record)
+          if (!this.#isOrphan(each)) for (const record of recordsOfInbox(each)) add(record)
         }
         return next
       }
       case 'retained': {
         const { messages, next } = await retain.page(scope.tenant, position?.from ?? null)
         for (const { tenant, message } of messages) {
-          encoder.add({ type: 'retained', tenant, message: forBackup(message, this.#parts.clock) })
+          add({ type: 'retained', tenant, message: forBackup(message, this.#parts.clock) })
         }
         return next === null ? null : { from: next, inside: null }
       }
       case 'delayed': {
         const { messages, next } = await delayed.exportPage(scope.tenant, position?.from ?? null)
-        for (const each of messages) encoder.add({ type: 'delayed', ...each })
+        for (const each of messages) add({ type: 'delayed', ...each })
         return next === null ? null : { from: next, inside: null }
       }
       default:

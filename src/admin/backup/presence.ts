@@ -1,5 +1,5 @@
 /** The rules for presence states in a backup. A backup holds no connections, so it can never prove that a client is online. */
-import { civilNow } from '../../base/civil-time.ts'
+import { civilNow, civilOfTimestamp } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { hlcToMs } from '../../base/hlc.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
@@ -50,7 +50,7 @@ export async function restorePresence(
     if (record.type === 'queued' && record.message !== null && stateOf(record.message) !== null) {
       report.leaveOut(record, 'presence states in queues are out of date; subscribe again to get the current ones')
     } else if (record.type === 'retained' && belongsToPresence(record)) {
-      const message = forRestore(record.message, settings.of(record.tenant).presenceRetentionSeconds)
+      const message = forRestore(record.message, settings.of(record.tenant).presenceRetentionSeconds, clock)
       if (message === null) report.leaveOut(record, 'the topic is reserved for presence states')
       else if (hlcToMs(message.timestamp) + message.expirySeconds * 1000 <= nowMs) report.add(record, 'expired')
       // Versions follow the cluster's clock, so the client's next state would have a lower one.
@@ -68,13 +68,13 @@ export async function restorePresence(
  * Returns an offline state with an expiry, or null if the message is no state. The retention counts from when the client
  * was last seen. A state therefore cannot return after a later one of its client has expired.
  */
-function forRestore(message: Message, retentionSeconds: number): Message | null {
+function forRestore(message: Message, retentionSeconds: number, clock: Clock): Message | null {
   const state = stateOf(message)
   if (state === null) return null
   const offline = state.online ? offlineAt(message, state, state.timeMs) : message
   if (offline.expirySeconds !== NO_EXPIRY) return offline
   // A message's expiry counts from its timestamp, which is when the client came online.
-  const onlineSeconds = Math.max(0, Math.floor((state.timeMs - hlcToMs(offline.timestamp)) / 1000))
+  const onlineSeconds = Math.max(0, Math.floor((state.timeMs - civilOfTimestamp(clock, offline.timestamp)) / 1000))
   return { ...offline, expirySeconds: Math.min(onlineSeconds + retentionSeconds, EXPIRY_SECONDS_MAX) }
 }
 

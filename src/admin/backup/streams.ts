@@ -32,7 +32,7 @@ export async function exportStreams(
   { catalog, store }: StreamExportParts,
   { tenant, withHistory = true }: { tenant: TenantId | null; withHistory?: boolean },
   from: Uint8Array | null,
-  encoder: RecordEncoder,
+  encoder: Pick<RecordEncoder, 'add'>,
 ): Promise<Uint8Array | null> {
   const progress = from === null ? null : decodeProgress(from)
   // The position comes from the caller, so it may only select among the streams that are in the backup's scope.
@@ -57,7 +57,7 @@ async function addMessages(
   store: StreamExportParts['store'],
   stream: Stream,
   progress: StreamProgress,
-  encoder: RecordEncoder,
+  encoder: Pick<RecordEncoder, 'add'>,
 ): Promise<StreamProgress> {
   const { offset: start, ends } = progress
   const read = { filter: null, start, end: ends[0]!, messagesMax: READ_MESSAGES_MAX, bytesMax: BLOCK_BYTES }

@@ -1,9 +1,10 @@
-import { formatEventTime } from '../../base/civil-time.ts'
+import { formatCivil } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
 import type { Delayed, DelayedMessage, DelayedScan, DelayedSummary, DelayedUsage } from '../../delayed/index.ts'
+import { civilDueTime } from '../../delayed/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { type MessageOutput, quote } from './dto.ts'
 import { showStoredMessage, toStoredMessage } from './proto.ts'
@@ -71,7 +72,7 @@ export class DelayedAdmin {
     const stored = toStoredMessage({ ...message, expirySeconds: NO_EXPIRY }, clock, content)
     return {
       id,
-      dueAt: formatEventTime(clock, dueMs),
+      dueAt: formatCivil(civilDueTime(clock, { dueMs })),
       ...showStoredMessage(stored, content),
       ...(expirySeconds === NO_EXPIRY ? {} : { expirySeconds }),
       ...(sender?.user ? { user: sender.user } : {}),

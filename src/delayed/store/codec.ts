@@ -18,12 +18,21 @@ export interface AddCommand {
   dedup: { publisher: string; number: number; floor: number } | null
 }
 
+/** Makes the earliest due messages the tenant's batch, unless it has one. A single message may exceed `bytesMax`. */
+export interface ClaimCommand {
+  type: 'claim'
+  tenant: TenantId
+  messagesMax: number
+  bytesMax: number
+  /** One moment in both times. Without it, no message with a civil due time is claimed. */
+  now?: { clusterMs: number; civilMs: number } | undefined
+}
+
 export type DelayedCommand =
   | AddCommand
   | { type: 'restore'; tenant: TenantId; id: Uint8Array; record: Uint8Array }
   | { type: 'cancel'; tenant: TenantId; ids: readonly Uint8Array[] }
-  /** Makes the earliest due messages the tenant's batch, unless it has one. A single message may exceed `bytesMax`. */
-  | { type: 'claim'; tenant: TenantId; messagesMax: number; bytesMax: number }
+  | ClaimCommand
   /** Deletes the batch and its messages, if it is the batch with this first number. */
   | { type: 'finish'; tenant: TenantId; firstNumber: number }
 
@@ -43,7 +52,7 @@ export type DelayedResponse =
  *     version u8 | count varint | { op u8 | tenant text | fields }
  */
 const VERSION = 1
-const OPS = ['add', 'restore', 'cancel', 'claim', 'finish'] as const
+const OPS = ['add', 'restore', 'cancel', 'claim', 'finish', 'civil-claim'] as const
 
 export function encodeCommands(commands: readonly DelayedCommand[]): Uint8Array {
   const writer = createEntryWriter()
@@ -54,7 +63,7 @@ export function encodeCommands(commands: readonly DelayedCommand[]): Uint8Array 
 }
 
 function writeCommand(writer: BinaryWriter, command: DelayedCommand): void {
-  writer.u8(OPS.indexOf(command.type))
+  writer.u8(OPS.indexOf(command.type === 'claim' && command.now ? 'civil-claim' : command.type))
   writer.text(command.tenant)
   switch (command.type) {
     case 'add':
@@ -77,7 +86,10 @@ function writeCommand(writer: BinaryWriter, command: DelayedCommand): void {
       return
     case 'claim':
       writer.varint(command.messagesMax)
-      return writer.varint(command.bytesMax)
+      writer.varint(command.bytesMax)
+      if (!command.now) return
+      writer.varint(command.now.clusterMs)
+      return writer.varint(command.now.civilMs)
     case 'finish':
       return writer.varint(command.firstNumber)
     default:
@@ -116,6 +128,10 @@ function readCommand(reader: BinaryReader): DelayedCommand {
       return { type, tenant, ids: reader.list(readId) }
     case 'claim':
       return { type, tenant, messagesMax: reader.varint(), bytesMax: reader.varint() }
+    case 'civil-claim': {
+      const limits = { messagesMax: reader.varint(), bytesMax: reader.varint() }
+      return { type: 'claim', tenant, ...limits, now: { clusterMs: reader.varint(), civilMs: reader.varint() } }
+    }
     case 'finish':
       return { type, tenant, firstNumber: reader.varint() }
     case undefined:

@@ -7,10 +7,19 @@ import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
 import type { Coprocessor, Mutation, Reader } from '../../kv/range/coprocessor.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
 import type { CancelOutcome, DelayedUsage } from '../contract.ts'
-import { type AddCommand, type DelayedCommand, type DelayedResponse, decodeCommands, encodeCommands } from './codec.ts'
+import {
+  type AddCommand,
+  type ClaimCommand,
+  type DelayedCommand,
+  type DelayedResponse,
+  decodeCommands,
+  encodeCommands,
+} from './codec.ts'
+import { FIRST_CIVIL_ID, inDueOrder } from './due-order.ts'
 import { type DelayedQuery, type DelayedQueryResult, query } from './queries.ts'
 import {
   alignSplitKey,
+  CIVIL_DUE,
   createId,
   decodeBatch,
   decodeHead,
@@ -34,10 +43,13 @@ const MARKS_SAMPLE = 4
 /** Maximum numbers kept per publisher. A client cannot have more QoS 2 publishes in flight. */
 const SEEN_MAX = 65_535
 
-/** A tenant's state after a log entry. `dueMs` is a lower bound of its due times, or null if it has no messages. */
+/** A tenant's state after a log entry. */
 export interface TenantUpdate extends DelayedUsage {
   tenant: TenantId
+  /** A lower bound of its due times, or null if it has no messages. It is `CIVIL_DUE` or more if all are civil times. */
   dueMs: number | null
+  /** A lower bound of the due times that are civil times, if there are any. */
+  civilDueMs?: number
 }
 
 export type DelayedCoprocessor = Coprocessor<
@@ -62,8 +74,10 @@ export const delayedCoprocessor: DelayedCoprocessor = {
   nextDueMs: () => null,
 }
 
-export function updateOf(tenant: TenantId, { messages, bytes, from }: Head): TenantUpdate {
-  return { tenant, messages, bytes, dueMs: from === null ? null : dueMsOf(from) }
+export function updateOf(tenant: TenantId, { messages, bytes, from, civilFrom }: Head): TenantUpdate {
+  const update: TenantUpdate = { tenant, messages, bytes, dueMs: from === null ? null : dueMsOf(from) }
+  if (civilFrom !== undefined) update.civilDueMs = dueMsOf(civilFrom) - CIVIL_DUE
+  return update
 }
 
 /** Applies the commands of one log entry. */
@@ -84,7 +98,7 @@ class Entry {
     const effects: TenantUpdate[] = []
     for (const [tenant, head] of this.#heads) {
       if (head.lastNumber === 0 && head.messages === 0 && this.#get(partKey(tenant, PART.head)) === undefined) continue
-      if (head.messages === 0) head.from = null
+      if (head.messages === 0) Object.assign(head, { from: null, civilFrom: undefined })
       this.#put(partKey(tenant, PART.head), encodeHead(head))
       effects.push(updateOf(tenant, head))
     }
@@ -103,7 +117,7 @@ class Entry {
       case 'cancel':
         return { type: 'cancel', outcomes: this.#cancel(tenant, command.ids) }
       case 'claim':
-        return this.#claim(tenant, command.messagesMax, command.bytesMax)
+        return this.#claim(command)
       case 'finish':
         this.#finish(tenant, command.firstNumber)
         return { type: 'finish' }
@@ -132,18 +146,20 @@ class Entry {
     })
   }
 
-  #claim(tenant: TenantId, messagesMax: number, bytesMax: number): DelayedResponse {
+  #claim({ tenant, messagesMax, bytesMax, now }: ClaimCommand): DelayedResponse {
     const batchKey = partKey(tenant, PART.batch)
     const unfinished = decodeBatch(this.#get(batchKey))
     if (unfinished !== null) return { type: 'claim', outcome: 'unfinished', firstNumber: unfinished.firstNumber }
     const head = this.#head(tenant)
     const ids: Uint8Array[] = []
     let bytes = 0
-    for (const { key, value } of rowsOf(this.#messages(tenant))) {
-      const id = parseKey(key).suffix
-      if (ids.length === 0) head.from = id
+    this.#raiseBounds(tenant)
+    const runs = now ? head : { ...head, civilFrom: undefined }
+    for (const { id, value } of inDueOrder(this.#pending(), tenant, runs, now ? now.civilMs - now.clusterMs : 0)) {
       bytes += value.length
-      if (dueMsOf(id) > this.#nowMs || ids.length === messagesMax || (ids.length > 0 && bytes > bytesMax)) break
+      const dueMs = dueMsOf(id)
+      const isDue = dueMs < CIVIL_DUE ? dueMs <= this.#nowMs : dueMs - CIVIL_DUE <= now!.civilMs
+      if (!isDue || ids.length === messagesMax || (ids.length > 0 && bytes > bytesMax)) break
       ids.push(id)
     }
     if (ids.length === 0) return { type: 'claim', outcome: 'none-due', firstNumber: 0 }
@@ -158,7 +174,19 @@ class Entry {
     if (batch?.firstNumber !== firstNumber) return
     for (const id of batch.ids) this.#remove(tenant, id)
     this.#delete(batchKey)
-    this.#head(tenant).from = readFirst(this.#messages(tenant), ({ key }) => parseKey(key).suffix)
+    this.#raiseBounds(tenant)
+  }
+
+  /** Moves the head's lower bounds past the keys of deleted messages. */
+  #raiseBounds(tenant: TenantId): void {
+    const head = this.#head(tenant)
+    const reader = this.#pending()
+    const firstId = (from: Uint8Array, end: Uint8Array) =>
+      readFirst(reader.cursor({ start: partKey(tenant, PART.message, from), end }), ({ key }) => parseKey(key).suffix)
+    if (head.civilFrom) head.civilFrom = firstId(head.civilFrom, partKey(tenant, PART.message + 1)) ?? undefined
+    const hasClusterRun = head.from !== null && dueMsOf(head.from) < CIVIL_DUE
+    const first = hasClusterRun ? firstId(head.from!, partKey(tenant, PART.message, FIRST_CIVIL_ID)) : null
+    head.from = first ?? head.civilFrom ?? null
   }
 
   /** Returns the first of `count` new numbers. They follow the time, so they also rise after the loss of a range. */
@@ -173,6 +201,7 @@ class Entry {
     head.messages++
     head.bytes += record.length
     if (head.from === null || compareBytes(id, head.from) < 0) head.from = id
+    if (dueMsOf(id) >= CIVIL_DUE && compareBytes(id, head.civilFrom ?? id) <= 0) head.civilFrom = id
     this.#put(partKey(tenant, PART.message, id), record)
   }
 
@@ -216,12 +245,11 @@ class Entry {
     }
   }
 
-  /** Opens a cursor on a tenant's messages that also sees the writes of this entry. */
-  #messages(tenant: TenantId): ReturnType<Reader['cursor']> {
-    const start = partKey(tenant, PART.message, this.#head(tenant).from ?? undefined)
+  /** Returns a reader that also sees the writes of this entry. */
+  #pending(): Reader {
     const overlay = new PendingWritesReader(this.#reader)
     overlay.add(0, [...this.#writes.values()])
-    return overlay.cursor({ start, end: partKey(tenant, PART.message + 1) })
+    return overlay
   }
 
   #head(tenant: TenantId): Head {

@@ -1,10 +1,10 @@
 import { unreachable } from '../../base/assert.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { topicMatches } from '../../base/topic.ts'
-import { compareBytes, earlierEnd, keyAfter, laterStart } from '../../kv/engine/bytes.ts'
-import { rowsOf } from '../../kv/engine/scan.ts'
+import { compareBytes, earlierEnd } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { DelayedSummary, DelayedUsage } from '../contract.ts'
+import { inDueOrder } from './due-order.ts'
 import {
   decodeBatch,
   decodeHead,
@@ -22,7 +22,15 @@ export const SCAN_ROWS_MAX = 1_000
 const SCAN_BYTES_MAX = 1024 * 1024
 
 export type DelayedQuery =
-  | { type: 'list'; tenant: TenantId; filter: string | null; after: Uint8Array | null; limit: number }
+  /** `offsetMs` is how far civil time is ahead of cluster time. Default: 0. */
+  | {
+      type: 'list'
+      tenant: TenantId
+      filter: string | null
+      after: Uint8Array | null
+      limit: number
+      offsetMs?: number
+    }
   | { type: 'get'; tenant: TenantId; id: Uint8Array }
   | { type: 'has'; tenant: TenantId; ids: readonly Uint8Array[] }
   | { type: 'usage'; tenant: TenantId }
@@ -78,19 +86,16 @@ function readRows(reader: Reader, tenant: TenantId, ids: readonly Uint8Array[]):
 }
 
 function list(request: Extract<DelayedQuery, { type: 'list' }>, reader: Reader): DelayedQueryResult {
-  const { tenant, filter, after, limit } = request
-  const { from } = decodeHead(reader.get(partKey(tenant, PART.head)))
+  const { tenant, filter, after, limit, offsetMs = 0 } = request
+  const head = decodeHead(reader.get(partKey(tenant, PART.head)))
   const messages: DelayedSummary[] = []
-  if (from === null) return { type: 'list', messages, next: null }
-  const start = partKey(tenant, PART.message, laterStart(from, after === null ? undefined : keyAfter(after)))
   let rows = 0
   let bytes = 0
   let last: string | null = null
-  for (const { key, value } of rowsOf(reader.cursor({ start, end: partKey(tenant, PART.message + 1) }))) {
+  for (const { id, value } of inDueOrder(reader, tenant, head, offsetMs, after)) {
     if (messages.length >= limit || rows++ === SCAN_ROWS_MAX || bytes >= SCAN_BYTES_MAX) {
       return { type: 'list', messages, next: last }
     }
-    const id = parseKey(key).suffix
     last = formatId(id)
     bytes += value.length
     const { sender, message: stored } = decodeRecord(value)

@@ -4,6 +4,7 @@
  *
  *     tenant 00 'b'            batch    version u8 | first number varint | count varint | ids
  *     tenant 00 'h'            head     version u8 | messages varint | bytes varint | last number varint | from bytes
+ *                                       version 2 adds: civil from bytes
  *     tenant 00 'm' id         message  version u8 | has sender u8 | [user, listener, address, fingerprint] | message
  *     tenant 00 'q' publisher  marks    version u8 | floor varint | last ms varint | count varint | numbers
  *
@@ -12,6 +13,9 @@
  *
  * Messages sort by due time, and then by the order in which they were stored. The hash keeps apart the ids of different
  * clusters, which meet in a restore.
+ *
+ * The due time is cluster time, or civil time plus `CIVIL_DUE`. A message for a Unix time has the latter, because an outage
+ * changes the cluster time at which it is due. The two kinds form two runs of keys, which `due-order.ts` merges.
  */
 import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/binary.ts'
 import { hashBytes, hashText, murmurFinish } from '../../base/hash.ts'
@@ -20,8 +24,11 @@ import type { DelayedMessage, DelayedUsage } from '../contract.ts'
 
 export const PART = { batch: 0x62, head: 0x68, message: 0x6d, marks: 0x71 } as const
 export const ID_BYTES = 18
+/** Marks a due time as civil time. It needs the feature gate `civil-time`. */
+export const CIVIL_DUE = 2 ** 47
 
 const VERSION = 1
+const CIVIL_HEAD_VERSION = 2
 const FORMAT = binaryFormat('a record of the delayed message store', 'STORAGE_FAILED')
 
 /** A tenant's counters. The record is kept when the tenant has no messages, so that no number is used twice. */
@@ -30,6 +37,8 @@ export interface Head extends DelayedUsage {
   lastNumber: number
   /** A lower bound of the stored ids, or null if there are none. Scans start here, past the keys of deleted messages. */
   from: Uint8Array | null
+  /** The same for the ids with a civil due time. */
+  civilFrom?: Uint8Array | undefined
 }
 
 /** The messages that the leader is publishing. They have consecutive publish numbers, and cannot be cancelled. */
@@ -92,6 +101,13 @@ export function dueMsOf(id: Uint8Array): number {
   return asBuffer(id).readUIntBE(0, 6)
 }
 
+/** Returns a copy of `id` with another due time. */
+export function withDueMs(id: Uint8Array, dueMs: number): Uint8Array {
+  const copy = Buffer.from(id)
+  copy.writeUIntBE(dueMs, 0, 6)
+  return copy
+}
+
 export function formatId(id: Uint8Array): string {
   return asBuffer(id).toString('hex')
 }
@@ -116,23 +132,28 @@ export function decodeRecord(bytes: Uint8Array): MessageRecord {
   }))
 }
 
-export function encodeHead({ messages, bytes, lastNumber, from }: Head): Uint8Array {
-  const writer = createWriter(64)
+export function encodeHead({ messages, bytes, lastNumber, from, civilFrom }: Head): Uint8Array {
+  const writer = createWriter(64, civilFrom === undefined ? VERSION : CIVIL_HEAD_VERSION)
   writer.varint(messages)
   writer.varint(bytes)
   writer.varint(lastNumber)
   writer.bytes(from ?? new Uint8Array(0))
+  if (civilFrom !== undefined) writer.bytes(civilFrom)
   return writer.view()
 }
 
 /** A tenant without a record has never had a message. */
 export function decodeHead(stored: Uint8Array | undefined): Head {
   if (stored === undefined) return { messages: 0, bytes: 0, lastNumber: 0, from: null }
-  return decode(stored, (reader) => {
+  const version = stored[0] === CIVIL_HEAD_VERSION ? CIVIL_HEAD_VERSION : VERSION
+  const read = (reader: BinaryReader) => {
     const counters = { messages: reader.varint(), bytes: reader.varint(), lastNumber: reader.varint() }
     const from = reader.bytes()
-    return { ...counters, from: from.length === 0 ? null : new Uint8Array(from) }
-  })
+    const head: Head = { ...counters, from: from.length === 0 ? null : new Uint8Array(from) }
+    if (version === CIVIL_HEAD_VERSION) head.civilFrom = new Uint8Array(reader.bytes())
+    return head
+  }
+  return decode(stored, read, version)
 }
 
 export function encodeBatch({ firstNumber, ids }: Batch): Uint8Array {
@@ -160,15 +181,15 @@ export function decodeMarks(bytes: Uint8Array): Marks {
   return decode(bytes, (reader) => ({ floor: reader.varint(), lastMs: reader.varint(), seen: reader.varints() }))
 }
 
-function createWriter(capacity: number): BinaryWriter {
+function createWriter(capacity: number, version = VERSION): BinaryWriter {
   const writer = new BinaryWriter(capacity)
-  writer.u8(VERSION)
+  writer.u8(version)
   return writer
 }
 
-function decode<Result>(bytes: Uint8Array, read: (reader: BinaryReader) => Result): Result {
+function decode<Result>(bytes: Uint8Array, read: (reader: BinaryReader) => Result, version = VERSION): Result {
   const reader = new BinaryReader(bytes, FORMAT)
-  reader.expectVersion(VERSION)
+  reader.expectVersion(version)
   const result = read(reader)
   reader.end()
   return result

@@ -4,11 +4,22 @@ import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../kv/range/verify.ts'
 import type { DelayedUsage } from '../contract.ts'
-import { decodeBatch, decodeHead, decodeMarks, decodeRecord, ID_BYTES, PART, parseKey, partKey } from './schema.ts'
+import {
+  CIVIL_DUE,
+  decodeBatch,
+  decodeHead,
+  decodeMarks,
+  decodeRecord,
+  dueMsOf,
+  ID_BYTES,
+  PART,
+  parseKey,
+  partKey,
+} from './schema.ts'
 
 /** Verifies a range's delayed messages, and each tenant's counters and batch against them. */
 export function verifyDelayed(reader: Reader, report: VerifyReport): void {
-  const tenants = new Map<TenantId, DelayedUsage & { firstId: Uint8Array | null }>()
+  const tenants = new Map<TenantId, DelayedUsage & { firstId: Uint8Array | null; firstCivilId?: Uint8Array }>()
   visitRecords(reader, report, (key, value) => {
     const { tenant, part, suffix } = parseKey(key)
     const found = tenants.get(tenant) ?? { messages: 0, bytes: 0, firstId: null }
@@ -22,6 +33,7 @@ export function verifyDelayed(reader: Reader, report: VerifyReport): void {
       found.messages++
       found.bytes += value.length
       found.firstId ??= suffix
+      if (dueMsOf(suffix) >= CIVIL_DUE) found.firstCivilId ??= suffix
       const { topic } = decodeRecord(value).message
       demand(isValidTopicName(topic), `"${topic}" is not a valid topic name`)
       report.count(tenant, 'delayed')
@@ -38,9 +50,13 @@ export function verifyDelayed(reader: Reader, report: VerifyReport): void {
         `The delayed message counters say ${text(head)}, but ${text(found)} are stored`,
       )
       demand(
-        found.firstId === null || (head.from !== null && compareBytes(head.from, found.firstId) <= 0),
+        isBound(head.from, found.firstId) && isBound(head.civilFrom, found.firstCivilId),
         'A delayed message is due before the earliest due time that is recorded for its tenant',
       )
     })
   }
+}
+
+function isBound(bound: Uint8Array | null | undefined, id: Uint8Array | null | undefined): boolean {
+  return !id || (!!bound && compareBytes(bound, id) <= 0)
 }

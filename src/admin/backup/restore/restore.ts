@@ -1,4 +1,4 @@
-import { civilNow } from '../../../base/civil-time.ts'
+import { CIVIL_TIME_GATE, civilNow, whenCivilSettled } from '../../../base/civil-time.ts'
 import type { Clock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { NO_EXPIRY } from '../../../base/message.ts'
@@ -9,6 +9,7 @@ import { type BackupRecord, decodeRecords, type RetainedRecord } from '../format
 import { RecordSequence } from '../format/validation.ts'
 import { restorePresence } from '../presence.ts'
 import { checkScope } from '../scope.ts'
+import { hasTimeInGap, withClusterTimes } from '../times.ts'
 import { type ConnectorRestoreParts, restoreConnector } from './connectors.ts'
 import { type DelayedRestoreParts, restoreDelayed } from './delayed.ts'
 import { hasOnlyFirstUser, type MetadataRestoreParts, restoreRows, restoreSettings } from './metadata.ts'
@@ -40,7 +41,7 @@ export async function restoreBatch(
   options: RestoreOptions,
 ): Promise<RestoreReport> {
   checkGate(parts, BACKUP_GATE)
-  const records = decodeRecords(block)
+  let records = decodeRecords(block)
   if (records.length > BATCH_RECORDS_MAX) {
     throw new BrokerError('INVALID_ARGUMENT', `Cannot restore more than ${BATCH_RECORDS_MAX} records in one request`)
   }
@@ -51,6 +52,8 @@ export async function restoreBatch(
   const ofType = <Type extends BackupRecord['type']>(type: Type) =>
     records.filter((record): record is Extract<BackupRecord, { type: Type }> => record.type === type)
   const report = new RestoreReport()
+  const isCivil = parts.meta.state.isOpen(CIVIL_TIME_GATE)
+  if (isCivil) records = await inClusterTime(parts.clock, records, report)
   if (records.length === 0) report.hasOnlyFirstUser = await hasOnlyFirstUser(parts, civilNow(parts.clock))
   await restoreSettings(parts, ofType('setting'), options, report)
   await restoreRows(parts, ofType('row'), options, report)
@@ -65,8 +68,22 @@ export async function restoreBatch(
     options,
     report,
   )
-  await restoreDelayed(parts, ofType('delayed'), options, report)
+  await restoreDelayed(parts, ofType('delayed'), isCivil, options, report)
   return report
+}
+
+async function inClusterTime(
+  clock: Clock,
+  records: readonly BackupRecord[],
+  report: RestoreReport,
+): Promise<BackupRecord[]> {
+  await whenCivilSettled(clock)
+  if (records.some((record) => hasTimeInGap(record, clock))) {
+    report.warn(
+      'Some records date from a time when this cluster was powered off or had an old date, and get the time at which that ended. To keep their times, restore into a cluster with new data directories',
+    )
+  }
+  return records.map((record) => withClusterTimes(record, clock))
 }
 
 function checkGate({ meta: { state } }: BackupRestoreParts, gate: string): void {
