@@ -2,7 +2,7 @@
  * Converts between cluster time, which orders events and measures durations, and civil time, which is what a correct
  * wall clock showed. Every time that enters or leaves the broker passes through this module. See docs/clocks.md.
  */
-import type { Clock } from './clock.ts'
+import { type Clock, formatUnixMs } from './clock.ts'
 import { hlcToMs } from './hlc.ts'
 import { civilMicrosAt, civilMsAt, clusterMsAt, constantTimeline, SLEW_RATE, type Timeline } from './timeline.ts'
 
@@ -70,7 +70,7 @@ export function fromCivilMicros(clock: TimeSource, unixMicros: number): { timeMs
 
 /** Formats a time as ISO 8601 in UTC. */
 export function formatCivil(time: CivilMs): string {
-  return new Date(time).toISOString()
+  return formatUnixMs(time)
 }
 
 /** Formats the civil time of an event as ISO 8601 in UTC. */

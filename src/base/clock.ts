@@ -42,6 +42,11 @@ export function toWallMs(clock: Pick<Clock, 'toWallMs'>, timeMs: number): number
   return clock.toWallMs?.(timeMs) ?? timeMs
 }
 
+/** Formats a Unix time as ISO 8601 in UTC. */
+export function formatUnixMs(unixMs: number): string {
+  return new Date(unixMs).toISOString()
+}
+
 /** Settles like `work`, or resolves with null after `msMax`. The work itself is not cancelled. */
 export function within<Result>(clock: Clock, msMax: number, work: Promise<Result>): Promise<Result | null> {
   return new Promise((resolve, reject) => {
