@@ -1,7 +1,7 @@
-/** Warnings about bans, roles and users that probably hold a typing error. They are computed on reading, never stored. */
+/** Warnings about bans, roles, users and streams that probably hold a typing error. They are computed on reading, never stored. */
 import type { BanTarget } from '../auth/bans/records.ts'
 import type { Role, User } from '../auth/builtin/records.ts'
-import { findStrayInPattern, strayWarnings } from '../base/stray-characters.ts'
+import { findStrayInFilter, findStrayInPattern, strayWarnings } from '../base/stray-characters.ts'
 
 export interface Warned {
   /** Absent if there are none. */
@@ -25,6 +25,10 @@ export function roleWarnings({ name, rules }: Pick<Role, 'name' | 'rules'>): str
     topics.flatMap((topic) => strayWarnings(`rule ${index + 1}: topic`, topic, findStrayInPattern)),
   )
   return [...strayWarnings('role name', name), ...ofRules]
+}
+
+export function filterWarnings(filters: readonly string[]): string[] {
+  return filters.flatMap((filter) => strayWarnings('topic filter', filter, findStrayInFilter))
 }
 
 export function userWarnings({

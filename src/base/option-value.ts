@@ -1,6 +1,6 @@
 import { isMapping } from './mapping.ts'
 import type { ChoiceOption, IntegerOption, ListOption, ScalarOption } from './option.ts'
-import { findAmbiguity, parseQuantity, quantityExamples } from './quantity.ts'
+import { findAmbiguity, parseLargestReading, parseQuantity, quantityExamples } from './quantity.ts'
 
 /**
  * The result of parsing a configuration value. On failure, it holds a phrase that describes the allowed values (to
@@ -21,10 +21,11 @@ export function parseOption(spec: ScalarOption, raw: unknown): ParsedOption {
 
 /**
  * Describes why the unit of an option value is ambiguous, as in `1M` for a duration, or returns null. Such a value is
- * refused where it is typed. {@link parseOption} accepts it, so that existing files and plugins keep working.
+ * refused where it is typed. {@link parseOption} accepts it, so that existing files and plugins keep working, and
+ * takes the reading that deletes less.
  */
 export function ambiguityOf(spec: ScalarOption, raw: unknown): string | null {
-  return spec.type === 'integer' && typeof raw === 'string' ? findAmbiguity(raw, spec.unit) : null
+  return spec.type === 'integer' && typeof raw === 'string' ? findAmbiguity(raw, spec.unit, spec.retains) : null
 }
 
 function readScalar(spec: ScalarOption, raw: unknown): OptionScalar | undefined {
@@ -88,7 +89,10 @@ function readChoice({ choices }: ChoiceOption, raw: unknown): string | number | 
 }
 
 function readInteger(spec: IntegerOption, raw: unknown): number | undefined {
-  const value = typeof raw === 'string' ? parseQuantity(raw, spec.unit) : raw
+  let value = typeof raw === 'string' ? parseQuantity(raw, spec.unit) : raw
+  if (spec.retains && ambiguityOf(spec, raw) !== null && (value as number) <= spec.max) {
+    value = Math.min(spec.max, parseLargestReading(raw as string, spec.unit) ?? spec.max)
+  }
   if (typeof value !== 'number' || !Number.isSafeInteger(value)) return undefined
   return value >= spec.min && value <= spec.max ? value : undefined
 }

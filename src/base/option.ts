@@ -58,6 +58,8 @@ export interface IntegerOption extends Scalar {
   readonly min: number
   readonly max: number
   readonly unit?: OptionUnit
+  /** True if a lower value deletes data. An ambiguous value then gets its larger reading, and a reload refuses a new one. */
+  readonly retains?: true
   /** Words that are accepted in place of a number, in any letter case. */
   readonly keywords?: readonly string[]
 }

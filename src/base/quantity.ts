@@ -34,6 +34,10 @@ const TEXT_LENGTH_MAX = 100
 const NUMBER = String.raw`\d+(?:_\d{3})*(?:\.\d+)?`
 const WITH_SUFFIX = new RegExp(String.raw`^(-?${NUMBER})\s*([a-z%/]*)$`)
 const DURATION_PART = new RegExp(String.raw`(${NUMBER})\s*([a-z]+)\s*`, 'gy')
+/** A number whose point may separate thousands. */
+const THOUSANDS = /^([1-9]\d{0,2})\.(\d{3})(\D*)$/
+/** A duration that may begin with months. After a larger unit, as in `1H30M`, `M` can only be minutes. */
+const MONTHS = /^([\d_.]+)\s*M(?![A-Za-z])/
 
 /**
  * Converts text such as `10Mi`, `100k` or `1m30s` to a number of `unit`. Letter case is ignored, so the unit of the option
@@ -55,15 +59,17 @@ export function parseQuantity(text: string, unit: OptionUnit | undefined): numbe
 /**
  * Describes why a quantity that {@link parseQuantity} accepts could be read in two ways, and what to write instead.
  * Returns null if it is unambiguous.
+ * @param retains whether a value that is too low deletes data. Any three decimals may then be thousands, as in `1.095d`.
  */
-export function findAmbiguity(text: string, unit: OptionUnit | undefined): string | null {
+export function findAmbiguity(text: string, unit: OptionUnit | undefined, retains = false): string | null {
   if (parseQuantity(text, unit) === undefined) return null
   const given = text.trim()
   const either = (choices: string) => `${given} is ambiguous: write ${choices}`
-  const [, whole, rest] = /^([1-9]\d{0,2})\.000(\D*)$/.exec(given) ?? []
-  if (whole !== undefined) return either(`${whole}000${rest} or ${whole}${rest}`)
+  const [, whole, decimals = '', rest] = THOUSANDS.exec(given) ?? []
+  if (decimals === '000') return either(`${whole}000${rest} or ${whole}${rest}`)
+  if (retains && decimals !== '') return either(`${whole}${decimals}${rest} or ${whole}.${decimals}0${rest}`)
   if (unit === 'seconds' || unit === 'ms') {
-    const count = /([\d_.]+)\s*M(?![a-z])/.exec(given.replace(/MS|MIN/gi, ''))?.[1]
+    const count = MONTHS.exec(given)?.[1]
     return count === undefined ? null : either(`${count}m for minutes, or ${rounded(toNumber(count) * 30)}d for months`)
   }
   const [, count = '', suffix = ''] = /^([\d_.]+)\s*(.*)$/.exec(given) ?? []
@@ -75,6 +81,17 @@ export function findAmbiguity(text: string, unit: OptionUnit | undefined): strin
   if (prefix === undefined) return null
   const inBytes = (amount: number | string) => `${amount}${prefix[0]!.toUpperCase()}${prefix.slice(1)}B${perSecond}`
   return either(`${inBytes(count)} for bytes, or ${inBytes(toNumber(count) / 8)} for bits`)
+}
+
+/** Like {@link parseQuantity}, but takes the larger reading of an ambiguous quantity: `1M` is 30 days, and `10.000` is 10,000. */
+export function parseLargestReading(text: string, unit: OptionUnit | undefined): number | undefined {
+  if (parseQuantity(text, unit) === undefined) return undefined
+  const whole = text.trim().replace(THOUSANDS, '$1$2$3')
+  const isDuration = unit === 'seconds' || unit === 'ms'
+  return parseQuantity(
+    isDuration ? whole.replace(MONTHS, (_, count) => `${rounded(toNumber(count) * 30)}d`) : whole,
+    unit,
+  )
 }
 
 /** The spellings that {@link parseQuantity} accepts for `unit`, for error messages. */

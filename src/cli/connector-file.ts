@@ -29,9 +29,9 @@ export async function readDefinition(file: string, name: string): Promise<Mappin
   return definition
 }
 
-/** Returns a warning for each topic, filter and client id of a definition that has a stray character. */
+/** Returns a warning for each topic and client id of a definition that has a stray character. */
 function nameWarnings(value: unknown, key: string): string[] {
-  if (typeof value === 'string') return /(?:filter|topic|prefix|clientId)$/i.test(key) ? strayWarnings(key, value) : []
+  if (typeof value === 'string') return /(?:topic|prefix|clientId)$/i.test(key) ? strayWarnings(key, value) : []
   if (typeof value !== 'object' || value === null || key.endsWith('headers')) return []
   return Object.entries(value).flatMap(([name, item]) => nameWarnings(item, key === '' ? name : `${key}.${name}`))
 }

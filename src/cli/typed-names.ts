@@ -1,6 +1,6 @@
 /** Checks the names and topics on a command line for stray characters, such as a trailing space. */
 import type { Command } from 'commander'
-import { strayWarnings } from '../base/stray-characters.ts'
+import { findStray, findStrayInFilter, strayWarnings } from '../base/stray-characters.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { printFailure } from './report-error.ts'
 
@@ -41,7 +41,8 @@ export function checkTypedNames(program: Command): void {
     const warnings = given.flatMap(([placeholder = '', value]) => {
       const kind = KINDS.get(placeholder)
       if (kind === undefined) return []
-      return [value].flat().flatMap((text) => (typeof text === 'string' ? strayWarnings(kind, text) : []))
+      const find = placeholder === 'filter' ? findStrayInFilter : findStray
+      return [value].flat().flatMap((text) => (typeof text === 'string' ? strayWarnings(kind, text, find) : []))
     })
     if (command.options.some(({ long }) => long === EXACT[0])) refuseUnlessExact(flags, warnings)
     else for (const warning of warnings) printFailure(`warning: ${warning}`)

@@ -52,8 +52,9 @@ export function parseConfigText(text: string, file: string): ConfigFile | string
       const { value, source = '' } = node
       if (typeof value === 'string') node.value = value.replaceAll(OPEN, '{').replaceAll(CLOSE, '}')
       // Keep a number's digits as written in the YAML file: a secret or name would lose leading zeros, or precision, if
-      // read as a number.
-      else if (typeof value === 'number' && /^\d+$/.test(source) && String(value) !== source) node.value = source
+      // read as a number. `10.000` would become 10, although it may mean ten thousand.
+      else if (typeof value === 'number' && /^(?:\d+|[1-9]\d{0,2}\.000)$/.test(source) && String(value) !== source)
+        node.value = source
     },
   })
   let content: unknown

@@ -42,7 +42,12 @@ export function planReload(running: LoadedConfig, next: LoadedConfig): ReloadPla
       'The configuration file sets no keys any more and may be truncated: restart the node if that is intended',
     )
   }
-  return { effective: { config, origins, hidden, warnings: next.warnings }, applied, restartRequired, problems }
+  const { ambiguous, warnings } = next
+  for (const [key, ambiguity] of ambiguous ?? []) {
+    const isUnchanged = running.ambiguous?.get(key) === ambiguity && !applied.includes(key)
+    if (!isUnchanged) problems.push(`${key}: ${ambiguity}. A wrong guess would delete data`)
+  }
+  return { effective: { config, origins, hidden, ambiguous, warnings }, applied, restartRequired, problems }
 }
 
 function usesFile({ origins }: LoadedConfig): boolean {

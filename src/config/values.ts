@@ -6,8 +6,11 @@ import { type Environment, expandHome, expandReferences, readSecretFile, Unresol
 import { isSecretFile } from './secrets.ts'
 
 export type ReadValue =
-  /** A valid configuration value. `hidden` is true if it was read from a file and must not be printed. */
-  | { kind: 'value'; value: OptionScalar; hidden: boolean; warning?: string }
+  /**
+   * A valid configuration value. `hidden` is true if it was read from a file and must not be printed. `ambiguity` is set only
+   * for an option whose lower values delete data.
+   */
+  | { kind: 'value'; value: OptionScalar; hidden: boolean; warning?: string; ambiguity?: string }
   /**
    * The option counts as not configured. Its value was the reference `${NAME:-}`, and the environment variable NAME is
    * unset.
@@ -88,10 +91,12 @@ function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environme
     const cause = parsed.cause === null ? '' : ` (${parsed.cause})`
     return { kind: 'invalid', problem: `${shown}${source} is not allowed; must be ${parsed.allowed}${cause}` }
   }
-  const ambiguity = hidden ? null : ambiguityOf(spec, expanded)
-  if (ambiguity !== null) {
-    const unit = spec.type === 'integer' && spec.unit !== 'count' ? ` ${spec.unit ?? ''}`.trimEnd() : ''
-    return { kind: 'value', value: parsed.value, hidden, warning: `${ambiguity}; it is read as ${parsed.value}${unit}` }
+  const ambiguity = ambiguityOf(spec, expanded)
+  if (ambiguity !== null && spec.type === 'integer') {
+    const unit = spec.unit === 'count' ? '' : ` ${spec.unit ?? ''}`.trimEnd()
+    const shown = hidden ? 'the value in the file is ambiguous: write it in another unit' : ambiguity
+    const warning = hidden ? shown : `${shown}; it is read as ${parsed.value}${unit}`
+    return { kind: 'value', value: parsed.value, hidden, warning, ...(spec.retains && { ambiguity: shown }) }
   }
   return { kind: 'value', value: withHome(spec, parsed.value, environment), hidden }
 }

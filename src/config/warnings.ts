@@ -1,4 +1,6 @@
 import { sslModeConflict } from '../base/io/postgres.ts'
+import { findStrayInFilter, strayWarnings } from '../base/stray-characters.ts'
+import { ruleFilterWarnings } from '../connectors/filter-warnings.ts'
 import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
 import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
 import { authProviders, usesAuth } from './auth-providers.ts'
@@ -29,6 +31,7 @@ export function findWarnings(config: Config, changed: ReadonlySet<string>): stri
     ...unused.flatMap(([keys, reason]) => keys.filter(isChanged).map((key) => `${key}: has no effect ${reason}`)),
     ...(servesClients ? checkListeners(listeners) : []),
     ...checkTenants(config),
+    ...checkFilters(config),
     ...checkSecretLengths(config),
     ...checkSslModes(config),
   ]
@@ -42,6 +45,17 @@ function checkSslModes(config: Config): string[] {
     const conflict = 'url' in options && sslModeConflict({ url: String(options.url), tls: options.tls })
     return conflict ? `${key}.url: ${conflict}. Until then, every connection to the database is refused` : []
   })
+}
+
+function checkFilters({ streams, connectors }: Config): string[] {
+  return [
+    ...Object.entries(streams).flatMap(([name, { filters }]) =>
+      filters.flatMap((filter) => strayWarnings(`streams.${name}.filters:`, filter, findStrayInFilter)),
+    ),
+    ...Object.entries(connectors).flatMap(([name, definition]) =>
+      ruleFilterWarnings(definition).map((warning) => `connectors.${name}.${warning}`),
+    ),
+  ]
 }
 
 function under(prefix: string, ...names: string[]): string[] {

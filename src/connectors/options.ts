@@ -26,6 +26,7 @@ export const COMMON_OPTIONS = {
         min: 1,
         max: 1_000_000_000,
         unit: 'count',
+        retains: true,
         sentence: 'Maximum messages in the queue of one partition.',
       },
       bytesMax: {
@@ -34,6 +35,7 @@ export const COMMON_OPTIONS = {
         min: 1024,
         max: 1024 ** 4,
         unit: 'bytes',
+        retains: true,
         sentence: 'Maximum size of the queue of one partition.',
       },
       whenFull: {

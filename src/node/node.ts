@@ -165,7 +165,7 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   if (context.worker === undefined) {
     connectors.manager.start()
     const { catalog } = services.parts.streams
-    catalog.configure(config.streams)
+    catalog.configure(config.streams, context.configSource?.initial.ambiguous)
     const configured = [connectors.manager, catalog].map((each) => each.configured(CONFIGURED_MS_MAX))
     await Promise.all([
       ...configured,

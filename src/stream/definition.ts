@@ -35,6 +35,7 @@ export const STREAM_OPTIONS = {
     min: 1_000,
     max: 36_500 * 86_400_000,
     unit: 'ms',
+    retains: true,
     sentence: 'Age at which a recorded message is deleted.',
   },
   retentionBytes: {
@@ -43,6 +44,7 @@ export const STREAM_OPTIONS = {
     min: 1024,
     max: 1024 ** 5,
     unit: 'bytes',
+    retains: true,
     sentence:
       'Size, before replication, above which the oldest messages are deleted. Each partition gets an equal share.',
   },
@@ -171,7 +173,7 @@ function filterProblem(filter: string): string | null {
   if (UNROUTED_LEVELS.includes(level)) return `must not begin with ${level}: give the topics on which messages arrive`
   return isValidTopicFilter(filter) && !/\p{Surrogate}/u.test(filter)
     ? null
-    : 'is not a valid topic filter: + and # must fill a whole level, and # must be last'
+    : `is not a valid topic filter: ${filter.includes(',') ? 'give each filter of a list separately' : '+ and # must fill a whole level, and # must be last'}`
 }
 
 function quoted(text: string): string {

@@ -165,6 +165,7 @@ export const CLIENT_SETTINGS = {
     min: 0,
     max: 0xffff_ffff,
     unit: 'seconds',
+    retains: true,
     live: true,
     sentence:
       'Minimum session expiry interval. A shorter one is raised to this value, but an interval of 0 stays 0. sessionExpirySecondsMax takes precedence.',
@@ -175,6 +176,7 @@ export const CLIENT_SETTINGS = {
     min: 0,
     max: 0xffff_ffff,
     unit: 'seconds',
+    retains: true,
     live: true,
     sentence:
       'Maximum session expiry interval, and the interval of persistent MQTT 3.x sessions. The default is one week; 4294967295 = never expire.',
@@ -194,6 +196,7 @@ export const CLIENT_SETTINGS = {
     min: 1,
     max: 10_000_000,
     unit: 'count',
+    retains: true,
     live: true,
     sentence:
       'Maximum messages queued for one session. The default holds almost three hours at one message per second.',
@@ -204,6 +207,7 @@ export const CLIENT_SETTINGS = {
     min: 64 * KIB,
     max: 64 * GIB,
     unit: 'bytes',
+    retains: true,
     live: true,
     sentence:
       'Maximum bytes queued for one session. The default is enough for a full queue of the default length, at 6 KiB per message.',

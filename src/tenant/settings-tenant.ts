@@ -171,6 +171,7 @@ export const TENANT_SETTINGS = {
     min: 60,
     max: 3_650 * 86_400,
     unit: 'seconds',
+    retains: true,
     live: true,
     gate: PRESENCE_GATE,
     sentence:

@@ -34,6 +34,9 @@ test.each([
   '温度/+',
   '$SYS/#',
   'a*b',
+  'at/48.1,11.5',
+  '$delayed/+/a',
+  '$stream/t@earliest;prefix/#',
   '❤️',
   '👩🏽‍🔬',
   'خانه\u200cها',
@@ -48,6 +51,12 @@ test.each([
   ['door/＃', '+ and #'],
   [`d/\${clientid}/#`, '%c'],
   ['a/b, c/d', 'not a list'],
+  ['a/1,a/2', 'not a list'],
+  ['dev-*/state', '+ and #'],
+  ['site.*.state', '+ and #'],
+  ['site/{id}/state', '+ and #'],
+  ['site/>', '+ and #'],
+  ['$delayed/door/#', '$delayed/+/TOPIC'],
 ])('the pattern %j would match only itself', (pattern, advice) => {
   expect(findStrayInPattern(pattern)).toContain(advice)
 })

@@ -269,8 +269,10 @@ describe('warnings', () => {
     [['node.data=$HOME/a'], '$NAME is not expanded'],
     [
       ['tenants.default.sessionExpirySecondsMax=1M'],
-      'write 1m for minutes, or 30d for months; it is read as 60 seconds',
+      'write 1m for minutes, or 30d for months; it is read as 2592000 seconds',
     ],
+    [['streams.s.filters=site/*/state'], 'streams.s.filters: "site/*/state" has a level that is not a wildcard'],
+    [['connectors.c.type=http', 'connectors.c.url=http://127.0.0.1/', 'connectors.c.out.0.filter=a,b'], 'not a list'],
   ])('%j', (set, warning) => {
     const { problems, warnings } = inspect({ set })
     expect(problems).toEqual([])

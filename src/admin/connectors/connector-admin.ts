@@ -3,7 +3,9 @@ import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { ConnectorControl, ConnectorView } from '../../connectors/contract.ts'
+import { ruleFilterWarnings } from '../../connectors/filter-warnings.ts'
 import type { NodeNames } from '../node-names.ts'
+import { type Warned, withWarnings } from '../typing-warnings.ts'
 import { readBacklogs } from './backlogs.ts'
 import type { ConnectorsClient } from './service.ts'
 import { type ConnectorDetail, type ConnectorList, connectorInfo, totalBacklog } from './views.ts'
@@ -24,7 +26,7 @@ export interface ConnectorRequest {
 }
 
 export interface ConnectorUpdated extends ConnectorDetail {
-  /** How the update affects queued messages. */
+  /** How the update affects queued messages, and filters that look mistyped. */
   warnings: string[]
 }
 
@@ -56,20 +58,21 @@ export class ConnectorAdmin {
     return views.length === 0 ? { connectors: [], silent: [] } : await this.#withStatus(views, { tenant, name: null })
   }
 
-  async show({ tenant, name }: ConnectorRequest): Promise<ConnectorDetail> {
-    return await this.#detail(await this.#parts.control.get(tenant, name))
+  async show({ tenant, name }: ConnectorRequest): Promise<ConnectorDetail & Warned> {
+    const detail = await this.#detail(await this.#parts.control.get(tenant, name))
+    return withWarnings(detail, ruleFilterWarnings(detail.definition))
   }
 
-  async create(request: ConnectorRequest, definition: unknown): Promise<ConnectorDetail> {
+  async create(request: ConnectorRequest, definition: unknown): Promise<ConnectorDetail & Warned> {
     const view = await this.#parts.control.create(request.tenant, request.name, definition)
     this.#log(request, 'Connector created', { type: view.type })
-    return await this.#detail(view)
+    return withWarnings(await this.#detail(view), ruleFilterWarnings(definition))
   }
 
   async update(request: ConnectorRequest, definition: unknown): Promise<ConnectorUpdated> {
     const view = await this.#parts.control.update(request.tenant, request.name, definition)
     this.#log(request, 'Connector updated', { version: view.version })
-    return { ...(await this.#detail(view)), warnings: view.warnings }
+    return { ...(await this.#detail(view)), warnings: [...view.warnings, ...ruleFilterWarnings(definition)] }
   }
 
   async setPaused(request: ConnectorRequest, paused: boolean): Promise<ConnectorDetail> {

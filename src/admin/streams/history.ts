@@ -4,6 +4,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { isShared, isValidTopicFilter } from '../../base/topic.ts'
 import {
   parseStreamTime,
+  QUERY_LIMIT_MAX,
   queryStream,
   STREAM_PREFIX,
   type Stream,
@@ -13,7 +14,7 @@ import {
 } from '../../stream/index.ts'
 import { type MessageOutput, quote, showMessage } from '../messages/dto.ts'
 
-/** A purge request returns its cursor once it has worked for this long. */
+/** A request to purge or count returns its cursor once it has worked for this long. */
 const PURGE_MS_MAX = 2_000
 /** The number of records that are converted to JSON between two checkpoints. */
 const SHOW_BATCH = 100
@@ -51,6 +52,24 @@ export class StreamHistory {
     const { records, next } = await queryStream(this.#store, stream, query)
     const messages: RecordOutput[] = []
     for (const record of records) if (messages.push(this.#show(record)) % SHOW_BATCH === 0) await checkpoint()
+    return { messages, next }
+  }
+
+  async count(
+    stream: Stream,
+    selection: Selection,
+    checkpoint: () => Promise<void>,
+  ): Promise<{ messages: number; next: string | null }> {
+    const query = { ...this.#parse(selection), reverse: false, limit: QUERY_LIMIT_MAX }
+    const deadlineMs = this.#clock.monotonic() + PURGE_MS_MAX
+    let messages = 0
+    let next = selection.after || null
+    do {
+      await checkpoint()
+      const page = await queryStream(this.#store, stream, { ...query, cursor: next })
+      messages += page.records.length
+      next = page.next
+    } while (next !== null && this.#clock.monotonic() < deadlineMs)
     return { messages, next }
   }
 

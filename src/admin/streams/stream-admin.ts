@@ -12,6 +12,7 @@ import {
 } from '../../stream/index.ts'
 import { quote } from '../messages/dto.ts'
 import type { NodeNames } from '../node-names.ts'
+import { filterWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 
 /** The number of streams whose partitions a listing reads concurrently. */
 const LIST_BATCH = 16
@@ -32,7 +33,7 @@ interface Contents {
   newestAt: string | null
 }
 
-export interface StreamView extends StreamDefinition, Pick<Stream, 'id' | 'state'> {
+export interface StreamView extends StreamDefinition, Pick<Stream, 'id' | 'state'>, Warned {
   createdAt: string
   declaredBy: string[]
   /** Null, like `bytes`, if the partitions could not be read. `error` then has the cause. */
@@ -155,7 +156,7 @@ export class StreamAdmin {
 
   #view(stream: Stream, status: readonly PartitionStatus[] | string): StreamView {
     const { tenant, name, id, filters, retentionMs, retentionBytes, partitions, state } = stream
-    return {
+    const view = {
       tenant,
       name,
       id,
@@ -170,6 +171,7 @@ export class StreamAdmin {
         ? { messages: null, bytes: null, oldestAt: null, newestAt: null, error: status }
         : this.#contents(status)),
     }
+    return withWarnings(view, filterWarnings(filters))
   }
 
   #contents(partitions: readonly PartitionStatus[]): Contents {

@@ -1,4 +1,5 @@
 /** The JSON Schemas of the connector routes. */
+
 import { Type } from '@sinclair/typebox'
 import { CONNECTOR_STATES, STALLED_MS } from '../../admin/connectors/views.ts'
 import { CONNECTOR_TYPES } from '../../connectors/kinds.ts'
@@ -6,6 +7,7 @@ import { COMMON_OPTIONS } from '../../connectors/options.ts'
 import { choice, field, list, nullable, object, optional, orNull, record, refine, TEXT } from '../schema.ts'
 import { optionSchema } from './option-schemas.ts'
 import { SILENT } from './session-schemas.ts'
+import { warned } from './user-schemas.ts'
 
 const TYPE = choice<string>(CONNECTOR_TYPES)
 const LABEL = field('string', 'Display name of the connector type.')
@@ -87,11 +89,16 @@ const INFO = {
   definition: refine(DEFINITION, { description: 'The definition with all defaults. Secrets are masked.' }),
 }
 
-export const CONNECTOR = object({ ...INFO, silent: SILENT })
+export const CONNECTOR = warned({ ...INFO, silent: SILENT })
 export const UPDATED = object({
   ...INFO,
   silent: SILENT,
-  warnings: list(field('string', 'How the update affects queued messages, such as a backlog that goes to a new URL.')),
+  warnings: list(
+    field(
+      'string',
+      'How the update affects queued messages, such as a backlog that goes to a new URL, or a filter that looks mistyped.',
+    ),
+  ),
 })
 export const CONNECTORS = object({ connectors: list(object(INFO)), silent: SILENT })
 const KEY = field('string', 'Path of the option in a definition, such as `tls.ca`. `*` stands for an entry of a list.')

@@ -18,6 +18,7 @@ export function optionSchema<Fields extends TProperties>(fields: Fields) {
       min: field('integer'),
       max: field('integer', 'The largest value, or for `records` the maximum number of entries.'),
       unit: TEXT,
+      retains: field('boolean', 'A lower value deletes data.'),
       choices: list(field(['string', 'number'])),
       pattern: field('string', 'A regular expression that the text, or each item of a list, must match.'),
       allowed: field('string', 'Describes the valid values.'),

@@ -2,6 +2,7 @@ import { Type } from '@sinclair/typebox'
 import { choice, field, list, object, optional, orNull, TEXT } from '../schema.ts'
 import { MESSAGE_OUTPUT } from './message-schemas.ts'
 import { SILENT } from './session-schemas.ts'
+import { warned } from './user-schemas.ts'
 
 export const NAME = field('string', 'Up to 64 letters, digits and _ - .')
 
@@ -18,7 +19,7 @@ const TIMES = {
   newestAt: orNull('string', 'When the newest message was recorded, or null if there is none.'),
 }
 
-export const STREAM = object({
+export const STREAM = warned({
   tenant: TEXT,
   name: TEXT,
   id: field('string', 'Changes when a stream is deleted and created again.'),
@@ -75,9 +76,16 @@ export const RECORDS = object({
   next: NEXT,
 })
 
+const REPEAT = orNull('string', 'Unless it is null, repeat the request with this value as `after`.')
+
+export const COUNTED = object({
+  messages: field('integer', 'Number of messages that this request counted.'),
+  next: REPEAT,
+})
+
 export const PURGED = object({
   purged: field('integer', 'Number of messages that this request deleted.'),
-  next: orNull('string', 'Unless it is null, repeat the request with this value as `after`.'),
+  next: REPEAT,
 })
 
 export const READERS = object({

@@ -7,6 +7,7 @@ import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
 import { route } from '../define-route.ts'
 import { choice, field, object, optional } from '../schema.ts'
 import {
+  COUNTED,
   FILTERS,
   NAME,
   PURGED,
@@ -89,6 +90,13 @@ export function streamRoutes({ admin, history, readers }: StreamServices) {
       result: RECORDS,
       handle: async ({ params, query: { order, limit = PAGE_DEFAULT, ...selection }, checkpoint }) =>
         history.read(await admin.find(params), { ...selection, reverse: order === 'newest', limit }, checkpoint),
+    }),
+    route('GET /tenants/{tenant}/streams/{name}/count', {
+      tag,
+      summary: 'Count the messages that a purge would delete. A large count takes several requests.',
+      query: { ...SELECTION, after: AFTER },
+      result: COUNTED,
+      handle: async ({ params, query, checkpoint }) => history.count(await admin.find(params), query, checkpoint),
     }),
     route('DELETE /tenants/{tenant}/streams/{name}/messages', {
       tag,

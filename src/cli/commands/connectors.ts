@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { ruleFilterWarnings } from '../../connectors/filter-warnings.ts'
 import { KIND_LABELS } from '../../connectors/kinds.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, type TenantFlags, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
@@ -8,8 +9,9 @@ import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
 import { formatLine } from '../table.ts'
+import { EXACT, type ExactFlags, refuseUnlessExact } from '../typed-names.ts'
 
-interface Flags extends TenantFlags, WatchFlags {
+interface Flags extends ExactFlags, TenantFlags, WatchFlags {
   /**
    * True if `--tenant` was given on the command line. If not, the tenant is taken from the `tenant` key in the
    * connector's definition.
@@ -63,9 +65,11 @@ export function addConnectors(program: Command, finish: (exitCode: number) => vo
     .action(async (name, _flags, own) => finish(await showConnector(name, flagsOf(own))))
   addNamed('create', 'Create a connector from a definition.', 'hook hook.yml', 'hook --tenant acme < hook.json')
     .argument('[file]', FILE_HELP, '-')
+    .option(...EXACT)
     .action(async (name, file, _flags, own) => finish(await create(name, file, flagsOf(own))))
   addNamed('update', "Replace a connector's definition. The backlog and omitted secrets are kept.", 'hook hook.yml')
     .argument('[file]', FILE_HELP, '-')
+    .option(...EXACT)
     .action(async (name, file, _flags, own) => finish(await update(name, file, flagsOf(own))))
   addNamed('pause', 'Disconnect a connector. Outbound messages are still queued.', 'hook').action(
     async (name, _flags, own) => finish(await setPaused(name, 'pause', flagsOf(own))),
@@ -99,6 +103,7 @@ async function showConnector(name: string, flags: Flags): Promise<number> {
 
 async function create(name: string, file: string, flags: Flags): Promise<number> {
   const definition = await readDefinition(file, name)
+  refuseUnlessExact(flags, ruleFilterWarnings(definition))
   const created = await apiRequest(flags, 'POST /tenants/{tenant}/connectors', {
     to: 'create a connector',
     params: { tenant: tenantOf(definition, flags) },
@@ -110,6 +115,7 @@ async function create(name: string, file: string, flags: Flags): Promise<number>
 
 async function update(name: string, file: string, flags: Flags): Promise<number> {
   const definition = await readDefinition(file, name)
+  refuseUnlessExact(flags, ruleFilterWarnings(definition))
   const updated = await apiRequest(flags, 'PUT /tenants/{tenant}/connectors/{name}', {
     to: 'update a connector',
     params: { tenant: tenantOf(definition, flags), name },

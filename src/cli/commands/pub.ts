@@ -9,6 +9,8 @@ import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts
 import { CommandError, EXIT } from '../exit.ts'
 import { type ClientFlags, checkTopic, connectClient, readFile, unlessLost } from '../mqtt-connection.ts'
 import { publishOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
+import { printFailure } from '../report-error.ts'
+import { likelyRefusal, subscriptionPrefixWarning } from '../reserved-topics.ts'
 
 /** The most that an MQTT packet can hold. */
 const PAYLOAD_BYTES_MAX = 268_435_455
@@ -37,6 +39,8 @@ export interface PubFlags extends ClientFlags {
 /** Publishes messages as an MQTT client, or through the HTTP API. */
 export async function pub(flags: PubFlags): Promise<number> {
   checkTopic(flags.topic)
+  const warning = subscriptionPrefixWarning(flags.topic)
+  if (warning !== null) printFailure(`warning: ${warning}`)
   const payloads = payloadsOf(flags)
   const properties = propertiesOf(flags)
   const place = await tenantEndpointOf(flags)
@@ -47,19 +51,33 @@ export async function pub(flags: PubFlags): Promise<number> {
   else if (refused.length === 0) process.stdout.write(`${formatSummary(flags, reasons)}\n`)
   if (refused.length === 0) return EXIT.ok
   const why = refused.map((reason) => describeReasonCode(reason)).join(', ')
-  throw new CommandError(EXIT.failed, `The broker rejected messages for "${flags.topic}": ${why}`)
+  const cause = likelyRefusal(flags.topic)
+  throw new CommandError(
+    EXIT.failed,
+    `The broker rejected messages for "${flags.topic}": ${why}${cause === null ? '' : `. ${cause}`}`,
+  )
 }
 
 /** Number of messages acknowledged with each reason code. */
-type Reasons = ReadonlyMap<number, number>
+type Reasons = Map<number, number>
 
 type Payloads = Iterable<Buffer> | AsyncIterable<Buffer>
 type PublishOptions = PubFlags & { properties: PublishProperties }
 
 async function asClient(payloads: Payloads, options: PublishOptions): Promise<Reasons> {
   const client = await connectClient(options)
-  const reasons = await unlessLost(client, publishAll(client, payloads, options))
+  const refusal = options.qos === 0 ? likelyRefusal(options.topic) : null
+  // A broker cannot report that it has dropped a QoS 0 message.
+  const needsAcknowledgement = refusal !== null && client.limits.maximumQos > 0
+  if (refusal !== null && !needsAcknowledgement) printFailure(`warning: the broker may drop this message. ${refusal}`)
+  const qos = needsAcknowledgement ? 1 : options.qos
+  const reasons = await unlessLost(client, publishAll(client, payloads, { ...options, qos }))
   await client.end()
+  if (!needsAcknowledgement) return reasons
+  // As for any QoS 0 message, the result does not show whether it had subscribers.
+  const unmatched = reasons.get(REASON.NO_MATCHING_SUBSCRIBERS)
+  if (unmatched !== undefined) reasons.set(REASON.SUCCESS, (reasons.get(REASON.SUCCESS) ?? 0) + unmatched)
+  reasons.delete(REASON.NO_MATCHING_SUBSCRIBERS)
   return reasons
 }
 

@@ -8,6 +8,7 @@ import { parseStreamFilter } from '../../stream/index.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ClientFlags, connectClient, unlessLost } from '../mqtt-connection.ts'
 import { readOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
+import { warnOfMissingZones } from '../streams/times.ts'
 import { formatJson, formatPayload } from '../table.ts'
 import { payloadOf } from './retained.ts'
 
@@ -26,6 +27,7 @@ export interface SubFlags extends ClientFlags {
 
 /** Subscribes over MQTT or the HTTP API and prints messages until `--count`, `--timeout` or a signal ends it. */
 export async function sub(flags: SubFlags): Promise<number> {
+  warnOfMissingZones(flags.topic.map((filter) => /^\$stream\/[^/@]+@([^/;]+)/.exec(filter)?.[1]))
   const subscriptions = flags.topic.map((filter) => subscriptionOf(filter, flags))
   const { count = Number.POSITIVE_INFINITY } = flags
   const place = await tenantEndpointOf(flags)

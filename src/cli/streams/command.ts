@@ -1,5 +1,4 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import type { Result } from '../../api/client.ts'
 import { findAmbiguity, parseQuantity } from '../../base/quantity.ts'
 import { apiRequest } from '../api-client.ts'
 import {
@@ -16,10 +15,10 @@ import { show, type WatchFlags, watch } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
 import { formatLine } from '../table.ts'
 import { EXACT } from '../typed-names.ts'
-import { readStream, type SelectionFlags } from './read.ts'
+import { purgeStream } from './purge.ts'
+import { readStream } from './read.ts'
 import {
   formatContents,
-  formatCount,
   formatReaders,
   formatRetention,
   formatStream,
@@ -121,7 +120,7 @@ export function addStreams(program: Command, finish: (exitCode: number) => void)
     ),
   )
     .option(...YES)
-    .action(async (name, flags) => finish(await purge(name, flags)))
+    .action(async (name, flags) => finish(await purgeStream(name, flags)))
   addNamed('delete', 'Delete a stream. Asks for confirmation if it has messages.', 'telemetry', 'telemetry --yes')
     .option(...YES)
     .action(async (name, flags) => finish(await deleteStream(name, flags)))
@@ -142,7 +141,7 @@ function single(text: string, previous: string | undefined): string {
 
 /** Returns ms. A unit is required: `7` is more likely days than seconds, and the mistake would delete messages. */
 function parseRetention(text: string): number {
-  const ambiguity = findAmbiguity(text, 'ms')
+  const ambiguity = findAmbiguity(text, 'ms', true)
   if (ambiguity !== null) throw new InvalidArgumentError(`${ambiguity}.`)
   const ms = /[a-z]/i.test(text) ? parseQuantity(text, 'ms') : undefined
   if (ms === undefined) throw new InvalidArgumentError('It must be a duration with a unit, such as 90s, 12h or 7d.')
@@ -229,27 +228,6 @@ async function listReaders(name: string, flags: TenantFlags & WatchFlags & { lim
   }
   await watch(flags, { query, format: formatReaders })
   return EXIT.ok
-}
-
-async function purge(name: string, flags: SelectionFlags & Confirmed): Promise<number> {
-  const { tenant, filter = '#', from, to } = flags
-  const params = { tenant, name }
-  if (!flags.yes) {
-    const conditions = [filter === '#' ? '' : ` on ${filter}`, from ? ` from ${from}` : '', to ? ` before ${to}` : '']
-    const contents = formatContents(await fetchStream(name, flags))
-    await confirmLoss(`Stream ${name} has ${contents}. Purging deletes every message${conditions.join('')}`)
-  }
-  let purged = 0
-  for (let after: string | null = ''; after !== null; ) {
-    const step: Result<'DELETE /tenants/{tenant}/streams/{name}/messages'> = await apiRequest(
-      flags,
-      'DELETE /tenants/{tenant}/streams/{name}/messages',
-      { to: 'purge a stream', params, query: { filter, from, to, after }, msMax: CHANGE_MS_MAX },
-    )
-    purged += step.purged
-    after = step.next
-  }
-  return show(flags, { purged }, () => formatLine(`purged ${formatCount(purged)} from stream ${name}`))
 }
 
 async function deleteStream(name: string, flags: TenantFlags & Confirmed): Promise<number> {

@@ -6,6 +6,7 @@ import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { formatBytes, formatJson } from '../table.ts'
 import { targetOf } from '../target.ts'
+import { warnOfMissingZones } from './times.ts'
 
 type Page = Result<'GET /tenants/{tenant}/streams/{name}/messages'>
 type Format = (message: Page['messages'][number]) => string
@@ -28,6 +29,7 @@ export interface ReadFlags extends SelectionFlags {
 
 /** Prints a stream's messages, oldest first. The next page is requested only when the output has taken the last. */
 export async function readStream(name: string, flags: ReadFlags): Promise<number> {
+  warnOfMissingZones([flags.from, flags.to])
   const csv = flags.csv ? await import('./csv.ts') : null
   const pages = outputOf(name, flags, csv?.formatCsvRow ?? ((message) => formatJson(message)))
   // The header waits for the first page, so that a refused request prints nothing.

@@ -22,14 +22,16 @@ export function formatStreams({ streams }: StreamList, withTenant: boolean): str
     stream.filters.join(' '),
   ])
   const table = [['TENANT', 'NAME', 'STATE', 'MESSAGES', 'SIZE', 'OLDEST', 'RETENTION', 'FILTERS'], ...rows]
-  const errors = streams.flatMap(({ name, error }) => (error === undefined ? [] : [`stream ${name}: ${error}`]))
+  const errors = streams.flatMap(({ name, error, warnings = [] }) =>
+    [...(error === undefined ? [] : [error]), ...warnings].map((text) => `stream ${name}: ${text}`),
+  )
   return formatTable(withTenant ? table : table.map((cells) => cells.slice(1)), NUMBERS) + formatWarnings(errors)
 }
 
 export function formatStream(stream: StreamDetail): string {
   const { declaredBy, partitionStatus } = stream
   const at = (time: string | null) => (time === null ? '-' : `${time} (${ago(time)})`)
-  const summary = formatTable([
+  const table = formatTable([
     ['name', stream.name],
     ['tenant', stream.tenant],
     ['state', stream.state],
@@ -42,6 +44,7 @@ export function formatStream(stream: StreamDetail): string {
     ['oldest', at(stream.oldestAt)],
     ['newest', at(stream.newestAt)],
   ])
+  const summary = table + formatWarnings(stream.warnings ?? [])
   if (partitionStatus.length === 0) return summary
   const rows = partitionStatus.map(({ partition, messages, bytes, oldestAt, newestAt, leader }) => {
     return [String(partition), String(messages), formatBytes(bytes), ago(oldestAt), ago(newestAt), leader ?? '-']

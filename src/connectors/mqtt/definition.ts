@@ -68,6 +68,7 @@ export const MQTT_OPTIONS = {
     min: 0,
     max: 0xffff_ffff,
     unit: 'seconds',
+    retains: true,
     sentence:
       'Session Expiry Interval on the remote broker (MQTT 5): how long it queues inbound messages while the bridge is disconnected.',
   },

@@ -1,6 +1,6 @@
 import { type ComponentChildren, createContext, type VNode } from 'preact'
 import { useContext, useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { findStray, findStrayInPattern } from '../../base/stray-characters.ts'
+import { findStray, findStrayInFilter, findStrayInPattern } from '../../base/stray-characters.ts'
 import { ApiError } from '../api/index.ts'
 import { Icon } from './icon.tsx'
 import { Notice } from './states.tsx'
@@ -81,10 +81,10 @@ interface InputProps extends FieldProps<string> {
   /** Autocomplete suggestions that the browser shows while the user types. */
   suggestions?: readonly string[]
   /**
-   * Set if the field holds a name or topic, or the topic patterns of a rule, one per line. If the text looks mistyped,
+   * Set if the field holds a name or topic, or topic filters or the patterns of a rule, one per line. If the text looks mistyped,
    * the form cannot be submitted until the user corrects or confirms it.
    */
-  holds?: 'name' | 'patterns'
+  holds?: 'name' | 'filters' | 'patterns'
   /** A further reason to doubt the text, which the user must confirm in the same way. */
   doubt?: string | false
 }
@@ -160,7 +160,7 @@ export function TextField(props: InputProps): VNode {
 function warningOf({ holds, value, doubt }: InputProps): string | null {
   if (doubt) return doubt
   if (holds === undefined) return null
-  const find = holds === 'name' ? findStray : findStrayInPattern
+  const find = { name: findStray, filters: findStrayInFilter, patterns: findStrayInPattern }[holds]
   const warnings = value.split('\n').flatMap((line) => {
     const problem = find(line)
     return problem === null ? [] : `"${visible(line.slice(0, 100))}" ${problem}.`

@@ -11,6 +11,11 @@ import { keyOf } from './records.ts'
 /** The `streams` section of a configuration, by name. */
 export type ConfiguredOptions = Readonly<Record<string, StreamOptions>>
 
+/** The configuration keys, such as `streams.NAME.retentionMs`, that had an ambiguous value when the node started. */
+export type AmbiguousKeys = Pick<ReadonlySet<string>, 'has'>
+
+const RETENTIONS = ['retentionMs', 'retentionBytes'] as const
+
 /**
  * Stores the streams of this node's configuration file in the cluster. It never deletes one. Each is written once per
  * start and once per reload that changes it, so nodes with different files do not keep overwriting each other.
@@ -23,6 +28,8 @@ export class ConfiguredStreams {
   /** Null until the configuration is known, and always in a worker process. */
   #definitions: Map<string, StreamDefinition> | null = null
   readonly #outcomes = new WeakMap<StreamDefinition, 'stored' | 'refused'>()
+  /** The values that were read for ambiguous retentions, by configuration key. They never shorten a stored retention. */
+  readonly #guesses = new Map<string, number>()
 
   constructor(copy: LocalCopy, changes: StreamChanges, self: NodeId, log: Logger) {
     this.#copy = copy
@@ -31,7 +38,14 @@ export class ConfiguredStreams {
     this.#log = log
   }
 
-  replace(configured: ConfiguredOptions): void {
+  replace(configured: ConfiguredOptions, ambiguous?: AmbiguousKeys): void {
+    for (const [name, options] of Object.entries(configured)) {
+      for (const field of RETENTIONS) {
+        const key = `streams.${name}.${field}`
+        if (ambiguous?.has(key)) this.#guesses.set(key, options[field])
+        else if (this.#guesses.get(key) !== options[field]) this.#guesses.delete(key)
+      }
+    }
     const entries = definitionsOf(configured).map((definition) => {
       const known = this.#definitions?.get(keyOf(definition))
       return [keyOf(definition), isDeepStrictEqual(known, definition) ? known! : definition] as const
@@ -90,7 +104,10 @@ export class ConfiguredStreams {
   async #declare(key: string, definition: StreamDefinition): Promise<void> {
     let isReplaced = false
     const record = await this.#changes.change(key, (stored) => {
-      const next = stored === null ? this.#changes.created(definition) : redefined(stored, definition)
+      const next =
+        stored === null
+          ? this.#changes.created(definition)
+          : redefined(stored, this.#withoutGuesses(definition, stored))
       isReplaced = stored !== null && next !== stored
       if (next.declaredBy.includes(this.#self)) return next
       return { ...next, declaredBy: [...this.#copy.streamOf(next).declaredBy, this.#self] }
@@ -98,6 +115,14 @@ export class ConfiguredStreams {
     const { name: stream, tenant, version } = record
     if (isReplaced) this.#log.info({ stream, tenant, version }, "Stream updated from this node's configuration")
     await this.#changes.apply(record)
+  }
+
+  #withoutGuesses(definition: StreamDefinition, stored: StreamDefinition): StreamDefinition {
+    const kept = { ...definition }
+    for (const field of RETENTIONS) {
+      if (this.#guesses.has(`streams.${definition.name}.${field}`)) kept[field] = Math.max(kept[field], stored[field])
+    }
+    return kept
   }
 
   async #withdraw(key: string): Promise<void> {

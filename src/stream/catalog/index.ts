@@ -6,7 +6,7 @@ import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
 import type { Stream, StreamCatalog, StreamDefinition, StreamStore } from '../contract.ts'
 import { checkedStreamDefinition, isStreamName } from '../definition.ts'
 import { type ChangeParts, redefined, StreamChanges } from './changes.ts'
-import { type ConfiguredOptions, ConfiguredStreams } from './configured.ts'
+import { type AmbiguousKeys, type ConfiguredOptions, ConfiguredStreams } from './configured.ts'
 import { ChangeFinisher } from './finisher.ts'
 import { LocalCopy } from './local-copy.ts'
 import { StreamMeter } from './meter.ts'
@@ -68,8 +68,8 @@ export class StreamCatalogService implements StreamCatalog, MetricSource {
   }
 
   /** Sets the streams of this node's configuration. They are stored in the background. */
-  configure(streams: ConfiguredOptions): void {
-    this.#configured.replace(streams)
+  configure(streams: ConfiguredOptions, ambiguous?: AmbiguousKeys): void {
+    this.#configured.replace(streams, ambiguous)
     if (this.#configured.pending().length > 0) this.#finisher.schedule()
   }
 

@@ -78,6 +78,7 @@ export function streamsTests(harness: Harness): void {
     await page.getByRole('link', { name: 'doors/1' }).waitFor()
     await button('Purge').click()
     await page.getByRole('dialog').getByLabel('Topic filter').fill('doors/1')
+    await page.getByText('This deletes 1 message.').waitFor()
     await page.getByLabel('Type doors to confirm').fill('doors')
     await page.keyboard.press('Enter')
     await page.getByText('Purged 1 message').waitFor()

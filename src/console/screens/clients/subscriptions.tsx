@@ -132,7 +132,7 @@ function SubscriptionDialog({
         <TextField
           label="Topic filter"
           errors={/"filter"|^Cannot subscribe/}
-          holds="name"
+          holds="filters"
           mono
           required
           placeholder="sensors/+/temperature"

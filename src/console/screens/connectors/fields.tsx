@@ -173,7 +173,8 @@ function OptionField(props: FieldsProps & { option: Option; path: string; isBrie
       {...common}
       mono
       required={required}
-      {...(/(?:filter|topic|prefix|clientId|username)$/i.test(path) && { holds: 'name' })}
+      {...(/(?:topic|prefix|clientId|username)$/i.test(path) && { holds: 'name' })}
+      {...(path.endsWith('.filter') && { holds: 'filters' })}
       type={type === 'secret' ? 'password' : 'text'}
       placeholder={path === kind.connectionKeys[0] ? kind.addressExample : fallback}
       {...(hasLines && { rows: Math.min(text.split('\n').length, isList ? 6 : 12) })}

@@ -1,6 +1,7 @@
 /** The dialogs that create and change a stream. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
+import { findAmbiguity } from '../../../base/quantity.ts'
 import { call, useTenant } from '../../api/index.ts'
 import { formatBytes, plural } from '../../format.ts'
 import { confirmAction, FormDialog, naming, Select, Text, TextField, toast } from '../../ui/index.ts'
@@ -41,6 +42,8 @@ function quantityOf(value: number, units: Units): Quantity {
 function optionsOf({ filters, age, size }: Draft): Options {
   const numberOf = (key: string, { amount, unit }: Quantity, units: Units) => {
     if (!(Number(amount) > 0)) throw new Error(`${key}: must be a number above 0, such as 7 or 1.5`)
+    const ambiguity = findAmbiguity(amount, undefined, true)
+    if (ambiguity !== null) throw new Error(`${key}: ${ambiguity}`)
     return Math.round(Number(amount) * units[unit]!)
   }
   return {
@@ -145,7 +148,7 @@ function Fields({ draft, onChange }: { draft: Draft; onChange(draft: Draft): voi
         required
         mono
         rows={3}
-        holds="name"
+        holds="filters"
         placeholder="sensors/#"
         hint="One per line. They apply to messages that are published from now on."
         errors={naming('filters')}

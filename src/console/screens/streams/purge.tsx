@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { call } from '../../api/index.ts'
+import { call, type Input, usePoll } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { filterProblem } from '../../name-problems.ts'
 import { FormDialog, naming, TextField, toast } from '../../ui/index.ts'
@@ -47,7 +47,17 @@ export function PurgeDialog({ stream: { tenant, name }, onClose }: { stream: Str
         onChange={setFilter}
       />
       <TimeFields bounds={bounds} problem={problem} onChange={setBounds} />
+      {filter !== '' && filterProblem(filter) === null && problem === null && (
+        <SelectedCount params={{ tenant, name }} query={{ filter, ...bounds }} />
+      )}
       <TextField label={`Type ${name} to confirm`} mono value={typed} onChange={setTyped} />
     </FormDialog>
   )
+}
+
+/** Shows how many messages the purge would delete. One request counts for at most 2 s. */
+function SelectedCount(input: Input<'GET /tenants/{tenant}/streams/{name}/count'>): VNode {
+  const { data, error } = usePoll('GET /tenants/{tenant}/streams/{name}/count', input, { everyMs: null })
+  const found = data && `This deletes ${data.next === null ? '' : 'at least '}${plural(data.messages, 'message')}.`
+  return <p role="status">{error ? 'The messages could not be counted.' : (found ?? 'Counting…')}</p>
 }

@@ -64,6 +64,7 @@ export function TimeFields({ bounds, problem, onChange }: TimeFieldsProps): VNod
     <TextField
       label={label}
       type="datetime-local"
+      hint={hintOf(bounds[key])}
       error={key === 'to' ? problem : null}
       value={localOf(bounds[key])}
       onChange={(text) => onChange({ ...bounds, [key]: isoOf(text) })}
@@ -79,6 +80,11 @@ export function TimeFields({ bounds, problem, onChange }: TimeFieldsProps): VNod
 
 export function problemOf({ from, to }: TimeRange['bounds']): string | null {
   return from !== null && to !== null && Date.parse(to) <= Date.parse(from) ? 'The end must be after the start.' : null
+}
+
+function hintOf(iso: string | null): string {
+  const zone = `Time zone: ${new Intl.DateTimeFormat().resolvedOptions().timeZone}.`
+  return iso === null ? zone : `${zone} That is ${new Date(iso).toLocaleString('sv-SE', { timeZone: 'UTC' })} UTC.`
 }
 
 function isoOf(text: string | undefined): string | null {

@@ -22,7 +22,7 @@ export function Subscribe(): VNode {
         <TextField
           label="Topic filter"
           error={filterProblem(draft)}
-          holds="name"
+          holds="filters"
           hideLabel
           mono
           required

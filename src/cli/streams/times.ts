@@ -1,0 +1,57 @@
+/** Shows the times of a command line in UTC and in local time. One without a zone means UTC, which people do not expect. */
+import { parseQuantity } from '../../base/quantity.ts'
+import { printFailure } from '../report-error.ts'
+
+const WITHOUT_ZONE = /^\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?)?$/i
+
+export function lacksZone(text: string | null | undefined): text is string {
+  return WITHOUT_ZONE.test(text ?? '')
+}
+
+/** Formats a time as in `2026-12-29 10:00:00 UTC (2026-12-29 19:00:00 in Asia/Tokyo)`. Unknown forms stay as typed. */
+export function formatInBothZones(text: string): string {
+  const nowMs = Date.now()
+  const ms = text.startsWith('-') ? nowMs - (parseQuantity(text.slice(1), 'ms') ?? Number.NaN) : parseIso(text)
+  const date = new Date(ms)
+  if (Number.isNaN(date.getTime())) return text
+  const notes = [
+    ...(date.getTimezoneOffset() === 0 ? [] : [`${date.toLocaleString('sv-SE')} in ${localZone(date)}`]),
+    ...(ms > nowMs ? ['in the future'] : []),
+  ]
+  const utc = `${date.toLocaleString('sv-SE', { timeZone: 'UTC' })} UTC`
+  return notes.length === 0 ? utc : `${utc} (${notes.join(', ')})`
+}
+
+/** Says how to write a time without a zone as local time. Returns null if that would change nothing. */
+export function zoneAdvice(text: string | null | undefined): string | null {
+  if (!lacksZone(text)) return null
+  const local = new Date(withTimeOfDay(text))
+  if (Number.isNaN(local.getTime()) || local.getTimezoneOffset() === 0) return null
+  return `A time without a zone is UTC. For local time, write ${withTimeOfDay(text)}${offsetOf(local)}`
+}
+
+/** Warns about each time without a zone, unless this machine uses UTC. */
+export function warnOfMissingZones(times: readonly (string | null | undefined)[]): void {
+  for (const text of times) {
+    const advice = zoneAdvice(text)
+    if (advice !== null) printFailure(`warning: ${text} means ${formatInBothZones(text!)}. ${advice}`)
+  }
+}
+
+function parseIso(text: string): number {
+  const iso = withTimeOfDay(text)
+  return Date.parse(lacksZone(text) ? `${iso}Z` : iso.replace(/(?<=T.*[+-]\d\d):?(\d\d)?$/, (_, mm = '00') => `:${mm}`))
+}
+
+function withTimeOfDay(text: string): string {
+  return text.includes(':') ? text.toUpperCase().replace(' ', 'T') : `${text}T00:00`
+}
+
+function localZone(date: Date): string {
+  return new Intl.DateTimeFormat().resolvedOptions().timeZone ?? `UTC${offsetOf(date)}`
+}
+
+function offsetOf(date: Date): string {
+  const minutes = -date.getTimezoneOffset()
+  return (minutes < 0 ? '-' : '+') + new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16)
+}
