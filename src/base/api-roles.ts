@@ -120,6 +120,7 @@ export const ROLE_OF = {
   'DELETE /tenants/{tenant}/streams/{name}': 'admin',
   'GET /tenants/{tenant}/streams/{name}/messages': 'publish',
   'DELETE /tenants/{tenant}/streams/{name}/messages': 'operate',
+  'GET /tenants/{tenant}/streams/{name}/count': 'publish',
   'GET /tenants/{tenant}/streams/{name}/readers': 'read',
   'GET /tenants/{tenant}/subscriptions': 'read',
   'GET /tenants/{tenant}/tokens': 'admin',
