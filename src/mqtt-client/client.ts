@@ -16,6 +16,14 @@ const CONNACK_MS_MAX = 10_000
 /** How long to wait for the broker to close the connection after DISCONNECT. */
 const END_MS_MAX = 1_000
 const PACKET_IDS = 65_535
+/** A broker that waits for its acknowledgements cannot leave this many unread: it has too few packet ids. */
+const UNSENT_ACKNOWLEDGEMENTS_MAX = 2 * PACKET_IDS
+/** The only valid response to each of these requests. Those to a PUBLISH are checked by the caller. */
+const RESPONSE_TYPES: Partial<Record<ClientPacket['type'], Response['type']>> = {
+  connect: 'connack',
+  subscribe: 'suback',
+  unsubscribe: 'unsuback',
+}
 /**
  * Pending requests are tracked by packet id. CONNECT has none, so it is tracked under 0, which no other packet can use.
  */
@@ -57,6 +65,7 @@ interface Unacknowledged {
 }
 
 interface PendingRequest {
+  expected?: Response['type'] | undefined
   resolve(response: Response): void
   reject(error: Error): void
 }
@@ -90,6 +99,7 @@ export class MqttClient {
   #limits: PeerLimits
   #connack: Connack | null = null
   #packetId = 0
+  #unsentAcknowledgements = 0
   #failure: BrokerError | null = null
   #disconnecting = false
   #paused = false
@@ -154,7 +164,8 @@ export class MqttClient {
     }
     this.#connack = connack
     this.#limits = limitsOf(properties, this.#connect)
-    if (!this.#socket.destroyed) this.#keepAlive(this.#limits.keepAliveSeconds)
+    // A broker may switch off its own check with 0. The client still has to notice a broker that has gone silent.
+    if (!this.#socket.destroyed) this.#keepAlive(this.#limits.keepAliveSeconds || this.#connect.keepAliveSeconds)
     return connack
   }
 
@@ -276,12 +287,17 @@ export class MqttClient {
     return new Promise((resolve, reject) => {
       if (this.#socket.destroyed) return reject(this.#failure ?? failure('The connection is closed'))
       this.#write(packet)
-      this.#pending.set(packetId, { resolve, reject })
+      const expected = Buffer.isBuffer(packet) ? undefined : RESPONSE_TYPES[packet.type]
+      this.#pending.set(packetId, { expected, resolve, reject })
     })
   }
 
   #onResponse(packetId: number, response: Response): void {
     const waiting = this.#pending.get(packetId)
+    if (waiting?.expected !== undefined && waiting.expected !== response.type) {
+      const [sent, expected] = [response.type.toUpperCase(), waiting.expected.toUpperCase()]
+      return this.#fail(`Protocol error: the broker sent ${sent} instead of ${expected}`)
+    }
     this.#pending.delete(packetId)
     waiting?.resolve(response)
     this.#wake()
@@ -305,7 +321,7 @@ export class MqttClient {
   }
 
   /** The packets of one event loop turn are written together. */
-  #write(packet: ClientPacket | Buffer): void {
+  #write(packet: ClientPacket | Buffer, onSent?: () => void): void {
     const socket = this.#socket
     if (!socket.writable) return
     const bytes = Buffer.isBuffer(packet) ? packet : encode(packet, this.#connect.version)
@@ -313,7 +329,18 @@ export class MqttClient {
       socket.cork()
       process.nextTick(() => socket.uncork())
     }
-    socket.write(bytes)
+    socket.write(bytes, onSent)
+  }
+
+  /** Unlike requests, acknowledgements are written at the broker's pace, so their backlog needs its own limit. */
+  #writeAcknowledgement(type: 'puback' | 'pubrec' | 'pubcomp', packetId: number): void {
+    if (++this.#unsentAcknowledgements > UNSENT_ACKNOWLEDGEMENTS_MAX)
+      return this.#fail('Protocol error: the broker keeps sending, but does not read its acknowledgements')
+    this.#write({ type, packetId, reasonCode: REASON.SUCCESS, properties: {} }, this.#onAcknowledgementSent)
+  }
+
+  readonly #onAcknowledgementSent = (): void => {
+    this.#unsentAcknowledgements--
   }
 
   #onData(chunk: Buffer): void {
@@ -330,7 +357,12 @@ export class MqttClient {
     } catch (error) {
       return this.#fail(`The broker sent a malformed packet: ${errorMessage(error)}`)
     }
-    this.#onPacket(packet)
+    try {
+      this.#onPacket(packet)
+    } catch (error) {
+      // This runs in a socket handler, where an exception would end the process.
+      this.#fail(`Cannot handle a packet from the broker: ${errorMessage(error)}`)
+    }
   }
 
   #onPacket(packet: ServerPacket | UnreadablePublish): void {
@@ -350,7 +382,7 @@ export class MqttClient {
         return this.#onPublish(packet)
       case 'pubrel':
         this.#received.delete(packet.packetId)
-        return this.#write({ ...packet, type: 'pubcomp', reasonCode: REASON.SUCCESS, properties: {} })
+        return this.#writeAcknowledgement('pubcomp', packet.packetId)
       case 'disconnect': {
         // The Reason String may quote a forwarded payload, and a bridge logs this error.
         const reasonString = this.#onUnreadable === undefined ? packet.properties.reasonString : undefined
@@ -384,7 +416,7 @@ export class MqttClient {
     entry.released = true
     while (this.#unacknowledged.peek()?.released) {
       const { type, packetId } = this.#unacknowledged.shift()!
-      this.#write({ type, packetId, reasonCode: REASON.SUCCESS, properties: {} })
+      this.#writeAcknowledgement(type, packetId)
     }
   }
 

@@ -8,6 +8,8 @@ import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock } from '../../src/base/clock.ts'
 import { HttpClient, type HttpClientOptions } from '../../src/base/io/http-client.ts'
 import { proxyFor, type Variables } from '../../src/base/io/http-proxy.ts'
+import { flood, withServer } from '../fuzz/mock-server.ts'
+import { callAt, tunnelAt } from '../fuzz/targets/http-replies.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { ManualClock } from '../plugin/helpers.ts'
 
@@ -193,4 +195,16 @@ describe('proxy variables', () => {
     server.on('connect', (_request, socket) => socket.end('HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n'))
     for (let i = 0; i < 2; i++) await expect(client.call('{}')).rejects.toThrow('the proxy refused with status 403')
   })
+})
+
+test.each([
+  ['headers', callAt, 'HTTP/1.1 200 OK\r\nA: ', 'HPE_HEADER_OVERFLOW'],
+  ['a body', callAt, 'HTTP/1.1 200 OK\r\n\r\n', 'longer than 65536 bytes'],
+  ['another protocol', callAt, 'HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n', 'status 101'],
+  ["a proxy's headers", tunnelAt, 'HTTP/1.1 200 OK\r\nA: ', 'Header overflow'],
+])('an endless response fails long before its deadline: %s', async (_what, call, start, cause) => {
+  const respond = (socket: Socket): void => {
+    socket.once('data', () => socket.write(start, () => flood(socket, Buffer.alloc(4096, 'x'))))
+  }
+  await expect(withServer<unknown>(respond, call)).rejects.toThrow(cause)
 })

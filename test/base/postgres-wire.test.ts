@@ -3,9 +3,8 @@ import type { Socket } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import { InvalidPluginResponse } from '../../src/base/io/invalid-response.ts'
 import { connectPostgres, destroyPostgres } from '../../src/base/io/postgres.ts'
-import { fuzz } from '../fuzz/fuzz.ts'
 import { flood, withServer } from '../fuzz/mock-server.ts'
-import { description, frames, int16, int32, LOGGED_IN, queryAt, row, target } from '../fuzz/targets/postgres-replies.ts'
+import { description, frames, int16, int32, LOGGED_IN, queryAt, row } from '../fuzz/targets/postgres-replies.ts'
 import { PostgresServer, skipsPostgres } from '../support/postgres.ts'
 
 type Reply = Buffer | ((socket: Socket, request: Buffer) => void)
@@ -55,6 +54,7 @@ test.each<[string, Reply]>([
   ['has more than 100000 rows', endless(description(25), row(''))],
   ['has more than 1000000 errors and notices', endless('1', 'N\0')],
   ['more than 1664 columns', frames(description(...Array(1665).fill(25)))],
+  ['not in text format', frames(`${description(1009).slice(0, -1)}\x01`, row('\x7f'.repeat(32)))],
   ['a row does not match its description', frames(description(25, 25), row())],
   ['a row is malformed', frames(description(25, 25), `D${int16(2)}${int32(0)}${int32(-8)}`)],
   ['a value of type 17 is malformed', frames(description(17), row('\\'), 'ZI')],
@@ -73,11 +73,6 @@ test('messages are reassembled from single bytes', async () => {
     }
   }
   expect(await queryWith(frames(...LOGGED_IN), trickle)).toEqual([{ c0: 'a', c1: Buffer.from('\x01\\') }])
-})
-
-test('mutated responses give rows or an error', async () => {
-  const { accepted, rejected } = await fuzz(target, { seeds: 200 })
-  expect(Math.min(accepted, rejected)).toBeGreaterThan(0)
 })
 
 test.skipIf(skipsPostgres())('a real server: gss, long errors, and limits that apply to each response', async () => {

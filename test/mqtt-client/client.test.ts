@@ -1,7 +1,7 @@
 /** Tests the client against a scripted server, which uses the broker's codec as an independent check of the bytes. */
 import { Duplex } from 'node:stream'
 import { setImmediate as turn } from 'node:timers/promises'
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import {
   type Connack,
   type Connect,
@@ -175,4 +175,49 @@ test('a message that MQTT cannot represent is rejected, and takes no place in th
 test('a URL is shown without its secrets', () => {
   expect(formatAddress(parseAddress('wss://alice:secret@host/mqtt?token=secret'))).toBe('wss://host/mqtt')
   expect(() => parseAddress('tcp://alice:secret@host')).toThrow('Invalid broker URL "tcp://host"')
+})
+
+test('a broker that sends without reading its acknowledgements is disconnected', async () => {
+  const socket = new Duplex({ read() {}, write() {} })
+  const client = new MqttClient(socket, CONNECT, () => {})
+  const pubrel = Buffer.of(0x62, 2, 0, 1)
+  socket.push(Buffer.alloc(4 * (2 * 65_535 + 1), pubrel))
+  expect((await client.ended)?.message).toMatch('does not read its acknowledgements')
+})
+
+test('acknowledgements that the broker has read do not count towards that limit', async () => {
+  const socket = new Duplex({ read() {}, writev: (_chunks, done) => done() })
+  const client = new MqttClient(socket, CONNECT, () => {})
+  for (let round = 0; round < 3; round++) {
+    socket.push(Buffer.alloc(4 * 50_000, Buffer.of(0x62, 2, 0, 1)))
+    await turn()
+  }
+  client.abort('still connected')
+  expect((await client.ended)?.message).toBe('still connected')
+})
+
+test('a response of the wrong type ends the connection', async () => {
+  const { client, reply, accept } = script()
+  await accept()
+  const unsubscribed = client.unsubscribe(['t']).catch((error) => error.message)
+  await reply({ type: 'puback', packetId: 1, reasonCode: 0, properties: {} })
+  expect(await unsubscribed).toBe('Protocol error: the broker sent PUBACK instead of UNSUBACK')
+})
+
+test('an exception while a message is handled ends only the connection', async () => {
+  const socket = new Duplex({ read() {}, write() {} })
+  const client = new MqttClient(socket, CONNECT, () => {
+    throw new Error('unexpected')
+  })
+  socket.push(encodePacket(publish(1), 5))
+  expect((await client.ended)?.message).toBe('Cannot handle a packet from the broker: unexpected')
+})
+
+test('a silent broker is noticed although it has set the keep alive to 0', async () => {
+  vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'setTimeout', 'clearTimeout'] })
+  onTestFinished(() => void vi.useRealTimers())
+  const { client, accept } = script({ keepAliveSeconds: 10 })
+  await accept({ serverKeepAlive: 0 })
+  vi.advanceTimersByTime(10_000)
+  expect((await client.ended)?.message).toMatch('Keep-alive timeout')
 })

@@ -24,6 +24,8 @@ export interface RemoteKeysOptions {
  * ids.
  */
 const PAUSE_MS = 5_000
+/** A token without a key id is verified with every key of its type. */
+const KEYS_MAX = 1000
 
 /**
  * A key set from a JWKS endpoint. The cached set is used during a refresh, and after a failed one for up to
@@ -111,7 +113,9 @@ export class RemoteKeys implements KeySource {
   async #fetchNow(): Promise<void> {
     const { clock, logger } = this.#options
     try {
-      this.#keys = new KeySet(JSON.parse(await this.#options.fetch()) as JSONWebKeySet, true)
+      const keys = new KeySet(JSON.parse(await this.#options.fetch()) as JSONWebKeySet, true)
+      if (keys.keys.length > KEYS_MAX) throw new Error(`the key set has more than ${KEYS_MAX} keys`)
+      this.#keys = keys
       this.#fetchedMs = clock.monotonic()
       this.#lastFetchFailed = false
       this.#options.signers.update(this.#keys.keys)

@@ -6,13 +6,12 @@ import {
   type IncomingMessage,
 } from 'node:http'
 import { Agent as HttpsAgent, request as httpsRequest, type RequestOptions } from 'node:https'
-import { isIP } from 'node:net'
 import { unescape as percentDecode } from 'node:querystring'
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
 import type { Clock } from '../clock.ts'
 import { BrokerError } from '../errors.ts'
 import type { HttpEnvironment } from './http-environment.ts'
-import { createTunnelAgent, hostOf, portOf, proxyFor } from './http-proxy.ts'
+import { createTunnelAgent, hostOf, portOf, proxyFor, serverNameOf } from './http-proxy.ts'
 import { InvalidPluginResponse } from './invalid-response.ts'
 
 export interface HttpClientOptions {
@@ -134,10 +133,10 @@ export class HttpClient {
           if (isStale && this.#inFlight.has(fail)) send()
           else fail(error)
         })
-        // Detect here that the proxy refused the HTTP CONNECT request. Otherwise the proxy agent would present that
-        // refusal as a response from the target server.
-        sent.on('proxyConnect', ({ statusCode }: { statusCode: number }) => {
-          if (statusCode !== 200) fail(this.#error('UNAVAILABLE', `the proxy refused with status ${statusCode}`))
+        // Without this listener, Node.js closes the connection silently, and the call would wait for its deadline.
+        sent.on('upgrade', (_response, socket) => {
+          socket.destroy()
+          fail(this.#error('UNAVAILABLE', 'the server switched to another protocol (status 101)'))
         })
         sent.on('response', (response) => {
           hasResponse = true
@@ -252,7 +251,7 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
     // Send an `http:` request to the proxy for forwarding, instead of opening a CONNECT tunnel. Proxies commonly allow
     // tunnels only to port 443.
     const { send, options } = connectTo(proxy)
-    const servername = isIP(hostOf(proxy)) === 0 ? hostOf(proxy) : ''
+    const servername = serverNameOf(hostOf(proxy))
     return {
       send,
       pathPrefix: url.origin,

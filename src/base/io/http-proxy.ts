@@ -1,6 +1,8 @@
-import type { Agent } from 'node:http'
+import { once } from 'node:events'
+import { type Agent, request as httpRequest, type IncomingMessage } from 'node:http'
+import { request as httpsRequest } from 'node:https'
 import { BlockList, isIP, type Socket } from 'node:net'
-import type { ConnectionOptions } from 'node:tls'
+import { type ConnectionOptions, connect as connectTls } from 'node:tls'
 import type { HttpsProxyAgent } from 'https-proxy-agent'
 import type { Clock } from '../clock.ts'
 import { BrokerError } from '../errors.ts'
@@ -68,23 +70,22 @@ interface TunnelOptions {
 }
 
 /**
- * Reaches HTTPS servers through a proxy's CONNECT tunnels, with a deadline for opening each tunnel. `HttpsProxyAgent`
- * does not abort a pending CONNECT when its request is destroyed. Without the deadline, a proxy that never responds
- * would occupy the connection pool permanently.
+ * Reaches HTTPS servers through a proxy's CONNECT tunnels. `HttpsProxyAgent` only pools them here: its own CONNECT has no
+ * deadline, and buffers a response of any size. A proxy that never responds would occupy the pool permanently.
  */
 export function createTunnelAgent(proxy: URL, tunnel: TunnelOptions): Agent {
-  const { clock, deadlineMs, checkServerIdentity, ...options } = tunnel
+  const { clock, deadlineMs, checkServerIdentity, headers, ...options } = tunnel
   const pending = new Set<AbortController>()
   class TunnelAgent extends httpsProxyAgent().HttpsProxyAgent<string> {
-    override async connect(...[request, target]: Parameters<HttpsProxyAgent<string>['connect']>): Promise<Socket> {
+    override async connect(...[, target]: Parameters<HttpsProxyAgent<string>['connect']>): Promise<Socket> {
       const connecting = new AbortController()
       const cancel = clock.after(deadlineMs, () => connecting.abort())
       pending.add(connecting)
-      // `connectOpts` is shared by all of this proxy agent's connections. It is still safe to put one connection's abort
-      // signal there, because `super.connect` reads the signal before another connection can overwrite it.
-      Object.assign(this.connectOpts, { signal: connecting.signal })
       try {
-        return await super.connect(request, Object.assign({}, target, { checkServerIdentity }))
+        const { host = '', port, path: _, ...tls } = target as ConnectionOptions
+        const authority = `${isIP(host) === 6 ? `[${host}]` : host}:${port}`
+        const socket = await openTunnel(proxy, authority, headers, connecting.signal)
+        return connectTls({ servername: serverNameOf(host), ...tls, socket, checkServerIdentity })
       } finally {
         cancel()
         pending.delete(connecting)
@@ -97,4 +98,33 @@ export function createTunnelAgent(proxy: URL, tunnel: TunnelOptions): Agent {
     }
   }
   return new TunnelAgent(proxy.origin, { ...options, keepAlive: true })
+}
+
+/** Sends CONNECT with the HTTP client of Node.js, which limits the headers of a response to 16 KiB. */
+async function openTunnel(
+  proxy: URL,
+  authority: string,
+  headers: Record<string, string>,
+  signal: AbortSignal,
+): Promise<Socket> {
+  const request = (proxy.protocol === 'https:' ? httpsRequest : httpRequest)({
+    host: hostOf(proxy),
+    port: portOf(proxy),
+    servername: serverNameOf(hostOf(proxy)),
+    method: 'CONNECT',
+    path: authority,
+    headers: { ...headers, host: authority, connection: 'keep-alive' },
+    agent: false,
+    signal,
+  })
+  request.on('error', () => {}).end()
+  const [{ statusCode }, socket] = (await once(request, 'connect', { signal })) as [IncomingMessage, Socket]
+  if (statusCode === 200) return socket
+  socket.destroy()
+  throw new Error(`the proxy refused with status ${statusCode}`)
+}
+
+/** SNI must not carry an IP address. */
+export function serverNameOf(host: string): string {
+  return isIP(host) === 0 ? host : ''
 }

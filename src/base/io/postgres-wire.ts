@@ -23,6 +23,8 @@ const ERROR_FIELDS_MAX = 32
 const AUTHENTICATION_BYTES_MAX = 4096
 /** PostgreSQL's own limit for a result. */
 const COLUMNS_MAX = 1664
+/** The size of a column's description after its name. It ends with the format. */
+const COLUMN_BYTES = 18
 /** The types of message that a server sends to a client that uses neither COPY nor a row limit. */
 const TYPES = '123ACDEIKNRSTZnt'
 const NUL = Buffer.of(0)
@@ -164,10 +166,7 @@ class MessageReader {
     else if (this.#type === 'R') this.#checkAuthentication(message.readInt32BE(HEADER_BYTES))
     else if (this.#type === 'Z') this.#loginStep = LOGIN_STEPS[0]!
     else if (this.#type === 'D') checkRow(message, this.#columns)
-    else if (this.#type === 'T') {
-      this.#columns = message.readUInt16BE(HEADER_BYTES)
-      if (this.#columns > COLUMNS_MAX) throw invalid(`a result has more than ${COLUMNS_MAX} columns`)
-    }
+    else if (this.#type === 'T') this.#columns = countColumns(message)
     this.#emit(message)
   }
 
@@ -217,6 +216,18 @@ class ErrorFields {
     message.writeUInt32BE(message.length - 1, 1)
     return message
   }
+}
+
+/** Checks a RowDescription. The client never requests the binary format, whose decoders trust the counts in a value. */
+function countColumns(message: Buffer): number {
+  const columns = message.readUInt16BE(HEADER_BYTES)
+  if (columns > COLUMNS_MAX) throw invalid(`a result has more than ${COLUMNS_MAX} columns`)
+  for (let column = 0, at = HEADER_BYTES + 2; column < columns; column++) {
+    const nameEnd = message.indexOf(0, at)
+    at = nameEnd + 1 + COLUMN_BYTES
+    if (nameEnd < 0 || message.readInt16BE(at - 2) !== 0) throw invalid('a column is malformed or not in text format')
+  }
+  return columns
 }
 
 /** A negative length would make `pg` read the same bytes for many values, and each row gets a property for every column. */

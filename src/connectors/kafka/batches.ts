@@ -32,7 +32,10 @@ export interface Unreadable {
 export interface LogEntry {
   /** The offset at which reading continues after this entry. */
   nextOffset: bigint
-  /** Approximate memory that the entry holds. */
+  /**
+   * Approximate memory that the entry holds. The first entry of a compressed batch includes the decompressed batch, which
+   * one small record can keep alive. That also bounds how much is decompressed without a pause.
+   */
   bytes: number
   record: ConsumedRecord | null
   unreadable: Unreadable | null
@@ -76,10 +79,20 @@ export function* readLog(topic: string, log: FetchedLog, offset: bigint): Genera
       if (attributes & IS_CONTROL) aborting.delete(producerId)
       if (attributes & IS_CONTROL || (attributes & IS_TRANSACTIONAL && aborting.has(producerId))) isWanted = false
     }
+    let decompressedBytes = 0
     try {
-      for (const entry of isWanted && problem === null ? readRecords(topic, partition, batch, next, end) : []) {
-        next = entry.nextOffset
-        yield entry
+      if (isWanted && problem === null && batch.readInt32BE(AT.count) !== 0) {
+        const codec = batch.readInt16BE(AT.attributes) & IS_COMPRESSED
+        // A failed decompression may have run up to the limit.
+        decompressedBytes = BATCH_BYTES_MAX
+        const records = decompress(codec, batch.subarray(HEADER_BYTES), BATCH_BYTES_MAX)
+        decompressedBytes = codec === 0 ? 0 : records.length
+        for (const entry of readRecords(topic, partition, batch, new Cursor(records), next, end)) {
+          next = entry.nextOffset
+          entry.bytes += decompressedBytes
+          decompressedBytes = 0
+          yield entry
+        }
       }
     } catch (error) {
       problem = errorMessage(error)
@@ -91,7 +104,7 @@ export function* readLog(topic: string, log: FetchedLog, offset: bigint): Genera
     next = end
     yield {
       nextOffset: end,
-      bytes: size,
+      bytes: size + decompressedBytes,
       record: null,
       unreadable: isWanted && problem ? { topic, reason, payload } : null,
     }
@@ -106,12 +119,16 @@ function batchProblem(batch: Buffer, size: number): string | null {
 }
 
 /** Yields the batch's records from the offset `from` on. Kafka returns whole batches, so earlier ones may be there. */
-function* readRecords(topic: string, partition: number, batch: Buffer, from: bigint, end: bigint): Generator<LogEntry> {
+function* readRecords(
+  topic: string,
+  partition: number,
+  batch: Buffer,
+  records: Cursor,
+  from: bigint,
+  end: bigint,
+): Generator<LogEntry> {
   const count = batch.readInt32BE(AT.count)
-  if (count === 0) return
   const firstOffset = batch.readBigInt64BE(0)
-  const codec = batch.readInt16BE(AT.attributes) & IS_COMPRESSED
-  const records = new Cursor(decompress(codec, batch.subarray(HEADER_BYTES), BATCH_BYTES_MAX))
   for (let index = 0; index < count; index++) {
     const bytes = records.bytes()
     if (bytes === null) throw malformed()

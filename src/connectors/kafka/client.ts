@@ -14,6 +14,7 @@ import {
   kGetApi,
   kGetConnection,
   type metadataV12,
+  NetworkError,
   ProtocolError,
   protocolErrorsCodesById,
   ResponseError,
@@ -231,6 +232,16 @@ export class KafkaClient<Library extends Base = Base> {
     const guard = new ResponseGuard(connection)
     // Ignore the connection's error events: the Kafka library also fails the affected requests with the same errors.
     connection.on('error', () => {})
+    // The library throws on an address that Node.js refuses, and may be connecting from one of its timers.
+    const connect = connection.connect.bind(connection)
+    connection.connect = (host, port, callback) => {
+      try {
+        return connect(host, port, callback)
+      } catch (error) {
+        const message = `Kafka advertises an invalid address (check advertised.listeners): ${describeError(error)}`
+        connection.emit('error', new NetworkError(message, { canRetry: false }))
+      }
+    }
     // The Kafka library has not created the connection's socket yet, so attach the socket listeners in a microtask.
     queueMicrotask(() => {
       const { socket } = connection

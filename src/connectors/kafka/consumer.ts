@@ -44,6 +44,8 @@ const COORDINATOR_RETRY_MS = 200
 const LEAVE_TIMEOUT_MS = 1000
 const METADATA_INTERVAL_MS = 60_000
 const FETCH_WAIT_MS = 500
+/** Minimum duration of a fetch that brings nothing, so that a broker which does not wait causes no busy loop. */
+const EMPTY_FETCH_MS_MIN = 250
 /** Maximum size of Kafka's response to a fetch request. Kafka exceeds it only if a single record batch is larger. */
 const FETCH_BYTES_MAX = 1 << 20
 const PARTITION_BYTES_MAX = 256 << 10
@@ -277,6 +279,7 @@ export class KafkaConsumer {
 
   /** Fetches records from one Kafka broker, delivers them and commits their offsets. */
   async #fetchAndDeliver(round: Round, leader: BrokerAddress, positions: readonly Position[]): Promise<void> {
+    const startMs = this.#settings.clock.monotonic()
     const { partitions, isTruncated } = await this.#fetch(leader, positions)
     const moved = new Set<Position>()
     let entries: LogEntry[] = []
@@ -291,8 +294,9 @@ export class KafkaConsumer {
       bytes = 0
     }
     let hasAdvanced = false
+    const requested = new Map(positions.map((at) => [`${at.topic.id}/${at.partition}`, at]))
     for (const fetched of partitions) {
-      const position = positions.find((at) => at.topic.id === fetched.topicId && at.partition === fetched.partition)
+      const position = requested.get(`${fetched.topicId}/${fetched.partition}`)
       if (position === undefined) continue
       const error = errorName(fetched.errorCode)
       if (error === 'OFFSET_OUT_OF_RANGE') this.#resetOffset(position)
@@ -313,6 +317,8 @@ export class KafkaConsumer {
     if (isTruncated && !hasAdvanced) {
       throw new BrokerError('UNAVAILABLE', "Kafka's fetch response is incomplete or exceeds the size limit")
     }
+    const earlyMs = startMs + EMPTY_FETCH_MS_MIN - this.#settings.clock.monotonic()
+    if (!hasAdvanced && earlyMs > 0) await this.#fetcher.delay(earlyMs)
   }
 
   async #fetch(leader: BrokerAddress, positions: readonly Position[]): Promise<FetchResponse> {
@@ -361,9 +367,11 @@ export class KafkaConsumer {
       READ_COMMITTED,
       query,
     ])
+    const listed = new Map(
+      topics.map(({ name, partitions }) => [name, new Map(partitions.map((at) => [at.partitionIndex, at]))]),
+    )
     for (const position of positions) {
-      const ofTopic = topics.find(({ name }) => name === position.topic.name)
-      const found = ofTopic?.partitions.find(({ partitionIndex }) => partitionIndex === position.partition)
+      const found = listed.get(position.topic.name)?.get(position.partition)
       if (found && found.errorCode === 0 && found.offset >= 0n) position.offset = found.offset
       else this.#suspend(round, position, errorName(found?.errorCode ?? 0) ?? 'OFFSET_NOT_AVAILABLE')
     }

@@ -2,11 +2,25 @@
  * Bounds and parses Kafka's responses. The Kafka library buffers a response of any size, allocates whatever its arrays
  * announce, and misreads tagged fields, which Kafka sends when the leader of a partition has moved.
  */
-import { type Connection, type EntryReader, type metadataV12, Reader, ResponseError } from '@platformatic/kafka'
+import {
+  type apiVersionsV3,
+  type Connection,
+  type EntryReader,
+  type joinGroupV9,
+  type metadataV12,
+  Reader,
+  ResponseError,
+  type saslAuthenticateV2,
+  saslScramSha,
+  type syncGroupV5,
+} from '@platformatic/kafka'
 import { BATCH_BYTES_MAX } from './batches.ts'
 
 const FETCH = 1
 const METADATA = 3
+const JOIN_GROUP = 11
+const SYNC_GROUP = 14
+const API_VERSIONS = 18
 const SASL_AUTHENTICATE = 36
 const SIZE_BYTES = 4
 /** Every response starts with a correlation id. */
@@ -18,8 +32,17 @@ const FETCH_RESPONSE_BYTES_MAX = BATCH_BYTES_MAX + (2 << 20)
 const FETCH_HEAD_BYTES = 1 << 20
 /** Maximum structures in one response, such as brokers, topics and partitions. */
 const ENTRIES_MAX = 100_000
+/** Each broker may take several sockets. */
+const BROKERS_MAX = 1000
 /** Kafka allows 16,384. The iterations run on a shared thread and cannot be cancelled. */
 const SCRAM_ITERATIONS_MAX = 1_000_000
+/** The library parses a SCRAM message in quadratic time. */
+const SASL_BYTES_MAX = 4096
+/** The library authenticates again before a session ends. Its timer fires immediately if the delay exceeds 31 bits. */
+const SESSION_MS_MIN = 1000n
+const SESSION_MS_MAX = 2n ** 31n - 1n
+/** The library repeats a refused join without a pause, and without end. */
+const JOINS_MAX = 100
 
 export interface FetchResponse {
   errorCode: number
@@ -47,6 +70,10 @@ export class ResponseGuard {
   #target: Buffer = this.#size
   #filled = 0
   #discardBytes = 0
+  /** The joins of a consumer group since the last one that was completed. */
+  #joins = 0
+  /** Why a response could not be parsed. */
+  #problem: unknown = null
 
   /** Makes the connection parse its responses with the limits of this file. */
   constructor(connection: Connection) {
@@ -58,12 +85,22 @@ export class ResponseGuard {
         return payload
       }
       const parseBounded: typeof parse = (correlationId, _apiKey, _version, { buffer }) => {
-        if (apiKey === FETCH) return parseFetch(new BoundedReader(buffer)) as never
-        if (apiKey === SASL_AUTHENTICATE) checkScramIterations(buffer.toString('latin1'))
         try {
-          return parse(correlationId, apiKey, version, new BoundedReader(buffer))
+          if (apiKey === JOIN_GROUP && ++this.#joins > JOINS_MAX) {
+            throw new Error(`the consumer group was not joined in ${JOINS_MAX} attempts`)
+          }
+          const reader = new BoundedReader(buffer)
+          if (apiKey === FETCH) return parseFetch(reader) as never
+          if (apiKey === METADATA && new BoundedReader(buffer).skip(4).readUnsignedVarInt() - 1 > BROKERS_MAX) {
+            throw new Error(`it lists more than ${BROKERS_MAX} brokers`)
+          }
+          const response = parse(correlationId, apiKey, version, reader)
+          if (apiKey === SYNC_GROUP) this.#joins = 0
+          CHECKS[apiKey]?.(response as never)
+          return response
         } catch (error) {
           if (apiKey === METADATA && hasOnlyPartitionErrors(error)) return error.response
+          if (!(error instanceof ResponseError)) this.#problem = error
           throw error
         }
       }
@@ -71,7 +108,7 @@ export class ResponseGuard {
     }
   }
 
-  /** Takes bytes from the socket, and emits each complete response. Throws as soon as one announces an invalid size. */
+  /** Takes bytes from the socket, and emits each complete response. Throws as soon as one is invalid. */
   push(chunk: Buffer, emit: (response: Buffer) => void): void {
     for (let at = 0; at < chunk.length; ) {
       const discarded = this.#target === this.#size ? Math.min(this.#discardBytes, chunk.length - at) : 0
@@ -85,7 +122,13 @@ export class ResponseGuard {
         const response = this.#target
         this.#target = this.#size
         this.#filled = 0
-        emit(response)
+        try {
+          emit(response)
+        } catch (error) {
+          // The library's callbacks fail on errors that are not its own, which would hide the cause.
+          this.#problem ??= error
+        }
+        if (this.#problem !== null) throw this.#problem
       }
     }
   }
@@ -109,7 +152,24 @@ class BoundedReader extends Reader {
   #entries = 0
 
   countEntry(): void {
-    if (++this.#entries > ENTRIES_MAX) throw new Error(`the response has more than ${ENTRIES_MAX} entries`)
+    if (++this.#entries > ENTRIES_MAX) throw tooManyEntries()
+  }
+
+  // A negative length would move the reader back, so that a few bytes could be decoded many times.
+  override readUnsignedVarInt(): number {
+    const value = super.readUnsignedVarInt()
+    if (value < 0) throw negativeLength()
+    return value
+  }
+
+  override readNullableString(compact = true, encoding?: BufferEncoding): string | null {
+    if (!compact && this.peekInt16() < -1) throw negativeLength()
+    return super.readNullableString(compact, encoding)
+  }
+
+  override readNullableBytes(compact = true): Buffer | null {
+    if (!compact && this.peekInt32() < -1) throw negativeLength()
+    return super.readNullableBytes(compact)
   }
 
   override readNullableArray<Entry>(read: EntryReader<Entry>, compact?: boolean, hasTags?: boolean): Entry[] | null {
@@ -125,7 +185,7 @@ class BoundedReader extends Reader {
   override readTaggedFields(): void {
     for (let count = this.readUnsignedVarInt(); count > 0; count--) {
       this.readUnsignedVarInt()
-      this.skip(this.readUnsignedVarInt() >>> 0)
+      this.skip(this.readUnsignedVarInt())
     }
   }
 }
@@ -169,8 +229,49 @@ function hasOnlyPartitionErrors(error: unknown): error is ResponseError {
   return (error.response as metadataV12.MetadataResponse).topics.every(({ errorCode }) => errorCode === 0)
 }
 
-function checkScramIterations(response: string): void {
-  if (Number(/,i=(\d+)/.exec(response)?.[1]) > SCRAM_ITERATIONS_MAX) {
-    throw new Error(`the server requests more than ${SCRAM_ITERATIONS_MAX} SCRAM iterations`)
-  }
+/** By API key, the checks of what the library would use unchecked. */
+const CHECKS: Readonly<Record<number, (response: never) => void>> = {
+  [API_VERSIONS]({ apiKeys }: apiVersionsV3.ApiVersionsResponse): void {
+    // The library would repeat the request without end.
+    if (apiKeys.length === 0) throw new Error('it lists no APIs')
+  },
+
+  [SASL_AUTHENTICATE](response: saslAuthenticateV2.SaslAuthenticateResponse): void {
+    const { authBytes, sessionLifetimeMs } = response
+    if (authBytes.length > SASL_BYTES_MAX) throw new Error(`its SASL message has more than ${SASL_BYTES_MAX} bytes`)
+    const iterations = authBytes.includes('i=') ? saslScramSha.parseParameters(authBytes).i : undefined
+    if (Number.parseInt(iterations ?? '', 10) > SCRAM_ITERATIONS_MAX) {
+      throw new Error(`the server requests more than ${SCRAM_ITERATIONS_MAX} SCRAM iterations`)
+    }
+    if (sessionLifetimeMs > SESSION_MS_MAX) response.sessionLifetimeMs = SESSION_MS_MAX
+    else if (sessionLifetimeMs > 0n && sessionLifetimeMs < SESSION_MS_MIN) response.sessionLifetimeMs = SESSION_MS_MIN
+  },
+
+  // The library decodes the next two without limits. They come from the group's other members, which may be any program.
+  [JOIN_GROUP]({ members }: joinGroupV9.JoinGroupResponse): void {
+    let topics = 0
+    for (const { metadata } of members) {
+      const reader = new BoundedReader(Reader.from(metadata ?? Buffer.alloc(0)).buffer).skip(2)
+      topics += reader.readArray((r) => r.readString(false), false, false).length
+      if (topics > ENTRIES_MAX) throw tooManyEntries()
+    }
+  },
+
+  [SYNC_GROUP]({ assignment }: syncGroupV5.SyncGroupResponse): void {
+    const reader = new BoundedReader(Reader.from(assignment).buffer).skip(2)
+    const readPartition = (): number => {
+      reader.countEntry()
+      return reader.readInt32()
+    }
+    const readTopic = (): unknown => [reader.readString(false), reader.readArray(readPartition, false, false)]
+    if (reader.remaining >= 4) reader.readArray(readTopic, false, false)
+  },
+}
+
+function negativeLength(): Error {
+  return new Error('it has a negative length')
+}
+
+function tooManyEntries(): Error {
+  return new Error(`the response has more than ${ENTRIES_MAX} entries`)
 }

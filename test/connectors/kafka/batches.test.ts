@@ -56,6 +56,13 @@ test.each<[string, (batch: Buffer) => Buffer]>([
   })
 })
 
+test('a small record counts the decompressed batch that it keeps alive', () => {
+  const batches = batchOf(0, ['x'.repeat(5 << 20), 'small'], 'gzip')
+  const [entry] = readLog('t', { partition: 0, highWatermark: 2n, abortedTransactions: [], batches }, 1n)
+  expect(String(entry!.record!.value)).toBe('small')
+  expect(entry!.bytes).toBeGreaterThan(5 << 20)
+})
+
 const { zstdCompressSync } = zlib as { zstdCompressSync?: typeof zlib.gzipSync }
 
 test.runIf(zstdCompressSync)('a zstd batch is read within the size limit, on Node.js 22.15 and later', () => {

@@ -56,6 +56,14 @@ test('a response within the size limit has millions of entries', async () => {
   await expect(sendWith(API.produce, respond)).rejects.toThrow('more than 100000 entries')
 })
 
+test('a cluster has too many brokers', async () => {
+  const respond = (socket: Socket, correlationId: number): void => {
+    const response = Writer.create().appendInt32(correlationId).appendTaggedFields().appendInt32(0)
+    socket.write(response.appendUnsignedVarInt(1002).prependLength().buffer)
+  }
+  await expect(sendWith(API.metadata, respond)).rejects.toThrow('it lists more than 1000 brokers')
+})
+
 test('responses are reassembled from any chunks, and most of an oversized fetch response is discarded', () => {
   const connection = { send: (_key: number, _version: number, create: () => void) => create() }
   const guard = new ResponseGuard(connection as unknown as Connection)
