@@ -160,6 +160,15 @@ describe('keys', () => {
     expect(served.fetches).toBe(2)
   })
 
+  test('are not replaced by a set of more than 1,000', async () => {
+    const { clock, served, keys, find } = remote()
+    await find('old')
+    served.keys = Array(1001).fill(jwk('new', rotated.publicKey))
+    clock.advance(10_000)
+    await find('new').catch(() => {})
+    expect([served.fetches, keys.failuresTotal, await find('old')]).toEqual([2, 1, 1])
+  })
+
   test('with a new id are fetched immediately, but invented ids cause no flood of fetches', async () => {
     const { clock, served, find } = remote()
     await find('old')
