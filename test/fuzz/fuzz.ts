@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { BrokerError } from '../../src/base/errors.ts'
 
-/** A reader of untrusted files. Each module in `targets/` exports one as `target`. */
+/** A reader of untrusted files or replies. Each module in `targets/` exports one as `target`. */
 export interface FuzzTarget {
   /** Returns valid inputs, which the fuzzer mutates. */
   samples(): Uint8Array[] | Promise<Uint8Array[]>

@@ -53,7 +53,7 @@ async function main(): Promise<void> {
   const all = readdirSync('test/fuzz/targets').map((file) => file.replace(/\.ts$/, ''))
   const command = new Command('npm run fuzz --')
     .description(
-      'Feed mutated files to a reader. Each must give a result or a clear error, in bounded time and memory.',
+      'Feed mutated files or replies to a reader. Each must give a result or a clear error, in bounded time and memory.',
     )
     .addArgument(new Argument('[targets...]', 'readers to test; all by default').choices(all))
     .option('--seeds <count>', 'inputs per target', positive, 10_000)
