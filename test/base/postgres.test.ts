@@ -5,6 +5,7 @@ const TLS = { ca: null, cert: null, key: null, serverName: null, verify: true }
 
 test.each([
   'postgres://u@db/d',
+  'postgres://u@db/d?sslmode=require&sslmode=prefer',
   'postgresql://u:p%40%2F@[::1]:6432/d?sslmode=verify-full&application_name=a',
   'postgres://u:p@ss@db_1.example/d',
   'postgresql://u:p@db/d?sslmode=require&channel_binding=require&options=endpoint%3Dep-1',

@@ -70,6 +70,8 @@ export function parsePostgresUrl(text: string): PostgresUrl | string {
   if (port === '0') return 'must have a port from 1 to 65535'
   const parameters = new Map<string, string>()
   for (const [name, value] of searchParams) {
+    // Released versions have accepted any value in a second `sslmode`. It refuses connections instead.
+    if (name === 'sslmode' && parameters.has(name)) continue
     const problem = parameterProblem(name, value)
     if (problem !== null) return problem
     parameters.set(ALIASES.get(name) ?? name, value)

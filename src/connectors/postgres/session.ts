@@ -35,11 +35,13 @@ export class Session {
     this.#client = client
     // The server does not notice that a client has gone while it waits for a lock. Without these timeouts, every retry
     // would leave a backend behind, and the open transaction of a dead node would block its successor. With
-    // `synchronous_commit` off, a crash of the server would lose rows that have left the queue.
+    // `synchronous_commit` off, a crash of the server would lose rows that have left the queue. Compiling the
+    // catalog query would take far longer than running it.
     const limitMs = Math.ceil(timeoutMs * STATEMENT_SHARE)
     this.#begin = `BEGIN;
       SET LOCAL statement_timeout = ${limitMs};
       SET LOCAL idle_in_transaction_session_timeout = ${limitMs};
+      SET LOCAL jit = off;
       SELECT set_config('synchronous_commit', 'local', true) WHERE current_setting('synchronous_commit') = 'off'`
   }
 

@@ -179,7 +179,7 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
         null,
         { rejected: expect.stringContaining('Invalid Kafka topic "no way"') },
         { rejected: expect.stringContaining('UNKNOWN_TOPIC_OR_PARTITION') },
-        { rejected: expect.stringContaining('INVALID_RECORD') },
+        { rejected: expect.stringContaining('INVALID_RECORD'), detail: expect.stringContaining('key') },
         { rejected: expect.stringContaining('__cluster_metadata') },
         null,
       ])
