@@ -11,7 +11,7 @@ import { describeServerError, isMissingPartition, isSameFailure, type ServerErro
 import type { InsertPlan, PlannedColumn } from './insert-plan.ts'
 import { arrayParameter, type Cell } from './parameters.ts'
 import type { Session } from './session.ts'
-import { parseSource, SourceInput } from './sources.ts'
+import { SourceInput } from './sources.ts'
 
 /** Maximum later messages that one attempt tries. Each attempt tries other ones. */
 const SAMPLE_MAX = 16
@@ -122,8 +122,9 @@ export class Blame {
   /** Whether a cell of the row has about the time at which the broker accepted the message. */
   #isTimely({ plan, row, cells }: FailedInsert, index: number): boolean {
     const column = plan.columns[index]!
-    const accepted = parseSource(row.destination.kind, 'time')!(new SourceInput(this.#connector.tenant, row.outbound))
-    return Math.abs(timeOf(column, cells[index]) - Number(accepted)) <= (column.timeType === 'date' ? DAY_MS : HOUR_MS)
+    return (
+      Math.abs(timeOf(column, cells[index]) - row.outbound.timeMs) <= (column.timeType === 'date' ? DAY_MS : HOUR_MS)
+    )
   }
 
   /**
