@@ -103,7 +103,7 @@ bugs is planted in a copy of the broker, and each must make a named test fail.
 | Refused CONNECT | MQTT 5.0 gets a CONNACK with the reason. MQTT 3.x gets a return code for a lasting cause, such as bad credentials. For a temporary cause or a malformed CONNECT it is closed without one, because many clients never reconnect after a return code. |
 | Unknown protocol | An unknown level gets return code 1, or 0x84 from level 6 on. An unknown protocol name closes the connection without a CONNACK. |
 | Shared subscriptions | \`$share/{group}/{filter}\` and the ordered \`$oshare/{group}/{filter}\` work in every version. They cannot be nested. |
-| Overlapping subscriptions | A client gets one copy, with the highest QoS and all subscription identifiers. |
+| Overlapping subscriptions | A client gets one copy, with the highest QoS and all subscription identifiers. The tenant setting \`overlappingSubscriptions\` can select one copy per identifier. |
 | Very large packets | More than 16,384 filters or user properties in a packet other than PUBLISH are refused with 0x97. |
 
 ## Coverage

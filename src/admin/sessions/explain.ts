@@ -1,4 +1,5 @@
 import type { InboxId, NodeId, TenantId } from '../../base/ids.ts'
+import { keepsOrder } from '../../base/topic.ts'
 import { groupInbox, type InboxClient, inboxStart } from '../../inbox/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import { within } from '../../kv/engine/bytes.ts'
@@ -6,12 +7,14 @@ import type { MqttServiceClient } from '../../mqtt/index.ts'
 import type { DistRpc, MatchedGroup, MatchedNode, MatchedSession } from '../../rpc/generated/dist.ts'
 import type { Stub, UnreachableNode } from '../../rpc/index.ts'
 import type { LegacyControl } from '../../rpc/legacy-control.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
 import type { NodeNames } from '../node-names.ts'
 
 export interface ExplainOptions {
   control: LegacyControl
   mqtt: Pick<MqttServiceClient, 'subscribers'>
   names: NodeNames
+  settings: Pick<SettingsSource, 'of'>
   dist: Pick<Stub<DistRpc>, 'match'>
   inbox: Pick<InboxClient, 'head' | 'groupQueue'>
   /** Returns the status of each range that stores persistent sessions, as gossiped by the range's leader. */
@@ -154,7 +157,8 @@ export class Explain {
     const parts = members.map(({ nodeId, count }): GroupPart => {
       return nodeId === null ? { node: null, members: null } : { node: names.of(nodeId), members: count }
     })
-    const receiver = { kind: 'group', filter, group, ordered, members: parts } as const
+    const isOrdered = keepsOrder({ group, ordered }, this.#options.settings.of(tenant))
+    const receiver = { kind: 'group', filter, group, ordered: isOrdered, members: parts } as const
     if (!members.some(({ nodeId }) => nodeId === null)) return { ...receiver, ...NO_QUEUE }
     const name = groupInbox({ tenant, group, filter, ordered })
     const queued = await inbox.groupQueue({ tenant, group, filter, ordered }, HEAD_MS).catch(() => null)

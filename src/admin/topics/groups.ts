@@ -1,10 +1,11 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { compareUtf8 } from '../../base/top-k.ts'
-import { parseSharedFilter, type SharedFilter } from '../../base/topic.ts'
+import { keepsOrder, parseSharedFilter, type SharedFilter } from '../../base/topic.ts'
 import { groupInbox, type Inbox } from '../../inbox/index.ts'
 import type { LocalGroup } from '../../rpc/generated/topics.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
 import type { NodeNames } from '../node-names.ts'
 import { MEMBERS_LISTED_MAX, type TopicsClient } from './service.ts'
 
@@ -41,6 +42,7 @@ export interface SharedGroupsParts {
   nodes: TopicsClient
   inbox: Pick<Inbox, 'queued'>
   names: Pick<NodeNames, 'of'>
+  settings: Pick<SettingsSource, 'of'>
 }
 
 /** Lists a tenant's shared subscriptions, with their members and backlogs. */
@@ -89,6 +91,7 @@ export class SharedGroups {
     return {
       subscription,
       ...shared,
+      ordered: keepsOrder(shared, this.#parts.settings.of(tenant)),
       total: stored === undefined ? null : stored.total + clean,
       online: stored === undefined ? null : stored.online + clean,
       members: members.sort((a, b) => compareUtf8(a.client, b.client)).slice(0, MEMBERS_LISTED_MAX),

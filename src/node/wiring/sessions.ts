@@ -48,6 +48,7 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
     mqtt,
     names,
     inbox,
+    settings: parts.plugins.settings,
     dist: startDist(parts).any,
     gossiped: () => ranges.storeReports.ranges().filter(({ descriptor }) => descriptor.service === 'inbox'),
   })

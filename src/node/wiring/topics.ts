@@ -12,7 +12,7 @@ import type { NodeParts } from './parts.ts'
  * Returns the HTTP API routes for browsing topics, which every node offers. On a node that accepts MQTT clients, it
  * also starts the Topics gRPC service.
  */
-export function wireTopics({ cluster, services, mqtt, clock }: NodeParts): ApiRoute[] {
+export function wireTopics({ cluster, services, mqtt, plugins, clock }: NodeParts): ApiRoute[] {
   const { router, table, dist, inbox, retain } = services.parts
   if (mqtt !== null) {
     const sampler = new MessageSampler(router, clock, systemRandom)
@@ -22,7 +22,7 @@ export function wireTopics({ cluster, services, mqtt, clock }: NodeParts): ApiRo
   return topicRoutes({
     tree: new TopicTree(nodes, retain.tree, clock),
     samples: new MessageSamples(nodes, clock, systemRandom),
-    groups: new SharedGroups({ nodes, inbox, names: cluster.names }),
+    groups: new SharedGroups({ nodes, inbox, names: cluster.names, settings: plugins.settings }),
     clock,
   })
 }

@@ -15,6 +15,7 @@ import {
 } from '../../../src/dist/index.ts'
 import type { GroupKey, InboxClient, InboxHead, InboxKey } from '../../../src/inbox/index.ts'
 import type { ReportedRange } from '../../../src/kv/controller/store-reports.ts'
+import { defaultSettings } from '../../../src/tenant/index.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
 import { localAdminCluster, serveMqtt } from './local-cluster.ts'
 
@@ -60,7 +61,7 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
       legacyDist(control, (name) => `id-${name}`),
     )
     const mqtt = serveMqtt({ ...node, services: hub }, { subscribers })
-    return new Explain({ control, mqtt, names, inbox, gossiped, dist: client.any })
+    return new Explain({ settings: { of: defaultSettings }, control, mqtt, names, inbox, gossiped, dist: client.any })
   })
   return { nodes, explains }
 }
