@@ -1,6 +1,7 @@
 /** The topics and the payload of presence: the broker's record of whether a client is online (docs/presence.md). */
 import { asBuffer } from './binary.ts'
 import type { Message } from './message.ts'
+import { cutToFit, encodeDisallowed } from './topic.ts'
 
 /** Feature gate for presence. It adds a record, a timer and a command to `inbox`, and extends `attach` and `detach`. */
 export const PRESENCE_GATE = 'presence'
@@ -40,9 +41,27 @@ export interface PresenceState {
   reason?: OfflineReason
 }
 
-/** Returns the topic of a client's state. `%`, `/`, `+` and `#` are percent-encoded, so the id is one topic level. */
+/**
+ * Returns the topic of a client's state. `%`, `/`, `+`, `#`, control characters and non-characters are percent-encoded,
+ * so the id is one topic level that every client accepts.
+ */
 export function presenceTopic(clientId: string): string {
+  return encodeDisallowed(formerPresenceTopic(clientId))
+}
+
+/** Returns the topic that release fa4c17ad used. It differs only for an id with control characters or non-characters. */
+export function formerPresenceTopic(clientId: string): string {
   return PRESENCE_PREFIX + clientId.replace(/[%/+#]/g, encodeURIComponent)
+}
+
+/**
+ * Returns a state that has its former topic with the current one, and any other message itself. Such states remain in
+ * queues, streams and backups, and come from nodes that are not upgraded yet.
+ */
+export function withCurrentTopic(message: Message): Message {
+  if (!isPresenceTopic(message.topic)) return message
+  const topic = encodeDisallowed(message.topic)
+  return topic !== message.topic && isPresenceState(message) ? { ...message, topic: cutToFit(topic) } : message
 }
 
 /** Hot path: the first comparison rules out every topic that does not begin with `$`. */

@@ -72,6 +72,20 @@ export function keepsOrder(
   return ordered || (settings.orderedGroups.length > 0 && settings.orderedGroups.includes(group))
 }
 
+/**
+ * Percent-encodes control characters and non-characters. Clients may treat a packet with one as malformed (MQTT 5.0
+ * 1.5.4), as mosquitto's and Paho's do, so every string that the broker builds from a value passes through here.
+ */
+export function encodeDisallowed(text: string): string {
+  return text.replace(/[\p{Cc}\p{Noncharacter_Code_Point}]/gu, encodeURIComponent)
+}
+
+/** Cuts a text to the size of an MQTT string, between two characters. */
+export function cutToFit(text: string): string {
+  if (fitsOnWire(text)) return text
+  return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(TOPIC_BYTES_MAX)).read)
+}
+
 /** True if the filter contains `+` or `#`. */
 export function hasWildcard(filter: string): boolean {
   return filter.includes('+') || filter.includes('#')

@@ -1,5 +1,7 @@
 import type { Clock } from '../base/clock.ts'
+import { BrokerError } from '../base/errors.ts'
 import { NO_BYTES, NO_EXPIRY } from '../base/message.ts'
+import { isValidTopicName } from '../base/topic.ts'
 import type { MqttParts } from '../mqtt/index.ts'
 import type { BrokerAccess } from '../plugin/index.ts'
 
@@ -9,6 +11,10 @@ export function brokerAccess(services: Pick<MqttParts, 'router' | 'dist' | 'hlc'
   const timestamp = () => hlc.next(clock.now())
   return {
     publish(tenant, topic, payload) {
+      if (!isValidTopicName(topic)) {
+        const text = 'Cannot publish: a topic must not be empty, contain +, # or U+0000, or exceed 65,535 bytes'
+        return Promise.reject(new BrokerError('INVALID_ARGUMENT', text))
+      }
       const plain = { qos: 0, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, publisher: '' } as const
       return router.publishMessage(tenant, { topic, payload, ...plain, timestamp: timestamp() })
     },

@@ -6,8 +6,9 @@ import type { InboxId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../base/message.ts'
 import type { MetricSink } from '../base/metrics.ts'
-import { encodePresence, presenceTopic } from '../base/presence.ts'
+import { encodePresence, formerPresenceTopic, presenceTopic } from '../base/presence.ts'
 import { TaskTracker } from '../base/task-tracker.ts'
+import { isValidTopicName } from '../base/topic.ts'
 import { PRESENCE_RETRY_MS, type PresenceChange, type PresencePublisher } from '../inbox/index.ts'
 import type { Router } from '../mqtt/index.ts'
 
@@ -120,6 +121,11 @@ export class Presence implements PresencePublisher {
       timestamp: version,
       publisher: clientId,
     }
+    // A state on the former topic would outlive this one, and the repair could then bring it back.
+    const former = formerPresenceTopic(clientId)
+    if (former !== message.topic) await router.retainPresence(tenant, { ...message, topic: former, payload: NO_BYTES })
+    // Only a client that an earlier release admitted can have such a long id.
+    if (!isValidTopicName(message.topic)) return true
     // Only the retained copy expires. If a queued copy did, its subscriber could be left with an older `online`.
     const ageSeconds = Math.max(0, Math.floor((clock.now() - hlcToMs(version)) / 1_000))
     const retained = online ? message : { ...message, expirySeconds: ageSeconds + retentionSeconds }

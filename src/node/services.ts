@@ -19,6 +19,7 @@ import {
   type InboxUsageByTenant,
   type Incarnations,
   type LeasePorts,
+  SUBSCRIPTION_SETTINGS,
 } from '../inbox/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
@@ -52,6 +53,7 @@ import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
 import type { Quotas, SettingsSource } from '../tenant/index.ts'
 import { delayedOutlet } from './delayed-outlet.ts'
 import { Presence } from './presence.ts'
+import { PresenceRepair, type PresenceRepairParts } from './presence-repair.ts'
 import { routeEventReporter } from './route-events.ts'
 import { NodeRouteGc } from './route-gc.ts'
 import { Wills } from './wills.ts'
@@ -293,6 +295,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const nodes = new NodeRouteGc({ dist, table, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
   const presence = new Presence({ router, clock, log })
+  const presenceRepair = repairPresence(ranges, { retain, clock, log })
   inbox.start(wills, presence)
   delayed.start(delayedOutlet({ router, dist, events: plugins.events, auth: plugins.auth, bans: options.bans }))
   streams.start()
@@ -339,6 +342,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     },
     stop: async (msMax) => {
       nodes.stop()
+      presenceRepair.stop()
       await within(clock, msMax, Promise.all([inbox.leave(msMax), wills.settled(msMax), delayed.stop(msMax)]))
       streams.stop()
       joined?.stop()
@@ -346,6 +350,12 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       await ranges.close()
     },
   }
+}
+
+function repairPresence(ranges: RangeLayer, parts: Omit<PresenceRepairParts, 'led' | 'isUpgraded'>): PresenceRepair {
+  // This gate came with the release that encodes control characters.
+  const isUpgraded = () => ranges.isOpen?.(SUBSCRIPTION_SETTINGS) ?? true
+  return new PresenceRepair({ ...parts, led: () => ranges.led?.('retain') ?? [], isUpgraded })
 }
 
 function startDist(

@@ -142,6 +142,10 @@ test.skipIf(!hasMosquitto && !process.env.CI)(
       'a%2Fb': 'a%252Fb',
       '+': '%2B',
       '#': '%23',
+      'line\n': 'line%0A',
+      'a\tb\x1f': 'a%09b%1F',
+      'del\x7f\x9f': 'del%7F%C2%9F',
+      'non\ufdd0\uffff\u{1fffe}': 'non%EF%B7%90%EF%BF%BF%F0%9F%BF%BE',
       $SYS: '$SYS',
       'kü "x" 🐦': 'kü "x" 🐦',
     }

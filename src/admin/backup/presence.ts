@@ -9,6 +9,7 @@ import {
   type PresenceState,
   presenceStateOf,
   presenceTopic,
+  withCurrentTopic,
 } from '../../base/presence.ts'
 import type { RetainRestorer } from '../../retain/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
@@ -24,7 +25,8 @@ interface PresenceRestoreParts {
 }
 
 /** Returns a retained message as a backup stores it: a client that is online was last seen now. */
-export function forBackup(message: Message, clock: Clock): Message {
+export function forBackup(stored: Message, clock: Clock): Message {
+  const message = withCurrentTopic(stored)
   const state = stateOf(message)
   return state?.online ? offlineAt(message, state, civilNow(clock)) : message
 }
@@ -47,10 +49,14 @@ export async function restorePresence(
   const belongsToPresence = ({ tenant, message }: RetainedRecord) =>
     isPresenceTopic(message.topic) && (settings.of(tenant).presence || presenceStateOf(message) !== null)
   for (const record of records) {
-    if (record.type === 'queued' && record.message !== null && stateOf(record.message) !== null) {
+    if (record.type === 'queued' && record.message !== null && stateOf(withCurrentTopic(record.message)) !== null) {
       report.leaveOut(record, 'presence states in queues are out of date; subscribe again to get the current ones')
     } else if (record.type === 'retained' && belongsToPresence(record)) {
-      const message = forRestore(record.message, settings.of(record.tenant).presenceRetentionSeconds, clock)
+      const message = forRestore(
+        withCurrentTopic(record.message),
+        settings.of(record.tenant).presenceRetentionSeconds,
+        clock,
+      )
       if (message === null) report.leaveOut(record, 'the topic is reserved for presence states')
       else if (hlcToMs(message.timestamp) + message.expirySeconds * 1000 <= nowMs) report.add(record, 'expired')
       // Versions follow the cluster's clock, so the client's next state would have a lower one.

@@ -1,6 +1,8 @@
 /** The driver of the Kafka connector. Other code reaches the Kafka library only through this module. */
+
 import { BrokerError } from '../../base/errors.ts'
 import { loadTls } from '../../base/io/client-tls.ts'
+import { hasControlCharacters } from '../../mqtt/codec/index.ts'
 import type { ConnectorDriver, DriverContext, OpenContext, RemoteConnection, SendLimits } from '../contract.ts'
 import { hasPlaceholders } from '../template.ts'
 import { KafkaClient, type TopicMetadata } from './client.ts'
@@ -17,6 +19,8 @@ import { mayAppear } from './topics.ts'
  */
 const LIMITS: SendLimits = { messagesMax: 2048, bytesMax: 1 << 20, batchesMax: 1 }
 const CREATION_POLL_MS = 100
+const DISALLOWED_TOPIC =
+  'The MQTT topic from mqttTopic has a control character or a non-character, which clients reject'
 
 export const kafkaDriver: ConnectorDriver<KafkaDefinition> = {
   async open(context: OpenContext<KafkaDefinition>): Promise<RemoteConnection> {
@@ -112,7 +116,10 @@ async function startConsumer(
           const messages = messagesOf(record)
           // Every consumed topic has a rule, so only loop prevention leaves a record without a message.
           if (messages.length === 0) context.discard({ topic: record.topic, qos: 1 }, 'loop')
-          for (const message of messages) pending.push(context.receive(message))
+          for (const message of messages) {
+            const isRejected = hasControlCharacters(message.topic)
+            pending.push(isRejected ? context.reject(message, DISALLOWED_TOPIC) : context.receive(message))
+          }
         }
         if (unreadable) pending.push(context.reject(unreadableMessage(unreadable), unreadable.reason))
       }

@@ -5,9 +5,11 @@
  * Only partition 0 subscribes, so that the remote broker sends each message once. It uses a persistent session, so that
  * the remote broker keeps messages during a failover. Partition 0 also reports the bridge's connection state.
  */
+
 import { randomBytes } from 'node:crypto'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
+import { encodeDisallowed } from '../../base/topic.ts'
 import type { Connack } from '../../mqtt/codec/packet.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
 import { describeReasonCode, type MqttClient, PACKET_BYTES_MAX } from '../../mqtt-client/client.ts'
@@ -149,7 +151,8 @@ function reportSession(context: Context, { clientId, cleanStart }: SessionFields
 }
 
 function stateTopicOf({ connector, partition }: Context): string | null {
-  return partition === 0 ? connector.definition.stateTopic : null
+  const { stateTopic } = connector.definition
+  return partition === 0 && stateTopic !== null ? encodeDisallowed(stateTopic) : null
 }
 
 async function publishRemoteState(context: Context, client: MqttClient): Promise<void> {

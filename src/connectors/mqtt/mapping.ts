@@ -1,4 +1,4 @@
-import { isValidTopicName, topicMatches } from '../../base/topic.ts'
+import { encodeDisallowed, isValidTopicName, topicMatches } from '../../base/topic.ts'
 import type { MqttRule } from './definition.ts'
 
 /**
@@ -12,7 +12,7 @@ export class TopicMapping {
     this.#entries = rules.map((rule) => {
       const [local, remote] = [rule.localPrefix ?? '', rule.remotePrefix ?? '']
       const [from, to] = direction === 'out' ? [local, remote] : [remote, local]
-      return { rule, filter: from + rule.filter, from, to }
+      return { rule, filter: from + rule.filter, from, to: encodeDisallowed(to) }
     })
   }
 

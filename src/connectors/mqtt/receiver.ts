@@ -1,5 +1,5 @@
 import { NO_BYTES, NO_EXPIRY, type QoS } from '../../base/message.ts'
-import { topicMatches } from '../../base/topic.ts'
+import { encodeDisallowed, topicMatches } from '../../base/topic.ts'
 import { encodeForwarded } from '../../mqtt/codec/message-properties.ts'
 import type { Publish } from '../../mqtt/codec/packet.ts'
 import type { MqttClient, OnPublish, OnUnreadable } from '../../mqtt-client/client.ts'
@@ -76,7 +76,7 @@ export class Receiver {
     const { id, definition } = this.#context.connector
     // Ignore messages on the topic where the bridge announces whether it is connected. After a reconnect, the remote
     // broker may send the bridge its own outdated will on that topic.
-    if (packet.topic === definition.stateTopic) return null
+    if (definition.stateTopic !== null && packet.topic === encodeDisallowed(definition.stateTopic)) return null
     const mapped = this.#mapping.map(packet.topic)
     if (mapped === null) {
       const isWanted = definition.in.some((rule) => topicMatches(remoteFilter(rule), packet.topic))

@@ -3,6 +3,7 @@ import { backoffMs } from '../../base/backoff.ts'
 import { type Clock, type Random, within } from '../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
+import { cutToFit, encodeDisallowed } from '../../base/topic.ts'
 import type { DropReason } from '../../events/index.ts'
 import { decodeForwarded, encodeForwarded, REASON } from '../../mqtt/codec/index.ts'
 import type { Connector, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
@@ -25,7 +26,7 @@ const OVERLOADED_MS_MAX = 300_000
  * filter `#` does not match it.
  */
 export function deadLetterTopic({ name, definition }: Connector): string {
-  return definition.deadLetterTopic ?? `$dead-letter/${name}`
+  return encodeDisallowed(definition.deadLetterTopic ?? `$dead-letter/${name}`)
 }
 
 export interface DeadLetterOptions {
@@ -119,15 +120,17 @@ function dropReasonOf(error: unknown, elapsedMs: number): DropReason | null {
 function deadLetterOf(connector: Connector, message: Message, reason: string): InboundMessage | null {
   const properties = decodeForwarded(message.properties)
   const existing = properties.userProperties ?? []
-  if (existing.some(([name, value]) => name === ORIGINAL_TOPIC && value !== message.topic)) return null
+  const topic = cutToFit(encodeDisallowed(message.topic))
+  if (existing.some(([name, value]) => name === ORIGINAL_TOPIC && value !== topic && value !== message.topic))
+    return null
   // A false Payload Format Indicator would get the dead letter refused too.
   if (properties.payloadFormatIndicator === 1 && !isUtf8(message.payload)) delete properties.payloadFormatIndicator
   const userProperties: [string, string][] = [
     ...existing.filter(([name]) => !name.startsWith(PREFIX)),
     [`${PREFIX}connector`, connector.name],
-    [ORIGINAL_TOPIC, message.topic],
-    [`${PREFIX}client-id`, message.publisher],
-    [`${PREFIX}reason`, reason.slice(0, REASON_LENGTH_MAX).replace(/[\p{Cc}\p{Cs}]/gu, ' ')],
+    [ORIGINAL_TOPIC, topic],
+    [`${PREFIX}client-id`, cutToFit(encodeDisallowed(message.publisher))],
+    [`${PREFIX}reason`, reason.slice(0, REASON_LENGTH_MAX).replace(/[\p{Cc}\p{Cs}\p{Noncharacter_Code_Point}]/gu, ' ')],
   ]
   return {
     topic: deadLetterTopic(connector),

@@ -165,9 +165,8 @@ export class Sender {
    * false if this sender was closed meanwhile.
    */
   async rejectInbound(message: InboundMessage, reason: string): Promise<boolean> {
-    // Shorten the rejected message's topic and replace characters that MQTT forbids, because the topic is quoted in a
-    // user property of the dead letter.
-    const topic = message.topic.slice(0, REJECTED_TOPIC_LENGTH_MAX).replace(/[\p{Cc}\p{Cs}]/gu, ' ')
+    // The topic is quoted in a user property of the dead letter, and the cut may split a surrogate pair.
+    const topic = message.topic.slice(0, REJECTED_TOPIC_LENGTH_MAX).replace(/\p{Cs}/gu, ' ')
     const publisher = connectorClientId(this.#options.connector.name)
     await this.#deadLetters.add({ ...message, topic, publisher, timestamp: 0 }, reason)
     return !this.#isClosed

@@ -2,7 +2,7 @@ import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
-import { topicMatches } from '../../base/topic.ts'
+import { encodeDisallowed, topicMatches } from '../../base/topic.ts'
 import type { BrokerAccess, BrokerEvent, EventPlugin } from '../../plugin/contract.ts'
 import { EventFilter } from './filter.ts'
 import { SinkCounts } from './metrics.ts'
@@ -28,7 +28,7 @@ export class TopicSink implements EventPlugin, MetricSource {
 
   constructor(name: string, options: SinkOptions, clock: Clock) {
     this.name = name
-    this.#options = options
+    this.#options = { ...options, topic: encodeDisallowed(options.topic) }
     this.#clock = clock
     this.#filter = new EventFilter(options)
     this.#rate = new TokenBucket(options.perSecondMax, 0)

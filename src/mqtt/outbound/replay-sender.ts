@@ -8,6 +8,7 @@
 import { type CivilMs, toCivil, toCivilMicros, whenCivilSettled } from '../../base/civil-time.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
+import { withCurrentTopic } from '../../base/presence.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { type StreamReader, type StreamRecord, stampOf } from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -151,7 +152,8 @@ export class ReplaySender implements ReplayTask {
   }
 
   /** Loads a message into `scratch`. Returns false, and counts a drop, if MQTT cannot encode its prefixed topic. */
-  #load(prefix: string, message: Message, expirySeconds: number, qos: QoS): boolean {
+  #load(prefix: string, recorded: Message, expirySeconds: number, qos: QoS): boolean {
+    const message = withCurrentTopic(recorded)
     scratch.fromMessage(prefix === '' ? message : { ...message, topic: prefix + message.topic }, expirySeconds)
     if (scratch.topicEnd <= TOPIC_BYTES_MAX) return true
     this.#target.dropped(1, 'too-large', message.topic, qos)

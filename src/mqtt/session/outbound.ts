@@ -12,7 +12,7 @@
  */
 import { Fifo } from '../../base/fifo.ts'
 import { type Message, NO_EXPIRY, remainingExpirySeconds } from '../../base/message.ts'
-import { isPresenceState, isPresenceTopic } from '../../base/presence.ts'
+import { isPresenceState, isPresenceTopic, withCurrentTopic } from '../../base/presence.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
 import { BurstCopier, PACKET, type ProtocolVersion, publishSize, writeAck, writePublish } from '../codec/index.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
@@ -133,6 +133,16 @@ const NO_ENTRIES = new Map<number, Outstanding>()
 const scratch = new Publication()
 const copier = new BurstCopier()
 
+/** Applies {@link withCurrentTopic} to a live message, which a node of an earlier release may have forwarded. */
+function onCurrentTopic(publication: Publication): Publication {
+  const message = publication.message()
+  const current = withCurrentTopic(message)
+  if (current === message) return publication
+  const moved = new Publication()
+  moved.fromMessage(current)
+  return moved
+}
+
 export class Outbound {
   /** PUBLISH packets written, including retransmissions. */
   sentMessages = 0
@@ -222,7 +232,8 @@ export class Outbound {
   }
 
   /** Sends or queues a message, at the lower of the publish QoS and the subscription QoS. */
-  deliver(publication: Publication, target: LocalTarget): void {
+  deliver(given: Publication, target: LocalTarget): void {
+    const publication = isPresenceTopic(given.topic) ? onCurrentTopic(given) : given
     const qos = publication.qos < target.qos ? publication.qos : target.qos
     const retain = publication.retain && target.retainAsPublished
     if (qos > 0 && (this.room <= 0 || this.#isFull(publication.payloadBytes))) {
@@ -297,8 +308,9 @@ export class Outbound {
    * Sends a message meant only for this client, such as a retained one. Returns false if a QoS 1 or 2 message must wait
    * for flow control.
    */
-  sendMessage(message: Message, qos: number, retain: boolean, subscriptionIds: readonly number[]): boolean {
+  sendMessage(stored: Message, qos: number, retain: boolean, subscriptionIds: readonly number[]): boolean {
     if (qos > 0 && this.room <= 0) return false
+    const message = withCurrentTopic(stored)
     if (this.#isSuperseded(message)) return true
     const expiry = this.#remainingSeconds(message)
     if (expiry === 0) this.#options.dropped(1, 'expired', message.topic, qos)
@@ -473,7 +485,7 @@ export class Outbound {
       this.inFlight++
       return this.#sendPubrel(entry.packetId)
     }
-    const message = entry.message!
+    const message = withCurrentTopic(entry.message!)
     const expiry = this.#remainingSeconds(message)
     if (expiry === 0 && !entry.dup) {
       this.#options.dropped(1, 'expired', message.topic, entry.qos)

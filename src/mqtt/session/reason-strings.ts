@@ -1,4 +1,4 @@
-import { isReasonAllowed, PACKET, REASON } from '../codec/index.ts'
+import { hasControlCharacters, isReasonAllowed, PACKET, REASON } from '../codec/index.ts'
 
 /** Maximum length of a reason string: enough for a sentence, and far below the protocol limit. */
 const REASON_CHARACTERS_MAX = 1024
@@ -7,19 +7,20 @@ const FIELD_BYTES_MAX = 65_535
 
 /**
  * Makes a reason string, which may come from a plugin, safe to send: truncates it without splitting a surrogate pair
- * and replaces U+0000.
+ * and replaces the characters that clients reject (MQTT 5.0 1.5.4), which a quoted topic or client id may have.
  */
 export function boundedReason(text: string): string {
   const bounded = text.length > REASON_CHARACTERS_MAX ? text.slice(0, lastWhole(text, REASON_CHARACTERS_MAX)) : text
-  return bounded.includes('\0') ? bounded.replaceAll('\0', '\ufffd') : bounded // An MQTT string must not contain U+0000 [MQTT-1.5.4-2].
+  return bounded.replace(/[\p{Cc}\p{Noncharacter_Code_Point}]/gu, '\ufffd')
 }
 
 /**
- * True if a string from a plugin can be sent as an MQTT string: it is short enough and has no U+0000. Callers omit an
+ * True if a string from a plugin can be sent as an MQTT string: it is short enough and has no character that clients reject.
+ * Callers omit an
  * identifier that fails this check, because truncating it would change its meaning.
  */
 export function isSendable(text: string): boolean {
-  return Buffer.byteLength(text) <= FIELD_BYTES_MAX && !text.includes('\0')
+  return Buffer.byteLength(text) <= FIELD_BYTES_MAX && !hasControlCharacters(text)
 }
 
 /** True if MQTT 5 authentication data is within the size limit of a binary field, 65,535 bytes. */

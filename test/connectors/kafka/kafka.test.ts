@@ -422,14 +422,15 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       await broker.publish('up/ä', 'invalid topic', { qos: 1 })
       await broker.publish('up/a', 'fits', { qos: 1 })
       await expect.poll(() => values('up-a'), WAIT).toEqual(['fits'])
-      await produce('down', ['#:wildcard', 'd1:valid'])
-      await expect.poll(() => committedOffsets('flockmq.default.letters'), WAIT).toBe(2)
+      await produce('down', ['#:wildcard', 'd\t:control', 'd1:valid'])
+      await expect.poll(() => committedOffsets('flockmq.default.letters'), WAIT).toBe(3)
       expect(inbound.map(({ topic, payload }) => `${topic} ${payload}`)).toEqual(['down/d1 valid'])
       await expect
         .poll(() => letters.map(({ userProperties }) => userProperties?.['dead-letter-reason']), WAIT)
         .toEqual([
           expect.stringContaining('MESSAGE_TOO_LARGE'),
           expect.stringContaining('Invalid Kafka topic "up-ä"'),
+          expect.stringMatching(/topic/i),
           expect.stringMatching(/topic/i),
         ])
     })

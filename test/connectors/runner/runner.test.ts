@@ -139,6 +139,22 @@ test('a rejected message stays queued until its dead letter is published, and do
   expect(runner.status()).toMatchObject({ sent: 1, deadLetters: 1 })
 })
 
+test("a dead letter's properties have no character that clients reject, and fit an MQTT string", async () => {
+  const { queues, after, answer } = rig()
+  queues.add(messageOf('a\n\uffff', 'bad', { publisher: 'c\x7f' }), messageOf('\x01'.repeat(65_535), 'long'))
+  await after()
+  await answer(0, [{ rejected: 'no\ufdd0' }, { rejected: 'no' }])
+  const [short, long] = queues.published.map(({ properties }) =>
+    Object.fromEntries(decodeForwarded(properties).userProperties!),
+  )
+  expect(short).toMatchObject({
+    'dead-letter-topic': 'a%0A%EF%BF%BF',
+    'dead-letter-client-id': 'c%7F',
+    'dead-letter-reason': 'no ',
+  })
+  expect(long!['dead-letter-topic']).toBe('%01'.repeat(21_845))
+})
+
 test('a rejected dead letter is dropped, unless it was published to its original topic again', async () => {
   const { queues, after, answer } = rig()
   const properties = encodeForwarded({ userProperties: [['dead-letter-topic', 'a']] })

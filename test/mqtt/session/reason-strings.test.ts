@@ -23,6 +23,7 @@ describe('strings from plugins', () => {
 
   test('a reason can always be encoded [MQTT-1.5.4-2]', () => {
     expect(boundedReason('a\0b')).toBe('a\ufffdb')
+    expect(boundedReason('a\n\x7f\uffff')).toBe('a\ufffd\ufffd\ufffd')
     const reasonString = boundedReason('\u{10ffff}\0'.repeat(60_000))
     const packet = { type: 'disconnect', reasonCode: 0x80, properties: { reasonString } } as const
     expect(encodePacket(packet, 5).length).toBeLessThan(5_000)
