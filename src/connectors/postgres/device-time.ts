@@ -33,7 +33,7 @@ const MONTHS = 'january february march april may june july august september octo
 
 /**
  * Returns the input text for a date or time column.
- * @param zone the zone of a time that names none, or null if that is unknown
+ * @param zone the session's time zone, or null if only PostgreSQL knows its rules
  */
 export function timeOfText(input: string, type: TimeType, zone: Zone | null): string {
   if (type === 'timestamptz' && ISO_UTC.test(input)) return input
@@ -130,7 +130,9 @@ function format({ dayMs, seconds, fraction, zone: written }: Reading, type: Time
   const clock = seconds === 86_400 ? '24:00:00' : new Date(localMs).toISOString().slice(11, 19) + fraction
   if (type === 'time') return clock
   const zone = written ?? (type === 'timestamp' ? 0 : assumed)
-  if (zone === null) throw ambiguous("it has no UTC offset, and the database's time zone is not UTC")
+  // PostgreSQL applies the session's time zone to a text without an offset.
+  if (written === null && type === 'timetz' && dayMs === null) return clock
+  if (zone === null) return `${new Date(localMs).toISOString().slice(0, -5).replace('T', ' ')}${fraction}`
   if (dayMs === null && typeof zone !== 'number') throw ambiguous('the offset of its time zone depends on the date')
   const offset = offsetOf(zone, localMs)
   if (offset === null) throw ambiguous('a change of daylight saving time repeats or skips it')

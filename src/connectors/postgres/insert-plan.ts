@@ -63,13 +63,9 @@ export class InsertPlan {
   /** True if a payload that is not JSON would leave nothing of itself in the row. */
   readonly #needsJson: boolean
 
-  /**
-   * Throws if the table would refuse every row. The error says what to change.
-   * @param isZoneChosen whether the connector's URL sets the session's time zone
-   */
-  constructor(destination: Destination, table: Table, isZoneChosen = false) {
-    const zone = isZoneChosen || table.timeZone === 'UTC' ? namedZone(table.timeZone) : null
-    const columns = planColumns(destination, table, zone)
+  /** Throws if the table would refuse every row. The error says what to change. */
+  constructor(destination: Destination, table: Table) {
+    const columns = planColumns(destination, table, namedZone(table.timeZone))
     const sources = columns.map(({ source }) => source)
     const names = columns.map(({ name }) => quoteIdentifier(name))
     const casts = columns.map(({ type }, index) => `c${index}::${type}`)

@@ -16,7 +16,7 @@ export type Cell = string | Buffer | null
 export interface CellType {
   group: TypeGroup
   timeType: TimeType | null
-  /** The zone of a time that names none, or null if that is unknown. */
+  /** The session's time zone, or null if only PostgreSQL knows its rules. */
   zone: Zone | null
 }
 

@@ -1,5 +1,4 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { type PostgresUrl, parsePostgresUrl } from '../../base/io/postgres-url.ts'
 import type { OpenContext } from '../contract.ts'
 import { Blame, type FailedInsert, findMisfit, type Row } from './blame.ts'
 import { describeTable, mayCreateIn, type Table, type UniqueIndex, uniqueIndexesOf } from './catalog.ts'
@@ -95,12 +94,11 @@ export class TableWriter {
   }
 
   async #replan(): Promise<void> {
-    const { clock, warn, connector } = this.#context
+    const { clock, warn } = this.#context
     const name = quoteTable(this.#destination.table)!
     const table = (await describeTable(this.#session, name)) ?? (await createTable(this.#session, this.#destination))
     this.#isPlanFresh = true
-    const { options = '' } = parsePostgresUrl(connector.definition.url) as PostgresUrl
-    this.#plan = new InsertPlan(this.#destination, table, /\btimezone=/i.test(options))
+    this.#plan = new InsertPlan(this.#destination, table)
     this.#plannedAtMs = clock.monotonic()
     const problem = this.#plan.missingKeyProblem()
     if (problem === null || this.#plannedAtMs - this.#warnedAtMs < WARNING_INTERVAL_MS) return

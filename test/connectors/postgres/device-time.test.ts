@@ -59,8 +59,6 @@ test.each([
   ['now', 'a word'],
   ['Epoch', 'a word'],
   ['today 09:20', 'a word'],
-  ['2025-12-01 09:20', 'no UTC offset'],
-  ['2025-12-01', 'no UTC offset'],
   ['2025-12-01 09:20 IST', 'ambiguous time zone'],
   ['2025-10-26 02:30 Europe/Berlin', 'daylight saving'],
   ['2025-03-30 02:30 Europe/Berlin', 'daylight saving'],
@@ -75,4 +73,11 @@ test.each([
 test('a number that spells a date or a time of day is no Unix time', () => {
   expect(() => timeOfNumber('20251201092000', 'timestamptz')).toThrow('ambiguous')
   expect(() => timeOfNumber('920', 'time')).toThrow('ambiguous')
+})
+
+test("a time without a zone is in the session's time zone, which PostgreSQL applies if the broker does not know it", () => {
+  expect(timeOfText('2025-12-01 09:20', 'timestamptz', 3_600_000)).toBe('2025-12-01T08:20:00Z')
+  expect(timeOfText('25.12.2025 09:20:01.5', 'timestamptz', null)).toBe('2025-12-25 09:20:01.5')
+  expect(timeOfText('2025-12-01', 'timestamptz', null)).toBe('2025-12-01 00:00:00')
+  expect(timeOfText('9:20 PM', 'timetz', null)).toBe('21:20:00')
 })

@@ -646,7 +646,6 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
     }
     const bad = [
       { at: '01.12.2025 09:20' },
-      { at: '2025-12-01 09:20' },
       { day: '01.12.25' },
       { list: ['now'] },
       { list: '{now}' },
@@ -656,9 +655,12 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
     const { drained, reasons } = run(connectorFor('times', columns, { url }), messages)
     await drained()
     expect(reasons()).toEqual(bad.map(() => expect.stringContaining('is an ambiguous time')))
-    await run(connectorFor('times', columns, { url: `${url}?options=-c%20TimeZone%3DEurope/Berlin` }), [
-      messages[2]!,
-    ]).drained()
+    // A time without a zone is in the session's: the role's, a named one from the URL, or one in POSIX form.
+    for (const query of ['', '?options=-c%20TimeZone%3DEurope/Berlin', '?options=-c%20TimeZone%3DEST5EDT']) {
+      await run(connectorFor('times', columns, { url: url + query }), [
+        messageOf('a', '{"at":"2025-12-01 09:20"}'),
+      ]).drained()
+    }
     const at = '2027-01-27T00:53:32+00:00'
     expect(await db.query("SET timezone = 'UTC'; SELECT jsonb_strip_nulls(to_jsonb(times)) AS row FROM times")).toEqual(
       [
@@ -668,7 +670,7 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
             ...{ list: [at, '1970-01-01T00:00:05+00:00', null], span: '["2027-01-27 00:53:32+00",)' },
           },
         },
-        { row: { at: '2025-12-01T08:20:00+00:00' } },
+        ...['00', '08', '14'].map((hour) => ({ row: { at: `2025-12-01T${hour}:20:00+00:00` } })),
       ],
     )
   })
