@@ -60,6 +60,7 @@ export class StreamHistory {
     selection: Selection,
     checkpoint: () => Promise<void>,
   ): Promise<{ messages: number; next: string | null }> {
+    await whenCivilSettled(this.#clock)
     const query = { ...this.#parse(selection), reverse: false, limit: QUERY_LIMIT_MAX }
     const deadlineMs = this.#clock.monotonic() + PURGE_MS_MAX
     let messages = 0
