@@ -37,6 +37,8 @@ interface Origin {
   place: string
 }
 
+const EMPTY_LIMIT = 'an empty value is ambiguous: write one, or remove the key to get the default'
+
 interface Given extends Origin {
   /**
    * The configuration key as the user wrote it: for example `api.tokenFile` for an `api.token` that is read from a
@@ -76,6 +78,8 @@ export interface Built {
  */
 export class Layers {
   readonly warnings: string[] = []
+  /** The limits on stored data whose key is in the file without a value. The default may be lower than what was meant. */
+  readonly #emptyLimits = new Set<string>()
   readonly #problems: string[] = []
   /** For each "unknown key" error from the environment, the name of the variable that caused it. */
   readonly #unknownVariables = new Map<string, string>()
@@ -170,7 +174,9 @@ export class Layers {
       origins: new Map(),
       changed: new Set(),
       hidden: new Set(),
-      ambiguous: new Map(),
+      ambiguous: new Map(
+        [...this.#emptyLimits].filter((key) => !this.#given.has(key)).map((key) => [key, EMPTY_LIMIT]),
+      ),
       unresolved: new Map(),
     }
     built.values = this.#buildTable(this.#root.options, [], {}, built)
@@ -200,6 +206,10 @@ export class Layers {
   }
 
   #walkOption(spec: OptionSpec, value: unknown, path: Path, file: ConfigFile): void {
+    if (value === null && spec.type === 'integer' && spec.retains) {
+      this.#emptyLimits.add(join(path))
+      this.warnings.push(`${join(path)} (${file.where(path)}): ${EMPTY_LIMIT}`)
+    }
     if (value === null || value === undefined) return
     if (spec.type === 'group') this.#walkGroup(spec, value, path, file)
     else if (isScalar(spec)) {

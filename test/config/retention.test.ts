@@ -42,6 +42,14 @@ test.each([
   }
 })
 
+test('a reload refuses a retention whose value was left empty', () => {
+  const yaml = 'streams: { s: { filters: [a], retentionMs: } }'
+  expect(planReload(load([]), load([], yaml)).problems).toEqual([
+    expect.stringContaining('an empty value is ambiguous'),
+  ])
+  expect(planReload(load([]), load(['streams.s.retentionMs=1h'], yaml)).problems).toEqual([])
+})
+
 test('clear values and options that delete nothing keep their meaning', () => {
   const next = load([STREAM, 'streams.s.retentionMs=1H30M', 'tenants.a.keepAliveSecondsMax=1M'])
   expect(next.config).toMatchObject({
