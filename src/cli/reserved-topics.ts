@@ -1,11 +1,12 @@
 /** What `pub` can tell about a topic without the broker. The tenant's settings decide, so nothing is refused here. */
+import { asCivil } from '../base/civil-time.ts'
 import { isPresenceTopic } from '../base/presence.ts'
 import { innerTopic, isDelayedTopic, parseDelayedTopic } from '../delayed/index.ts'
 
 /** Returns the reason why the broker would refuse a publish from any client, or null if none is known. */
 export function likelyRefusal(topic: string): string | null {
   if (!isDelayedTopic(topic)) return isReserved(topic) ? 'The topic is reserved for the broker' : null
-  const parsed = parseDelayedTopic(topic, Date.now())
+  const parsed = parseDelayedTopic(topic, asCivil(Date.now()))
   return parsed instanceof Error ? parsed.message : likelyRefusal(innerTopic(topic))
 }
 
