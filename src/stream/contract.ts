@@ -154,6 +154,8 @@ export interface StreamStore {
   localNextOffset(stream: StreamRef, partition: number): number | null
   /** Returns the node that is believed to lead the partition, or '' if that is unknown. */
   leader(stream: StreamRef, partition: number): string
+  /** Returns the id of the range that is believed to hold a partition's head, or '' if none is known. */
+  rangeOf(stream: StreamRef, partition: number): string
   /** Returns each stream's totals over the partitions that this node leads. It visits every partition. */
   usage(): StreamUsage[]
   /** Returns the bytes of {@link usage} without visiting partitions: one entry per range and stream that stores any. */

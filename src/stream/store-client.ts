@@ -225,6 +225,10 @@ export class StreamStoreClient implements StreamStore {
     return this.#space?.exists === false ? '' : this.#ranges.leader(this.#target(stream, partition).key)
   }
 
+  rangeOf(stream: StreamRef, partition: number): string {
+    return this.leader(stream, partition) === '' ? '' : this.#ranges.locate(this.#target(stream, partition).key).id
+  }
+
   usage(): StreamUsage[] {
     const led = this.#led()
     const streams = new Map<string, StreamUsage>()

@@ -111,7 +111,7 @@ export class StreamDelivery {
       }
       stored()
     }
-    this.#recorder.store.append(stream, stream.partition, entry, done)
+    this.#recorder.appends.append(stream, stream.partition, entry, done)
   }
 
   #overQuota({ tenant, id }: MatchedStream, { publisher, topic, qos }: Publication | Message): void {

@@ -23,7 +23,7 @@ export interface MetadataRanges {
 
 export interface CatalogOptions extends ChangeParts {
   ranges: MetadataRanges
-  store: Pick<StreamStore, 'configure' | 'repair' | 'remove' | 'append' | 'usage' | 'storedBytes'>
+  store: Pick<StreamStore, 'configure' | 'repair' | 'remove' | 'append' | 'rangeOf' | 'usage' | 'storedBytes'>
   node: string
   log: Logger
 }

@@ -4,6 +4,7 @@ import type { Logger } from '../../base/logging.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { MatchedStream } from '../../dist/index.ts'
 import type { StreamStore } from '../contract.ts'
+import { AppendQueue } from './append-queue.ts'
 import type { StreamChanges } from './changes.ts'
 import type { LocalCopy } from './local-copy.ts'
 import type { StreamRepairer } from './repairer.ts'
@@ -18,7 +19,7 @@ export interface RecordingCounts {
 }
 
 interface RecorderParts {
-  store: Pick<StreamStore, 'append'>
+  store: Pick<StreamStore, 'append' | 'rangeOf'>
   clock: Clock
   log: Logger
 }
@@ -28,7 +29,7 @@ const CHECK_MS = 1_000
 
 /** The router's access to the streams that a topic matches. */
 export class StreamRecorder {
-  readonly store: RecorderParts['store']
+  readonly appends: AppendQueue
   readonly #parts: RecorderParts
   readonly #copy: LocalCopy
   readonly #changes: StreamChanges
@@ -39,7 +40,7 @@ export class StreamRecorder {
   readonly #checked = new Set<string>()
 
   constructor(parts: RecorderParts, copy: LocalCopy, changes: StreamChanges, repairer: StreamRepairer) {
-    this.store = parts.store
+    this.appends = new AppendQueue(parts.store)
     this.#parts = parts
     this.#copy = copy
     this.#changes = changes
