@@ -1,7 +1,8 @@
 /** Quotas and limits on a simulated cluster, for every origin of a message. Each test has its own tenant. */
-import { beforeAll, describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
+import { MetaState } from '../../src/kv/meta/state.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { parseStreamDefinition, STREAMS_PER_TENANT_MAX } from '../../src/stream/definition.ts'
 import { connected, PERSISTENT_SESSION } from './scripted-client.ts'
@@ -89,18 +90,28 @@ describe('stored bytes', { timeout: 60_000 }, () => {
     expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(5)
   })
 
-  test('the dedup marks of expired records still count against the quota', async () => {
-    const tenant = await tenantWith('marks', { streamBytesMax: 50 * KIB })
-    await resolve(createStream(tenant, 0, '#', { retentionMs: 1_000 }))
-    for (const i of range(10)) {
-      const client = await clientOf(tenant, i, { id: String(i).padEnd(200, 'x'), ...PERSISTENT_SESSION })
-      expect((await resolve(client.publish('t', '', { qos: 2 }))).code).toBe(0)
-    }
-    await it.world.run(4_000)
-    const used = it.up.reduce((sum, { node }) => sum + node!.quotas.usage(tenant).streamBytes, 0)
-    expect(streamBytes(tenant)).toBe(0)
-    expect(used).toBeGreaterThan(10 * 200)
-  })
+  test.each(['open', 'closed'])(
+    'marks that were written while their gate was %s count against the quota',
+    async (gate) => {
+      const tenant = await tenantWith(`marks-${gate}`, { streamBytesMax: 50 * KIB })
+      const used = () => it.up.reduce((sum, { node }) => sum + node!.quotas.usage(tenant).streamBytes, 0)
+      const isOpen = vi.spyOn(MetaState.prototype, 'isOpen').mockImplementation(function (this: MetaState, name) {
+        return this.gates.has(name) && (gate === 'open' || name !== 'stream-marks')
+      })
+      onTestFinished(() => isOpen.mockRestore())
+      await resolve(createStream(tenant, 0, '#', { retentionMs: 1_000 }))
+      for (const i of range(10)) {
+        const client = await clientOf(tenant, i, { id: String(i).padEnd(200, 'x'), ...PERSISTENT_SESSION })
+        expect((await resolve(client.publish('t', '', { qos: 2 }))).code).toBe(0)
+      }
+      await it.world.run(4_000)
+      expect([streamBytes(tenant), used() > 0]).toEqual([0, gate === 'open'])
+      isOpen.mockRestore()
+      await it.world.run(2_000)
+      // Marks from before the gate are estimated.
+      expect(used()).toBeGreaterThanOrEqual(10 * (gate === 'open' ? 200 : 64))
+    },
+  )
 
   test('a stream whose retention is below the quota is never refused', async () => {
     const tenant = await tenantWith('steady', { streamBytesMax: MIB })

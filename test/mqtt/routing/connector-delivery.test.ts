@@ -1,0 +1,29 @@
+import { expect, test } from 'vitest'
+import { connectorInbox } from '../../../src/base/connector-inbox.ts'
+import type { TenantId } from '../../../src/base/ids.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
+import type { MatchedInbox } from '../../../src/dist/index.ts'
+import { ConnectorDelivery } from '../../../src/mqtt/routing/connector-delivery.ts'
+import { Publication } from '../../../src/mqtt/routing/publication.ts'
+import { PublishCompletion } from '../../../src/mqtt/routing/publish-completion.ts'
+import { TenantBackpressure } from '../../../src/mqtt/routing/tenant-backpressure.ts'
+import { TenantQuotaUsage } from '../../../src/tenant/quota/tenant-usage.ts'
+
+test("each copy in a connector's queue is charged to the tenant's fan-out rate", () => {
+  const tenant = 'acme' as TenantId
+  const use = new TenantQuotaUsage(
+    tenant,
+    () => {},
+    () => () => true,
+  )
+  const rate = use.rates.persistentFanoutBytesPerSecond
+  rate.setShare(1_000)
+  const parts = { table: { quotas: { of: () => use } }, inbox: { insert() {}, connectors: { isFull: () => false } } }
+  const delivery = new ConnectorDelivery(parts as never, new TenantBackpressure(), () => {})
+  const queues = ['a', 'b', 'c'].map((name) => ({ inbox: connectorInbox({ name, id: name }, 0, 1) }) as MatchedInbox)
+  const publication = new Publication()
+  const fields = { qos: 0, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, timestamp: 1 } as const
+  publication.fromMessage({ ...fields, topic: 't', payload: Buffer.alloc(100), publisher: 'p' })
+  delivery.deliver(tenant, publication, queues, null, new PublishCompletion('none', () => {}))
+  expect([rate.used, use.slowed]).toEqual([300, true])
+})
