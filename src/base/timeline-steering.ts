@@ -6,7 +6,7 @@
  * reverse the order of events.
  */
 import {
-  civilMsAt,
+  civilMicrosAt,
   constantTimeline,
   FULL_RATE,
   offsetOf,
@@ -61,7 +61,7 @@ export function agreedOffset(offsetsMs: readonly number[], currentMs: number): n
 /** Returns the timeline that follows a reading of the wall clocks, or `timeline` itself if it needs no change. */
 export function steer(timeline: Timeline, reading: WallReading): Timeline {
   const { offsetMs, fromMs, rank, behindForMs } = reading
-  const civilMs = civilMsAt(timeline, fromMs)
+  const civilMs = nextCivilMs(timeline, fromMs)
   const leadMs = civilMs - fromMs - offsetMs
   const targetMs = offsetOf(timeline.at(-1)!)
   if (offsetMs > targetMs + CIVIL_TOLERANCE_MS) {
@@ -101,8 +101,13 @@ function withdraw(timeline: Timeline, reading: WallReading): Timeline | null {
   const undoesMost = offsetMs - offsetOf(last) < offsetOf(step) - offsetMs
   if (!isOverruled && !(undoesMost && step.rank === rank && ageMs < YOUNG_STEP_MS)) return null
   if (last.rate === FULL_RATE && offsetMs <= offsetOf(last) + CIVIL_TOLERANCE_MS) return kept
-  const civilMs = Math.max(civilMsAt(kept, step.fromMs), step.fromMs + offsetMs)
+  const civilMs = Math.max(nextCivilMs(kept, step.fromMs), step.fromMs + offsetMs)
   return extend(kept, { fromMs: step.fromMs, civilMs, rate: FULL_RATE, rank })
+}
+
+/** Returns the earliest civil time at which a segment may begin. A slew can end between two milliseconds. */
+function nextCivilMs(timeline: Timeline, fromMs: number): number {
+  return Math.ceil(civilMicrosAt(timeline, fromMs) / 1_000)
 }
 
 /** Appends segments, in place of those that begin at the same time or later. */

@@ -118,6 +118,7 @@ export class RangeNode implements MetricSource {
   readonly balanceController: BalanceController
   readonly readiness: Readiness
   readonly metadata: MetadataCopy
+  readonly timeline: TimelineKeeper
   /**
    * Carries lease requests and responses between nodes. Range leaders grant two kinds of lease: to serve stored
    * sessions, and to route publishes with a local copy of the subscriptions.
@@ -129,7 +130,6 @@ export class RangeNode implements MetricSource {
   readonly #calls: RangeCalls
   readonly #sizes: SizeEstimator
   readonly #metaBootstrap: MetaBootstrap
-  readonly #timeline: TimelineKeeper
   readonly #splitKeyFinders = new Map<ServiceName, (key: Uint8Array) => Uint8Array | null>()
   readonly #keySpaces = new Map<ServiceName, MetaKeySpace>()
   readonly #unwatch: () => void
@@ -162,7 +162,7 @@ export class RangeNode implements MetricSource {
     this.#mayBootstrap = mayBootstrap(cluster)
     this.metadata = new MetadataCopy(this.meta, id, clock)
     this.metaRanges = this.#serveMeta()
-    this.#timeline = this.#createTimelineKeeper()
+    this.timeline = this.#createTimelineKeeper()
     this.records = new MetaRecordStore({
       meta: this.metaRanges,
       local: this.meta,
@@ -368,7 +368,7 @@ export class RangeNode implements MetricSource {
   async close(): Promise<void> {
     this.#unwatch()
     this.#metaBootstrap.stop()
-    this.#timeline.stop()
+    this.timeline.stop()
     this.balanceController.stop()
     this.readiness.stop()
     this.#sizes.stop()
@@ -379,7 +379,7 @@ export class RangeNode implements MetricSource {
   }
 
   abandon(): void {
-    this.#timeline.stop()
+    this.timeline.stop()
     this.balanceController.stop()
     this.readiness.stop()
     this.matchLeases.stop()

@@ -14,6 +14,7 @@ import type { Logger } from '../base/logging.ts'
 import { constantTimeline, offsetOf, type Timeline, timelineFromJson, timelineToJson } from '../base/timeline.ts'
 import { agreedOffset, CIVIL_TOLERANCE_MS, DRIFT_MS_MAX, steer, type WallReading } from '../base/timeline-steering.ts'
 import type { MetaRanges } from '../kv/controller/bootstrap.ts'
+import { MetaSettings } from '../kv/controller/meta-settings.ts'
 import type { MetaObserver, Setting } from '../kv/meta/index.ts'
 
 const RECORD = { section: 'clock', name: 'timeline' } as const
@@ -51,8 +52,8 @@ export function decodeTimelineRecord(value: Uint8Array): TimelineRecord | null {
 export interface TimelineKeeperParts {
   self: NodeId
   clock: ClusterClock
-  meta: Pick<MetaRanges, 'mutate'>
-  local: Pick<MetaObserver, 'state' | 'follow'>
+  meta: Pick<MetaRanges, 'mutate' | 'query'>
+  local: Pick<MetaObserver, 'state' | 'follow' | 'watch'>
   leadsMeta(): boolean
   /** Returns how far each other machine's wall clock is ahead of cluster time, or null where that is unknown. */
   wallOffsets(): (number | null)[]
@@ -93,13 +94,32 @@ export class TimelineKeeper {
     this.#setSettled(true)
   }
 
+  /**
+   * Removes the timeline's gaps, so that every earlier civil time has a cluster time. This changes the civil times of
+   * earlier events, so call it only while none is stored.
+   */
+  async closeGaps(): Promise<void> {
+    const { clock, meta, local } = this.#parts
+    const last = clock.civil.timeline.at(-1)!
+    // A recorded step may be about to begin. A slew takes too long to wait for.
+    if (last.fromMs > clock.now() + NOTICE_MS) return
+    const timeline = constantTimeline(offsetOf(last))
+    const change = { value: encodeTimelineRecord({ rank: clock.rank, timeline }), expected: null, ...RECORD }
+    if (this.#isAlone()) clock.setTimeline(timeline)
+    await new MetaSettings({ meta, local }, clock).write('the record', [change])
+  }
+
+  #isAlone(): boolean {
+    const { local, self } = this.#parts
+    return local.state.members.size === 1 && local.state.members.has(self)
+  }
+
   #check(): void {
     if (this.#isStopped) return
-    const { clock, local, self } = this.#parts
+    const { clock, local } = this.#parts
     const { civil } = clock
-    const { members } = local.state
     const isOpen = local.state.isOpen(CIVIL_TIME_GATE)
-    const isAlone = members.size === 1 && members.has(self)
+    const isAlone = this.#isAlone()
     const isLocal = isAlone || !isOpen
     const record = this.#readRecord()
     const isCurrent = record?.rank === clock.rank

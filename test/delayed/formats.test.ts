@@ -24,6 +24,7 @@ const message = { ...summary, payload: Buffer.from('hi'), properties: Buffer.of(
 const sender = { user: 'u', listener: 'l', address: '::1', fingerprint: 'f' }
 const record = schema.encodeRecord({ message, sender: null })
 const id = schema.createId(dueMs, firstNumber, record)
+const civilId = schema.createId(schema.CIVIL_DUE + dueMs, firstNumber, record)
 const limits = { messagesMax: 8, bytesMax: 300 }
 const rows = [{ tenant, id, record }]
 
@@ -56,6 +57,10 @@ frozen(
       { messages: 1, bytes: 300, lastNumber: firstNumber, from: id },
       '0101ac02808080adf9e78b0312018bcfe5680000062f3f95a00000c3c2a363',
     ],
+    civil: [
+      { messages: 1, bytes: 300, lastNumber: firstNumber, from: civilId, civilFrom: civilId },
+      '0201ac02808080adf9e78b0312818bcfe5680000062f3f95a00000c3c2a36312818bcfe5680000062f3f95a00000c3c2a363',
+    ],
     empty: [{ messages: 0, bytes: 0, lastNumber: firstNumber, from: null }, '010000808080adf9e78b0300'],
   },
 )
@@ -87,7 +92,13 @@ const commands: EachType<DelayedCommand> = {
 frozen<DelayedCommand>(
   'delayed command',
   { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },
-  commands,
+  {
+    ...commands,
+    'civil claim': [
+      { type: 'claim', tenant, ...limits, now: { clusterMs: 1_000, civilMs: dueMs } },
+      '010105017408ac02e80780d095ffbc31',
+    ],
+  },
 )
 
 const responses: EachType<DelayedResponse> = {

@@ -12,6 +12,7 @@ import type { Address } from '../../src/cluster/underlay/index.ts'
 import * as reportCodec from '../../src/kv/controller/store-report-codec.ts'
 import { openDataDirectory } from '../../src/node/data-dir/data-dir.ts'
 import { StoredIncarnations } from '../../src/node/data-dir/incarnations.ts'
+import { decodeTimelineRecord, encodeTimelineRecord } from '../../src/node/timeline-keeper.ts'
 import type { TrafficRule } from '../../src/rpc/index.ts'
 import type { ServiceInstance } from '../../src/rpc/registry/contract.ts'
 import * as registry from '../../src/rpc/registry/overlay-registry.ts'
@@ -140,3 +141,18 @@ test('the files of a data directory keep the format that other builds read', () 
   expect(readFileSync(join(folder, 'incarnation'), 'utf8')).toBe('301\n')
   rmSync(folder, { recursive: true })
 })
+
+const timeline = [
+  { fromMs: 0, civilMs: 0, rate: 1_000, rank: 0 },
+  { fromMs: 5, civilMs: 9, rate: 1_000, rank: 4 },
+]
+frozen(
+  'the record of the timeline',
+  { encode: encodeTimelineRecord, decode: decodeTimelineRecord },
+  {
+    outage: [
+      { rank: 4, timeline },
+      '7b2272616e6b223a342c2274696d656c696e65223a5b5b302c302c313030302c305d2c5b352c392c313030302c345d5d7d',
+    ],
+  },
+)

@@ -90,6 +90,10 @@ frozen<ClockReport>('a clock report', onChannel(clockReportCodec), {
     { rank: 2, timeMs: 1, timestamp: 1024, wallMs: 4 },
     '4000000000000000 3ff0000000000000 4090000000000000 4010000000000000',
   ],
+  'after a reboot': [
+    { rank: 1, timeMs: 2, timestamp: 1024, wallMs: 4, outageMs: 1 },
+    '3ff0000000000000 4000000000000000 4090000000000000 4010000000000000 3ff0000000000000',
+  ],
 })
 frozen<string>(
   'the proof of a secret',

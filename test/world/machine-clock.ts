@@ -37,6 +37,7 @@ export class MachineClock {
       clock.after(CHECKPOINT_MS, tick)
     }
     clock.watch(save)
+    clock.watchTimeline(save)
     tick()
     return clock
   }

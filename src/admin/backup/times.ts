@@ -19,6 +19,10 @@ export function withClusterTimes(record: BackupRecord, clock: Clock): BackupReco
   return convert(record, (timeMs) => toCluster(clock, asCivil(timeMs)))
 }
 
+export function isTimed(record: BackupRecord): boolean {
+  return record.type === 'session' || 'message' in record
+}
+
 /** Whether a time of the record falls into a span that this cluster's clock did not count. */
 export function hasTimeInGap(record: BackupRecord, clock: Clock): boolean {
   let isInGap = false

@@ -7,16 +7,18 @@ export function wireRestore(
   { ranges, services, plugins, clock }: Omit<NodeParts, 'mqtt'>,
   connectors: ConnectorControl,
 ): ApiRoute {
-  const { inbox, retain, routes } = services.parts
+  const { inbox, retain, delayed, streams, routes } = services.parts
   return restoreRoute({
     meta: ranges.meta,
     metaRanges: ranges.metaRanges,
     records: ranges.records,
     inbox: inbox.restorer,
     retain: retain.restorer,
-    delayed: services.parts.delayed,
-    streams: services.parts.streams,
+    delayed,
+    streams,
     settings: plugins.settings,
+    stored: { inbox: inbox.exporter, retain: retain.exporter, delayed, streams },
+    timeline: ranges.timeline,
     routes,
     connectors,
     clock,

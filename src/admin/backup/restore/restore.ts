@@ -1,4 +1,4 @@
-import { CIVIL_TIME_GATE, civilNow, whenCivilSettled } from '../../../base/civil-time.ts'
+import { CIVIL_TIME_GATE, civilNow } from '../../../base/civil-time.ts'
 import type { Clock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { NO_EXPIRY } from '../../../base/message.ts'
@@ -9,7 +9,6 @@ import { type BackupRecord, decodeRecords, type RetainedRecord } from '../format
 import { RecordSequence } from '../format/validation.ts'
 import { restorePresence } from '../presence.ts'
 import { checkScope } from '../scope.ts'
-import { hasTimeInGap, withClusterTimes } from '../times.ts'
 import { type ConnectorRestoreParts, restoreConnector } from './connectors.ts'
 import { type DelayedRestoreParts, restoreDelayed } from './delayed.ts'
 import { hasOnlyFirstUser, type MetadataRestoreParts, restoreRows, restoreSettings } from './metadata.ts'
@@ -17,12 +16,14 @@ import { keepPrefixesOrdinary, type PrefixRestoreParts } from './prefixes.ts'
 import { type QueueRestoreParts, restoreQueues } from './queues.ts'
 import { predicted, type RestoreOptions, RestoreReport } from './report.ts'
 import { restoreStreams, type StreamRestoreParts, withRestoredPositions } from './streams.ts'
+import { inClusterTime, type TimeRestoreParts } from './times.ts'
 
 export type BackupRestoreParts = MetadataRestoreParts &
   ConnectorRestoreParts &
   QueueRestoreParts &
   DelayedRestoreParts &
   StreamRestoreParts &
+  TimeRestoreParts &
   PrefixRestoreParts & { retain: RetainRestorer; clock: Clock }
 
 /**
@@ -53,7 +54,7 @@ export async function restoreBatch(
     records.filter((record): record is Extract<BackupRecord, { type: Type }> => record.type === type)
   const report = new RestoreReport()
   const isCivil = parts.meta.state.isOpen(CIVIL_TIME_GATE)
-  if (isCivil) records = await inClusterTime(parts.clock, records, report)
+  if (isCivil) records = await inClusterTime(parts, records, options, report)
   if (records.length === 0) report.hasOnlyFirstUser = await hasOnlyFirstUser(parts, civilNow(parts.clock))
   await restoreSettings(parts, ofType('setting'), options, report)
   await restoreRows(parts, ofType('row'), options, report)
@@ -70,20 +71,6 @@ export async function restoreBatch(
   )
   await restoreDelayed(parts, ofType('delayed'), isCivil, options, report)
   return report
-}
-
-async function inClusterTime(
-  clock: Clock,
-  records: readonly BackupRecord[],
-  report: RestoreReport,
-): Promise<BackupRecord[]> {
-  await whenCivilSettled(clock)
-  if (records.some((record) => hasTimeInGap(record, clock))) {
-    report.warn(
-      'Some records date from a time when this cluster was powered off or had an old date, and get the time at which that ended. To keep their times, restore into a cluster with new data directories',
-    )
-  }
-  return records.map((record) => withClusterTimes(record, clock))
 }
 
 function checkGate({ meta: { state } }: BackupRestoreParts, gate: string): void {
