@@ -37,11 +37,6 @@ export function wallClock(clock: Clock): Clock {
   return clock.system ?? clock
 }
 
-/** Converts a reading of `clock.now` to wall-clock time, for display. */
-export function toWallMs(clock: Pick<Clock, 'toWallMs'>, timeMs: number): number {
-  return clock.toWallMs?.(timeMs) ?? timeMs
-}
-
 /** Formats a Unix time as ISO 8601 in UTC. */
 export function formatUnixMs(unixMs: number): string {
   return new Date(unixMs).toISOString()

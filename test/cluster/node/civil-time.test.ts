@@ -26,7 +26,7 @@ class Machine {
     this.#clockFile = join(directory, `${name}.clock`)
     this.#setClock(offsetMs)
     const environment = [`FAKE_CLOCK_FILE=${this.#clockFile}`, 'FAKE_UPTIME=30', `NODE_OPTIONS=--import=${PRELOAD}`]
-    const args = ['--set', 'tenants.default.presence=true']
+    const args = ['--set', 'store.engine=lmdb', '--set', 'tenants.default.presence=true']
     this.node = fleet.add(args, ['env', ...environment])
   }
 
@@ -100,7 +100,10 @@ test.skipIf(skipsPostgres())(
       await Promise.all([main.node.start(), standby.node.start()])
       await main.call('POST', `${TENANT}/streams`, { name: 's', filters: ['t/#'] })
       const out = [{ filter: 't/#', table: 'rows', columns: { id: 'id', time: 'time', name: 'clientId' } }]
-      await main.call('POST', `${TENANT}/connectors`, { name: 'db', type: 'postgres', url: db.url, out })
+      await main.call('POST', `${TENANT}/connectors`, {
+        name: 'db',
+        definition: { type: 'postgres', url: db.url, out },
+      })
       const dueSeconds = Math.ceil(Date.now() / 1_000) + 3_600
       await main.publish('delayer', `$delayed/${dueSeconds}/later`)
 
