@@ -178,4 +178,9 @@ test.each(seeds(2))('seed %i: a reader that resumes after its last stamp misses 
   expect(new Set(all.map(({ timeMs }) => timeMs)).size).toBeLessThan(all.length / 2)
   expect(got.length).toBeGreaterThan(all.length / 2)
   expect(moves).toBeGreaterThan(5)
+
+  // The idle partitions are asked at once, so the order costs a live record little simulated time.
+  const count = last.got.length
+  await world.resolve(append(it.up[0]!, stream, 'd/0', NO_BYTES))
+  await world.runUntil(() => last.got.length > count, 20)
 })
