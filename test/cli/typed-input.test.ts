@@ -35,6 +35,7 @@ test.each([
   ],
   ['Asia/Tokyo', '2020-12-29T10:00+09', '01:00:00 UTC (2020-12-29 10:00:00 in Asia/Tokyo)', undefined],
   ['UTC', '2020-12-29 10:00', '10:00:00 UTC', undefined],
+  ['Asia/Tokyo', '1609236000', '10:00:00 UTC (2020-12-29 19:00:00 in Asia/Tokyo)', undefined],
 ])('in %s, %s is shown in both zones', (zone, text, shown, local) => {
   vi.stubEnv('TZ', zone)
   onTestFinished(() => void vi.unstubAllEnvs())

@@ -1,5 +1,7 @@
 /** Shows the times of a command line in UTC and in local time. One without a zone means UTC, which people do not expect. */
+
 import { parseQuantity } from '../../base/quantity.ts'
+import { fixedTimeOf } from '../../stream/index.ts'
 import { printFailure } from '../report-error.ts'
 
 const WITHOUT_ZONE = /^\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?)?$/i
@@ -11,7 +13,9 @@ export function lacksZone(text: string | null | undefined): text is string {
 /** Formats a time as in `2026-12-29 10:00:00 UTC (2026-12-29 19:00:00 in Asia/Tokyo)`. Unknown forms stay as typed. */
 export function formatInBothZones(text: string): string {
   const nowMs = Date.now()
-  const ms = text.startsWith('-') ? nowMs - (parseQuantity(text.slice(1), 'ms') ?? Number.NaN) : parseIso(text)
+  const ms = text.startsWith('-')
+    ? nowMs - (parseQuantity(text.slice(1), 'ms') ?? Number.NaN)
+    : (fixedTimeOf(text, { now: () => nowMs }) ?? Number.NaN)
   const date = new Date(ms)
   if (Number.isNaN(date.getTime())) return text
   const notes = [
@@ -36,11 +40,6 @@ export function warnOfMissingZones(times: readonly (string | null | undefined)[]
     const advice = zoneAdvice(text)
     if (advice !== null) printFailure(`warning: ${text} means ${formatInBothZones(text!)}. ${advice}`)
   }
-}
-
-function parseIso(text: string): number {
-  const iso = withTimeOfDay(text)
-  return Date.parse(lacksZone(text) ? `${iso}Z` : iso.replace(/(?<=T.*[+-]\d\d):?(\d\d)?$/, (_, mm = '00') => `:${mm}`))
 }
 
 function withTimeOfDay(text: string): string {

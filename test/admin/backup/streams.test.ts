@@ -4,10 +4,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync, type MqttClient, connect as open } from 'mqtt'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
-import { type BackupRecord, decodeRecords } from '../../../src/admin/backup/format/index.ts'
+import { type BackupRecord, decodeRecords, encodeRecords } from '../../../src/admin/backup/format/index.ts'
 import { decodePage } from '../../../src/admin/backup/pages.ts'
 import { RestoreBatcher } from '../../../src/admin/backup/restore/batches.ts'
 import type { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
+import { type BackupRestoreParts, restoreBatch } from '../../../src/admin/backup/restore/restore.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { createBackup } from '../../../src/cli/backup/create.ts'
 import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
@@ -228,4 +229,13 @@ test.each<[string, BackupRecord[]]>([
   ['an invalid position', [SESSION, { ...STREAM_SUBSCRIPTION, filter: 't' }]],
 ])('the format refuses records with the error "%s"', async (problem, records) => {
   await expect(bytesOf(records)).rejects.toThrow(problem)
+})
+
+test('a subscription with ;prefix is not restored while a node cannot resume it', async () => {
+  const state = { cluster: 'c', isOpen: (gate: string) => gate !== 'stream-prefix' }
+  const block = encodeRecords([SESSION, { ...STREAM_SUBSCRIPTION, filter: '$stream/s;prefix/#' }])
+  const options = { backup: HEADER.id } as Parameters<typeof restoreBatch>[2]
+  await expect(restoreBatch({ meta: { state } } as unknown as BackupRestoreParts, block, options)).rejects.toThrow(
+    'until the feature "stream-prefix" is enabled',
+  )
 })

@@ -4,7 +4,7 @@ import { BrokerError } from '../../../base/errors.ts'
 import { NO_EXPIRY } from '../../../base/message.ts'
 import { BACKUP_GATE } from '../../../inbox/index.ts'
 import type { RetainRestorer } from '../../../retain/index.ts'
-import { STREAMS_GATE } from '../../../stream/index.ts'
+import { STREAM_PREFIX_GATE, STREAMS_GATE, topicPrefixOf } from '../../../stream/index.ts'
 import { type BackupRecord, decodeRecords, type RetainedRecord } from '../format/index.ts'
 import { RecordSequence } from '../format/validation.ts'
 import { restorePresence } from '../presence.ts'
@@ -50,6 +50,8 @@ export async function restoreBatch(
   for (const record of records) sequence.add(record)
   if (options.tenant !== undefined) checkScope(records, options.tenant)
   if (records.some((record) => record.type === 'stream' || 'position' in record)) checkGate(parts, STREAMS_GATE)
+  if (records.some((record) => 'position' in record && topicPrefixOf(record.filter) !== ''))
+    checkGate(parts, STREAM_PREFIX_GATE)
   const ofType = <Type extends BackupRecord['type']>(type: Type) =>
     records.filter((record): record is Extract<BackupRecord, { type: Type }> => record.type === type)
   const report = new RestoreReport()
