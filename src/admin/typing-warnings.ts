@@ -20,9 +20,9 @@ export function banWarnings({ kind, value }: Pick<BanTarget, 'kind' | 'value'>):
   return kind === 'user' ? strayWarnings('user name', value) : []
 }
 
-export function roleWarnings({ name, rules }: Pick<Role, 'name' | 'rules'>): string[] {
+export function roleWarnings({ name, rules }: Pick<Role, 'name' | 'rules'>, find = findStrayInPattern): string[] {
   const ofRules = rules.flatMap(({ topics }, index) =>
-    topics.flatMap((topic) => strayWarnings(`rule ${index + 1}: topic`, topic, findStrayInPattern)),
+    topics.flatMap((topic) => strayWarnings(`rule ${index + 1}: topic`, topic, find)),
   )
   return [...strayWarnings('role name', name), ...ofRules]
 }

@@ -40,6 +40,16 @@ export function findStrayInPattern(pattern: string): string | null {
   return findStrayInFilter(pattern)
 }
 
+/**
+ * The findings of {@link findStrayInPattern} for which a command refuses a rule. The others only cause a warning,
+ * because released versions accept them, and a script may mean a topic such as `a,b` or `$delayed/orders`.
+ */
+export function findRefusedInPattern(pattern: string): string | null {
+  const isRefused =
+    findStray(pattern) !== null || /(?:^|\/)(?:\*\*?|[＃＋])(?:\/|$)|\$\{\w+\}|[,;] |[,;]$/.test(pattern)
+  return isRefused ? findStrayInPattern(pattern) : null
+}
+
 /** Removes invisible characters, quotation marks at the ends, and the spaces around each level. */
 export function withoutStrays(topic: string): string {
   const visible = topic.replace(HIDDEN, '').trim().replace(QUOTE_AT_END, '').replace(QUOTE_AT_END, '')

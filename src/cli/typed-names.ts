@@ -38,14 +38,18 @@ export function checkTypedNames(program: Command): void {
         flags[each.attributeName()],
       ]),
     ]
-    const warnings = given.flatMap(([placeholder = '', value]) => {
-      const kind = KINDS.get(placeholder)
-      if (kind === undefined) return []
-      const find = placeholder === 'filter' ? findStrayInFilter : findStray
-      return [value].flat().flatMap((text) => (typeof text === 'string' ? strayWarnings(kind, text, find) : []))
-    })
-    if (command.options.some(({ long }) => long === EXACT[0])) refuseUnlessExact(flags, warnings)
-    else for (const warning of warnings) printFailure(`warning: ${warning}`)
+    const check = (findInFilter: typeof findStray) =>
+      given.flatMap(([placeholder = '', value]) => {
+        const kind = KINDS.get(placeholder)
+        if (kind === undefined) return []
+        const find = placeholder === 'filter' ? findInFilter : findStray
+        return [value].flat().flatMap((text) => (typeof text === 'string' ? strayWarnings(kind, text, find) : []))
+      })
+    if (command.options.some(({ long }) => long === EXACT[0])) {
+      // Only a stream refuses lists and other products' wildcards, because the history that it misses cannot be recovered.
+      refuseUnlessExact(flags, check(command.parent?.name() === 'streams' ? findStrayInFilter : findStray))
+    }
+    if (!flags.exact) for (const warning of check(findStrayInFilter)) printFailure(`warning: ${warning}`)
   })
 }
 

@@ -71,13 +71,20 @@ test('a stream with a mistyped filter needs --exact, and is marked', async () =>
   expect(await cli('streams', 'update', 'f', '--retention', '1.095d')).toMatchObject(refused(2, '1095d or 1.0950d'))
 })
 
-test('a connector with a mistyped filter needs --exact, and is marked', async () => {
+test('a connector with a mistyped filter is created with a warning, and is marked', async () => {
   const file = join(temporaryFolder(), 'hook.yml')
   writeFileSync(file, JSON.stringify({ type: 'http', url: broker.api, out: [{ filter: 'site/*/state' }] }))
   const warning = 'out.0.filter: "site/*/state" has a level that is not a wildcard'
-  expect(await cli('connectors', 'create', 'hook', file)).toMatchObject(refused(2, warning))
-  expect(await cli('connectors', 'create', 'hook', file, '--exact')).toMatchObject({ code: 0 })
+  expect(await cli('connectors', 'create', 'hook', file)).toMatchObject({
+    code: 0,
+    stderr: expect.stringContaining(warning),
+  })
   expect(await api('GET', 'connectors/hook')).toMatchObject({ warnings: [expect.stringContaining(warning)] })
+})
+
+test('a rule that a released version accepted is stored with a warning', async () => {
+  const { code, stdout } = await cli('roles', 'set', 'old', 'allow publish $delayed/orders', 'allow both a,b')
+  expect([code, stdout]).toEqual([0, expect.stringMatching(/matches no delayed publish.*not a list/s)])
 })
 
 test.each([

@@ -1,5 +1,4 @@
 import type { Command } from 'commander'
-import { ruleFilterWarnings } from '../../connectors/filter-warnings.ts'
 import { KIND_LABELS } from '../../connectors/kinds.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, type TenantFlags, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
@@ -9,9 +8,8 @@ import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
 import { formatLine } from '../table.ts'
-import { EXACT, type ExactFlags, refuseUnlessExact } from '../typed-names.ts'
 
-interface Flags extends ExactFlags, TenantFlags, WatchFlags {
+interface Flags extends TenantFlags, WatchFlags {
   /**
    * True if `--tenant` was given on the command line. If not, the tenant is taken from the `tenant` key in the
    * connector's definition.
@@ -65,11 +63,9 @@ export function addConnectors(program: Command, finish: (exitCode: number) => vo
     .action(async (name, _flags, own) => finish(await showConnector(name, flagsOf(own))))
   addNamed('create', 'Create a connector from a definition.', 'hook hook.yml', 'hook --tenant acme < hook.json')
     .argument('[file]', FILE_HELP, '-')
-    .option(...EXACT)
     .action(async (name, file, _flags, own) => finish(await create(name, file, flagsOf(own))))
   addNamed('update', "Replace a connector's definition. The backlog and omitted secrets are kept.", 'hook hook.yml')
     .argument('[file]', FILE_HELP, '-')
-    .option(...EXACT)
     .action(async (name, file, _flags, own) => finish(await update(name, file, flagsOf(own))))
   addNamed('pause', 'Disconnect a connector. Outbound messages are still queued.', 'hook').action(
     async (name, _flags, own) => finish(await setPaused(name, 'pause', flagsOf(own))),
@@ -103,28 +99,31 @@ async function showConnector(name: string, flags: Flags): Promise<number> {
 
 async function create(name: string, file: string, flags: Flags): Promise<number> {
   const definition = await readDefinition(file, name)
-  refuseUnlessExact(flags, ruleFilterWarnings(definition))
   const created = await apiRequest(flags, 'POST /tenants/{tenant}/connectors', {
     to: 'create a connector',
     params: { tenant: tenantOf(definition, flags) },
     body: { name, definition },
     msMax: CHANGE_MS_MAX,
   })
+  printWarnings(created)
   return showChange(flags, 'created', created)
 }
 
 async function update(name: string, file: string, flags: Flags): Promise<number> {
   const definition = await readDefinition(file, name)
-  refuseUnlessExact(flags, ruleFilterWarnings(definition))
   const updated = await apiRequest(flags, 'PUT /tenants/{tenant}/connectors/{name}', {
     to: 'update a connector',
     params: { tenant: tenantOf(definition, flags), name },
     body: { definition },
     msMax: CHANGE_MS_MAX,
   })
-  // A node of an earlier release sends no warnings.
-  for (const warning of updated.warnings ?? []) process.stderr.write(formatLine(`warning: ${warning}`))
+  printWarnings(updated)
   return showChange(flags, 'updated', updated)
+}
+
+/** A node of an earlier release sends no warnings. */
+function printWarnings({ warnings = [] }: ConnectorDetail & { warnings?: readonly string[] }): void {
+  for (const warning of warnings) process.stderr.write(formatLine(`warning: ${warning}`))
 }
 
 async function setPaused(name: string, verb: 'pause' | 'resume', flags: Flags): Promise<number> {

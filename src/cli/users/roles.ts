@@ -3,7 +3,7 @@ import { roleWarnings } from '../../admin/typing-warnings.ts'
 import type { Result } from '../../api/client.ts'
 import type { RoleRule } from '../../auth/builtin/records.ts'
 import { isEmqxAcl } from '../../base/io/emqx-acl.ts'
-import { markStray, quoteVisibly } from '../../base/stray-characters.ts'
+import { findRefusedInPattern, markStray, quoteVisibly } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, type TenantFlags, withTenant, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -65,7 +65,7 @@ async function showRole(name: string, flags: TenantFlags): Promise<number> {
 
 async function setRole(name: string, rules: string[], flags: TenantFlags & ExactFlags): Promise<number> {
   const body = { rules: rules.map((rule) => parseRule(rule, flags)) }
-  refuseUnlessExact(flags, roleWarnings({ name, ...body }))
+  refuseUnlessExact(flags, roleWarnings({ name, ...body }, findRefusedInPattern))
   const role = await apiRequest(flags, 'PUT /tenants/{tenant}/roles/{name}', {
     to: 'set the role',
     params: { tenant: flags.tenant, name },
