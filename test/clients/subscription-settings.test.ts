@@ -166,6 +166,16 @@ test('copies wait in the queue of an offline session, and are resent with their 
   await vi.waitFor(() => expect(copies(back, 'off')).toEqual(['ids 1 qos 0', 'ids 2 qos 1', 'ids 3 qos 2']), WAIT)
 })
 
+test('each copy counts towards queueFanoutBytesMax', async () => {
+  await set({ overlappingSubscriptions: 'copy-each', queueFanoutBytesMax: 100 })
+  const client = await connect(n1, PERSISTENT)
+  await subscribe(client, 'limited/#', 1, 1)
+  await subscribe(client, 'limited/+', 1, 2)
+  await client.mqtt.publishAsync('limited/a', 'x'.repeat(50), { qos: 1 })
+  await expect(client.mqtt.publishAsync('limited/a', 'x'.repeat(51), { qos: 1 })).rejects.toMatchObject({ code: 0x97 })
+  await set({ queueFanoutBytesMax: 0 })
+})
+
 describe('orderedGroups', () => {
   const EACH = 12
 

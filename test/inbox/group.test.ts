@@ -705,6 +705,25 @@ describe('a group that is listed in orderedGroups', () => {
     expect(payloads(await team.join('a', { isListedOrdered: true }))).toEqual(['m0', 'm3'])
   })
 
+  test('becomes ordered at the next acknowledgement if its gate opens after the members joined', async () => {
+    const team = new Team()
+    const { world, group } = team
+    const options = { credit: 4, bytesMax: 1_000_000, isListedOrdered: false }
+    const members: Member[] = []
+    for (const name of ['a', 'b']) {
+      const member = await team.join(name)
+      member.client.feed = world.inbox.openGroup(group, member.owner, options, member.client)
+      member.client.auto = true
+      members.push(member)
+    }
+    await world.settle()
+    options.isListedOrdered = true
+    await team.put('first', 1, ofB)
+    for (const member of members) member.client.got.length = 0
+    for (const payload of ['m0', 'm1', 'm2']) await team.put(payload, 1, ofB)
+    expect(members.map(payloads)).toEqual([[], ['m0', 'm1', 'm2']])
+  })
+
   test("releases a member's backlog to the others when it is no longer listed", async () => {
     const team = new Team()
     await team.join('a', { isListedOrdered: true, credit: 1 })

@@ -469,6 +469,8 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   #trim(): void {
+    // The feature gate may have opened since this member joined, and no change of the settings reports that.
+    if (this.#state === 'open') this.renew()
     const sequences = this.#acknowledged
     this.#acknowledged = []
     const command = { type: 'member-trim', ...this.#names(), sequences } as const

@@ -2,14 +2,17 @@ import { BrokerError, MessageOverQuota } from '../../base/errors.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
+import { copiesOf } from './copies.ts'
+import { hasOverlap } from './fanout.ts'
 
 /** Returns an error if the message's fan-out to queues and groups exceeds a tenant limit, and null otherwise. */
 export function fanoutExcess(settings: TenantSettings, entry: TopicEntry, payloadBytes: number): BrokerError | null {
   const { queueFanoutMax, queueFanoutBytesMax, groupFanoutMax } = settings
   const queues = entry.inboxes.length
   if (queueFanoutMax > 0 && queues > queueFanoutMax) return excess(queues, 'queues', 'queueFanoutMax', queueFanoutMax)
-  if (queueFanoutBytesMax > 0 && queues * payloadBytes > queueFanoutBytesMax) {
-    return excess(queues * payloadBytes, 'queued bytes', 'queueFanoutBytesMax', queueFanoutBytesMax)
+  if (queueFanoutBytesMax > 0) {
+    const bytes = (settings.overlappingSubscriptions === 'copy-each' ? copiesIn(entry) : queues) * payloadBytes
+    if (bytes > queueFanoutBytesMax) return excess(bytes, 'queued bytes', 'queueFanoutBytesMax', queueFanoutBytesMax)
   }
   const groups = entry.groups.length
   if (groupFanoutMax > 0 && groups > groupFanoutMax) return excess(groups, 'groups', 'groupFanoutMax', groupFanoutMax)
@@ -32,6 +35,12 @@ export function queueExcess({ tenant, totals }: TenantQuotaUsage, bytes: number)
 export function retainExcess({ tenant, totals }: TenantQuotaUsage, bytes: number): BrokerError | null {
   if (totals.retainTopics.fits() && totals.retainBytes.fits(bytes)) return null
   return new MessageOverQuota(`Cannot retain a message: tenant "${tenant}" has reached its retained message quota`)
+}
+
+function copiesIn({ inboxes }: TopicEntry): number {
+  let count = 0
+  for (const inbox of inboxes) count += hasOverlap(inbox) ? copiesOf(inbox.subscriptions).length : 1
+  return count
 }
 
 function excess(count: number, what: string, name: string, max: number): BrokerError {

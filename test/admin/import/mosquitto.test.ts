@@ -34,7 +34,14 @@ describe('mosquitto.conf', () => {
         auth: 'file',
         authFile: { path: '/new/users.passwd', acl: '/new/mosquitto.acl', guests: 'anonymous' },
       },
-      tenants: { default: { queueMessagesMax: 500, packetBytesMax: 2_000_000, sessionExpirySecondsMax: 14 * 86_400 } },
+      tenants: {
+        default: {
+          overlappingSubscriptions: 'copy-each',
+          queueMessagesMax: 500,
+          packetBytesMax: 2_000_000,
+          sessionExpirySecondsMax: 14 * 86_400,
+        },
+      },
       connectors: {
         cloud: {
           url: ['mqtt://cloud.example.org:1884', 'mqtt://backup.example.org:1883'],
