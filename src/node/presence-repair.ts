@@ -11,14 +11,16 @@ import { isValidTopicName } from '../base/topic.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
 import { PAGE_MESSAGES_MAX, type Retain, topicKey } from '../retain/index.ts'
 
-const CHECK_MS = 2_000
+/** The interval between checks for ranges to scan doubles, because leaders change mostly after a start. */
+const CHECK_MS_MIN = 1_000
+const CHECK_MS_MAX = 300_000
 /** The pause after each read. It keeps the scan below a tenth of a core. */
 const PAUSE_MS = 50
 const PAGE_BYTES_MAX = 256 * 1024
 const NO_LIMITS = { topicsMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY }
 
 export interface PresenceRepairParts {
-  retain: Pick<Retain, 'match' | 'set' | 'tenants'>
+  retain: Pick<Retain, 'match' | 'set' | 'stats' | 'tenants'>
   /** The `retain` ranges that this node leads. */
   led: () => readonly Pick<RangeDescriptor, 'id' | 'start' | 'end'>[]
   /** Whether every node encodes control characters, so that no further state needs a repair. */
@@ -33,11 +35,12 @@ export class PresenceRepair {
   /** The value of `isUpgraded` at the start of each range's last complete scan, by range id. */
   readonly #scanned = new Map<string, boolean>()
   #cancel: () => void
+  #checkMs = CHECK_MS_MIN
   #isStopped = false
 
   constructor(parts: PresenceRepairParts) {
     this.#parts = parts
-    this.#cancel = parts.clock.after(CHECK_MS, () => void this.#check())
+    this.#cancel = parts.clock.after(this.#checkMs, () => void this.#check())
   }
 
   stop(): void {
@@ -49,7 +52,7 @@ export class PresenceRepair {
     const { retain, led, isUpgraded, clock, log } = this.#parts
     try {
       const upgraded = isUpgraded()
-      for (const { id, start, end } of led()) {
+      for (const { id, start, end } of retain.stats().topics === 0 ? [] : led()) {
         if (this.#scanned.get(id) === upgraded) continue
         for (const tenant of retain.tenants(new Set([id])).keys()) await this.#scan(tenant, start, end)
         this.#scanned.set(id, upgraded)
@@ -57,7 +60,8 @@ export class PresenceRepair {
     } catch (error) {
       log.debug({ err: error }, 'Cannot check the topics of presence states: retrying later')
     }
-    if (!this.#isStopped) this.#cancel = clock.after(CHECK_MS, () => void this.#check())
+    this.#checkMs = Math.min(2 * this.#checkMs, CHECK_MS_MAX)
+    if (!this.#isStopped) this.#cancel = clock.after(this.#checkMs, () => void this.#check())
   }
 
   async #scan(tenant: TenantId, start: Uint8Array | undefined, end: Uint8Array | undefined): Promise<void> {

@@ -80,7 +80,10 @@ function copies({ got }: Client, payload: string): string[] {
 async function publishAll(from: Client, to: Client, topic: string, payload: string, qos: QoS, retain = false) {
   await from.mqtt.publishAsync(topic, payload, { qos, retain })
   await from.mqtt.publishAsync(topic, `after ${payload}`, { qos })
-  await vi.waitUntil(() => copies(to, `after ${payload}`).length >= Math.max(1, copies(to, payload).length), WAIT)
+  await vi.waitFor(() => {
+    const first = copies(to, payload)
+    expect(copies(to, `after ${payload}`).length, first.join('; ')).toBeGreaterThanOrEqual(Math.max(1, first.length))
+  }, WAIT)
 }
 
 describe.each(['clean', 'persistent'] as const)('overlapping subscriptions of a %s session', (kind) => {
@@ -105,11 +108,12 @@ describe.each(['clean', 'persistent'] as const)('overlapping subscriptions of a 
     const client = await connect(name === 'n1' ? n1 : n2, KINDS[kind])
     const publisher = await connect(n1, PERSISTENT)
     const { id } = client
-    await subscribe(client, `${id}/#`, 0, 1)
-    await subscribe(client, `${id}/a/#`, 0, 2)
-    await subscribe(client, `${id}/a/+`, 1, 2)
-    await subscribe(client, `${id}/a/b`, 2, 3, { rap: true })
-    await subscribe(client, `${id}/+/b`, 2, 0, { nl: true })
+    // Retain Handling 2 keeps the retained messages below from also arriving as such.
+    await subscribe(client, `${id}/#`, 0, 1, { rh: 2 })
+    await subscribe(client, `${id}/a/#`, 0, 2, { rh: 2 })
+    await subscribe(client, `${id}/a/+`, 1, 2, { rh: 2 })
+    await subscribe(client, `${id}/a/b`, 2, 3, { rh: 2, rap: true })
+    await subscribe(client, `${id}/+/b`, 2, 0, { rh: 2, nl: true })
     for (const qos of [0, 1, 2] as const) {
       await publishAll(publisher, client, `${id}/a/b`, `m${qos}`, qos, true)
       const expected = [`ids  qos ${qos}`, 'ids 1 qos 0', `ids 2 qos ${Math.min(qos, 1)}`, `ids 3 qos ${qos} retained`]

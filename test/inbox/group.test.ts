@@ -712,6 +712,8 @@ describe('a group that is listed in orderedGroups', () => {
     const members: Member[] = []
     for (const name of ['a', 'b']) {
       const member = await team.join(name)
+      member.client.feed.close()
+      await world.settle()
       member.client.feed = world.inbox.openGroup(group, member.owner, options, member.client)
       member.client.auto = true
       members.push(member)
@@ -719,6 +721,7 @@ describe('a group that is listed in orderedGroups', () => {
     await world.settle()
     options.isListedOrdered = true
     await team.put('first', 1, ofB)
+    await world.advance(1_000)
     for (const member of members) member.client.got.length = 0
     for (const payload of ['m0', 'm1', 'm2']) await team.put(payload, 1, ofB)
     expect(members.map(payloads)).toEqual([[], ['m0', 'm1', 'm2']])

@@ -128,7 +128,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic, true)) {
       return this.#reportDenied(message.topic, message.qos)
     }
-    if (this.#retained !== null) this.noteLive(message.topic, message.timestamp)
+    this.#retained?.noteLive(message.topic, message.timestamp, target.subscriptionIds)
     if (target.overlapping !== null && this.#copiesEach(target)) return this.#deliverCopies(message, target)
     this.outbound.deliver(message, target)
   }

@@ -97,6 +97,8 @@ export class RetainedStream {
    */
   readonly #jobs = new Map<string, SubscriptionOptions>()
   readonly #live = new Map<string, number>()
+  /** With `copy-each`: the subscription identifiers under which the client got each message in {@link #live}. */
+  #liveIds: Map<string, readonly number[]> | null = null
   /**
    * The retained messages that wait in the persistent session's stored queue for delivery, in queue order. A message
    * appears once for each subscription that matched it.
@@ -173,10 +175,21 @@ export class RetainedStream {
     if (!this.#running) void this.#run()
   }
 
-  noteLive(topic: string, timestamp: number): void {
-    if (timestamp <= (this.#live.get(topic) ?? 0)) return
-    if (this.#live.size >= LIVE_TOPICS_MAX) this.#live.delete(this.#live.keys().next().value!)
-    this.#live.set(topic, timestamp)
+  noteLive(topic: string, timestamp: number, subscriptionIds?: readonly number[]): void {
+    const known = this.#live.get(topic) ?? 0
+    if (timestamp < known) return
+    if (timestamp > known) {
+      if (this.#live.size >= LIVE_TOPICS_MAX) {
+        const oldest = this.#live.keys().next().value!
+        this.#live.delete(oldest)
+        this.#liveIds?.delete(oldest)
+      }
+      this.#live.set(topic, timestamp)
+      this.#liveIds?.delete(topic)
+    }
+    if (!subscriptionIds?.length || !this.#copiesEach) return
+    this.#liveIds ??= new Map()
+    this.#liveIds.set(topic, this.#liveIds.get(topic)?.concat(subscriptionIds) ?? subscriptionIds)
   }
 
   /**
@@ -191,11 +204,13 @@ export class RetainedStream {
       const { message, standing, dup, sequence } = entry
       if (message === null) return true
       if (!standing) {
-        this.noteLive(message.topic, message.timestamp)
+        this.noteLive(message.topic, message.timestamp, entry.subscriptionIds)
         return true
       }
       const isOwn = sequence > tailAtAttach && this.#arrived(nameOf(message))
-      const isSkipped = isOwn ? this.#isOld(message) : !dup && this.#matchesPendingFilter(message.topic)
+      const isSkipped = isOwn
+        ? this.#isOld(message, entry.subscriptionIds[0] ?? 0)
+        : !dup && this.#matchesPendingFilter(message.topic)
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
@@ -342,7 +357,7 @@ export class RetainedStream {
     const { output, outbound, outputBytesMax } = this.#target
     const { clientId, persistent, session } = this.#client
     const { permissions } = session.identity!
-    if (this.#isOld(message)) return true
+    if (this.#isOld(message, job.options.subscriptionId)) return true
     if (job.options.noLocal && message.publisher === clientId) return true // No Local [MQTT-3.8.3-3]
     if (!permissions.all && !permissions.receive(message.topic)) return true
     const qos = message.qos < job.options.qos ? message.qos : job.options.qos
@@ -389,7 +404,8 @@ export class RetainedStream {
     this.#retrying++
     clock.after(retryDelayMs(write.failures), () => {
       this.#retrying--
-      if (this.#isWanted(write.job) && !this.#isOld(write.message)) return this.#enqueue(write)
+      if (this.#isWanted(write.job) && !this.#isOld(write.message, write.job.options.subscriptionId))
+        return this.#enqueue(write)
       this.wake()
       this.#idle()
     })
@@ -405,12 +421,15 @@ export class RetainedStream {
     })
   }
 
-  #isOld({ topic, timestamp }: Message): boolean {
+  #isOld({ topic, timestamp }: Message, subscriptionId: number): boolean {
     const live = this.#live.get(topic)
     if (live !== timestamp) return live !== undefined && live > timestamp
     // The client has this very message, but perhaps only under the identifier of an earlier subscription.
-    const { settings, agreement } = this.#client.session
-    return settings!.overlappingSubscriptions !== 'copy-each' || agreement!.version !== 5
+    return subscriptionId === 0 || !this.#copiesEach || this.#liveIds?.get(topic)?.includes(subscriptionId) === true
+  }
+
+  get #copiesEach(): boolean {
+    return this.#client.session.settings!.overlappingSubscriptions === 'copy-each'
   }
 
   #idle(): void {

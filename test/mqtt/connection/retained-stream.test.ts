@@ -145,6 +145,31 @@ describe('retained messages of a new subscription', () => {
     expect(client.payloads()).toEqual(olds(3))
   })
 
+  test('with copy-each, are skipped only for the identifiers under which the same message arrived live', async () => {
+    const harness = await setup(0, { settings: { overlappingSubscriptions: 'copy-each' } })
+    const client = await harness.connect()
+    const subscribeAs = (filter: string, id: number) => {
+      const subscriptions = [{ filter, qos: 0 as const, noLocal: false, retainAsPublished: false, retainHandling: 0 }]
+      client.send({ type: 'subscribe', packetId: id, subscriptions, properties: { subscriptionIdentifier: id } })
+    }
+    const ids = () =>
+      client
+        .arrived()
+        .flatMap((packet) => (packet.type === 'publish' ? [packet.properties.subscriptionIdentifiers] : []))
+    harness.retain.pages.shut()
+    subscribeAs('r/#', 1)
+    await client.expect('suback')
+    const publisher = await harness.connect()
+    publisher.publish('r/1', 'on', { retain: true })
+    await harness.until(() => ids().length === 1)
+    subscribeAs('r/+', 2)
+    await harness.settle()
+    harness.retain.pages.open()
+    await harness.until(() => harness.eventsOf('retain.matched').length === 2)
+    await harness.settle()
+    expect(ids()).toEqual([[1], [2]])
+  })
+
   test('are also skipped if the live message was encoded individually', async () => {
     const harness = await setup(2)
     for (const qos of [0, 1] as const) {
