@@ -647,6 +647,8 @@ export interface InboxHead extends InboxKey {
   expirySeconds: number
   /** When the session went offline, as Unix time in ms. Null while a client is connected. */
   detachedAtMs: number | null
+  /** When the offline session expires, in civil time. Only a head from the gRPC service has it. */
+  expiresAtMs?: number | null
   subscriptions: number
   queuedMessages: number
   queuedBytes: number

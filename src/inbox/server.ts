@@ -11,6 +11,7 @@ import type { StoredMessage } from '../rpc/generated/message.ts'
 import type { ServiceClient } from '../rpc/index.ts'
 import { invalidField, pageLimit } from '../rpc/services/validate.ts'
 import type { Inbox, InboxHead, InboxKey } from './contract.ts'
+import { NEVER_SECONDS } from './store/records.ts'
 import { groupInbox, isSessionName } from './store/schema.ts'
 
 const PAGE_MAX = 1_000
@@ -195,6 +196,7 @@ function fitting<Item>(items: readonly Item[], textOf: (item: Item) => string): 
 
 function sessionOf(head: InboxHead, clock: TimeSource): proto.Session {
   const { incarnation, user, address, protocol, expirySeconds, subscriptions, queuedMessages, queuedBytes } = head
+  const expires = head.detachedAtMs !== null && expirySeconds !== NEVER_SECONDS
   return {
     clientId: head.inbox,
     incarnation,
@@ -204,6 +206,7 @@ function sessionOf(head: InboxHead, clock: TimeSource): proto.Session {
     protocol,
     expirySeconds,
     disconnectedAtMs: head.detachedAtMs === null ? null : toCivil(clock, head.detachedAtMs),
+    expiresAtMs: expires ? toCivil(clock, head.detachedAtMs! + expirySeconds * 1_000) : null,
     subscriptions,
     queuedMessages,
     queuedBytes,

@@ -21,6 +21,8 @@ export interface SessionInfo {
   connectedAt: string | null
   /** When the client disconnected, in ISO 8601. Null while the client is connected. */
   disconnectedAt: string | null
+  /** Later than `disconnectedAt` plus `expirySeconds` if all machines were off in between. */
+  expiresAt: string | null
   /** Whether the subscriptions and queue outlive the connection. */
   persistent: boolean
   /** The keep-alive interval; 0 means none. Null if the client is offline or its node did not respond. */
@@ -111,6 +113,7 @@ export function sessionOf({ client, open, node, head }: CollectedSession, nameOf
     protocol: PROTOCOLS[protocol],
     connectedAt: timeOf(open.connectedAtMs),
     disconnectedAt: null,
+    expiresAt: null,
     persistent,
     keepAliveSeconds,
     expirySeconds,
@@ -138,6 +141,7 @@ function storedSession(head: InboxHead, nameOf: (id: string) => string): Session
     protocol: PROTOCOLS[protocol],
     connectedAt: null,
     disconnectedAt: head.detachedAtMs === null ? null : timeOf(head.detachedAtMs),
+    expiresAt: head.expiresAtMs ? timeOf(head.expiresAtMs) : null,
     persistent: true,
     keepAliveSeconds: null,
     expirySeconds,

@@ -42,6 +42,7 @@ export const SESSION = object({
     'When the client connected, in ISO 8601. null if the client is offline or its node does not respond.',
   ),
   disconnectedAt: orNull('string', 'When the client disconnected, in ISO 8601. null while the client is connected.'),
+  expiresAt: orNull('string', 'When the offline session expires, in ISO 8601. null if it is online or never expires.'),
   persistent: field(
     'boolean',
     'Whether the session is persistent: its subscriptions and queue outlive the connection.',

@@ -69,6 +69,8 @@ export interface Session {
   /** The number of queued messages, including those in flight. */
   queuedMessages: number
   queuedBytes: number
+  /** When the offline session expires, as Unix time in ms. Absent if it is online or never expires. */
+  expiresAtMs: number | null
 }
 
 /** The connection that owns a session. */

@@ -52,7 +52,8 @@ class Machine {
 
   /** Publishes a retained message as a new persistent client of the same name. */
   async publish(name: string, topic = `t/${name}`): Promise<void> {
-    const options = { clientId: name, clean: false, reconnectPeriod: 0 }
+    const properties = { sessionExpiryInterval: 48 * 3_600 }
+    const options = { clientId: name, clean: false, reconnectPeriod: 0, protocolVersion: 5, properties } as const
     const client = await connectAsync(`mqtt://${this.node.listener('tcp')}`, options)
     await client.publishAsync(topic, name, { qos: 1, retain: true })
     await client.endAsync()
@@ -125,6 +126,10 @@ test.skipIf(skipsPostgres())(
         expect(outside({ ...stored[name], ...others }, fromMs, main.now())).toEqual([])
       }
       expect(await db.query('SELECT name FROM rows')).toHaveLength(3)
+
+      // The two outages do not count towards the expiry.
+      const { expiresAt } = await main.call<{ expiresAt: string }>('GET', `${TENANT}/sessions/before`)
+      expect((Date.parse(expiresAt) - stored.before!.session!) / HOUR_MS).toBeCloseTo(48 + 24, 0)
 
       const file = join(directory, 'backup')
       expect(await main.node.run('backup', file)).toMatchObject({ code: 0 })

@@ -123,7 +123,7 @@ function Summary({ session, rate }: { session: Session; rate: Rate | undefined }
     expirySeconds === NEVER_EXPIRES ? (
       'Never'
     ) : disconnectedAt !== null ? (
-      <Time at={Date.parse(disconnectedAt) + expirySeconds * 1000} />
+      <Time at={session.expiresAt ?? Date.parse(disconnectedAt) + expirySeconds * 1000} />
     ) : expirySeconds === 0 ? (
       'On disconnect'
     ) : (
