@@ -21,6 +21,7 @@ const NO_LIMITS = { topicsMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITI
 
 export interface PresenceRepairParts {
   retain: Pick<Retain, 'match' | 'set' | 'stats' | 'tenants'>
+  settings: { of(tenant: TenantId): { presence: boolean } }
   /** The `retain` ranges that this node leads. */
   led: () => readonly Pick<RangeDescriptor, 'id' | 'start' | 'end'>[]
   /** Whether every node encodes control characters, so that no further state needs a repair. */
@@ -29,10 +30,13 @@ export interface PresenceRepairParts {
   log: Logger
 }
 
-/** Scans the states in each range once when this node first leads it, and once more when all nodes are upgraded. */
+/**
+ * Scans the states of each tenant that has presence on: once in each range that this node leads, and once more when all
+ * nodes are upgraded.
+ */
 export class PresenceRepair {
   readonly #parts: PresenceRepairParts
-  /** The value of `isUpgraded` at the start of each range's last complete scan, by range id. */
+  /** The value of `isUpgraded` at the start of the last complete scan, by range id and tenant. */
   readonly #scanned = new Map<string, boolean>()
   #cancel: () => void
   #checkMs = CHECK_MS_MIN
@@ -49,13 +53,16 @@ export class PresenceRepair {
   }
 
   async #check(): Promise<void> {
-    const { retain, led, isUpgraded, clock, log } = this.#parts
+    const { retain, settings, led, isUpgraded, clock, log } = this.#parts
     try {
       const upgraded = isUpgraded()
       for (const { id, start, end } of retain.stats().topics === 0 ? [] : led()) {
-        if (this.#scanned.get(id) === upgraded) continue
-        for (const tenant of retain.tenants(new Set([id])).keys()) await this.#scan(tenant, start, end)
-        this.#scanned.set(id, upgraded)
+        for (const tenant of retain.tenants(new Set([id])).keys()) {
+          const name = `${id}\0${tenant}`
+          if (!settings.of(tenant).presence || this.#scanned.get(name) === upgraded) continue
+          await this.#scan(tenant, start, end)
+          this.#scanned.set(name, upgraded)
+        }
       }
     } catch (error) {
       log.debug({ err: error }, 'Cannot check the topics of presence states: retrying later')

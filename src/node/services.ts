@@ -295,7 +295,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const nodes = new NodeRouteGc({ dist, table, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
   const presence = new Presence({ router, clock, log })
-  const presenceRepair = repairPresence(ranges, { retain, clock, log })
+  const presenceRepair = repairPresence(ranges, { retain, settings: plugins.settings, clock, log })
   inbox.start(wills, presence)
   delayed.start(delayedOutlet({ router, dist, events: plugins.events, auth: plugins.auth, bans: options.bans }))
   streams.start()
