@@ -17,7 +17,13 @@ function replica(singleVoter: boolean) {
       throw cause
     },
   }
-  const queries = new Queries(range as never, { singleVoter } as never, new LoadStats(), log)
+  const queries = new Queries(
+    range as never,
+    { singleVoter } as never,
+    { closedMs: (nowMs) => nowMs },
+    new LoadStats(),
+    log,
+  )
   const fail = (cause: unknown) => {
     let failure: BrokerError | null = null
     queries.execute({ query: cause } as never, 0, (error) => (failure = error))
