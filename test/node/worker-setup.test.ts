@@ -8,15 +8,15 @@ import { workerConfig } from '../../src/node/workers/config.ts'
 import { retiredWorkers, retireWorkers, workerPath } from '../../src/node/workers/directories.ts'
 import { divideRequest } from '../../src/node/workers/redirector.ts'
 
-function load(settings: string[], cores = 8, memoryBytes = 2 ** 34) {
+function load(settings: string[], cores = 8, memoryBytes = 2 ** 33) {
   const machine = { hostName: 'test', memoryBytes, cores }
   return loadConfig({ file: null, settings, environment: {}, machine }).config
 }
 
 test('auto is one worker per core and per 512 MiB, up to 32, on a node with the mqtt role', () => {
   expect(load([]).node.workers).toBe(1)
-  expect([1, 8, 128].map((cores) => load(['node.workers=AUTO'], cores).node.workers)).toEqual([1, 8, 32])
-  expect(load(['node.workers=auto'], 128, 2 ** 33).node.workers).toBe(16)
+  expect([1, 8, 128].map((cores) => load(['node.workers=AUTO'], cores, 2 ** 35).node.workers)).toEqual([1, 8, 32])
+  expect(load(['node.workers=auto'], 128).node.workers).toBe(16)
   expect(load(['node.workers=auto', 'node.roles=inbox']).node.workers).toBe(1)
 })
 
