@@ -55,6 +55,8 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
   #live: Fifo<SharedRecord> | MergedFifo<SharedRecord> = new Fifo()
   /** For an ordered reader: the catch-up and the live buffer have all unconsumed records with an earlier time. */
   #closedMs = 0
+  /** The same for each of `#tails`, as of the detach. Null unless the reader merges partitions and has detached. */
+  #detachedClosedMs: number[] | null = null
   #liveBytes = 0
   #head: StreamRecord | null = null
   /** The taken records that are not settled, oldest first, each with `#takenBytes` before it was taken. */
@@ -176,7 +178,7 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
   detach(): void {
     if (!this.#isAttached) return
     this.#isAttached = false
-    this.#closedMs = this.#tailsClosedMs()
+    if (this.#isMerging) this.#detachedClosedMs = this.#tails.map((tail) => tail.closedMs)
     this.#raiseToTails(this.#offsets)
     this.#feed!.detach(this, this.options.filter, this.#tails)
   }
@@ -250,21 +252,25 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
     const neededMs = Math.floor(stampOf(record) / 1_000) + 1
     if (neededMs <= this.#closedMs) return true
     let lagging: Tail | null = null
-    for (const tail of this.#tails) if (tail.closedMs < neededMs) (lagging = tail).closeUntil(neededMs)
-    if (!this.#isAttached) this.#startOver()
+    let closedMs = Number.POSITIVE_INFINITY
+    let isIncomplete = false
+    for (let at = 0; at < this.#tails.length; at++) {
+      const tail = this.#tails[at]!
+      if (tail.closedMs < neededMs) (lagging = tail).closeUntil(neededMs)
+      // A detached reader lacks nothing of a tail that has not moved. It waits for such a tail instead of starting over,
+      // because it could not read its buffered records again from an unavailable partition.
+      const hasMoved = !this.#isAttached && tail.next > this.#offsets[tail.partition]!
+      const tailMs = hasMoved ? this.#detachedClosedMs![at]! : tail.closedMs
+      if (hasMoved && tailMs < neededMs) isIncomplete = true
+      closedMs = Math.min(closedMs, tailMs)
+    }
+    if (isIncomplete) this.#startOver()
     else if (lagging !== null) lagging.park(this)
     else {
-      const closedMs = this.#tailsClosedMs()
       this.#closedMs = Number.isFinite(closedMs) ? closedMs : neededMs
       return true
     }
     return false
-  }
-
-  #tailsClosedMs(): number {
-    let closedMs = Number.POSITIVE_INFINITY
-    for (const tail of this.#tails) closedMs = Math.min(closedMs, tail.closedMs)
-    return closedMs
   }
 
   /** Makes a detached reader read its remaining records again, because earlier ones may have been recorded since. */
@@ -342,6 +348,7 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
     for (const tail of this.#tails) tail.confirm(this, this.#offsets[tail.partition]!)
     this.#isAttached = true
     this.#closedMs = 0
+    this.#detachedClosedMs = null
     this.#feed!.attach(this, filter, this.#tails)
   }
 
@@ -349,7 +356,11 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
   #dropLive(): void {
     holdBack(this.#offsets, this.#live)
     const first = this.#live.peek()
-    if (first !== undefined) this.#closedMs = Math.min(this.#closedMs, Math.floor(stampOf(first) / 1_000))
+    if (first !== undefined && this.#detachedClosedMs !== null) {
+      const firstMs = Math.floor(stampOf(first) / 1_000)
+      this.#closedMs = Math.min(this.#closedMs, firstMs)
+      this.#detachedClosedMs = this.#detachedClosedMs.map((closedMs) => Math.min(closedMs, firstMs))
+    }
     while (this.#live.length > 0) this.#parts.memory.release(this.#live.shift()!)
     this.#liveBytes = 0
   }

@@ -166,6 +166,25 @@ describe('an ordered reader', () => {
       expect(await countAfter(1_000)).toBe(4)
     },
   )
+
+  test("keeps the last record of a failed partition, although the others' records fill its buffer", async () => {
+    const { world, store, readers } = setUp()
+    const stream = store.create('s', 2)
+    const consumer = new Consumer(readers, stream, { isOrdered: true })
+    await world.run(100)
+    const failing = 1 - partitionOf('a', 2)
+    store.commitMsOf = (partition) => (partition === failing ? 50 : 0)
+    store.append(stream, ['b', 'c', 'd', 'e'].find((topic) => partitionOf(topic, 2) === failing)!)
+    await world.run(20)
+    store.partition(stream, failing).fault = 'failing'
+    for (let count = 0; count < 40; count++) {
+      store.append(stream, 'a', new Uint8Array(MIB / 8))
+      await world.run(100)
+    }
+    expect(consumer.got).toHaveLength(0)
+    await world.run(2_000)
+    expect(consumer.got.map(({ partition }) => partition)).toEqual([failing, ...Array(40).fill(1 - failing)])
+  })
 })
 
 test('the position waits for the oldest unsettled record, and so does a reader that is far ahead of it', async () => {
