@@ -146,6 +146,13 @@ test('a topic sink publishes each event in its own tenant, with a rate limit', a
   await vi.waitFor(() => expect([count('taken'), count('lost')]).toEqual([2, 3]))
 })
 
+test('a topic sink encodes the control characters of its configured topic', () => {
+  const { sink, connected } = setup({ type: 'topic', topic: 'flock\n' })
+  const messages = published(sink)
+  connected('a')
+  expect(messages).toEqual(['t flock%0A/client/connected a'])
+})
+
 test('a topic sink with a tenant publishes all events there', () => {
   const { sink, connected } = setup({ type: 'topic', tenant: 'ops', topic: 'flock' })
   const messages = published(sink)

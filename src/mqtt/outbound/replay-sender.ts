@@ -5,7 +5,7 @@
  *
  * Hot path (bench: replay of a stream): a QoS 1 record allocates only its `ts` and what tracks its acknowledgement.
  */
-import { type CivilMs, toCivil, toCivilMicros, whenCivilSettled } from '../../base/civil-time.ts'
+import { type CivilMs, toCivilMicros, whenCivilSettled } from '../../base/civil-time.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import { withCurrentTopic } from '../../base/presence.ts'
@@ -175,8 +175,10 @@ export class ReplaySender implements ReplayTask {
     return bytes
   }
 
+  /** Compares microseconds, because during a slew a record's millisecond can begin and end within that of the start. */
   #isBeforeStart({ notBefore }: Replay, record: StreamRecord): boolean {
-    return notBefore !== null && toCivil(this.#services.clock, Math.floor(stampOf(record) / 1_000) + 1) <= notBefore
+    if (notBefore === null) return false
+    return toCivilMicros(this.#services.clock, Math.floor(stampOf(record) / 1_000) + 1) <= notBefore * 1_000
   }
 
   /** Uses only spare capacity of the tenant's delivery rate, because live messages are dropped or delayed above it. */

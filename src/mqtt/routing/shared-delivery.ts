@@ -47,8 +47,8 @@ const late = new Publication()
  *
  * If the group has a stored queue, every message goes there, and the queue assigns it to a connected member. That
  * applies once all nodes run a release in which clean sessions can read such a queue. In all other cases:
- * - An ordered group (`$oshare`, or listed in `orderedGroups`) chooses by rendezvous hashing of the publisher over all members, regardless of
- *   capacity.
+ * - An ordered group (`$oshare`, or listed in `orderedGroups`) chooses by rendezvous hashing of the publisher over all
+ *   members, regardless of capacity.
  * - An unordered group (`$share`) first tries a member of this process that has capacity, in proportion to this
  *   process's share of the members. With `groupStrategy: local`, only the members on this node count, on whichever of
  *   its workers, and they are preferred in the next two steps.

@@ -15,9 +15,8 @@ export function boundedReason(text: string): string {
 }
 
 /**
- * True if a string from a plugin can be sent as an MQTT string: it is short enough and has no character that clients reject.
- * Callers omit an
- * identifier that fails this check, because truncating it would change its meaning.
+ * True if a string from a plugin can be sent as an MQTT string: it is short enough and has no character that clients
+ * reject. Callers omit an identifier that fails this check, because truncating it would change its meaning.
  */
 export function isSendable(text: string): boolean {
   return Buffer.byteLength(text) <= FIELD_BYTES_MAX && !hasControlCharacters(text)

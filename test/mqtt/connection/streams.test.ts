@@ -4,6 +4,7 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import type { InboxId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { encodePresence } from '../../../src/base/presence.ts'
+import { FULL_RATE, SLEW_RATE } from '../../../src/base/timeline.ts'
 import { AdmissionControl } from '../../../src/mqtt/admission/index.ts'
 import type { Connect, Publish, Subscribe } from '../../../src/mqtt/codec/index.ts'
 import { SessionRoutes, StoredSubscriptions } from '../../../src/mqtt/index.ts'
@@ -110,6 +111,32 @@ describe('delivery', () => {
     for (const aheadMs of [-3_600_000, -1, 0, 1]) append(startMs + aheadMs)
     expect(await payloads(clean)).toBe('2 3')
     expect(await payloads(await harness.connect(PERSISTENT))).toBe('2 3')
+  })
+
+  test('a reader that resumes at a ts gets that record while civil time is slewed', async () => {
+    const { harness, streams, received, payloads } = await start()
+    const civilMs = Date.UTC(2026, 11, 1)
+    const timeline = [
+      { fromMs: 0, civilMs: civilMs - 1_000, rate: FULL_RATE, rank: 0 },
+      { fromMs: 1_000, civilMs, rate: SLEW_RATE, rank: 0 },
+    ]
+    Object.assign(harness.clock, { civil: { timeline, settling: null } })
+    streams.append(2)
+    const [first] = await received(await harness.subscriber(ALL, 1))
+    const client = await harness.connect()
+    subscribe(client, ['$stream/t'], { userProperties: [['stream-offset', first!.properties.userProperties![0]![1]]] })
+    await client.expect('suback')
+    expect(await payloads(client)).toBe('0 1')
+  })
+
+  test('sends a presence state that was recorded with a control character on the encoded topic', async () => {
+    const { harness, streams, received } = await start()
+    const payload = encodePresence({ clientId: 'd\n', online: true, version: 7, timeMs: 0, user: '' })
+    streams.append(1, { topic: '$presence/d\n', payload, timestamp: 7 })
+    for (const prefix of ['', `${ALL};prefix/`]) {
+      const client = await harness.subscriber(`${prefix || `${ALL}/`}$presence/#`, 1)
+      expect((await received(client)).map(({ topic }) => topic)).toEqual([`${prefix}$presence/d%0A`])
+    }
   })
 
   test('appends ts to repeated user properties, and applies the subscription options and topic aliases', async () => {
