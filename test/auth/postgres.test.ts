@@ -265,6 +265,12 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
     expect([codeOf(await logIn('alice', 'wrong')), isOpen()]).toEqual([0x86, 0])
   })
 
+  test('a refused sslmode makes logins unavailable, and says why', async () => {
+    const { logIn, reported } = provider({ url: `${server.url}?sslmode=verify-ca` })
+    expect(codeOf(await logIn())).toBe(0x88)
+    await reported('verify-ca without tls.ca')
+  })
+
   test('connections verify TLS, and ignore the PG variables', async () => {
     const usesTls = async (url: string, tls: Partial<AuthPostgresOptions['tls']> = {}) => {
       const options = { url, password: null, tls: { ...example(0).tls, ...tls } }

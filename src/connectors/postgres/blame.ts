@@ -5,7 +5,7 @@
  */
 import type { Clock } from '../../base/clock.ts'
 import { type Connector, type OutboundMessage, outageGraceMs, type Rejection } from '../contract.ts'
-import { constraintColumns } from './catalog.ts'
+import { constraintColumns, describeNamedTable } from './catalog.ts'
 import type { Destination } from './definition.ts'
 import { describeServerError, isMissingPartition, isSameFailure, type ServerError } from './failures.ts'
 import type { InsertPlan, PlannedColumn } from './insert-plan.ts'
@@ -26,6 +26,7 @@ const PARTITION_MEMORY_MS = 600_000
 const ACCEPTED_BYTES_MAX = 1024 * 1024
 const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
+const YEAR_MS = 366 * DAY_MS
 
 /** One message on its way to one table. */
 export interface Row {
@@ -81,11 +82,11 @@ export class Blame {
 
   /** Returns whether the row is at fault. If not, it must wait, and be judged again after its next failure. */
   async isRowAtFault(insert: FailedInsert): Promise<boolean> {
-    const { row, failure, plan } = insert
+    const { row, failure } = insert
     const nowMs = this.#clock.monotonic()
     if (!this.#failingSinceMs.has(row)) this.#failingSinceMs.set(row, nowMs)
     const needsPartition = isMissingPartition(failure)
-    if (needsPartition && this.#hasOrdinaryKey(insert)) return false
+    if (needsPartition && (await this.#hasOrdinaryKey(insert))) return false
     const evidence: Evidence = { accepted: [], alike: 0 }
     // A past row says nothing about a partition that is needed from now on.
     if (!needsPartition && this.#accepted !== null) await this.#try(insert, this.#accepted, true, evidence)
@@ -98,7 +99,8 @@ export class Blame {
       const isClear = needsPartition ? evidence.accepted.length > evidence.alike + 3 : evidence.accepted.length > 0
       if (isClear || this.#clock.monotonic() >= deadlineMs) break
     }
-    if (needsPartition ? this.#isStray(plan, insert.cells, evidence) : evidence.accepted.length > 0) return true
+    if (needsPartition ? this.#isStray(insert, evidence) : evidence.accepted.length > 0) return true
+    if (needsPartition ? hasPlausibleTimeKey(insert) : lacksSource(insert)) return false
 
     // Nothing shows that the table works. A bad row must still not block the queue permanently.
     const waitedMs = (nowMs - this.#failingSinceMs.get(row)!) / 2 ** this.#unproven
@@ -109,13 +111,16 @@ export class Blame {
     return true
   }
 
-  /** Whether the row's partition key has nothing from the message but a time that agrees with the broker's. */
-  #hasOrdinaryKey(insert: FailedInsert): boolean {
-    const { plan, failure } = insert
+  /** Whether the key of the missing partition has nothing from the message but a time that agrees with the broker's. */
+  async #hasOrdinaryKey(insert: FailedInsert): Promise<boolean> {
+    const { session, plan, failure } = insert
     // The partitioned table may be behind a view or a trigger, and then its key is unknown.
     if (failure.where !== undefined || !plan.table.columns.some(({ isPartitionKey }) => isPartitionKey)) return false
+    // From PostgreSQL 13 on, the error names the level that lacks the partition. The keys above it have matched.
+    const level = (await describeNamedTable(session, failure.schema ?? '', failure.table ?? '')) ?? plan.table
+    const keys = level.columns.filter(({ isPartitionKey }) => isPartitionKey).map(({ name }) => name)
     return plan.columns.every(
-      ({ isPartitionKey, isContent }, index) => !isPartitionKey || !isContent || this.#isTimely(insert, index),
+      ({ name, isContent }, index) => !keys.includes(name) || !isContent || this.#isTimely(insert, index),
     )
   }
 
@@ -131,14 +136,16 @@ export class Blame {
    * Whether a row without a partition is the exception. An operator first gets time to add the partition, unless the
    * device's clock is more than a year off.
    */
-  #isStray({ columns }: InsertPlan, cells: readonly Cell[], { accepted, alike }: Evidence): boolean {
+  #isStray(insert: FailedInsert, { accepted, alike }: Evidence): boolean {
+    const { plan, cells } = insert
     const nowMs = this.#clock.monotonic()
-    const isFarOff = columns.some(
+    const isFarOff = plan.columns.some(
       (column, index) =>
         column.isPartitionKey &&
-        Math.abs(timeOf(column, cells[index]) - timeOf(column, accepted[0]?.[index])) > 366 * DAY_MS,
+        Math.abs(timeOf(column, cells[index]) - timeOf(column, accepted[0]?.[index])) > YEAR_MS,
     )
-    if (isFarOff) return true
+    // The wrong clock may be that of the accepted message.
+    if (isFarOff && !hasPlausibleTimeKey(insert)) return true
     const { sinceMs, lastMs } = this.#missingPartition
     this.#missingPartition = { sinceMs: nowMs - lastMs > PARTITION_MEMORY_MS ? nowMs : sinceMs, lastMs: nowMs }
     const graceMs = outageGraceMs(this.#connector.definition)
@@ -192,10 +199,28 @@ export async function findMisfit(insert: FailedInsert): Promise<PlannedColumn | 
   return undefined
 }
 
+/** Whether the row's partition key has a device's time that is within a year of the broker's. */
+function hasPlausibleTimeKey({ plan, row, cells }: FailedInsert): boolean {
+  return plan.columns.some(
+    (column, index) =>
+      column.isPartitionKey &&
+      column.isContent &&
+      Math.abs(timeOf(column, cells[index]) - row.outbound.timeMs) <= YEAR_MS,
+  )
+}
+
+/** Whether the INSERT failed on a NOT NULL column that has no source, and that no trigger has filled in. */
+function lacksSource({ plan, failure: { code, column, where } }: FailedInsert): boolean {
+  if (code !== '23502' || where !== undefined || plan.columns.some(({ name }) => name === column)) return false
+  return plan.table.columns.some(({ name, isComputed }) => name === column && !isComputed)
+}
+
 /** Whether the error names a column with the message's content, or disappears without that content. */
 async function concernsContent({ session, plan, cells, failure }: FailedInsert): Promise<boolean> {
   const { schema = '', table, constraint, dataType } = failure
-  if (dataType !== undefined) return true
+  const isDomainOfContent = ({ typeName, isContent }: PlannedColumn, index: number): boolean =>
+    isContent && typeName === dataType && (cells[index] === null) === (failure.code === '23502')
+  if (plan.columns.some(isDomainOfContent)) return true
   const names = table && constraint ? await constraintColumns(session, schema, table, constraint) : []
   if (plan.columns.some(({ name, isContent }) => isContent && names.includes(name))) return true
   const blank = plan.columns.map(({ isContent, isNotNull }, index) => (isContent && !isNotNull ? null : cells[index]!))

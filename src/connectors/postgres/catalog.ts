@@ -14,6 +14,8 @@ export interface Column {
   sizedType: string
   /** The OID of the declared type. */
   typeId: string
+  /** The name of the declared type, as the errors of a domain give it. */
+  typeName: string
   group: TypeGroup
   /** The date or time type of the column, or of the items of its arrays or ranges. */
   timeType: TimeType | null
@@ -63,6 +65,7 @@ SELECT
       'type', format_type(b.oid, -1),
       'sizedType', format_type(b.oid, greatest(a.atttypmod, t.typtypmod)),
       'typeId', a.atttypid,
+      'typeName', t.typname,
       'timeType', (
         WITH RECURSIVE parts AS (
           SELECT b.oid
@@ -127,10 +130,10 @@ export async function describeTable(session: Session, name: string): Promise<Tab
   return (await session.run<Table>(`${DESCRIBE} WHERE c.oid = to_regclass($1)`, [name]))[0] ?? null
 }
 
-/** Also works in a schema that the user may not use, where a partition or the table behind a view can be. */
-export async function uniqueIndexesOf(session: Session, schema: string, table: string): Promise<UniqueIndex[]> {
+/** Describes a table that an error names. It may be a partition or the table behind a view, in a schema that the user may not use. */
+export async function describeNamedTable(session: Session, schema: string, table: string): Promise<Table | null> {
   const query = `${DESCRIBE} JOIN pg_namespace s ON s.oid = c.relnamespace WHERE s.nspname = $1 AND c.relname = $2`
-  return (await session.run<Table>(query, [schema, table]))[0]?.uniqueIndexes ?? []
+  return (await session.run<Table>(query, [schema, table]))[0] ?? null
 }
 
 /** Returns the columns that a constraint uses. */

@@ -1,7 +1,7 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { OpenContext } from '../contract.ts'
 import { Blame, type FailedInsert, findMisfit, type Row } from './blame.ts'
-import { describeTable, mayCreateIn, type Table, type UniqueIndex, uniqueIndexesOf } from './catalog.ts'
+import { describeNamedTable, describeTable, mayCreateIn, type Table, type UniqueIndex } from './catalog.ts'
 import type { Destination, PostgresDefinition } from './definition.ts'
 import {
   asServerError,
@@ -211,7 +211,8 @@ export class TableWriter {
   /** Returns the unique indexes of the table that an error names, which may be a partition or the table behind a view. */
   async #indexesOf({ schema = '', table = '' }: ServerError): Promise<UniqueIndex[]> {
     const key = `${schema}\0${table}`
-    if (!this.#indexes.has(key)) this.#indexes.set(key, await uniqueIndexesOf(this.#session, schema, table))
+    if (!this.#indexes.has(key))
+      this.#indexes.set(key, (await describeNamedTable(this.#session, schema, table))?.uniqueIndexes ?? [])
     return this.#indexes.get(key)!
   }
 }

@@ -539,6 +539,58 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
     },
   )
 
+  const january = (parent: string) =>
+    `CREATE TABLE @_january PARTITION OF ${parent} FOR VALUES FROM (MINVALUE) TO ('1970-02-01Z')`
+  const march = reading(1, '1970-03-01T00:00:00Z')
+  const unsourced = `n int, site text NOT NULL); ${trigger('@', 'NULL')}`
+  const otherTable = messageOf('b', '')
+  test.each([
+    ['lone_time', `n int) PARTITION BY RANGE (ts); ${january('@')}`, [march]],
+    ['blocking_time', `n int) PARTITION BY RANGE (ts); ${january('@')}`, [march, otherTable]],
+    ['lone_unsourced', unsourced, [march]],
+    ['blocking_unsourced', unsourced, [march, otherTable]],
+    ['lone_domain', 'n int); CREATE DOMAIN @_d AS text NOT NULL; ALTER TABLE @ ADD site @_d', [march]],
+    [
+      'before_wrong_clock',
+      `n int) PARTITION BY RANGE (ts); ${january('@')}`,
+      [march, march, reading(1, '1960-01-01T00:00:00Z')],
+    ],
+    [
+      'one_list_value',
+      `n int) PARTITION BY LIST (n); CREATE TABLE @_1 PARTITION OF @ FOR VALUES IN (1) PARTITION BY RANGE (time);
+        CREATE TABLE @_2 PARTITION OF @ FOR VALUES IN (2)`,
+      [1, 2, 2].map((n) => reading(n)),
+    ],
+  ])('a fault of the table waits although few messages fail: %s', async (table, definition, messages) => {
+    await createReadings(table, definition)
+    const { clock, skip } = skippingClock()
+    const out = [
+      { filter: 'a', table, columns: READING },
+      { filter: 'b', table: `${table}_other` },
+    ]
+    const { runner } = run(connectorFor('', undefined, { out }), messages, clock)
+    // The steps add up to more than the 10 minutes for other tables. One long step would reset the 2 minutes for a partition.
+    for (let step = 0; step < 4; step++) {
+      const { retries } = runner.status()
+      await until(() => expect(runner.status().retries > retries + 1 || runner.status().deadLetters > 0).toBe(true))
+      skip(300_000)
+    }
+    expect(runner.status()).toMatchObject({ deadLetters: 0, sent: 0 })
+  })
+
+  test("a lone value that violates its column's domain becomes a dead letter", async () => {
+    await createReadings(
+      'lone_value',
+      'm int); CREATE DOMAIN @_d AS int CHECK (VALUE > 0); ALTER TABLE @ ADD n @_d NOT NULL',
+    )
+    const { clock, skip } = skippingClock()
+    const { retried, drained, reasons } = run(connectorFor('lone_value', READING), [reading(0)], clock)
+    await retried(1)
+    skip(5_000)
+    await drained()
+    expect(reasons()).toEqual([expect.stringContaining('domain')])
+  })
+
   test('a rare key without a partition becomes a dead letter after the grace period', async () => {
     await createReadings(
       'listed',
