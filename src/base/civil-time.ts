@@ -2,7 +2,8 @@
  * Converts between cluster time, which orders events and measures durations, and civil time, which is what a correct
  * wall clock showed. Every time that enters or leaves the broker passes through this module. See docs/clocks.md.
  */
-import { type Clock, formatUnixMs } from './clock.ts'
+import { type Clock, formatUnixMs, within } from './clock.ts'
+import { BrokerError } from './errors.ts'
 import { hlcToMs } from './hlc.ts'
 import { civilMicrosAt, civilMsAt, clusterMsAt, constantTimeline, SLEW_RATE, type Timeline } from './timeline.ts'
 
@@ -21,6 +22,9 @@ export type TimeSource = Pick<Clock, 'now' | 'civil'>
 
 /** The civil times of consecutive milliseconds of cluster time that can have events differ by at least this. */
 export const MICROS_PER_MS_MIN = SLEW_RATE
+
+/** Maximum time for which a request waits until conversions are final. */
+const SETTLE_MS_MAX = 10_000
 
 const IDENTITY = constantTimeline(0)
 
@@ -84,6 +88,14 @@ export function formatEventTime(clock: TimeSource, timeMs: ClusterMs): string {
  */
 export function whenCivilSettled(clock: TimeSource): Promise<void> | null {
   return clock.civil?.settling ?? null
+}
+
+/** Like {@link whenCivilSettled}, for a request that a client waits for. Rejects with UNAVAILABLE after a deadline. */
+export async function requireCivilSettled(clock: Clock): Promise<void> {
+  const settling = whenCivilSettled(clock)
+  if (settling === null || (await within(clock, SETTLE_MS_MAX, settling)) !== null) return
+  const advice = 'check that the meta range has a quorum, and retry'
+  throw new BrokerError('UNAVAILABLE', `Civil time is not yet known after a reboot: ${advice}`)
 }
 
 /** Returns a view of `clock` whose `now` is civil time, for a component that handles only calendar times. */

@@ -15,9 +15,8 @@ import { constantTimeline, offsetOf, type Timeline, timelineFromJson, timelineTo
 import { agreedOffset, CIVIL_TOLERANCE_MS, DRIFT_MS_MAX, steer, type WallReading } from '../base/timeline-steering.ts'
 import type { MetaRanges } from '../kv/controller/bootstrap.ts'
 import { MetaSettings } from '../kv/controller/meta-settings.ts'
-import type { MetaObserver, Setting } from '../kv/meta/index.ts'
+import { type MetaObserver, type Setting, TIMELINE_SETTING } from '../kv/meta/index.ts'
 
-const RECORD = { section: 'clock', name: 'timeline' } as const
 /** One range stores all of the cluster metadata, so any key addresses it. */
 const ANY_KEY = new Uint8Array(1)
 const CHECK_MS = 1_000
@@ -79,7 +78,10 @@ export class TimelineKeeper {
     this.#unwatch = [
       clock.watch(() => this.#check()),
       local.follow((change) => {
-        if (change.type === 'gate' || (change.type === 'setting' && change.setting.section === RECORD.section)) {
+        if (
+          change.type === 'gate' ||
+          (change.type === 'setting' && change.setting.section === TIMELINE_SETTING.section)
+        ) {
           this.#check()
         }
       }),
@@ -104,7 +106,7 @@ export class TimelineKeeper {
     // A recorded step may be about to begin. A slew takes too long to wait for.
     if (last.fromMs > clock.now() + NOTICE_MS) return
     const timeline = constantTimeline(offsetOf(last))
-    const change = { value: encodeTimelineRecord({ rank: clock.rank, timeline }), expected: null, ...RECORD }
+    const change = { value: encodeTimelineRecord({ rank: clock.rank, timeline }), expected: null, ...TIMELINE_SETTING }
     if (this.#isAlone()) clock.setTimeline(timeline)
     await new MetaSettings({ meta, local }, clock).write('the record', [change])
   }
@@ -140,7 +142,9 @@ export class TimelineKeeper {
       if (isLeader && !(isCurrent && isSame(timeline, record.timeline))) void this.#write(timeline)
     }
 
-    this.#setSettled(isLocal || isCurrent)
+    // A node that decides for itself waits only for the other wall clocks. It must not wait for an established rank,
+    // which a meta leader of a release without cluster time never provides.
+    this.#setSettled(isLocal ? !isEstablished || civil.outageMs === 0 : isCurrent)
     this.#cancelTimer()
     this.#cancelTimer = atNextPeriod(clock, civil.settling === null ? CHECK_MS : UNSETTLED_CHECK_MS, () =>
       this.#check(),
@@ -148,7 +152,7 @@ export class TimelineKeeper {
   }
 
   #readRecord(): TimelineRecord | null {
-    const setting = this.#parts.local.state.setting(RECORD.section, RECORD.name)
+    const setting = this.#parts.local.state.setting(TIMELINE_SETTING.section, TIMELINE_SETTING.name)
     if (setting !== this.#stored.setting)
       this.#stored = { setting, record: setting && decodeTimelineRecord(setting.value) }
     return this.#stored.record
@@ -214,7 +218,7 @@ export class TimelineKeeper {
     if (this.#isWriting) return
     const { clock, meta, log } = this.#parts
     const value = encodeTimelineRecord({ rank: clock.rank, timeline })
-    const change = { value, expected: this.#stored.setting?.version ?? 0, ...RECORD }
+    const change = { value, expected: this.#stored.setting?.version ?? 0, ...TIMELINE_SETTING }
     this.#isWriting = true
     try {
       await meta.mutate(ANY_KEY, { type: 'set', changes: [change] })

@@ -1,8 +1,20 @@
 /** Civil time in simulated clusters that lose power, and whose wall clocks are wrong. */
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
+import { ApiPublisher } from '../../src/admin/messages/publisher.ts'
+import { FeatureGateAdmin } from '../../src/admin/ranges/feature-gates.ts'
+import { StreamHistory } from '../../src/admin/streams/history.ts'
 import { CIVIL_TIME_GATE, civilNow, civilOfTimestamp, toCivil } from '../../src/base/civil-time.ts'
 import type { TenantId } from '../../src/base/ids.ts'
+import { messageEnvelope } from '../../src/connectors/envelope.ts'
+import { outboundMapping } from '../../src/connectors/kafka/mapping.ts'
+import { InboxConnectorQueues } from '../../src/connectors/queue/index.ts'
 import { civilDueTime } from '../../src/delayed/index.ts'
+import { REASON } from '../../src/mqtt/codec/index.ts'
+import type { FilterRequest } from '../../src/mqtt/session/effects.ts'
+import { locateStream } from '../../src/mqtt/subscriptions/stream-requests.ts'
+import { FEATURES } from '../../src/node/range-node.ts'
+import type { Stream } from '../../src/stream/index.ts'
+import { kafkaConnector } from '../connectors/kafka/fixtures.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, TENANT } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
@@ -19,6 +31,49 @@ async function cluster(nodes: number): Promise<BrokerWorld> {
   await it.untilReady()
   await it.world.run(1_000)
   return it
+}
+
+/** A cluster that was founded without the gate `civil-time`, and was then upgraded with its gates held. */
+async function heldCluster(nodes: number): Promise<BrokerWorld> {
+  const features = FEATURES as string[]
+  const all = [...features]
+  const restore = () => void features.splice(0, features.length, ...all)
+  onTestFinished(restore)
+  features.splice(features.indexOf(CIVIL_TIME_GATE), 1)
+  const it = await cluster(nodes)
+  await holdGates(it, true)
+  restore()
+  return it
+}
+
+function holdGates(it: BrokerWorld, held: boolean): Promise<unknown> {
+  const { ranges, clock } = it.up[0]!.node!
+  const gates = new FeatureGateAdmin({ meta: ranges.metaRanges, local: ranges.meta, clock, names: { of: (id) => id } })
+  return it.world.resolve(gates.hold(held))
+}
+
+/** Creates the stream `s`, which keeps the messages of the topic `t` for 3 minutes. */
+async function createStream(it: BrokerWorld): Promise<Stream> {
+  const { catalog } = it.up[0]!.node!.services.parts.streams
+  const definition = { name: 's', filters: ['t'], retentionMs: 180_000, retentionBytes: 1 << 20, partitions: 1 }
+  await it.world.resolve(catalog.create({ tenant: acme, ...definition }))
+  await it.world.run(2_000)
+  return (await it.world.resolve(catalog.find(acme, 's')))!
+}
+
+async function readStream(it: BrokerWorld, stream: Stream, machine = it.up[0]!): Promise<string[]> {
+  const { clock, services } = machine.node!
+  const history = new StreamHistory(services.parts.streams.store, clock)
+  const { messages } = await it.world.resolve(history.read(stream, { reverse: false, limit: 10 }, async () => {}))
+  return messages.map(({ time }) => time)
+}
+
+/** Publishes to the topic `t`, and returns the true time of that. */
+async function publish(it: BrokerWorld): Promise<number> {
+  const publisher = await connected(it, it.up[0]!, { id: 'publisher' })
+  const atMs = trueMs(it)
+  expect((await it.world.resolve(publisher.publish('t', 'payload'))).code).toBe(0)
+  return atMs
 }
 
 function trueMs({ machines: [first] }: BrokerWorld): number {
@@ -90,6 +145,73 @@ describe.each([1, 3])('on %i nodes', (nodes) => {
     const device = await connected(it, it.up[0]!, { id: 'device', ...PERSISTENT_SESSION })
     await it.world.run(500)
     expect(device.got).toEqual(['kept'])
+  })
+
+  test('a wrong wall clock expires no stream early', async () => {
+    const it = await cluster(nodes)
+    const stream = await createStream(it)
+    await publish(it)
+    const times = await readStream(it, stream)
+    expect(times).toHaveLength(1)
+    for (const skewMs of [YEAR_MS, -YEAR_MS]) {
+      for (const { process } of it.machines) process.skewMs = skewMs
+      await it.world.run(20_000)
+      expect(await readStream(it, stream)).toEqual(times)
+    }
+    await powerCut(it, HOUR_MS, [YEAR_MS, YEAR_MS, YEAR_MS])
+    await it.world.run(60_000)
+    expect(await readStream(it, stream)).toEqual(times)
+    await it.world.run(150_000)
+    expect(await readStream(it, stream)).toEqual([])
+  })
+
+  test('with the gate held, events have their true times after an outage, and keep them when it opens', async () => {
+    const it = await heldCluster(nodes)
+    const stream = await createStream(it)
+    const trueTimes = [await publish(it)]
+    await powerCut(it, 12 * HOUR_MS)
+    await it.world.run(5_000)
+    trueTimes.push(await publish(it))
+    for (const isHeld of [true, false]) {
+      await holdGates(it, isHeld)
+      await it.world.run(2_000)
+      for (const machine of it.machines) {
+        expect(machine.node!.ranges.isOpen(CIVIL_TIME_GATE)).toBe(!isHeld)
+        const times = (await readStream(it, stream, machine)).map((time) => Date.parse(time))
+        expect(times).toEqual(trueTimes.map((ms) => expect.closeTo(ms, -2)))
+      }
+    }
+  })
+
+  test("the HTTP envelope and Kafka's timestamp have the true time, in every attempt", async () => {
+    const it = await cluster(nodes)
+    const connector = kafkaConnector({ tenant: acme, partitions: 1, out: [{ filter: 't', topic: 'lake' }] })
+    const toRecords = outboundMapping(connector.definition)
+    const queues = () => {
+      const { services, settings, clock, events } = it.up.at(-1)!.node!
+      const { parts } = services
+      const publisher = new ApiPublisher({
+        ...parts,
+        settings,
+        quotas: parts.table.quotas,
+        clock,
+        packetBytesMax: 1_024,
+      })
+      return new InboxConnectorQueues({ ...parts, publisher, events, clock, random: it.world.random })
+    }
+    await it.world.resolve(queues().ensure(connector))
+    let earlier: number[] = []
+    for (let outages = 0; outages < 3; outages++) {
+      if (outages > 0) await powerCut(it, 12 * HOUR_MS)
+      const atMs = await publish(it)
+      const queue = await it.world.resolve(queues().open(connector, 0, () => {}))
+      const messages = []
+      while (messages.length <= outages) messages.push(...(await it.world.resolve(queue.read(10, 1e6))))
+      const times = messages.map((each) => messageEnvelope(acme, each).timeMs)
+      expect(times).toEqual([...earlier, expect.closeTo(atMs, -3)])
+      expect(messages.flatMap(toRecords).map(({ timeMs }) => timeMs)).toEqual(times)
+      earlier = times
+    }
   })
 
   test('civil time returns from a future date', async () => {
@@ -173,6 +295,41 @@ test('a message that waits for the quorum after an outage has the time of its ar
     times.map((ms) => ms > -600 && ms < trueMs(it) - sentMs + 600),
     String(times),
   ).toEqual([true, true, true])
+})
+
+test('without a quorum after an outage, stream requests fail instead of waiting', async () => {
+  const it = await cluster(3)
+  const stream = await createStream(it)
+  await publish(it)
+  const times = await readStream(it, stream)
+  for (const machine of it.machines) it.crash(machine, { powerLoss: true })
+  await it.world.run(HOUR_MS)
+  it.start(it.machines[0]!)
+  await it.world.run(2_000)
+  await expect(readStream(it, stream)).rejects.toThrow('Civil time is not yet known')
+  const { clock, services } = it.up[0]!.node!
+  const request = { filter: '$stream/s@earliest' } as FilterRequest
+  const located = locateStream({ clock, streams: services.parts.streams }, acme, request, null, false)
+  expect(await it.world.resolve(located)).toEqual({
+    refusal: REASON.SERVER_UNAVAILABLE,
+    reason: expect.stringContaining('Civil time is not yet known'),
+  })
+  for (const machine of it.machines) it.start(machine)
+  await it.untilReady()
+  expect(await readStream(it, stream)).toEqual(times)
+})
+
+test('with the gate held, a node with a wrong clock waits for the other clocks after an outage', async () => {
+  const it = await heldCluster(3)
+  for (const machine of it.machines) it.crash(machine, { powerLoss: true })
+  await it.world.run(HOUR_MS)
+  const [right, wrong] = it.machines as [Machine, Machine]
+  wrong.process.skewMs = YEAR_MS
+  for (const machine of [right, wrong]) it.start(machine)
+  const { clock } = wrong.node!
+  await it.world.runUntil(() => clock.rank % 2 === 0)
+  await it.world.resolve(clock.civil.settling ?? Promise.resolve())
+  expect(Math.abs(civilNow(clock) - trueMs(it))).toBeLessThan(600)
 })
 
 test('machines that lose power one after another keep the times of the last events', async () => {

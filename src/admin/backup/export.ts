@@ -1,5 +1,5 @@
 import { asBuffer } from '../../base/binary.ts'
-import { CIVIL_TIME_GATE, whenCivilSettled } from '../../base/civil-time.ts'
+import { CIVIL_TIME_GATE, requireCivilSettled } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { connectorInboxPrefix, parseConnectorInbox } from '../../base/connector-inbox.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -90,7 +90,7 @@ export class BackupExport {
     await this.#catchUp()
     const cluster = this.#checkCluster(given)
     const { meta, clock } = this.#parts
-    await whenCivilSettled(clock)
+    await requireCivilSettled(clock)
     const encoder = new RecordEncoder()
     const isCivil = meta.state.isOpen(CIVIL_TIME_GATE)
     const add = (record: BackupRecord) => encoder.add(isCivil ? withCivilTimes(record, clock) : record)

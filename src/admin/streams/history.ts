@@ -1,4 +1,4 @@
-import { formatEventTime, whenCivilSettled } from '../../base/civil-time.ts'
+import { formatEventTime, requireCivilSettled } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isShared, isValidTopicFilter } from '../../base/topic.ts'
@@ -47,7 +47,7 @@ export class StreamHistory {
     { reverse, limit, ...selection }: Selection & { reverse: boolean; limit: number },
     checkpoint: () => Promise<void>,
   ): Promise<{ messages: RecordOutput[]; next: string | null }> {
-    await whenCivilSettled(this.#clock)
+    await requireCivilSettled(this.#clock)
     const query = { ...this.#parse(selection), reverse, limit, cursor: selection.after || null }
     const { records, next } = await queryStream(this.#store, stream, query)
     const messages: RecordOutput[] = []
@@ -60,7 +60,7 @@ export class StreamHistory {
     selection: Selection,
     checkpoint: () => Promise<void>,
   ): Promise<{ messages: number; next: string | null }> {
-    await whenCivilSettled(this.#clock)
+    await requireCivilSettled(this.#clock)
     const query = { ...this.#parse(selection), reverse: false, limit: QUERY_LIMIT_MAX }
     const deadlineMs = this.#clock.monotonic() + PURGE_MS_MAX
     let messages = 0
@@ -79,7 +79,7 @@ export class StreamHistory {
     selection: Selection,
     checkpoint: () => Promise<void>,
   ): Promise<{ purged: number; next: string | null }> {
-    await whenCivilSettled(this.#clock)
+    await requireCivilSettled(this.#clock)
     const purge = this.#parse(selection)
     const deadlineMs = this.#clock.monotonic() + PURGE_MS_MAX
     let purged = 0

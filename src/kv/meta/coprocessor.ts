@@ -54,6 +54,8 @@ export type MetaCoprocessor = Coprocessor<MetaCommand, MetaResponse, MetaQuery, 
  * automatically.
  */
 export const GATE_HOLD = { section: 'gate', name: 'hold' } as const
+/** The key of the cluster setting that stores the timeline of civil time. */
+export const TIMELINE_SETTING = { section: 'clock', name: 'timeline' } as const
 
 /** Maximum bytes in one page of a query that reads all cluster metadata, even if the query requests more. */
 const PAGE_BYTES_MAX = 1 << 20
@@ -88,12 +90,14 @@ export const metaCoprocessor: MetaCoprocessor = {
 
 /**
  * Replacing a setting, or exchanging it for a tombstone, is allowed on a full disk. That is how an operator shortens or
- * deletes a stream to free space.
+ * deletes a stream to free space. The first timeline is allowed too, because purges and connectors wait for it.
  */
 function grows(command: MetaCommand): boolean {
   if (command.type === 'write-records') return command.writes.some(({ value }) => value !== null)
   if (command.type !== 'set') return command.type === 'append-records'
-  const added = command.changes.filter(({ value, expected }) => value !== null && !expected)
+  const added = command.changes.filter(
+    ({ section, value, expected }) => value !== null && !expected && section !== TIMELINE_SETTING.section,
+  )
   return added.length > command.changes.filter(({ value }) => value === null).length
 }
 

@@ -4,8 +4,8 @@ import {
   civilNow,
   formatCivil,
   fromCivilMicros,
+  requireCivilSettled,
   type TimeSource,
-  whenCivilSettled,
 } from '../../base/civil-time.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
@@ -98,8 +98,11 @@ export async function locateStream(
   const malformed = checkSyntax(request.filter)
   if (malformed !== null) return malformed
   const { name, options } = parseStreamFilter(request.filter)!
-  const settling = whenCivilSettled(services.clock)
-  if (settling !== null) await settling
+  try {
+    await requireCivilSettled(services.clock)
+  } catch (error) {
+    return { refusal: failureReason(error), reason: (error as Error).message }
+  }
   const from = known === null ? startOf(request, isPersistent, services.clock) : 'latest'
   if (typeof from === 'object' && 'refusal' in from && from.oldTs === undefined) return from
   try {

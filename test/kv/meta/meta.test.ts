@@ -79,6 +79,7 @@ describe('entries', () => {
     expect(metaCoprocessor.grows!(set(put('x', 'shorter', 3)))).toBe(false)
     expect(metaCoprocessor.grows!(set(put('x', null, 3), put('tombstone', 'x')))).toBe(false)
     expect(metaCoprocessor.grows!(set(put('x', 'new', 0)))).toBe(true)
+    expect(metaCoprocessor.grows!(set({ ...put('x', 'first', 0), section: 'clock', name: 'timeline' }))).toBe(false)
   })
 })
 

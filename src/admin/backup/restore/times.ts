@@ -1,5 +1,5 @@
 /** Converts a backup's civil times to the cluster time of the cluster that restores it. */
-import { whenCivilSettled } from '../../../base/civil-time.ts'
+import { requireCivilSettled } from '../../../base/civil-time.ts'
 import type { Clock } from '../../../base/clock.ts'
 import type { BackupExportParts } from '../export.ts'
 import type { BackupRecord } from '../format/index.ts'
@@ -26,7 +26,7 @@ export async function inClusterTime(
   { dryRun }: RestoreOptions,
   report: RestoreReport,
 ): Promise<BackupRecord[]> {
-  await whenCivilSettled(clock)
+  await requireCivilSettled(clock)
   const hasGaps = (clock.civil?.timeline.length ?? 1) > 1
   const canClose = hasGaps && records.some(isTimed) && !(await hasEvents(stored))
   if (canClose && !dryRun) await timeline.closeGaps()
