@@ -671,6 +671,11 @@ export interface WillOwner extends InboxKey {
  */
 export interface WillPublisher {
   /**
+   * Calls `done` once the tenant's rates allow a will, synchronously if they do now, or with a temporary error. `done`
+   * must call {@link publishWill} before it returns, or not at all. Without this method, no will waits.
+   */
+  awaitRates?(owner: InboxKey, message: Message, done: (error: Error | null) => void): void
+  /**
    * Publishes a will message like any other message. Resolves when it is in every matching session's queue, and
    * retained if requested. After a crash it is called again with the same message and `dedup`, so that the queues drop
    * the duplicate.

@@ -82,6 +82,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   presenceChanged: (effect: Extract<Effect, { type: 'presence' }>) => void = () => {}
   #early: LeaderEffect[] = []
   readonly #firing = new Set<string>()
+  /** The wills that wait for their tenant's rates. They are not in {@link wills}, so they delay no timer and no shutdown. */
+  readonly #throttled = new Map<string, WillEffect>()
 
   constructor(log: Logger, scheduleScan: ScheduleScan) {
     this.#log = log
@@ -174,8 +176,14 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     this.#watchServer?.merged(left, right)
   }
 
+  /** Leaves the wills that wait for their tenant's rates to the next leader. They are still stored. */
+  dropThrottledWills(bounds: Bounds = {}): void {
+    for (const [name, { key }] of this.#throttled) if (within(key, bounds)) this.#throttled.delete(name)
+  }
+
   closed(range: RangeDescriptor): void {
     this.#forget(range)
+    this.dropThrottledWills(range)
     for (const bounds of subtract(range, [...this.#open.values()])) this.holders.deleteWithin(bounds)
     this.#watchServer?.follows(range)
     this.#resubscribe(range)
@@ -339,6 +347,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       default:
         if (effect.type === 'ended') this.#end(effect)
         if (leader) this.#onLeader(effect)
+        // Another leader has taken over the will.
+        else if (effect.type === 'will') this.#throttled.delete(willNameOf(effect))
     }
   }
 
@@ -366,19 +376,30 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     publisher.sessionEnded(key, incarnation, subscriptions, groupsOf(key, subscriptions), reason)
   }
 
-  #publish({ key, number, message, user, listener }: WillEffect, publisher: WillPublisher): void {
+  #publish(effect: WillEffect, publisher: WillPublisher): void {
+    const { key, number, message, user, listener } = effect
     const { tenant, inbox } = parseStart(key)
-    const name = `${nameOf(key)}${number}`
-    if (this.#firing.has(name)) return
-    this.#firing.add(name)
-    const published = publisher
-      .publishWill({ tenant, inbox, user, listener }, message, { publisher: inbox, number })
-      .then(
-        () => this.#confirm(key, number),
-        (error: unknown) => this.#log.warn({ err: error, tenant, inbox }, 'Failed to publish a will: retrying later'),
-      )
-      .finally(() => this.#firing.delete(name))
-    this.wills.add(published)
+    const name = willNameOf(effect)
+    if (this.#firing.has(name) || this.#throttled.has(name)) return
+    const publish = (refusal: Error | null): void => {
+      if (this.#throttled.get(name) !== effect) return
+      this.#throttled.delete(name)
+      this.#firing.add(name)
+      const attempt =
+        refusal === null
+          ? publisher.publishWill({ tenant, inbox, user, listener }, message, { publisher: inbox, number })
+          : Promise.reject(refusal)
+      const published = attempt
+        .then(
+          () => this.#confirm(key, number),
+          (error: unknown) => this.#log.warn({ err: error, tenant, inbox }, 'Failed to publish a will: retrying later'),
+        )
+        .finally(() => this.#firing.delete(name))
+      this.wills.add(published)
+    }
+    this.#throttled.set(name, effect)
+    if (publisher.awaitRates === undefined) publish(null)
+    else publisher.awaitRates({ tenant, inbox }, message, publish)
   }
 
   #count(range: string, effect: CountEffect, leader: boolean): void {
@@ -398,6 +419,10 @@ function displaces({ connection, incarnation, attachment }: Claim, owner: Sessio
   if (connection === owner.connection) return false
   if (incarnation !== owner.incarnation) return incarnation > owner.incarnation
   return attachment === undefined || attachment >= (owner.attachment ?? 0)
+}
+
+function willNameOf({ key, number }: WillEffect): string {
+  return `${nameOf(key)}${number}`
 }
 
 function isSameBound(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean {

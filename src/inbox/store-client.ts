@@ -561,6 +561,7 @@ export class InboxStoreClient implements Inbox {
   }
 
   async leave(msMax: number): Promise<void> {
+    this.#observer.dropThrottledWills()
     await Promise.all([
       this.#leases?.leave(),
       this.#observer.wills.settled(this.#clock, msMax),

@@ -58,7 +58,7 @@ export function delayedOutlet({ router, dist, events, auth, bans }: OutletParts)
       const { inboxes, groups, streams } = router.match(tenant, message.topic)
       return inboxes.length + groups.length + streams.length
     },
-    publish: (tenant, message, dedup) => router.publishMessage(tenant, message, dedup, null, true),
+    publish: (tenant, message, dedup) => router.publishMessage(tenant, message, dedup),
     report: ({ tenant, message: { publisher, topic, qos } }, dropped) => {
       // The router has already reported a message that exceeds a quota.
       if (dropped === null || dropped === 'quota') return

@@ -7,7 +7,7 @@ import type { Message } from '../base/message.ts'
 import { isPresenceTopic } from '../base/presence.ts'
 import { TaskTracker } from '../base/task-tracker.ts'
 import { type EventBus, eventFailureReason } from '../events/index.ts'
-import { type Dedup, ownerNameOf, type WillOwner, type WillPublisher } from '../inbox/index.ts'
+import { type Dedup, type InboxKey, ownerNameOf, type WillOwner, type WillPublisher } from '../inbox/index.ts'
 import { REASON } from '../mqtt/codec/index.ts'
 import type { Router, SessionRoutes } from '../mqtt/index.ts'
 import type { NodeRouteGc } from './route-gc.ts'
@@ -49,6 +49,13 @@ export class Wills implements WillPublisher {
     this.#clock = clock
   }
 
+  awaitRates(owner: InboxKey, will: Message, done: (error: Error | null) => void): void {
+    this.#router.awaitRates(owner.tenant, will, (error) => {
+      if (error !== null) this.#reportFailed(owner, will, error)
+      done(error)
+    })
+  }
+
   async publishWill(owner: WillOwner, will: Message, dedup: Dedup): Promise<void> {
     const { tenant, inbox: client } = owner
     if (this.#isDenied(owner, will)) return
@@ -61,18 +68,17 @@ export class Wills implements WillPublisher {
     try {
       await this.#router.publishMessage(tenant, message, { ...dedup, repeated: false })
     } catch (error) {
-      const quota = error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED'
-      const detail = {
-        reason: eventFailureReason(error),
-        topic: will.topic,
-        qos: will.qos,
-        message: (error as Error).message,
-      }
-      this.#events.report('will.failed', tenant, client, quota ? error.reasonCode : 0, detail)
-      if (quota) return // A will that was rejected by a tenant quota is not retried, because a retry would exceed the quota again.
+      this.#reportFailed(owner, will, error as Error)
+      // A will that was rejected by a tenant quota is not retried, because a retry would exceed the quota again.
+      if (isOverQuota(error)) return
       throw error
     }
     this.#events.report('will.published', tenant, client, 0, { topic: will.topic, qos: will.qos })
+  }
+
+  #reportFailed({ tenant, inbox: client }: InboxKey, { topic, qos }: Message, error: Error): void {
+    const detail = { reason: eventFailureReason(error), topic, qos, message: error.message }
+    this.#events.report('will.failed', tenant, client, isOverQuota(error) ? error.reasonCode : 0, detail)
   }
 
   /** Authorizes the will again, because permissions or the setting `presence` may have changed since CONNECT. */
@@ -109,4 +115,8 @@ export class Wills implements WillPublisher {
     const dropReason = reason === 'full-oldest' ? 'queue-full' : reason
     this.#events.drop(dropReason, key.tenant, ownerNameOf(key.inbox), '', reason === 'offline' ? 0 : 1, count)
   }
+}
+
+function isOverQuota(error: unknown): error is BrokerError {
+  return error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED'
 }

@@ -2,8 +2,11 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { FeatureGateAdmin } from '../../src/admin/ranges/feature-gates.ts'
 import { PrefixCheck } from '../../src/admin/tenants/prefix-check.ts'
-import type { TenantId } from '../../src/base/ids.ts'
+import { recordChecks } from '../../src/admin/tenants/prefix-gates.ts'
+import type { NodeId, TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
+import { MetaState } from '../../src/kv/meta/state.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
 import { FEATURES } from '../../src/node/range-node.ts'
 import type { Machine } from './node.ts'
@@ -158,4 +161,18 @@ test('a new cluster has the features at every moment, and a node without metadat
   it.start(joiner)
   const client = await connected(it, joiner, { id: 'early' })
   expect((await it.world.resolve(client.publish('$delayed/orders', 'x'))).code).toBe(REASON.SERVER_BUSY)
+})
+
+test('a node whose copy of the metadata lags records no check for a gate that may have opened since', async () => {
+  const state = new MetaState()
+  state.members.set('old' as NodeId, { host: 'old', features: [] } as never)
+  const mutate = vi.fn(async () => ({ type: 'done', revision: 0 }))
+  const meta = { mutate, query: async () => ({ revision: 7 }) }
+  const { world } = new BrokerWorld({ seed: 1, nodes: 1 })
+  const settings = new MetaSettings({ meta, local: { state, watch: () => () => {} } } as never, world.clock)
+  await world.resolve(recordChecks(settings))
+  expect(mutate).not.toHaveBeenCalled()
+  state.revision = 7
+  await world.resolve(recordChecks(settings))
+  expect(mutate).toHaveBeenCalledTimes(2)
 })

@@ -2,6 +2,8 @@
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
+import { FIRING_MS } from '../../src/inbox/store/will.ts'
+import { WILLS_IN_FLIGHT_MAX } from '../../src/inbox/timer-pacing.ts'
 import { MetaState } from '../../src/kv/meta/state.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { parseStreamDefinition, STREAMS_PER_TENANT_MAX } from '../../src/stream/definition.ts'
@@ -214,6 +216,44 @@ describe('rates', { timeout: 60_000 }, () => {
     for (const device of devices) device.leave('cut')
     await expectPaced(watcher.got)
     expect(watcher.got.toSorted()).toEqual(PAYLOADS)
+  })
+
+  /** Makes the tenant's wills wait for about `count` seconds. Returns the payloads that a subscriber receives. */
+  async function waitingWills(name: string, count: number): Promise<readonly string[]> {
+    const tenant = await tenantWith(name, { retainSetsPerSecondMax: 1 })
+    const watcher = await clientOf(tenant, 0, { id: 'watcher', filters: ['t/#'] })
+    const devices = []
+    for (const i of range(count)) {
+      const will = { topic: `t/${i}`, payload: Buffer.from(String(i)), qos: 1, retain: true } as const
+      devices.push(await clientOf(tenant, i, { will }))
+    }
+    for (const device of devices) device.leave('cut')
+    await it.world.run(1_000)
+    return watcher.got
+  }
+
+  test('waiting wills do not delay the timers of another tenant', async () => {
+    await waitingWills('fleet', WILLS_IN_FLIGHT_MAX + 10)
+    const tenant = 'punctual' as TenantId
+    const watcher = await clientOf(tenant, 0, { id: 'watcher', filters: ['t'] })
+    for (const i of range(3)) {
+      const will = { topic: 't', payload: Buffer.from('gone'), qos: 1, properties: { willDelayInterval: 1 } } as const
+      const device = await clientOf(tenant, i, { ...PERSISTENT_SESSION, will })
+      device.leave('cut')
+      await it.world.run(200)
+    }
+    await it.world.run(1_100)
+    expect(watcher.got).toHaveLength(3)
+  })
+
+  test('a will that waits through a transfer of leadership is published once', async () => {
+    const got = await waitingWills('transfer', 45)
+    await it.world.run(FIRING_MS - 1_300)
+    const leader = it.up.find(({ node }) => node!.ranges.led('inbox').length > 0)!
+    const { ranges } = leader.node!
+    await resolve(ranges.store.transfer(ranges.led('inbox')[0]!.id, it.up.find((each) => each !== leader)!.hostId))
+    await it.world.run(25_000)
+    expect(got.map(Number).toSorted((a, b) => a - b)).toEqual(range(45))
   })
 
   test('a waiting delayed message can still be cancelled, and holds up no other tenant', async () => {

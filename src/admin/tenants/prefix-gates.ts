@@ -49,8 +49,9 @@ export function unrecordedChecks(state: MetaState): string[] {
 /** Records the checks of the closed gates as pending. A node does so before it registers, because that may open them. */
 export async function recordChecks(meta: MetaSettings): Promise<void> {
   if (unrecordedChecks(meta.state).length === 0) return
-  // The copy of a node that was down may show a gate as closed that has opened since.
-  await meta.catchUp()
+  // The copy of a node that was down may show a gate as closed that has opened since. If it still lags, a node
+  // with a current copy, such as the leader, records the checks.
+  if (!(await meta.catchUp())) return
   for (const gate of unrecordedChecks(meta.state)) await meta.write('the check of gate', [changeOf(gate, PENDING, 0)])
 }
 

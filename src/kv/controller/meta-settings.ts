@@ -69,11 +69,12 @@ export class MetaSettings {
     return this.#access.local.state
   }
 
-  /** Waits briefly until this node's copy has all changes that the leader has committed. */
-  async catchUp(): Promise<void> {
+  /** Waits briefly until this node's copy has all changes that the leader has committed. Returns false if it still lags. */
+  async catchUp(): Promise<boolean> {
     // Every response has the current revision, so any setting will do.
     const { revision } = await this.#access.meta.query(ANY_KEY, { type: 'setting', ...GATE_HOLD })
     await this.until(() => this.state.revision >= revision)
+    return this.state.revision >= revision
   }
 
   /** Reads a setting from the leader of the metadata range. */

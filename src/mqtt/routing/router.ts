@@ -264,26 +264,17 @@ export class Router {
   /**
    * Publishes a message that did not come from a PUBLISH packet, such as a will or an HTTP publish. Always waits until
    * the message's writes to storage are committed.
-   * @param dedup the key by which duplicates are detected; set only for a will or a due delayed message, which
-   * waits for the tenant's rates
+   * @param dedup the key by which duplicates are detected; set only for a will or a due delayed message, whose
+   * caller has waited in {@link awaitRates}
    * @param origin if a connector is the publisher, the name prefix of its queues, so that it does not receive its own
    * message
-   * @param hasAwaitedRates true if the caller has called {@link awaitRates} itself, to keep several messages in order
    */
   publishMessage(
     tenant: TenantId,
     message: Message,
     dedup: DedupKey = null,
     origin: string | null = null,
-    hasAwaitedRates = false,
   ): Promise<number> {
-    if (dedup !== null && !hasAwaitedRates) {
-      return new Promise((resolve, reject) => {
-        this.awaitRates(tenant, message, (error) =>
-          error === null ? resolve(this.#publishCommitted(tenant, message, dedup, origin)) : reject(error),
-        )
-      })
-    }
     if (dedup === null && this.delayer.handles(tenant, message.topic)) return this.#delay(tenant, message, origin)
     return this.#publishCommitted(tenant, message, dedup, origin)
   }
