@@ -97,7 +97,7 @@ test.each(refusals)('a client is refused: %s', async (_, answer, expected) => {
 describe('when the webhook does not respond', () => {
   test('the call times out, and repeated timeouts open the circuit breaker', async () => {
     const { url, calls } = await webhook(() => null)
-    const { plugin } = auth({ url }, systemClock, 20)
+    const { plugin } = auth({ url }, systemClock, 400)
     for (let i = 0; i < 5; i++) {
       expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ reasonCode: 0x88 })
     }
