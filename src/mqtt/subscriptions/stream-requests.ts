@@ -38,8 +38,8 @@ export const STREAM_SUBSCRIPTIONS_MAX = 16
 const QUOTED_MAX = 64
 /** How far ahead a persistent session's `stream-offset` may be, because the client's clock may be fast. */
 const OFFSET_AHEAD_MS_MAX = 5_000
-/** A start that was written after the filter, or as a level of its own. */
-const MISPLACED_START = /(@earliest|@latest|@-\d+[a-z]+|;prefix)(\/|$)|^@\d{4}-/
+/** A start that was written as the filter's first level. Elsewhere it can be part of a topic, as in `app@latest`. */
+const MISPLACED_START = /^(@earliest|@latest|@-\d+[a-z]+)(\/|$)|^@\d{4}-\d\d-\d\d/
 const PREFIX_NOT_AVAILABLE: StreamRefusal = {
   refusal: REASON.IMPLEMENTATION_SPECIFIC_ERROR,
   reason: 'The option ";prefix" is not available until every node is upgraded (feature gate "stream-prefix")',

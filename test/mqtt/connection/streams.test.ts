@@ -455,8 +455,7 @@ describe('refusals', () => {
     ['$oshare/g/$stream/t;prefix/#', 0x9e, 'cannot be read through a shared subscription'],
     ['$stream/t@2026/12/01', 0x8f, 'not an offset or a date'],
     ['$stream/t/@earliest/a', 0x8f, 'follow the name'],
-    ['$stream/t/a/b@-1h', 0x8f, 'follow the name'],
-    ['$stream/t/a;prefix', 0x8f, 'follow the name'],
+    ['$stream/t/@-1h', 0x8f, 'follow the name'],
     ['$stream/t/', 0x8f, 'neither empty nor shared'],
     ['$stream/t/$share/g/a', 0x8f, 'neither empty nor shared'],
     ['$share/g/$stream/t', 0x9e, 'cannot be read through a shared subscription'],
@@ -470,6 +469,11 @@ describe('refusals', () => {
     expect(await (await harness.connect({ version: 4 })).subscribe(filter)).toBe(0x80)
     expect(warn).toHaveBeenLastCalledWith(expect.objectContaining({ filter, reason }), 'Stream subscription refused')
     expect(harness.eventsOf('subscribe.failed')).toHaveLength(2)
+  })
+
+  test.each(['app@latest', 'a/b@-1h', 'a;prefix'])('the filter %s is an ordinary one', async (filter) => {
+    const client = await (await start()).harness.connect({ version: 4 })
+    expect(await client.subscribe(`$stream/t/${filter}`)).toBeLessThan(0x80)
   })
 
   test('a closed gate is named, unless the client wants no problem information', async () => {
