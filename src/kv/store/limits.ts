@@ -11,7 +11,10 @@ export interface StoreLimits {
    */
   entryCommandsMax: number
   entryBytesMax: number
-  /** Maximum number of time-triggered commands, such as session expiries, in one log entry. Default 256. */
+  /**
+   * Maximum number of time-triggered commands, such as session expiries, in one log entry. An entry has fewer if applying
+   * them would take longer than `applyMsMax`. Default 256.
+   */
   dueMax: number
   /**
    * Once a store's replicas have together applied entries for this long, each applies at most one more, and continues in

@@ -13,6 +13,7 @@ import type { MergingReplica } from '../lifecycle/merge.ts'
 import type { MergeLoop } from '../lifecycle/merge-loop.ts'
 import { PendingChanges, replicasOf } from '../lifecycle/replica-change.ts'
 import type { Completion, WriteBatch } from '../write-batch.ts'
+import type { ApplyCost } from './apply-cost.ts'
 import type { Checkpointer } from './checkpointer.ts'
 import type { Proposal, Proposals } from './proposals.ts'
 import type { RaftGroup } from './raft-group.ts'
@@ -70,6 +71,7 @@ export class Applier {
   readonly #proposals: Proposals
   readonly #scheduled: ScheduledCommands
   readonly #merges: MergeLoop
+  readonly #cost: ApplyCost
   /** Local proposals that are in the Raft log but not known to be committed, by log index. */
   readonly #inFlight = new Map<number, { term: number; proposal: Proposal }>()
   readonly #changes: PendingChanges
@@ -95,6 +97,7 @@ export class Applier {
     proposals: Proposals,
     scheduled: ScheduledCommands,
     merges: MergeLoop,
+    cost: ApplyCost,
   ) {
     const range: ErasedRange = replica.range
     this.#replica = replica
@@ -104,6 +107,7 @@ export class Applier {
     this.#proposals = proposals
     this.#scheduled = scheduled
     this.#merges = merges
+    this.#cost = cost
     this.expectedChecksum = new ExpectedChecksum(range)
     this.#changes = new PendingChanges(range.latest.id)
     this.#persistedIndex = range.applied.index
@@ -344,7 +348,10 @@ export class Applier {
     const { coprocessor } = this.#owner
     const decode = (payload: Uint8Array) => coprocessor.decode(payload)
     const own = proposal?.entry ?? decodeEntry(entry.data, decode, coprocessor.version)
-    return this.#range.apply(own, ahead, right)
+    this.#cost.begin()
+    const outcome = this.#range.apply(own, ahead, right)
+    this.#cost.end(outcome)
+    return outcome
   }
 
   #addToBatch(entry: LogEntry, outcome: ErasedResult, state: Omit<Applied, 'outcome'>, writeBatch: WriteBatch): void {

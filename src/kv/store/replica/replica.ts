@@ -10,6 +10,7 @@ import { Merger, type MergingReplica } from '../lifecycle/merge.ts'
 import type { StoreContext } from '../store-context.ts'
 import type { WriteBatch } from '../write-batch.ts'
 import { Applier, type ReplicaOwner } from './apply.ts'
+import { ApplyCost } from './apply-cost.ts'
 import { Checkpointer } from './checkpointer.ts'
 import { LoadStats } from './load-stats.ts'
 import { PendingPersists, type PersistingReplica } from './pending-persists.ts'
@@ -55,6 +56,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly #coprocessor: ErasedCoprocessor
   readonly #proposals: Proposals
   readonly #scheduled: ScheduledCommands
+  readonly #applyCost: ApplyCost
   readonly #pendingPersists: PendingPersists = new PendingPersists(this)
   readonly #reads = new PendingReads()
   /** The number of proposals submitted to Raft in this loop iteration that have no log index yet. */
@@ -73,7 +75,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#scheduled = new ScheduledCommands(range, group)
     this.queries = new Queries(range, group, this.#proposals, this.loadStats, context.log)
     this.checkpointer = new Checkpointer(this, range.deferred, range.applied.index, context)
-    this.applier = new Applier(this, owner, this.#proposals, this.#scheduled, context.merges)
+    this.#applyCost = new ApplyCost(context.clock)
+    this.applier = new Applier(this, owner, this.#proposals, this.#scheduled, context.merges, this.#applyCost)
     group.log.snapshotMeta = () => this.snapshot()
     if (isMerging(range.merge)) group.keepAwake(true)
   }
@@ -167,7 +170,9 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   advance(nowMs: number, writeBatch: WriteBatch, proposes: boolean): void {
     if (this.#closed !== null) return
     if (this.group.leads && proposes) {
-      const due = this.#scheduled.take(nowMs, this.#context.limits.dueMax)
+      // An entry cannot be interrupted, so a full batch of wills would stall every replica of a slow cluster in turn.
+      const { applyMsMax, dueMax } = this.#context.limits
+      const due = this.#scheduled.take(nowMs, this.#applyCost.countWithin(applyMsMax, dueMax))
       if (due !== null) this.#proposals.pushScheduled(due, this.#scheduled.onCompleted, nowMs)
       this.#isProposalDue = Math.abs(nowMs - this.#proposedMs) >= SLOW_COMMIT_MS
       while (this.#mayPropose && this.#propose(nowMs)) {}
