@@ -20,12 +20,14 @@ export type Log = (line: string) => void
 const BYSTANDERS = { tenant: 'quiet', devices: 6, intervalMs: 4_000 }
 const POLL_MS = 100
 const TIMELINE_MS = 5_000
+/** The CPU use is measured in a sliding window, because a recovery can end just before the timeline's next line. */
+const SAMPLES_PER_LINE = 10
 
 /** Three nodes with a finite CPU and disk, a fleet that overloads them, and a record of the goals that they miss. */
 export class Trial {
   readonly it: BrokerWorld
   readonly fleet: Fleet
-  /** The highest CPU use of any node in one interval of the timeline. */
+  /** The highest CPU use of any node in any span as long as an interval of the timeline. */
   cpuPercentMax = 0
   readonly #options: TrialOptions
   readonly #log: Log
@@ -69,16 +71,19 @@ export class Trial {
     const { machines, world } = this.it
     for (const { budget } of machines) Object.assign(budget!.costs, slowedBy(this.#options.slowdown))
     const startMs = world.elapsedMs
-    const report = (before: readonly number[]) => {
+    const samples: number[][] = []
+    const sample = () => {
       const busyMs = machines.map(({ process }) => process.loop!.busyMs)
-      const cpu = busyMs.map((ms, i) => Math.round(((ms - (before[i] ?? ms)) / TIMELINE_MS) * 100))
+      const before = samples.at(-SAMPLES_PER_LINE) ?? samples[0] ?? busyMs
+      const cpu = busyMs.map((ms, i) => Math.round(((ms - before[i]!) / TIMELINE_MS) * 100))
       this.cpuPercentMax = Math.max(this.cpuPercentMax, ...cpu)
+      world.clock.after(TIMELINE_MS / SAMPLES_PER_LINE, sample)
+      if ((samples.push(busyMs) - 1) % SAMPLES_PER_LINE !== 0) return
       const counts = Object.entries(this.fleet.counts).map(([name, count]) => `${name}=${count}`)
       const seconds = Math.round((world.elapsedMs - startMs) / 1_000)
       this.#log(`${seconds} s: online=${this.fleet.online} ${counts.join(' ')} cpu=${cpu.join('/')}%`)
-      world.clock.after(TIMELINE_MS, () => report(busyMs))
     }
-    report([])
+    sample()
   }
 
   /** Runs until the condition holds, and returns how long that took. The goal is missed if that is over `msMax`. */
