@@ -265,9 +265,10 @@ export class AdmissionControl implements MetricSource {
     const lateMs = Math.max(0, nowMs - this.#tickDueMs)
     const stalled = this.#pollArrivals(nowMs)
     const finished = this.#finished + departures.collect()
-    const countsFully = this.#limit.value <= WEIGHTED_LIMIT_MIN || delay.isCritical(nowMs)
+    const isImpatient = delay.isCritical(nowMs)
+    const countsFully = this.#limit.value <= WEIGHTED_LIMIT_MIN || isImpatient
     const delayMs = Math.max(lateMs, delay.longestMs(nowMs) * (countsFully ? 1 : REQUEST_WEIGHT))
-    this.#limit.step({ delayMs, isSaturated: this.#isSaturated, finished, stalled }, nowMs)
+    this.#limit.step({ delayMs, isSaturated: this.#isSaturated, finished, stalled, isImpatient }, nowMs)
     this.#finished = 0
     for (const ticket of queue.waitingSince(nowMs - WAIT_MS_MAX, EXPIRED_MAX)) {
       // A refused client ends its ticket, which may have admitted a later one of this list.

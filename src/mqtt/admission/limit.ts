@@ -2,10 +2,12 @@
 export const TARGET_MS_MAX = 400
 /** The limit up to which the target is `TARGET_MS_MAX`. */
 const SMALL_LIMIT = 256
-/** The limit of a node that was idle. Bursts up to this size never wait. */
-export const LIMIT_INITIAL = 32
+/** The limit of a node that was idle. Bursts up to this size never wait, so a slow machine must manage them too. */
+export const LIMIT_INITIAL = 16
 /** However long the delay is, this many arrivals proceed, so that busy clients cannot keep new ones out. */
 export const LIMIT_MIN = 16
+/** The minimum while clients give up waiting, because an arrival that outlasts its client's timeout is wasted. */
+export const IMPATIENT_LIMIT_MIN = 8
 export const LIMIT_MAX = 2_048
 /** The fraction by which the limit grows in one step if there is no delay at all. */
 const GROWTH = 0.5
@@ -31,6 +33,8 @@ export interface Observation {
   finished: number
   /** The number of arrivals that have taken too long. */
   stalled: number
+  /** Whether clients have recently given up after a short wait. */
+  isImpatient?: boolean
 }
 
 /**
@@ -62,7 +66,8 @@ export class AdaptiveLimit {
       if (nowMs < this.#cooldownEndsMs) return
       this.#growth = GROWTH
       this.#cooldownEndsMs = nowMs + (isStuck ? COOLDOWN_MS_MAX : Math.min(COOLDOWN_MS_MAX, 2 * delayMs))
-      this.#value = Math.max(LIMIT_MIN, value * (isStuck ? 0.5 : Math.max(0.5, targetMs / delayMs)))
+      const min = observation.isImpatient ? IMPATIENT_LIMIT_MIN : LIMIT_MIN
+      this.#value = Math.max(min, value * (isStuck ? 0.5 : Math.max(0.5, targetMs / delayMs)))
     } else if (isSaturated || value < LIMIT_INITIAL) {
       const headroom = 1 - delayMs / targetMs
       this.#value = Math.min(LIMIT_MAX, value + Math.min(finished, value) * this.#growth * headroom)

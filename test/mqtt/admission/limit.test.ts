@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import {
   AdaptiveLimit,
+  IMPATIENT_LIMIT_MIN,
   LIMIT_INITIAL,
   LIMIT_MAX,
   LIMIT_MIN,
@@ -27,6 +28,7 @@ test('without delay, a limit that is reached grows to its maximum within a secon
 test('it does not grow while nothing finishes, and falls when arrivals stall', () => {
   const run = stepper()
   expect(run(3_000, () => ({}))).toBe(LIMIT_INITIAL)
+  expect(run(100, () => ({ finished: 10 }))).toBeGreaterThan(2 * LIMIT_MIN)
   expect(run(3_000, () => ({ stalled: 1 }))).toBe(LIMIT_MIN)
 })
 
@@ -39,12 +41,14 @@ test('an unused limit returns to its initial value, from above and from below', 
   run(1_000, (limit) => ({ finished: limit }))
   expect(run(3_000, () => ({ isSaturated: false, finished: 1 }))).toBe(LIMIT_INITIAL)
   expect(run(5_000, () => ({ delayMs: 5_000 }))).toBe(LIMIT_MIN)
+  expect(run(5_000, () => ({ delayMs: 5_000, isImpatient: true }))).toBe(IMPATIENT_LIMIT_MIN)
   expect(run(5_000, () => ({ isSaturated: false, finished: 1 }))).toBe(LIMIT_INITIAL)
 })
 
 test('a single pause changes nothing', () => {
   const run = stepper()
-  expect(run(50, () => ({ delayMs: 1_000 }))).toBe(LIMIT_INITIAL)
+  const grown = run(50, () => ({ finished: 10 }))
+  expect(run(50, () => ({ delayMs: 1_000 }))).toBe(grown)
 })
 
 test.each([50, 500, 5_000])(

@@ -187,7 +187,9 @@ test('an overload is logged once at each end, and is a health notice in between'
   await harness.pass(1_000)
   expect([lines, harness.server.health()]).toEqual([[], []])
   await harness.pass(1_500)
-  expect(harness.server.health()).toEqual([{ part: 'admission', message: expect.stringContaining('168 new') }])
+  expect(harness.server.health()).toEqual([
+    { part: 'admission', message: expect.stringContaining(`${200 - LIMIT_INITIAL} new`) },
+  ])
   expect(harness.metric('flockmq_mqtt_overloaded')).toBe(1)
   harness.inbox.attaches.open()
   await harness.pass(6_000)
