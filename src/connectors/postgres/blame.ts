@@ -28,7 +28,7 @@ const HOUR_MS = 3_600_000
 const DAY_MS = 24 * HOUR_MS
 const YEAR_MS = 366 * DAY_MS
 
-/** One message on its way to one table. */
+/** One pending message for one table. */
 export interface Row {
   readonly outbound: OutboundMessage
   readonly destination: Destination

@@ -1,11 +1,15 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
+import { LIMIT_INITIAL } from '../../../src/mqtt/admission/limit.ts'
 import { Harness } from './harness.ts'
 
 test('clients that send DISCONNECT together take turns with the rest of the event loop', async () => {
   const harness = await new Harness().start()
   const clients = []
-  for (let i = 0; i < 30; i++) clients.push(await harness.connect())
+  for (let i = 0; i < 30; i++) {
+    // Admission control lets only a burst in while the clock stands still.
+    if (clients.push(await harness.connect()) % LIMIT_INITIAL === 0) await harness.run(100)
+  }
   await nextTurn()
   // Each DISCONNECT takes 1 ms, and a turn has 5 ms.
   const traffic = harness.traffic.of(harness.events[0]!.tenant as never)

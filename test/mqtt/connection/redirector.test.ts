@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { LIMIT_INITIAL } from '../../../src/mqtt/admission/limit.ts'
 import type { Packet } from '../../../src/mqtt/codec/index.ts'
 import { willOf } from '../session/values.ts'
 import { type Client, Harness } from './harness.ts'
@@ -6,7 +7,10 @@ import { type Client, Harness } from './harness.ts'
 const order = { keep: 0, perSecond: 10, to: [] }
 async function connected(harness: Harness, ...fields: Parameters<Harness['connect']>[0][]): Promise<Client[]> {
   const clients: Client[] = []
-  for (const each of fields) clients.push(await harness.connect(each))
+  for (const each of fields) {
+    // Admission control lets only a burst in while the clock stands still.
+    if (clients.push(await harness.connect(each)) % LIMIT_INITIAL === 0) await harness.run(100)
+  }
   // The redirect request must be later than their CONNECTs.
   await harness.run(1)
   return clients
