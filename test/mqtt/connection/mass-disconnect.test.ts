@@ -7,7 +7,7 @@ test('clients that send DISCONNECT together take turns with the rest of the even
   const harness = await new Harness().start()
   const clients = []
   for (let i = 0; i < 30; i++) {
-    // Admission control lets only a burst in while the clock stands still.
+    // Admission control admits only LIMIT_INITIAL clients until the clock advances.
     if (clients.push(await harness.connect()) % LIMIT_INITIAL === 0) await harness.run(100)
   }
   await nextTurn()

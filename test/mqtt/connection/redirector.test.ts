@@ -8,7 +8,7 @@ const order = { keep: 0, perSecond: 10, to: [] }
 async function connected(harness: Harness, ...fields: Parameters<Harness['connect']>[0][]): Promise<Client[]> {
   const clients: Client[] = []
   for (const each of fields) {
-    // Admission control lets only a burst in while the clock stands still.
+    // Admission control admits only LIMIT_INITIAL clients until the clock advances.
     if (clients.push(await harness.connect(each)) % LIMIT_INITIAL === 0) await harness.run(100)
   }
   // The redirect request must be later than their CONNECTs.
