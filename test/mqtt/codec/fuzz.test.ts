@@ -33,6 +33,8 @@ test(`${RUNS} mutated streams: no throw, no hang, no growth; seed ${SEED}`, { ti
 function liveBytes(): number {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void
+  // A background thread frees dead buffers after a collection has returned. The next collection waits for that thread.
+  collect()
   collect()
   const { heapUsed, external, arrayBuffers } = process.memoryUsage()
   return heapUsed + external + arrayBuffers
