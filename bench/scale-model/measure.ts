@@ -71,6 +71,8 @@ export async function* measureShape(
     await untilBalanced(cluster)
     const pids = processes()
     quotas = new CpuQuotas(pids)
+    // The first scrape loads modules, which can make V8 discard optimized code, so it precedes the warm-up.
+    await readCounts(cluster)
     for (const name of names) {
       const workload = await WORKLOADS[name](cluster, options)
       await (workload.warmUp ?? workload.run)(options.warmup)
