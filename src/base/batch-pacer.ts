@@ -8,7 +8,7 @@ const SAMPLE_MS = 100
  * event loop is idle while other threads use the quota, and because the bottleneck may be a peer.
  */
 const BUSY_MIN = 0.25
-/** A write passes about five rounds, so they add at most a third to the delay that it has anyway. */
+/** A write passes about five rounds, so on three nodes they add at most a third to the delay that it has anyway. */
 const ROUND_SHARE = 1 / 16
 const ROUND_MS_MAX = 25
 /** A broadcast needs one round trip, and usually runs beside a write, which then hides this wait. */
@@ -112,7 +112,7 @@ export class BatchPacer {
   }
 
   #roundMs(): number {
-    return Math.min(ROUND_MS_MAX, this.#delayMs() * ROUND_SHARE)
+    return Math.min(ROUND_MS_MAX, this.#delayMs() * ROUND_SHARE) * this.delay.stretch
   }
 
   /** Returns the queueing delay, or 0 while the node is idle or its clients give up waiting. */

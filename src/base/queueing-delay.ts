@@ -6,6 +6,8 @@ const BASELINE_MS = 10_000
 const RECENT_MS = 500
 /** Latency stays critical for this long after a client has given up. */
 const CRITICAL_MS = 5_000
+/** The highest {@link QueueingDelay.stretch}, which keeps a write's delay well below the duration of a lease. */
+const STRETCH_MAX = 5 / 3
 
 interface Source {
   smoothedMs: number
@@ -25,6 +27,21 @@ export class QueueingDelay {
   readonly #sources = new Map<string, Source>()
   #periodEndsMs = 0
   #criticalUntilMs = Number.NEGATIVE_INFINITY
+  #stretch = 1
+
+  /**
+   * The factor by which batches are held longer, and writes may queue longer, than on three nodes. A round of batches
+   * costs a frame per peer however little it carries. In a larger cluster, that cost causes delay by itself, and only
+   * larger batches reduce it.
+   */
+  get stretch(): number {
+    return this.#stretch
+  }
+
+  /** Sets the number of live nodes, including this one. */
+  setNodes(nodes: number): void {
+    this.#stretch = Math.min(STRETCH_MAX, Math.max(1, (nodes - 1) / 2))
+  }
 
   /** Records the latency of one completed request. */
   record(name: string, latencyMs: number, nowMs: number): void {

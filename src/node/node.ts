@@ -365,6 +365,7 @@ function startNodeServices(
       led: () => ranges.led('inbox'),
       hasClients: config.node.roles.includes('mqtt'),
       isSibling: (member) => cluster.isSibling(member),
+      isWorker: (member) => cluster.isWorker(member),
       ownsClientIds: (member) => !cluster.isWorker(member) || !ranges.isOpen(NODE_REGISTRY_GATE),
     },
   })

@@ -139,6 +139,8 @@ export interface RemoteMqttServers {
   hasClients: boolean
   /** Whether a member is another process of this node (`node.workers`). */
   isSibling?: (member: string) => boolean
+  /** Whether a member is a worker of any node. */
+  isWorker?: (member: string) => boolean
   /** Whether the client registry assigns client ids to a member. */
   ownsClientIds?: (member: string) => boolean
   /** The ranges of the persistent session store (`inbox`) that this node leads. */
@@ -384,7 +386,7 @@ interface ConnectedMqttServers extends MetricSource {
  * Connects this node to the other MQTT servers, to forward messages and to keep each client id unique in the cluster.
  */
 function connectMqttServers(
-  { peers, incarnation: run, watchAlive, hasClients, isSibling, ownsClientIds, led }: RemoteMqttServers,
+  { peers, incarnation: run, watchAlive, hasClients, isSibling, isWorker, ownsClientIds, led }: RemoteMqttServers,
   {
     dist,
     inbox,
@@ -438,6 +440,7 @@ function connectMqttServers(
   const unwatch = watchAlive((nodes) => {
     const alive = new Set(nodes.filter((other) => other !== node))
     clients?.setMembers(nodes)
+    peers.pacer.delay.setNodes(nodes.filter((member) => isWorker?.(member) !== true).length)
     for (const other of alive) if (!known.has(other)) deliveries.joined(other, isSibling?.(other))
     for (const other of known) if (!alive.has(other)) deliveries.left(other)
     known = alive

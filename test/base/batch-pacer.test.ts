@@ -84,3 +84,15 @@ test('nothing is held for a few seconds after a client has given up', async () =
   await run(4_000)
   expect(await flushes(pacer.work)).toBeLessThan(50)
 })
+
+test.each([
+  { nodes: 1, rounds: 40 },
+  { nodes: 3, rounds: 40 },
+  { nodes: 4, rounds: 27 },
+  { nodes: 6, rounds: 24 },
+  { nodes: 32, rounds: 24 },
+])('a busy node makes $rounds rounds a second in a cluster of $nodes', async ({ nodes, rounds }) => {
+  const { pacer, flushes } = await pacerWith(1, 5_000)
+  pacer.delay.setNodes(nodes)
+  expect(Math.abs((await flushes(pacer.work)) - rounds)).toBeLessThanOrEqual(1)
+})

@@ -160,12 +160,12 @@ export class AdmissionControl implements MetricSource {
 
   /** Reports how long a login took that was not answered immediately, for example because it needed a hash. */
   loginTook(ms: number): void {
-    this.#options.delay.record('login', ms * LOGIN_WEIGHT, this.#options.clock.monotonic())
+    this.#recordLocal('login', ms * LOGIN_WEIGHT)
   }
 
   /** Reports how long an admitted connection waited for its TLS handshake to begin, or for a worker to take it. */
   queuedFor(stage: 'handshake' | 'handoff', ms: number): void {
-    this.#options.delay.record(stage, ms, this.#options.clock.monotonic())
+    this.#recordLocal(stage, ms)
   }
 
   health(): HealthReason[] {
@@ -193,6 +193,12 @@ export class AdmissionControl implements MetricSource {
   stop(): void {
     this.#isStopped = true
     this.#cancelTick?.()
+  }
+
+  /** A queue on this node may not grow with the cluster, so this cancels the stretch by which `#tick` divides. */
+  #recordLocal(name: string, ms: number): void {
+    const { clock, delay } = this.#options
+    delay.record(name, ms * delay.stretch, clock.monotonic())
   }
 
   #begin(ticket: Ticket): void {
@@ -267,7 +273,8 @@ export class AdmissionControl implements MetricSource {
     const finished = this.#finished + departures.collect()
     const isImpatient = delay.isCritical(nowMs)
     const countsFully = this.#limit.value <= WEIGHTED_LIMIT_MIN || isImpatient
-    const delayMs = Math.max(lateMs, delay.longestMs(nowMs) * (countsFully ? 1 : REQUEST_WEIGHT))
+    const weight = (countsFully ? 1 : REQUEST_WEIGHT) / (isImpatient ? 1 : delay.stretch)
+    const delayMs = Math.max(lateMs, delay.longestMs(nowMs) * weight)
     this.#limit.step({ delayMs, isSaturated: this.#isSaturated, finished, stalled, isImpatient }, nowMs)
     this.#finished = 0
     for (const ticket of queue.waitingSince(nowMs - WAIT_MS_MAX, EXPIRED_MAX)) {

@@ -12,10 +12,12 @@ export const LIMIT_MAX = 2_048
 /** The fraction by which the limit grows in one step if there is no delay at all. */
 const GROWTH = 0.5
 /**
- * The same before the first reduction, like TCP's slow start. An arrival takes several round trips in a cluster, so the
- * limit would otherwise keep the batches small for most of a short storm.
+ * The same before the first reduction and after the queues have drained, like TCP's slow start. An arrival takes several
+ * round trips in a cluster, so the limit would otherwise keep the batches small for most of a short storm.
  */
-const FIRST_GROWTH = 3
+const FAST_GROWTH = 3
+/** The queues count as drained if the delay is below its target by more than this fraction. */
+const DRAINED_HEADROOM = 2 / 3
 /** The fraction of an unused limit that remains after one step. */
 const DECAY = 0.9
 /** The weight of a new delay in the smoothed one. A single pause, such as a garbage collection, changes little. */
@@ -50,7 +52,7 @@ export class AdaptiveLimit {
   #value = LIMIT_INITIAL
   /** The time before which the limit is not reduced again, because the last reduction has not taken effect yet. */
   #cooldownEndsMs = 0
-  #growth = FIRST_GROWTH
+  #growth = FAST_GROWTH
 
   get value(): number {
     return Math.floor(this.#value)
@@ -70,6 +72,7 @@ export class AdaptiveLimit {
       this.#value = Math.max(min, value * (isStuck ? 0.5 : Math.max(0.5, targetMs / delayMs)))
     } else if (isSaturated || value < LIMIT_INITIAL) {
       const headroom = 1 - delayMs / targetMs
+      if (headroom > DRAINED_HEADROOM && nowMs >= this.#cooldownEndsMs) this.#growth = FAST_GROWTH
       this.#value = Math.min(LIMIT_MAX, value + Math.min(finished, value) * this.#growth * headroom)
     } else this.#value = Math.max(LIMIT_INITIAL, value * DECAY)
   }
@@ -77,7 +80,7 @@ export class AdaptiveLimit {
   /** Forgets what was learned, because the node has been idle. */
   reset(): void {
     this.#value = LIMIT_INITIAL
-    this.#growth = FIRST_GROWTH
+    this.#growth = FAST_GROWTH
     this.delayMs = 0
   }
 }

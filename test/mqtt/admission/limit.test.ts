@@ -72,3 +72,13 @@ test('it grows faster until its first reduction', () => {
   run(50, () => ({ stalled: 1 }))
   expect(growth()).toBe(5)
 })
+
+test('it grows fast again once the queues have drained, and not before', () => {
+  const run = stepper()
+  const growth = (delayMs: number) => -run(0, () => ({})) + run(50, () => ({ finished: 10, delayMs }))
+  run(1_000, () => ({ delayMs: 800 }))
+  run(2_000, () => ({ delayMs: 200 }))
+  expect(growth(200)).toBeLessThanOrEqual(3)
+  run(2_000, () => ({}))
+  expect(growth(0)).toBeGreaterThanOrEqual(29)
+})
