@@ -20,13 +20,15 @@ declare module 'rocksdb/binding.js' {
 
   export interface ColumnOptions {
     /** RocksDB's compaction style, which also determines the shape of the LSM tree: see `tuning.ts`. */
-    compaction: 'level' | 'universal'
-    memtableMemoryBudget: number
+    compaction?: 'level' | 'universal'
+    /** Has no effect without `compaction`. */
+    memtableMemoryBudget?: number
     /**
-     * Whether ZSTD compression uses trained dictionaries. False does not turn compression off. It selects the binding's
-     * default: none in LSM levels 0 and 1, and plain ZSTD in deeper levels.
+     * Turns on ZSTD with a trained dictionary for each file. With `compaction: 'level'`, LSM levels 0 and 1 are never
+     * compressed, and deeper levels always are.
      */
     compression: boolean
+    /** Read as an unsigned 32-bit number. */
     cacheSize: number
     cacheIndexAndFilterBlocks: boolean
     blockSize: number

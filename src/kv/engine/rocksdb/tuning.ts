@@ -48,6 +48,12 @@ const MEMTABLE_BYTES_MIN = 64 * 1024
 const BALLAST_MARGIN = 1.2
 /** The RocksDB binding sizes each memtable at a quarter of its column family's memory budget. */
 const MEMTABLES_PER_BUDGET = 4
+/** The size of a memtable, and of an SST file, in a family that has RocksDB's own defaults. It has two memtables. */
+const BULK_MEMTABLE_BYTES = 64 * MEBIBYTE
+/** A `memtableBytes` below this is meant for a disk too small for such memtables, so bulk families get their share. */
+const BULK_FROM_BYTES = 32 * MEBIBYTE
+/** The binding reads a cache's size as 32 bits. A larger number wraps around, and 0 turns the cache off. */
+const CACHE_BYTES_MAX = 2 ** 32 - 1
 
 /**
  * The fraction of memtable memory and of the block cache that each RocksDB column family gets. Heavy writes need
@@ -105,10 +111,8 @@ export function openOptions(options: TuningOptions): OpenOptions {
   const columns: Record<string, ColumnOptions> = {}
   for (const name of COLUMN_NAMES) {
     columns[name] = {
-      compaction: isUniversal(name) ? 'universal' : 'level',
-      memtableMemoryBudget: Math.floor((partOf(memtableBytes, name) * MEMTABLES_PER_BUDGET) / MEMTABLES),
-      compression: false,
-      cacheSize: Math.max(MEBIBYTE / 4, Math.floor(cacheBytes * shareOf(name).cache)),
+      ...shapeOf(memtableBytes, name),
+      cacheSize: Math.min(CACHE_BYTES_MAX, Math.max(MEBIBYTE / 4, Math.floor(cacheBytes * shareOf(name).cache))),
       cacheIndexAndFilterBlocks: true,
       blockSize: BLOCK_BYTES,
     }
@@ -121,6 +125,7 @@ export function openOptions(options: TuningOptions): OpenOptions {
  * yet in SST files.
  */
 export function flushedBytes({ memtableBytes = MEMTABLE_BYTES }: TuningOptions, family: ColumnName): number {
+  if (hasBulkMemtables(memtableBytes, family)) return BULK_MEMTABLE_BYTES
   return Math.floor((partOf(memtableBytes, family) * MEMTABLES_FLUSHED) / MEMTABLES)
 }
 
@@ -143,12 +148,29 @@ function shareOf(family: ColumnName): { memtable: number; cache: number } & Part
   return isKeySpace(family) ? KEY_SPACES[family].rocksdb : SHARES[family]
 }
 
+function hasBulkMemtables(memtableBytes: number, family: ColumnName): boolean {
+  return isBulk(family) && memtableBytes >= BULK_FROM_BYTES
+}
+
 /**
- * Returns a family's memtable memory. That of a bulk family keeps growing with `memtableBytes`, because the binding makes
- * a leveled family's files a twelfth of it, and RocksDB keeps every file open.
+ * Returns the options that shape a family's LSM tree. With `compaction: 'level'`, the binding makes files a twelfth of
+ * the family's memtable memory, and RocksDB keeps every file open. Without `compaction`, it leaves RocksDB's defaults:
+ * leveled compaction with large memtables and files, and the same compression in all levels.
  */
+function shapeOf(
+  memtableBytes: number,
+  family: ColumnName,
+): Pick<ColumnOptions, 'compaction' | 'memtableMemoryBudget' | 'compression'> {
+  if (hasBulkMemtables(memtableBytes, family)) return { compression: true }
+  return {
+    compaction: isUniversal(family) ? 'universal' : 'level',
+    memtableMemoryBudget: Math.floor((partOf(memtableBytes, family) * MEMTABLES_PER_BUDGET) / MEMTABLES),
+    compression: false,
+  }
+}
+
+/** Returns a family's memtable memory. */
 function partOf(memtableBytes: number, family: ColumnName): number {
-  if (isBulk(family)) return memtableBytes * shareOf(family).memtable
   const shared = Math.min(memtableBytes, MEMTABLE_BYTES)
   return shared * shareOf(family).memtable + (family === 'inbox' ? memtableBytes - shared : 0)
 }
