@@ -1,5 +1,6 @@
 /** The command line of the `streams` benchmarks. */
 import { type Command, InvalidArgumentError } from 'commander'
+import { measureCopy } from './copy.ts'
 import { measureDisk } from './disk.ts'
 import { measureFollowers } from './followers.ts'
 import { GROUPS } from './load.ts'
@@ -31,6 +32,11 @@ export function streamsCommands(program: Command): void {
     .option('--topics <n>', 'topics', positive, MANY_TOPICS)
     .option('--bytes <n>', 'payload bytes to record', positive, 10e9)
     .option('--retention <bytes>', "the stream's size limit", positive, 2e9)
+  loadOptions(command('copy', 'copy a stream to two new nodes, beside a live publisher', measureCopy), 1024)
+    .option('--topics <n>', 'topics', positive, 5_000)
+    .option('--bytes <n>', 'payload bytes to record', positive, 3e9)
+    .option('--rate <n>', 'live messages per second during the copy', positive, 200)
+    .option('--baseline <directory>', 'also measure this checkout with a built FlockMQ')
   command('unmatched', 'compare publishes that match no stream with another build', measureUnmatched)
     .requiredOption('--baseline <directory>', 'a checkout with a built FlockMQ')
     .option('--rounds <n>', 'runs per build and QoS; the median is reported', positive, 3)

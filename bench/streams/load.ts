@@ -13,6 +13,8 @@ export interface Load {
   inFlight: number
   payload: number
   set: string[]
+  /** The directory of another built FlockMQ checkout to run instead of this one. */
+  checkout?: string
 }
 
 export interface Rate {
@@ -32,7 +34,8 @@ export async function withCluster<Result>(
   load: Load,
   run: (cluster: LocalCluster) => Promise<Result>,
 ): Promise<Result> {
-  const cluster = await LocalCluster.start({ nodes: load.nodes, set: [...SETTINGS, ...load.set], nodeOptions: [] })
+  const { nodes, set, checkout } = load
+  const cluster = await LocalCluster.start({ nodes, set: [...SETTINGS, ...set], nodeOptions: [], checkout })
   try {
     return await run(cluster)
   } finally {
