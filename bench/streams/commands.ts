@@ -1,8 +1,9 @@
 /** The command line of the `streams` benchmarks. */
-import { type Command, InvalidArgumentError } from 'commander'
+import { type Command, InvalidArgumentError, Option } from 'commander'
 import { measureCopy } from './copy.ts'
 import { measureDisk } from './disk.ts'
 import { measureFollowers } from './followers.ts'
+import { measureLarge, PHASES } from './large.ts'
 import { GROUPS } from './load.ts'
 import { measureLookup } from './lookup.ts'
 import { measureReaders } from './readers.ts'
@@ -37,6 +38,10 @@ export function streamsCommands(program: Command): void {
     .option('--bytes <n>', 'payload bytes to record', positive, 3e9)
     .option('--rate <n>', 'live messages per second during the copy', positive, 200)
     .option('--baseline <directory>', 'also measure this checkout with a built FlockMQ')
+  loadOptions(command('large', 'restart, query, back up, shrink, delete and copy a large stream', measureLarge), 1024)
+    .option('--topics <n>', 'topics', positive, 5_000)
+    .option('--bytes <n>', 'payload bytes to record', positive, 2e9)
+    .addOption(new Option('--phases <names...>', 'phases after recording').choices(PHASES).default(PHASES))
   command('unmatched', 'compare publishes that match no stream with another build', measureUnmatched)
     .requiredOption('--baseline <directory>', 'a checkout with a built FlockMQ')
     .option('--rounds <n>', 'runs per build and QoS; the median is reported', positive, 3)
