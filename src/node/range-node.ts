@@ -514,7 +514,7 @@ export class RangeNode implements MetricSource {
       zoneOf: (host) => identityOf(host).zone ?? '',
       rolesOf,
       usage: this.#options.usage,
-      sizeOf: ({ descriptor, index }) => this.#sizes.upperBoundOf(descriptor, index),
+      sizeOf: ({ descriptor, index }, splitBytes) => this.#sizes.upperBoundOf(descriptor, index, splitBytes),
       batches: () => engine.stats().batches,
       storeReport: () => ({
         freeBytes: engine.stats().freeBytes,

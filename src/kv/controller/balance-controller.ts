@@ -17,6 +17,7 @@ import {
   type Rules,
   type StoreView,
 } from '../balance/index.ts'
+import { serviceRules } from '../balance/rules.ts'
 import type { MetaState } from '../meta/index.ts'
 import { compareEpochs } from '../range/boundary.ts'
 import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
@@ -47,7 +48,7 @@ export interface BalanceControllerOptions {
   zoneOf(host: MemberRecord): string
   rolesOf(host: MemberRecord): readonly string[]
   /** Returns the range's size and the key that splits it in half. */
-  sizeOf(range: RangeStats): { bytes: number; middle: Uint8Array | null }
+  sizeOf(range: RangeStats, splitBytes: number): { bytes: number; middle: Uint8Array | null }
   storeReport(): StoreStateReport
   usage(): NodeUsage
   /** Returns the number of batches that the store has written. */
@@ -316,7 +317,8 @@ export class BalanceController {
 
   #reportOf(range: RangeStats): RangeLeaderReport {
     const { writeLoad, queryLoad } = this.#loads.measure(range, this.#options.clock.monotonic())
-    const { bytes, middle } = this.#options.sizeOf(range)
+    const { splitBytes } = serviceRules(this.#options.rules(), range.descriptor.service)
+    const { bytes, middle } = this.#options.sizeOf(range, splitBytes)
     const lag = Object.entries(range.lag).filter((entry): entry is [string, number] => entry[1] !== null)
     return {
       descriptor: range.descriptor,

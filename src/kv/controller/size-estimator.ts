@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
-import { compareBytes } from '../engine/bytes.ts'
+import { compareBytes, compareStarts } from '../engine/bytes.ts'
 import type { Engine } from '../engine/engine.ts'
 import { rowsOf } from '../engine/scan.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
@@ -21,6 +21,10 @@ interface Scan {
    */
   marks: { key: Uint8Array; before: number }[]
   markEvery: number
+  /** The size above which the range must be split. */
+  splitBytes: number
+  /** When the scan ended, or null while it runs. */
+  endedMs: number | null
 }
 
 /**
@@ -48,12 +52,17 @@ const GROWING_PAUSE_MS = 20
 const GROWTH_BYTES = 64 * 2 ** 20
 /** The pause between the time slices of a range size scan when a caller is waiting for the result. */
 const URGENT_PAUSE_MS = 2
-const MARKS_MAX = 256
+/** With 512 to 1,024 marks, one scan can divide 100 GB into ranges of the default size. */
+const MARKS_MAX = 1_024
 
 /**
  * Estimates the size and the middle key of this store's ranges. The engine knows only the size of whole column
  * families, so large ranges are scanned. A scan runs in short slices, each with its own cursor, so that it blocks
  * nothing.
+ *
+ * A scan that has counted more than the split size is *oversized*. Its marks already answer for the range, because
+ * writes may keep it from ever reaching the end. They also answer for each part of the range that is still too large
+ * after a split, so the data is scanned twice in all, and not once for each halving.
  */
 export class SizeEstimator {
   readonly #engine: Engine
@@ -65,8 +74,12 @@ export class SizeEstimator {
   readonly #baselines = new Map<string, number>()
   /** The applied index of each range when its last scan was scheduled. */
   readonly #indexes = new Map<string, number>()
-  readonly #waiting: RangeDescriptor[] = []
+  readonly #waiting: Scan[] = []
   #scan: Scan | null = null
+  /** The time before which `#scan` does not continue, unless its family grows. */
+  #scanDueMs = 0
+  /** The oversized scans that are running or ended less than `KEEP_MS` ago. They run beside `#scan`, one at a time. */
+  #oversized: Scan[] = []
   #stopTimer: (() => void) | null = null
   #stopped = false
 
@@ -87,8 +100,9 @@ export class SizeEstimator {
    * Returns the estimated size and middle key of a range. Schedules a scan of the range if the estimate is missing or
    * stale.
    * @param index the range's applied index. The estimate does not become stale while that stays the same.
+   * @param splitBytes the size above which the range must be split. An estimate above it may be a lower bound.
    */
-  of(descriptor: RangeDescriptor, index: number): RangeSize {
+  of(descriptor: RangeDescriptor, index: number, splitBytes = Number.POSITIVE_INFINITY): RangeSize {
     const { id, service, epoch } = descriptor
     const bytes = this.#bytesOf(service)
     const known = this.#measured.get(id)
@@ -98,16 +112,28 @@ export class SizeEstimator {
     }
     const valid = known !== undefined && known.version === epoch.version
     const isStale = !valid || (this.#clock.monotonic() - known.atMs > KEEP_MS && this.#indexes.get(id) !== index)
-    if (isStale) this.#scheduleScan(descriptor, index)
+    if (!isStale) return known
+    let isBeingScanned = false
+    for (const scan of this.#oversized) {
+      if (!covers(scan.descriptor, descriptor) || this.#isExpired(scan)) continue
+      const size = this.#partOf(scan, descriptor)
+      if (size.bytes > splitBytes && size.middle !== null) return size
+      isBeingScanned ||= scan.endedMs === null && (descriptor.end === undefined || isBefore(scan, descriptor.end))
+    }
+    if (!isBeingScanned) this.#scheduleScan(descriptor, index, splitBytes)
     return valid ? known : UNMEASURED
+  }
+
+  #isExpired({ endedMs }: Scan): boolean {
+    return endedMs !== null && this.#clock.monotonic() - endedMs > KEEP_MS
   }
 
   /**
    * Returns an upper bound on a range's size, for deciding on merges. An unscanned range counts as its whole column
    * family, so that a large range is never merged as if it were empty.
    */
-  upperBoundOf(descriptor: RangeDescriptor, index: number): RangeSize {
-    const size = this.of(descriptor, index)
+  upperBoundOf(descriptor: RangeDescriptor, index: number, splitBytes?: number): RangeSize {
+    const size = this.of(descriptor, index, splitBytes)
     return size === UNMEASURED ? { bytes: this.#bytesOf(descriptor.service), middle: null } : size
   }
 
@@ -125,12 +151,12 @@ export class SizeEstimator {
    * pauses, so it uses a significant part of a CPU core.
    */
   measure(descriptor: RangeDescriptor): Promise<RangeSize> {
-    const scan: Scan = { descriptor, from: descriptor.start, bytes: 0, marks: [], markEvery: 1 }
+    const scan = createScan(descriptor, 1, Number.POSITIVE_INFINITY)
     return new Promise((resolve) => {
       const go = (): void => {
         if (this.#stopped) return resolve({ bytes: 0, middle: null })
         if (!this.#step(scan)) return void this.#clock.after(URGENT_PAUSE_MS, go)
-        resolve({ bytes: scan.bytes, middle: this.#middleOf(descriptor, scan.bytes, scan.marks) })
+        resolve(this.#partOf(scan, descriptor))
       }
       go()
     })
@@ -141,28 +167,36 @@ export class SizeEstimator {
     this.#stopTimer?.()
     this.#waiting.length = 0
     this.#scan = null
+    this.#oversized = []
   }
 
-  #scheduleScan(descriptor: RangeDescriptor, index: number): void {
-    const same = (other: RangeDescriptor | undefined) => other?.id === descriptor.id
-    if (same(this.#scan?.descriptor) || this.#waiting.some(same)) return
+  #scheduleScan(descriptor: RangeDescriptor, index: number, splitBytes: number): void {
+    const same = (other: Scan | null) => other?.descriptor.id === descriptor.id
+    if (same(this.#scan) || this.#waiting.some(same)) return
     if (!this.#baselines.has(descriptor.id)) this.#baselines.set(descriptor.id, this.#bytesOf(descriptor.service))
     this.#indexes.set(descriptor.id, index)
-    this.#waiting.push(descriptor)
+    this.#waiting.push(createScan(descriptor, 2 ** 20, splitBytes))
     this.#stopTimer ??= this.#clock.after(PAUSE_MS, () => this.#slice())
   }
 
   #slice(): void {
     this.#stopTimer = null
-    if (this.#scan === null) {
-      const descriptor = this.#waiting.shift()
-      if (descriptor === undefined) return
-      this.#scan = { descriptor, from: descriptor.start, bytes: 0, marks: [], markEvery: 2 ** 20 }
-    }
+    this.#oversized = this.#oversized.filter((each) => !this.#isExpired(each))
+    const oversized = this.#oversized.find(({ endedMs }) => endedMs === null)
+    if (oversized !== undefined && this.#step(oversized)) this.#end(oversized)
+    const scan = (this.#scan ??= this.#waiting.shift() ?? null)
+    if (scan === null && oversized === undefined) return
     // The ranges that wait for this scan count too.
-    const isGrowing = this.#hasGrown(this.#scan.descriptor) || this.#waiting.some((each) => this.#hasGrown(each))
-    if (this.#step(this.#scan)) this.#end(this.#scan)
-    this.#stopTimer = this.#clock.after(isGrowing ? GROWING_PAUSE_MS : PAUSE_MS, () => this.#slice())
+    const isGrowing = scan !== null && [scan, ...this.#waiting].some(({ descriptor }) => this.#hasGrown(descriptor))
+    const nowMs = this.#clock.monotonic()
+    if (scan !== null && (oversized === undefined || isGrowing || nowMs >= this.#scanDueMs)) {
+      this.#scanDueMs = nowMs + PAUSE_MS
+      if (this.#step(scan)) this.#end(scan)
+      if (scan.bytes > scan.splitBytes) this.#oversized.push(scan)
+      if (scan.bytes > scan.splitBytes || scan.endedMs !== null) this.#scan = null
+    }
+    const isUrgent = isGrowing || oversized !== undefined
+    this.#stopTimer = this.#clock.after(isUrgent ? GROWING_PAUSE_MS : PAUSE_MS, () => this.#slice())
   }
 
   #hasGrown({ id, service }: RangeDescriptor): boolean {
@@ -197,20 +231,50 @@ export class SizeEstimator {
     scan.bytes += key.length + valueBytes
   }
 
-  #end({ descriptor, bytes, marks }: Scan): void {
-    this.#scan = null
-    const middle = this.#middleOf(descriptor, bytes, marks)
-    const { version } = descriptor.epoch
-    this.#baselines.set(descriptor.id, this.#bytesOf(descriptor.service))
-    this.#measured.set(descriptor.id, { bytes, middle, atMs: this.#clock.monotonic(), version })
+  #end(scan: Scan): void {
+    const { id, service, epoch } = scan.descriptor
+    scan.endedMs = this.#clock.monotonic()
+    this.#baselines.set(id, this.#bytesOf(service))
+    // An oversized scan can end after the range has been split and measured again.
+    if ((this.#measured.get(id)?.version ?? 0) > epoch.version) return
+    this.#measured.set(id, { ...this.#partOf(scan, scan.descriptor), atMs: scan.endedMs, version: epoch.version })
   }
 
-  #middleOf({ service, start }: RangeDescriptor, bytes: number, marks: Scan['marks']): Uint8Array | null {
-    for (const { key, before } of marks) {
-      if (before < bytes / 2) continue
+  /** Returns what a scan has counted within a range that it covers. That is exact for the scanned range itself. */
+  #partOf({ marks, bytes }: Scan, { service, start, end }: RangeDescriptor): RangeSize {
+    const first = start === undefined ? 0 : firstMarkFrom(marks, start)
+    const last = end === undefined ? marks.length : firstMarkFrom(marks, end)
+    const [low, high] = [marks[first]?.before ?? bytes, marks[last]?.before ?? bytes]
+    for (const { key, before } of marks.slice(first, last)) {
+      if (before < (low + high) / 2) continue
       const cut = this.#alignSplitKey(service, key)
-      if (cut !== null && (start === undefined || compareBytes(cut, start) > 0)) return cut
+      if (cut !== null && (start === undefined || compareBytes(cut, start) > 0))
+        return { bytes: high - low, middle: cut }
     }
-    return null
+    return { bytes: high - low, middle: null }
   }
+}
+
+function createScan(descriptor: RangeDescriptor, markEvery: number, splitBytes: number): Scan {
+  return { descriptor, from: descriptor.start, bytes: 0, marks: [], markEvery, splitBytes, endedMs: null }
+}
+
+function covers(whole: RangeDescriptor, part: RangeDescriptor): boolean {
+  if (whole.service !== part.service || compareStarts(whole, part) > 0) return false
+  return whole.end === undefined || (part.end !== undefined && compareBytes(part.end, whole.end) <= 0)
+}
+
+function isBefore({ from }: Scan, key: Uint8Array): boolean {
+  return from === undefined || compareBytes(from, key) < 0
+}
+
+/** Returns the position of the first mark at or after `key`, by binary search. */
+function firstMarkFrom(marks: Scan['marks'], key: Uint8Array): number {
+  let [low, high] = [0, marks.length]
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (compareBytes(marks[middle]!.key, key) < 0) low = middle + 1
+    else high = middle
+  }
+  return low
 }

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { SizeEstimator } from '../../../src/kv/controller/size-estimator.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
@@ -97,4 +97,52 @@ test('a range is scanned again only after it has applied entries', async () => {
   }
   expect(await bytesAfterScan(1)).toBe(KEYS * 40_006)
   expect(await bytesAfterScan(2)).toBe((KEYS - 1) * 40_006)
+})
+
+test('a range far above the split size is divided with two scans of its keys, not one for each halving', async () => {
+  const { world, sizes, descriptor, engine } = await setup(40_000)
+  const cursor = vi.spyOn(engine, 'cursor')
+  const splitBytes = 5_000_000
+  let ranges = [descriptor()]
+  let ids = 1
+  for (let second = 0; second < 120; second++) {
+    await world.run(1_000)
+    ranges = ranges.flatMap((range) => {
+      const { bytes, middle } = sizes.of(range, 1, splitBytes)
+      if (bytes <= splitBytes || middle === null) return [range]
+      const epoch = { ...range.epoch, version: range.epoch.version + 1 }
+      return [
+        { ...range, epoch, end: middle },
+        { ...range, epoch, id: `r${++ids}`, start: middle },
+      ]
+    })
+  }
+  const measured = ranges.map((range) => sizes.of(range, 1, splitBytes).bytes)
+  expect(measured.reduce((sum, bytes) => sum + bytes)).toBe(KEYS * 40_006)
+  expect(Math.max(...measured)).toBeLessThanOrEqual(splitBytes)
+  // Each final range takes one slice, and so do 512 keys of the first scan.
+  expect(cursor.mock.calls.length).toBeLessThanOrEqual(ranges.length + Math.ceil(KEYS / 512))
+})
+
+test('a range whose writes outrun its scan gets a middle key, and other ranges are still measured', async () => {
+  const { world, sizes, descriptor, engine } = await setup(40_000)
+  const [cold, head] = [{ ...descriptor(undefined, key(100)), id: 'r2' }, descriptor(key(100))]
+  const splitBytes = 50_000_000
+  // The family's size stays the same, as when a retention deletes as much as is written.
+  vi.spyOn(engine, 'bytes').mockReturnValue(KEYS * 40_006)
+  const cursor = vi.spyOn(engine, 'cursor')
+  const value = new Uint8Array(0)
+  for (let from = KEYS; from < KEYS + 150_000; from += 3_000) {
+    const write = (i: number) => ({ family: 'inbox', write: { type: 'put', key: key(from + i), value } }) as const
+    await engine.write({ writes: Array.from({ length: 3_000 }, (_, i) => write(i)), sync: false })
+    for (const range of [head, cold]) sizes.of(range, from, splitBytes)
+    await world.run(100)
+  }
+  const scannedTo = Math.max(...cursor.mock.calls.map(([, bounds]) => Number(String(Buffer.from(bounds?.start ?? [])))))
+  expect(scannedTo).toBeLessThan(100_000)
+  const { bytes, middle } = sizes.of(head, 1, splitBytes)
+  expect(bytes).toBeGreaterThan(splitBytes)
+  expect(Number(Buffer.from(middle!).toString())).toBeGreaterThan(KEYS * 0.45)
+  expect(Number(Buffer.from(middle!).toString())).toBeLessThan(KEYS * 0.6)
+  expect(sizes.of(cold, 1, splitBytes).bytes).toBe(100 * 40_006)
 })
