@@ -243,4 +243,5 @@ spec:
       spec:
         accessModes: [ ReadWriteOnce ]
         resources:
-          requests: { storage: 20Gi }
+          # Enough for one stream of the default 10 GiB. An existing StatefulSet must keep the size that it has.
+          requests: { storage: 40Gi }

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net'
 import { dirname } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { afterAll, describe, expect, test } from 'vitest'
+import { parseStreamDefinition } from '../../src/stream/definition.ts'
 import { runCli } from '../cli/run-cli.ts'
 import {
   configOf,
@@ -215,14 +216,31 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
         },
       ],
     }
-    for (const values of [{}, { clientNodes: SPLIT.clientNodes }]) {
-      const { replicas, template, updateStrategy, minReadySeconds, ...immutable } = (await render(values)).get(
-        'StatefulSet/flockmq',
-      ).spec
+    const current = (await render()).get('StatefulSet/flockmq')
+    const live = { ...current, spec: { ...current.spec, ...first } }
+    for (const all of [
+      await upgradeOver(live, {}),
+      await upgradeOver(live, { clientNodes: SPLIT.clientNodes }),
+      // Argo CD renders without the cluster, and needs an existing Secret.
+      await render({ auth: { existingSecret: 'mine' } }),
+    ]) {
+      const { replicas, template, updateStrategy, minReadySeconds, ...immutable } = all.get('StatefulSet/flockmq').spec
       expect(immutable).toEqual(first)
     }
     // --reuse-values leaves out the defaults of newer values, as null does.
     expect(podOf(await render({ clientNodes: null, quorumWaitSeconds: null }))).toEqual(podOf(await render()))
+  })
+
+  test('a new volume has four times the size of the default stream', async () => {
+    const sizeIn = (all: Manifests, name = 'flockmq') =>
+      all.get(`StatefulSet/${name}`).spec.volumeClaimTemplates[0].spec.resources.requests.storage
+    const { retentionBytes } = parseStreamDefinition('default', 'history', { filters: ['#'] })
+    const size = `${(4 * retentionBytes) / 2 ** 30}Gi`
+    const split = await render({ clientNodes: { replicaCount: 1 } })
+    expect([sizeIn(split), sizeIn(split, 'flockmq-clients')]).toEqual([size, '20Gi'])
+    const secret = { apiVersion: 'v1', kind: 'Secret', metadata: { name: 'mine' } }
+    expect(sizeIn(await upgradeOver(secret, { auth: { existingSecret: 'mine' } }))).toBe(size)
+    expect(sizeIn(await render({ persistence: { size: '7Gi' } }))).toBe('7Gi')
   })
 
   test('pods without the quorum wait are not upgraded while another pod is down', async () => {

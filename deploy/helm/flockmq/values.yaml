@@ -49,7 +49,9 @@ service:
 
 # Kubernetes does not allow an upgrade to change these.
 persistence:
-  size: 20Gi
+  # When empty, a release keeps the size that it has, and a new one gets 40Gi: enough for one stream of the default 10 GiB.
+  # With `helm template` or Argo CD, set it at installation: see docs/deployment.md.
+  size: ""
   # Defaults to the cluster's default storage class.
   storageClass: ""
 

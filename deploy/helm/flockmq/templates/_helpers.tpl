@@ -38,6 +38,26 @@ does not read values.yaml.
 {{- end -}}
 {{- end -}}
 
+{{/*
+The volume size of a StatefulSet without persistence.size. The argument is a list of the root context and the set's name.
+An upgrade cannot change the size, so an existing set keeps its own. If auth.existingSecret is not found, a tool such as
+Argo CD is rendering without the cluster, and the set may exist with the former default. Client nodes store no streams.
+*/}}
+{{- define "flockmq.volumeSize" -}}
+{{- $root := first . -}}
+{{- $live := lookup "apps/v1" "StatefulSet" $root.Release.Namespace (last .) -}}
+{{- $secret := $root.Values.auth.existingSecret -}}
+{{- if $live -}}
+{{- (first $live.spec.volumeClaimTemplates).spec.resources.requests.storage -}}
+{{- else if ne (last .) (include "flockmq.name" $root) -}}
+20Gi
+{{- else if not $secret -}}
+40Gi
+{{- else -}}
+{{- empty (lookup "v1" "Secret" $root.Release.Namespace $secret) | ternary "20Gi" "40Gi" -}}
+{{- end -}}
+{{- end -}}
+
 {{/* A label selector for all pods of the release. */}}
 {{- define "flockmq.allPods" -}}
 {{- if include "flockmq.clientCount" . -}}

@@ -202,5 +202,5 @@ spec:
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: { storage: {{ $values.persistence.size }} }
+          requests: { storage: {{ $values.persistence.size | default (include "flockmq.volumeSize" (list $ $set.name)) }} }
 {{- end }}
