@@ -22,7 +22,6 @@ import {
   segmentPartKey,
   streamOf,
   type Totals,
-  withNumber,
 } from './schema.ts'
 
 /** Verifies a range's blocks against their index, and each head against its directory and the segments in this range. */
@@ -45,6 +44,8 @@ class PartitionCheck {
   readonly #report: VerifyReport
   /** What each segment in this range stores, plus what was purged from it. */
   readonly #stored = new Map<number, Totals>()
+  /** The ends of the current segment's blocks. They precede its index, which can name each of them hundreds of times. */
+  readonly #blockEnds = new Set<number>()
   readonly #listed = { messages: 0, bytes: 0, closed: 0, end: 0 }
   #last = { offset: -1, timeMs: 0 }
 
@@ -56,15 +57,16 @@ class PartitionCheck {
   }
 
   segmentRecord(number: number, part: number | undefined, key: Uint8Array, value: Uint8Array): void {
+    if (!this.#stored.has(number)) this.#blockEnds.clear()
     const totals = this.#stored.get(number) ?? { messages: 0, bytes: 0 }
     this.#stored.set(number, totals)
     if (part === SEGMENT_PART.block) {
+      this.#blockEnds.add(numberOf(key))
       totals.bytes += value.length
       totals.messages += this.#block(number, numberOf(key), value)
     } else if (part === SEGMENT_PART.index) {
       totals.bytes += key.length
-      const block = withNumber(segmentPartKey(this.name, number, SEGMENT_PART.block), numberOf(key))
-      demand(this.#reader.get(block) !== undefined, 'The index of a stream names a block that is missing')
+      demand(this.#blockEnds.has(numberOf(key)), 'The index of a stream names a block that is missing')
     } else {
       demand(part === SEGMENT_PART.purged, 'The key is not one of the stream store')
       const purged = decodePurged(value)

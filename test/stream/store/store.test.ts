@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { LagMeter } from '../../../src/admin/streams/lag.ts'
 import type { StreamRecord } from '../../../src/stream/contract.ts'
 import { offsetsBetween } from '../../../src/stream/span.ts'
@@ -148,6 +148,14 @@ test.each([
   expect(key).not.toEqual(headKey(NAME))
   await it.engine.write({ writes: [{ family: 'stream', write: { type: 'delete', key } }], sync: false })
   expect(it.damage()).toEqual([expect.stringMatching(reason), expect.stringMatching(/Segment 0 .* should have 1 /)])
+})
+
+test('the verifier does not read a block again for each of its index entries', async () => {
+  const it = await configured()
+  await Promise.all(times(50, (at) => it.append(messageOf(`topic/${at}`))))
+  const get = vi.spyOn(it.engine, 'get')
+  expect(it.damage()).toEqual([])
+  expect(get.mock.results.map(({ value }) => value.length)).toEqual(times(50, () => 0))
 })
 
 describe('after the loss of a range', () => {
