@@ -42,6 +42,9 @@ store:
   # Memory for memtables (RocksDB only). The write-ahead log grows to a little over five times this size. With
   # gigabytes of queued messages, a larger value reduces disk writes. (bytes from 4MiB to 1GiB)
   #memtableBytes: 52MiB
+  # Maximum bytes per second that this node sends to copy replicas to other nodes. Lower it if copies saturate
+  # the network. (bytes from 1MiB to 1024GiB)
+  #copyBytesPerSecond: 256MiB
   # Duration after which a disk write counts as stalled. Until it completes, the node reports the stall in
   # /readyz, and requests that need its disk wait. (an integer from 100 to 600000 ms)
   #hangMs: 5000

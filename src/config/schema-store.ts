@@ -28,6 +28,15 @@ export const STORE_OPTIONS = {
     sentence:
       'Memory for memtables (RocksDB only). The write-ahead log grows to a little over five times this size. With gigabytes of queued messages, a larger value reduces disk writes.',
   },
+  copyBytesPerSecond: {
+    type: 'integer',
+    default: 256 * MIB,
+    min: MIB,
+    max: 1024 * 1024 * MIB,
+    unit: 'bytes',
+    sentence:
+      'Maximum bytes per second that this node sends to copy replicas to other nodes. Lower it if copies saturate the network.',
+  },
   hangMs: {
     type: 'integer',
     default: 5_000,

@@ -327,6 +327,7 @@ function openRanges(
     log: cluster.withNodeNames(log),
     fatal,
     hangMs: config.store.hangMs,
+    copyBytesPerSecond: config.store.copyBytesPerSecond,
     filesMax,
     usage,
     clusterName: config.cluster.name,

@@ -67,6 +67,8 @@ export interface RangeNodeOptions {
   lossy: boolean
   /** While a disk write has been in flight for longer than this many ms, the node reports that its disk is stalled. */
   hangMs: number
+  /** The bandwidth limit for outgoing snapshots. Default 256 MiB/s. */
+  copyBytesPerSecond?: number
   /** Returns how many data files the engine may keep open. Default: no limit. */
   filesMax?: () => number
   /** Returns how busy the node has been, for the balancers. */
@@ -402,6 +404,7 @@ export class RangeNode implements MetricSource {
       observeTime: (timeMs) => clock.observeEntry(timeMs),
       elected: (range) => this.#establishClock(range),
       send: this.#links.send,
+      snapshotBytesPerSecond: this.#options.copyBytesPerSecond,
       isOpen: (gate) => this.meta.state.isOpen(gate),
       stores: () => this.storeReports.stores(),
     })

@@ -131,6 +131,8 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
       fatal: (error) => (this.#options.fatal ?? ((_, cause) => world.fail(cause)))(name, error),
       send: (to, packets) => this.#send(name, to, packets),
       stores: () => this.up,
+      // Unlike a real link, this network reorders packets, which aborts a snapshot whose chunks follow too closely.
+      snapshotBytesPerSecond: 64 * 2 ** 20,
       ...extra,
     })
     const observer = makeObserver(name)

@@ -35,6 +35,8 @@ const SCAN_BYTES_MIN = 32 * 2 ** 20
 const UNMEASURED: RangeSize = { bytes: 0, middle: null }
 /** How long a range's measured size is cached. */
 const KEEP_MS = 10 * 60_000
+/** The size also expires when the column family has grown by this much, or a busy range would reach gigabytes unsplit. */
+const KEEP_BYTES = 256 * 2 ** 20
 /**
  * How long the size of a column family is cached. Without the cache, it would be read once for each range in that
  * family.
@@ -111,7 +113,8 @@ export class SizeEstimator {
       return { bytes, middle: null }
     }
     const valid = known !== undefined && known.version === epoch.version
-    const isStale = !valid || (this.#clock.monotonic() - known.atMs > KEEP_MS && this.#indexes.get(id) !== index)
+    const isOld = valid && (this.#clock.monotonic() - known.atMs > KEEP_MS || this.#hasGrown(descriptor, KEEP_BYTES))
+    const isStale = !valid || (isOld && this.#indexes.get(id) !== index)
     if (!isStale) return known
     let isBeingScanned = false
     for (const scan of this.#oversized) {
@@ -199,8 +202,8 @@ export class SizeEstimator {
     this.#stopTimer = this.#clock.after(isUrgent ? GROWING_PAUSE_MS : PAUSE_MS, () => this.#slice())
   }
 
-  #hasGrown({ id, service }: RangeDescriptor): boolean {
-    return this.#bytesOf(service) - (this.#baselines.get(id) ?? 0) >= GROWTH_BYTES
+  #hasGrown({ id, service }: RangeDescriptor, bytes = GROWTH_BYTES): boolean {
+    return this.#bytesOf(service) - (this.#baselines.get(id) ?? 0) >= bytes
   }
 
   /** Continues scanning the range's keys for a short, bounded time. Returns true at the end of the range. */

@@ -253,9 +253,10 @@ export type Input =
   | { type: 'unreachable'; id: ReplicaId }
   /**
    * Reports whether a snapshot reached replica `id`. The driver must report this for every `snapshot` message.
-   * Replication to that replica is paused until it does.
+   * Replication to that replica is paused until it does. `index` is that of the state that was sent, which may be later
+   * than the one in the message.
    */
-  | { type: 'snapshot-report'; id: ReplicaId; arrived: boolean }
+  | { type: 'snapshot-report'; id: ReplicaId; arrived: boolean; index?: number }
   /**
    * Tells Raft that the log entry at `index` is committed, provided that its term is `term`. The driver uses this when
    * it knows so without a message from the leader, as during a range merge.

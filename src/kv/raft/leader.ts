@@ -116,8 +116,8 @@ export class Leader {
     this.#replication.unreachable(id)
   }
 
-  snapshotReport(id: ReplicaId, arrived: boolean): void {
-    this.#replication.snapshotReport(id, arrived)
+  snapshotReport(id: ReplicaId, arrived: boolean, index?: number): void {
+    this.#replication.snapshotReport(id, arrived, index)
   }
 
   handleAppendResponse(answer: AppendResponse): void {

@@ -102,7 +102,7 @@ export class RaftNode {
       case 'unreachable':
         return this.#leader?.unreachable(input.id)
       case 'snapshot-report':
-        return this.#leader?.snapshotReport(input.id, input.arrived)
+        return this.#leader?.snapshotReport(input.id, input.arrived, input.index)
       case 'propose':
       case 'change':
       case 'read':

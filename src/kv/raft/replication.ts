@@ -89,11 +89,12 @@ export class Replication {
   /**
    * Called when a snapshot transfer to a follower has succeeded or failed. Puts the follower back into the probe state.
    * No append is sent until the follower next responds, because it may still be writing the snapshot.
+   * @param index the index of the state that was sent. It is later than the requested one if the transfer was queued.
    */
-  snapshotReport(id: ReplicaId, arrived: boolean): void {
+  snapshotReport(id: ReplicaId, arrived: boolean, index = 0): void {
     const peer = this.peers.get(id)
     if (peer?.state !== 'snapshot') return
-    if (!arrived) peer.snapshotIndex = 0
+    peer.snapshotIndex = arrived ? Math.max(peer.snapshotIndex, index) : 0
     peer.probe()
     peer.waiting = true
   }

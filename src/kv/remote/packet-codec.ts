@@ -47,6 +47,7 @@ const NAME_BYTES_MAX = 255
  * every few dozen frames.
  */
 const raft = new FrameWriter()
+const snapshot = createFrameWriter()
 const bytes = createFrameWriter()
 
 /**
@@ -83,7 +84,7 @@ function encodeOther(bytes: BinaryWriter, packet: Exclude<Packet, { type: 'raft'
   if (packet.type === 'descriptor') bytes.bytes(encodeDescriptor(packet.descriptor))
   else if (packet.type === 'snapshot') {
     bytes.u8((SERVICE_NAMES.indexOf(packet.service) << 1) | (packet.toSender ? 1 : 0))
-    bytes.bytes(encodeSnapshotMessage(packet.message))
+    bytes.bytes(encodeSnapshotMessage(packet.message, snapshot))
   } else if (packet.type === 'store-heartbeat' || packet.type === 'store-heartbeat-answer') {
     bytes.varint(packet.round)
     bytes.varint(packet.revision)

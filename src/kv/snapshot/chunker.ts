@@ -19,13 +19,19 @@ export interface Pair {
 
 const OF = ['data', 'record'] as const
 
-/** Packs a snapshot's key-value pairs into fixed-size chunks. Every chunk except the last is full. */
+/**
+ * Packs a snapshot's key-value pairs into fixed-size chunks. Every chunk except the last is full.
+ *
+ * Hot path: it allocates no buffer per pair (benchmark: `streams copy`).
+ */
 export class Packer {
   readonly #next: () => Pair | null
   readonly #chunkBytes: number
-  #parts: readonly Uint8Array[] = []
-  #part = 0
-  #at = 0
+  readonly #head = createFrameWriter(32)
+  /** The end of the last pair, which did not fit into its chunk. */
+  readonly #rest: Uint8Array[] = []
+  #chunk = new Uint8Array(0)
+  #filled = 0
 
   /**
    * @param next returns the snapshot's next key-value pair, or null at the end; a pair is valid only until the
@@ -38,31 +44,33 @@ export class Packer {
 
   /** Returns the next chunk of the snapshot, or null once all key-value pairs have been packed. */
   chunk(): Uint8Array | null {
-    const chunk = new Uint8Array(this.#chunkBytes)
-    let filled = 0
-    while (filled < chunk.length && this.#hasPart()) {
-      const part = this.#parts[this.#part]!
-      const count = Math.min(chunk.length - filled, part.length - this.#at)
-      chunk.set(part.subarray(this.#at, this.#at + count), filled)
-      filled += count
-      this.#at += count
+    this.#chunk = new Uint8Array(this.#chunkBytes)
+    this.#filled = 0
+    for (const part of this.#rest.splice(0)) this.#add(part)
+    while (this.#filled < this.#chunkBytes) {
+      const pair = this.#next()
+      if (pair === null) break
+      this.#add(this.#headOf(pair))
+      this.#add(pair.key)
+      this.#add(pair.value)
     }
-    return filled === 0 ? null : chunk.subarray(0, filled)
+    return this.#filled === 0 ? null : this.#chunk.subarray(0, this.#filled)
   }
 
-  #hasPart(): boolean {
-    for (;;) {
-      const part = this.#parts[this.#part]
-      if (part !== undefined && this.#at < part.length) return true
-      this.#at = 0
-      if (part !== undefined) this.#part++
-      else {
-        const pair = this.#next()
-        if (pair === null) return false
-        this.#parts = [headOf(pair), pair.key, pair.value]
-        this.#part = 0
-      }
-    }
+  #add(part: Uint8Array): void {
+    const count = Math.min(this.#chunkBytes - this.#filled, part.length)
+    this.#chunk.set(count === part.length ? part : part.subarray(0, count), this.#filled)
+    this.#filled += count
+    if (count < part.length) this.#rest.push(part.subarray(count))
+  }
+
+  #headOf({ of, key, value }: Pair): Uint8Array {
+    const head = this.#head
+    head.clear()
+    head.u8(OF.indexOf(of))
+    head.varint(key.length)
+    head.varint(value.length)
+    return head.view()
   }
 }
 
@@ -163,12 +171,4 @@ export class Unpacker {
   #pairOf(body: Uint8Array): Pair {
     return { of: this.#of, key: body.subarray(0, this.#keyBytes), value: body.subarray(this.#keyBytes) }
   }
-}
-
-function headOf({ of, key, value }: Pair): Uint8Array {
-  const bytes = createFrameWriter(32)
-  bytes.u8(OF.indexOf(of))
-  bytes.varint(key.length)
-  bytes.varint(value.length)
-  return bytes.view()
 }

@@ -96,6 +96,12 @@ export interface SnapshotLimits {
    * use.
    */
   windowChunks: number
+  /**
+   * The receiver adds a chunk to a write batch that waits for the disk, if that has fewer chunks and writes than these
+   * limits. Clients' writes share the batch, so the limits bound their delay.
+   */
+  batchChunksMax: number
+  batchWritesMax: number
   keyBytesMax: number
   /** Maximum size in bytes of one value in a snapshot. A value longer than a chunk is reassembled in memory. */
   valueBytesMax: number
@@ -115,7 +121,9 @@ export interface SnapshotLimits {
 
 export const SNAPSHOT_LIMITS: SnapshotLimits = {
   chunkBytes: 256 << 10,
-  windowChunks: 8,
+  windowChunks: 16,
+  batchChunksMax: 8,
+  batchWritesMax: 4_096,
   keyBytesMax: 128 << 10,
   valueBytesMax: 64 << 20,
   lastBytesMax: 1 << 20,

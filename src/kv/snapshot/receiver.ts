@@ -43,11 +43,16 @@ export interface ReceiverOptions {
   nowMs: number
 }
 
+interface PendingBatch extends Batch {
+  /** The number of chunks whose pairs the batch holds. */
+  chunks: number
+}
+
 /**
  * Receives one Raft snapshot. It turns the incoming chunks into write batches, which the driver writes one at a time:
  *
  * 1. A synced batch deletes the old data and writes a marker, which records that the range is incomplete.
- * 2. Each chunk becomes one batch.
+ * 2. The chunks that arrive while one batch is being written form the next, so a slower disk gets larger batches.
  * 3. A synced batch writes the range's final metadata records and deletes the marker.
  *
  * While the marker exists, the replica must neither serve requests nor vote. After any failure, the driver restarts the
@@ -66,14 +71,14 @@ export class SnapshotReceiver {
   readonly #bounds: Bounds
   readonly #recordBounds: Bounds
   /** Validated write batches of snapshot data that the driver has not yet taken for writing. */
-  #batches: Batch[]
-  #inFlight = false
+  #batches: PendingBatch[]
+  #inFlight: PendingBatch | null = null
   #arrived = 0
+  /** The number of chunks on disk, or -1 until the old data has been deleted. */
   #written = -1
   #sum: number
   #end: SnapshotEnd | null = null
   #answers: SnapshotMessage[] = []
-  #writes: FamilyWrite[] = []
   #before: { data: Uint8Array | null; record: Uint8Array | null } = { data: null, record: null }
   #lastActivityMs: number
 
@@ -88,7 +93,7 @@ export class SnapshotReceiver {
     const prefix = recordsPrefix(descriptor.service, descriptor.id)
     this.#recordBounds = { start: prefix, end: afterPrefix(prefix) }
     const marker = { replica: to, snapshot, boundaries: [...boundaries, { start, end }] }
-    this.#batches = [{ writes: [...emptyRange(descriptor, marker), ...firstWrites], sync: true }]
+    this.#batches = [{ writes: [...emptyRange(descriptor, marker), ...firstWrites], sync: true, chunks: 0 }]
     // Respond to the snapshot's sender now, so that it does not time out while this replica deletes its old data. The
     // response grants no flow control credit, so the sender does not send data yet.
     this.#answers.push({ type: 'credit', stream: offer.stream, upTo: 0 })
@@ -100,7 +105,7 @@ export class SnapshotReceiver {
    * reopening the replica.
    */
   get idle(): boolean {
-    return !this.#inFlight
+    return this.#inFlight === null
   }
 
   /** Returns the ms since the snapshot transfer last made progress, by a received message or a completed write. */
@@ -121,12 +126,11 @@ export class SnapshotReceiver {
   /** Returns the next batch of snapshot data to write to disk, or null if one is being written or none is ready. */
   next(nowMs: number): Batch | null {
     if (this.outcome === null && nowMs - this.#lastActivityMs >= this.#options.limits.silenceMsMax) {
-      if (this.#batches.length === 0 && !this.#inFlight) this.cancel('timed out waiting for the sender of the snapshot')
+      if (this.#batches.length === 0 && this.idle) this.cancel('timed out waiting for the sender of the snapshot')
     }
-    if (this.outcome !== null || this.#inFlight) return null
-    const batch = this.#batches.shift() ?? null
-    this.#inFlight = batch !== null
-    return batch
+    if (this.outcome !== null || !this.idle) return null
+    this.#inFlight = this.#batches.shift() ?? null
+    return this.#inFlight
   }
 
   /**
@@ -134,10 +138,10 @@ export class SnapshotReceiver {
    * is durable if it was synced.
    */
   persisted(nowMs: number): void {
-    assert(this.#inFlight, 'A batch completed although none was in flight')
-    this.#inFlight = false
+    assert(this.#inFlight !== null, 'A batch completed although none was in flight')
+    this.#written = Math.max(0, this.#written) + this.#inFlight.chunks
+    this.#inFlight = null
     this.#lastActivityMs = nowMs
-    this.#written++
     if (this.outcome !== null) return
     const { stream } = this.#options.offer
     if (this.#end !== null && this.#batches.length === 0) {
@@ -179,15 +183,24 @@ export class SnapshotReceiver {
     if (this.#sum !== checksum) return `snapshot chunk ${number} has a wrong checksum`
     this.#arrived++
     let outside: string | null = null
-    this.#writes = []
+    const batch = this.#batchWithCapacity()
+    batch.chunks++
     const problem = this.#unpacker.push(bytes, (pair) => {
-      outside ??= this.#takePair(pair)
+      outside ??= this.#takePair(pair, batch.writes)
     })
-    this.#batches.push({ writes: this.#writes, sync: false })
     return problem ?? outside
   }
 
-  #takePair({ of, key, value }: Pair): string | null {
+  #batchWithCapacity(): PendingBatch {
+    const { batchChunksMax, batchWritesMax } = this.#options.limits
+    const last = this.#batches.at(-1)
+    if (last !== undefined && last.chunks < batchChunksMax && last.writes.length < batchWritesMax) return last
+    const batch: PendingBatch = { writes: [], sync: false, chunks: 0 }
+    this.#batches.push(batch)
+    return batch
+  }
+
+  #takePair({ of, key, value }: Pair, writes: FamilyWrite[]): string | null {
     const { service } = this.#options.offer.descriptor
     if (!within(key, of === 'data' ? this.#bounds : this.#recordBounds))
       return `a ${of} key in the snapshot is outside the range`
@@ -196,7 +209,7 @@ export class SnapshotReceiver {
     if (of === 'record' && (isLast(key, service) || isMarker(key, service)))
       return 'a final record or marker arrived in a chunk of snapshot data'
     this.#before[of] = key
-    this.#writes.push({ family: of === 'data' ? service : 'meta', write: { type: 'put', key, value } })
+    writes.push({ family: of === 'data' ? service : 'meta', write: { type: 'put', key, value } })
     return null
   }
 
@@ -215,7 +228,7 @@ export class SnapshotReceiver {
       ...this.#options.lastWrites,
       { family: 'meta', write: { type: 'delete', key: markerKey(service, id) } },
     ]
-    this.#batches.push({ writes, sync: true })
+    this.#batches.push({ writes, sync: true, chunks: 0 })
     return null
   }
 

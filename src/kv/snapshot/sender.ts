@@ -52,6 +52,8 @@ export class SnapshotSender {
   outcome: 'installed' | 'needless' | 'failed' | null = null
   /** Why the snapshot transfer failed, if it did. */
   reason = ''
+  /** The size of the chunks sent so far. */
+  sentBytes = 0
   readonly #offer: SnapshotOffer
   readonly #source: SnapshotSource
   readonly #bucket: TokenBucket
@@ -78,6 +80,11 @@ export class SnapshotSender {
     this.#sum = checksumOfOffer(offer, checksum)
     this.#lastActivityMs = nowMs
     this.#packer = new Packer(() => this.#nextPair(), limits.chunkBytes)
+  }
+
+  /** The log index of the state that is being sent. */
+  get index(): number {
+    return this.#offer.snapshot.index
   }
 
   receive(message: SnapshotCredit | SnapshotDone | SnapshotCancel, nowMs: number): void {
@@ -142,6 +149,7 @@ export class SnapshotSender {
     }
     this.#bucket.refill(nowMs)
     this.#bucket.spend(bytes.length)
+    this.sentBytes += bytes.length
     this.#sum = this.#checksum(bytes, this.#sum)
     return { type: 'chunk', stream, number: ++this.#sent, bytes, checksum: this.#sum }
   }

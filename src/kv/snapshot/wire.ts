@@ -25,8 +25,9 @@ const SERVICES: readonly string[] = SERVICE_NAMES
 const LAST_RECORDS_MAX = 16
 const REASON_BYTES_MAX = 1024
 
-export function encodeSnapshotMessage(message: SnapshotMessage): Uint8Array {
-  const bytes = createFrameWriter(message.type === 'chunk' ? message.bytes.length + 64 : 256)
+/** Encodes a message of a snapshot transfer. The result is a view into `bytes`, whose former content is discarded. */
+export function encodeSnapshotMessage(message: SnapshotMessage, bytes = createFrameWriter(256)): Uint8Array {
+  bytes.clear()
   bytes.u8(VERSION)
   bytes.u8(KINDS[message.type])
   bytes.varint(message.stream)

@@ -27,8 +27,8 @@ export interface StoreLimits {
    */
   logBytesGroup: number
   /**
-   * Maximum bytes of Raft log that a leader keeps for lagging followers. The limit is four times higher while a
-   * follower is receiving a snapshot or catching up after one. Default 64 MiB.
+   * Maximum bytes of Raft log that a leader keeps for lagging followers. While a follower is receiving a snapshot
+   * or catching up after one, the limit is four times higher, plus the snapshot's size. Default 64 MiB.
    */
   logBytesMax: number
   /**

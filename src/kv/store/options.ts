@@ -56,8 +56,8 @@ export interface StoreOptions {
   stores?: () => readonly string[]
   /** Whether all nodes of the cluster support the named feature. By default none is supported. */
   isOpen?: (gate: string) => boolean
-  /** Total bandwidth limit for outgoing snapshots. Default 64 MiB/s. */
-  snapshotBytesPerSecond?: number
+  /** Total bandwidth limit for outgoing snapshots. Default 256 MiB/s. */
+  snapshotBytesPerSecond?: number | undefined
 }
 
 /** Options for opening a service's ranges. */

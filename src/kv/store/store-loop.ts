@@ -107,6 +107,8 @@ export class StoreLoop implements BatchListener {
   onBatchWritten(callbacks: readonly (() => void)[]): void {
     if (this.#state.phase === 'closed') return
     for (const callback of callbacks) callback()
+    // Under continuous writes, this is the only moment at which no batch is in flight.
+    if (!this.#batches.writing) this.context.snapshots.begin()
     this.#batches.follow()
     // A disk write has just completed. Process the replicas' Raft output now instead of in the next loop iteration, to
     // lower the latency of requests that waited for the write. New commands are proposed later.

@@ -146,3 +146,15 @@ test('a range whose writes outrun its scan gets a middle key, and other ranges a
   expect(Number(Buffer.from(middle!).toString())).toBeLessThan(KEYS * 0.6)
   expect(sizes.of(cold, 1, splitBytes).bytes).toBe(100 * 40_006)
 })
+
+test('a range that is written is measured again as soon as its family has grown by 256 MiB', async () => {
+  const { world, sizes, descriptor, engine } = await setup(40_000)
+  await world.runUntil(() => sizes.of(descriptor(), 1).bytes > 0, 60_000)
+  const value = new Uint8Array(2 ** 20)
+  const write = (i: number) => ({ family: 'inbox', write: { type: 'put', key: key(KEYS + i), value } }) as const
+  await engine.write({ writes: Array.from({ length: 256 }, (_, i) => write(i)), sync: false })
+  await world.run(1_000)
+  sizes.of(descriptor(), 2)
+  await world.run(5_000)
+  expect(sizes.of(descriptor(), 2).bytes).toBe(KEYS * 40_006 + 256 * (2 ** 20 + 6))
+})

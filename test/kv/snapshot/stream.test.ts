@@ -108,6 +108,28 @@ describe('a snapshot', () => {
     expect(chunks.slice(0, -1).every((chunk) => chunk.bytes.length === LIMITS.chunkBytes)).toBe(true)
   })
 
+  test.each([
+    { limit: { batchChunksMax: 4 }, writes: [4, 4, 2], credits: [14, 18, 20] },
+    { limit: { batchWritesMax: 3 }, writes: [3, 3, 3, 1], credits: [13, 16, 19, 20] },
+  ])('writes the chunks that wait for the disk together, up to $limit', ({ limit, writes, credits }) => {
+    const receiver = receiverOf({ ...LIMITS, windowChunks: 10, ...limit })
+    receiver.next(0)
+    receiver.persisted(0)
+    while (receiver.answer() !== null);
+    let sum = checksumOfOffer(offerOf(1), checksum)
+    for (let number = 1; number <= 10; number++) {
+      const chunk = new Uint8Array([0, 1, 0, 0x63 + number])
+      sum = checksum(chunk, sum)
+      receiver.receive({ type: 'chunk', stream: 1, number, bytes: chunk, checksum: sum }, 0)
+    }
+    for (const [i, count] of writes.entries()) {
+      expect(receiver.next(0)!.writes).toHaveLength(count)
+      receiver.persisted(0)
+      expect(receiver.answer()).toEqual({ type: 'credit', stream: 1, upTo: credits[i] })
+    }
+    expect(receiver.next(0)).toBeNull()
+  })
+
   test('of an empty range is installed too', () => {
     const target = new MemoryEngine()
     const sender = senderOf(sourceEngine({}), offerOf(1), plenty())
@@ -140,7 +162,7 @@ describe('a snapshot', () => {
       0,
     )
     const middle = receiver.next(0)!
-    expect(middle).toEqual({ writes: [put('inbox', 'c', '')], sync: false })
+    expect(middle).toEqual({ writes: [put('inbox', 'c', '')], sync: false, chunks: 1 })
     receiver.persisted(0)
     const final = receiver.next(0)!
     expect(final.sync).toBe(true)

@@ -28,7 +28,7 @@ test('a sender with slow reads leaves half of the time for writes, whatever its 
   })
   const host = {
     descriptor: DESCRIPTOR,
-    group: { leads: true, term: 4, replica: 1 },
+    group: { leads: true, term: 4, replica: 1, noteSnapshotBytes: (_bytes: number) => {} },
     snapshot: () => offerOf(1).snapshot,
   }
   snapshots.request(host as SnapshotSourceReplica, 2, 's2')

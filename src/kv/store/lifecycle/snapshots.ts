@@ -63,8 +63,11 @@ export interface SnapshotsOptions {
 }
 
 /** Default bandwidth limit for all outgoing Raft snapshots together, in bytes per second. */
-const SNAPSHOT_BYTES_PER_SECOND = 64 * 1024 * 1024
-/** Maximum concurrent outgoing snapshots. Further snapshots are queued. */
+const SNAPSHOT_BYTES_PER_SECOND = 256 * 1024 * 1024
+/**
+ * Maximum concurrent outgoing snapshots of one service, and to one store. Further snapshots are queued. The limit is per
+ * service, so that the small ranges which a new node needs first do not wait for the large ranges of a stream.
+ */
 const SENDERS_MAX = 2
 /** Maximum concurrent incoming snapshots. A new store receives snapshots of all its ranges at about the same time. */
 const RECEIVERS_MAX = 4
@@ -91,6 +94,10 @@ interface Outgoing {
   term: number
 }
 
+interface Sending extends Outgoing {
+  sender: SnapshotSender
+}
+
 interface Incoming {
   from: string
   offer: SnapshotOffer
@@ -103,6 +110,8 @@ export class Snapshots {
   readonly #limits: SnapshotLimits
   readonly #bucket: TokenBucket
   readonly #outgoing = new Map<number, Outgoing>()
+  /** The outgoing snapshots that have started, in the order in which they get to send their next message. */
+  readonly #sending = new Map<number, Sending>()
   readonly #incoming = new Map<string, Incoming>()
   #offers: { from: string; offer: SnapshotOffer }[] = []
   #streams = 0
@@ -184,15 +193,30 @@ export class Snapshots {
    * Otherwise a snapshot's data might not match the log index that the snapshot is labelled with.
    */
   begin(): void {
-    let free = SENDERS_MAX
-    for (const { sender } of this.#outgoing.values()) if (sender !== null) free--
     for (const [stream, outgoing] of this.#outgoing) {
-      if (free <= 0) return
-      if (outgoing.sender !== null) continue
+      if (outgoing.sender !== null || !this.#mayStart(outgoing)) continue
       outgoing.sender = this.#open(stream, outgoing)
       if (outgoing.sender === null) this.#outgoing.delete(stream)
-      else free--
+      else {
+        this.#sending.set(stream, { ...outgoing, sender: outgoing.sender })
+        this.#options.runQueue.schedule()
+      }
     }
+  }
+
+  /**
+   * A store gets one snapshot of a service at a time. Its engine then receives the keys in order, and need not merge the
+   * files that it writes.
+   */
+  #mayStart({ source, store }: Outgoing): boolean {
+    let ofService = 0
+    let toStore = 0
+    for (const other of this.#sending.values()) {
+      if (other.source.service === source.service && other.store === store) return false
+      if (other.source.service === source.service) ofService++
+      if (other.store === store) toStore++
+    }
+    return ofService < SENDERS_MAX && toStore < SENDERS_MAX
   }
 
   /** Sends the snapshot chunks that are ready, and adds received snapshot data to the next write batch. */
@@ -209,8 +233,8 @@ export class Snapshots {
    */
   waitMs(): number | null {
     const nowMs = this.#options.clock.monotonic()
-    let waitMs = this.#incoming.size > 0 ? 1_000 : Number.POSITIVE_INFINITY
-    for (const { sender } of this.#outgoing.values()) waitMs = Math.min(waitMs, sender?.waitMs(nowMs) ?? 1_000)
+    let waitMs = this.#incoming.size > 0 || this.#outgoing.size > this.#sending.size ? 1_000 : Number.POSITIVE_INFINITY
+    for (const { sender } of this.#sending.values()) waitMs = Math.min(waitMs, sender.waitMs(nowMs))
     return waitMs === Number.POSITIVE_INFINITY ? null : Math.ceil(Math.max(1, waitMs, this.#restUntilMs - nowMs))
   }
 
@@ -240,26 +264,41 @@ export class Snapshots {
     })
   }
 
+  /** Lets the snapshots take turns to send one message, until none has any or the time is up. */
   #sendAll(nowMs: number): void {
-    for (const [stream, outgoing] of this.#outgoing) this.#send(stream, outgoing, nowMs)
-    const tookMs = this.#options.clock.monotonic() - nowMs
+    let tookMs = 0
+    // The iteration also visits an entry that is added again.
+    for (const [stream, outgoing] of this.#sending) {
+      const sent = this.#send(outgoing, nowMs)
+      if (outgoing.sender.outcome !== null) this.#finish(stream, outgoing)
+      else if (sent) {
+        this.#sending.delete(stream)
+        this.#sending.set(stream, outgoing)
+      }
+      tookMs = this.#options.clock.monotonic() - nowMs
+      if (tookMs >= READ_MS) break
+    }
     if (tookMs >= READ_MS) this.#restUntilMs = nowMs + tookMs + Math.min(tookMs, REST_MS_MAX)
   }
 
-  #send(stream: number, { source, to, store, sender, term }: Outgoing, nowMs: number): void {
-    if (sender === null) return
+  /** Sends a snapshot's next message. Returns false if none is due. */
+  #send({ source, store, sender, term }: Sending, nowMs: number): boolean {
     if (!source.group.leads || source.group.term !== term) sender.cancel('the leader has changed')
-    for (let next = sender.next(nowMs); next !== null; next = sender.next(nowMs)) {
-      this.#options.outbox.send(store, { type: 'snapshot', service: source.service, toSender: false, message: next })
-      if (this.#options.clock.monotonic() - nowMs >= READ_MS) break
-    }
-    if (sender.outcome === null) return
+    const message = sender.next(nowMs)
+    if (message === null) return false
+    this.#options.outbox.send(store, { type: 'snapshot', service: source.service, toSender: false, message })
+    source.group.noteSnapshotBytes(sender.sentBytes)
+    return true
+  }
+
+  #finish(stream: number, { source, to, store, sender }: Sending): void {
     this.#outgoing.delete(stream)
+    this.#sending.delete(stream)
     const arrived = sender.outcome !== 'failed'
     this.counts[arrived ? 'sent' : 'failed']++
     const fields = { range: source.id, host: store, reason: sender.reason }
     if (!arrived) this.#options.log.warn(fields, `Failed to send a snapshot to node ${store}`)
-    source.group.step({ type: 'snapshot-report', id: to, arrived })
+    source.group.step({ type: 'snapshot-report', id: to, arrived, index: sender.index })
     this.#options.runQueue.wake(source)
   }
 

@@ -86,6 +86,8 @@ export class RaftGroup {
    */
   #replicatedIndex = 0
   #announcedIndex = 0
+  /** The most bytes sent of any snapshot whose receiver may not have caught up yet. */
+  #snapshotBytes = 0
   /**
    * An idle Raft group normally stops its heartbeats. It keeps sending them while this set holds any reason to, such as
    * a range merge.
@@ -297,12 +299,21 @@ export class RaftGroup {
     log.resultsPersisted(persistedIndex)
     // Do not compact the Raft log while it is small, so that entries are deleted in bulk rather than one at a time.
     if (log.bytes <= logBytesGroup / SPARE_PART) return NO_WRITES
+    if (this.#snapshotBytes > 0 && !this.#isSendingSnapshot) this.#snapshotBytes = 0
     if (this.leads) this.learnReplicatedIndex(this.neededFrom(persistedIndex))
     const spare = Math.min(persistedIndex, this.#replicatedIndex)
     if (log.bytesUpTo(spare) > logBytesGroup / SPARE_PART) return log.compact(spare, 0)
     if (log.bytes <= 2 * logBytesGroup) return NO_WRITES
-    const most = this.#isSendingSnapshot ? logBytesMax * SENDING_LOG_FACTOR : logBytesMax
+    const most = this.#isSendingSnapshot ? logBytesMax * SENDING_LOG_FACTOR + this.#snapshotBytes : logBytesMax
     return log.compact(log.bytes > most ? persistedIndex : this.neededFrom(persistedIndex), logBytesGroup)
+  }
+
+  /**
+   * Records how much of a snapshot has been sent. The log may grow by as much, so a range of any size is copied only
+   * once, as long as it is written more slowly than it is copied.
+   */
+  noteSnapshotBytes(bytes: number): void {
+    this.#snapshotBytes = Math.max(this.#snapshotBytes, bytes)
   }
 
   /** Records that every replica has the log up to `index`, so no future leader will need those entries. */
