@@ -89,7 +89,7 @@ export const LIMIT_OPTIONS = {
     max: 1024 * 1024 * MIB,
     unit: 'bytes',
     sentence:
-      'Resident memory of the node and its TLS processes above which new connections are refused. They are also refused above 75% of the JavaScript heap limit (--max-old-space-size).',
+      'Resident memory of the node and its TLS processes above which new connections are refused. Cached pages of mapped files, such as the LMDB database, do not count. Connections are also refused above 75% of the JavaScript heap limit (--max-old-space-size).',
   },
   heldBytesMax: {
     type: 'integer',

@@ -62,8 +62,8 @@ export interface MqttOptions {
   /** Maximum bytes of unsent output per client. */
   outputBytesPerConnectionMax: number
   /**
-   * New connections are refused while this process and its TLS child processes together use more resident memory than
-   * this.
+   * New connections are refused while this process and its TLS child processes together use more unreclaimable memory
+   * than this.
    */
   processBytesMax: number
   /** The size of V8's old-generation heap above which new connections are refused. Default: no limit. */

@@ -198,6 +198,11 @@ export class MqttServer implements MetricSource {
     return this.#services.admission.health()
   }
 
+  /** Why all new connections are refused for lack of memory, or null if they are not. */
+  get memoryRefusal(): string | null {
+    return this.#overload
+  }
+
   collect(sink: MetricSink): void {
     this.#services.admission.collect(sink)
     this.#services.counters.collect(sink)

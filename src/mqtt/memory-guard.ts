@@ -1,14 +1,15 @@
 import { getHeapSpaceStatistics } from 'node:v8'
 import { measureMemory } from 'node:vm'
 import type { Clock } from '../base/clock.ts'
+import { unreclaimableBytes } from '../base/io/process-memory.ts'
 
 /** Minimum time between two garbage collections that are requested because the heap is over its limit. */
 const COLLECT_INTERVAL_MS = 10_000
 
 /**
  * Decides whether the process has memory for another connection. There are two independent limits. The kernel kills the
- * process when its resident memory exceeds that of the machine or container. V8 aborts it when the old generation of the
- * JavaScript heap is full, which by default happens at about 4 GiB however large the machine is.
+ * process when its unreclaimable memory exceeds that of the machine or container. V8 aborts it when the old generation
+ * of the JavaScript heap is full, which by default happens at about 4 GiB however large the machine is.
  */
 export class MemoryGuard {
   readonly #heapBytesMax: number
@@ -26,15 +27,17 @@ export class MemoryGuard {
    * Returns a description of the memory limit that the process exceeds, or null if it exceeds none. If a limit is
    * Infinity, the memory use is not measured at all, so that simulation tests stay deterministic.
    */
-  check(residentBytesMax: number): string | null {
+  check(processBytesMax: number): string | null {
     this.heapFull = Number.isFinite(this.#heapBytesMax) && oldGenerationBytes() > this.#heapBytesMax
     if (this.heapFull) {
       this.#collectGarbage()
       return 'its JavaScript heap is almost full (--max-old-space-size)'
     }
-    if (!Number.isFinite(residentBytesMax)) return null
+    if (!Number.isFinite(processBytesMax)) return null
     try {
-      return process.memoryUsage.rss() > residentBytesMax ? 'its memory is above mqtt.limits.processBytesMax' : null
+      // The resident set size is an upper bound that is cheaper to read.
+      const isOver = process.memoryUsage.rss() > processBytesMax && unreclaimableBytes() > processBytesMax
+      return isOver ? 'its memory is above mqtt.limits.processBytesMax' : null
     } catch {
       // Reading the process's resident memory size opens a file, so it fails when no file descriptor is left.
       return 'it has no file descriptor left'

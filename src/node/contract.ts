@@ -82,7 +82,7 @@ export interface WorkerControl {
   redirector: RedirectControl
   adopt(listener: string, handle: AcceptedConnection['handle'], received: Buffer | null): void
   setLogLevel(level: LogLevel): void
-  /** Counts the resident memory of the node's other processes towards `mqtt.limits.processBytesMax`. */
+  /** Counts the unreclaimable memory of the node's other processes towards `mqtt.limits.processBytesMax`. */
   limitMemory(config: Config, othersBytes: number): void
   report(): WorkerReport
 }

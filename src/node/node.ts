@@ -13,7 +13,7 @@ import type { AuditSink } from '../base/audit.ts'
 import { civilClock } from '../base/civil-time.ts'
 import { systemClock, systemRandom, within } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
-import { type Health, healthFrom } from '../base/health.ts'
+import { type Health, type HealthReason, healthFrom } from '../base/health.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { hasMatchingRole } from '../cluster/roles.ts'
@@ -44,7 +44,7 @@ import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
 import { startMonitor } from './wiring/monitor.ts'
 import { serveNodeService } from './wiring/node-service.ts'
-import { connectionsOf, hasOverload, type NodeParts } from './wiring/parts.ts'
+import { connectionsOf, hasOverload, memoryRefusalOf, type NodeParts } from './wiring/parts.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
 import { createReloader } from './wiring/reload.ts'
@@ -180,6 +180,8 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   ownConnections = () => mqtt?.connections ?? 0
   connections = () => connectionsOf({ mqtt, workers })
   isOverloaded = () => hasOverload({ mqtt, workers })
+  // A worker reports its refusals to its main process, which decides for the whole node.
+  if (context.worker === undefined) ranges.readiness.avoidWhile(() => memoryReasons({ mqtt, workers }))
   const listening = (await mqtt?.start()) ?? []
   const started = { bans, audit, connectors, trafficRoutes, listening, retired, clientsLog }
   return await serve(assembly, { ...serving, mqtt }, started)
@@ -443,6 +445,11 @@ function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts): Heal
   if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0 && !workers?.starting, all)
   const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }
   return { ...healthFrom(false, [drained, ...all]), draining: true }
+}
+
+function memoryReasons(parts: Pick<NodeParts, 'mqtt' | 'workers'>): HealthReason[] {
+  const refusal = memoryRefusalOf(parts)
+  return refusal === null ? [] : [{ part: 'memory', message: `The node refuses new connections: ${refusal}` }]
 }
 
 function ownListeners({ addresses }: ClusterNode): ListenerInfo[] {

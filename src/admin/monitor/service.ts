@@ -1,4 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
+import { unreclaimableBytes } from '../../base/io/process-memory.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { checkTenant } from '../../mqtt/validation.ts'
 import * as rpc from '../../rpc/generated/monitor.ts'
@@ -49,7 +50,7 @@ export class MonitorServer implements rpc.MonitorRpc {
   usage(): Usage {
     const { history, workers } = this.#parts
     const { received = 0, sent = 0 } = history.latest() ?? {}
-    const total = { cpu: history.cpu, memoryBytes: process.memoryUsage.rss(), received, sent }
+    const total = { cpu: history.cpu, memoryBytes: unreclaimableBytes(), received, sent }
     for (const worker of workers?.() ?? []) {
       for (const name of ['cpu', 'memoryBytes', 'received', 'sent'] as const) total[name] += worker[name]
     }

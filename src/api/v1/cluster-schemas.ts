@@ -116,7 +116,7 @@ export const OVERVIEW = object({
         object({
           uptimeSeconds: COUNT,
           cpu: number('CPU usage of the process. 1 is one core.'),
-          memoryBytes: field('integer', 'The resident set size of the process.'),
+          memoryBytes: field('integer', 'The resident memory of the node, without the cached pages of mapped files.'),
           received: number('Messages received per second.'),
           sent: number('Messages sent per second.'),
         }),

@@ -108,6 +108,19 @@ export class Availability {
     return `This node is in a minority: it cannot reach ${this.#list(this.#down())}`
   }
 
+  /**
+   * For a node that refuses new clients: names the nodes that accept them and reach as much of the data, or returns null
+   * if there is none.
+   */
+  reasonToUseEqualNode(): string | null {
+    const own = (this.#ownScore ??= this.#score(this.#self))
+    const equal = [...this.#view.nodes.values()].filter(
+      (node) => node !== this.#self && this.#isAlternative(node) && this.#score(node) >= own,
+    )
+    if (equal.length === 0) return null
+    return `Other nodes accept new connections, so clients should connect to them: ${this.#list(equal.map(({ id }) => id))}`
+  }
+
   /** Lists the links and ranges that this node cannot use. */
   problems(): readonly HealthReason[] {
     return (this.#problems ??= this.#findProblems())

@@ -54,6 +54,7 @@ const LINK_KINDS = ['raft', 'deliveries'] as const
 export class Readiness implements MetricSource {
   readonly #options: ReadinessOptions
   readonly #checks: (() => HealthReason[])[] = []
+  #refusals: () => HealthReason[] = () => []
   /** When the link to each live node was first seen down, in monotonic ms. */
   #linkDownSinceMs = new Map<NodeId, number>()
   #worseSinceMs: number | null = null
@@ -75,6 +76,14 @@ export class Readiness implements MetricSource {
   /** Adds a readiness check. The node is not ready while `check` returns a reason. */
   require(check: () => HealthReason[]): void {
     this.#checks.push(check)
+  }
+
+  /**
+   * Sets the check for why this node refuses all new clients although it serves the connected ones. While `check`
+   * returns a reason, the node is not ready if another node accepts clients, and degraded otherwise.
+   */
+  avoidWhile(check: () => HealthReason[]): void {
+    this.#refusals = check
   }
 
   start(): void {
@@ -99,7 +108,12 @@ export class Readiness implements MetricSource {
       return healthFrom(false, [{ part: 'cluster', message }, ...blocking])
     }
     const availability = this.#availability()
-    const impairing = [...store.health().filter((reason) => !isStoreFailure(reason)), ...availability.problems()]
+    const refusals = this.#refusals()
+    const impairing = [
+      ...refusals,
+      ...store.health().filter((reason) => !isStoreFailure(reason)),
+      ...availability.problems(),
+    ]
     const living = liveMembers(underlay).map(identityOf)
     for (const service of STATEFUL_ROLES) {
       if (living.some(({ roles }) => roles.includes(service))) continue
@@ -108,7 +122,9 @@ export class Readiness implements MetricSource {
       const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
       reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
     }
-    const otherNodeReason = this.#lasting(availability.reasonToUseOtherNode())
+    const otherNodeReason = this.#lasting(
+      availability.reasonToUseOtherNode() ?? (refusals.length > 0 ? availability.reasonToUseEqualNode() : null),
+    )
     if (otherNodeReason !== null) blocking.push({ part: 'node', message: otherNodeReason })
     if (blocking.length === 0) this.#starting = false
     return healthFrom(blocking.length === 0, [...blocking, ...impairing])
@@ -245,7 +261,7 @@ export class Readiness implements MetricSource {
     const failed = [...this.#linkDownSinceMs].filter(([, sinceMs]) => nowMs - sinceMs >= LINK_DOWN_MS)
     const halted = store.health().length === 0 ? [] : store.ranges().filter((range) => range.halted !== null)
     return {
-      blocked: this.#blocking().length > 0,
+      blocked: this.#blocking().length > 0 || this.#refusals().length > 0,
       failedLinks: [...new Set([...failed.map(([id]) => id), ...peers.clocks.apart.keys()])],
       halted: halted.map(({ descriptor }) => descriptor.id),
     }

@@ -30,6 +30,16 @@ export function hasOverload({ mqtt, workers }: Pick<NodeParts, 'mqtt' | 'workers
   return notices.some(({ length }) => length > 0)
 }
 
+/**
+ * Returns why the node refuses all new connections for lack of memory, or null if one of its processes accepts them.
+ * The main process gets connections only while no worker has started.
+ */
+export function memoryRefusalOf({ mqtt, workers }: Pick<NodeParts, 'mqtt' | 'workers'>): string | null {
+  const started = workers?.reports.filter((report) => report.started) ?? []
+  if (started.length === 0) return mqtt?.memoryRefusal ?? null
+  return started.every(({ memoryRefusal }) => memoryRefusal !== null) ? started[0]!.memoryRefusal : null
+}
+
 /** Returns the number of MQTT connections in all processes of this node. */
 export function connectionsOf({ mqtt, workers }: Pick<NodeParts, 'mqtt' | 'workers'>): number {
   return (mqtt?.connections ?? 0) + (workers?.connections ?? 0)

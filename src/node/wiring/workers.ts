@@ -114,10 +114,12 @@ export function workerControl(parts: WorkerParts): WorkerControl {
         ready,
         connections: mqtt.connections,
         overload: mqtt.health(),
+        memoryRefusal: mqtt.memoryRefusal,
         moving: mqtt.redirector.progress,
         statistics: parts.statistics(),
         usage: parts.usage(),
         cpuSeconds: (user + system) / 1e6,
+        residentBytes: process.memoryUsage.rss(),
       }
     },
   }

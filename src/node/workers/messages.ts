@@ -31,8 +31,8 @@ export type WorkerCommand =
   | { type: 'move'; request: RedirectRequest | null }
   | { type: 'drain'; drain: Pick<RedirectRequest, 'perSecond' | 'to'> | null }
   /**
-   * Asks the worker to report its readiness, connections and resource usage. `othersBytes` is the resident memory of
-   * the node's other processes.
+   * Asks the worker to report its readiness, connections and resource usage. `othersBytes` is the unreclaimable
+   * memory of the node's other processes.
    */
   | { type: 'poll'; othersBytes: number }
   | ({ id: number } & WorkerRequest)
@@ -53,15 +53,20 @@ export interface WorkerReport {
   connections: number
   /** The notice of the worker's admission control, while it is overloaded. */
   overload: HealthReason[]
+  /** Why the worker refuses all new connections for lack of memory, or null if it does not. */
+  memoryRefusal: string | null
   moving: RedirectControl['progress']
   statistics: NodeStats
   usage: ProcessUsage
   cpuSeconds: number
+  /** The resident set size, which includes mapped files. */
+  residentBytes: number
 }
 
 export interface ProcessUsage {
   /** CPU time per elapsed time. 1 is one core. */
   cpu: number
+  /** The memory that the kernel cannot reclaim. */
   memoryBytes: number
   /** Messages per second. */
   received: number

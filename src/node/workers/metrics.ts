@@ -107,10 +107,10 @@ export class NodeMetrics implements MetricSource {
   #collectWorkers(sink: MetricSink): void {
     for (const { index, process, restarts } of this.#pool.workers) {
       const labels = { worker: String(index) }
-      const { started = false, connections = 0, cpuSeconds = 0, usage } = process?.report ?? {}
+      const { started = false, connections = 0, cpuSeconds = 0, residentBytes = 0 } = process?.report ?? {}
       sink.gauge('flockmq_worker_up', '1 while the worker is running and has started', started ? 1 : 0, labels)
       sink.gauge('flockmq_worker_connections', 'MQTT connections that the worker serves', connections, labels)
-      sink.gauge('flockmq_worker_resident_bytes', 'Resident memory of the worker', usage?.memoryBytes ?? 0, labels)
+      sink.gauge('flockmq_worker_resident_bytes', 'Resident memory of the worker', residentBytes, labels)
       sink.counter('flockmq_worker_cpu_seconds_total', "CPU time of the worker's current process", cpuSeconds, labels)
       sink.counter('flockmq_worker_restarts_total', 'Times that the worker ended unexpectedly', restarts, labels)
     }

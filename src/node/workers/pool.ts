@@ -2,6 +2,7 @@ import { backoffMs } from '../../base/backoff.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { HealthReason } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
+import { unreclaimableBytes } from '../../base/io/process-memory.ts'
 import type { LogLevel } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
 import type { AcceptedConnection, SharedListener } from '../../mqtt/index.ts'
@@ -218,7 +219,7 @@ export class WorkerPool {
     const { clock, log } = this.#options
     this.#stopTimer = clock.after(POLL_MS, () => this.#poll())
     this.#polls++
-    const allBytes = this.reports.reduce((sum, { usage }) => sum + usage.memoryBytes, process.memoryUsage.rss())
+    const allBytes = this.reports.reduce((sum, { usage }) => sum + usage.memoryBytes, unreclaimableBytes())
     for (const worker of this.workers) {
       if (worker.process === null && this.#polls >= worker.startPoll) this.#spawn(worker)
       worker.process?.poll(allBytes - (worker.process.report?.usage.memoryBytes ?? 0))
@@ -288,5 +289,5 @@ export class WorkerPool {
 
 /** Ranks a started worker for new connections. Lower is better. */
 function penaltyOf({ isResponsive, report }: WorkerProcess): number {
-  return !isResponsive ? 2 : report!.ready ? 0 : 1
+  return !isResponsive ? 2 : report!.ready && report!.memoryRefusal === null ? 0 : 1
 }

@@ -25,7 +25,7 @@ export interface Vitals {
   uptimeSeconds: number
   /** CPU time of the process per elapsed time in the latest sampling interval. 1 is one core. */
   cpu: number
-  /** The resident set size of the process. */
+  /** The resident memory of the node, without the cached pages of mapped files. */
   memoryBytes: number
   /** PUBLISH packets received from clients, per second. */
   received: number

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import type { RootDatabase } from 'lmdb'
 import { systemClock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
+import { trackMappedDatabase } from '../../../base/io/process-memory.ts'
 import { countFirst } from '../disk/count.ts'
 import { DiskEngine } from '../disk/disk-engine.ts'
 import { DiskMonitor } from '../disk/disk-monitor.ts'
@@ -60,6 +61,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
   readonly #monitor: DiskMonitor<Pages>
   protected readonly commit: GroupCommit
   readonly #cursors = new Set<LmdbCursor>()
+  readonly #untrack = trackMappedDatabase()
   #released = false
 
   private constructor({ options, environment, trees, writer, monitor, opened }: Parts) {
@@ -158,6 +160,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
     this.#monitor.stop()
     await this.#writer.close()
     this.#released = true
+    this.#untrack()
     for (const cursor of this.#cursors) cursor.close()
     // After a failed write, LMDB's state is unknown and closing it is unsafe: see `batch-writer.ts`.
     if (!this.commit.failed) await this.#environment.close()

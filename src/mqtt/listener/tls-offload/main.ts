@@ -4,6 +4,7 @@
  */
 import { Socket } from 'node:net'
 import { systemClock as clock } from '../../../base/clock.ts'
+import { unreclaimableBytes } from '../../../base/io/process-memory.ts'
 import { plainAddress } from '../handshake.ts'
 import { type Handle, socketOf } from '../node-internals.ts'
 import { SocketTransport } from '../socket-transport.ts'
@@ -63,7 +64,7 @@ function serve(order: Extract<TlsProcessCommand, { type: 'client' }>, socket: So
 }
 
 function pong(): void {
-  sendToNode(0, { type: 'pong', residentBytes: process.memoryUsage.rss() })
+  sendToNode(0, { type: 'pong', residentBytes: unreclaimableBytes() })
 }
 
 function sendToNode(id: number, note: TlsControlMessage): boolean {

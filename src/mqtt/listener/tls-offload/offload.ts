@@ -84,7 +84,7 @@ export class Offload implements MetricSource {
     return [...this.#processes]
   }
 
-  /** Total resident memory of the TLS processes, as of their last ping. */
+  /** Total unreclaimable resident memory of the TLS processes, as of their last ping. */
   get residentBytes(): number {
     return this.processes.reduce((sum, each) => sum + each.residentBytes, 0)
   }

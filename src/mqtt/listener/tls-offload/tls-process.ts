@@ -53,7 +53,7 @@ interface Pending extends Omit<Handover, 'handle'> {
 export class TlsProcess {
   /** Resolves when the TLS child process has exited: with null after a requested stop, and otherwise with the error. */
   readonly ended: Promise<Error | null>
-  /** Resident memory of the TLS child process in bytes, as reported in its last response to a ping. */
+  /** Unreclaimable resident memory of the TLS child process in bytes, as of its last response to a ping. */
   residentBytes = 0
   readonly #clock: Clock
   readonly #child: ChildProcess

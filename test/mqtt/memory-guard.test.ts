@@ -1,0 +1,41 @@
+import { statfsSync } from 'node:fs'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { trackMappedDatabase, unreclaimableBytes } from '../../src/base/io/process-memory.ts'
+import { LmdbEngine } from '../../src/kv/engine/lmdb/engine.ts'
+import { MemoryGuard } from '../../src/mqtt/memory-guard.ts'
+import { newDirectory } from '../kv/engine/disk-engine.ts'
+
+const MIB = 1024 * 1024
+const TMPFS = 0x01021994
+
+test('the pages of an LMDB file that was read do not count towards the memory limit', async ({ skip }) => {
+  const path = newDirectory()
+  if (process.platform !== 'linux' || statfsSync(path).type === TMPFS)
+    skip('This needs Linux and a directory on a disk')
+  const engine = await LmdbEngine.open({ path })
+  onTestFinished(() => engine.close())
+  const value = new Uint8Array(4 * MIB).fill(1)
+  const keys = Array.from({ length: 40 }, (_, n) => Uint8Array.of(n))
+  for (const key of keys) {
+    await engine.write({ writes: [{ family: 'stream', write: { type: 'put', key, value } }], sync: true })
+  }
+  for (const key of keys) expect(engine.get('stream', key)?.length).toBe(value.length)
+  const guard = new MemoryGuard(Number.POSITIVE_INFINITY, { monotonic: () => 0 })
+  expect(guard.check(process.memoryUsage.rss() - 150 * MIB)).toBeNull()
+  expect(guard.check(16 * MIB)).toBe('its memory is above mqtt.limits.processBytesMax')
+}, 60_000)
+
+test('on Linux, anonymous and shared memory count', () => {
+  const status = 'VmRSS:\t  900000 kB\nRssAnon:\t  1000 kB\nRssFile:\t  898976 kB\nRssShmem:\t      24 kB\n'
+  expect(unreclaimableBytes(status)).toBe(MIB)
+})
+
+test('elsewhere, the resident set size counts, unless it includes a mapped database', () => {
+  const rss = vi.spyOn(process.memoryUsage, 'rss').mockReturnValue(2 ** 40)
+  onTestFinished(() => rss.mockRestore())
+  const untrack = trackMappedDatabase()
+  expect(unreclaimableBytes('')).toBeGreaterThan(process.memoryUsage().heapUsed)
+  expect(unreclaimableBytes('')).toBeLessThan(2 ** 34)
+  untrack()
+  expect(unreclaimableBytes('')).toBe(2 ** 40)
+})
