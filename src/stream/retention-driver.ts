@@ -5,7 +5,7 @@ import type { StreamRepairer } from './catalog/repairer.ts'
 import type { StreamObserver } from './observer.ts'
 import { mutate, type StreamRanges } from './ranges.ts'
 import { areMarksExpired, hasUncountedMarks, isOverRetention, isTombstoneExpired } from './store/retention.ts'
-import { type Head, type PartitionName, streamOf } from './store/schema.ts'
+import { type Head, OFFSET_MAX, type PartitionName, streamOf } from './store/schema.ts'
 
 const POLL_MS = 1_000
 /** The delay before segments that have just expired are deleted. */
@@ -122,10 +122,11 @@ export class RetentionDriver {
     const { dropFrom, dropTo } = head
     if (this.#mustCountMarks(head)) await mutate(ranges, { type: 'countMarks', name })
     if (dropFrom === dropTo) return void (await mutate(ranges, { type: 'expire', name }))
+    const end = head.removedMs > 0 ? OFFSET_MAX : dropTo
     let segment = dropFrom
     // Reporting to the head also applies its retention.
     for (let count = 0; count < DROPS_MAX && segment < dropTo && !this.#stopped; count++) {
-      segment = await mutate(ranges, { type: 'drop', name, segment, end: dropTo })
+      segment = await mutate(ranges, { type: 'drop', name, segment, end })
     }
     await mutate(ranges, { type: 'dropped', name, segment })
   }

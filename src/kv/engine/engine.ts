@@ -82,7 +82,18 @@ export interface Cursor {
   close(): void
 }
 
-export type Write =
+/** A key range with an inclusive start and an exclusive end. */
+export interface Span {
+  start: Uint8Array
+  end: Uint8Array
+}
+
+export type Write = Change & {
+  /** Demands that the deleted and overwritten values of these keys leave the disk: see `erasure.ts`. */
+  erases?: Span
+}
+
+type Change =
   | {
       type: 'put'
       key: Uint8Array
@@ -94,7 +105,13 @@ export type Write =
       shortLived?: true
     }
   | { type: 'delete'; key: Uint8Array }
-  | { type: 'deleteRange'; start: Uint8Array; end: Uint8Array }
+  | {
+      type: 'deleteRange'
+      start: Uint8Array
+      end: Uint8Array
+      /** Marks a routine expiry, and estimates the size of what it deletes. The engine frees that when it pays. */
+      expiredBytes?: number
+    }
 
 export interface Batch {
   writes: { family: Family; write: Write }[]

@@ -33,6 +33,11 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
    * is omitted, every command is assumed to need space.
    */
   grows?(command: Command): boolean
+  /**
+   * Whether a command deletes data that must also leave the disk. The Raft log is then compacted past its entry. The
+   * writes themselves are marked as `engine/erasure.ts` describes.
+   */
+  erases?(command: Command): boolean
   /** Whether no client waits for a command. Its latency then does not count as the node's queueing delay. */
   isBackground?(command: Command): boolean
   /**

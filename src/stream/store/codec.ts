@@ -43,7 +43,7 @@ export type HeadCommand =
       | ({ type: 'purged'; end: number } & Purged)
     ))
 
-/** Deletes the first stored segment with a number in [segment, end). */
+/** Deletes the first stored segment with a number in [segment, end). `end` is `OFFSET_MAX` if the stream is deleted. */
 export interface DropCommand {
   type: 'drop'
   name: PartitionName

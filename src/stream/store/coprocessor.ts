@@ -1,7 +1,7 @@
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/range/coprocessor.ts'
 import type { RecoveryNotice } from '../../kv/store/offline/unsafe-recovery.ts'
 import { decodeCommands, encodeCommands, type StreamCommand, type StreamResponse } from './codec.ts'
-import { drop, purge } from './erase.ts'
+import { drop, isRemoval, purge } from './erase.ts'
 import { type HeadUpdate, Partition } from './partition.ts'
 import { query, type StreamQuery, type StreamQueryResult, scanOf } from './queries.ts'
 import { alignSplitKey, type PartitionName, partitionsIn } from './schema.ts'
@@ -16,6 +16,7 @@ export const streamCoprocessor: StreamCoprocessor = {
   encode: encodeCommands,
   decode: decodeCommands,
   grows: (command) => command.type === 'append' || command.type === 'restore',
+  erases: (command) => command.type === 'purge' || command.type === 'remove' || isRemoval(command),
   mutate,
   query,
   scanOf,

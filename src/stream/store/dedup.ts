@@ -73,7 +73,12 @@ export class Deduplicator {
 export function nextGeneration(name: PartitionName, head: Head, writes: Write[], nowMs: number): void {
   if (head.generation > 0) {
     const start = generationKey(name, head.generation - 1)
-    writes.push({ type: 'deleteRange', start, end: generationKey(name, head.generation) })
+    writes.push({
+      type: 'deleteRange',
+      start,
+      end: generationKey(name, head.generation),
+      expiredBytes: head.marks?.previous ?? 0,
+    })
   }
   if (head.marks !== undefined) head.marks = { current: 0, previous: head.marks.current }
   head.generation++

@@ -2,7 +2,7 @@ import { type Head, markBytesOf } from './schema.ts'
 
 /** A segment closes at this fraction of the retention, by size or by age, within the bounds below. */
 const SEGMENTS = 16
-const SEGMENT_BYTES = { min: 1024, max: 64 * 1024 * 1024 }
+export const SEGMENT_BYTES = { min: 1024, max: 64 * 1024 * 1024 }
 const SEGMENT_MS = { min: 100, max: 24 * 3_600_000 }
 /** Reads hide a record that has outlived its segment's latest expiry by this long, for example after a shorter retention. */
 const LATE_MS = 5_000

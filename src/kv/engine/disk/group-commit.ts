@@ -4,7 +4,7 @@ import type { HealthReason } from '../../../base/health.ts'
 import type { Batch } from '../engine.ts'
 import type { GroupWriteResult } from './storage-worker.ts'
 import type { Share } from './value-dedup.ts'
-import { type WriteGroup, WriteGroupPool } from './write-group.ts'
+import { type InternalPut, type WriteGroup, WriteGroupPool } from './write-group.ts'
 import type { WorkerWriter } from './writer.ts'
 
 export interface GroupCommitOptions {
@@ -101,8 +101,8 @@ export class GroupCommit {
     return this.#inFlight === null ? 0 : this.#options.clock.monotonic() - this.#sentMs
   }
 
-  write(batch: Batch): Promise<void> {
-    return this.#add((group) => group.add(batch, this.#options.share))
+  write(batch: Batch, internal?: readonly InternalPut[]): Promise<void> {
+    return this.#add((group) => group.add(batch, this.#options.share, internal))
   }
 
   /**

@@ -19,6 +19,12 @@ const KEPT_MAX = 2
 /** Keys and values up to this many bytes are copied with a loop, which is faster for them than `Uint8Array.set`. */
 const LOOP_BYTES_MAX = 24
 
+/** A value for one of the engine's internal keys. */
+export interface InternalPut {
+  key: Uint8Array
+  value: Uint8Array
+}
+
 /**
  * A group of write batches, serialized into one buffer for the storage worker thread. See `layout.ts` for the format.
  */
@@ -47,9 +53,9 @@ export class WriteGroup {
 
   /**
    * Serializes a write batch into the buffer. If `share` is given, a value that many keys have in common is stored only
-   * once: see `value-dedup.ts`.
+   * once: see `value-dedup.ts`. `internal` becomes part of the batch.
    */
-  add(batch: Batch, share: Share | null = null): void {
+  add(batch: Batch, share: Share | null = null, internal?: readonly InternalPut[]): void {
     const start = this.used
     this.#reserve(BATCH_HEADER_BYTES)
     this.used += BATCH_HEADER_BYTES
@@ -71,6 +77,7 @@ export class WriteGroup {
         this.#append(PUT, familyIndex, key, reference)
       } else this.#append(type, familyIndex, key, value)
     }
+    if (internal) for (const { key, value } of internal) this.#append(PUT, INTERNAL_FAMILY_INDEX, key, value)
     this.#view.setUint32(start, this.used - start, true)
     this.#view.setUint32(start + 4, ranges, true)
     this.batches.push(batch)

@@ -86,6 +86,8 @@ declare module 'rocksdb/binding.js' {
     ): (Uint8Array | undefined | null)[]
     /** Deletes [gte, lt) with one range tombstone, as a separate unsynced write. */
     db_clear(database: Database, options: { column: Column; gte: Uint8Array; lt: Uint8Array }): void
+    /** Returns the sequence number of the last write. */
+    db_get_latest_sequence(database: Database): number
     db_get_property(database: Database, name: string): string
     /** Creates a RocksDB iterator that starts at the first key, or at the last one with `reverse`. */
     iterator_init(database: Database, options: IteratorOptions): NativeIterator

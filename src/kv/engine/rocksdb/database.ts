@@ -36,3 +36,18 @@ export function withIterator<Result>(
     binding.iterator_close(iterator)
   }
 }
+
+/** Returns all rows within the bounds, as alternating keys and values. */
+export function readRows(
+  source: { binding: typeof Binding; database: Database },
+  options: Pick<IteratorOptions, 'column' | 'gte' | 'lt'>,
+): Uint8Array[] {
+  return withIterator(source, options, (iterator) => {
+    const all: Uint8Array[] = []
+    for (;;) {
+      const { rows, finished } = source.binding.iterator_nextv_sync(iterator, 1_024)
+      all.push(...rows)
+      if (finished || rows.length === 0) return all
+    }
+  })
+}

@@ -22,9 +22,11 @@ import {
   type Family,
   type Scan,
 } from '../engine.ts'
+import { readFirst } from '../scan.ts'
 import { RocksCursor } from './cursor.ts'
-import { closeDatabase, openDatabase } from './database.ts'
+import { closeDatabase, openDatabase, readRows } from './database.ts'
 import { dropFamilies } from './drop-families.ts'
+import { ERASURE_KEYS, Erasures } from './erasures.ts'
 import { type DatabaseFiles, NO_FILES, readDatabaseFiles } from './files.ts'
 import { INTERNAL_FAMILY, STATE_VERSION } from './layout.ts'
 import { Manifest } from './manifest.ts'
@@ -90,6 +92,7 @@ export class RocksEngine extends DiskEngine implements Engine {
    */
   readonly #sharedValues = new FamilyCache(SHARED_CACHE_BYTES)
   readonly #valueGc: ValueGc
+  readonly #erasures: Erasures
   readonly #reclaimer: Reclaimer
   /** Set to 1 to end a running pass of the reclaimer. */
   readonly #stopPass = new Int32Array(new SharedArrayBuffer(4))
@@ -131,7 +134,11 @@ export class RocksEngine extends DiskEngine implements Engine {
         monitor.onWritten(group.used)
         this.#writeback.wrote(group.familyBytes.reduce((sum, bytes) => sum + bytes, 0))
         if (group.sharedId > 0) this.#valueGc.onWritten(group.sharedId)
-        for (let i = 0; i < FAMILIES.length; i++) if (group.familyBytes[i]! > 0) this.#reclaimer.onWritten(FAMILIES[i]!)
+        for (let i = 0; i < FAMILIES.length; i++) {
+          if (group.familyBytes[i] === 0) continue
+          this.#erasures.onWritten(FAMILIES[i]!, group.familyBytes[i]!)
+          this.#reclaimer.onWritten(FAMILIES[i]!)
+        }
       },
     })
     this.#valueGc = new ValueGc(
@@ -146,14 +153,22 @@ export class RocksEngine extends DiskEngine implements Engine {
       },
       parts.options.sharedSlackBytes,
     )
+    this.#erasures = new Erasures({
+      clock,
+      rows: readRows(parts, { column: this.#columns[INTERNAL_FAMILY]!, ...ERASURE_KEYS }),
+      isEmpty: (family, span) => readFirst(this.cursor(family, span), () => true) === null,
+      fileBytes: (family) => monitor.engineStats.families[family]?.bytes ?? 0,
+      remove: (keys) => this.commit.removeInternal(keys),
+    })
     const pass = { handle: binding.db_get_handle(database), directory: this.#directory, tuning }
     this.#reclaimer = new Reclaimer({
       clock,
       tuning,
       files: () => monitor.engineStats,
       shared: this.#valueGc,
-      runPass: (family, urgent) =>
-        runPassOnThread({ ...pass, family, urgent, unused: this.#unusedKeySpaces(), stop: this.#stopPass }),
+      erasures: this.#erasures,
+      runPass: (family, urgent, spans) =>
+        runPassOnThread({ ...pass, family, spans, urgent, unused: this.#unusedKeySpaces(), stop: this.#stopPass }),
     })
     this.lost = parts.opened.lost
   }
@@ -229,7 +244,7 @@ export class RocksEngine extends DiskEngine implements Engine {
   }
 
   write(batch: Batch): Promise<void> {
-    return this.commit.write(batch)
+    return this.commit.write(batch, this.#released ? undefined : this.#erasures.record(batch))
   }
 
   /**

@@ -42,6 +42,11 @@ export interface File {
   level: number
   bytes: number
   firstKey: Uint8Array
+  lastKey: Uint8Array
+  /** True if `lastKey` is the exclusive end of a range tombstone. */
+  endsBeforeLastKey: boolean
+  /** The sequence number of the oldest write in the file, or 0. */
+  firstSequence: number
 }
 
 /**
@@ -176,7 +181,7 @@ export class Manifest {
 
 /**
  * The binary format of a MANIFEST record. Its varints have up to 64 bits and lose precision above 2^53. That is
- * harmless: only sequence numbers are so large, and they are ignored here.
+ * harmless: no database reaches such a sequence number, and other such fields are ignored here.
  */
 const EDIT_FORMAT = binaryFormat('a version edit', null, 10, Number.POSITIVE_INFINITY)
 
@@ -217,10 +222,12 @@ function readNewFile(reader: BinaryReader): [number, File] {
   const bytes = reader.varint()
   // Copied, so that it does not keep the whole buffer in memory.
   const firstKey = new Uint8Array(reader.bytes().subarray(0, -KEY_TRAILER_BYTES))
-  // Skip the SST file's largest key, and its smallest and largest sequence number.
-  reader.bytes()
-  reader.varint()
+  const last = reader.bytes()
+  const lastKey = new Uint8Array(last.subarray(0, -KEY_TRAILER_BYTES))
+  const endsBeforeLastKey = last.subarray(1 - KEY_TRAILER_BYTES).every((byte) => byte === 0xff)
+  const firstSequence = reader.varint()
+  // Skip the largest sequence number.
   reader.varint()
   while (!reader.done && reader.varint() !== FIELDS_END) reader.bytes()
-  return [number, { level, bytes, firstKey }]
+  return [number, { level, bytes, firstKey, lastKey, endsBeforeLastKey, firstSequence }]
 }

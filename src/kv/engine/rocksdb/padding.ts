@@ -54,6 +54,17 @@ export class Padding {
     }
   }
 
+  /**
+   * Covers the tombstones that were added behind `anchors` with range tombstones. A scan then skips those that RocksDB has
+   * not compacted yet in one step.
+   */
+  coverTombstones(column: Column, anchors: readonly Uint8Array[]): void {
+    for (const anchor of anchors) {
+      const gte = Buffer.concat([anchor, this.#infix])
+      binding.db_clear(this.#database, { column, gte, lt: Buffer.concat([gte, Buffer.alloc(5, 0xff)]) })
+    }
+  }
+
   async #write(): Promise<void> {
     binding.batch_write(this.#database, this.#batch, { sync: false })
     binding.batch_clear(this.#batch)

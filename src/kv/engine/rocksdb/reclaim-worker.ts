@@ -2,18 +2,29 @@
  * One pass of space reclamation, on a thread that exits afterwards. It has its own thread because a scan blocks while
  * RocksDB skips tombstones, and a write blocks during a sync. `reclaimer.ts` decides when a pass runs.
  */
-import { statfs } from 'node:fs/promises'
+import { readdir, statfs } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parentPort, workerData } from 'node:worker_threads'
 import binding, { type Columns } from 'rocksdb/binding.js'
 import { keyAfter } from '../bytes.ts'
 import { diskSpace } from '../disk/disk-space.ts'
+import type { Span } from '../engine.ts'
 import { withIterator } from './database.ts'
 import { readDatabaseFiles } from './files.ts'
+import { INTERNAL_FAMILY, PENDING_KEY } from './layout.ts'
 import { Manifest } from './manifest.ts'
+import { findOverlaps } from './overlaps.ts'
 import { Padding } from './padding.ts'
 import type { PassRequest, PassResult } from './reclaimer.ts'
-import { ballastBytes, COLUMN_NAMES, type ColumnName, garbageBytesMin, isUniversal, reclaimBytesMin } from './tuning.ts'
+import {
+  ballastBytes,
+  COLUMN_NAMES,
+  type ColumnName,
+  garbageBytesMin,
+  isBulk,
+  isUniversal,
+  reclaimBytesMin,
+} from './tuning.ts'
 
 /** A family is compacted if at most this fraction of its files is live data. A compaction rewrites that part. */
 const LIVE_SHARE_MAX = { roomy: 0.5, urgent: 0.8 }
@@ -32,8 +43,17 @@ const WRITE_PAUSE_MS = 4
 const POLL_MS = 100
 /** A pass ends if RocksDB's background work takes longer than this. A later pass continues. */
 const IDLE_WAIT_MS_MAX = 30_000
+/** On a busy node, compactions never end. An erasure adds more padding after this long without progress. */
+const PROGRESS_WAIT_MS = 5_000
+/** The tombstones of an erasure's first round fill this fraction of the memtables. They double up to the second. */
+const ERASE_TOMBSTONES = { first: 1 / 8, most: 2 }
+/** Tombstones that are spread over more anchors than this are too few behind each to slow a scan. */
+const COVERED_ANCHORS_MAX = 64
+const ALL_KEYS: Span = { start: new Uint8Array(0), end: Buffer.alloc(64, 0xff) }
 
-const { handle, directory, tuning, family, urgent, unused, stop } = workerData as PassRequest
+type Job = 'flushes' | 'compactions'
+
+const { handle, directory, tuning, family, spans, urgent, unused, stop } = workerData as PassRequest
 const database = binding.db_init(handle)
 const columns = binding.db_open(database, {}, () => {}) as Columns
 const manifest = new Manifest(directory)
@@ -67,11 +87,15 @@ async function measure(name: ColumnName, bytesMax: number): Promise<number | nul
   return bytes <= bytesMax ? bytes : null
 }
 
+function isIdle(...jobs: Job[]): boolean {
+  return jobs.every((job) => binding.db_get_property(database, `rocksdb.num-running-${job}`) === '0')
+}
+
 /** Waits until RocksDB runs no such jobs. Returns false if that takes too long. */
-async function finished(...jobs: ('flushes' | 'compactions')[]): Promise<boolean> {
+async function finished(...jobs: Job[]): Promise<boolean> {
   for (let waitedMs = 0; waitedMs < IDLE_WAIT_MS_MAX; waitedMs += POLL_MS) {
     await pause(POLL_MS)
-    if (jobs.every((job) => binding.db_get_property(database, `rocksdb.num-running-${job}`) === '0')) return true
+    if (isIdle(...jobs)) return true
   }
   return false
 }
@@ -88,14 +112,102 @@ async function flush(name: ColumnName): Promise<boolean> {
  * RocksDB deletes a log file only when every family has flushed what it wrote there, so one idle family keeps the whole
  * log. The largest ballast goes first, because the log keeps what is written after the first flush.
  */
-async function trimLog(): Promise<void> {
-  if ((await readDatabaseFiles(directory, manifest)).logBytes < gainMin) return
-  // A flush of only some families would add to the log and free nothing. The ballast of all is half of `gainMin`.
-  if ((await freeBytes()) < 0.75 * gainMin) return
-  for (const name of COLUMN_NAMES.toSorted((a, b) => ballastBytes(tuning, b) - ballastBytes(tuning, a))) {
-    if (!unused.includes(name) && !(await flush(name))) return
+async function flushAll(): Promise<boolean> {
+  const names = COLUMN_NAMES.filter((name) => !unused.includes(name))
+  // A flush of only some families would add to the log and free nothing.
+  if ((await freeBytes()) < 1.5 * names.reduce((sum, name) => sum + ballastBytes(tuning, name), 0)) return false
+  for (const name of names.toSorted((a, b) => ballastBytes(tuning, b) - ballastBytes(tuning, a))) {
+    if (!(await flush(name))) return false
   }
   await finished('flushes')
+  return true
+}
+
+async function trimLog(): Promise<void> {
+  if ((await readDatabaseFiles(directory, manifest)).logBytes >= gainMin) await flushAll()
+}
+
+async function logNumbers(): Promise<number[]> {
+  return (await readdir(directory)).filter((name) => name.endsWith('.log')).map((name) => Number.parseInt(name, 10))
+}
+
+/** Flushes all families, and returns whether RocksDB has then deleted every log file that exists now. */
+async function replaceLog(): Promise<boolean> {
+  const last = Math.max(...(await logNumbers()))
+  if (!(await flushAll())) return false
+  for (let waitedMs = 0; waitedMs < IDLE_WAIT_MS_MAX; waitedMs += POLL_MS) {
+    if (Math.min(...(await logNumbers())) > last) return true
+    await pause(POLL_MS)
+  }
+  return false
+}
+
+async function overlapsOf(name: ColumnName, spans: readonly Span[], sequence: number): Promise<Uint8Array[]> {
+  await manifest.refresh()
+  if (manifest.end() === null) throw new Error("the format of RocksDB's MANIFEST is not understood")
+  return findOverlaps(manifest.filesOf(name), spans, sequence)
+}
+
+/** Returns the overlaps that remain once RocksDB's compactions have ended or no longer reduce them. */
+async function settledOverlaps(name: ColumnName, spans: readonly Span[], sequence: number): Promise<Uint8Array[]> {
+  let anchors = await overlapsOf(name, spans, sequence)
+  const patienceMs = isBulk(name) ? PROGRESS_WAIT_MS : PROGRESS_WAIT_MS / 5
+  for (let waitedMs = 0; anchors.length > 0 && waitedMs < patienceMs; waitedMs += POLL_MS) {
+    await pause(POLL_MS)
+    const wasIdle = isIdle('flushes', 'compactions')
+    const before = anchors.length
+    anchors = await overlapsOf(name, spans, sequence)
+    if (anchors.length < before) waitedMs = 0
+    else if (wasIdle) break
+  }
+  return anchors
+}
+
+/**
+ * Makes RocksDB compact the files that hold old values of `spans`, and returns whether it did. It reads no data. The
+ * tombstones sink through the levels once they outweigh each level's limit, and take the overlapping files with them.
+ */
+async function compactSpans(name: ColumnName, spans: readonly Span[], sequence: number): Promise<boolean> {
+  const column = columns[name]!
+  const fitting = ballastBytes(tuning, name) / TOMBSTONE_BYTES
+  let padded: Uint8Array[] = []
+  for (let round = 0; round < ROUNDS_MAX; round++) {
+    const anchors = await settledOverlaps(name, spans, sequence)
+    if (anchors.length === 0) {
+      if (isBulk(name) && padded.length <= COVERED_ANCHORS_MAX) padding.coverTombstones(column, padded)
+      return true
+    }
+    if ((await freeBytes()) < 4 * ballastBytes(tuning, name)) await trimLog()
+    const count = Math.ceil(fitting * Math.min(ERASE_TOMBSTONES.first * 2 ** round, ERASE_TOMBSTONES.most))
+    // A full disk stops RocksDB, and a universal compaction copies the whole family.
+    const { compactionBytes } = await readDatabaseFiles(directory, manifest)
+    const neededBytes = 2 * count * TOMBSTONE_BYTES + (isUniversal(name) ? compactionBytes : 0)
+    if ((await freeBytes()) < neededBytes + 2 * ballastBytes(tuning, name)) return false
+    await padding.addTombstones(column, count, isUniversal(name) ? null : anchors)
+    if (!(await flush(name))) return false
+    padded = anchors
+  }
+  return false
+}
+
+/** Removes the old values of `spans` from the disk, and their copies in the Raft logs, pending batches and the log. */
+async function erase(): Promise<PassResult> {
+  const sequence = binding.db_get_latest_sequence(database)
+  const targets = new Map<ColumnName, readonly Span[]>()
+  for (const name of COLUMN_NAMES.filter(isBulk)) {
+    targets.set(
+      name,
+      spans.filter((span) => span.family === name),
+    )
+  }
+  targets.set('raft', [ALL_KEYS]).set(INTERNAL_FAMILY, [{ start: PENDING_KEY, end: keyAfter(PENDING_KEY) }])
+  // Once the log is replaced, all writes up to `sequence` are in files.
+  if (!(await replaceLog())) return { scanMs: 0, outcome: 'failed' }
+  let erased = true
+  for (const [name, each] of targets) if (!(await compactSpans(name, each, sequence))) erased = false
+  // The padding has filled the log again.
+  if ((await readDatabaseFiles(directory, manifest)).logBytes >= 2 * gainMin) await flushAll()
+  return { scanMs: 0, outcome: erased ? 'compacted' : 'failed' }
 }
 
 /** Makes RocksDB compact a family until it is small enough or has been rewritten. Returns false if it would not. */
@@ -135,5 +247,6 @@ async function reclaim(name: ColumnName): Promise<PassResult> {
   return { scanMs, outcome: compacted ? 'compacted' : 'failed' }
 }
 
-if (urgent) await trimLog()
+if (spans.length > 0) parentPort?.postMessage(await erase())
+else if (urgent) await trimLog()
 if (family !== null) parentPort?.postMessage(await reclaim(family))

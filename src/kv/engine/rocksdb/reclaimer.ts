@@ -1,8 +1,16 @@
 import type { Clock } from '../../../base/clock.ts'
 import { startWorker } from '../disk/start-worker.ts'
+import type { Erasures, FamilySpan } from './erasures.ts'
 import type { DatabaseFiles } from './files.ts'
 import { INTERNAL_FAMILY } from './layout.ts'
-import { COLUMN_NAMES, type ColumnName, garbageBytesMin, reclaimBytesMin, type TuningOptions } from './tuning.ts'
+import {
+  COLUMN_NAMES,
+  type ColumnName,
+  garbageBytesMin,
+  isBulk,
+  reclaimBytesMin,
+  type TuningOptions,
+} from './tuning.ts'
 
 /** The `workerData` of `reclaim-worker.ts`. */
 export interface PassRequest {
@@ -13,6 +21,8 @@ export interface PassRequest {
   tuning: TuningOptions
   /** The family to measure and, if enough of it is garbage, to compact. */
   family: ColumnName | null
+  /** The spans whose old values must leave the disk. A pass has either these or a family. */
+  spans: readonly FamilySpan[]
   /** True if the disk is nearly full. The pass then first trims the write-ahead log. */
   urgent: boolean
   /** The pass ends early when this is set to 1. */
@@ -30,8 +40,9 @@ export interface ReclaimerOptions {
   files(): DatabaseFiles
   /** The garbage collector of the values that several keys share. */
   shared: { readonly bytes: number; readonly running: boolean; collect(): void }
-  /** Resolves to null if the pass had no family, was stopped or threw. Never rejects. */
-  runPass(family: ColumnName | null, urgent: boolean): Promise<PassResult | null>
+  erasures: Pick<Erasures, 'isDue' | 'run'>
+  /** Resolves to null if the pass had neither a family nor spans, was stopped or threw. Never rejects. */
+  runPass(family: ColumnName | null, urgent: boolean, spans: readonly FamilySpan[]): Promise<PassResult | null>
 }
 
 const TICK_MS = 1_000
@@ -49,6 +60,8 @@ const REST = {
 const RECHECK_MS = 20_000
 /** A pass that fails counts as a check of this cost, so it is repeated after 20 s at the earliest. */
 const FAILURE_COST_MS = 5_000
+/** The pause after a pass that erased spans, which bounds the extra writes while purges keep arriving. */
+const ERASE_REST_MS = 15_000
 /** The fraction of the time that the garbage collector works while it runs. */
 const COLLECTOR_DUTY = 0.1
 /** A call of `hurry` lasts this long. The store repeats it while the disk is nearly full. */
@@ -69,6 +82,8 @@ interface Subject {
  * Decides when to return the space of deleted data to the disk. RocksDB flushes, compacts and trims its log only as new
  * writes fill its memtables. Deletions are too small to do that, so an idle or full node would keep the space.
  *
+ * The garbage of a bulk family is known from {@link Erasures}. That of the others is found by a scan.
+ *
  * One pass runs at a time. Nothing runs before the first write, so commands that only read a database leave it unchanged.
  */
 export class Reclaimer {
@@ -78,6 +93,7 @@ export class Reclaimer {
   #collectingSinceMs: number | null = null
   #urgentUntilMs = Number.NEGATIVE_INFINITY
   #logDueMs = Number.NEGATIVE_INFINITY
+  #eraseDueMs = Number.NEGATIVE_INFINITY
   #pass: Promise<void> | null = null
   #stopTimer: (() => void) | null = null
   #stopped = false
@@ -118,9 +134,14 @@ export class Reclaimer {
     for (const [name, subject] of this.#families) resize(subject, families[name]?.bytes ?? 0, nowMs)
     this.#collectShared(nowMs, urgent)
     if (this.#pass !== null) return
-    const due = [...this.#families].filter(([, subject]) => this.#isDue(subject, nowMs, urgent))
+    const { erasures, tuning } = this.#options
+    if (nowMs >= this.#eraseDueMs && erasures.isDue(garbageBytesMin(tuning, urgent), urgent)) {
+      this.#pass = this.#erase(urgent)
+      return
+    }
+    const due = [...this.#families].filter(([name, subject]) => !isBulk(name) && this.#isDue(subject, nowMs, urgent))
     const [family = null] = due.sort(([, a], [, b]) => a.checkedMs - b.checkedMs)[0] ?? []
-    const isLogDue = urgent && logBytes >= reclaimBytesMin(this.#options.tuning) && nowMs >= this.#logDueMs
+    const isLogDue = urgent && logBytes >= reclaimBytesMin(tuning) && nowMs >= this.#logDueMs
     if (family === null && !isLogDue) return
     this.#pass = this.#runPass(family, urgent).then(() => {
       this.#pass = null
@@ -136,10 +157,17 @@ export class Reclaimer {
     return urgent || nowMs - resizedMs >= STABLE_MS
   }
 
+  async #erase(urgent: boolean): Promise<void> {
+    const { erasures, runPass, clock } = this.#options
+    await erasures.run(async (spans) => (await runPass(null, urgent, spans))?.outcome === 'compacted')
+    this.#eraseDueMs = clock.monotonic() + ERASE_REST_MS
+    this.#pass = null
+  }
+
   async #runPass(family: ColumnName | null, urgent: boolean): Promise<void> {
     const subject = family === null ? newSubject() : this.#families.get(family)!
     subject.dirty = false
-    const result = await this.#options.runPass(family, urgent)
+    const result = await this.#options.runPass(family, urgent, [])
     subject.checkedMs = this.#options.clock.monotonic()
     subject.costMs = result === null || result.outcome === 'failed' ? FAILURE_COST_MS : result.scanMs
     subject.padded = result?.outcome !== 'unneeded'

@@ -15,6 +15,7 @@ import { PendingChanges, replicasOf } from '../lifecycle/replica-change.ts'
 import type { Completion, WriteBatch } from '../write-batch.ts'
 import type { ApplyCost } from './apply-cost.ts'
 import type { Checkpointer } from './checkpointer.ts'
+import type { LogEraser } from './log-eraser.ts'
 import type { Proposal, Proposals } from './proposals.ts'
 import type { RaftGroup } from './raft-group.ts'
 import { decodePlaces, encodeConfig } from './raft-schema.ts'
@@ -36,7 +37,11 @@ export interface ReplicaOwner {
 }
 
 type ApplyingReplica = ReplicaHandle &
-  MergingReplica & { readonly range: ErasedRange; readonly checkpointer: Checkpointer }
+  MergingReplica & {
+    readonly range: ErasedRange
+    readonly checkpointer: Checkpointer
+    readonly logEraser: LogEraser | null
+  }
 
 interface Committed {
   entry: LogEntry
@@ -351,6 +356,7 @@ export class Applier {
     this.#cost.begin()
     const outcome = this.#range.apply(own, ahead, right)
     this.#cost.end(outcome)
+    this.#replica.logEraser?.applied(entry.index, own)
     return outcome
   }
 

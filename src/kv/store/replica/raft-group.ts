@@ -316,6 +316,17 @@ export class RaftGroup {
     this.#snapshotBytes = Math.max(this.#snapshotBytes, bytes)
   }
 
+  /**
+   * Returns the writes that compact the log up to `index`, once every replica has that entry. Up to `overdueIndex`, only
+   * a replica that is receiving a snapshot or catching up after one delays it.
+   */
+  compactTo(index: number, overdueIndex: number): Write[] {
+    const to = Math.min(index, this.#raft.applied)
+    if (this.leads) this.learnReplicatedIndex(this.neededFrom(to))
+    if (this.#replicatedIndex >= to) return this.log.compact(to, 0)
+    return this.#isSendingSnapshot ? NO_WRITES : this.log.compact(Math.min(to, overdueIndex), 0)
+  }
+
   /** Records that every replica has the log up to `index`, so no future leader will need those entries. */
   learnReplicatedIndex(index: number): void {
     this.#replicatedIndex = Math.max(this.#replicatedIndex, index)

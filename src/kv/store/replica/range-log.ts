@@ -66,6 +66,8 @@ export class RangeLog implements LogStorage {
    * a range with several replicas. A single replica evicts an entry on the first read.
    */
   cached = false
+  /** True while the log holds data that was erased. The engine must then remove deleted entries from the disk. */
+  erasing = false
 
   private constructor(engine: Engine, range: string, compacted: { index: number; term: number }, state: HardState) {
     this.#engine = engine
@@ -205,7 +207,7 @@ export class RangeLog implements LogStorage {
     if (writes.length === 0) return writes
     this.#sizes = this.#sizes.slice(dropped)
     this.#compactedTo(to)
-    writes.push(this.#stateWrite())
+    writes.push(this.#marked(this.#stateWrite()))
     return writes
   }
 
@@ -217,14 +219,20 @@ export class RangeLog implements LogStorage {
     this.#lastIndex = index
     this.#terms = [{ from: index, term }]
     this.#state = hardState
-    writes.push(this.#stateWrite())
+    writes.push(this.#marked(this.#stateWrite()))
     return writes
   }
 
   /** Returns the writes that delete the whole log. */
   remove(): Write[] {
     const prefix = logPrefix(this.#range)
-    return [{ type: 'deleteRange', start: prefix, end: afterPrefix(prefix)! }]
+    return [this.#marked({ type: 'deleteRange', start: prefix, end: afterPrefix(prefix)! })]
+  }
+
+  #marked(write: Write): Write {
+    if (!this.erasing) return write
+    const start = logPrefix(this.#range)
+    return { ...write, erases: { start, end: afterPrefix(start)! } }
   }
 
   #load(): void {

@@ -13,6 +13,7 @@ import { Applier, type ReplicaOwner } from './apply.ts'
 import { ApplyCost } from './apply-cost.ts'
 import { Checkpointer } from './checkpointer.ts'
 import { LoadStats } from './load-stats.ts'
+import { LogEraser } from './log-eraser.ts'
 import { PendingPersists, type PersistingReplica } from './pending-persists.ts'
 import { PendingReads } from './pending-reads.ts'
 import { type Proposal, Proposals } from './proposals.ts'
@@ -46,6 +47,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly queries: Queries
   readonly applier: Applier
   readonly checkpointer: Checkpointer
+  /** Null if the service never erases data. */
+  readonly logEraser: LogEraser | null = null
   readonly merger: Merger = new Merger(this)
   /**
    * During a merge, the local replica of the left-hand range, which waits for this replica and must be notified of its
@@ -78,6 +81,10 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#applyCost = new ApplyCost(context.clock)
     this.applier = new Applier(this, owner, this.#proposals, this.#scheduled, context.merges, this.#applyCost)
     group.log.snapshotMeta = () => this.snapshot()
+    if (owner.coprocessor.erases !== undefined) {
+      this.logEraser = new LogEraser(group, owner.coprocessor, context.clock, () => context.runQueue.wake(this))
+      this.logEraser.resume(range.applied.index)
+    }
     if (isMerging(range.merge)) group.keepAwake(true)
   }
 
@@ -183,8 +190,10 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#reads.run(this.range.applied.index, this.group.established, this.range.halted !== null)
     // Do not compact the Raft log while this range is frozen, waiting to be merged into its neighbour. The merge relies
     // on every replica still having that log.
-    if (this.range.merge.frozen === null)
+    if (this.range.merge.frozen === null) {
       writeBatch.raft.push(...this.group.compact(this.persistedAppliedIndex, this.#context.limits))
+      if (this.logEraser !== null) writeBatch.raft.push(...this.logEraser.compact(this.persistedAppliedIndex))
+    }
     if (this.awaitedBy !== null) this.#context.runQueue.wake(this.awaitedBy)
   }
 
@@ -235,6 +244,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#closed = error
     this.#pendingPersists.close()
     this.checkpointer.close()
+    this.logEraser?.close()
     this.merger.leadershipLost(error)
     this.#proposals.close(error)
     this.applier.abort(error)
