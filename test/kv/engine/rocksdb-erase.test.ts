@@ -1,0 +1,89 @@
+/** Erased values leave RocksDB's files. The values are random, so compression does not hide them from a search. */
+import { randomBytes } from 'node:crypto'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, test, vi } from 'vitest'
+import type { Family, Write } from '../../../src/kv/engine/engine.ts'
+import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
+import { MEMORY, SMALL } from './disk-engine.ts'
+import { filesWith } from './search-files.ts'
+
+vi.setConfig({ testTimeout: 180_000 })
+
+const POLL = { timeout: 150_000, interval: 1_000 }
+const key = (n: number) => Buffer.from(`k${String(n).padStart(7, '0')}`)
+const span = (from: number, to: number) => ({ start: key(from), end: key(to) })
+
+/** Fills several levels of the stream family. The marked values also pass through the Raft log. */
+async function setUp(marked: readonly number[], onTestFinished: (cleanUp: () => Promise<void>) => void) {
+  const path = mkdtempSync(join(MEMORY, 'flockmq-engine-'))
+  const open = () => RocksEngine.open({ path, tuning: SMALL })
+  let engine = await open()
+  onTestFinished(async () => {
+    await engine.close()
+    rmSync(path, { recursive: true })
+  })
+  const write = (family: Family, ...writes: Write[]) =>
+    engine.write({ writes: writes.map((write) => ({ family, write })), sync: false })
+  const values = Array.from({ length: 1_500 }, () => randomBytes(8_000))
+  for (const [n, value] of values.entries()) {
+    if (marked.includes(n)) await write('raft', { type: 'put', key: key(n), value })
+    await write('stream', { type: 'put', key: key(n), value })
+  }
+  const restart = async () => {
+    await engine.close()
+    engine = await open()
+    await write('meta', { type: 'put', key: key(0), value: key(0) })
+  }
+  await restart()
+  await write('raft', ...marked.map((n): Write => ({ type: 'delete', key: key(n) })))
+  return {
+    write,
+    restart,
+    found: () => marked.filter((n) => filesWith(path, values[n]!.subarray(4_000, 4_032)).length > 0),
+    changed: () => [...values.keys()].filter((n) => !values[n]!.equals(engine.get('stream', key(n)) ?? key(0))),
+  }
+}
+
+describe.concurrent('erasing', () => {
+  test('single values in old and new files, across a restart', async ({ expect, onTestFinished }) => {
+    const marked = [0, 700, 1_499]
+    const { write, restart, found, changed } = await setUp(marked, onTestFinished)
+    await write(
+      'stream',
+      { type: 'delete', key: key(0), erases: span(0, 1) },
+      { type: 'put', key: key(700), value: key(1), erases: span(690, 710) },
+      { type: 'delete', key: key(1_499), erases: span(1_499, 1_500) },
+    )
+    await restart()
+    expect(found()).toEqual(marked)
+    await expect.poll(found, POLL).toEqual([])
+    expect(changed()).toEqual(marked)
+  })
+
+  test('a small key range, and what had expired before, during other writes', async ({ expect, onTestFinished }) => {
+    const marked = [100, 500, 529]
+    const { write, found, changed } = await setUp(marked, onTestFinished)
+    await write('stream', { type: 'deleteRange', ...span(100, 101), expiredBytes: 8_000 })
+    await write('stream', { type: 'deleteRange', ...span(500, 530) })
+    expect(found()).toEqual(marked)
+    let next = 2_000
+    const timer = setInterval(
+      () => void write('stream', { type: 'put', key: key(next++), value: randomBytes(4_000) }),
+      20,
+    )
+    try {
+      await expect.poll(found, POLL).toEqual([])
+    } finally {
+      clearInterval(timer)
+    }
+    expect(changed()).toEqual([100, ...Array.from({ length: 30 }, (_, i) => 500 + i)])
+  })
+
+  test('an expiry that shrinks the family', async ({ expect, onTestFinished }) => {
+    const { write, found, changed } = await setUp([1, 999], onTestFinished)
+    await write('stream', { type: 'deleteRange', ...span(0, 1_000), expiredBytes: 8_000_000 })
+    await expect.poll(found, POLL).toEqual([])
+    expect(changed()).toHaveLength(1_000)
+  })
+})
