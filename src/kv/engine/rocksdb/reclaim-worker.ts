@@ -44,7 +44,7 @@ const POLL_MS = 100
 /** A pass ends if RocksDB's background work takes longer than this. A later pass continues. */
 const IDLE_WAIT_MS_MAX = 30_000
 /** On a busy node, compactions never end. An erasure adds more padding after this long without progress. */
-const PROGRESS_WAIT_MS = 5_000
+const PROGRESS_WAIT_MS = { bulk: 10_000, other: 1_000 }
 /** The tombstones of an erasure's first round fill this fraction of the memtables. They double up to the second. */
 const ERASE_TOMBSTONES = { first: 1 / 8, most: 2 }
 /** Tombstones that are spread over more anchors than this are too few behind each to slow a scan. */
@@ -151,7 +151,7 @@ async function overlapsOf(name: ColumnName, spans: readonly Span[], sequence: nu
 /** Returns the overlaps that remain once RocksDB's compactions have ended or no longer reduce them. */
 async function settledOverlaps(name: ColumnName, spans: readonly Span[], sequence: number): Promise<Uint8Array[]> {
   let anchors = await overlapsOf(name, spans, sequence)
-  const patienceMs = isBulk(name) ? PROGRESS_WAIT_MS : PROGRESS_WAIT_MS / 5
+  const patienceMs = PROGRESS_WAIT_MS[isBulk(name) ? 'bulk' : 'other']
   for (let waitedMs = 0; anchors.length > 0 && waitedMs < patienceMs; waitedMs += POLL_MS) {
     await pause(POLL_MS)
     const wasIdle = isIdle('flushes', 'compactions')
