@@ -54,7 +54,7 @@ export async function openServedEngine(options: Config['store'], context: NodeCo
   let refused: unknown = null
   if (!existsSync(mark)) {
     try {
-      const engine = await openEngine(options, context)
+      const engine = await openEngine(options, context, { shrink: true })
       const lossy = 'lost' in engine && (engine.lost as number) > 0
       if (lossy) writeMarker(mark)
       return { engine, lossy, settled: () => rmSync(mark, { force: true }) }
@@ -88,8 +88,15 @@ function writeMarker(mark: string): void {
   writeFileSync(mark, '', { mode: 0o600, flush: true })
 }
 
-/** Opens the configured storage engine. Rejects with a one-line error if its data is not safe to use. */
-export async function openEngine(options: Config['store'], context: NodeContext): Promise<Engine> {
+/**
+ * Opens the configured storage engine. Rejects with a one-line error if its data is not safe to use. With `shrink`, LMDB
+ * may first replace its file by a compact copy.
+ */
+export async function openEngine(
+  options: Config['store'],
+  context: NodeContext,
+  { shrink = false } = {},
+): Promise<Engine> {
   if (options.engine === 'memory') return new MemoryEngine()
   const path = storePath(context.dataPath)
   const { acceptLoss, hangMs } = options
@@ -97,7 +104,8 @@ export async function openEngine(options: Config['store'], context: NodeContext)
   if (!acceptLoss && existsSync(join(path, LOSSY_FILE)))
     throw refusal(path, `it has lost acknowledged writes; use ${LOSS} to start without them`)
   const kind = await chooseEngine(options.engine, path, context)
-  const engine = await (kind === 'rocksdb' ? openRocks(shared, options) : openLmdb(shared))
+  const warn = (message: string) => context.log.warn({ path }, message)
+  const engine = await (kind === 'rocksdb' ? openRocks(shared, options) : openLmdb({ ...shared, shrink, warn }))
   if (!makePrivate(path)) {
     context.log.warn(
       { path },

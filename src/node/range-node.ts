@@ -31,7 +31,7 @@ import { type Replication, rulesOf } from '../kv/controller/rules.ts'
 import { SizeEstimator } from '../kv/controller/size-estimator.ts'
 import { SPLIT_POINTS_GATE, SplitPoints } from '../kv/controller/split-points.ts'
 import { StoreReports } from '../kv/controller/store-reports.ts'
-import type { Engine } from '../kv/engine/engine.ts'
+import { BACKGROUND_DELETION, type Engine } from '../kv/engine/engine.ts'
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 import { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import { type MetaChange, MetaObserver, metaCommandBytes, metaCoprocessor } from '../kv/meta/index.ts'
@@ -101,6 +101,7 @@ export const FEATURES: readonly string[] = [
   NODE_REGISTRY_GATE,
   CIVIL_TIME_GATE,
   STREAM_PREFIX_GATE,
+  BACKGROUND_DELETION,
   ...KEY_SPACE_NAMES.map((name) => KEY_SPACES[name].gate),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */
@@ -197,6 +198,7 @@ export class RangeNode implements MetricSource {
    * {@link serve}.
    */
   start(): void {
+    this.#options.engine.useGates?.((gate) => this.isOpen(gate))
     this.balanceController.start()
     this.readiness.start()
     this.#metaBootstrap.start()

@@ -355,12 +355,49 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     }
     await expect.poll(consume, { timeout: 90_000, interval: 10 }).toBe(payloads.length)
     await expect.poll(() => publish(talker, ++id, 'again'), { timeout: 60_000, interval: 200 }).toBe(0)
-    // The LMDB file never shrinks.
+    // The LMDB file does not shrink while the node runs.
     const freeBytes = () => statfsSync(path).bavail * statfsSync(path).bsize
     if (engine === 'rocksdb') await expect.poll(freeBytes, { timeout: 90_000 }).toBeGreaterThan(120 * MIB)
     await node.stop()
   })
 })
+
+test('a stream that fills the disk of LMDB survives kill -9, and deleting it frees and erases its space', async ({
+  skip,
+}) => {
+  const path = smallDisk(160) ?? skip('This user may not mount a tmpfs')
+  const node = new ProcessNode(path, ['store.engine=lmdb'])
+  const streams = 'tenants/default/streams'
+  const marker = 'a payload to erase '
+  const create = (name: string) => async () => (await node.request('POST', streams, { name, filters: ['t'] })).ok
+  await node.start()
+  await expect.poll(create('first'), { timeout: 30_000 }).toBe(true)
+  const { talker } = await talk(node, 'publisher')
+  let acknowledged = 0
+  let reasonCode = 0
+  while ((reasonCode = await publish(talker, acknowledged + 1, marker.repeat(10_000))) < 0x80) acknowledged++
+  expect(reasonCode).toBe(0x97)
+  expect(acknowledged).toBeGreaterThan(250)
+  await expect.poll(async () => (await node.readiness()).text, { timeout: 30_000 }).toContain('the disk is nearly full')
+
+  await node.kill()
+  await node.start()
+  const status = async () => (await node.request('GET', `${streams}/first`)).json()
+  await expect.poll(status, { timeout: 30_000 }).toMatchObject({ messages: acknowledged })
+  expect((await node.request('DELETE', `${streams}/first`)).ok).toBe(true)
+  await expect.poll(create('second'), { timeout: 60_000, interval: 200 }).toBe(true)
+  const { talker: next } = await talk(node, 'publisher')
+  let id = 0
+  await expect.poll(() => publish(next, ++id, 'again'), { timeout: 60_000, interval: 200 }).toBeLessThan(0x80)
+
+  const file = join(path, 'store', 'lmdb', 'data.mdb')
+  await expect.poll(() => readFileSync(file).includes(marker), { timeout: 150_000, interval: 2_000 }).toBe(false)
+  await node.stop()
+  await node.start()
+  expect(statSync(file).size).toBeLessThan(10 * MIB)
+  expect(await (await node.request('GET', `${streams}/second`)).json()).toMatchObject({ messages: 1 })
+  await node.stop()
+}, 300_000)
 
 /** Writes a file until only this many MiB are free. */
 function fillTo(path: string, freeMebibytes: number): void {

@@ -72,6 +72,12 @@ export class ProcessNode {
     return this.#process!.stdout + this.#process!.stderr
   }
 
+  /** Sends a request to a path below /api/v1. */
+  request(method: string, path: string, body?: object): Promise<Response> {
+    const content = body && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
+    return fetch(`${this.#api}/api/v1/${path}`, { method, ...content })
+  }
+
   /** Returns the node's readiness report. */
   async readiness(): Promise<{ ready: boolean; degraded: boolean; text: string }> {
     const answer = await fetch(`${this.#api}/readyz`)

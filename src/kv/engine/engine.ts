@@ -44,9 +44,14 @@ export interface Engine {
    * The caller repeats it at least every second while that lasts.
    */
   reclaim?(): void
+  /** Lets the engine check feature gates. Until this is called, all gates count as closed. */
+  useGates?(isOpen: (gate: string) => boolean): void
   /** Waits for pending writes, then releases all resources. Idempotent. */
   close(): Promise<void>
 }
+
+/** Feature gate for LMDB's pending deletions, whose keys an older release would show again after a restart. */
+export const BACKGROUND_DELETION = 'background-deletion'
 
 /** The column families of the storage engine. Do not reorder them: the disk format depends on the positions. */
 export const FAMILIES = ['raft', 'meta', 'dist', 'inbox', 'retain', 'cluster', ...KEY_SPACE_NAMES] as const

@@ -12,19 +12,30 @@ import {
   writesOf,
 } from '../disk/layout.ts'
 import type { BatchWriter } from '../disk/storage-worker.ts'
+import { DELETIONS_KEY, RangeDeleter } from './deletions.ts'
 import type { Environment } from './environment.ts'
 import { NODE_KEY } from './layout.ts'
 import { readPages } from './pages.ts'
+import { Scrubber } from './scrubber.ts'
+import { SIGNAL } from './signals.ts'
 import { SizeMarker } from './size-marker.ts'
 import type { Tree } from './tree.ts'
 
-/** The number of keys that a deleteRange collects and deletes per step. */
-const DELETES_PER_STEP = 1_000
 const MIB = 1024 * 1024
+/** The free space that a background transaction needs, as the size of a group that needs as much. */
+const BACKGROUND_GROUP_BYTES = 64 * 1024
+const NO_SPACE_RETRY_MS = 1_000
+
+export interface LmdbWriterOptions {
+  path: string
+  /** The flags of `signals.ts`. */
+  signals: Uint8Array
+  scrubDelayMs: number
+}
 
 /**
- * Writes groups of batches to LMDB. Each group is one transaction, which is durable on commit. That includes a
- * deleteRange of any size, whose keys are deleted one by one.
+ * Writes groups of batches to LMDB. Each group is one transaction, which is durable on commit. Between groups, it
+ * continues pending deletions and scrubs the file, for at most half of the time.
  */
 export class LmdbBatchWriter implements BatchWriter {
   readonly #environment: Environment['environment']
@@ -33,16 +44,33 @@ export class LmdbBatchWriter implements BatchWriter {
   readonly #trees: readonly Tree[]
   readonly #path: string
   readonly #length: SizeMarker
+  readonly #signals: Uint8Array
+  readonly #deleter: RangeDeleter
+  readonly #scrubber: Scrubber
+  #timer: NodeJS.Timeout | undefined
   #nextNode: number
   syncs = 0
 
-  constructor(path: string, { environment, internal, databases, trees }: Environment) {
+  constructor(
+    { path, signals, scrubDelayMs }: LmdbWriterOptions,
+    { environment, internal, databases, trees }: Environment,
+  ) {
     this.#path = path
     this.#length = new SizeMarker(path)
     this.#environment = environment
     this.#internal = internal
     this.#databases = databases
     this.#trees = trees
+    this.#signals = signals
+    this.#deleter = new RangeDeleter(trees, this.getInternal(DELETIONS_KEY))
+    this.#scrubber = new Scrubber({
+      path,
+      environment,
+      internal,
+      delayMs: scrubDelayMs,
+      commit: (work) => this.#commit(work),
+      onDamage: () => Atomics.store(signals, SIGNAL.scrubFailed, 1),
+    })
     // Keys that exceed LMDB's length limit are stored in a tree whose nodes are numbered. Load the next unused node
     // number. It is at least 1, because 0 is the root.
     this.#nextNode = Math.max(1, decodeNumber(this.getInternal(NODE_KEY)))
@@ -56,13 +84,17 @@ export class LmdbBatchWriter implements BatchWriter {
     this.#commit(() => this.#putInternal(key, value))
   }
 
-  /** Does nothing: a crash cannot leave an LMDB write half done, because its transactions are atomic. */
-  resume(): void {}
+  /** Continues the background work of the last run. A crash cannot leave a transaction half done. */
+  resume(): void {
+    this.#schedule(0)
+  }
 
   /** LMDB needs no separate sync, because every commit is durable. */
   sync(): void {}
 
   close(): void {
+    clearTimeout(this.#timer)
+    this.#scrubber.close()
     this.#length.close()
     void this.#environment.close()
   }
@@ -72,9 +104,22 @@ export class LmdbBatchWriter implements BatchWriter {
    * @param first the sequence number of the group's first batch
    */
   writeGroup(group: Uint8Array, first: number): void {
-    if (!this.#hasSpace(group.length)) throw new Error('no space left on device')
+    try {
+      if (!this.#hasSpace(group.length)) throw new Error('no space left on device')
+      this.#commitGroup(group, first)
+    } catch (error) {
+      // Nothing may be written after a failed write.
+      clearTimeout(this.#timer)
+      throw error
+    }
+    this.#schedule(0)
+  }
+
+  #commitGroup(group: Uint8Array, first: number): void {
     const view = viewOf(group)
     this.#commit(() => {
+      this.#deleter.begin(Atomics.load(this.#signals, SIGNAL.mayDefer) === 1)
+      if (Atomics.load(this.#signals, SIGNAL.erases) === 1) this.#scrubber.request()
       const node = this.#nextNode
       let number = first
       for (let at = 0; at < group.length; number++) {
@@ -84,7 +129,39 @@ export class LmdbBatchWriter implements BatchWriter {
       }
       if (this.#nextNode !== node) this.#putInternal(NODE_KEY, encodeNumber(this.#nextNode))
       this.#putInternal(LAST_BATCH_KEY, encodeNumber(number - 1))
+      this.#storeDeletions()
     })
+  }
+
+  /** Schedules a step of background work. An error in it ends the thread, which fails the engine. */
+  #schedule(ms: number): void {
+    if (this.#timer !== undefined || !(this.#deleter.hasPending || this.#scrubber.hasWork)) return
+    this.#timer = setTimeout(() => {
+      this.#timer = undefined
+      const startedMs = performance.now()
+      const waitMs = this.#step()
+      this.#schedule(Math.max(waitMs, performance.now() - startedMs))
+    }, ms)
+  }
+
+  /** Returns the least time in ms until the next step. */
+  #step(): number {
+    if (!this.#hasSpace(BACKGROUND_GROUP_BYTES)) return NO_SPACE_RETRY_MS
+    // Deletions come first, because a pass of the scrubber clears only what was deleted before it began.
+    if (!this.#deleter.hasPending) return this.#scrubber.step()
+    this.#commit(() => {
+      this.#deleter.begin(true)
+      this.#deleter.advance()
+      this.#storeDeletions()
+    })
+    return 0
+  }
+
+  #storeDeletions(): void {
+    const value = this.#deleter.end()
+    if (value === null) return
+    if (value.length === 0) this.#internal.removeSync(DELETIONS_KEY)
+    else this.#putInternal(DELETIONS_KEY, value)
   }
 
   /**
@@ -101,22 +178,11 @@ export class LmdbBatchWriter implements BatchWriter {
 
   #apply({ type, family, key, value }: Write): void {
     const tree = this.#trees[family]!
-    if (type === PUT) tree.put(key, value, () => this.#nextNode++)
-    else if (type === DELETE) tree.delete(key)
-    else this.#deleteRange(tree, key, value)
-  }
-
-  #deleteRange(tree: Tree, start: Uint8Array, end: Uint8Array): void {
-    if (Buffer.compare(start, end) >= 0) return
-    let left = true
-    while (left) {
-      const keys: Uint8Array[] = []
-      const walk = tree.walk({ start, end }, { values: false })
-      for (let row = walk.next(); row !== null && keys.length < DELETES_PER_STEP; row = walk.next()) keys.push(row.key)
-      walk.close()
-      for (const key of keys) tree.delete(key)
-      left = keys.length === DELETES_PER_STEP
-    }
+    if (type === PUT) {
+      this.#deleter.exempt(family, key)
+      tree.put(key, value, () => this.#nextNode++)
+    } else if (type === DELETE) tree.delete(key)
+    else this.#deleter.delete({ family, start: key, end: value })
   }
 
   #putInternal(key: Uint8Array, value: Uint8Array): void {

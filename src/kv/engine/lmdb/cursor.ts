@@ -1,11 +1,17 @@
 import type { Transaction } from 'lmdb'
 import { assert } from '../../../base/assert.ts'
-import { compareBytes, earlierEnd, laterStart } from '../bytes.ts'
+import { compareBytes, earlierEnd, laterStart, within } from '../bytes.ts'
 import { guardRead } from '../disk/errors.ts'
-import type { Bounds, Cursor } from '../engine.ts'
+import type { Bounds, Cursor, Span } from '../engine.ts'
 import type { Tree, Walk } from './tree.ts'
 
 const NOTHING = new Uint8Array(0)
+
+export interface Snapshot {
+  transaction: Transaction
+  /** The family's pending deletions in this snapshot. The cursor skips their keys. */
+  deleted: readonly Span[]
+}
 
 /**
  * A cursor over one column family, which reads from an LMDB read transaction. Cursors share that transaction if no
@@ -15,6 +21,7 @@ export class LmdbCursor implements Cursor {
   readonly #tree: Tree
   readonly #transaction: Transaction
   readonly #bounds: Bounds
+  readonly #deleted: readonly Span[]
   readonly #released: (cursor: LmdbCursor) => void
   #walk: Walk | null = null
   #row: { key: Uint8Array; value: Uint8Array } | null = null
@@ -22,9 +29,10 @@ export class LmdbCursor implements Cursor {
   #closed = false
 
   /** The cursor takes ownership of the LMDB read transaction, and releases it when it is closed. */
-  constructor(tree: Tree, transaction: Transaction, bounds: Bounds, released: (cursor: LmdbCursor) => void) {
+  constructor(tree: Tree, { transaction, deleted }: Snapshot, bounds: Bounds, released: (cursor: LmdbCursor) => void) {
     this.#tree = tree
     this.#transaction = transaction
+    this.#deleted = deleted
     this.#bounds = bounds
     this.#released = released
   }
@@ -51,9 +59,13 @@ export class LmdbCursor implements Cursor {
     assert(!this.#closed, 'A cursor was used after it was closed')
     this.#isFresh = false
     const { start, end } = this.#bounds
-    const last = guardRead(() => this.#tree.lastBefore(earlierEnd(end, key), this.#transaction))
-    if (last === null || (start !== undefined && compareBytes(last, start) < 0)) return this.#invalidate()
-    return this.#seek(last)
+    for (let before = earlierEnd(end, key); ; ) {
+      const last = guardRead(() => this.#tree.lastBefore(before, this.#transaction))
+      if (last === null || (start !== undefined && compareBytes(last, start) < 0)) return this.#invalidate()
+      const deleted = this.#deletedAt(last)
+      if (deleted === undefined) return this.#seek(last)
+      before = deleted.start
+    }
   }
 
   next(): boolean {
@@ -80,7 +92,14 @@ export class LmdbCursor implements Cursor {
     const walk = this.#walk
     if (walk === null) return false
     this.#row = guardRead(() => walk.next())
-    return this.#row === null ? this.#invalidate() : true
+    if (this.#row === null) return this.#invalidate()
+    const deleted = this.#deletedAt(this.#row.key)
+    return deleted === undefined || this.#seek(deleted.end)
+  }
+
+  #deletedAt(key: Uint8Array): Span | undefined {
+    for (const span of this.#deleted) if (within(key, span)) return span
+    return undefined
   }
 
   #invalidate(): boolean {

@@ -6,6 +6,8 @@ export interface Pages {
   familyBytes: number[]
   /** The size in bytes of the free pages that LMDB can reuse. */
   freeBytes: number
+  /** The size in bytes of all pages. */
+  fileBytes: number
 }
 
 interface TreeStats {
@@ -32,7 +34,8 @@ export function readPages(environment: RootDatabase, databases: readonly Databas
   const { pageSize, lastPageNumber, root, free } = environment.getStats() as EnvironmentStats
   const families = databases.map((database) => used(database.getStats() as TreeStats) * pageSize)
   const others = (lastPageNumber + 1 - META_PAGES - used(root) - used(free)) * pageSize
-  return { familyBytes: families, freeBytes: Math.max(0, others - families.reduce((sum, bytes) => sum + bytes, 0)) }
+  const freeBytes = Math.max(0, others - families.reduce((sum, bytes) => sum + bytes, 0))
+  return { familyBytes: families, freeBytes, fileBytes: (lastPageNumber + 1) * pageSize }
 }
 
 function used({ treeBranchPageCount, treeLeafPageCount, overflowPages }: TreeStats): number {

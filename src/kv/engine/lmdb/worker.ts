@@ -1,10 +1,9 @@
 import { parentPort, workerData } from 'node:worker_threads'
 import { type BatchWriter, StorageWorker, type StorageWorkerData } from '../disk/storage-worker.ts'
-import { LmdbBatchWriter } from './batch-writer.ts'
+import { LmdbBatchWriter, type LmdbWriterOptions } from './batch-writer.ts'
 import { openEnvironment } from './environment.ts'
 
-interface LmdbWorkerData extends StorageWorkerData {
-  path: string
+interface LmdbWorkerData extends StorageWorkerData, LmdbWriterOptions {
   mapBytes: number
 }
 
@@ -12,8 +11,8 @@ interface LmdbWorkerData extends StorageWorkerData {
  * Creates the batch writer of the LMDB worker thread. It opens the same path as the main thread, so both share one LMDB
  * environment.
  */
-function createBatchWriter({ path, mapBytes, families }: LmdbWorkerData): BatchWriter {
-  return new LmdbBatchWriter(path, openEnvironment(path, { mapBytes, families }))
+function createBatchWriter(data: LmdbWorkerData): BatchWriter {
+  return new LmdbBatchWriter(data, openEnvironment(data.path, data))
 }
 
 if (parentPort !== null) new StorageWorker(parentPort, createBatchWriter(workerData), workerData)
