@@ -9,6 +9,8 @@ export interface PublisherOptions {
   /** Maximum unacknowledged messages per publisher. */
   inFlight: number
   payload: number
+  /** Writes the next message's payload. By default it is a stamp with the sequence number, followed by random bytes. */
+  fill?: (payload: Buffer, topic: string) => void
   /** Returns the topics that a publisher sends to in turn. By default each has one of its own. */
   topicsOf?: (publisher: number) => string[]
 }
@@ -60,15 +62,18 @@ class Publisher extends Link {
   acknowledged = 0
   readonly #ring: PublishRing
   readonly #inFlight: number
+  readonly #fill: ((slot: number) => void) | undefined
   #total = 0
   #packetId = 1
 
-  constructor({ host, port }: Target, index: number, { inFlight, payload, topicsOf }: PublisherOptions) {
+  constructor({ host, port }: Target, index: number, { inFlight, payload, fill, topicsOf }: PublisherOptions) {
     super({ host, port, version: 4, clientId: `publisher${index}` })
     const message = { version: 4, qos: 1, retain: false, payloadBytes: payload } as const
     const topics = topicsOf?.(index) ?? [`bench/${index}`]
     this.#ring = new PublishRing({ ...message, publisher: index, topics, slotsMin: 1 })
     this.#inFlight = inFlight
+    const { bytes, starts } = this.#ring
+    this.#fill = fill && ((slot) => fill(bytes.subarray(starts[slot + 1]! - payload, starts[slot + 1]), topics[slot]!))
   }
 
   publish(count: number): void {
@@ -89,6 +94,7 @@ class Publisher extends Link {
     while (this.sent < Math.min(this.#total, this.acknowledged + this.#inFlight)) {
       const slot = this.sent % slots
       this.#packetId = this.#ring.stamp(slot, 1, this.sent++, 0, this.#packetId)
+      this.#fill?.(slot)
       this.append(bytes, starts[slot]!, starts[slot + 1]!)
     }
     this.flush()

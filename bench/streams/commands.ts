@@ -33,6 +33,8 @@ export function streamsCommands(program: Command): void {
     .option('--topics <n>', 'topics', positive, MANY_TOPICS)
     .option('--bytes <n>', 'payload bytes to record', positive, 10e9)
     .option('--retention <bytes>', "the stream's size limit", positive, 2e9)
+    .option('--json', 'send telemetry as JSON instead of random bytes')
+    .option('--checkout <directory>', 'measure this checkout with a built FlockMQ instead')
   loadOptions(command('copy', 'copy a stream to two new nodes, beside a live publisher', measureCopy), 1024)
     .option('--topics <n>', 'topics', positive, 5_000)
     .option('--bytes <n>', 'payload bytes to record', positive, 3e9)

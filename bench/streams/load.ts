@@ -4,9 +4,9 @@ import { untilDone } from '../../src/loadgen/context.ts'
 import { Link } from '../../src/loadgen/link.ts'
 import type { Target } from '../../src/loadgen/spec.ts'
 import { LocalCluster } from '../cluster/local-cluster.ts'
-import { nodeOf, Publishers } from '../connectors/publishers.ts'
+import { nodeOf, type PublisherOptions, Publishers } from '../connectors/publishers.ts'
 
-export interface Load {
+export interface Load extends Pick<PublisherOptions, 'fill'> {
   nodes: number
   partitions: number
   connections: number

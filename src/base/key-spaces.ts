@@ -5,8 +5,8 @@ export interface KeySpaceDeclaration {
   gate: string
   /**
    * The options of its RocksDB column family. `memtable` and `cache` are fractions of the configured memory, on top of
-   * what the other families get. They are allocated only when the family is used, but every `memtable` raises
-   * the limit of the write-ahead log. `bulk` marks a family that holds gigabytes in values of tens of kilobytes.
+   * what the other families get. They are allocated only when the family is used. `bulk` marks a family that holds
+   * gigabytes in values of tens of kilobytes. It gets large memtables and files instead, unless memory or disk is scarce.
    */
   rocksdb: { compaction: 'level' | 'universal'; memtable: number; cache: number; bulk?: boolean }
 }
@@ -16,7 +16,7 @@ export interface KeySpaceDeclaration {
  * of lowercase letters. Only append to this table: the wire and disk formats depend on the positions.
  */
 export const KEY_SPACES = {
-  delayed: { role: 'inbox', gate: 'delayed', rocksdb: { compaction: 'level', memtable: 0.08, cache: 0.1 } },
+  delayed: { role: 'inbox', gate: 'delayed', rocksdb: { compaction: 'universal', memtable: 0.08, cache: 0.1 } },
   stream: { role: 'inbox', gate: 'streams', rocksdb: { compaction: 'level', memtable: 0.25, cache: 0.5, bulk: true } },
 } as const satisfies Record<string, KeySpaceDeclaration>
 

@@ -424,6 +424,24 @@ describe('the column family of a key space', () => {
     await engine.close()
   })
 
+  test('is dropped only while the feature gates allow going back', async () => {
+    const path = newDirectory()
+    const run = async (isOpen?: (gate: string) => boolean) => {
+      const engine = await open(path)
+      if (isOpen !== undefined) engine.useGates(isOpen)
+      await engine.close()
+    }
+    await run((gate) => gate !== 'streams')
+    await openAsOlderRelease(path)
+    await run(() => true)
+    await expect(openAsOlderRelease(path)).rejects.toThrow(/Column families not opened/)
+    // An offline command does not know the gates.
+    await run()
+    await expect(openAsOlderRelease(path)).rejects.toThrow(/Column families not opened/)
+    await run(() => false)
+    await openAsOlderRelease(path)
+  })
+
   test.each([3, 7, 9, 12])('is dropped by a record that starts %i bytes before the end of a block', async (left) => {
     const path = newDirectory()
     await withDatabase(path, () => {})

@@ -1,10 +1,52 @@
-import { open } from 'node:fs/promises'
+import { existsSync, rmSync } from 'node:fs'
+import { open, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { BinaryWriter } from '../../../base/binary.ts'
 import { crc32c } from '../../../base/crc32c.ts'
+import { errorMessage } from '../../../base/errors.ts'
+import { KEY_SPACES } from '../../../base/key-spaces.ts'
 import { BLOCK_BYTES, FRAGMENT, HEADER_BYTES, Manifest, TAG } from './manifest.ts'
 
 /** RocksDB stores a checksum rotated and with this number added. Source: util/crc32c.h. */
 const CRC_MASK_DELTA = 0xa282ead8
+
+/**
+ * Lets a release that lacks the key spaces open the database, for as long as going back to one is possible. That ends
+ * when their feature gates have opened, and the MANIFEST is then left to RocksDB.
+ *
+ * Commands on a stopped node cannot read the gates. A node that stops with them open therefore leaves an empty file.
+ */
+export class FamilyDropper {
+  readonly #directory: string
+  readonly #markerPath: string
+  #isOpen: ((gate: string) => boolean) | null = null
+
+  /** @param path the store's directory */
+  constructor(path: string) {
+    this.#directory = join(path, 'rocksdb')
+    this.#markerPath = join(path, 'keep-families')
+  }
+
+  useGates(isOpen: (gate: string) => boolean): void {
+    this.#isOpen = isOpen
+    // The node may join another cluster, whose gates are held, and then crash.
+    rmSync(this.#markerPath, { force: true })
+  }
+
+  /** Drops the families `unused` if an older release may need that. The next open creates them again. */
+  async afterClose(unused: readonly string[]): Promise<void> {
+    if (unused.length === 0 || existsSync(this.#markerPath)) return
+    if (Object.values(KEY_SPACES).every(({ gate }) => this.#isOpen?.(gate))) {
+      // Without the file, an offline command merely drops the families once more.
+      return await writeFile(this.#markerPath, '', { mode: 0o600 }).catch(() => {})
+    }
+    try {
+      await dropFamilies(this.#directory, unused)
+    } catch (error) {
+      process.emitWarning(`An older release will not be able to open ${this.#directory}: ${errorMessage(error)}`)
+    }
+  }
+}
 
 /**
  * Drops those of the column families `names` that have no files, from a database that is closed.

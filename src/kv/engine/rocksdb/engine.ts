@@ -1,12 +1,13 @@
-import { mkdir } from 'node:fs/promises'
+import { mkdir, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import type Binding from 'rocksdb/binding.js'
 import type { Column, Columns, Database } from 'rocksdb/binding.js'
 import { type Clock, systemClock } from '../../../base/clock.ts'
-import { BrokerError, errorMessage } from '../../../base/errors.ts'
+import { BrokerError } from '../../../base/errors.ts'
 import { KEY_SPACE_NAMES } from '../../../base/key-spaces.ts'
 import { DiskEngine } from '../disk/disk-engine.ts'
 import { DiskMonitor } from '../disk/disk-monitor.ts'
+import { diskSpace } from '../disk/disk-space.ts'
 import { openFailed, readFailed } from '../disk/errors.ts'
 import { type DiskEngineOptions, GroupCommit } from '../disk/group-commit.ts'
 import type { Opened } from '../disk/storage-worker.ts'
@@ -25,12 +26,14 @@ import {
 import { readFirst } from '../scan.ts'
 import { RocksCursor } from './cursor.ts'
 import { closeDatabase, openDatabase, readRows } from './database.ts'
-import { dropFamilies } from './drop-families.ts'
+import { FamilyDropper } from './drop-families.ts'
 import { ERASURE_KEYS, Erasures } from './erasures.ts'
 import { type DatabaseFiles, NO_FILES, readDatabaseFiles } from './files.ts'
-import { INTERNAL_FAMILY, STATE_VERSION } from './layout.ts'
+import { INTERNAL_FAMILY, STATE_BYTES, STATE_FLUSHES, STATE_VERSION } from './layout.ts'
+import { LogLimit } from './log-limit.ts'
 import { Manifest } from './manifest.ts'
 import { loadBinding } from './platform.ts'
+import { freeLogPreallocation } from './preallocation.ts'
 import { Prefetcher } from './prefetcher.ts'
 import { FamilyCache, ReadCache } from './read-cache.ts'
 import { Reclaimer, runPassOnThread } from './reclaimer.ts'
@@ -97,6 +100,7 @@ export class RocksEngine extends DiskEngine implements Engine {
   /** Set to 1 to end a running pass of the reclaimer. */
   readonly #stopPass = new Int32Array(new SharedArrayBuffer(4))
   readonly #writeback: Writeback
+  readonly #dropper: FamilyDropper
   readonly #prefetcher: Prefetcher
   readonly #prefetchFromBytes: number
   readonly #cursors = new Set<RocksCursor>()
@@ -117,7 +121,13 @@ export class RocksEngine extends DiskEngine implements Engine {
     this.#cache = new ReadCache(parts.options.tuning?.readCacheBytes ?? READ_CACHE_BYTES)
     const { hangMs, fatal, path, tuning = {}, clock = systemClock } = parts.options
     this.#directory = join(path, 'rocksdb')
-    this.#writeback = new Writeback({ folder: this.#directory, clock })
+    this.#writeback = new Writeback({
+      folder: this.#directory,
+      clock,
+      oldestOutput: () => Number(binding.db_get_property(database, 'rocksdb.min-obsolete-sst-number-to-keep')),
+    })
+    this.#dropper = new FamilyDropper(path)
+    const logLimit = new LogLimit(tuning)
     this.#prefetcher = new Prefetcher(binding.db_get_handle(database))
     this.#prefetchFromBytes = parts.options.prefetchFromBytes ?? PREFETCH_FROM_BYTES
     this.commit = new GroupCommit({
@@ -132,7 +142,8 @@ export class RocksEngine extends DiskEngine implements Engine {
         this.#cache.onWritten()
         this.#usage.onWritten(group)
         monitor.onWritten(group.used)
-        this.#writeback.wrote(group.familyBytes.reduce((sum, bytes) => sum + bytes, 0))
+        this.#writeback.wrote(group.used)
+        Atomics.or(this.#shared, STATE_FLUSHES, logLimit.onWritten(group))
         if (group.sharedId > 0) this.#valueGc.onWritten(group.sharedId)
         for (let i = 0; i < FAMILIES.length; i++) {
           if (group.familyBytes[i] === 0) continue
@@ -175,26 +186,39 @@ export class RocksEngine extends DiskEngine implements Engine {
 
   /** Opens or creates the database. Rejects with STORAGE_FAILED and the reason if it cannot be used. */
   static async open(options: RocksOptions): Promise<RocksEngine> {
-    const { path, tuning = {}, acceptLoss = false } = options
+    const { path, acceptLoss = false } = options
+    const directory = join(path, 'rocksdb')
     const binding = await loadBinding()
     try {
-      await mkdir(join(path, 'rocksdb'), { recursive: true, mode: 0o700 })
-      const { database, columns } = await openDatabase(binding, join(path, 'rocksdb'), openOptions(tuning))
-      const shared = new Int32Array(new SharedArrayBuffer(4))
+      await mkdir(directory, { recursive: true, mode: 0o700 })
+      const tuning = { diskBytes: diskSpace(path, await statfs(path)).totalBytes, ...options.tuning }
+      const stored = await storedFamilies(directory)
+      const { database, columns } = await openDatabase(binding, directory, openOptions(tuning, stored))
+      const shared = new Int32Array(new SharedArrayBuffer(STATE_BYTES))
       const setup = {
         worker: new URL('./worker.js', import.meta.url),
         markerPath: join(path, 'durable'),
         acceptLoss,
-        data: { handle: binding.db_get_handle(database), state: shared },
+        data: { handle: binding.db_get_handle(database), state: shared, tuning },
       }
       try {
+        await freeLogPreallocation(binding, database, directory)
         let engine: RocksEngine | null = null
         const { writer, opened } = await WorkerWriter.open(setup, (error) => {
           if (engine !== null) engine.commit.fail(error)
         })
         const monitor = watchFiles(path, options.clock ?? systemClock)
         await monitor.start()
-        engine = new RocksEngine({ options, binding, database, columns, writer, shared, monitor, opened })
+        engine = new RocksEngine({
+          options: { ...options, tuning },
+          binding,
+          database,
+          columns,
+          writer,
+          shared,
+          monitor,
+          opened,
+        })
         return engine
       } catch (error) {
         await closeDatabase(binding, database)
@@ -270,6 +294,10 @@ export class RocksEngine extends DiskEngine implements Engine {
     this.#reclaimer.hurry()
   }
 
+  useGates(isOpen: (gate: string) => boolean): void {
+    this.#dropper.useGates(isOpen)
+  }
+
   bytes(family: Family): number {
     return this.#usage.bytes(family)
   }
@@ -288,7 +316,7 @@ export class RocksEngine extends DiskEngine implements Engine {
     this.#released = true
     for (const cursor of this.#cursors) cursor.close()
     await closeDatabase(this.#binding, this.#database)
-    await dropUnused(this.#directory, unused)
+    await this.#dropper.afterClose(unused)
   }
 
   /** Returns the families of the key spaces that this database has never stored. */
@@ -384,13 +412,11 @@ interface Parts {
   opened: Opened
 }
 
-/** Lets a release that does not know these families open the database. The next open creates them again. */
-async function dropUnused(directory: string, families: readonly Family[]): Promise<void> {
-  try {
-    await dropFamilies(directory, families)
-  } catch (error) {
-    process.emitWarning(`An older release will not be able to open ${directory}: ${errorMessage(error)}`)
-  }
+/** Returns the families of a closed database. A new one has none, and RocksDB reports a damaged one when it opens. */
+async function storedFamilies(directory: string): Promise<DatabaseFiles['families']> {
+  const manifest = new Manifest(directory)
+  await manifest.refresh().catch(() => {})
+  return manifest.families() ?? {}
 }
 
 function watchFiles(path: string, clock: Clock): DiskMonitor<DatabaseFiles> {

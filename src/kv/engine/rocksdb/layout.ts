@@ -13,3 +13,6 @@ export const PENDING_KEY = Buffer.from('pending')
  * counter is odd while a batch is being applied in several steps. Readers wait until it is even.
  */
 export const STATE_VERSION = 0
+/** The position in shared memory of the families that the storage worker is to flush: see `LogLimit`. */
+export const STATE_FLUSHES = 1
+export const STATE_BYTES = 2 * Int32Array.BYTES_PER_ELEMENT

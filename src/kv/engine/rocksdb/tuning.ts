@@ -13,8 +13,7 @@ import { INTERNAL_FAMILY } from './layout.ts'
 export interface TuningOptions {
   /**
    * Maximum total size of all memtables, from 4 MiB to 1 GiB. The default is 52 MiB, and anything beyond that goes to
-   * the `inbox` family. The key spaces' shares come on top. The write-ahead log grows to four times the total, plus what
-   * is written during a flush.
+   * the `inbox` family. The key spaces' memtables come on top. See {@link logBytesMax} for the write-ahead log.
    */
   memtableBytes?: number
   /**
@@ -28,6 +27,8 @@ export interface TuningOptions {
    * short ones. Default 7.
    */
   threads?: number
+  /** The size of the disk. The engine measures it when it opens. */
+  diskBytes?: number
 }
 
 export type ColumnName = Family | typeof INTERNAL_FAMILY
@@ -52,6 +53,15 @@ const MEMTABLES_PER_BUDGET = 4
 const BULK_MEMTABLE_BYTES = 64 * MEBIBYTE
 /** A `memtableBytes` below this is meant for a disk too small for such memtables, so bulk families get their share. */
 const BULK_FROM_BYTES = 32 * MEBIBYTE
+/** A smaller disk's reserve cannot hold the flush of such a memtable, with its ballast and its preallocated log. */
+const BULK_FROM_DISK_BYTES = 1024 * MEBIBYTE
+/**
+ * A family in `COMPRESSED_WHEN_LARGE` is compressed if its files have this size when the database opens. Compression
+ * takes up to 170 MiB of memory during a compaction, because RocksDB buffers each file to train its dictionary.
+ */
+const COMPRESSED_FROM_BYTES = 256 * MEBIBYTE
+/** The write-ahead log is trimmed when it has this many times the size of the memtables, which is RocksDB's own rule. */
+const LOG_PER_MEMTABLES = 4
 /** The binding reads a cache's size as 32 bits. A larger number wraps around, and 0 turns the cache off. */
 const CACHE_BYTES_MAX = 2 ** 32 - 1
 
@@ -83,8 +93,17 @@ const SHARES: Record<Exclude<ColumnName, KeySpaceName>, { memtable: number; cach
  *
  * `raft`: each range keeps about 16 MiB of log. Leveled compaction compressed entries just before they were deleted,
  * which cost a seventh of the CPU of three stores (benchmark: `ranges throughput`).
+ *
+ * `retain` and `dist` can grow to gigabytes with small memtables. Leveled compaction would keep thousands of files open
+ * for them, whereas universal compaction writes files of 64 MiB. The internal family stays leveled, because each erasure
+ * compacts one of its keys and would otherwise rewrite all shared values.
  */
-const UNIVERSAL: ReadonlySet<string> = new Set<Family>(['inbox', 'raft'])
+const UNIVERSAL: ReadonlySet<string> = new Set<Family>(['inbox', 'raft', 'retain', 'dist'])
+/**
+ * The universal families whose data stays for long. Earlier releases compressed them, so an uncompressed compaction of a
+ * large one could need several times the space that admission control keeps free for it.
+ */
+const COMPRESSED_WHEN_LARGE: ReadonlySet<string> = new Set<Family>(['retain', 'dist', 'delayed'])
 
 const PERMANENT_COLUMNS = Object.keys(SHARES) as readonly ColumnName[]
 export const COLUMN_NAMES = [...PERMANENT_COLUMNS, ...KEY_SPACE_NAMES]
@@ -98,20 +117,20 @@ export function isBulk(name: string): boolean {
 }
 
 /**
- * Returns the options for opening RocksDB. The binding offers few choices: each memtable is a quarter of
- * `memtableMemoryBudget`, there are at most six, and levels are compressed from the third on. It ignores any limit on
- * the write-ahead log, so RocksDB's default of four times all memtables applies, which is 277 MiB by default.
+ * Returns the options for opening RocksDB. The binding offers few choices: see {@link shapeOf}.
  *
  * The write-ahead log is not compressed. Compression halves it for JSON payloads at 10 % more CPU, but saves nothing
  * for random payloads at two thirds more CPU, and write latency is dominated by the fdatasync anyway.
+ *
+ * @param stored the size of each family's files
  */
-export function openOptions(options: TuningOptions): OpenOptions {
+export function openOptions(options: TuningOptions, stored: Record<string, { bytes: number }> = {}): OpenOptions {
   const { memtableBytes = MEMTABLE_BYTES, cacheBytes = 64 * MEBIBYTE, threads = 7 } = options
   assert(memtableBytes >= 4 * MEBIBYTE && memtableBytes <= 1024 * MEBIBYTE, 'memtableBytes must be from 4 MiB to 1 GiB')
   const columns: Record<string, ColumnOptions> = {}
   for (const name of COLUMN_NAMES) {
     columns[name] = {
-      ...shapeOf(memtableBytes, name),
+      ...shapeOf(options, name, stored[name]?.bytes ?? 0),
       cacheSize: Math.min(CACHE_BYTES_MAX, Math.max(MEBIBYTE / 4, Math.floor(cacheBytes * shareOf(name).cache))),
       cacheIndexAndFilterBlocks: true,
       blockSize: BLOCK_BYTES,
@@ -124,9 +143,18 @@ export function openOptions(options: TuningOptions): OpenOptions {
  * Returns how many bytes RocksDB flushes at a time for a column family, which is roughly how much of its data is not
  * yet in SST files.
  */
-export function flushedBytes({ memtableBytes = MEMTABLE_BYTES }: TuningOptions, family: ColumnName): number {
-  if (hasBulkMemtables(memtableBytes, family)) return BULK_MEMTABLE_BYTES
-  return Math.floor((partOf(memtableBytes, family) * MEMTABLES_FLUSHED) / MEMTABLES)
+export function flushedBytes(options: TuningOptions, family: ColumnName): number {
+  if (isBulk(family) && hasBulkMemtables(options)) return BULK_MEMTABLE_BYTES
+  return Math.floor((partOf(options, family) * MEMTABLES_FLUSHED) / MEMTABLES)
+}
+
+/**
+ * Returns how much of the write-ahead log a family may hold before the engine flushes it, 208 MiB by default. The binding
+ * cannot set RocksDB's own limit, which is 737 MiB by default. Without bulk memtables that limit is low enough.
+ */
+export function logBytesMax(options: TuningOptions): number {
+  const { memtableBytes = MEMTABLE_BYTES } = options
+  return hasBulkMemtables(options) ? LOG_PER_MEMTABLES * memtableBytes : Number.POSITIVE_INFINITY
 }
 
 /** Returns how many bytes of writes are certain to make RocksDB flush all that a family has in memory. */
@@ -148,8 +176,11 @@ function shareOf(family: ColumnName): { memtable: number; cache: number } & Part
   return isKeySpace(family) ? KEY_SPACES[family].rocksdb : SHARES[family]
 }
 
-function hasBulkMemtables(memtableBytes: number, family: ColumnName): boolean {
-  return isBulk(family) && memtableBytes >= BULK_FROM_BYTES
+function hasBulkMemtables({
+  memtableBytes = MEMTABLE_BYTES,
+  diskBytes = BULK_FROM_DISK_BYTES,
+}: TuningOptions): boolean {
+  return memtableBytes >= BULK_FROM_BYTES && diskBytes >= BULK_FROM_DISK_BYTES
 }
 
 /**
@@ -158,19 +189,20 @@ function hasBulkMemtables(memtableBytes: number, family: ColumnName): boolean {
  * leveled compaction with large memtables and files, and the same compression in all levels.
  */
 function shapeOf(
-  memtableBytes: number,
+  options: TuningOptions,
   family: ColumnName,
+  storedBytes: number,
 ): Pick<ColumnOptions, 'compaction' | 'memtableMemoryBudget' | 'compression'> {
-  if (hasBulkMemtables(memtableBytes, family)) return { compression: true }
+  if (isBulk(family) && hasBulkMemtables(options)) return { compression: true }
   return {
     compaction: isUniversal(family) ? 'universal' : 'level',
-    memtableMemoryBudget: Math.floor((partOf(memtableBytes, family) * MEMTABLES_PER_BUDGET) / MEMTABLES),
-    compression: false,
+    memtableMemoryBudget: Math.floor((partOf(options, family) * MEMTABLES_PER_BUDGET) / MEMTABLES),
+    compression: COMPRESSED_WHEN_LARGE.has(family) && storedBytes >= COMPRESSED_FROM_BYTES,
   }
 }
 
 /** Returns a family's memtable memory. */
-function partOf(memtableBytes: number, family: ColumnName): number {
+function partOf({ memtableBytes = MEMTABLE_BYTES }: TuningOptions, family: ColumnName): number {
   const shared = Math.min(memtableBytes, MEMTABLE_BYTES)
   return shared * shareOf(family).memtable + (family === 'inbox' ? memtableBytes - shared : 0)
 }

@@ -1,10 +1,10 @@
-import { open, readdir } from 'node:fs/promises'
+import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Clock } from '../../../base/clock.ts'
 
 /** A handle for syncing an SST file to disk while RocksDB is still writing it. */
 export interface GrowingFile {
-  stat(): Promise<{ size: number }>
+  stat(): Promise<{ size: number; nlink: number }>
   datasync(): Promise<void>
   close(): Promise<void>
 }
@@ -13,8 +13,12 @@ export interface WritebackOptions {
   /** The RocksDB database directory. */
   folder: string
   clock: Clock
-  /** Lists the files of a directory. Tests can replace this function. */
-  list?: (folder: string) => Promise<string[]>
+  /**
+   * Returns a lower bound for the numbers of the files that RocksDB's running flushes and compactions write. It is above
+   * every safe integer while none is running.
+   */
+  oldestOutput(): number
+  /** Tests can replace this function. */
   openFile?: (path: string) => Promise<GrowingFile>
 }
 
@@ -29,6 +33,10 @@ const IDLE_ROUNDS = 20
 const BEGIN_BYTES = 4 * 1024 * 1024
 /** If less than this is written between two syncs, a new SST file is too rare to keep polling for one. */
 const BUSY_BYTES = 16 * 1024
+/** The search for new files ends after this many numbers without one. Log files and deleted files leave such gaps. */
+const GAP_MAX = 16
+/** The most files that are watched at a time. Each takes a file descriptor. */
+const FILES_MAX = 64
 
 interface Growing {
   file: GrowingFile
@@ -41,15 +49,16 @@ interface Growing {
  * it is complete, up to 64 MiB in one go. During large compactions that delays the write-ahead log's sync, and with it
  * acknowledgements, by half a second. The binding does not expose RocksDB's `bytes_per_sync`, which would do the same.
  *
+ * RocksDB numbers its files consecutively, so new ones are found by trying the next numbers. Listing the directory would
+ * take longer as the store grows. A file that the search misses is only synced later, by RocksDB.
+ *
  * Errors are ignored here, because RocksDB syncs the same file and gets the same error.
  */
 export class Writeback {
   readonly #options: Required<WritebackOptions>
-  /**
-   * Maps each SST file's name to how much of it has been synced to disk. Null means that the file needs no syncing,
-   * because it is complete or existed before the first directory scan.
-   */
-  #files: Map<string, Growing | null> | null = null
+  readonly #files = new Set<Growing>()
+  /** The number after that of the newest file found. */
+  #nextNumber = 0
   #bytes = 0
   #stopTimer: (() => void) | null = null
   #round: Promise<void> = Promise.resolve()
@@ -57,7 +66,7 @@ export class Writeback {
   #stopped = false
 
   constructor(options: WritebackOptions) {
-    this.#options = { list: readdir, openFile: (path) => open(path, 'r'), ...options }
+    this.#options = { openFile: (path) => open(path, 'r'), ...options }
   }
 
   /**
@@ -76,7 +85,7 @@ export class Writeback {
     this.#stopped = true
     this.#stopTimer?.()
     await this.#round
-    for (const growing of this.#files?.values() ?? []) await growing?.file.close().catch(ignore)
+    for (const growing of this.#files) await growing.file.close().catch(ignore)
   }
 
   #next(): void {
@@ -90,47 +99,42 @@ export class Writeback {
 
   /** Syncs the SST files that have grown. Returns false if RocksDB is no longer writing any. */
   async #syncGrowing(): Promise<boolean> {
-    const { folder, list } = this.#options
-    const names = await list(folder).catch((): string[] => [])
-    const before = this.#files
-    const files = new Map<string, Growing | null>()
-    for (const name of names) {
-      if (name.endsWith('.sst')) files.set(name, before === null ? null : (before.get(name) ?? null))
-    }
-    this.#files = files
-    if (before === null) return true
-    for (const [name, growing] of before) if (!files.has(name)) await growing?.file.close().catch(ignore)
-    let grows = this.#bytes >= BUSY_BYTES
+    const oldest = this.#options.oldestOutput()
+    const isWriting = Number.isSafeInteger(oldest)
+    const isBusy = this.#bytes >= BUSY_BYTES
     this.#bytes = 0
-    for (const name of files.keys()) {
-      if (before.has(name) && files.get(name) === null) continue
+    if (isWriting) await this.#findNew(oldest)
+    // Files are synced one at a time, to leave libuv's threads free for other I/O.
+    for (const growing of this.#files) {
       if (this.#stopped) break
-      files.set(name, await this.#sync(join(folder, name), files.get(name)!))
-      grows ||= files.get(name) !== null
+      if (await sync(growing).catch(() => false)) continue
+      this.#files.delete(growing)
+      await growing.file.close().catch(ignore)
     }
-    return grows
+    return isWriting || isBusy || this.#files.size > 0
   }
 
-  /** Syncs one file. Files are synced one at a time, to leave libuv's threads free for other I/O. */
-  async #sync(path: string, known: Growing | null): Promise<Growing | null> {
-    let growing = known
-    try {
-      growing ??= { file: await this.#options.openFile(path), synced: 0, still: 0 }
-      const { size } = await growing.file.stat()
-      if (size > growing.synced) {
-        await growing.file.datasync()
-        growing.synced = size
-        growing.still = 0
-      } else if (++growing.still >= IDLE_ROUNDS) {
-        await growing.file.close()
-        return null
-      }
-      return growing
-    } catch {
-      await growing?.file.close().catch(ignore)
-      return null
+  async #findNew(oldest: number): Promise<void> {
+    const { folder, openFile } = this.#options
+    this.#nextNumber = Math.max(this.#nextNumber, oldest)
+    for (let number = this.#nextNumber; number < this.#nextNumber + GAP_MAX && this.#files.size < FILES_MAX; number++) {
+      const file = await openFile(join(folder, `${String(number).padStart(6, '0')}.sst`)).catch(ignore)
+      if (file === undefined) continue
+      this.#files.add({ file, synced: 0, still: 0 })
+      this.#nextNumber = number + 1
     }
   }
 }
 
-function ignore(): void {}
+/** Syncs a file if it has grown. Returns false once it is complete or deleted. */
+async function sync(growing: Growing): Promise<boolean> {
+  const { size, nlink } = await growing.file.stat()
+  if (nlink === 0) return false
+  if (size <= growing.synced) return ++growing.still < IDLE_ROUNDS
+  await growing.file.datasync()
+  growing.synced = size
+  growing.still = 0
+  return true
+}
+
+function ignore(): undefined {}
