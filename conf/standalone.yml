@@ -35,10 +35,12 @@ store:
   # Storage engine. 'auto' uses RocksDB, or LMDB on platforms without a RocksDB binary. An existing data
   # directory keeps its engine. 'memory' loses all state on exit. (one of auto, rocksdb, lmdb, memory)
   #engine: auto
-  # Size of the block cache (RocksDB only). (bytes from 4MiB to 1024GiB)
+  # Size of the block cache (RocksDB only). Each kind of data gets a fixed share of it, and at most 4 GiB.
+  # (bytes from 4MiB to 1024GiB)
   #cacheBytes: 64MiB
-  # Memory for memtables (RocksDB only). The write-ahead log grows to a little over five times this size. With
-  # gigabytes of queued messages, a larger value reduces disk writes. (bytes from 4MiB to 1GiB)
+  # Memory for memtables (RocksDB only). The write-ahead log grows to about five times this size, and by 512
+  # MiB more with streams. Below 32MiB, streams keep far more files open. With gigabytes of queued messages, a
+  # larger value reduces disk writes. (bytes from 4MiB to 1GiB)
   #memtableBytes: 52MiB
   # Maximum bytes per second that this node sends to copy replicas to other nodes. Lower it if copies saturate
   # the network. (bytes from 1MiB to 1024GiB)
@@ -188,9 +190,10 @@ mqtt:
     # Maximum unsent bytes per connection. Above it, QoS 0 messages to that client are dropped and QoS 1 and 2
     # messages wait. (bytes from 64KiB to 1GiB)
     #outputBytesPerConnectionMax: 4MiB
-    # Resident memory of the node and its TLS processes above which new connections are refused. They are also
-    # refused above 75% of the JavaScript heap limit (--max-old-space-size). (bytes from 64MiB to 1024GiB) If
-    # unset: 75% of the memory of the machine or container.
+    # Resident memory of the node and its TLS processes above which new connections are refused. Cached pages
+    # of mapped files, such as the LMDB database, do not count. Connections are also refused above 75% of the
+    # JavaScript heap limit (--max-old-space-size). (bytes from 64MiB to 1024GiB) If unset: 75% of the memory
+    # of the machine or container.
     #processBytesMax:
     # Maximum bytes in the input and output buffers of all connections. Above it, the connections with the
     # largest buffers are closed. (bytes from 16MiB to 1024GiB) If unset: 25% of the memory of the machine or

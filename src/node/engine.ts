@@ -10,6 +10,8 @@ import { unreplicatedRanges } from '../kv/store/lifecycle/bootstrap.ts'
 import { CLUSTER_FILE, type NodeContext } from './contract.ts'
 
 type DiskEngine = 'rocksdb' | 'lmdb'
+/** The store's configuration, and the node's memory limit if it serves clients. */
+type StoreOptions = Config['store'] & { processBytesMax?: number }
 
 /**
  * The file whose presence shows which storage engine wrote a store directory. Each engine creates it when first opened.
@@ -48,7 +50,7 @@ const LOSSY_FILE = 'lossy'
  * its replicas, or when the operator has accepted the loss. A rebuild is impossible if this node has the only replica
  * of a range, or has never had a peer.
  */
-export async function openServedEngine(options: Config['store'], context: NodeContext): Promise<OpenedEngine> {
+export async function openServedEngine(options: StoreOptions, context: NodeContext): Promise<OpenedEngine> {
   const path = storePath(context.dataPath)
   const mark = join(path, LOSSY_FILE)
   let refused: unknown = null
@@ -93,7 +95,7 @@ function writeMarker(mark: string): void {
  * may first replace its file by a compact copy.
  */
 export async function openEngine(
-  options: Config['store'],
+  options: StoreOptions,
   context: NodeContext,
   { shrink = false } = {},
 ): Promise<Engine> {
@@ -122,10 +124,10 @@ export async function openEngine(
 
 // The engines are imported lazily, because neither native binary runs on every platform.
 
-async function openRocks<Shared extends { path: string }>(shared: Shared, options: Config['store']) {
+async function openRocks<Shared extends { path: string }>(shared: Shared, options: StoreOptions) {
   const { RocksEngine } = await import('../kv/engine/rocksdb/engine.ts')
-  const { cacheBytes, memtableBytes } = options
-  return await RocksEngine.open({ ...shared, tuning: { cacheBytes, memtableBytes } })
+  const { cacheBytes, memtableBytes, processBytesMax = 0 } = options
+  return await RocksEngine.open({ ...shared, tuning: { cacheBytes, memtableBytes, processBytesMax } })
 }
 
 async function openLmdb<Shared extends { path: string }>(shared: Shared) {

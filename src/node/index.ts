@@ -29,7 +29,8 @@ export async function startNode(
   try {
     const plugins = await loadPlugins(config, context, pluginObjects)
     stops.push(() => plugins.stop(budget.msFor('plugins')))
-    const opening = openServedEngine(config.store, context)
+    const { processBytesMax } = config.mqtt.limits
+    const opening = openServedEngine({ ...config.store, processBytesMax }, context)
     await threadStarts(opening)
     // Import the rest of the node while the storage thread starts, because both are slow.
     const [served, { assemble }] = await Promise.all([opening, import('./node.ts')])

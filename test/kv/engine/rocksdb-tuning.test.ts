@@ -51,6 +51,11 @@ describe('the options', () => {
     expect(leveled({ memtableBytes: 16 * MIB })).toEqual(['meta', 'cluster', 'default', 'stream'])
   })
 
+  test('streams are compressed only if the process has the memory for it', () => {
+    const isCompressed = (processBytesMax: number) => openOptions({ processBytesMax }).columns.stream!.compression
+    expect([768 * MIB, 6 * GIB].map(isCompressed)).toEqual([false, true])
+  })
+
   test('retained messages are compressed once they are large, and queues never', () => {
     const compressed = (bytes: number) => {
       const { columns } = openOptions({}, { retain: { bytes }, inbox: { bytes } })

@@ -6,7 +6,7 @@ import { diskSpace } from './disk-space.ts'
 const POLL_MS = 1_000
 /** A poll is also due after writes of this fraction of the free space, because a fast disk can fill within a second. */
 const WRITTEN_SHARE = 1 / 64
-/** It is due after this many bytes at the latest, because each megabyte may become an open file. */
+/** It is due after this many bytes at the latest, because small memtables can make each megabyte an open file. */
 const WRITTEN_BYTES_MAX = 32 * 1024 * 1024
 
 /**

@@ -29,6 +29,8 @@ export interface TuningOptions {
   threads?: number
   /** The size of the disk. The engine measures it when it opens. */
   diskBytes?: number
+  /** The memory that the whole process may use. The default is no limit. */
+  processBytesMax?: number
 }
 
 export type ColumnName = Family | typeof INTERNAL_FAMILY
@@ -55,6 +57,11 @@ const BULK_MEMTABLE_BYTES = 64 * MEBIBYTE
 const BULK_FROM_BYTES = 32 * MEBIBYTE
 /** A smaller disk's reserve cannot hold the flush of such a memtable, with its ballast and its preallocated log. */
 const BULK_FROM_DISK_BYTES = 1024 * MEBIBYTE
+/**
+ * A bulk family is compressed only in a process that may use this much memory. The binding always adds a dictionary, for
+ * which each background thread buffers a whole file, and glibc keeps that memory: up to 850 MiB on a busy machine.
+ */
+const BULK_COMPRESSED_FROM_BYTES = 3 * 1024 * MEBIBYTE
 /**
  * A family in `COMPRESSED_WHEN_LARGE` is compressed if its files have this size when the database opens. Compression
  * takes up to 170 MiB of memory during a compaction, because RocksDB buffers each file to train its dictionary.
@@ -193,7 +200,9 @@ function shapeOf(
   family: ColumnName,
   storedBytes: number,
 ): Pick<ColumnOptions, 'compaction' | 'memtableMemoryBudget' | 'compression'> {
-  if (isBulk(family) && hasBulkMemtables(options)) return { compression: true }
+  if (isBulk(family) && hasBulkMemtables(options)) {
+    return { compression: (options.processBytesMax ?? Number.POSITIVE_INFINITY) >= BULK_COMPRESSED_FROM_BYTES }
+  }
   return {
     compaction: isUniversal(family) ? 'universal' : 'level',
     memtableMemoryBudget: Math.floor((partOf(options, family) * MEMTABLES_PER_BUDGET) / MEMTABLES),
