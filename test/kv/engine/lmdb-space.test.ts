@@ -4,11 +4,11 @@ import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import { BACKGROUND_DELETION, type Engine, FAMILIES, type Write } from '../../../src/kv/engine/engine.ts'
-import { DELETIONS_KEY, decodeDeletions, encodeDeletions } from '../../../src/kv/engine/lmdb/deletions.ts'
+import { DELETIONS_KEY } from '../../../src/kv/engine/lmdb/deletions.ts'
 import { LmdbEngine, type LmdbOptions } from '../../../src/kv/engine/lmdb/engine.ts'
 import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
 import { FreeSpace } from '../../../src/kv/engine/lmdb/free-space.ts'
-import { SCRUB_DUE_KEY, SCRUBBED_KEY } from '../../../src/kv/engine/lmdb/scrubber.ts'
+import { SCRUB_DUE_KEY } from '../../../src/kv/engine/lmdb/scrubber.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
@@ -104,14 +104,6 @@ describe('a large deleteRange', () => {
     expect(pendingRounds).toBeGreaterThan(0)
     await settled()
     expect(rowsOf(engine)).toEqual(rowsOf(model))
-  })
-
-  test('has a frozen format', () => {
-    const deletions = [{ family: 7, start: Buffer.from('a'), end: Buffer.from('bc') }]
-    const hex = '070100000002000000616263'
-    expect(encodeDeletions(deletions).toString('hex')).toBe(hex)
-    expect(decodeDeletions(Buffer.from(hex, 'hex'))).toEqual(deletions)
-    expect([DELETIONS_KEY, SCRUB_DUE_KEY, SCRUBBED_KEY].map(String)).toEqual(['deletions', 'scrub-due', 'scrubbed'])
   })
 })
 

@@ -1,0 +1,44 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { DataFile, type Meta } from '../../../src/kv/engine/lmdb/data-file.ts'
+import { DELETIONS_KEY, decodeDeletions, encodeDeletions } from '../../../src/kv/engine/lmdb/deletions.ts'
+import { SCRUB_DUE_KEY, SCRUBBED_KEY } from '../../../src/kv/engine/lmdb/scrubber.ts'
+import { frozen } from '../../formats.ts'
+import { newDirectory } from './disk-engine.ts'
+
+frozen(
+  "LMDB's pending deletions",
+  { encode: encodeDeletions, decode: decodeDeletions },
+  { one: [[{ family: 7, start: Buffer.from('a'), end: Buffer.from('bc') }], '07 01000000 02000000 61 6263'] },
+)
+
+test("the names of LMDB's internal keys are unchanged", () => {
+  expect([DELETIONS_KEY, SCRUB_DUE_KEY, SCRUBBED_KEY].map(String)).toEqual(['deletions', 'scrub-due', 'scrubbed'])
+})
+
+function decodeMeta(bytes: Uint8Array): Meta {
+  const path = join(newDirectory(), 'data.mdb')
+  const page = Buffer.concat([bytes], 4_096)
+  writeFileSync(path, Buffer.concat([page, page]))
+  const file = new DataFile(path)
+  onTestFinished(() => file.close())
+  return file.meta()
+}
+
+const META: Meta = { freeRoot: 0x3f, mainRoot: null, lastPage: 0x41, transaction: 0x0d }
+
+/** Returns a meta page whose words have this many bytes. */
+function metaPage(wordBytes: number): string {
+  const word = (low: string) => low.padEnd(2 * wordBytes, '0')
+  const zeros = (words: number) => word('').repeat(words)
+  const header = `${zeros(2)} 0000 0800 00000000 | dec0efbe 02000000 ${zeros(2)}`
+  const trees = `00100000 08000100 ${zeros(4)} ${word('3f')} | 00000000 00000000 ${zeros(4)} ${'ff'.repeat(wordBytes)}`
+  return `${header} | ${trees} | ${word('41')} ${word('0d')}`
+}
+
+frozen(
+  "LMDB's meta page",
+  { encode: null, decode: decodeMeta },
+  { '64 bits': [META, metaPage(8)], '32 bits': [META, metaPage(4)] },
+)
