@@ -5,22 +5,23 @@ import { type SnapshotSourceReplica, Snapshots } from '../../../src/kv/store/lif
 import { emptyWriteBatch } from '../../../src/kv/store/write-batch.ts'
 import { DESCRIPTOR, LIMITS, offerOf, put, records } from '../snapshot/fixture.ts'
 
-test('a sender with slow reads leaves half of the time for writes, whatever its credit', async () => {
+/** Starts a snapshot of more than ten chunks, each of which takes `readMs`. */
+async function setup(readMs: number, credit: number) {
   const engine = new MemoryEngine()
   await engine.write({ writes: [...records(), put('inbox', DESCRIPTOR.start!, 'x'.repeat(900))], sync: true })
-  let nowMs = 0
+  const time = { nowMs: 0 }
   const chunksAtMs: number[] = []
   const snapshots = new Snapshots({
     engine,
     log: silentLogger,
     limits: LIMITS,
     bytesPerSecond: undefined,
-    clock: { monotonic: () => nowMs },
+    clock: { monotonic: () => time.nowMs },
     outbox: {
       send: (_store, packet) => {
         if (packet.type !== 'snapshot' || packet.message.type !== 'chunk') return
-        chunksAtMs.push(nowMs)
-        nowMs += 10
+        chunksAtMs.push(time.nowMs)
+        time.nowMs += readMs
       },
     },
     registry: { admit: () => 'needless' },
@@ -34,9 +35,20 @@ test('a sender with slow reads leaves half of the time for writes, whatever its 
   snapshots.request(host as SnapshotSourceReplica, 2, 's2')
   snapshots.begin()
   snapshots.pump(emptyWriteBatch())
-  snapshots.receive('s2', true, { type: 'credit', stream: 1, upTo: 3 })
+  snapshots.receive('s2', true, { type: 'credit', stream: 1, upTo: credit })
+  return { snapshots, time, chunksAtMs }
+}
+
+test('a sender with slow reads leaves half of the time for writes, whatever its credit', async () => {
+  const { snapshots, time, chunksAtMs } = await setup(10, 3)
   snapshots.pump(emptyWriteBatch())
   expect(snapshots.waitMs()).toBe(10)
-  for (; nowMs < 100; nowMs++) snapshots.pump(emptyWriteBatch())
+  for (; time.nowMs < 100; time.nowMs++) snapshots.pump(emptyWriteBatch())
   expect(chunksAtMs).toEqual([0, 20, 40])
+})
+
+test('a sender whose loop runs rarely reads for longer, up to a limit', async () => {
+  const { snapshots, time, chunksAtMs } = await setup(2, 100)
+  for (time.nowMs of [0, 10, 100]) snapshots.pump(emptyWriteBatch())
+  expect(chunksAtMs).toEqual([0, 10, 12, 14, 100, 102, 104, 106, 108])
 })

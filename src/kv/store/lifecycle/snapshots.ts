@@ -78,6 +78,11 @@ const BURST_BYTES = 1 << 20
  * `ranges move`.
  */
 const READ_MS = 2
+/**
+ * A busy node runs the store's loop only in rounds, up to 25 ms apart. Reading may then take as long as it has waited
+ * beyond its pause, up to this many ms. Otherwise a copy would advance by one chunk per round.
+ */
+const READ_MS_MAX = 10
 const REST_MS_MAX = 100
 /**
  * A replica cannot vote while it receives a snapshot. So during an election, the snapshot is aborted if its sender has
@@ -266,6 +271,7 @@ export class Snapshots {
 
   /** Lets the snapshots take turns to send one message, until none has any or the time is up. */
   #sendAll(nowMs: number): void {
+    const readMs = Math.min(Math.max(READ_MS, nowMs - this.#restUntilMs), READ_MS_MAX)
     let tookMs = 0
     // The iteration also visits an entry that is added again.
     for (const [stream, outgoing] of this.#sending) {
@@ -276,7 +282,7 @@ export class Snapshots {
         this.#sending.set(stream, outgoing)
       }
       tookMs = this.#options.clock.monotonic() - nowMs
-      if (tookMs >= READ_MS) break
+      if (tookMs >= readMs) break
     }
     if (tookMs >= READ_MS) this.#restUntilMs = nowMs + tookMs + Math.min(tookMs, REST_MS_MAX)
   }
