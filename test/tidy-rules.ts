@@ -87,6 +87,7 @@ export function checkSource(path: string, text: string): string[] {
 const OWN_FILES = [
   'src/api/console.ts',
   'src/auth/file-mount.ts',
+  'src/base/io/process-memory.ts',
   'src/cluster/underlay/shell/state-file.ts',
   'src/kv/engine/',
   'src/loadgen/proc.ts',

@@ -3,13 +3,12 @@
  * includes the cached pages of mapped files. LMDB maps its whole database, so reading a large stream raises the RSS
  * until the kernel needs those pages for something else.
  */
-import { closeSync, openSync, readSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { getHeapStatistics } from 'node:v8'
 
 /** The estimate's allowance for memory outside the main thread's V8 heap: stacks, the storage thread, and malloc. */
 const NATIVE_BYTES = 128 * 1024 * 1024
 
-const statusBuffer = Buffer.alloc(8 * 1024)
 let mappedDatabases = 0
 
 /** Records that this process has mapped a database into memory. Returns a function to call once it is unmapped. */
@@ -36,12 +35,7 @@ export function unreclaimableBytes(status = readStatus()): number {
 function readStatus(): string {
   if (process.platform !== 'linux') return ''
   try {
-    const file = openSync('/proc/self/status', 'r')
-    try {
-      return statusBuffer.toString('latin1', 0, readSync(file, statusBuffer))
-    } finally {
-      closeSync(file)
-    }
+    return readFileSync('/proc/self/status', 'latin1')
   } catch {
     return ''
   }
