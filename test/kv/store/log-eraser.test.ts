@@ -71,6 +71,12 @@ test('a replica that is down delays that by at most a minute, also across restar
   expect(holders()).toEqual([])
   expect([...marked].sort()).toEqual([leader, other].sort())
 
+  // The replica now needs a snapshot, which must not hold up the next erasure while it is down.
+  await append('secret')
+  await append('erase')
+  await world.run(60_000)
+  expect(holders()).toEqual([])
+
   cluster.start(down)
   await world.run(30_000)
   expect(holders()).toEqual([])

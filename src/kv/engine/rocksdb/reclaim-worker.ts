@@ -178,11 +178,12 @@ async function compactSpans(name: ColumnName, spans: readonly Span[], sequence: 
       return true
     }
     if ((await freeBytes()) < 4 * ballastBytes(tuning, name)) await trimLog()
-    const count = Math.ceil(fitting * Math.min(ERASE_TOMBSTONES.first * 2 ** round, ERASE_TOMBSTONES.most))
     // A full disk stops RocksDB, and a universal compaction copies the whole family.
-    const { compactionBytes } = await readDatabaseFiles(directory, manifest)
-    const neededBytes = 2 * count * TOMBSTONE_BYTES + (isUniversal(name) ? compactionBytes : 0)
-    if ((await freeBytes()) < neededBytes + 2 * ballastBytes(tuning, name)) return false
+    const copiedBytes = isUniversal(name) ? (manifest.families()?.[name]?.bytes ?? 0) : 0
+    const spareBytes = (await freeBytes()) - copiedBytes - 2 * ballastBytes(tuning, name)
+    if (spareBytes <= 0) return false
+    const wanted = fitting * Math.min(ERASE_TOMBSTONES.first * 2 ** round, ERASE_TOMBSTONES.most)
+    const count = Math.ceil(Math.min(wanted, spareBytes / (2 * TOMBSTONE_BYTES)))
     await padding.addTombstones(column, count, isUniversal(name) ? null : anchors)
     if (!(await flush(name))) return false
     padded = anchors
@@ -202,12 +203,19 @@ async function erase(): Promise<PassResult> {
   }
   targets.set('raft', [ALL_KEYS]).set(INTERNAL_FAMILY, [{ start: PENDING_KEY, end: keyAfter(PENDING_KEY) }])
   // Once the log is replaced, all writes up to `sequence` are in files.
-  if (!(await replaceLog())) return { scanMs: 0, outcome: 'failed' }
-  let erased = true
-  for (const [name, each] of targets) if (!(await compactSpans(name, each, sequence))) erased = false
+  if (!(await replaceLog())) throw await failure('flush its write-ahead log')
+  const left: ColumnName[] = []
+  for (const [name, each] of targets) if (!(await compactSpans(name, each, sequence))) left.push(name)
   // The padding has filled the log again.
   if ((await readDatabaseFiles(directory, manifest)).logBytes >= 2 * gainMin) await flushAll()
-  return { scanMs: 0, outcome: erased ? 'compacted' : 'failed' }
+  if (left.length > 0) throw await failure(`compact the files of ${left.join(' and ')}`)
+  return { scanMs: 0, outcome: 'compacted' }
+}
+
+async function failure(action: string): Promise<Error> {
+  return new Error(
+    `RocksDB did not ${action}, with ${await freeBytes()} bytes of the disk free. The node will try again.`,
+  )
 }
 
 /** Makes RocksDB compact a family until it is small enough or has been rewritten. Returns false if it would not. */

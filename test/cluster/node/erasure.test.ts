@@ -1,0 +1,47 @@
+/** Purged and deleted messages leave the data directories of real nodes. Compression does not hide random payloads. */
+import { randomBytes } from 'node:crypto'
+import { connectAsync } from 'mqtt'
+import { expect, test } from 'vitest'
+import { filesWith } from '../../kv/engine/search-files.ts'
+import { eventually, type NodeProcess, using } from './fleet.ts'
+
+const STREAMS = '/api/v1/tenants/default/streams'
+/** The time that docs/guarantees.md states. */
+const ERASED = { timeout: 300_000, interval: 2_000 }
+
+async function call(node: NodeProcess, method: string, path: string, body?: object): Promise<unknown> {
+  const init = body && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
+  const response = await fetch(`${node.api}${STREAMS}${path}`, { method, ...init })
+  const text = await response.text()
+  expect(response.ok, text).toBe(true)
+  return text === '' ? null : JSON.parse(text)
+}
+
+test('one purged message and a deleted stream leave every node, also one that is killed at once', async () => {
+  await using(async (fleet) => {
+    const nodes = await fleet.star(3, ['--set', 'store.engine=rocksdb'])
+    const [first, , last] = nodes as [NodeProcess, NodeProcess, NodeProcess]
+    await fleet.replicated(3)
+    for (const name of ['a', 'b']) await call(first, 'POST', '', { name, filters: [`${name}/#`] })
+    await eventually(async () => (await first.metric('flockmq_range_voters', '"stream-1"')) === 3, 'three voters')
+    const payloads = { 'a/kept': randomBytes(64), 'a/purged': randomBytes(64), 'b/deleted': randomBytes(64) }
+    const port = first.listener('tcp').split(':').at(-1)
+    const client = await connectAsync(`mqtt://127.0.0.1:${port}`, { reconnectPeriod: 0 })
+    for (const [topic, payload] of Object.entries(payloads)) await client.publishAsync(topic, payload, { qos: 1 })
+    await client.endAsync()
+    const found = () =>
+      nodes.map(({ data }) =>
+        Object.entries(payloads).flatMap(([topic, bytes]) => (filesWith(data, bytes).length > 0 ? [topic] : [])),
+      )
+    await expect.poll(found, ERASED).toEqual(nodes.map(() => Object.keys(payloads)))
+
+    expect(await call(first, 'DELETE', '/a/messages?filter=a/purged')).toMatchObject({ purged: 1 })
+    await last.kill()
+    await last.start()
+    await expect.poll(found, ERASED).toEqual(nodes.map(() => ['a/kept', 'b/deleted']))
+
+    await call(first, 'DELETE', '/b')
+    await expect.poll(found, ERASED).toEqual(nodes.map(() => ['a/kept']))
+    expect(await call(last, 'GET', '/a/messages')).toMatchObject({ messages: [{ topic: 'a/kept' }] })
+  })
+}, 700_000)
