@@ -39,8 +39,14 @@ interface ActiveFault {
   deed: FaultAction
 }
 
+/** With `mixed`, the nodes alternate between the engines, starting with RocksDB. */
+export const ENGINE_CHOICES = ['rocksdb', 'lmdb', 'mixed'] as const
+export type EngineChoice = (typeof ENGINE_CHOICES)[number]
+
 export interface ClusterOptions {
   nodes: number
+  /** The storage engine of the nodes. Default `rocksdb`. */
+  engine?: EngineChoice
   /** `node.workers` of every node. Default 1. */
   workers?: number
   /** Extra settings for all nodes. */
@@ -51,7 +57,7 @@ export interface ClusterOptions {
   slowDisks?: boolean
 }
 
-/** Runs the nodes as separate processes on RocksDB and injects faults into them. */
+/** Runs the nodes as separate processes and injects faults into them. */
 export class Cluster {
   readonly powers: NetworkCapabilities
   /** Why network faults are disabled, or null if they are enabled. */
@@ -80,7 +86,8 @@ export class Cluster {
   /** The `kill` faults that hit only one worker, and the `stop` faults that hit only the main process. */
   readonly #partial = new WeakSet<FaultAction>()
 
-  static async start({ nodes, workers = 1, set, network, slowDisks }: ClusterOptions): Promise<Cluster> {
+  static async start(options: ClusterOptions): Promise<Cluster> {
+    const { nodes, engine = 'rocksdb', workers = 1, set, network, slowDisks } = options
     const reason = network ? Network.unavailableReason() : 'disabled with --no-network'
     const opened = reason === null ? Network.open(nodes) : null
     const noSlow = opened === null ? reason : await opened.enableDelays()
@@ -88,7 +95,7 @@ export class Cluster {
     cluster.#workers = workers
     try {
       for (let i = 0; slowDisks && i < nodes; i++) cluster.#disks.push(new SlowDisk())
-      await cluster.#begin([`node.workers=${workers}`, ...set])
+      await cluster.#begin(engine, [`node.workers=${workers}`, ...set])
       return cluster
     } catch (error) {
       await cluster.end()
@@ -220,10 +227,10 @@ export class Cluster {
     for (const disk of this.#disks) disk.end()
   }
 
-  async #begin(set: readonly string[]): Promise<void> {
+  async #begin(engine: EngineChoice, set: readonly string[]): Promise<void> {
     const beyond = this.#network !== null
     const common = [
-      ...['store.engine=rocksdb', 'log.level=warn', 'mqtt.listeners.ws.enabled=false', `api.token=${TOKEN}`],
+      ...['log.level=warn', 'mqtt.listeners.ws.enabled=false', `api.token=${TOKEN}`],
       ...['tenants.default.queueMessagesMax=1000000', 'tenants.default.queueBytesMax=1GiB'],
       ...(beyond ? ['cluster.secret=chaos', 'plugins.authNone.beyondLoopback=true'] : []),
       ...Object.entries(PORTS).map(([key, port]) => `${key}=${port}`),
@@ -232,7 +239,10 @@ export class Cluster {
     for (const [i, address] of this.#addresses.entries()) {
       const own = ['cluster.host', 'api.host', 'mqtt.listeners.tcp.host'].map((key) => `${key}=${address}`)
       const seed = i === 0 ? [] : ['--seed', `${this.#addresses[0]}:${PORTS['cluster.port']}`]
-      const args = [...[...common, ...own].flatMap((text) => ['--set', text]), ...seed]
+      const args = [
+        ...[`store.engine=${engineOf(engine, i)}`, ...common, ...own].flatMap((text) => ['--set', text]),
+        ...seed,
+      ]
       const prefix = [...(this.#network?.prefix(i) ?? []), ...(this.#disks[i]?.prefix ?? [])]
       await this.#start(this.#fleet.add(args, prefix))
     }
@@ -343,6 +353,11 @@ export class Cluster {
       else if (slow?.kind === 'slow') this.#network!.slow(from, to, slow.delayMs, slow.lossPercent)
     }
   }
+}
+
+function engineOf(choice: EngineChoice, node: number): string {
+  if (choice !== 'mixed') return choice
+  return node % 2 === 0 ? 'rocksdb' : 'lmdb'
 }
 
 function goes(deed: FaultAction, from: number, to: number): boolean {

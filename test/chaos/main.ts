@@ -9,6 +9,7 @@ import { skipsKafka } from '../support/kafka/server.ts'
 import { skipsPostgres } from '../support/postgres.ts'
 import { SlowDisk } from '../support/slow-disk.ts'
 import { type CheckName, checkNames } from './checker.ts'
+import { ENGINE_CHOICES, type EngineChoice } from './cluster.ts'
 import { describeOutage, planOutages } from './connectors/outages.ts'
 import { type TargetType, targetTypes } from './connectors/target.ts'
 import { describeFault, planRound } from './plan.ts'
@@ -19,6 +20,7 @@ interface Given {
   minutes: number
   seed: number
   nodes: number
+  engine: EngineChoice
   workers: number
   rate: number
   round: number
@@ -53,6 +55,11 @@ const given = new Command('chaos')
   .option('--minutes <n>', 'start no new round after this many minutes', positive, 1)
   .option('--seed <n>', 'seed of the fault plan', positive, 1)
   .option('--nodes <n>', 'number of nodes', positive, 3)
+  .addOption(
+    new Option('--engine <name>', 'storage engine of the nodes; with mixed, every second node runs LMDB')
+      .choices(ENGINE_CHOICES)
+      .default('rocksdb'),
+  )
   .option('--workers <n>', 'node.workers of every node', positive, 1)
   .option('--rate <n>', 'total publishes per second', positive, 200)
   .option('--round <seconds>', 'length of the part of each round in which faults start', positive, 40)

@@ -12,7 +12,7 @@ export function markdown(report: ChaosReport): string {
     '# Chaos',
     '',
     `Seed ${seed}, ${nodes} nodes, ${minutes} minutes, ${rate} publishes per second. **${verdict(report)}**`,
-    `Workers per node: ${options.workers ?? 1}.`,
+    `Storage engine: ${options.engine ?? 'rocksdb'}. Workers per node: ${options.workers ?? 1}.`,
     `Connectors: ${options.connectors?.join(', ') || 'none'}.`,
     `Devices per storm: ${options.storm ?? 0}. Slow disks: ${options.slowDisks ? 'yes' : 'no'}.`,
     ...(without.length > 0 ? [`Not checked: ${without.join(', ')}.`] : []),
