@@ -1,90 +1,23 @@
-/**
- * Installs the package in every documented way, outside the checkout and with a private prefix. The source is a copy of
- * the working tree, because packing rebuilds build/, which other tests are using.
- */
-import { execFile, execFileSync, spawn } from 'node:child_process'
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs'
-import { tmpdir } from 'node:os'
+/** Installs the package in every documented way, outside the checkout and with a private prefix. */
+import { spawn } from 'node:child_process'
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { freeBase } from '../cli/cluster-ports.ts'
 import { ANY_PORTS, CliProcess } from '../cli/run-cli.ts'
 import { brokenLinks } from '../docs/links.ts'
+import { INSTALL_MS_MAX, PackedRelease } from './packed-release.ts'
 
-const INSTALL_MS_MAX = 300_000
 const manifest = JSON.parse(readFileSync('package.json', 'utf8'))
 const VERSION = new RegExp(`^${manifest.version.replaceAll('.', '\\.')}\\+[0-9a-f]{8}$`, 'm')
 
-let scratch: string
-let repository: string
-let tarball: string
+const release = new PackedRelease()
+const { scratch, repository, tarball } = release
+const run = release.run.bind(release)
+const directory = release.directory.bind(release)
 
-beforeAll(async () => {
-  scratch = mkdtempSync(join(tmpdir(), 'flockmq-install-'))
-  // The private cache shares the downloaded packages, but keeps what npx installs out of the user's cache.
-  const downloads = join(execFileSync('npm', ['config', 'get', 'cache'], { encoding: 'utf8' }).trim(), '_cacache')
-  mkdirSync(join(scratch, 'cache'))
-  if (existsSync(downloads)) symlinkSync(downloads, join(scratch, 'cache/_cacache'))
-
-  const source = join(scratch, 'source')
-  const skipped = ['.git', 'node_modules', 'build', 'data', 'test']
-  for (const name of readdirSync('.')) {
-    if (!skipped.includes(name)) cpSync(name, join(source, name), { recursive: true })
-  }
-  const identity = ['-c', 'user.name=test', '-c', 'user.email=test@example.org', '-c', 'commit.gpgsign=false']
-  await run(source, 'git', 'init', '--quiet')
-  await run(source, 'git', 'add', '--all')
-  await run(source, 'git', ...identity, 'commit', '--quiet', '--message=Copy')
-  repository = `git+file://${source}`
-  symlinkSync(resolve('node_modules'), join(source, 'node_modules'))
-  await run(source, 'npm', 'pack', `--pack-destination=${scratch}`)
-  tarball = join(scratch, `flockmq-${manifest.version}.tgz`)
-}, INSTALL_MS_MAX)
-
-afterAll(() => rmSync(scratch, { recursive: true, force: true }), INSTALL_MS_MAX)
-
-/** Dependencies of the Kafka client that declare Node.js 22, and work on 20: see docs/platforms.md. */
-const DECLARE_NODE_22 = ['@platformatic/dynamic-buffer', '@platformatic/wasm-utils']
-
-/** Runs a command without the variables that `npm test` sets, and returns its output. npm must warn about no other engine. */
-async function run(cwd: string, command: string, ...args: string[]): Promise<string> {
-  const inherited = Object.entries(process.env).filter(([name]) => {
-    return !/^(VITEST|GIT_|npm_(?!config_(registry|userconfig)$))/.test(name)
-  })
-  const env = {
-    ...Object.fromEntries(inherited),
-    NO_COLOR: '1',
-    npm_config_prefix: join(scratch, 'default-prefix'),
-    npm_config_cache: join(scratch, 'cache'),
-    npm_config_prefer_offline: 'true',
-    npm_config_audit: 'false',
-    npm_config_fund: 'false',
-    npm_config_update_notifier: 'false',
-  }
-  const { stdout, stderr } = await promisify(execFile)(command, args, { cwd, env }).catch((error) => {
-    throw new Error(`${error.message}\n${error.stdout}`)
-  })
-  const unsupported = [...stderr.matchAll(/EBADENGINE +package: '(.+)@/g)].map(([, name]) => name!)
-  expect(unsupported.filter((name) => !DECLARE_NODE_22.includes(name))).toEqual([])
-  expect(stderr).not.toMatch(/deprecated/)
-  return stdout
-}
-
-function directory(name: string): string {
-  mkdirSync(join(scratch, name))
-  return join(scratch, name)
-}
+beforeAll(() => release.pack(), INSTALL_MS_MAX)
+afterAll(() => release.remove(), INSTALL_MS_MAX)
 
 /** Starts a node with the installed command, stores a message in it, reads it back, and loads its console. */
 async function expectWorkingNode(flockmq: string, engine: string): Promise<void> {

@@ -1,0 +1,236 @@
+/**
+ * Runs the packed release on linux-arm64, emulated by QEMU, alone and in a cluster with x64 nodes on RocksDB. The tests
+ * are the steps of one scenario, because each start of an emulated node is expensive.
+ *
+ * An emulated node may miss any timeout on a busy machine. Clients therefore reconnect and retry, and the tests compare
+ * what arrived without counting duplicates.
+ */
+import { spawnSync } from 'node:child_process'
+import { createHash } from 'node:crypto'
+import { cpSync, existsSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { connect, type IClientOptions, type MqttClient } from 'mqtt'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import type { RangeList } from '../../src/admin/ranges/views.ts'
+import { runCli } from '../cli/run-cli.ts'
+import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
+import { INSTALL_MS_MAX, PackedRelease } from './packed-release.ts'
+
+const QEMU = 'qemu-aarch64'
+/** The processor of a Raspberry Pi 4 and of the first Graviton. It has only the base instructions of ARMv8.0. */
+const CPU = 'cortex-a72'
+/** Debian's cross packages install the arm64 C and C++ libraries here. */
+const SYSROOT = '/usr/aarch64-linux-gnu'
+const ARM64_NODE = resolve(process.env.ARM64_NODE_DIR ?? '', 'bin/node')
+
+const WAIT_MS_MAX = 120_000
+const TEST_MS_MAX = 480_000
+const MESSAGES = 50
+const PERSISTENT: IClientOptions = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
+
+/** Returns whether the tests are skipped, and prints why. They are never skipped in CI on x64. */
+function skipsArm64(): boolean {
+  const isX64 = process.platform === 'linux' && process.arch === 'x64'
+  if (isX64 && process.env.CI) return false
+  const missing = [
+    ...(isX64 ? [] : ['Linux on x64']),
+    ...(spawnSync(QEMU, ['--version']).status === 0 ? [] : ['qemu-user']),
+    ...(existsSync(join(SYSROOT, 'lib/libstdc++.so.6')) ? [] : ['libstdc++6-arm64-cross']),
+    ...(existsSync(ARM64_NODE) ? [] : ['ARM64_NODE_DIR']),
+  ]
+  if (missing.length > 0) {
+    console.warn(`The arm64 tests are skipped. Missing: ${missing.join(', ')} (see docs/contributing.md)`)
+  }
+  return missing.length > 0
+}
+
+const clients: MqttClient[] = []
+
+function clientOf(node: NodeProcess, options: IClientOptions = {}): MqttClient {
+  const reconnects = { reconnectPeriod: 250, reconnectOnConnackError: true }
+  const client = connect(`mqtt://${node.listener('tcp')}`, { protocolVersion: 5, ...reconnects, ...options })
+  clients.push(client)
+  // A refused or lost connection is retried. If that never succeeds, the wait for its result fails.
+  return client.on('error', () => {})
+}
+
+/** Repeats a request until it succeeds. A failure has the last error as its cause. */
+async function retried(what: string, request: () => Promise<unknown>): Promise<void> {
+  await expect
+    .poll(() => request().then(() => 'done'), { message: what, timeout: WAIT_MS_MAX, interval: 250 })
+    .toBe('done')
+}
+
+/** Returns the messages of a batch, as payloads by topic. Each has 4 KiB, of which half can be compressed. */
+function batchOf(name: string): Map<string, Buffer> {
+  const topics = Array.from({ length: MESSAGES }, (_, index) => `data/${name}/${index}`)
+  const noise = (topic: string) => createHash('shake256', { outputLength: 2_048 }).update(topic).digest()
+  return new Map(topics.map((topic) => [topic, Buffer.concat([noise(topic), Buffer.alloc(2_048, topic)])]))
+}
+
+function subscribe(client: MqttClient, filter: string): Promise<void> {
+  // Without `resubscribe`, mqtt.js would answer a retry itself and send nothing.
+  return retried(`subscribing to ${filter}`, () =>
+    client.subscribeAsync(Object.assign({ [filter]: { qos: 1 as const } }, { resubscribe: true })),
+  )
+}
+
+async function publish(node: NodeProcess, name: string): Promise<void> {
+  const client = clientOf(node)
+  await Promise.all(
+    [...batchOf(name)].map(([topic, payload]) =>
+      retried(`publishing ${topic}`, () => client.publishAsync(topic, payload, { qos: 1, retain: true })),
+    ),
+  )
+  await client.endAsync(true)
+}
+
+/** Collects a client's messages from now on. Returns a function that waits for the batch and compares it. */
+function expectBatch(client: MqttClient, name: string, what: string): () => Promise<void> {
+  const received = new Map<string, Buffer>()
+  client.on('message', (topic, payload) => received.set(topic, payload))
+  return async () => {
+    await eventually(async () => received.size >= MESSAGES, `${what} of "${name}"`, WAIT_MS_MAX)
+    const differing = [...batchOf(name)].filter(([topic, payload]) => !received.get(topic)?.equals(payload))
+    expect(differing.map(([topic]) => topic)).toEqual([])
+  }
+}
+
+/** Stores a batch in three ways: in the queue of an offline session, as retained messages and in the stream. */
+async function store(node: NodeProcess, name: string): Promise<void> {
+  const session = clientOf(node, { ...PERSISTENT, clientId: name })
+  await subscribe(session, `data/${name}/#`)
+  await session.endAsync(true)
+  await publish(node, name)
+}
+
+async function expectStored(node: NodeProcess, name: string): Promise<void> {
+  await expectBatch(clientOf(node, { ...PERSISTENT, clientId: name }), name, 'the queue')()
+  for (const filter of [`data/${name}/#`, `$stream/history@earliest/data/${name}/#`]) {
+    const client = clientOf(node)
+    const arrived = expectBatch(client, name, filter)
+    await subscribe(client, filter)
+    await arrived()
+  }
+}
+
+/** Waits until the given nodes are the voters of every range, as the first of them reports. */
+async function untilVoters(...nodes: NodeProcess[]): Promise<void> {
+  const votersByRange = async () => {
+    const { ranges } = (await nodes[0]!.get('/api/v1/ranges')) as RangeList
+    const voters = ranges.map(({ replicas }) => replicas.filter(({ kind }) => kind === 'voter').map(({ node }) => node))
+    return [...new Set(voters.map((names) => names.sort().join()))]
+  }
+  const names = nodes.map(({ name }) => name).sort()
+  await expect.poll(votersByRange, { timeout: WAIT_MS_MAX, interval: 250 }).toEqual([names.join()])
+}
+
+/** A new replica is always filled by a snapshot. The count shows that the ranges did not arrive in another way. */
+async function expectSnapshots(node: NodeProcess): Promise<void> {
+  const { ranges } = (await node.get('/api/v1/ranges')) as RangeList
+  expect(ranges.map(({ service }) => service)).toEqual(expect.arrayContaining(['inbox', 'retain', 'stream']))
+  expect(await node.metric('flockmq_store_snapshots_total', '"installed"')).toBeGreaterThanOrEqual(ranges.length)
+}
+
+describe.skipIf(skipsArm64())('the tarball, installed for linux-arm64', { timeout: TEST_MS_MAX }, () => {
+  let release: PackedRelease
+  let fleet: Fleet
+  /** The installed command, and the wrapper that makes it run on the emulated Node.js. */
+  let flockmq: string
+  let emulated: string[]
+  let firstArm: NodeProcess
+  let x64: [NodeProcess, NodeProcess]
+
+  beforeAll(async () => {
+    release = new PackedRelease()
+    fleet = new Fleet()
+    await release.pack()
+    const project = release.directory('arm64')
+    const flags = [`--prefix=${project}`, '--cpu=arm64', '--ignore-scripts']
+    await release.run(project, 'npm', 'install', ...flags, release.tarball)
+    flockmq = join(project, 'node_modules/.bin/flockmq')
+
+    // The command's launcher looks for `node` on the PATH. The shell drops the x64 Node.js that a fleet puts first.
+    const bin = release.directory('bin')
+    writeFileSync(join(bin, 'node'), `#!/bin/sh\nexec ${QEMU} -cpu ${CPU} -L ${SYSROOT} '${ARM64_NODE}' "$@"\n`, {
+      mode: 0o755,
+    })
+    emulated = ['env', `PATH=${bin}:${process.env.PATH}`, 'sh', '-c', 'shift; exec "$@"', 'sh']
+  }, INSTALL_MS_MAX)
+
+  afterEach(({ task }) => {
+    for (const client of clients.splice(0)) client.end(true)
+    if (task.result?.state !== 'fail') return
+    for (const { name, allOutput } of fleet.nodes) console.error(`Output of ${name}:\n${allOutput.slice(-8_000)}`)
+  })
+
+  afterAll(async () => {
+    await fleet.end()
+    release.remove()
+  }, INSTALL_MS_MAX)
+
+  async function startArm(...args: string[]): Promise<NodeProcess> {
+    const node = fleet.add(['--set', 'store.engine=auto', ...args], emulated)
+    await node.start(flockmq)
+    expect(node.allOutput).toMatch(/using LMDB.*no prebuilt binary for linux-arm64/)
+    expect(node.allOutput).not.toContain('File locking is not available')
+    return node
+  }
+
+  test('starts on LMDB, and keeps what it acknowledged through kill -9', async () => {
+    firstArm = await startArm()
+    await retried('creating the stream', async () => {
+      // QEMU reports a made-up start time to its process, so a command cannot find that node by its data directory.
+      const create = ['streams', 'create', 'history', '--filter', 'data/#']
+      const { code, stderr } = await runCli([...create, '--api', firstArm.api])
+      if (code !== 0) expect(stderr).toMatch(/already/)
+    })
+    await store(firstArm, 'before-kill')
+    await firstArm.kill('SIGKILL')
+    await firstArm.start(flockmq)
+    await expectStored(firstArm, 'before-kill')
+  })
+
+  test('sends its data to x64 nodes in snapshots, and they serve it without the arm64 node', async () => {
+    await store(firstArm, 'from-arm64')
+    const args = ['--set', 'store.engine=rocksdb', '--seed', firstArm.address]
+    x64 = [fleet.add(args), fleet.add(args)]
+    await Promise.all(x64.map((node) => node.start()))
+    await untilVoters(...x64, firstArm)
+    for (const node of x64) await expectSnapshots(node)
+    await firstArm.kill('SIGKILL')
+    await expectStored(x64[0], 'from-arm64')
+  })
+
+  test('joins x64 nodes, exchanges messages with them, and stores their snapshots', async () => {
+    await store(x64[0], 'from-x64')
+    const arm = await startArm('--seed', x64[0].address)
+    await retried('decommissioning', async () => {
+      const { code, stderr } = await x64[0].run('decommission', firstArm.name, '--yes')
+      // A decommission continues after its command has failed, so a retry may find the node removed.
+      if (code !== 0) expect((await x64[0].sees(firstArm))?.state ?? 'left', stderr).toBe('left')
+    })
+    await untilVoters(...x64, arm)
+    await expectSnapshots(arm)
+
+    for (const [from, to] of [
+      [arm, x64[0]],
+      [x64[1], arm],
+    ] as const) {
+      const name = `live-to-${to.name}`
+      const subscriber = clientOf(to, { ...PERSISTENT, clientId: name })
+      const arrived = expectBatch(subscriber, name, 'the live messages')
+      await subscribe(subscriber, `data/${name}/#`)
+      await publish(from, name)
+      await arrived()
+    }
+
+    // Any replica could serve a read in the cluster. So the arm64 node's directory is read alone, by a fast x64 process.
+    await Promise.all(fleet.nodes.map((node) => node.kill()))
+    expect(await runCli(['recover', arm.data, '--all', '--force', '--yes'])).toMatchObject({ code: 0 })
+    const reader = fleet.add(['--set', 'store.engine=lmdb'])
+    cpSync(arm.data, reader.data, { recursive: true })
+    await reader.start()
+    await expectStored(reader, 'from-x64')
+  })
+})
