@@ -9,7 +9,7 @@ const MIB = 1024 * 1024
 const span = (start: string, end: string) => ({ start: Buffer.from(start), end: Buffer.from(end) })
 const latin1 = (bytes: Uint8Array) => Buffer.from(bytes).toString('latin1')
 
-function setUp({ rows = [] as Uint8Array[], isEmpty = false } = {}) {
+function setUp({ rows = [] as Uint8Array[], isEmpty = false, written = Promise.resolve() } = {}) {
   const world = new World({ seed: 1 })
   const removed: Uint8Array[] = []
   const erasures = new Erasures({
@@ -17,7 +17,7 @@ function setUp({ rows = [] as Uint8Array[], isEmpty = false } = {}) {
     rows,
     isEmpty: () => isEmpty,
     fileBytes: () => 100_000 * MIB,
-    remove: async (keys) => void removed.push(...keys),
+    remove: (keys) => written.then(() => void removed.push(...keys)),
   })
   const record = (...writes: Write[]) =>
     erasures.record({ writes: writes.map((write) => ({ family: 'stream', write })), sync: false })
@@ -44,6 +44,22 @@ test('adjacent spans share a record, whose bytes are frozen, and which stays unt
   expect([restarted.isDue(), restarted.removed]).toEqual([true, []])
   expect(await restarted.run(true)).toEqual(['stream a-c'])
   expect([restarted.isDue(), restarted.removed]).toEqual([false, [rows[0]]])
+})
+
+test('a pass waits for the batches that recorded its spans, and does not start if they fail', async () => {
+  for (const fails of [false, true]) {
+    let settle = () => {}
+    const written = new Promise<void>((resolve, reject) => (settle = fails ? reject : resolve))
+    const { world, erasures, record } = setUp({ written })
+    record({ type: 'deleteRange', ...span('a', 'b') })
+    let passes = 0
+    const ran = erasures.run(async () => ++passes > 0)
+    await world.run(1_000)
+    expect(passes).toBe(0)
+    settle()
+    await ran
+    expect(passes).toBe(fails ? 0 : 1)
+  }
 })
 
 test('clearing keys that were never written costs no pass', () => {

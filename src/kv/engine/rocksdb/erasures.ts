@@ -42,7 +42,7 @@ export interface ErasuresSource {
   rows: readonly Uint8Array[]
   isEmpty(family: Family, span: Span): boolean
   fileBytes(family: Family): number
-  /** Deletes some of the engine's internal keys. */
+  /** Deletes some of the engine's internal keys. Resolves when that and all earlier batches are written. */
   remove(keys: readonly Uint8Array[]): Promise<void>
 }
 
@@ -103,7 +103,12 @@ export class Erasures {
     this.#byEnd.clear()
     this.#dueMs = Number.POSITIVE_INFINITY
     for (const family of this.#balances.keys()) this.#balances.set(family, 0)
-    if (await erase(taken.map(({ family, start, end }) => ({ family, start, end })))) {
+    // A span is recorded when its batch is queued, but a pass erases only what was deleted before it started.
+    const isWritten = await this.#source.remove([]).then(
+      () => true,
+      () => false,
+    )
+    if (isWritten && (await erase(taken.map(({ family, start, end }) => ({ family, start, end }))))) {
       // If the engine is closing, the records stay, and the next start repeats the pass.
       return this.#source.remove(taken.map(({ key }) => key)).catch(() => {})
     }
