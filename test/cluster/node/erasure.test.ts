@@ -33,15 +33,19 @@ test('one purged message and a deleted stream leave every node, also one that is
       nodes.map(({ data }) =>
         Object.entries(payloads).flatMap(([topic, bytes]) => (filesWith(data, bytes).length > 0 ? [topic] : [])),
       )
-    await expect.poll(found, ERASED).toEqual(nodes.map(() => Object.keys(payloads)))
+    // A search reads hundreds of megabytes and competes with the nodes for CPU, so a poll ends at its first match.
+    const isStored = (payload: Buffer) => nodes.some(({ data }) => filesWith(data, payload).length > 0)
+    await expect.poll(found, { timeout: 60_000, interval: 500 }).toEqual(nodes.map(() => Object.keys(payloads)))
 
     expect(await call(first, 'DELETE', '/a/messages?filter=a/purged')).toMatchObject({ purged: 1 })
     await last.kill()
     await last.start()
-    await expect.poll(found, ERASED).toEqual(nodes.map(() => ['a/kept', 'b/deleted']))
+    await expect.poll(() => isStored(payloads['a/purged']), ERASED).toBe(false)
+    expect(found()).toEqual(nodes.map(() => ['a/kept', 'b/deleted']))
 
     await call(first, 'DELETE', '/b')
-    await expect.poll(found, ERASED).toEqual(nodes.map(() => ['a/kept']))
+    await expect.poll(() => isStored(payloads['b/deleted']), ERASED).toBe(false)
+    expect(found()).toEqual(nodes.map(() => ['a/kept']))
     expect(await call(last, 'GET', '/a/messages')).toMatchObject({ messages: [{ topic: 'a/kept' }] })
   })
-}, 700_000)
+}, 900_000)
