@@ -117,10 +117,10 @@ describe('erasure', () => {
     return Buffer.alloc(bytes, `<marker${String(id).padStart(8, '0')}>`)
   }
 
-  test.each([1, 2])('leaves exactly the live values in the file, while writes go on, seed %i', async (seed) => {
+  test.each([1, 2])('leaves exactly the live values in the file, across writes and restarts, seed %i', async (seed) => {
     const random = seededRandom(seed)
     const path = newDirectory(MEMORY)
-    const { engine, settled } = await open(path)
+    let { engine, settled, close } = await open(path)
     const model = new MemoryEngine()
     let id = 0
     const someWrite = (): Write => {
@@ -136,6 +136,8 @@ describe('erasure', () => {
         writes.push(put(from + 99, Buffer.alloc(9_000, markedValue(random, id++))), deleteRange(from, from + 20))
         if (batch === 39 && round % 2 === 1) writes.push(deleteRange(100, 3_000))
         await Promise.all([write(engine, writes), write(model, writes)])
+        // The restart interrupts a pass, and LMDB then reuses the pages that its file lists as free.
+        if (batch === 13 * round) ({ engine, settled, close } = await close().then(() => open(path)))
       }
       await settled()
       // Reading verifies the checksum of every value.

@@ -4,6 +4,13 @@ import { Tree } from './tree.ts'
 
 /** Maximum number of concurrent LMDB read transactions. Several cursors may share one transaction. */
 const READERS_MAX = 4_096
+/**
+ * Makes each transaction read its free pages from the file. By default, lmdb 3.5.6 keeps their list in memory and saves
+ * only the parts that it has marked as changed, but it misses the pages of a value that is deleted in the transaction
+ * that wrote it. The stale records can fail a later commit, and the scrubber relies on them. Each commit also verifies
+ * the whole list in memory, which takes tens of milliseconds after scattered deletions.
+ */
+const EXACT_FREE_LISTS = { maxFreeSpaceToRetain: 0 }
 
 export interface Environment {
   environment: RootDatabase
@@ -37,6 +44,7 @@ export function openEnvironment(
     maxReaders: READERS_MAX,
     overlappingSync: false,
     eventTurnBatching: false,
+    ...EXACT_FREE_LISTS,
     ...binary,
   })
   const database = (name: string) => environment.openDB<Buffer, Buffer>({ name, ...binary })

@@ -5,7 +5,8 @@
  * 2. It clears the free pages, once no snapshot from before the end of phase 1 is left.
  *
  * It runs in short steps on the storage thread, between transactions, and each step starts from the latest state. It
- * writes only bytes that no snapshot reads, so a crash at any point is harmless.
+ * writes only bytes that no snapshot reads, so a crash at any point is harmless. Phase 1 rewrites sectors that also hold
+ * live data, and so assumes that a power failure leaves each sector either old or new.
  */
 import type { DataFile, Extent, Meta, TreePage } from './data-file.ts'
 
