@@ -33,7 +33,10 @@ test('a node without memory is degraded, and is not ready once another node acce
     await expect(connecting).rejects.toMatchObject({ code: 0x89 })
 
     // This node refuses clients in its workers.
-    const second = fleet.add([...LIMIT, '--seed', first.address, '--set', 'node.workers=2', '--set', 'store.engine=lmdb'], BALLAST)
+    const second = fleet.add(
+      [...LIMIT, '--seed', first.address, '--set', 'node.workers=2', '--set', 'store.engine=lmdb'],
+      BALLAST,
+    )
     await second.start()
     await expectReadiness(second, 200)
     await expectReadiness(first, 200)
