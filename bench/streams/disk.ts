@@ -1,5 +1,5 @@
 /** `streams disk`: write amplification, disk use, open files and memory while a stream runs far beyond its retention. */
-import { existsSync, readdirSync, statSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { bytesWritten } from '../generator/disk-cost.ts'
 import { count, formatNumber, medianOf, table } from '../report.ts'
@@ -29,6 +29,8 @@ export function measureDisk(load: DiskLoad): Promise<string> {
     const written = () => sum(nodes.map(({ child }) => bytesWritten(child.pid) ?? Number.NaN)) / nodes.length
     const writtenBefore = written()
     const amplification = () => (written() - writtenBefore) / (acknowledged() * payload)
+    const passed = () => sum(nodes.map(({ child }) => bytesPassed(child.pid))) / nodes.length
+    const passedBefore = passed()
     const steps: { disk: number; files: number; rssMib: number[] }[] = []
     const rows: string[][] = []
     while (steps.length < STEPS) {
@@ -48,7 +50,8 @@ export function measureDisk(load: DiskLoad): Promise<string> {
       const { bytes } = await verifyRecorded(target, STREAM, acknowledged())
       rows.push([
         ...[acknowledged() * payload, bytes, step.disk].map((each) => formatNumber(each / 1e6)),
-        ...[amplification().toFixed(2), count(step.files), count(medianOf(step.rssMib))],
+        ...[amplification(), (passed() - passedBefore) / (acknowledged() * payload)].map((each) => each.toFixed(2)),
+        ...[count(step.files), count(medianOf(step.rssMib))],
         ...[count(rate.perSecond), formatNumber(rate.cpuMicros)],
       ])
       log(rows.at(-1)!.join('  '))
@@ -70,6 +73,7 @@ export function measureDisk(load: DiskLoad): Promise<string> {
       'kept MB',
       'peak disk MB',
       'written/byte',
+      'in write calls',
       'open files',
       'RSS MiB',
       'messages/s',
@@ -77,6 +81,15 @@ export function measureDisk(load: DiskLoad): Promise<string> {
     ]
     return `${table(head, rows)}\n\n${table(['per node', 'result', 'goal'], goals)}`
   })
+}
+
+/**
+ * Returns the bytes that a process has passed to write calls, including those to sockets, or NaN without /proc.
+ * `bytesWritten` overstates small overwrites such as LMDB's, because Linux counts the whole page cache folio for each.
+ */
+function bytesPassed(pid: number): number {
+  if (!existsSync('/proc/self/io')) return Number.NaN
+  return Number(/^wchar: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, 'latin1'))?.[1])
 }
 
 /** Returns NaN on a system without /proc. */
