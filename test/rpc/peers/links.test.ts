@@ -1,6 +1,8 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
+import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
+import { FRAME_HEADER_BYTES } from '../../../src/rpc/link/core/packet.ts'
 import { Forwarder, introduce, messages, requests, startNode, stopAll, until } from '../rig.ts'
 
 afterEach(stopAll)
@@ -44,6 +46,22 @@ describe('messages', () => {
     expect(largeBytes).toBe(5_000_000)
     await until(() => a.peers.bufferedBytes(b.id, 'deliveries') === 0, 'everything is acknowledged')
     expect(a.peers.linkState(b.id, 'deliveries')).toBe('open')
+  })
+
+  test('full bulk frames arrive, and stay within the packet size that earlier releases accept', async () => {
+    const links = LINK_OPTIONS.bulk
+    expect(FRAME_HEADER_BYTES + links.frameBytesMax).toBeLessThanOrEqual(128 * 1024)
+    const [a, b] = [await startNode('a', { links }), await startNode('b')]
+    introduce(a, b)
+    const channel = messages('bulk')
+    const sent = Array.from({ length: 40 }, (_, i) => Buffer.alloc(256 * 1024 + i, `chunk ${i}`))
+    const intact: boolean[] = []
+    b.peers.handleMessages(channel, {
+      received: (_, message) => void intact.push(sent[intact.length]!.equals(message)),
+    })
+    for (const chunk of sent) expect(a.peers.send(b.id, channel, chunk)).toBe('accepted')
+    await until(() => intact.length === sent.length, 'all chunks arrived')
+    expect(intact).not.toContain(false)
   })
 
   test('messages sent from beforeFrames are in the frames of that turn', async () => {

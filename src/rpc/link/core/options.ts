@@ -78,5 +78,6 @@ export const LINK_OPTIONS: { readonly [Kind in LinkKind]: LinkOptions } = {
     backoffMsMax: 1_000,
   },
   deliveries: COMMON,
-  bulk: COMMON,
+  // A snapshot chunk takes three of these frames instead of five. All releases refuse a packet above 128 KiB.
+  bulk: { ...COMMON, frameBytesMax: 120 * 1024 },
 }
