@@ -30,6 +30,8 @@ export interface CopyResult {
 const VOTERS = 3
 const POLL_MS = 250
 const COPY_MS_MAX = 4 * 3_600_000
+/** Live messages do not follow `--payload`: large ones would add more data during the copy than the stream had before. */
+const LIVE_PAYLOAD_BYTES = 1_024
 const TICK_MS = 10
 const IN_FLIGHT_MAX = 1_000
 
@@ -53,7 +55,10 @@ function recordAndCopy(load: CopyLoad): Promise<string[]> {
     const recording = (performance.now() - beganMs) / 1_000
     await publishers.close()
     log(`recorded in ${formatNumber(recording)} s`)
-    const { seconds, cpuSeconds, peakRssMib, live } = await copyToNewNodes(cluster, load)
+    const { seconds, cpuSeconds, peakRssMib, live } = await copyToNewNodes(cluster, {
+      ...load,
+      payload: LIVE_PAYLOAD_BYTES,
+    })
     if (live.failed === 0) await verifyRecorded(target, STREAM, publishers.acknowledged + live.acknowledged)
     return [
       ...[recording, seconds, seconds / recording, (seconds * 1e9) / bytes, cpuSeconds].map(formatNumber),
