@@ -96,7 +96,7 @@ export const BUGS: Record<string, Bug> = {
       })
     },
     breaks: /M12/,
-    seed: 1,
+    seed: 2,
     where: { ...BUSY, presence: true },
   },
   'a publish is acknowledged before it is committed': {
@@ -117,12 +117,12 @@ export const BUGS: Record<string, Bug> = {
       })
     },
     breaks: /M2/,
-    seed: 2,
+    seed: 3,
   },
   'PUBREL is sent before the PUBREC is committed': {
     plant: () => onCommand('received', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M2|M9/,
-    seed: 17,
+    seed: 4,
   },
   'a retried command is not deduplicated': {
     plant: () => {
@@ -137,7 +137,7 @@ export const BUGS: Record<string, Bug> = {
       )
     },
     breaks: /M2|M9/,
-    seed: 1,
+    seed: 17,
     where: CUTS,
   },
   'a new connection does not close the older one': {
@@ -151,7 +151,7 @@ export const BUGS: Record<string, Bug> = {
       }
     },
     breaks: /M4/,
-    seed: 1,
+    seed: 2,
   },
   'DISCONNECT does not discard the will': {
     plant: () => onCommand('detach', (command, done, send) => send({ ...command, discardWill: false }, done)),
@@ -202,7 +202,7 @@ export const BUGS: Record<string, Bug> = {
       )
     },
     breaks: /M9/,
-    seed: 1,
+    seed: 2,
   },
   'a packet id is allocated twice': {
     plant: () => {
@@ -237,7 +237,7 @@ export const BUGS: Record<string, Bug> = {
   'a SUBACK is sent before the lease barrier': {
     plant: MATCH_BUGS['responses do not wait for lease holders']!,
     breaks: /M1/,
-    seed: 5,
+    seed: 3,
     // Partitions shorter than a match lease, while the clients subscribe.
     where: { ...BROKEN, durationMs: 1_000, patience: 0.15, meanMs: { 'partial partition': 200 } },
   },
