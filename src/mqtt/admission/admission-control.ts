@@ -273,9 +273,10 @@ export class AdmissionControl implements MetricSource {
     const finished = this.#finished + departures.collect()
     const isImpatient = delay.isCritical(nowMs)
     const countsFully = this.#limit.value <= WEIGHTED_LIMIT_MIN || isImpatient
-    const weight = (countsFully ? 1 : REQUEST_WEIGHT) / (isImpatient ? 1 : delay.stretch)
+    const stretch = isImpatient ? 1 : delay.stretch
+    const weight = (countsFully ? 1 : REQUEST_WEIGHT) / stretch
     const delayMs = Math.max(lateMs, delay.longestMs(nowMs) * weight)
-    this.#limit.step({ delayMs, isSaturated: this.#isSaturated, finished, stalled, isImpatient }, nowMs)
+    this.#limit.step({ delayMs, isSaturated: this.#isSaturated, finished, stalled, isImpatient, stretch }, nowMs)
     this.#finished = 0
     for (const ticket of queue.waitingSince(nowMs - WAIT_MS_MAX, EXPIRED_MAX)) {
       // A refused client ends its ticket, which may have admitted a later one of this list.

@@ -13,9 +13,10 @@ export const LIMIT_MAX = 2_048
 const GROWTH = 0.5
 /**
  * The same before the first reduction and after the queues have drained, like TCP's slow start. An arrival takes several
- * round trips in a cluster, so the limit would otherwise keep the batches small for most of a short storm.
+ * round trips in a cluster, so the limit would otherwise keep the batches small for most of a short storm. Most of an
+ * arrival's work follows its CONNACK, so faster growth overshoots, and leases lapse on a slow machine.
  */
-const FAST_GROWTH = 3
+const FAST_GROWTH = 2
 /** The queues count as drained if the delay is below its target by more than this fraction. */
 const DRAINED_HEADROOM = 2 / 3
 /** The fraction of an unused limit that remains after one step. */
@@ -37,6 +38,8 @@ export interface Observation {
   stalled: number
   /** Whether clients have recently given up after a short wait. */
   isImpatient?: boolean
+  /** The factor by which round trips may take longer than on three nodes. Fast growth makes up for that. Default 1. */
+  stretch?: number
 }
 
 /**
@@ -52,35 +55,36 @@ export class AdaptiveLimit {
   #value = LIMIT_INITIAL
   /** The time before which the limit is not reduced again, because the last reduction has not taken effect yet. */
   #cooldownEndsMs = 0
-  #growth = FAST_GROWTH
+  #growsFast = true
 
   get value(): number {
     return Math.floor(this.#value)
   }
 
   step(observation: Observation, nowMs: number): void {
-    const { isSaturated, finished, stalled } = observation
+    const { isSaturated, finished, stalled, stretch = 1 } = observation
     const delayMs = (this.delayMs += (observation.delayMs - this.delayMs) * SMOOTHING)
     const value = this.#value
     const targetMs = targetMsOf(value)
     const isStuck = stalled > 0 && finished === 0
     if (delayMs > targetMs || isStuck) {
       if (nowMs < this.#cooldownEndsMs) return
-      this.#growth = GROWTH
+      this.#growsFast = false
       this.#cooldownEndsMs = nowMs + (isStuck ? COOLDOWN_MS_MAX : Math.min(COOLDOWN_MS_MAX, 2 * delayMs))
       const min = observation.isImpatient ? IMPATIENT_LIMIT_MIN : LIMIT_MIN
       this.#value = Math.max(min, value * (isStuck ? 0.5 : Math.max(0.5, targetMs / delayMs)))
     } else if (isSaturated || value < LIMIT_INITIAL) {
       const headroom = 1 - delayMs / targetMs
-      if (headroom > DRAINED_HEADROOM && nowMs >= this.#cooldownEndsMs) this.#growth = FAST_GROWTH
-      this.#value = Math.min(LIMIT_MAX, value + Math.min(finished, value) * this.#growth * headroom)
+      if (headroom > DRAINED_HEADROOM && nowMs >= this.#cooldownEndsMs) this.#growsFast = true
+      const growth = this.#growsFast ? FAST_GROWTH * stretch : GROWTH
+      this.#value = Math.min(LIMIT_MAX, value + Math.min(finished, value) * growth * headroom)
     } else this.#value = Math.max(LIMIT_INITIAL, value * DECAY)
   }
 
   /** Forgets what was learned, because the node has been idle. */
   reset(): void {
     this.#value = LIMIT_INITIAL
-    this.#growth = FAST_GROWTH
+    this.#growsFast = true
     this.delayMs = 0
   }
 }

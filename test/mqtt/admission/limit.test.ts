@@ -68,7 +68,7 @@ test.each([50, 500, 5_000])(
 test('it grows faster until its first reduction', () => {
   const run = stepper()
   const growth = () => -run(0, () => ({})) + run(50, () => ({ finished: 10 }))
-  expect(growth()).toBe(30)
+  expect(growth()).toBe(20)
   run(50, () => ({ stalled: 1 }))
   expect(growth()).toBe(5)
 })
@@ -80,5 +80,9 @@ test('it grows fast again once the queues have drained, and not before', () => {
   run(2_000, () => ({ delayMs: 200 }))
   expect(growth(200)).toBeLessThanOrEqual(3)
   run(2_000, () => ({}))
-  expect(growth(0)).toBeGreaterThanOrEqual(29)
+  expect(growth(0)).toBeGreaterThanOrEqual(19)
+})
+
+test('it grows faster in a larger cluster, whose round trips take longer', () => {
+  expect(stepper()(50, () => ({ finished: 10, stretch: 1.5 }))).toBe(LIMIT_INITIAL + 30)
 })
