@@ -27,6 +27,13 @@ export function isKeySpace(name: string): name is KeySpaceName {
   return Object.hasOwn(KEY_SPACES, name)
 }
 
+/** Whether a service is a key space that is declared as `bulk`. */
+export function isBulk(service: string): boolean {
+  if (!isKeySpace(service)) return false
+  const { rocksdb }: KeySpaceDeclaration = KEY_SPACES[service]
+  return rocksdb.bulk === true
+}
+
 /** Returns the node role that hosts a service's ranges. */
 export function roleOf(service: string): string {
   return isKeySpace(service) ? KEY_SPACES[service].role : service

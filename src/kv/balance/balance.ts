@@ -76,9 +76,13 @@ function balancer(
 }
 
 function membership(name: BalancerName): Balancer {
-  return balancer(name, (view, range) =>
-    responsibleBalancer(view, range) === name ? membershipStep(view, range) : null,
-  )
+  const step: StepOf = (view, range) => (responsibleBalancer(view, range) === name ? membershipStep(view, range) : null)
+  return balancer(name, step, (_view, ranges) => ranges.toSorted((a, b) => copyRank(a) - copyRank(b)))
+}
+
+/** A new node is not ready without the cluster's metadata and the routes, so those ranges are copied first. */
+function copyRank({ descriptor: { service } }: RangeView): number {
+  return service === 'cluster' || service === 'dist' ? 0 : 1
 }
 
 const merge: Balancer = {

@@ -1,4 +1,4 @@
-import { roleOf } from '../../base/key-spaces.ts'
+import { isBulk, roleOf } from '../../base/key-spaces.ts'
 import type { ClusterState, RangeView, StoreView } from './contract.ts'
 import { type MergeView, mergePairs, peakWrites, votersTowards } from './merge-pairs.ts'
 import { chooseVoters, swapped, type VoterTarget } from './placement.ts'
@@ -48,7 +48,7 @@ export class ClusterView implements MergeView {
    */
   readonly busyRangesRest: boolean
   readonly loads: ServiceLoads
-  readonly copies: CopyLimiter
+  readonly #copies: Record<'bulk' | 'other', CopyLimiter>
   /**
    * The planned merges of adjacent ranges. Maps the id of each right-hand range to the left neighbour that will absorb
    * it.
@@ -91,10 +91,11 @@ export class ClusterView implements MergeView {
       this.#ranges.set(service, (this.#ranges.get(service) ?? 0) + 1)
       if (range.leaderStore !== null) this.leaders.add(range.leaderStore, service, 1)
     }
-    this.copies = new CopyLimiter(rules.copiesMax, rules.copiesPerStoreMax)
+    const limiter = () => new CopyLimiter(rules.copiesMax, rules.copiesPerStoreMax)
+    this.#copies = { bulk: limiter(), other: limiter() }
     for (const range of this.ranges) {
       for (const id of storesOf(range, 'learner')) {
-        if (this.alive(id) && !this.caughtUp(range, id)) this.copies.add(id)
+        if (this.alive(id) && !this.caughtUp(range, id)) this.copiesOf(range).add(id)
       }
     }
     this.#mergeTargets = mergePairs(this)
@@ -251,6 +252,11 @@ export class ClusterView implements MergeView {
     return this.stores
       .map(({ id }) => id)
       .filter((id) => this.wanted(range, id) && this.usable(id) && !holds(range, id))
+  }
+
+  /** Returns the limit on copies that applies to a range. Streams have their own, because copying them can take hours. */
+  copiesOf({ descriptor }: RangeView): CopyLimiter {
+    return this.#copies[isBulk(descriptor.service) ? 'bulk' : 'other']
   }
 
   /**

@@ -122,7 +122,7 @@ export function copysetStep(view: ClusterView, range: RangeView): Step | null {
   const { swaps } = least(joining, ({ gain }) => [-gain]) ?? free
   const direct = swaps.find(({ to }) => holds(range, to))
   if (direct !== undefined) return swapStep(view, range, direct.from, direct.to, describe(view, range, [direct]))
-  const started = swaps.filter(({ to }) => view.copies.take(to))
+  const started = swaps.filter(({ to }) => view.copiesOf(range).take(to))
   if (started.length === 0) return null
   const reason = describe(view, range, started)
   for (const { from, to } of started) view.moveVoter(range, from, to)

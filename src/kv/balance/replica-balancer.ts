@@ -61,7 +61,7 @@ function setLearners(
   const copying = learners.filter((id) => !needless.includes(id) && !view.caughtUp(range, id) && view.alive(id))
   const added: string[] = []
   for (const id of [...fresh, ...view.missing(range).filter((store) => !fresh.includes(store))]) {
-    if (copying.length + added.length < CONCURRENT_LEARNERS_MAX && view.copies.take(id)) added.push(id)
+    if (copying.length + added.length < CONCURRENT_LEARNERS_MAX && view.copiesOf(range).take(id)) added.push(id)
   }
   const changes: ReplicaChange[] = [
     ...added.map((store) => ({ store, to: 'learner' as const })),

@@ -74,7 +74,7 @@ function swapsOf(
 export function swapStep(view: ClusterView, range: RangeView, from: string, to: string, reason: string): Step | null {
   const { service } = range.descriptor
   if (!holds(range, to)) {
-    if (!view.copies.take(to)) return null
+    if (!view.copiesOf(range).take(to)) return null
     view.moveVoter(range, from, to)
     return { reason, action: { type: 'change', changes: [{ store: to, to: 'learner' }] } }
   }

@@ -1,4 +1,5 @@
 import binding, { type Column, type Database } from 'rocksdb/binding.js'
+import { isBulk } from '../../../base/key-spaces.ts'
 import {
   BATCH_HEADER_BYTES,
   DELETE,
@@ -17,7 +18,6 @@ import type { BatchWriter } from '../disk/storage-worker.ts'
 import { FAMILIES } from '../engine.ts'
 import { withIterator } from './database.ts'
 import { PENDING_KEY, STATE_VERSION } from './layout.ts'
-import { isBulk } from './tuning.ts'
 
 /**
  * A deleteRange over at most this many keys becomes point deletes in the same atomic write. A larger one becomes a

@@ -1,5 +1,6 @@
+import { isBulk } from '../../../base/key-spaces.ts'
 import { FAMILIES } from '../engine.ts'
-import { ballastBytes, COLUMN_NAMES, type ColumnName, isBulk, logBytesMax, type TuningOptions } from './tuning.ts'
+import { ballastBytes, COLUMN_NAMES, type ColumnName, logBytesMax, type TuningOptions } from './tuning.ts'
 
 /** What a column family holds of the write-ahead log. Positions count the bytes logged since the database was opened. */
 interface Holder {

@@ -2,10 +2,12 @@
  * One pass of space reclamation, on a thread that exits afterwards. It has its own thread because a scan blocks while
  * RocksDB skips tombstones, and a write blocks during a sync. `reclaimer.ts` decides when a pass runs.
  */
+
 import { readdir, statfs } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { parentPort, workerData } from 'node:worker_threads'
 import binding, { type Columns } from 'rocksdb/binding.js'
+import { isBulk } from '../../../base/key-spaces.ts'
 import { keyAfter } from '../bytes.ts'
 import { diskSpace } from '../disk/disk-space.ts'
 import type { Span } from '../engine.ts'
@@ -16,15 +18,7 @@ import { Manifest } from './manifest.ts'
 import { findOverlaps } from './overlaps.ts'
 import { Padding } from './padding.ts'
 import type { PassRequest, PassResult } from './reclaimer.ts'
-import {
-  ballastBytes,
-  COLUMN_NAMES,
-  type ColumnName,
-  garbageBytesMin,
-  isBulk,
-  isUniversal,
-  reclaimBytesMin,
-} from './tuning.ts'
+import { ballastBytes, COLUMN_NAMES, type ColumnName, garbageBytesMin, isUniversal, reclaimBytesMin } from './tuning.ts'
 
 /** A family is compacted if at most this fraction of its files is live data. A compaction rewrites that part. */
 const LIVE_SHARE_MAX = { roomy: 0.5, urgent: 0.8 }

@@ -1,16 +1,10 @@
 import type { Clock } from '../../../base/clock.ts'
+import { isBulk } from '../../../base/key-spaces.ts'
 import { startWorker } from '../disk/start-worker.ts'
 import type { Erasures, FamilySpan } from './erasures.ts'
 import type { DatabaseFiles } from './files.ts'
 import { INTERNAL_FAMILY } from './layout.ts'
-import {
-  COLUMN_NAMES,
-  type ColumnName,
-  garbageBytesMin,
-  isBulk,
-  reclaimBytesMin,
-  type TuningOptions,
-} from './tuning.ts'
+import { COLUMN_NAMES, type ColumnName, garbageBytesMin, reclaimBytesMin, type TuningOptions } from './tuning.ts'
 
 /** The `workerData` of `reclaim-worker.ts`. */
 export interface PassRequest {

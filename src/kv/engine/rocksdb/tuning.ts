@@ -1,6 +1,7 @@
 import type { ColumnOptions, OpenOptions } from 'rocksdb/binding.js'
 import { assert } from '../../../base/assert.ts'
 import {
+  isBulk,
   isKeySpace,
   KEY_SPACE_NAMES,
   KEY_SPACES,
@@ -117,10 +118,6 @@ export const COLUMN_NAMES = [...PERMANENT_COLUMNS, ...KEY_SPACE_NAMES]
 
 export function isUniversal(name: string): boolean {
   return isKeySpace(name) ? shareOf(name).compaction === 'universal' : UNIVERSAL.has(name)
-}
-
-export function isBulk(name: string): boolean {
-  return isKeySpace(name) && shareOf(name).bulk === true
 }
 
 /**
