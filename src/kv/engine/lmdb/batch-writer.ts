@@ -14,6 +14,7 @@ import {
 import type { BatchWriter } from '../disk/storage-worker.ts'
 import { DELETIONS_KEY, RangeDeleter } from './deletions.ts'
 import type { Environment } from './environment.ts'
+import { withoutExit } from './exit-barrier.ts'
 import { NODE_KEY } from './layout.ts'
 import { readPages } from './pages.ts'
 import { Scrubber } from './scrubber.ts'
@@ -29,7 +30,7 @@ const NO_SPACE_RETRY_MS = 1_000
 export interface LmdbWriterOptions {
   path: string
   /** The flags of `signals.ts`. */
-  signals: Uint8Array
+  signals: Int32Array
   scrubDelayMs: number
 }
 
@@ -44,7 +45,7 @@ export class LmdbBatchWriter implements BatchWriter {
   readonly #trees: readonly Tree[]
   readonly #path: string
   readonly #length: SizeMarker
-  readonly #signals: Uint8Array
+  readonly #signals: Int32Array
   readonly #deleter: RangeDeleter
   readonly #scrubber: Scrubber
   #timer: NodeJS.Timeout | undefined
@@ -190,7 +191,7 @@ export class LmdbBatchWriter implements BatchWriter {
   }
 
   #commit(work: () => void): void {
-    this.#environment.transactionSync(work)
+    withoutExit(this.#signals, () => this.#environment.transactionSync(work))
     this.#length.record()
     this.syncs++
   }

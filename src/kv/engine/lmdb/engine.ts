@@ -27,6 +27,7 @@ import { erasedBy } from '../erasure.ts'
 import { LmdbCursor } from './cursor.ts'
 import { DELETIONS_KEY, type Deletion, decodeDeletions, deletionAt } from './deletions.ts'
 import type { Environment } from './environment.ts'
+import { delayExit } from './exit-barrier.ts'
 import { FreeSpace } from './free-space.ts'
 import { type Pages, readPages } from './pages.ts'
 import { loadEnvironment } from './platform.ts'
@@ -70,7 +71,8 @@ export class LmdbEngine extends DiskEngine implements Engine {
   readonly lost: number
   readonly #environment: RootDatabase
   readonly #internal: Environment['internal']
-  readonly #signals: Uint8Array
+  readonly #signals: Int32Array
+  readonly #stopDelayingExit: () => void
   readonly #freeSpace: FreeSpace
   readonly #trees: readonly Tree[]
   readonly #writer: WorkerWriter
@@ -88,6 +90,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
     this.#environment = environment
     this.#internal = internal
     this.#signals = signals
+    this.#stopDelayingExit = delayExit(signals)
     this.#freeSpace = freeSpace
     this.#trees = trees
     this.#writer = writer
@@ -202,6 +205,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
     await this.#writer.close()
     this.#released = true
     this.#untrack()
+    this.#stopDelayingExit()
     for (const cursor of this.#cursors) cursor.close()
     // After a failed write, LMDB's state is unknown and closing it is unsafe: see `batch-writer.ts`.
     if (!this.commit.failed) await this.#environment.close()
@@ -245,7 +249,7 @@ interface Parts {
   options: LmdbOptions
   environment: RootDatabase
   internal: Environment['internal']
-  signals: Uint8Array
+  signals: Int32Array
   freeSpace: FreeSpace
   trees: readonly Tree[]
   writer: WorkerWriter

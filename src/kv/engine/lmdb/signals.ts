@@ -9,8 +9,10 @@ export const SIGNAL = {
   erases: 1,
   /** Set by the storage thread: the scrubber has found a damaged page and stopped. */
   scrubFailed: 2,
+  /** The state of `exit-barrier.ts`. */
+  transaction: 3,
 } as const
 
-export function newSignals(): Uint8Array {
-  return new Uint8Array(new SharedArrayBuffer(Object.keys(SIGNAL).length))
+export function newSignals(): Int32Array {
+  return new Int32Array(new SharedArrayBuffer(Object.keys(SIGNAL).length * Int32Array.BYTES_PER_ELEMENT))
 }
