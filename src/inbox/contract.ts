@@ -78,7 +78,8 @@ export interface Inbox {
 
   /**
    * Starts delivering a session's queued messages to the connection that owns it, beginning with the oldest
-   * unacknowledged one. At most `options.credit` messages are delivered but unacknowledged at a time.
+   * unacknowledged one. At most `options.credit` messages are delivered but unacknowledged at a time. If the session
+   * already has a feed on this node, that feed reports `taken-over`.
    */
   open(owner: SessionHandle, options: FeedOptions, sink: FeedSink): Feed
 

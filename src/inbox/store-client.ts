@@ -376,7 +376,8 @@ export class InboxStoreClient implements Inbox {
 
   open(owner: SessionHandle, options: FeedOptions, sink: FeedSink): Feed {
     const name = nameOf(startOf(owner))
-    this.#observer.feeds.get(name)?.close()
+    // The replaced feed stops receiving effects, which may include the attach that displaces it, so report the loss here.
+    this.#observer.feeds.get(name)?.lost('taken-over')
     const feed = new SessionFeed(this.#scheduler, name, owner, options, sink)
     this.#observer.feeds.set(name, feed)
     let feeds = this.#feeds.get(owner.tenant)

@@ -4,9 +4,11 @@ import { ApiPublisher } from '../../../src/admin/messages/publisher.ts'
 import { connectorInbox, partitionOf } from '../../../src/base/connector-inbox.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
+import { silentLogger } from '../../../src/base/logging.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
 import type { Connector, InboundMessage, OutboundMessage, PartitionQueue } from '../../../src/connectors/contract.ts'
 import { InboxConnectorQueues, type QueueParts } from '../../../src/connectors/queue/index.ts'
+import { startRunner } from '../../../src/connectors/runner/index.ts'
 import { DistServer } from '../../../src/dist/index.ts'
 import { verifyNode } from '../../../src/node/verify.ts'
 import type { CallContext } from '../../../src/rpc/index.ts'
@@ -14,6 +16,7 @@ import type { Machine } from '../../world/node.ts'
 import { CLOSED, connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from '../../world/scripted-client.ts'
 import { settledCluster } from '../../world/settled-cluster.ts'
 import type { BrokerWorld } from '../../world/world.ts'
+import { FakeDriver, connectorOf as httpConnector } from '../runner/rig.ts'
 
 const tenant = TENANT as TenantId
 const QUOTA_EXCEEDED = 0x97
@@ -430,6 +433,36 @@ describe('ownership', () => {
     expect(again.map(({ id }) => id)).toEqual(read.slice(1).map(({ id }) => id))
     expect(losses).toEqual([expect.stringContaining('taken over the queue')])
     await expect(first.read(1, 1)).rejects.toThrow('taken over the queue')
+  })
+
+  test('a runner delivers although a stopped runner on its node was still waiting for the same queue', async () => {
+    const connector = { ...httpConnector({ out: [{ filter: 'flap/#' }], partitions: 8 }), tenant, id: 'idflap' }
+    await done(queuesOn(a).ensure(connector))
+    const drivers = numbers(0, 8).map(() => new FakeDriver())
+    for (const partition of drivers.keys()) await open(a, connector, partition)
+    const options = { queues: queuesOn(c), clusterId: 'c', clock: c.node!.clock, random: it.world.random }
+    const startAll = () =>
+      drivers.map((driver, partition) =>
+        startRunner({ ...options, loadDriver: async () => driver, logger: silentLogger }, connector, partition),
+      )
+    // The assignment flaps while the queues wait for the fence of `a`. The two attaches of a queue commit in either order.
+    it.isolate(a)
+    const stopped = startAll()
+    await it.world.run(500)
+    await done(Promise.all(stopped.map((runner) => runner.stop())))
+    const runners = startAll()
+    await it.world.run(15_000)
+    it.heal()
+    await it.untilReady()
+    const client = await connected(it, b, { id: 'flap' })
+    const topics = numbers(0, 100).map((i) => `flap/${i}`)
+    for (const partition of drivers.keys()) {
+      const topic = topics.find((each) => partitionOf(each, 8) === partition)!
+      expect(await publishAll(client, topic, ['x'])).toEqual([0])
+    }
+    await it.world.run(5_000)
+    expect(drivers.map(({ pending }) => pending.length)).toEqual(drivers.map(() => 1))
+    await done(Promise.all(runners.map((runner) => runner.stop())))
   })
 
   test('an owner that is cut off reads nothing once another node has the queue', async () => {
