@@ -67,7 +67,7 @@ export interface Rules {
    * `drain` balancer do not count.
    */
   proposalsMax: number
-  /** A replica that lags by at most this many entries counts as caught up. */
+  /** A replica that lags by at most this many entries counts as caught up. Each 16 KiB counts as at least one entry. */
   caughtUpEntries: number
   /**
    * A store gets new replicas or leaderships only if its disk has at least this many bytes free. So that small disks

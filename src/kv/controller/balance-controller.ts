@@ -21,7 +21,7 @@ import { serviceRules } from '../balance/rules.ts'
 import type { MetaState } from '../meta/index.ts'
 import { compareEpochs } from '../range/boundary.ts'
 import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
-import type { RangeStats } from '../store/health/metrics.ts'
+import { type RangeStats, weightedLag } from '../store/health/metrics.ts'
 import type { Store } from '../store/store.ts'
 import type { Leaderless } from './catalog.ts'
 import { LoadMeter } from './load-meter.ts'
@@ -214,7 +214,10 @@ export class BalanceController {
     const { store, isLinked } = this.#options
     const led = store.ranges().filter(({ leads }) => leads)
     return led.map((range) => {
-      const lag = Object.entries(range.lag).map(([host, entries]) => [host, isLinked(host as NodeId) ? entries : null])
+      const lag = Object.keys(range.lag).map((host) => [
+        host,
+        isLinked(host as NodeId) ? weightedLag(range, host) : null,
+      ])
       return { ...range, lag: Object.fromEntries(lag) }
     })
   }

@@ -54,6 +54,8 @@ export interface RangeStats {
    * unresponsive or needs a snapshot.
    */
   lag: Readonly<Record<string, number | null>>
+  /** The size in bytes of the entries that `lag` counts. Nodes of older releases omit this field. */
+  lagBytes?: Readonly<Record<string, number>>
 }
 
 type MeasuredReplica = Pick<ReplicaHandle, 'group' | 'halted'> & {
@@ -72,6 +74,7 @@ export function statsOf(measured: MeasuredReplica): RangeStats {
   const { commit, lastIndex, role, quiescent, config } = group.status()
   const learner = config.learners.includes(replica) || config.learnersNext.includes(replica)
   const { commands, queries, refused } = loadStats
+  const lag = leads ? lagOf(group) : {}
   return {
     descriptor,
     index,
@@ -97,7 +100,8 @@ export function statsOf(measured: MeasuredReplica): RangeStats {
     taken: { commands, queries },
     refused,
     splitHint: leads ? loadStats.middle(descriptor) : null,
-    lag: leads ? lagOf(group) : {},
+    lag,
+    lagBytes: Object.fromEntries(Object.entries(lag).map(([store, entries]) => [store, log.bytesOfLast(entries ?? 0)])),
   }
 }
 
@@ -115,6 +119,18 @@ export function lagOf(group: RaftGroup): Record<string, number | null> {
     lag[store] = active && match > 0 && state !== 'snapshot' ? Math.max(0, lastIndex - match) : null
   }
   return lag
+}
+
+/** The balancers count a larger entry as several entries of this size. */
+const LAG_BYTES_PER_ENTRY = 16 * 1024
+
+/**
+ * Returns a replica's lag as the balancers count it. A thousand entries can hold a gigabyte, and a learner that is
+ * promoted with such a lag blocks the range's commits until it has them all.
+ */
+export function weightedLag({ lag, lagBytes }: Pick<RangeStats, 'lag' | 'lagBytes'>, store: string): number | null {
+  const entries = lag[store] ?? null
+  return entries === null ? null : Math.max(entries, Math.ceil((lagBytes?.[store] ?? 0) / LAG_BYTES_PER_ENTRY))
 }
 
 /** Lists the problems that prevent a store's ranges from serving: a full disk, a failed write, halted ranges. */

@@ -112,6 +112,13 @@ export class RangeLog implements LogStorage {
     return bytes
   }
 
+  /** Returns the total size in bytes of the last `count` entries, or of all entries if the log has fewer. */
+  bytesOfLast(count: number): number {
+    let bytes = 0
+    for (let i = Math.max(0, this.#sizes.length - count); i < this.#sizes.length; i++) bytes += this.#sizes[i]!
+    return bytes
+  }
+
   /**
    * Returns the log position and the Raft configuration at which a snapshot can currently be sent to a follower. The
    * replica that owns this log assigns this callback.
