@@ -3,7 +3,10 @@
  * the real tree, and on planted violations that they must catch.
  */
 
-/** The layers, lowest first. A folder may import from earlier layers and from its own. */
+/**
+ * The layers, lowest first. A folder may import from earlier layers and from its own. Every `src/NAME/service/` is on
+ * the layer `services`, whatever the layer of NAME.
+ */
 export const LAYERS: readonly (readonly string[])[] = [
   ['base'],
   ['cluster'],
@@ -13,18 +16,20 @@ export const LAYERS: readonly (readonly string[])[] = [
   ['dist', 'inbox', 'retain', 'delayed', 'stream'],
   ['stream'],
   ['mqtt'],
+  ['presence'],
   ['mqtt-client'],
   ['connectors'],
   ['telemetry'],
   ['admin'],
   ['api'],
   ['config'],
-  ['node'],
+  ['services'],
+  ['node', 'api-client'],
   ['loadgen'],
   ['cli'],
 ]
 /** The broker's modules that the console may import. At run time they import only each other. */
-const SHARED_WITH_CONSOLE = ['src/api/client.ts', 'src/base/api-roles.ts', 'src/base/stray-characters.ts']
+const SHARED_WITH_CONSOLE = ['src/api-client/client.ts', 'src/base/api-roles.ts', 'src/base/stray-characters.ts']
 /** Folders that others may import only through their index.ts. */
 const SERVICES = ['dist', 'inbox', 'retain', 'delayed']
 
@@ -158,15 +163,20 @@ function checkLoaded(path: string, text: string): string[] {
     if (SHARED_WITH_CONSOLE.includes(path) && !SHARED_WITH_CONSOLE.includes(target)) {
       return [`${path}: is shared with the console, and may import only types from ${target}`]
     }
-    const isOfRoutes = /^(@sinclair\/typebox|src\/api\/(v1\/|contract|define-route|schema))/.test(target)
-    return isOfRoutes && !/^src\/(api|node)\//.test(path) ? [`${path}: may import only types from ${target}`] : []
+    const isOfRoutes = /^(@sinclair\/typebox|src\/api\/(v1\/|define-route|schema)|src\/api-client\/contract)/.test(
+      target,
+    )
+    const isServer = ['api', 'services', 'node'].includes(layerOf(path))
+    // A command that needs the services loads them with `import()`, so that the other commands start without them.
+    const isOfServices = layerOf(target) === 'services' && !code.includes(`import('${specifier}')`)
+    return (isOfRoutes || isOfServices) && !isServer ? [`${path}: may import only types from ${target}`] : []
   })
 }
 
 function checkDirection(path: string, target: string): string[] {
-  const from = folderOf(path)
-  const to = folderOf(target)
-  if (from === to) return []
+  const from = layerOf(path)
+  const to = layerOf(target)
+  if (folderOf(path) === folderOf(target) && (from === to || from === 'services')) return []
   if (from === 'console' && SHARED_WITH_CONSOLE.includes(target)) return []
   if (from === 'console' || to === 'console') {
     return [`${path}: imports ${target}; the console and the broker communicate only over HTTP`]
@@ -176,6 +186,9 @@ function checkDirection(path: string, target: string): string[] {
   if (toRank < 0) return [`${path}: imports ${target}, a folder that is not in the layer table`]
   if (from !== '' && rankOf(from) < 0) return [`${path}: is in a folder that is not in the layer table`]
   if (from !== '' && toRank > rankOf(from)) return [`${path}: imports ${target}, which is above ${from}`]
+  if (isInDescriptorFolder(target) && from !== 'services') {
+    return [`${path}: imports ${target}; a descriptor is reached only through src/services/`]
+  }
   if (SERVICES.includes(to) && target !== `src/${to}/index.ts`) {
     return [`${path}: imports ${target}; ${to} is reached only through src/${to}/index.ts`]
   }
@@ -241,6 +254,15 @@ export function importsOf(text: string): string[] {
 function folderOf(path: string): string {
   const parts = path.split('/')
   return parts.length > 2 ? parts[1]! : ''
+}
+
+function isInDescriptorFolder(path: string): boolean {
+  return /^src\/[^/]+\/service\//.test(path)
+}
+
+/** Returns the name under which the layer table lists a file. */
+function layerOf(path: string): string {
+  return isInDescriptorFolder(path) ? 'services' : folderOf(path)
 }
 
 function rankOf(folder: string): number {

@@ -107,10 +107,19 @@ describe('planted violations of the layer table are caught', () => {
     ['src/node/x.ts', "import { a } from './contract'", 'without .ts'],
     ['src/console/x.tsx', "import { a } from '../base/ids.ts'", 'only over HTTP'],
     ['src/console/x.tsx', "import type { A } from '../api/v1/bans.ts'", 'only over HTTP'],
-    ['src/api/client.ts', "import { a } from './contract.ts'", 'only types'],
+    ['src/api-client/client.ts', "import { a } from './contract.ts'", 'only types'],
     ['src/cli/x.ts', "import { a } from '../api/v1/bans.ts'", 'only types'],
     ['src/admin/x.ts', "import { Type } from '@sinclair/typebox'", 'only types'],
     ['src/api/x.ts', "import { a } from '../console/format.ts'", 'only over HTTP'],
+    ['src/stream/x.ts', "import type { A } from './service/admin.ts'", 'above stream'],
+    ['src/stream/x.ts', "import { a } from '../api/define-route.ts'", 'above stream'],
+    ['src/api/x.ts', "import type { A } from '../services/index.ts'", 'above api'],
+    ['src/admin/x.ts', "import type { A } from '../delayed/service/admin.ts'", 'above admin'],
+    ['src/stream/service/x.ts', "import type { A } from '../../node/services.ts'", 'above services'],
+    ['src/stream/service/x.ts', "import { a } from '../../inbox/client.ts'", 'only through src/inbox/index.ts'],
+    ['src/node/x.ts', "import { a } from '../stream/service/index.ts'", 'only through src/services/'],
+    ['src/cli/x.ts', "import { a } from '../services/index.ts'", 'only types'],
+    ['src/console/x.tsx', "import { a } from '../services/index.ts'", 'only over HTTP'],
     ['src/main.ts', "import { a } from './inbox/client.ts'", 'only through src/inbox/index.ts'],
   ]
   test.each(cases)('%s: %s', (path, text, problem) => {
@@ -118,6 +127,9 @@ describe('planted violations of the layer table are caught', () => {
   })
 
   test('allowed imports pass', () => {
+    const descriptor = "import { a } from '../store/verify.ts'\nimport { b } from '../../api/define-route.ts'"
+    expect(checkImports('src/delayed/service/x.ts', descriptor)).toEqual([])
+    expect(checkImports('src/cli/x.ts', "const a = await import('../services/index.ts')")).toEqual([])
     expect(checkImports('src/dist/client.ts', "import { a } from '../inbox/index.ts'")).toEqual([])
     expect(checkImports('src/dist/client.ts', "import { a } from './store/schema.ts'")).toEqual([])
     expect(checkImports('src/mqtt/x.ts', "import { a } from '../kv/range/range.ts'\nimport b from 'ws'")).toEqual([])

@@ -1,6 +1,6 @@
 /** Compares the presence states that a cluster stores with what a fleet's devices really do. */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Result } from '../../src/api/client.ts'
+import type { Result } from '../../src/api-client/client.ts'
 import { deviceName, type FleetSpec } from '../../src/loadgen/fleet/spec.ts'
 import type { LocalCluster, LocalClusterNode } from '../cluster/local-cluster.ts'
 import { until } from '../cluster/until.ts'

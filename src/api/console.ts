@@ -3,8 +3,10 @@ import { createHash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
+import type { Access } from '../base/api-roles.ts'
 import { BrokerError } from '../base/errors.ts'
 import { packageRoot } from '../base/io/package-root.ts'
+import type { ApiRoute } from './routes.ts'
 import { guarded } from './server.ts'
 
 /**
@@ -44,7 +46,7 @@ const HEADERS = {
   vary: 'accept-encoding',
 }
 
-export function addConsole(server: FastifyInstance): void {
+export function addConsole(server: FastifyInstance, routes: readonly ApiRoute[]): void {
   // Redirect to the console with a relative URL, so that the redirect also works when a proxy serves the API under a
   // sub-path.
   for (const path of ['/', '/console']) server.get(path, guarded('anybody'), (_, reply) => reply.redirect('console/'))
@@ -52,6 +54,17 @@ export function addConsole(server: FastifyInstance): void {
     const path = `/console/${name === 'index.html' ? '' : name}`
     server.get(path, guarded('anybody'), (request, reply) => sendFile(name, type, request, reply))
   }
+  server.get('/console/access.json', guarded('anybody'), (_, reply) => reply.headers(HEADERS).send(accessTable(routes)))
+}
+
+/** Returns who may call each operation, so that the console can hide the others. The OpenAPI document is as public. */
+function accessTable(routes: readonly ApiRoute[]): Record<string, Access> {
+  return Object.fromEntries(
+    routes.map(({ method, path, role, clusterWide = false, anyTenant = false }) => [
+      `${method} ${path.replaceAll(/:(\w+)/g, '{$1}')}`,
+      { role, clusterWide, anyTenant },
+    ]),
+  )
 }
 
 async function sendFile(

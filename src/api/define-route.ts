@@ -1,6 +1,6 @@
 /** Declares routes. The types of a handler, and of a client's call, are derived from the route's name and schemas. */
 import type { Static, TObject, TProperties, TSchema } from '@sinclair/typebox'
-import { accessOf, type Operation, type ParamsIn } from '../base/api-roles.ts'
+import { type Access, accessOf, type CoreOperation, type ParamsIn } from '../base/api-roles.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { ApiRequest, ApiRoute, Download, RouteOptions } from './routes.ts'
 import type { Output } from './schema.ts'
@@ -8,6 +8,11 @@ import type { EventSink } from './sse.ts'
 
 /** The path prefixes of an operation that exists both for the cluster and for one tenant. */
 export type Scope = '' | '/tenants/{tenant}'
+
+type OperationName = `${ApiRoute['method']} /${string}`
+
+/** A route declares its role, unless its operation is in the role table. */
+type AccessOf<Name> = [Name] extends [CoreOperation] ? { role?: never } : Omit<Access, 'anyTenant'>
 
 /** The query that a handler receives. */
 export type QueryOf<Query extends TProperties> = Partial<Static<TObject<Query>>>
@@ -60,7 +65,7 @@ type Lacks<Fields> = [Fields] extends [never] ? unknown : { schemaLacks: Fields 
 
 /** Declares a route that responds with JSON. The handler must return the fields of `result`, and no others. */
 export function route<
-  Name extends Operation,
+  Name extends OperationName,
   Result extends TSchema,
   Returned extends Output<Result>,
   Query extends TProperties = Record<never, never>,
@@ -68,26 +73,31 @@ export function route<
   Body extends BodySchema = undefined,
 >(
   name: Name,
-  definition: Inputs<Query, Required, Body> & {
-    result: Result
-    handle: (request: NoInfer<Request<Name, Query, Body>>) => Awaitable<Returned>
-  } & NoInfer<Lacks<Undeclared<Returned, Static<Result>>>>,
+  definition: NoInfer<AccessOf<Name>> &
+    Inputs<Query, Required, Body> & {
+      result: Result
+      handle: (request: NoInfer<Request<Name, Query, Body>>) => Awaitable<Returned>
+    } & NoInfer<Lacks<Undeclared<Returned, Static<Result>>>>,
 ): NoInfer<TypedRoute<Name, Query, Required, Body, Static<Result>>> {
   return erased(name, definition)
 }
 
 /** Declares a route that streams server-sent events. `result` has the schema of each event's data, by event name. */
 export function streamRoute<
-  Name extends Operation,
+  Name extends OperationName,
   Events extends TProperties,
   Query extends TProperties = Record<never, never>,
   Required extends keyof Query = never,
 >(
   name: Name,
-  definition: Inputs<Query, Required, undefined> & {
-    result: Events
-    stream: (request: NoInfer<Request<Name, Query, undefined>>, sink: NoInfer<SinkOf<Events>>) => Awaitable<() => void>
-  },
+  definition: NoInfer<AccessOf<Name>> &
+    Inputs<Query, Required, undefined> & {
+      result: Events
+      stream: (
+        request: NoInfer<Request<Name, Query, undefined>>,
+        sink: NoInfer<SinkOf<Events>>,
+      ) => Awaitable<() => void>
+    },
 ): NoInfer<TypedRoute<Name, Query, Required, undefined, Static<TObject<Events>>>> {
   return erased(name, definition)
 }
@@ -95,18 +105,19 @@ export function streamRoute<
 export type SinkOf<Events extends TProperties> = EventSink<{ [Event in keyof Events]: Output<Events[Event]> }>
 
 /** Declares a route that responds with bytes. */
-export function downloadRoute<Name extends Operation, Query extends TProperties = Record<never, never>>(
+export function downloadRoute<Name extends OperationName, Query extends TProperties = Record<never, never>>(
   name: Name,
-  definition: Inputs<Query, never, undefined> & {
-    result: { description: string }
-    download: (request: NoInfer<Request<Name, Query, undefined>>) => Awaitable<Download>
-  },
+  definition: NoInfer<AccessOf<Name>> &
+    Inputs<Query, never, undefined> & {
+      result: { description: string }
+      download: (request: NoInfer<Request<Name, Query, undefined>>) => Awaitable<Download>
+    },
 ): NoInfer<TypedRoute<Name, Query, never, undefined, Blob>> {
   return erased(name, definition)
 }
 
 /** Drops the types. This is safe because the server validates each request against the same schemas. */
-function erased(name: Operation, definition: object): ApiRoute {
+function erased(name: OperationName, definition: object): ApiRoute {
   const [method, path] = name.replaceAll(/\{(\w+)\}/g, ':$1').split(' ')
   return { method, path, ...accessOf(name), ...definition } as ApiRoute
 }

@@ -94,7 +94,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   else {
     addRoutes(server, options.routes, { streams, downloads: new Downloads(log), audit: options.audit })
     addDocs(server, options.routes)
-    addConsole(server)
+    addConsole(server, options.routes)
   }
   try {
     await server.listen({ host, port, exclusive: true })

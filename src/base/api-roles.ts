@@ -1,4 +1,4 @@
-/** The role table. The HTTP routes, the gRPC services and the console all read it. */
+/** The roles of the API. The HTTP routes and the gRPC services read the same table. */
 
 /**
  * API roles in ascending order; each includes the ones before it. `read` views state, `publish` sends and reads
@@ -14,7 +14,7 @@ export function includesRole(role: ApiRole, required: ApiRole): boolean {
 /** The role that may read the payloads and properties of messages, through any operation. */
 export const PAYLOAD_ROLE = 'publish' satisfies ApiRole
 
-/** The minimum role of each operation. Paths are relative to `/api/v1`. */
+/** The minimum role of each core operation. Paths are relative to `/api/v1`. A service's routes declare their own. */
 export const ROLE_OF = {
   'GET /audit': 'admin',
   'GET /backup': 'admin',
@@ -58,7 +58,6 @@ export const ROLE_OF = {
   'DELETE /settings/{name}': 'admin',
   'GET /status': 'read',
   'GET /stores': 'read',
-  'GET /streams': 'read',
   'GET /tenants': 'read',
   'GET /tenants/{tenant}/audit': 'admin',
   'GET /tenants/{tenant}/backup': 'admin',
@@ -75,19 +74,12 @@ export const ROLE_OF = {
   'POST /tenants/{tenant}/connectors/{name}/pause': 'operate',
   'POST /tenants/{tenant}/connectors/{name}/resume': 'operate',
   'POST /tenants/{tenant}/connectors/{name}/test': 'admin',
-  'GET /tenants/{tenant}/delayed': 'read',
-  'DELETE /tenants/{tenant}/delayed': 'publish',
-  'GET /tenants/{tenant}/delayed/{id}': 'publish',
-  'DELETE /tenants/{tenant}/delayed/{id}': 'publish',
-  'GET /tenants/{tenant}/delayed-usage': 'read',
   'GET /tenants/{tenant}/events': 'read',
   'GET /tenants/{tenant}/explain': 'read',
   'GET /tenants/{tenant}/groups': 'read',
   'GET /tenants/{tenant}/history': 'read',
   'GET /tenants/{tenant}/messages': 'publish',
   'GET /tenants/{tenant}/messages/sample': 'publish',
-  'GET /tenants/{tenant}/presence': 'read',
-  'GET /tenants/{tenant}/presence/{client}': 'read',
   'POST /tenants/{tenant}/publish': 'publish',
   'POST /tenants/{tenant}/publish/batch': 'publish',
   'GET /tenants/{tenant}/quotas': 'read',
@@ -113,15 +105,6 @@ export const ROLE_OF = {
   'GET /tenants/{tenant}/settings': 'read',
   'PUT /tenants/{tenant}/settings': 'admin',
   'DELETE /tenants/{tenant}/settings/{name}': 'admin',
-  'GET /tenants/{tenant}/streams': 'read',
-  'POST /tenants/{tenant}/streams': 'admin',
-  'GET /tenants/{tenant}/streams/{name}': 'read',
-  'PUT /tenants/{tenant}/streams/{name}': 'admin',
-  'DELETE /tenants/{tenant}/streams/{name}': 'admin',
-  'GET /tenants/{tenant}/streams/{name}/messages': 'publish',
-  'DELETE /tenants/{tenant}/streams/{name}/messages': 'operate',
-  'GET /tenants/{tenant}/streams/{name}/count': 'publish',
-  'GET /tenants/{tenant}/streams/{name}/readers': 'read',
   'GET /tenants/{tenant}/subscriptions': 'read',
   'GET /tenants/{tenant}/tokens': 'admin',
   'POST /tenants/{tenant}/tokens': 'admin',
@@ -153,8 +136,8 @@ export const ROLE_OF = {
   'GET /whoami': 'read',
 } as const satisfies Record<string, ApiRole>
 
-/** The name of an operation: its method and path. */
-export type Operation = keyof typeof ROLE_OF
+/** The name of an operation in the role table: its method and path. */
+export type CoreOperation = keyof typeof ROLE_OF
 
 /** The names of an operation's path parameters. */
 export type ParamsIn<Name> = Name extends `${string}{${infer Param}}${infer Rest}` ? Param | ParamsIn<Rest> : never
@@ -173,6 +156,9 @@ export interface Access {
   anyTenant?: boolean
 }
 
-export function accessOf(name: Operation): Access {
-  return { role: ROLE_OF[name], clusterWide: CLUSTER_WIDE.test(name), anyTenant: name === 'GET /whoami' }
+/** Returns the access rule of an operation in the role table, or null for any other operation. */
+export function accessOf(name: string): Access | null {
+  if (!Object.hasOwn(ROLE_OF, name)) return null
+  const role = ROLE_OF[name as CoreOperation]
+  return { role, clusterWide: CLUSTER_WIDE.test(name), anyTenant: name === 'GET /whoami' }
 }

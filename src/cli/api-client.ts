@@ -1,6 +1,13 @@
 import type { IncomingMessage } from 'node:http'
-import { type AnyInput, type HttpCall, httpCallOf, type Input, type Operation, type Result } from '../api/client.ts'
 import type { Problem } from '../api/problems.ts'
+import {
+  type AnyInput,
+  type HttpCall,
+  httpCallOf,
+  type Input,
+  type Operation,
+  type Result,
+} from '../api-client/client.ts'
 import { readBounded } from '../base/io/bounded-read.ts'
 import { jsonSizeProblem } from '../base/io/heap-limits.ts'
 import { CommandError, EXIT } from './exit.ts'

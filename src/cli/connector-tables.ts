@@ -1,4 +1,4 @@
-import type { Result } from '../api/client.ts'
+import type { Result } from '../api-client/client.ts'
 import { yaml } from '../base/io/libraries.ts'
 import { formatUnreachableNodes } from './session-tables.ts'
 import { formatAge, formatBytes, formatLine, formatTable } from './table.ts'

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import type { Result } from '../api/client.ts'
+import type { Result } from '../api-client/client.ts'
 import { errorMessage } from '../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
 import { systemCas } from '../base/io/system-cas.ts'

@@ -1,8 +1,8 @@
 /** `pub` and `sub` over the HTTP API, for users who have an API token instead of MQTT credentials. */
 
 import type { Readable } from 'node:stream'
-import type { Body, Result } from '../api/client.ts'
-import { parseEvent } from '../api/client.ts'
+import type { Body, Result } from '../api-client/client.ts'
+import { parseEvent } from '../api-client/client.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import { apiRequestTo, openApiStream, RESPONSE_BYTES_MAX } from './api-client.ts'
 import { findTarget } from './default-ports.ts'

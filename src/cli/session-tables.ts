@@ -1,4 +1,4 @@
-import type { Result } from '../api/client.ts'
+import type { Result } from '../api-client/client.ts'
 import { markStray } from '../base/stray-characters.ts'
 import { formatAge, formatBytes, formatLine, formatTable } from './table.ts'
 

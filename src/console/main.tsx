@@ -1,6 +1,11 @@
 import { render } from 'preact'
+import { loadAccessTable } from './api/session.ts'
 import { App } from './shell/app.tsx'
 import { applyTheme } from './shell/theme.ts'
 
 applyTheme()
-render(<App />, document.getElementById('app')!)
+const root = document.getElementById('app')!
+loadAccessTable().then(
+  () => render(<App />, root),
+  (error: Error) => render(<p role="alert">Cannot load the console ({error.message}). Reload the page.</p>, root),
+)

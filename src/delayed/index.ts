@@ -5,7 +5,7 @@ export const DELAYED_GATE = KEY_SPACES.delayed.gate
 export type { DelayedOutlet } from './batch-publisher.ts'
 export type * from './contract.ts'
 export { civilDueTime, withDueTime } from './due-time.ts'
-export { DelayedService } from './service.ts'
+export { DelayedService } from './node.ts'
 export { verifyDelayed } from './store/verify.ts'
 export type { DelayedStoreClient } from './store-client.ts'
 export { type DelayedTopic, InvalidDelayedTopic, innerTopic, isDelayedTopic, parseDelayedTopic } from './topic.ts'

@@ -165,7 +165,9 @@ export interface Inbox {
     page: { after: number; limit: number; bytesMax: number },
   ): Promise<{ entries: FeedEntry[]; next: number | null }>
   /** Starts the timers for session expiry and wills. Wills that are due are passed to `publisher`. */
-  start(publisher: WillPublisher, presence?: PresencePublisher): void
+  start(publisher: WillPublisher): void
+  /** Passes the presence changes of the ranges that this node leads to `publisher`. Call it before `start`. */
+  announcePresenceTo(publisher: PresencePublisher): void
   /**
    * Reports whether this node may still serve its clients' stored sessions. A connection with a stored session must
    * check this before it processes input.

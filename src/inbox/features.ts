@@ -1,4 +1,3 @@
-import { PRESENCE_GATE } from '../base/presence.ts'
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 
 /**
@@ -49,7 +48,6 @@ export const INBOX_FEATURES: readonly string[] = [
   RECENT_PUBLISHERS,
   WILL_LISTENER,
   SESSION_LOOKUPS,
-  PRESENCE_GATE,
   INDEXED_SWEEP,
   SUBSCRIPTION_SETTINGS,
 ]

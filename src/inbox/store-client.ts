@@ -553,8 +553,11 @@ export class InboxStoreClient implements Inbox {
     await this.#publisher?.renewed(incarnation)
   }
 
-  start(publisher: WillPublisher, presence?: PresencePublisher): void {
-    this.#presence = presence
+  announcePresenceTo(publisher: PresencePublisher): void {
+    this.#presence = publisher
+  }
+
+  start(publisher: WillPublisher): void {
     this.#publisher = publisher
     this.#observer.start(publisher)
     this.#memberGc.start()

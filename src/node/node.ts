@@ -47,7 +47,7 @@ import { serveNodeService } from './wiring/node-service.ts'
 import { connectionsOf, hasOverload, memoryRefusalOf, type NodeParts } from './wiring/parts.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
-import { createReloader } from './wiring/reload.ts'
+import { configurationsOf, createReloader } from './wiring/reload.ts'
 import { nodeRoutes } from './wiring/routes.ts'
 import { startMetrics } from './wiring/telemetry.ts'
 import { startPrefixCheck } from './wiring/tenants.ts'
@@ -60,8 +60,8 @@ import { NodeMetrics } from './workers/metrics.ts'
 import '../rpc/grpc/index.ts'
 
 /**
- * At start-up, the connectors, streams and initial user from the configuration are set up before the MQTT listeners open.
- * Otherwise an early message could be missed, or an early login refused. The setup needs a quorum, so the listeners
+ * At start-up, the connectors, the initial user and the services apply the configuration before the MQTT listeners
+ * open. Otherwise an early message could be missed, or an early login refused. The setup needs a quorum, so the listeners
  * open anyway after this many ms.
  */
 const CONFIGURED_MS_MAX = 5_000
@@ -164,11 +164,11 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   // Connectors run only in a node's main process. A worker process just adds messages to their queues.
   if (context.worker === undefined) {
     connectors.manager.start()
-    const { catalog } = services.parts.streams
-    catalog.configure(config.streams, context.configSource?.initial.ambiguous)
-    const configured = [connectors.manager, catalog].map((each) => each.configured(CONFIGURED_MS_MAX))
+    const configurations = configurationsOf(services, context)
+    for (const each of configurations) each.apply(config, context.configSource?.initial.ambiguous)
     await Promise.all([
-      ...configured,
+      connectors.manager.configured(CONFIGURED_MS_MAX),
+      ...configurations.map((each) => each.applied(CONFIGURED_MS_MAX)),
       createFirstUser(core, stops),
       startPrefixCheck(serving, stops, CONFIGURED_MS_MAX),
     ])
@@ -340,10 +340,7 @@ function openRanges(
   return ranges
 }
 
-/**
- * Starts the three storage services on this node: subscription routing (dist), persistent sessions (inbox) and retained
- * messages (retain).
- */
+/** Starts the MQTT core and the registered services on this node. */
 function startNodeServices(
   { config, context, plugins, cluster, ranges, clock }: NodeCore,
   clientsLog: Logger,

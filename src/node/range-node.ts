@@ -4,7 +4,7 @@ import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
 import type { HealthReason } from '../base/health.ts'
 import type { NodeId } from '../base/ids.ts'
-import { isKeySpace, KEY_SPACE_NAMES, KEY_SPACES, type KeySpaceName } from '../base/key-spaces.ts'
+import { isKeySpace, KEY_SPACE_NAMES, type KeySpaceName } from '../base/key-spaces.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { identityOf, parentOf } from '../cluster/member-metadata.ts'
@@ -12,7 +12,7 @@ import type { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
 import { BRIDGE_STATE_GATE, CONNECTORS_GATE, KIND_GATES } from '../connectors/manager/index.ts'
-import { INBOX_FEATURES, type LeasePorts } from '../inbox/index.ts'
+import type { LeasePorts } from '../inbox/index.ts'
 import { CPU_BALANCING, LOAD_BALANCING, type Rules } from '../kv/balance/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
@@ -46,7 +46,7 @@ import { STORE_HEARTBEATS } from '../kv/store/store-heartbeats.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import { NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Peers } from '../rpc/index.ts'
-import { STREAM_MARKS_GATE, STREAM_PREFIX_GATE } from '../stream/index.ts'
+import { SERVICES } from '../services/index.ts'
 import { TimelineKeeper } from './timeline-keeper.ts'
 
 /** The part of `ClusterNode` that the range layer uses. */
@@ -89,23 +89,20 @@ export const FEATURES: readonly string[] = [
   SHORT_LOGS,
   LOAD_BALANCING,
   CPU_BALANCING,
-  ...INBOX_FEATURES,
   CONNECTORS_GATE,
   BRIDGE_STATE_GATE,
   ...KIND_GATES,
   USERS_GATE,
   COUNT_LIMITS_GATE,
-  STREAM_MARKS_GATE,
   SPLIT_POINTS_GATE,
   STORE_HEARTBEATS,
   NODE_REGISTRY_GATE,
   CIVIL_TIME_GATE,
-  STREAM_PREFIX_GATE,
   BACKGROUND_DELETION,
-  ...KEY_SPACE_NAMES.map((name) => KEY_SPACES[name].gate),
+  ...SERVICES.flatMap(({ gates = [] }) => gates),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */
-const SERVICES = STATEFUL_ROLES
+const CORE_SERVICES = STATEFUL_ROLES
 /** Deadline of calls to the metadata range. It is shorter than an API call's, so that the operator sees the cause. */
 const META_DEADLINE_MS = 10_000
 
@@ -475,7 +472,7 @@ export class RangeNode implements MetricSource {
     const { keys } = cluster.overlay
     return new RangeCatalog({
       keys,
-      services: () => ['cluster', ...SERVICES, ...KEY_SPACE_NAMES.filter((name) => this.keySpace(name).exists)],
+      services: () => ['cluster', ...CORE_SERVICES, ...KEY_SPACE_NAMES.filter((name) => this.keySpace(name).exists)],
       starting: () => [...this.#keySpaces.values()].flatMap((keySpace) => keySpace.starting()),
       advertised: (service) => this.storeReports.rangesOf(service),
       local: () => this.store.ranges().map(({ descriptor }) => descriptor),
@@ -541,7 +538,7 @@ export class RangeNode implements MetricSource {
         incarnation,
         clock,
         log,
-        services: SERVICES,
+        services: CORE_SERVICES,
         features: FEATURES,
         state: () => this.meta.state,
         banned,

@@ -15,6 +15,8 @@ export interface ReloadTarget {
    * names of the configuration sections whose referenced files were loaded.
    */
   apply(config: Config, previous: Config): Promise<string[]>
+  /** Returns the services' warnings about a change that was applied. */
+  warnings(before: Config, after: Config): string[]
 }
 
 /** Holds the configuration that a node uses, and reloads it. Everything is validated before anything is applied. */
@@ -79,7 +81,7 @@ export class ConfigReloader implements NodeConfiguration {
     for (const warning of warnings) this.#log.warn({}, `Configuration: ${warning}`)
     if (applied.length + files.length > 0) this.#log.info({ applied, files }, 'Reloaded the configuration')
     if (restartRequired.length > 0) this.#log.warn({ keys: restartRequired }, 'Configuration changes need a restart')
-    warnings.push(...removedConnectors(previous.config, config), ...removedStreams(previous.config, config))
+    warnings.push(...removedConnectors(previous.config, config), ...this.#target.warnings(previous.config, config))
     return { node: config.node.name, applied, files, restartRequired, warnings }
   }
 }
@@ -88,10 +90,4 @@ function removedConnectors(before: Config, after: Config): string[] {
   return Object.keys(before.connectors)
     .filter((name) => !Object.hasOwn(after.connectors, name))
     .map((name) => `connectors.${name}: keeps running; delete it and its backlog with \`flockmq connectors delete\``)
-}
-
-function removedStreams(before: Config, after: Config): string[] {
-  return Object.entries(before.streams)
-    .filter(([name, { tenant }]) => after.streams[name]?.tenant !== tenant)
-    .map(([name]) => `streams.${name}: keeps recording; delete it and its messages with \`flockmq streams delete\``)
 }

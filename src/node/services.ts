@@ -1,14 +1,12 @@
-import { joinQuotas } from '../admin/tenants/quota-sync.ts'
+import { joinQuotas, type UsageMeter } from '../admin/tenants/quota-sync.ts'
 import type { BanList, ClientAuth } from '../auth/index.ts'
 import { type Clock, type Random, within } from '../base/clock.ts'
 import { type Health, type HealthReason, healthFrom } from '../base/health.ts'
 import { HybridClock } from '../base/hlc.ts'
 import type { TenantId } from '../base/ids.ts'
-import type { KeySpaceName } from '../base/key-spaces.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { QueueingDelay } from '../base/queueing-delay.ts'
-import { type Delayed, DelayedService } from '../delayed/index.ts'
 import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
@@ -19,14 +17,10 @@ import {
   type InboxUsageByTenant,
   type Incarnations,
   type LeasePorts,
-  SUBSCRIPTION_SETTINGS,
 } from '../inbox/index.ts'
-import type { RangeClient } from '../kv/client/client.ts'
-import type { KeySpace } from '../kv/client/key-space.ts'
 import type { Readiness } from '../kv/controller/readiness.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
-import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
-import type { ServeOptions } from '../kv/store/store.ts'
+import type { RangeDescriptor, ServiceName } from '../kv/range/coprocessor.ts'
 import {
   ClientRegistryDriver,
   Forwarder,
@@ -47,13 +41,11 @@ import {
   type RetainStats,
 } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
-import { type MetadataRanges, StreamService } from '../stream/index.ts'
+import type { RunningService, ServiceContext, ServiceRanges } from '../services/descriptor.ts'
+import { SERVICES, type ServiceParts } from '../services/index.ts'
 import type { StoredTotals } from '../telemetry/node-stats.ts'
 import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
 import type { Quotas, SettingsSource } from '../tenant/index.ts'
-import { delayedOutlet } from './delayed-outlet.ts'
-import { Presence } from './presence.ts'
-import { PresenceRepair, type PresenceRepairParts } from './presence-repair.ts'
 import { routeEventReporter } from './route-events.ts'
 import { NodeRouteGc } from './route-gc.ts'
 import { Wills } from './wills.ts'
@@ -80,7 +72,6 @@ export interface ServiceOptions {
     quotas?: Quotas
     reservedTopics: ReservedTopics
   }
-  /** A delayed message is dropped if its client is banned when it is due. */
   bans?: BanList
   ranges: RangeLayer
   /**
@@ -105,8 +96,8 @@ export interface ServiceOptions {
 }
 
 /**
- * The stateful services of a node, and the parts of them that the MQTT server uses: `dist` (subscription routes),
- * `inbox` (persistent sessions) and `retain` (retained messages).
+ * The stateful parts of a node: the MQTT core, and the services of `services/index.ts` that run on it. The core is
+ * `dist` (subscription routes), `inbox` (persistent sessions), `retain` (retained messages) and the router.
  */
 export interface Services extends MetricSource {
   /** Statistics of the ranges that this node leads. */
@@ -118,13 +109,14 @@ export interface Services extends MetricSource {
   parts: Pick<
     MqttParts,
     'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic' | 'delay' | 'metadata'
-  > & {
-    dist: DistService
-    delayed: Delayed
-    streams: StreamService
-    inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer }
-    retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
-  }
+  > &
+    ServiceParts & {
+      dist: DistService
+      inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer }
+      retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
+    }
+  /** One entry for each descriptor in `SERVICES`, in the same order. */
+  running: readonly RunningService[]
   health(): Health
   /** @param msMax how long to wait for the wills of ended sessions to be published and their routes to be removed */
   stop(msMax: number): Promise<void>
@@ -156,24 +148,7 @@ export interface RemoteMqttServers {
  * The replicated key-value storage, sharded into ranges, that holds the subscription routes, persistent sessions and
  * retained messages.
  */
-export interface RangeLayer extends MetricSource, Omit<MetadataRanges, 'led'> {
-  serve<Command, Response, Query, QueryResult, Effect>(
-    coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
-    observer: RangeObserver<Effect>,
-    options?: ServeOptions<Command>,
-  ): RangeClient<Command, Response, Query, QueryResult>
-  /**
-   * Returns the ranges of a service that this node leads. If this method is absent, the node is assumed to lead all its
-   * local ranges.
-   */
-  led?(service: ServiceName): readonly RangeDescriptor[]
-  /** Returns a key space that is created on first use. Absent for a standalone store, where `serve` creates it. */
-  keySpace?(name: KeySpaceName): KeySpace
-  /**
-   * Whether a feature that needs the support of every node is enabled (its gate is open). Without this method there are
-   * no other nodes, so all features are enabled.
-   */
-  isOpen?(gate: string): boolean
+export interface RangeLayer extends MetricSource, ServiceRanges {
   /**
    * The leases that guarantee, for a limited time, that this node's copy of the subscriptions is current enough to
    * route publishes. Absent if this node runs without a cluster.
@@ -202,7 +177,7 @@ export function startServices(options: ServiceOptions): Services {
   }
 }
 
-/** Opens the replicated services on this node's ranges. */
+/** Opens the MQTT core on this node's ranges, and then the registered services. */
 function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }) {
   const { clock, random, log, node, plugins, defer } = options
   const delay = options.others?.peers.pacer.delay ?? new QueueingDelay()
@@ -231,32 +206,20 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
     others: options.others,
     serve,
   })
-  const delayed = new DelayedService({
-    serve,
-    space: () => ranges.keySpace?.('delayed'),
-    led: () => idsOf(ranges, 'delayed'),
-    isOpen: (gate) => ranges.isOpen?.(gate) ?? true,
-    reservedTopics: plugins.reservedTopics,
-    delay,
-    clock,
-    log,
-  })
-  const streams = new StreamService({
-    ...options,
-    serve,
-    space: () => ranges.keySpace?.('stream'),
-    led: () => idsOf(ranges, 'stream'),
-    peers: options.others?.peers,
-    events: plugins.events,
-    dist,
-    delay,
-  })
-  return { dist, inbox, retain, delayed, streams, delay, nodeIncarnation }
+  const { settings, events, reservedTopics, auth } = plugins
+  const context: ServiceContext = {
+    ...{ node, clock, random, log, defer, delay, ranges, serve, dist, inbox, retain },
+    ...{ settings, events, reservedTopics, auth, bans: options.bans, peers: options.others?.peers },
+    ledIds: (keySpace) => idsOf(ranges, keySpace),
+  }
+  const running = SERVICES.map((service) => service.open(context))
+  return { dist, inbox, retain, running, delay, nodeIncarnation }
 }
 
 function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }): Services {
   const { clock, random, log, node, plugins, hlc = new HybridClock() } = options
-  const { dist, inbox, retain, delayed, streams, delay, nodeIncarnation } = openStores(ranges, options)
+  const { dist, inbox, retain, running, delay, nodeIncarnation } = openStores(ranges, options)
+  const offered: ServiceParts = Object.assign({}, ...running.map(({ parts }) => parts))
   const traffic = new TenantTraffic()
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
   const routes = new SessionRoutes({
@@ -268,14 +231,15 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     log,
   })
   const redeliver: Router['redeliver'] = (...unfinished) => router.redeliver(...unfinished)
-  const parts = { ...options, dist, table, inbox, streams, redeliver }
+  const meters = running.flatMap(({ usage }) => usage ?? [])
+  const parts = { ...options, dist, table, inbox, meters, redeliver }
   const joined = options.others === undefined ? null : connectMqttServers(options.others, parts)
   const router = new Router({
     dist,
     inbox,
     retain,
-    delayed: delayed.client,
-    streams: streams.catalog.recorder,
+    delayed: offered.delayed,
+    streams: offered.streams.catalog.recorder,
     table,
     node,
     log,
@@ -296,19 +260,13 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   ranges.readiness?.require(loading)
   const nodes = new NodeRouteGc({ dist, table, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
-  const presence = new Presence({ router, clock, log })
-  const presenceRepair = repairPresence(ranges, { retain, settings: plugins.settings, clock, log })
-  inbox.start(wills, presence)
-  delayed.start(delayedOutlet({ router, dist, events: plugins.events, auth: plugins.auth, bans: options.bans }))
-  streams.start()
+  for (const service of running) service.start?.(router)
+  inbox.start(wills)
   nodes.sweep(node)
   const stored = () => ({ inbox: inbox.stats(idsOf(ranges, 'inbox')), retain: retain.stats(idsOf(ranges, 'retain')) })
   const own = {
     collect: (sink: MetricSink) => {
-      collect(sink, dist, stored())
-      presence.collect(sink)
-      delayed.collect(sink)
-      streams.collect(sink)
+      for (const service of running) service.collect(sink)
       ranges.collect(sink)
       joined?.collect(sink)
     },
@@ -326,8 +284,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       dist,
       inbox,
       retain,
-      delayed: delayed.client,
-      streams,
+      ...offered,
       routes,
       hlc,
       traffic,
@@ -335,6 +292,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       metadata: ranges.metadata,
       ...joined?.parts,
     },
+    running,
     health: () => ranges.readiness?.health() ?? standaloneHealth([...ranges.health(), ...loading()]),
     portions,
     stored,
@@ -344,20 +302,14 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     },
     stop: async (msMax) => {
       nodes.stop()
-      presenceRepair.stop()
-      await within(clock, msMax, Promise.all([inbox.leave(msMax), wills.settled(msMax), delayed.stop(msMax)]))
-      streams.stop()
+      const drained = running.map((service) => service.drain?.(msMax))
+      await within(clock, msMax, Promise.all([inbox.leave(msMax), wills.settled(msMax), ...drained]))
+      for (const service of running) service.stop?.()
       joined?.stop()
       await inbox.close()
       await ranges.close()
     },
   }
-}
-
-function repairPresence(ranges: RangeLayer, parts: Omit<PresenceRepairParts, 'led' | 'isUpgraded'>): PresenceRepair {
-  // This gate came with the release that encodes control characters.
-  const isUpgraded = () => ranges.isOpen?.(SUBSCRIPTION_SETTINGS) ?? true
-  return new PresenceRepair({ ...parts, led: () => ranges.led?.('retain') ?? [], isUpgraded })
 }
 
 function startDist(
@@ -390,7 +342,7 @@ function connectMqttServers(
   {
     dist,
     inbox,
-    streams,
+    meters,
     table,
     clock,
     random,
@@ -400,7 +352,7 @@ function connectMqttServers(
   }: Pick<ServiceOptions, 'clock' | 'random' | 'plugins' | 'node'> & {
     dist: DistService
     inbox: ReturnType<typeof createInbox>
-    streams: StreamService
+    meters: readonly UsageMeter[]
     table: LocalTable
     redeliver: Router['redeliver']
   },
@@ -432,7 +384,7 @@ function connectMqttServers(
       quotas: plugins.quotas,
       peers,
       stored: inbox.stored,
-      streams: streams.catalog.meter,
+      meters,
       led,
       others: () => known,
     })
@@ -473,90 +425,4 @@ function storedByTenant(ranges: RangeLayer, stored: InboxUsageByTenant, retain: 
 function idsOf(ranges: RangeLayer, service: ServiceName): ReadonlySet<string> | undefined {
   const led = ranges.led?.(service)
   return led && new Set(led.map(({ id }) => id))
-}
-
-function collect(sink: MetricSink, dist: DistService, { inbox: sessions, retain: retained }: StoredTotals): void {
-  const routes = dist.stats()
-  sink.gauge(
-    'flockmq_dist_routes',
-    'Routes (a topic filter with its receiver) in the subscription routing table',
-    routes.routes,
-  )
-  sink.gauge('flockmq_dist_filters', 'Distinct topic filters in the subscription routing table', routes.filters)
-  sink.gauge('flockmq_dist_trie_bytes', 'Approximate memory of the subscription routing table', routes.trieBytes)
-  sink.gauge('flockmq_dist_cache_topics', 'Topics whose matching subscriptions are cached', routes.cacheEntries)
-  sink.counter('flockmq_dist_cache_hits_total', 'Subscription lookups answered from the cache', routes.cacheHits)
-  sink.counter(
-    'flockmq_dist_cache_misses_total',
-    'Subscription lookups computed because the topic was not cached',
-    routes.cacheMisses,
-  )
-  sink.counter(
-    'flockmq_dist_cache_invalidations_total',
-    'Cached subscription lookups invalidated by a subscription change',
-    routes.invalidations,
-  )
-  const { publishesWaiting, publishesWaited, publishesRefused } = routes
-  const waiting =
-    "QoS 1 and 2 publishes waiting for the lease confirming that this node's copy of the subscriptions is current"
-  sink.gauge('flockmq_dist_publishes_waiting', waiting, publishesWaiting)
-  sink.counter(
-    'flockmq_dist_publishes_waited_total',
-    "Publishes that waited for the lease confirming that this node's copy of the subscriptions is current",
-    publishesWaited,
-  )
-  sink.counter(
-    'flockmq_dist_publishes_refused_total',
-    'Publishes rejected because this node could not confirm that its copy of the subscriptions is current',
-    publishesRefused,
-  )
-  sink.gauge('flockmq_inbox_sessions', 'Persistent sessions in ranges that this node leads', sessions.sessions)
-  sink.gauge('flockmq_inbox_attached', 'Persistent sessions with a connected client', sessions.attached)
-  sink.gauge('flockmq_inbox_queued_messages', 'Messages in session queues', sessions.queuedMessages)
-  sink.gauge('flockmq_inbox_queued_bytes', 'Bytes in session queues', sessions.queuedBytes)
-  sink.counter('flockmq_inbox_inserts_total', 'Messages added to session queues', sessions.inserts)
-  sink.counter('flockmq_inbox_drops_total', 'Messages dropped from session queues', sessions.drops)
-  sink.counter('flockmq_inbox_wills_total', 'Wills published', sessions.willsFired)
-  sink.gauge(
-    'flockmq_inbox_feeds_watching',
-    'Sessions connected to this node whose queued messages come from another node',
-    sessions.watching,
-  )
-  sink.gauge(
-    'flockmq_inbox_feeds_watched',
-    'Sessions connected to other nodes whose queued messages come from this node',
-    sessions.watched,
-  )
-  sink.counter(
-    'flockmq_inbox_pushed_total',
-    'Queued messages sent to the nodes that their clients are connected to',
-    sessions.pushed,
-  )
-  sink.counter(
-    'flockmq_inbox_malformed_total',
-    'Malformed messages received while streaming session queues between nodes',
-    sessions.malformed,
-  )
-  sink.gauge(
-    'flockmq_node_leases',
-    'Leases held that allow this node to serve persistent sessions, one per range (shard) of the session store',
-    sessions.leasesHeld,
-  )
-  const closedHelp =
-    'Connections closed because this node lacked the lease that allows it to serve their persistent sessions'
-  sink.counter('flockmq_node_lease_closed_total', closedHelp, sessions.leaseClosed)
-  sink.counter(
-    'flockmq_node_held_for_gone_total',
-    'Times that other nodes treated this node as failed and barred it from serving its persistent sessions',
-    sessions.selfFenced,
-  )
-  sink.counter(
-    'flockmq_inbox_fences_total',
-    'Nodes that this node, as a range leader, treated as failed and barred from serving their persistent sessions',
-    sessions.fences,
-  )
-  const fencedHelp = 'Persistent sessions marked offline because the node that served them failed or restarted'
-  sink.counter('flockmq_inbox_fenced_sessions_total', fencedHelp, sessions.fencedSessions)
-  sink.gauge('flockmq_retain_topics', 'Retained messages in ranges that this node leads', retained.topics)
-  sink.gauge('flockmq_retain_bytes', 'Bytes of retained messages in ranges that this node leads', retained.bytes)
 }

@@ -13,8 +13,8 @@ export {
   STREAMS_OPTION,
   STREAMS_PER_TENANT_MAX,
 } from './definition.ts'
+export { StreamService } from './node.ts'
 export { QUERY_LIMIT_MAX, queryStream } from './query.ts'
-export { StreamService } from './service.ts'
 export { offsetsBetween, partitionsFor } from './span.ts'
 export { stampOf } from './stamp.ts'
 export {

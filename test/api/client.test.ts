@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { httpCallOf } from '../../src/api/client.ts'
+import { httpCallOf } from '../../src/api-client/client.ts'
 
 const never = () => false
 

@@ -1,14 +1,20 @@
 /** Checks the routes of a running node against the role table. */
 import { beforeAll, expect, test } from 'vitest'
-import { ROLE_OF } from '../../src/base/api-roles.ts'
+import { type Access, accessOf, ROLE_OF } from '../../src/base/api-roles.ts'
 import { startBroker } from '../support/broker.ts'
 import { type Described, eventsOf, fetchOperations, type JsonSchema } from './response-schemas.ts'
 
 let operations: Map<string, Described>
+let access: Record<string, Access>
 
 beforeAll(async () => {
   const broker = await startBroker()
-  operations = await fetchOperations(broker.api).finally(() => broker.stop())
+  try {
+    operations = await fetchOperations(broker.api)
+    access = (await (await fetch(`${broker.api}/console/access.json`)).json()) as typeof access
+  } finally {
+    await broker.stop()
+  }
 })
 
 function hasFields({ properties = {}, anyOf }: JsonSchema): boolean {
@@ -25,8 +31,9 @@ test('every operation that responds with JSON or events describes their fields',
   expect(undescribed.map(([name]) => name)).toEqual([])
 })
 
-test('a node serves exactly the operations of the role table, with their roles', () => {
-  expect(Object.fromEntries(Array.from(operations, ([name, operation]) => [name, operation['x-role']]))).toEqual(
-    ROLE_OF,
-  )
+test('a node serves every operation of the role table, and the console gets the role of every operation', () => {
+  const roles = Object.fromEntries(Array.from(operations, ([name, operation]) => [name, operation['x-role']]))
+  expect(roles).toMatchObject(ROLE_OF)
+  expect(Object.fromEntries(Object.entries(access).map(([name, { role }]) => [name, role]))).toEqual(roles)
+  for (const name of Object.keys(ROLE_OF)) expect(access[name]).toEqual(accessOf(name))
 })

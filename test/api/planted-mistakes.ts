@@ -13,8 +13,11 @@ const PUT = 'PUT /traffic/{prefix}'
 
 export function handlers(): void {
   route(PUT, { ...base, handle: ({ params, body }) => ({ tag: body.tag, nodes: [{ node: params.prefix }] }) })
-  // @ts-expect-error The operation is not in the role table.
+  // @ts-expect-error The operation is not in the role table, and declares no role.
   route('PUT /trafic', { ...base, handle: () => ({ tag: '', nodes: [] }) })
+  route('PUT /trafic', { ...base, role: 'admin', handle: () => ({ tag: '', nodes: [] }) })
+  // @ts-expect-error The role table already has the role of this operation.
+  route(PUT, { ...base, role: 'read', handle: () => ({ tag: '', nodes: [] }) })
   // @ts-expect-error The result lacks a field.
   route(PUT, { ...base, handle: () => ({ tag: '' }) })
   // @ts-expect-error The result has a field that its schema lacks.

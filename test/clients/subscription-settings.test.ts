@@ -1,7 +1,7 @@
 /** The tenant settings `overlappingSubscriptions` and `orderedGroups`, as clients on two nodes see them. */
 import { connect as connectMqtt, type IClientOptions, type IPublishPacket, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import type { Result } from '../../src/api/client.ts'
+import type { Result } from '../../src/api-client/client.ts'
 import type { QoS } from '../../src/base/message.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'

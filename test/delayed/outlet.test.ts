@@ -3,7 +3,7 @@ import { BanAdmin } from '../../src/admin/bans/ban-admin.ts'
 import { BanList } from '../../src/auth/bans/ban-list.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import type { DelayedMessage } from '../../src/delayed/index.ts'
-import { delayedOutlet } from '../../src/node/delayed-outlet.ts'
+import { delayedOutlet } from '../../src/delayed/service/outlet.ts'
 import { ManualClock } from '../plugin/helpers.ts'
 import { MemoryRecords } from '../support/memory-records.ts'
 

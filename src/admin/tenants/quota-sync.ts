@@ -2,8 +2,8 @@ import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { InboxUsageByTenant } from '../../inbox/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import { bytesCodec, CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
-import type { StreamMeter } from '../../stream/index.ts'
 import type { QuotaReport, Quotas } from '../../tenant/index.ts'
+import type { StoredUsage } from '../../tenant/quota/resources.ts'
 
 /**
  * Tenant usage reports travel on the RPC link that carries Raft heartbeats, so that they do not queue behind message
@@ -20,11 +20,20 @@ const QUOTAS: MessageChannel<Uint8Array> = {
 /** Maximum tenants per usage report message, which usually keeps it under 64 KiB. */
 const TENANTS_MAX = 250
 
+/** Measures the tenants' data in a service other than `inbox`. */
+export interface UsageMeter {
+  /** Returns the tenants whose usage has changed since the last call. */
+  changes(): Iterable<TenantId>
+  of(tenant: TenantId): Partial<StoredUsage>
+  /** Calls `listener` for a change that must be counted before the next periodic report. */
+  watch(listener: (tenant: TenantId) => void): void
+}
+
 export interface QuotaExchangeOptions {
   quotas: Quotas
   peers: Peers
   stored: InboxUsageByTenant
-  streams?: Pick<StreamMeter, 'changes' | 'bytesOf' | 'watch'> | undefined
+  meters: readonly UsageMeter[]
   /** Returns the ranges that store sessions and that this node leads. */
   led: () => readonly RangeDescriptor[]
   /** Returns the other nodes that currently have the `mqtt` role. */
@@ -35,7 +44,7 @@ export interface QuotaExchangeOptions {
  * Sets up the exchange of each tenant's quota usage between nodes. This node sends its usage to all nodes that serve
  * MQTT clients, and receives that of the other nodes.
  */
-export function joinQuotas({ quotas, peers, stored, streams, led, others }: QuotaExchangeOptions): void {
+export function joinQuotas({ quotas, peers, stored, meters, led, others }: QuotaExchangeOptions): void {
   peers.handleMessages(QUOTAS, {
     received: (from, bytes) => {
       const message = decodeUsageMessage(bytes)
@@ -47,20 +56,21 @@ export function joinQuotas({ quotas, peers, stored, streams, led, others }: Quot
     // A tenant usage report that fails to send is not retried, because the next report follows within a second.
     for (const node of others()) for (const message of messages) peers.send(node as NodeId, QUOTAS, message)
   }
-  streams?.watch((tenant) => quotas.storedChanged(tenant))
+  for (const meter of meters) meter.watch((tenant) => quotas.storedChanged(tenant))
   quotas.connect(
     { send },
     {
-      changes: () => [...stored.changes(led().map(({ id }) => id)), ...(streams?.changes() ?? [])],
+      changes: () => [...stored.changes(led().map(({ id }) => id)), ...meters.flatMap((meter) => [...meter.changes()])],
       of: (tenant: TenantId) => {
         const { sessions, bytes, subscriptions, members } = stored.of(tenant)
-        return {
+        const usage: StoredUsage = {
           persistentSessions: sessions,
           persistentSessionBytes: bytes,
           persistentSubscriptions: subscriptions,
           sharedSubscriptions: members,
-          streamBytes: streams?.bytesOf(tenant) ?? 0,
+          streamBytes: 0,
         }
+        return Object.assign(usage, ...meters.map((meter) => meter.of(tenant)))
       },
     },
   )

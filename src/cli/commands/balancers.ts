@@ -1,4 +1,4 @@
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { formatTable } from '../table.ts'

@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { Argument, type Command, Option } from 'commander'
 import { banWarnings } from '../../admin/typing-warnings.ts'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { BAN_KINDS, BAN_LIMITS, type BanKind } from '../../auth/bans/records.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../../base/io/bounded-read.ts'

@@ -1,6 +1,6 @@
 /** The `config` commands that call a running node. */
 
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { printWarnings } from './config-check.ts'

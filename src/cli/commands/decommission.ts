@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { refusalOf } from '../../admin/ranges/decommission.ts'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import type { ConfigFlags } from '../load-config.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerFrom, type TenantFlags, withTenant } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'

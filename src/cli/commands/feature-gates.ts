@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, withNode } from '../common-options.ts'
 import { type ShowFlags, show } from '../output.ts'

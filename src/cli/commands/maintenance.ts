@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Argument, type Command } from 'commander'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { LOG_LEVELS, type LogLevel } from '../../base/logging.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerFrom, withNode } from '../common-options.ts'

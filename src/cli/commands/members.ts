@@ -1,4 +1,4 @@
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { ID_PREFIX_LENGTH, resolveMembers } from '../../cluster/resolve-member.ts'
 import { shownState } from '../../cluster/underlay/core/member.ts'
 import { apiRequest } from '../api-client.ts'

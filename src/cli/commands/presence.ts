@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerFrom, type TenantFlags, withTenant, withTenantTitle } from '../common-options.ts'
 import { show } from '../output.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { formatInteger } from '../../base/option-value.ts'
 import { SETTINGS } from '../../tenant/index.ts'
 import { apiRequest } from '../api-client.ts'

@@ -1,4 +1,4 @@
-import type { Body, Query, Result } from '../../api/client.ts'
+import type { Body, Query, Result } from '../../api-client/client.ts'
 import { compareUtf16 } from '../../base/top-k.ts'
 import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'

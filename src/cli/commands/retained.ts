@@ -1,4 +1,4 @@
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import type { QoS } from '../../base/message.ts'
 import { apiRequest } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'

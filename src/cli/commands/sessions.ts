@@ -1,4 +1,4 @@
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { type TenantFlags, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import type { IntegerOption, ScalarOption } from '../../base/option.ts'
 import { describeAllowed, formatInteger } from '../../base/option-value.ts'
 import { nearest } from '../../config/keys.ts'

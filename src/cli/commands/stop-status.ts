@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import type { Health } from '../../base/health.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
 import { getJson } from '../api-client.ts'

@@ -1,4 +1,4 @@
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
 import { type WatchFlags, watch } from '../output.ts'

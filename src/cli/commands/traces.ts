@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { markStray } from '../../base/stray-characters.ts'
 import { apiRequest } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'

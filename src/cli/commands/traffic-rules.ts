@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import type { Body, Result } from '../../api/client.ts'
+import type { Body, Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, WATCH, withNode } from '../common-options.ts'
 import { EXIT } from '../exit.ts'

@@ -1,5 +1,5 @@
 import { stringify } from 'csv-stringify/sync'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { payloadOf } from '../commands/retained.ts'
 
 type StreamMessage = Result<'GET /tenants/{tenant}/streams/{name}/messages'>['messages'][number]

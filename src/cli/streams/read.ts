@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { escapeLines } from '../../base/escape.ts'
 import { apiRequestTo } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'

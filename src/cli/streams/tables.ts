@@ -1,4 +1,4 @@
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import { formatAge, formatBytes, formatTable } from '../table.ts'
 import { formatWarnings } from '../typed-names.ts'
 

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { roleWarnings } from '../../admin/typing-warnings.ts'
-import type { Result } from '../../api/client.ts'
+import type { Result } from '../../api-client/client.ts'
 import type { RoleRule } from '../../auth/builtin/records.ts'
 import { isEmqxAcl } from '../../base/io/emqx-acl.ts'
 import { findRefusedInPattern, markStray, quoteVisibly } from '../../base/stray-characters.ts'

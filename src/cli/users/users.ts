@@ -1,7 +1,7 @@
 import { Argument, type Command, Option } from 'commander'
 import { userWarnings } from '../../admin/typing-warnings.ts'
 import { CONFLICT_POLICIES, PBKDF2_FORM, SALT_POSITIONS, USER_FORMATS } from '../../admin/users/files/formats.ts'
-import type { Body, Result } from '../../api/client.ts'
+import type { Body, Result } from '../../api-client/client.ts'
 import { splitUserName } from '../../auth/identity.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { markStray } from '../../base/stray-characters.ts'

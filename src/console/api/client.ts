@@ -1,6 +1,6 @@
 /** Calls the public HTTP API. The token is kept for the browser tab only, and is sent only in a header. */
 
-import { type AnyInput, httpCallOf, type Input, type Operation, type Result } from '../../api/client.ts'
+import { type AnyInput, httpCallOf, type Input, type Operation, type Result } from '../../api-client/client.ts'
 import { Store } from '../store.ts'
 
 /**

@@ -1,4 +1,4 @@
-export type { Input, Operation, Result, StreamEvent } from '../../api/client.ts'
+export type { Input, Operation, Result, StreamEvent } from '../../api-client/client.ts'
 export { ApiError, call, download } from './client.ts'
 export { type Resource, refreshAll, useLoad, usePoll } from './poll.ts'
 export { caller, can, useTenant } from './session.ts'

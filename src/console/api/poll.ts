@@ -1,5 +1,5 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
-import type { Operation, Result } from '../../api/client.ts'
+import type { Operation, Result } from '../../api-client/client.ts'
 import { Store } from '../store.ts'
 import { type ApiError, call, type InputArgument } from './client.ts'
 

@@ -1,7 +1,7 @@
 /** Who is signed in, and what they may do. The console only hides what is not allowed: the server enforces it. */
 
-import type { Operation, Result } from '../../api/client.ts'
-import { accessOf, includesRole } from '../../base/api-roles.ts'
+import type { Operation, Result } from '../../api-client/client.ts'
+import { type Access, includesRole } from '../../base/api-roles.ts'
 import { useRoute } from '../router.ts'
 import { Store } from '../store.ts'
 
@@ -10,11 +10,21 @@ export type Caller = Result<'GET /whoami'>
 /** Null until sign-in. Screens are rendered only while it is set. */
 export const caller = new Store<Caller | null>(null)
 
+let accessTable: Partial<Record<Operation, Access>> = {}
+
+/** Loads the role of each operation from the node. Call it before the first render. */
+export async function loadAccessTable(): Promise<void> {
+  const response = await fetch('access.json')
+  if (!response.ok) throw new Error(`HTTP status ${response.status}`)
+  accessTable = await response.json()
+}
+
 /** Whether the caller's role and tenant allow an operation. */
 export function can(name: Operation): boolean {
-  if (caller.value === null) return false
+  const access = accessTable[name]
+  if (caller.value === null || access === undefined) return false
   const { role, tenant } = caller.value
-  const { role: required, clusterWide, anyTenant } = accessOf(name)
+  const { role: required, clusterWide, anyTenant } = access
   const acceptsTenant = anyTenant || (name.includes(' /tenants/{tenant}') && !clusterWide)
   return includesRole(role, required) && (tenant === null || acceptsTenant)
 }

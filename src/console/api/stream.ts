@@ -1,7 +1,7 @@
 /** Reads server-sent events with fetch, because EventSource cannot send an Authorization header. */
 
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { type Input, type Operation, parseEvent, type StreamEvent } from '../../api/client.ts'
+import { type Input, type Operation, parseEvent, type StreamEvent } from '../../api-client/client.ts'
 import { ApiError, send } from './client.ts'
 
 const RECONNECT_MS = 2000

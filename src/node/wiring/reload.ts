@@ -4,6 +4,7 @@ import type { Api } from '../../api/index.ts'
 import type { Config } from '../../config/index.ts'
 import type { MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
+import type { ServiceConfiguration } from '../../services/descriptor.ts'
 import { checkReloadedFiles } from '../check-files.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { ConfigSource, ServingContext } from '../contract.ts'
@@ -39,13 +40,24 @@ export interface ReloadParts {
  */
 export function createReloader(parts: ReloadParts): ConfigReloader {
   const { config, context, connectors } = parts
+  const configurations = configurationsOf(parts.services, context)
   const check = async (next: Config) => [
     ...(await checkReloadedFiles(next)),
     ...connectors.manager.conflicts(next.connectors),
-    ...parts.services.parts.streams.catalog.conflicts(next.streams),
+    ...configurations.flatMap((each) => each.conflicts(next)),
   ]
+  const warnings = (before: Config, after: Config) => configurations.flatMap((each) => each.warnings(before, after))
   const source = context.configSource ?? fixedSource(config)
-  return new ConfigReloader(source, { check, apply: (next, previous) => apply(parts, next, previous) }, context.log)
+  return new ConfigReloader(
+    source,
+    { check, warnings, apply: (next, previous) => apply(parts, next, previous) },
+    context.log,
+  )
+}
+
+/** Returns how the services follow the configuration file. A worker leaves that to its main process. */
+export function configurationsOf({ running }: Services, { worker }: ServingContext): ServiceConfiguration[] {
+  return worker === undefined ? running.flatMap(({ configuration }) => configuration ?? []) : []
 }
 
 function fixedSource(config: Config): ConfigSource {
@@ -65,7 +77,7 @@ async function apply(parts: ReloadParts, config: Config, previous: Config): Prom
   plugins.settings.configure(config.tenants)
   mqtt?.setLimits(mqttOptions(config))
   connectors.manager.reconfigure(config.connectors)
-  parts.services.parts.streams.catalog.configure(config.streams)
+  for (const each of configurationsOf(parts.services, parts.context)) each.apply(config)
 
   const files: string[] = []
   for (const listener of listening) {

@@ -1,21 +1,16 @@
-import { DelayedAdmin } from '../../admin/messages/delayed.ts'
 import { ApiPublisher } from '../../admin/messages/publisher.ts'
-import { PresenceAdmin } from '../../admin/presence/presence-admin.ts'
 import type { ApiRoute } from '../../api/index.ts'
-import { delayedRoutes } from '../../api/v1/delayed.ts'
-import { presenceRoutes } from '../../api/v1/presence.ts'
 import { type RangeAdminServices, rangeRoutes } from '../../api/v1/ranges.ts'
 import { MqttServiceClient } from '../../mqtt/index.ts'
 import { wireBackup } from './backup.ts'
 import { messageRoutes } from './messages.ts'
 import type { NodeParts } from './parts.ts'
 import { sessionRoutes } from './sessions.ts'
-import { wireStreamAdmin } from './stream-admin.ts'
 import { tenantRoutes } from './tenants.ts'
 import { wireTopics } from './topics.ts'
 import { wireUsers } from './users.ts'
 
-/** Builds the `/api/v1` routes for ranges, messages, tenants and sessions. */
+/** Builds the `/api/v1` routes for ranges, messages, tenants and sessions, and those of the services. */
 export function nodeRoutes(parts: NodeParts, rangeAdmin: RangeAdminServices): ApiRoute[] {
   const { config, cluster, services, plugins, clock } = parts
   const { settings, events } = plugins
@@ -23,11 +18,7 @@ export function nodeRoutes(parts: NodeParts, rangeAdmin: RangeAdminServices): Ap
   const { router, table, hlc, traffic } = services.parts
   const publisher = new ApiPublisher({ router, settings, traffic, quotas: table.quotas, hlc, clock, packetBytesMax })
   const mqttClient = new MqttServiceClient(cluster.services, cluster.control)
-  const presence = new PresenceAdmin({
-    retain: services.parts.retain,
-    settings,
-    isOpen: (gate) => parts.ranges.isOpen(gate),
-  })
+  const context = { names: cluster.names, rpc: cluster.services, hasClients: parts.mqtt !== null }
   return [
     ...rangeRoutes(rangeAdmin),
     ...wireBackup(parts),
@@ -42,12 +33,10 @@ export function nodeRoutes(parts: NodeParts, rangeAdmin: RangeAdminServices): Ap
       roles: config.node.roles,
       cluster,
     }),
-    ...delayedRoutes(new DelayedAdmin({ delayed: services.parts.delayed, settings, clock })),
-    ...wireStreamAdmin(parts),
     ...wireTopics(parts),
     ...tenantRoutes(parts),
     ...wireUsers(parts),
     ...sessionRoutes({ ...parts, mqttClient, publisher }),
-    ...presenceRoutes(presence),
+    ...services.running.flatMap((service) => service.routes?.(context) ?? []),
   ]
 }

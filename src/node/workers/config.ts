@@ -23,7 +23,6 @@ export function workerConfig(config: Config, index: number, dataPath: string, se
     rpc: { ...rpc, port: gossipPort === 0 ? 0 : gossipPort + 1 },
     store: { ...store, cacheBytes: STORE_CACHE_BYTES, memtableBytes: STORE_CACHE_BYTES, acceptLoss: false },
     connectors: {},
-    streams: {},
     mqtt: {
       ...mqtt,
       limits: { ...mqtt.limits, tlsProcessesMax: 0, heldBytesMax: Math.ceil(mqtt.limits.heldBytesMax / node.workers) },

@@ -61,13 +61,13 @@ interface RangeRecords {
  */
 export function verifyStore(
   engine: Engine,
-  verifiers: Readonly<Record<ServiceName, ServiceVerifier>>,
+  verifiers: Readonly<Partial<Record<ServiceName, ServiceVerifier>>>,
   report: StoreReport,
   deferring: readonly ErasedCoprocessor[] = [],
 ): VerifiedRange[] {
   const records = readMeta(engine, verifiers, report.family('meta', ''))
   const verified: VerifiedRange[] = []
-  for (const service of Object.keys(verifiers) as ServiceName[]) {
+  for (const [service, verify] of Object.entries(verifiers) as [ServiceName, ServiceVerifier][]) {
     const own = [...records.values()].filter((record) => record.service === service && !record.isUninitialized)
     for (const record of own) checkRecords(record, report.family('meta', record.id))
     const ranges = own.filter(isWhole).sort((a, b) => compareStarts(a.descriptor, b.descriptor))
@@ -79,7 +79,7 @@ export function verifyStore(
     const coprocessor = deferring.find((each) => each.service === service)
     for (const { id, descriptor, applied } of ranges) {
       const current = coprocessor === undefined ? reader : readerWithLog(engine, { descriptor, applied }, coprocessor)
-      verifiers[service](new BoundedReader(current, descriptor), descriptor, report.family(service, id))
+      verify(new BoundedReader(current, descriptor), descriptor, report.family(service, id))
       verified.push({ descriptor, applied })
     }
   }

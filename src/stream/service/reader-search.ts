@@ -1,11 +1,16 @@
+import {
+  firstEnd,
+  NODE_DEADLINE_MS,
+  type StoredSessions,
+  scanOffline,
+} from '../../admin/sessions/subscription-search.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { InboxSubscription } from '../../inbox/index.ts'
 import { pageOfSubscriptions, positionOf, subscriptionMatcher } from '../../mqtt/subscription-page.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
-import { parseStreamFilter, type Stream, type StreamPosition, type StreamStore } from '../../stream/index.ts'
-import { firstEnd, NODE_DEADLINE_MS, type StoredSessions, scanOffline } from '../sessions/subscription-search.ts'
+import { parseStreamFilter, type Stream, type StreamPosition, type StreamStore } from '../index.ts'
 import { LagMeter } from './lag.ts'
-import type { StreamReadersClient } from './service.ts'
+import type { StreamReadersClient } from './readers-rpc.ts'
 
 /** A page ends once measuring its readers' lag has taken this many store reads. */
 const LAG_READS_MAX = 512

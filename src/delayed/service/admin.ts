@@ -1,13 +1,13 @@
+import { type MessageOutput, quote } from '../../admin/messages/dto.ts'
+import { showStoredMessage, toStoredMessage } from '../../admin/messages/proto.ts'
 import { formatCivil } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
-import type { Delayed, DelayedMessage, DelayedScan, DelayedSummary, DelayedUsage } from '../../delayed/index.ts'
-import { civilDueTime } from '../../delayed/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
-import { type MessageOutput, quote } from './dto.ts'
-import { showStoredMessage, toStoredMessage } from './proto.ts'
+import type { Delayed, DelayedMessage, DelayedScan, DelayedSummary, DelayedUsage } from '../index.ts'
+import { civilDueTime } from '../index.ts'
 
 export interface DelayedAdminParts {
   delayed: Delayed

@@ -1,64 +1,65 @@
 /** The types of every operation, derived from the routes. Clients import only types from here, and so load no server code. */
-import type { Operation, ParamsIn } from '../base/api-roles.ts'
-import type { auditRoutes } from './v1/audit.ts'
-import type { backupRoutes } from './v1/backup.ts'
-import type { banRoutes } from './v1/bans.ts'
-import type { clientSearchRoutes } from './v1/clients.ts'
-import type { clusterRoutes } from './v1/cluster.ts'
-import type { configRoutes } from './v1/config.ts'
-import type { connectorRoutes } from './v1/connectors.ts'
-import type { delayedRoutes } from './v1/delayed.ts'
-import type { diagnosticRoutes } from './v1/diagnostics.ts'
-import type { eventRoutes } from './v1/events.ts'
-import type { gateRoutes } from './v1/feature-gates.ts'
-import type { maintenanceRoutes } from './v1/maintenance.ts'
-import type { publishRoutes } from './v1/messages.ts'
-import type { monitorRoutes } from './v1/monitor.ts'
-import type { presenceRoutes } from './v1/presence.ts'
-import type { rangeRoutes } from './v1/ranges.ts'
-import type { rebalanceRoutes } from './v1/rebalance.ts'
-import type { restoreRoute } from './v1/restore.ts'
-import type { retainedRoutes } from './v1/retained.ts'
-import type { clientRoutes, tenantsRoute } from './v1/sessions.ts'
-import type { streamRoutes } from './v1/streams.ts'
-import type { quotaRoute, settingsRoutes } from './v1/tenants.ts'
-import type { topicRoutes } from './v1/topics.ts'
-import type { trafficRoutes } from './v1/traffic-rules.ts'
-import type { userRoutes } from './v1/users.ts'
+
+import type { auditRoutes } from '../api/v1/audit.ts'
+import type { backupRoutes } from '../api/v1/backup.ts'
+import type { banRoutes } from '../api/v1/bans.ts'
+import type { clientSearchRoutes } from '../api/v1/clients.ts'
+import type { clusterRoutes } from '../api/v1/cluster.ts'
+import type { configRoutes } from '../api/v1/config.ts'
+import type { connectorRoutes } from '../api/v1/connectors.ts'
+import type { diagnosticRoutes } from '../api/v1/diagnostics.ts'
+import type { eventRoutes } from '../api/v1/events.ts'
+import type { gateRoutes } from '../api/v1/feature-gates.ts'
+import type { maintenanceRoutes } from '../api/v1/maintenance.ts'
+import type { publishRoutes } from '../api/v1/messages.ts'
+import type { monitorRoutes } from '../api/v1/monitor.ts'
+import type { rangeRoutes } from '../api/v1/ranges.ts'
+import type { rebalanceRoutes } from '../api/v1/rebalance.ts'
+import type { restoreRoute } from '../api/v1/restore.ts'
+import type { retainedRoutes } from '../api/v1/retained.ts'
+import type { clientRoutes, tenantsRoute } from '../api/v1/sessions.ts'
+import type { quotaRoute, settingsRoutes } from '../api/v1/tenants.ts'
+import type { topicRoutes } from '../api/v1/topics.ts'
+import type { trafficRoutes } from '../api/v1/traffic-rules.ts'
+import type { userRoutes } from '../api/v1/users.ts'
+import type { CoreOperation, ParamsIn } from '../base/api-roles.ts'
+import type { ServiceRoute } from '../services/index.ts'
 
 type ItemOf<Routes> = Routes extends readonly (infer Route)[] ? Route : Routes
 
-type Route = ItemOf<
-  ReturnType<
-    | typeof auditRoutes
-    | typeof backupRoutes
-    | typeof banRoutes
-    | typeof clientSearchRoutes
-    | typeof clusterRoutes
-    | typeof configRoutes
-    | typeof connectorRoutes
-    | typeof delayedRoutes
-    | typeof diagnosticRoutes
-    | typeof eventRoutes
-    | typeof gateRoutes
-    | typeof maintenanceRoutes
-    | typeof publishRoutes
-    | typeof monitorRoutes
-    | typeof presenceRoutes
-    | typeof rangeRoutes
-    | typeof rebalanceRoutes
-    | typeof restoreRoute
-    | typeof retainedRoutes
-    | typeof clientRoutes
-    | typeof tenantsRoute
-    | typeof settingsRoutes
-    | typeof streamRoutes
-    | typeof quotaRoute
-    | typeof topicRoutes
-    | typeof trafficRoutes
-    | typeof userRoutes
-  >
->
+/** The name of an operation: its method and path. */
+export type Operation = CoreOperation | NonNullable<ServiceRoute['types']>['name']
+
+type Route =
+  | ServiceRoute
+  | ItemOf<
+      ReturnType<
+        | typeof auditRoutes
+        | typeof backupRoutes
+        | typeof banRoutes
+        | typeof clientSearchRoutes
+        | typeof clusterRoutes
+        | typeof configRoutes
+        | typeof connectorRoutes
+        | typeof diagnosticRoutes
+        | typeof eventRoutes
+        | typeof gateRoutes
+        | typeof maintenanceRoutes
+        | typeof publishRoutes
+        | typeof monitorRoutes
+        | typeof rangeRoutes
+        | typeof rebalanceRoutes
+        | typeof restoreRoute
+        | typeof retainedRoutes
+        | typeof clientRoutes
+        | typeof tenantsRoute
+        | typeof settingsRoutes
+        | typeof quotaRoute
+        | typeof topicRoutes
+        | typeof trafficRoutes
+        | typeof userRoutes
+      >
+    >
 
 type TypesByName = { [Types in NonNullable<Route['types']> as Types['name']]: Types }
 /** This does not compile if an operation in the role table has no route. */

@@ -1,6 +1,5 @@
 /** The typed client of the CLI and the console. It builds requests, and each of them sends those with its own transport. */
-import type { Operation } from '../base/api-roles.ts'
-import type { StreamEvent } from './contract.ts'
+import type { Operation, StreamEvent } from './contract.ts'
 
 export type { Body, Input, Query, Result, StreamEvent } from './contract.ts'
 export type { Operation }

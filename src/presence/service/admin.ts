@@ -1,3 +1,4 @@
+import { quote } from '../../admin/messages/dto.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import {
@@ -9,7 +10,6 @@ import {
 } from '../../base/presence.ts'
 import { PAGE_MESSAGES_MAX, type Retain, topicKey } from '../../retain/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
-import { quote } from '../messages/dto.ts'
 
 /** Maximum reads of retained messages per request. It bounds the cost of a filter that few states match. */
 const READS_MAX = 10

@@ -1,10 +1,10 @@
-import type { BanList, ClientAuth } from '../auth/index.ts'
-import { BrokerError } from '../base/errors.ts'
-import type { DelayedOutlet } from '../delayed/index.ts'
-import type { Dist } from '../dist/index.ts'
-import type { EventBus } from '../events/index.ts'
-import { REASON } from '../mqtt/codec/index.ts'
-import type { Router } from '../mqtt/index.ts'
+import type { BanList, ClientAuth } from '../../auth/index.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { Dist } from '../../dist/index.ts'
+import type { EventBus } from '../../events/index.ts'
+import { REASON } from '../../mqtt/codec/index.ts'
+import type { Router } from '../../mqtt/index.ts'
+import type { DelayedOutlet } from '../index.ts'
 
 const LOAD_MS_MAX = 5_000
 

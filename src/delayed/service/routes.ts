@@ -1,10 +1,10 @@
 import { Type } from '@sinclair/typebox'
-import type { DelayedAdmin } from '../../admin/messages/delayed.ts'
+import { type QueryOf, route } from '../../api/define-route.ts'
+import { field, list, object, orNull } from '../../api/schema.ts'
+import { MESSAGE_OUTPUT } from '../../api/v1/message-schemas.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { DelayedScan } from '../../delayed/index.ts'
-import { type QueryOf, route } from '../define-route.ts'
-import { field, list, object, orNull } from '../schema.ts'
-import { MESSAGE_OUTPUT } from './message-schemas.ts'
+import type { DelayedScan } from '../index.ts'
+import type { DelayedAdmin } from './admin.ts'
 
 const LIMIT_DEFAULT = 100
 const LIMIT_MAX = 1_000
@@ -32,6 +32,7 @@ const CANCELLED = field('integer', 'Number of messages that were deleted, and wi
 export function delayedRoutes(delayed: DelayedAdmin) {
   return [
     route('GET /tenants/{tenant}/delayed', {
+      role: 'read',
       tag: 'messages',
       summary: 'List pending delayed messages in due order, without their payloads.',
       query: PAGE,
@@ -39,6 +40,7 @@ export function delayedRoutes(delayed: DelayedAdmin) {
       handle: ({ params, query }) => delayed.list(params.tenant, scanOf(query)),
     }),
     route('DELETE /tenants/{tenant}/delayed', {
+      role: 'publish',
       tag: 'messages',
       summary: 'Cancel one page of the delayed messages that match a topic or filter.',
       query: PAGE,
@@ -53,6 +55,7 @@ export function delayedRoutes(delayed: DelayedAdmin) {
       },
     }),
     route('GET /tenants/{tenant}/delayed/{id}', {
+      role: 'publish',
       tag: 'messages',
       summary: 'Show a pending delayed message with its payload.',
       params: ID,
@@ -60,6 +63,7 @@ export function delayedRoutes(delayed: DelayedAdmin) {
       handle: ({ params }) => delayed.get(params.tenant, params.id),
     }),
     route('DELETE /tenants/{tenant}/delayed/{id}', {
+      role: 'publish',
       tag: 'messages',
       summary: 'Cancel a delayed message. It fails with 409 if the message is already being published.',
       params: ID,
@@ -67,6 +71,7 @@ export function delayedRoutes(delayed: DelayedAdmin) {
       handle: ({ params }) => delayed.cancel(params.tenant, params.id),
     }),
     route('GET /tenants/{tenant}/delayed-usage', {
+      role: 'read',
       tag: 'messages',
       summary: "Show the number and size of a tenant's pending delayed messages, and their limits.",
       result: object({

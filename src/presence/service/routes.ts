@@ -1,9 +1,9 @@
 import { Type } from '@sinclair/typebox'
-import type { PresenceAdmin } from '../../admin/presence/presence-admin.ts'
+import { route } from '../../api/define-route.ts'
+import { choice, field, list, object, orNull, refine, TEXT } from '../../api/schema.ts'
+import { PAGE, pageOf } from '../../api/v1/sessions.ts'
 import { OFFLINE_REASONS } from '../../base/presence.ts'
-import { route } from '../define-route.ts'
-import { choice, field, list, object, orNull, refine, TEXT } from '../schema.ts'
-import { PAGE, pageOf } from './sessions.ts'
+import type { PresenceAdmin } from './admin.ts'
 
 const STATE = object({
   clientId: TEXT,
@@ -20,6 +20,7 @@ const STATE = object({
 export function presenceRoutes(presence: PresenceAdmin) {
   return [
     route('GET /tenants/{tenant}/presence', {
+      role: 'read',
       tag: 'sessions',
       summary: "List the presence of a tenant's clients, including offline clients that have no session.",
       query: {
@@ -38,6 +39,7 @@ export function presenceRoutes(presence: PresenceAdmin) {
       },
     }),
     route('GET /tenants/{tenant}/presence/{client}', {
+      role: 'read',
       tag: 'sessions',
       summary: 'Show whether a client is online, and since when.',
       result: STATE,

@@ -1,8 +1,8 @@
 import { Type } from '@sinclair/typebox'
-import { choice, field, list, object, optional, orNull, TEXT } from '../schema.ts'
-import { MESSAGE_OUTPUT } from './message-schemas.ts'
-import { SILENT } from './session-schemas.ts'
-import { warned } from './user-schemas.ts'
+import { choice, field, list, object, optional, orNull, TEXT } from '../../api/schema.ts'
+import { MESSAGE_OUTPUT } from '../../api/v1/message-schemas.ts'
+import { SILENT } from '../../api/v1/session-schemas.ts'
+import { warned } from '../../api/v1/user-schemas.ts'
 
 export const NAME = field('string', 'Up to 64 letters, digits and _ - .')
 

@@ -4,7 +4,7 @@ import { positionOf } from '../../mqtt/subscription-page.ts'
 import { checkLimit, checkTenant } from '../../mqtt/validation.ts'
 import { STREAMREADERS_PROTO, type StreamReadersRpc } from '../../rpc/generated/stream-readers.ts'
 import type { ServiceClient, ServiceDefinition } from '../../rpc/index.ts'
-import type { ReaderStatus, StreamReaders } from '../../stream/index.ts'
+import type { ReaderStatus, StreamReaders } from '../index.ts'
 
 export const STREAM_READERS_SERVICE: ServiceDefinition<StreamReadersRpc> = {
   proto: STREAMREADERS_PROTO,

@@ -1,11 +1,11 @@
 import { Type } from '@sinclair/typebox'
-import type { StreamHistory } from '../../admin/streams/history.ts'
-import type { ReaderSearch } from '../../admin/streams/reader-search.ts'
-import type { StreamAdmin } from '../../admin/streams/stream-admin.ts'
+import { route } from '../../api/define-route.ts'
+import { choice, field, object, optional } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
-import { route } from '../define-route.ts'
-import { choice, field, object, optional } from '../schema.ts'
+import type { StreamAdmin } from './admin.ts'
+import type { StreamHistory } from './history.ts'
+import type { ReaderSearch } from './reader-search.ts'
 import {
   COUNTED,
   FILTERS,
@@ -18,7 +18,7 @@ import {
   STREAM_DETAIL,
   STREAMS,
   UPDATED,
-} from './stream-schemas.ts'
+} from './schemas.ts'
 
 const TIME = 'an ISO 8601 date or time (UTC unless it has an offset), or a duration before now such as -15m'
 const AFTER = field('string', 'Cursor: the `next` value of the previous response. Keep the other parameters unchanged.')
@@ -39,18 +39,21 @@ export function streamRoutes({ admin, history, readers }: StreamServices) {
   const tag = 'streams'
   return [
     route('GET /streams', {
+      role: 'read',
       tag,
       summary: 'List the streams of all tenants, with their sizes.',
       result: STREAMS,
       handle: ({ checkpoint }) => admin.list(null, checkpoint),
     }),
     route('GET /tenants/{tenant}/streams', {
+      role: 'read',
       tag,
       summary: "List a tenant's streams, with their sizes.",
       result: STREAMS,
       handle: ({ params, checkpoint }) => admin.list(params.tenant, checkpoint),
     }),
     route('POST /tenants/{tenant}/streams', {
+      role: 'admin',
       tag,
       summary: 'Create a stream. It records every matching message that is published after the response.',
       body: object({ name: NAME, filters: FILTERS, ...optional(SETTINGS) }),
@@ -58,12 +61,14 @@ export function streamRoutes({ admin, history, readers }: StreamServices) {
       handle: ({ params, body }) => admin.create({ ...body, tenant: params.tenant }),
     }),
     route('GET /tenants/{tenant}/streams/{name}', {
+      role: 'read',
       tag,
       summary: 'Show a stream and its partitions.',
       result: STREAM_DETAIL,
       handle: ({ params }) => admin.show(params),
     }),
     route('PUT /tenants/{tenant}/streams/{name}', {
+      role: 'admin',
       tag,
       summary: "Change a stream's filters or retention. Omitted fields keep their values.",
       query: {
@@ -74,12 +79,14 @@ export function streamRoutes({ admin, history, readers }: StreamServices) {
       handle: ({ params, query, body }) => admin.update(params, body, query.dryRun === true),
     }),
     route('DELETE /tenants/{tenant}/streams/{name}', {
+      role: 'admin',
       tag,
       summary: 'Delete a stream and all of its messages.',
       result: object({ deleted: field('boolean') }),
       handle: ({ params }) => admin.delete(params),
     }),
     route('GET /tenants/{tenant}/streams/{name}/messages', {
+      role: 'publish',
       tag,
       summary: "Read a page of a stream's messages, by topic filter and time.",
       query: {
@@ -92,6 +99,7 @@ export function streamRoutes({ admin, history, readers }: StreamServices) {
         history.read(await admin.find(params), { ...selection, reverse: order === 'newest', limit }, checkpoint),
     }),
     route('GET /tenants/{tenant}/streams/{name}/count', {
+      role: 'publish',
       tag,
       summary: 'Count the messages that a purge would delete. A large count takes several requests.',
       query: { ...SELECTION, after: AFTER },
@@ -99,6 +107,7 @@ export function streamRoutes({ admin, history, readers }: StreamServices) {
       handle: async ({ params, query, checkpoint }) => history.count(await admin.find(params), query, checkpoint),
     }),
     route('DELETE /tenants/{tenant}/streams/{name}/messages', {
+      role: 'operate',
       tag,
       summary: "Purge a stream's messages by topic filter and time. A large purge takes several requests.",
       query: { ...SELECTION, after: AFTER },
@@ -111,6 +120,7 @@ export function streamRoutes({ admin, history, readers }: StreamServices) {
       },
     }),
     route('GET /tenants/{tenant}/streams/{name}/readers', {
+      role: 'read',
       tag,
       summary: "List a stream's readers with their lag, including offline persistent sessions.",
       query: PAGE,

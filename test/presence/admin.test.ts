@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { PresenceAdmin, type PresenceParts } from '../../../src/admin/presence/presence-admin.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
-import { encodePresence, presenceTopic } from '../../../src/base/presence.ts'
-import { type RetainPageRequest, topicKey } from '../../../src/retain/index.ts'
-import { MESSAGE } from '../backup/sample.ts'
+import type { TenantId } from '../../src/base/ids.ts'
+import { encodePresence, presenceTopic } from '../../src/base/presence.ts'
+import { PresenceAdmin, type PresenceParts } from '../../src/presence/service/admin.ts'
+import { type RetainPageRequest, topicKey } from '../../src/retain/index.ts'
+import { MESSAGE } from '../admin/backup/sample.ts'
 
 const tenant = 'acme' as TenantId
 const settings = { of: () => ({ presence: true }) }

@@ -1,3 +1,4 @@
+import { type MessageOutput, quote, showMessage } from '../../admin/messages/dto.ts'
 import { formatEventTime, requireCivilSettled } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -11,8 +12,7 @@ import {
   type StreamPurge,
   type StreamRecord,
   type StreamStore,
-} from '../../stream/index.ts'
-import { type MessageOutput, quote, showMessage } from '../messages/dto.ts'
+} from '../index.ts'
 
 /** A request to purge or count returns its cursor once it has worked for this long. */
 const PURGE_MS_MAX = 2_000

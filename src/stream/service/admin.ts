@@ -1,3 +1,6 @@
+import { quote } from '../../admin/messages/dto.ts'
+import type { NodeNames } from '../../admin/node-names.ts'
+import { filterWarnings, type Warned, withWarnings } from '../../admin/typing-warnings.ts'
 import { formatEventTime } from '../../base/civil-time.ts'
 import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -9,10 +12,7 @@ import {
   type Stream,
   type StreamDefinition,
   type Streams,
-} from '../../stream/index.ts'
-import { quote } from '../messages/dto.ts'
-import type { NodeNames } from '../node-names.ts'
-import { filterWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
+} from '../index.ts'
 
 /** The number of streams whose partitions a listing reads concurrently. */
 const LIST_BATCH = 16

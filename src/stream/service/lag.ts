@@ -5,7 +5,7 @@ import {
   type Stream,
   type StreamPosition,
   type StreamStore,
-} from '../../stream/index.ts'
+} from '../index.ts'
 
 interface Lag {
   /** The records after the position, whether or not they match the reader's filter. */

@@ -1,0 +1,29 @@
+import type { RunningService, ServiceDescriptor } from '../../services/descriptor.ts'
+import { DELAYED_GATE } from '../index.ts'
+import { DelayedService } from '../node.ts'
+import { verifyDelayed } from '../store/verify.ts'
+import { DelayedAdmin } from './admin.ts'
+import { delayedOutlet } from './outlet.ts'
+import { delayedRoutes } from './routes.ts'
+
+export const delayedService = {
+  gates: [DELAYED_GATE],
+  keySpace: { name: 'delayed', verifier: () => (reader, _boundary, report) => verifyDelayed(reader, report) },
+  open(context) {
+    const { ranges, ledIds, settings, clock } = context
+    const service = new DelayedService({
+      ...context,
+      space: () => ranges.keySpace?.('delayed'),
+      led: () => ledIds('delayed'),
+      isOpen: (gate) => ranges.isOpen?.(gate) ?? true,
+    })
+    const delayed = service.client
+    return {
+      parts: { delayed },
+      start: (router) => service.start(delayedOutlet({ ...context, router })),
+      routes: () => delayedRoutes(new DelayedAdmin({ delayed, settings, clock })),
+      collect: (sink) => service.collect(sink),
+      drain: (msMax) => service.stop(msMax),
+    } satisfies RunningService
+  },
+} satisfies ServiceDescriptor

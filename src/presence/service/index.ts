@@ -1,0 +1,31 @@
+import { PRESENCE_GATE } from '../../base/presence.ts'
+import { SUBSCRIPTION_SETTINGS } from '../../inbox/index.ts'
+import type { RunningService, ServiceDescriptor } from '../../services/descriptor.ts'
+import { Presence } from '../publisher.ts'
+import { PresenceRepair } from '../repair.ts'
+import { PresenceAdmin } from './admin.ts'
+import { presenceRoutes } from './routes.ts'
+
+/** Presence has no key space. `inbox` records each change with its session, and `retain` keeps the published states. */
+export const presenceService = {
+  gates: [PRESENCE_GATE],
+  open({ ranges, inbox, retain, settings, clock, log }) {
+    const isOpen = (gate: string) => ranges.isOpen?.(gate) ?? true
+    let publisher: Presence | undefined
+    let repair: PresenceRepair | undefined
+    return {
+      start: (router) => {
+        publisher = new Presence({ router, clock, log })
+        inbox.announcePresenceTo(publisher)
+        const led = () => ranges.led?.('retain') ?? []
+        // The release that encodes control characters in topics also added this gate.
+        const isUpgraded = () => isOpen(SUBSCRIPTION_SETTINGS)
+        repair = new PresenceRepair({ retain, settings, led, isUpgraded, clock, log })
+      },
+      routes: () => presenceRoutes(new PresenceAdmin({ retain, settings, isOpen })),
+      collect: (sink) => publisher?.collect(sink),
+      // `inbox` waits for the pending states when it leaves.
+      drain: async () => repair?.stop(),
+    } satisfies RunningService
+  },
+} satisfies ServiceDescriptor

@@ -1,0 +1,13 @@
+import type { ServiceDescriptor } from '../../services/descriptor.ts'
+import { verifyRetain } from '../store/verify.ts'
+
+export const retainService = {
+  keySpace: { name: 'retain', verifier: () => verifyRetain },
+  open: ({ retain, ledIds }) => ({
+    collect: (sink) => {
+      const { topics, bytes } = retain.stats(ledIds('retain'))
+      sink.gauge('flockmq_retain_topics', 'Retained messages in ranges that this node leads', topics)
+      sink.gauge('flockmq_retain_bytes', 'Bytes of retained messages in ranges that this node leads', bytes)
+    },
+  }),
+} satisfies ServiceDescriptor

@@ -1,0 +1,135 @@
+/** What a stored service declares, and what the node gives it. docs/contributing.md describes how to add one. */
+import type { NodeNames } from '../admin/node-names.ts'
+import type { UsageMeter } from '../admin/tenants/quota-sync.ts'
+import type { ApiRoute } from '../api/index.ts'
+import type { BanList, ClientAuth } from '../auth/index.ts'
+import type { Clock, Random } from '../base/clock.ts'
+import type { KeySpaceName } from '../base/key-spaces.ts'
+import type { Logger } from '../base/logging.ts'
+import type { MetricSource } from '../base/metrics.ts'
+import type { QueueingDelay } from '../base/queueing-delay.ts'
+import type { Config, LoadedConfig } from '../config/index.ts'
+import type { DistService } from '../dist/index.ts'
+import type { EventBus, ReservedTopics } from '../events/index.ts'
+import type { createInbox } from '../inbox/index.ts'
+import type { RangeClient } from '../kv/client/client.ts'
+import type { KeySpace } from '../kv/client/key-space.ts'
+import type { MetaAccess } from '../kv/controller/meta-settings.ts'
+import type { Engine } from '../kv/engine/engine.ts'
+import type { Setting } from '../kv/meta/index.ts'
+import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
+import type { ErasedCoprocessor } from '../kv/store/erased-types.ts'
+import type { ServiceVerifier } from '../kv/store/offline/verify.ts'
+import type { ServeOptions } from '../kv/store/store.ts'
+import type { Router } from '../mqtt/index.ts'
+import type { createRetain } from '../retain/index.ts'
+import type { Peers, ServiceHost } from '../rpc/index.ts'
+import type { SettingsSource } from '../tenant/index.ts'
+
+/** The members other than `open` need no running node, so offline commands such as `check` can use them. */
+export interface ServiceDescriptor {
+  /** The feature gates that the service adds. Each opens once every node of the cluster declares it. */
+  gates?: readonly string[]
+  /** The service's own ranges. No column family can be added, so a new service uses `sections` instead. */
+  keySpace?: StoredKeySpace
+  /** The sections of the cluster metadata that hold the service's user data. */
+  sections?: readonly StoredSection[]
+  /** Opens the service in one process of a node, which may be a worker. The router does not exist yet. */
+  open(context: ServiceContext): RunningService
+}
+
+export interface StoredKeySpace {
+  name: Exclude<ServiceName, 'cluster'>
+  /** Returns the verifier of one range. It can read other key spaces through `engine`. */
+  verifier(engine: Engine): ServiceVerifier
+  /** The lowest key that holds user data. By default, all keys do. */
+  userDataStart?: Uint8Array
+  /** The state machine, if it defers its writes. `check` then applies the Raft log before it verifies a range. */
+  deferring?: ErasedCoprocessor
+}
+
+export interface StoredSection {
+  name: string
+  /** Throws if a setting is damaged. `check` reports the message of the error. */
+  verify?(setting: Setting): void
+}
+
+/** The parts of a node that exist before its services open. `dist`, `inbox` and `retain` are the MQTT core. */
+export interface ServiceContext {
+  node: string
+  clock: Clock
+  random: Random
+  log: Logger
+  /** Schedules a callback for the next event loop iteration. */
+  defer(callback: () => void): void
+  delay: QueueingDelay
+  ranges: ServiceRanges
+  /** Like `ranges.serve`, but the ranges also report their queueing delay to admission control. */
+  serve: ServiceRanges['serve']
+  /** Returns the ids of the ranges of a key space that this node leads. */
+  ledIds(keySpace: ServiceName): ReadonlySet<string> | undefined
+  peers: Peers | undefined
+  dist: DistService
+  inbox: ReturnType<typeof createInbox>
+  retain: ReturnType<typeof createRetain>
+  settings: SettingsSource
+  events: EventBus
+  reservedTopics: ReservedTopics
+  auth?: ClientAuth | undefined
+  bans?: BanList | undefined
+}
+
+/** The replicated storage, as a service uses it. */
+export interface ServiceRanges {
+  serve<Command, Response, Query, QueryResult, Effect>(
+    coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
+    observer: RangeObserver<Effect>,
+    options?: ServeOptions<Command>,
+  ): RangeClient<Command, Response, Query, QueryResult>
+  /** This node's copy of the cluster metadata. */
+  meta?: MetaAccess['local']
+  /** The client of the range that stores the cluster metadata. */
+  metaRanges?: MetaAccess['meta']
+  /** Returns the ranges of a key space that this node leads. */
+  led?(service: ServiceName): readonly RangeDescriptor[]
+  /** Returns a key space that is created on first use. */
+  keySpace?(name: KeySpaceName): KeySpace
+  /** Whether a feature gate is open. */
+  isOpen?(gate: string): boolean
+}
+
+/** A service in one process. The node calls `start`, `configuration`, `routes`, `drain` and `stop` in this order. */
+export interface RunningService extends MetricSource {
+  /** The objects that the service offers to the MQTT server. They are added to `Services.parts`. */
+  parts?: object
+  /** Stored data that counts against the tenants' quotas. */
+  usage?: UsageMeter
+  /** Starts the background work. */
+  start?(router: Router): void
+  configuration?: ServiceConfiguration
+  /** Returns the routes under `/api/v1`. Each declares its `role`. The API authorizes, audits and documents them. */
+  routes?(context: RouteContext): readonly ApiRoute[]
+  /** Finishes the work in flight, for at most `msMax`. The other services and the links still run. */
+  drain?(msMax: number): Promise<void>
+  stop?(): void
+}
+
+/** How a service follows the configuration file. Only the main process of a node calls these methods. */
+export interface ServiceConfiguration {
+  /** Applies the file at start-up, and after each reload. `ambiguous` is passed only at start-up. */
+  apply(config: Config, ambiguous?: LoadedConfig['ambiguous']): void
+  /** Resolves when the file is in effect, or after `msMax`. At start-up, the listeners open only afterwards. */
+  applied(msMax: number): Promise<void>
+  /** Returns one line for each reason to refuse a reload. It changes nothing. */
+  conflicts(config: Config): string[]
+  /** Returns the warnings that the response to a reload shows. */
+  warnings(before: Config, after: Config): string[]
+}
+
+export interface RouteContext {
+  names: NodeNames
+  /** Serves and calls gRPC services, for a route that needs data from other nodes. */
+  rpc: ServiceHost
+  /** Whether this process accepts MQTT clients. */
+  hasClients: boolean
+}

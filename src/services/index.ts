@@ -1,0 +1,23 @@
+import { delayedService } from '../delayed/service/index.ts'
+import { distService } from '../dist/service/index.ts'
+import { inboxService } from '../inbox/service/index.ts'
+import { presenceService } from '../presence/service/index.ts'
+import { retainService } from '../retain/service/index.ts'
+import { streamService } from '../stream/service/index.ts'
+import type { ServiceDescriptor } from './descriptor.ts'
+
+/** To register a service, add its descriptor here. Services open, start and stop in this order. */
+const REGISTERED = [distService, inboxService, retainService, delayedService, streamService, presenceService] as const
+
+export const SERVICES: readonly ServiceDescriptor[] = REGISTERED
+
+type Running = ReturnType<(typeof REGISTERED)[number]['open']>
+type Intersection<Union> = (Union extends unknown ? (each: Union) => void : never) extends (all: infer All) => void
+  ? All
+  : never
+
+/** The `parts` of all services, as one object. */
+export type ServiceParts = Intersection<Extract<Running, { parts: object }>['parts']>
+
+/** The routes of all services. The CLI and the console get their types from it. */
+export type ServiceRoute = ReturnType<Extract<Running, { routes: unknown }>['routes']>[number]

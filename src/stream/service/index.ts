@@ -1,0 +1,59 @@
+import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../../services/descriptor.ts'
+import { STREAM_MARKS_GATE, STREAM_PREFIX_GATE, STREAMS_GATE, STREAMS_SECTION } from '../catalog/records.ts'
+import { StreamService } from '../node.ts'
+import { verifyStreams } from '../store/verify.ts'
+import { StreamAdmin } from './admin.ts'
+import { StreamHistory } from './history.ts'
+import { ReaderSearch } from './reader-search.ts'
+import { STREAM_READERS_SERVICE, streamReadersServer } from './readers-rpc.ts'
+import { streamRoutes } from './routes.ts'
+
+export const streamService = {
+  gates: [STREAMS_GATE, STREAM_MARKS_GATE, STREAM_PREFIX_GATE],
+  keySpace: { name: 'stream', verifier: () => verifyStreams },
+  sections: [{ name: STREAMS_SECTION }],
+  open(context) {
+    const { ranges, ledIds, inbox, clock } = context
+    const streams = new StreamService({
+      ...context,
+      space: () => ranges.keySpace?.('stream'),
+      led: () => ledIds('stream'),
+    })
+    const { store, catalog } = streams
+    const { meter } = catalog
+    return {
+      parts: { streams },
+      usage: {
+        changes: () => meter.changes(),
+        of: (tenant) => ({ streamBytes: meter.bytesOf(tenant) }),
+        watch: (listener) => meter.watch(listener),
+      },
+      start: () => streams.start(),
+      configuration: configurationOf(streams),
+      routes: ({ names, rpc, hasClients }) => {
+        if (hasClients) rpc.serve(STREAM_READERS_SERVICE, streamReadersServer(streams.readers))
+        return streamRoutes({
+          admin: new StreamAdmin({ streams, names, clock }),
+          history: new StreamHistory(store, clock),
+          readers: new ReaderSearch({ nodes: rpc.client(STREAM_READERS_SERVICE), inbox, store, clock }),
+        })
+      },
+      collect: (sink) => streams.collect(sink),
+      stop: () => streams.stop(),
+    } satisfies RunningService
+  },
+} satisfies ServiceDescriptor
+
+function configurationOf({ catalog }: StreamService): ServiceConfiguration {
+  return {
+    apply: (config, ambiguous) => catalog.configure(config.streams, ambiguous),
+    applied: (msMax) => catalog.configured(msMax),
+    conflicts: (config) => catalog.conflicts(config.streams),
+    warnings: (before, after) =>
+      Object.entries(before.streams)
+        .filter(([name, { tenant }]) => after.streams[name]?.tenant !== tenant)
+        .map(
+          ([name]) => `streams.${name}: keeps recording; delete it and its messages with \`flockmq streams delete\``,
+        ),
+  }
+}
