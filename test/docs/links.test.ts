@@ -22,11 +22,13 @@ test('every relative link and anchor resolves', () => {
   expect(broken).toEqual([])
 })
 
-test('missing files and anchors are reported, and code and external links are ignored', () => {
+test('missing files and missing or ambiguous anchors are reported, and code and external links are ignored', () => {
   const markdown = [
     '# The `first` heading, twice',
     '## The first heading, twice',
-    '[a](#the-first-heading-twice) [b](#the-first-heading-twice-1) [c](concepts.md#glossary) [d](../deploy)',
+    '## A `unique` heading, once',
+    '[a](#the-first-heading-twice) [b](#the-first-heading-twice-1) [m](#a-unique-heading-once)',
+    '[c](concepts.md#glossary) [d](../deploy)',
     '[`e`](missing.md) [f](concepts.md#missing) [g](#comment) [h](untitled.md "title")',
     '`[i](code.md)` [j](https://example.org/missing)',
     '```sh',
@@ -36,6 +38,8 @@ test('missing files and anchors are reported, and code and external links are ig
     '[l]: reference.md',
   ].join('\n')
   expect(brokenLinks('docs/example.md', markdown)).toEqual([
+    '#the-first-heading-twice',
+    '#the-first-heading-twice-1',
     'missing.md',
     'concepts.md#missing',
     '#comment',

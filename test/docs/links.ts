@@ -1,7 +1,7 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 
-/** Returns the relative links in a Markdown file that lead to no file or heading. */
+/** Returns the relative links in a Markdown file that lead to no file or heading, or to a heading that is repeated. */
 export function brokenLinks(file: string, markdown: string): string[] {
   return relativeLinks(markdown).filter((link) => {
     const [path = '', anchor] = link.split('#').map(decodeURIComponent)
@@ -20,20 +20,19 @@ function relativeLinks(markdown: string): string[] {
     .filter((link) => !/^[a-z][a-z\d+.-]*:/i.test(link))
 }
 
-/** The anchors that GitHub generates for the headings. A repeated heading gets the suffix `-1`, `-2` and so on. */
+/**
+ * The anchors that GitHub generates for the headings that occur once. GitHub numbers repeated headings in their order,
+ * so a link to one of them can reach the wrong section.
+ */
 function anchors(markdown: string): Set<string> {
-  const found = new Set<string>()
-  for (const [, heading] of withoutCodeBlocks(markdown).matchAll(/^#{1,6} +(.+?) *$/gm)) {
-    const slug = heading!
+  const slugs = [...withoutCodeBlocks(markdown).matchAll(/^#{1,6} +(.+?) *$/gm)].map(([, heading]) =>
+    heading!
       .replaceAll(/\]\([^)]*\)/g, '')
       .replaceAll(/[^\p{L}\p{N} _-]/gu, '')
       .replaceAll(' ', '-')
-      .toLowerCase()
-    let anchor = slug
-    for (let repeat = 1; found.has(anchor); repeat++) anchor = `${slug}-${repeat}`
-    found.add(anchor)
-  }
-  return found
+      .toLowerCase(),
+  )
+  return new Set(slugs.filter((slug) => slugs.indexOf(slug) === slugs.lastIndexOf(slug)))
 }
 
 function withoutCodeBlocks(markdown: string): string {
