@@ -25,6 +25,10 @@ const INSTALL = 'npm ci\nsudo ln -s "$PWD/build/main.js" /usr/local/bin/flockmq\
 const SECOND_TERMINAL = '# runs until Ctrl-C'
 const WAIT = { timeout: 30_000, interval: 100 }
 
+test('the README installs the command in the same way', () => {
+  expect(/^```sh\n([\s\S]*?)^```$/m.exec(readFileSync('README.md', 'utf8'))![1]).toBe(INSTALL)
+})
+
 test('the commands of the getting-started page succeed and print what it shows', { timeout: 180_000 }, async () => {
   const ports = await freePorts(DEFAULT_PORTS.length)
   const run = await createShell(Object.fromEntries(DEFAULT_PORTS.map(([name], i) => [name, String(ports[i])])))
