@@ -11,6 +11,7 @@ import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
 import { createInbox, type Feed, type InsertTarget, type SessionHandle } from '../../src/inbox/index.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../src/kv/store/store.ts'
+import { ClusterOfOne, LEASE_PORTS } from '../../test/support/cluster-of-one.ts'
 
 const TENANT = 'bench' as TenantId
 const SESSIONS = 10_000
@@ -22,6 +23,9 @@ const store = new Store({ ...common, engine: new MemoryEngine(), storeId: 'n1' }
 const inbox = createInbox({
   ...common,
   node: 'n1',
+  others: new ClusterOfOne('n1', systemClock),
+  leases: LEASE_PORTS,
+  isOpen: () => false,
   incarnations: { next: () => 1 },
   serve: (coprocessor, observer) => store.serve(coprocessor, observer),
 })

@@ -16,6 +16,7 @@ import type { Engine } from '../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import { createRetain, type Retain } from '../../src/retain/index.ts'
+import { ClusterOfOne } from '../../test/support/cluster-of-one.ts'
 
 const TENANT = 'default' as TenantId
 const NO_LIMITS = { topicsMax: Infinity, bytesMax: Infinity }
@@ -106,6 +107,7 @@ async function measure(count: number, rocksdb: boolean): Promise<void> {
   })
   const slices: number[] = []
   const retain = createRetain({
+    others: new ClusterOfOne('bench', systemClock),
     clock: systemClock,
     serve: (coprocessor, observer, options) => {
       const query: typeof coprocessor.query = (...request) => {

@@ -6,6 +6,7 @@ import { Exclusions } from '../../src/mqtt/lifecycle/exclusions.ts'
 import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
 import type { Identity } from '../../src/plugin/index.ts'
 import { ManualClock } from '../plugin/helpers.ts'
+import { LOADED_METADATA } from '../support/cluster-of-one.ts'
 import { MemoryRecords } from '../support/memory-records.ts'
 
 function setUp(keys = new Set<string>()) {
@@ -110,7 +111,7 @@ test('a full list refuses a new ban, but not a change', async () => {
 test('without a replica, a login is admitted unless some node has seen a ban', async () => {
   const keys = new Set<string>()
   const [joining, member] = [setUp(keys), setUp(keys)]
-  const exclusions = new Exclusions(joining.bans)
+  const exclusions = new Exclusions(joining.bans, LOADED_METADATA)
   const client = { clientId: 'c', socket: { remoteAddress: '', certificate: null } as ConnectionInfo }
   const admit = () => exclusions.admit(client, { tenant: 'acme', user: '' } as Identity)?.reasonCode
   joining.records.setLoaded(false)
@@ -127,7 +128,7 @@ test('without a replica, a login is admitted unless some node has seen a ban', a
 test('without a replica of a cluster that has bans, a login waits for it and is then refused as unavailable', async () => {
   const { records, clock, bans, ban } = setUp()
   await ban('client', 'other')
-  const exclusions = new Exclusions(bans)
+  const exclusions = new Exclusions(bans, LOADED_METADATA)
   const client = { clientId: 'c', socket: { remoteAddress: '', certificate: null } as ConnectionInfo }
   const admit = () => exclusions.admit(client, { tenant: 'acme', user: '' } as Identity)?.reasonCode
   records.setLoaded(false)

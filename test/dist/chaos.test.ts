@@ -3,11 +3,13 @@ import { expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
 import type { RouteChange, TopicEntry } from '../../src/dist/index.ts'
 import { RouteTable } from '../../src/dist/match/table.ts'
+import { MatchBarrier } from '../../src/dist/match-barrier.ts'
 import { routeCoprocessor } from '../../src/dist/store/coprocessor.ts'
 import { DistStoreClient } from '../../src/dist/store-client.ts'
 import { chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
 import { World } from '../sim/world.ts'
+import { ClusterOfOne } from '../support/cluster-of-one.ts'
 import { describeEntry, ModelDist, plain, receiverName, routes, TENANTS, topics } from './model.ts'
 
 const ROUNDS = 12
@@ -51,7 +53,10 @@ class Scene {
       },
       splits: ['t1\0a/', 't2\0#'].map((key) => Buffer.from(key)),
     })
-    this.#dist = new DistStoreClient(this.chaos.client, this.table, null)
+    const { clock, defer } = this.world
+    const leases = new ClusterOfOne('store', clock, defer).matchLeases
+    const barrier = new MatchBarrier({ leases, clock, defer, isLoaded: () => true, isCutOff: () => false })
+    this.#dist = new DistStoreClient(this.chaos.client, this.table, barrier)
     const sample = { seed, numRuns: 400 }
     this.#changes = fc.sample(routes, sample).map((route) => ({ ...route, op: 'add', filter: this.#one(FILTERS) }))
     this.#topics = fc.sample(topics, { seed, numRuns: 12 })

@@ -6,6 +6,7 @@ import { silentLogger } from '../../src/base/logging.ts'
 import { createDist, type RouteChange } from '../../src/dist/index.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../src/kv/store/store.ts'
+import { ClusterOfOne } from '../support/cluster-of-one.ts'
 
 const TENANT = 't1' as TenantId
 
@@ -16,6 +17,7 @@ function setup(engine = new MemoryEngine(), splits = ['t1\0c', 't1\0f/']) {
   const dist = createDist({
     serve: (coprocessor, observer, options) =>
       store.serve(coprocessor, observer, { ...options, initialSplits: splits.map((key) => Buffer.from(key)) }),
+    leased: { leases: new ClusterOfOne('s1', systemClock).matchLeases, clock: systemClock },
     defer,
     now: () => systemClock.monotonic(),
     cacheBytesMax: 1024 * 1024,

@@ -2,6 +2,7 @@ import { GuardedAuth } from '../../src/auth/index.ts'
 import { NoAuth } from '../../src/auth/none.ts'
 import { assert } from '../../src/base/assert.ts'
 import type { Clock } from '../../src/base/clock.ts'
+import { HybridClock } from '../../src/base/hlc.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { EventBus, ReservedTopics } from '../../src/events/index.ts'
 import type { Engine } from '../../src/kv/engine/engine.ts'
@@ -14,6 +15,7 @@ import { verifyNode } from '../../src/node/verify.ts'
 import { noRedirect, type TenantSettings } from '../../src/plugin/index.ts'
 import { SettingsSource } from '../../src/tenant/index.ts'
 import type { SimulatedProcess, World } from '../sim/world.ts'
+import { ClusterOfOne, LEASE_PORTS } from '../support/cluster-of-one.ts'
 import type { Dial } from './peer.ts'
 
 const OPTIONS: MqttOptions = {
@@ -85,9 +87,11 @@ export class SimulatedNode {
     const log = { ...silentLogger, error: (fields: object, message: string) => world.fail(failure(fields, message)) }
     const common = { clock, log, random: world.random, defer: this.#process.defer() }
     const engine = wrap(this.#process.disk('store'))
-    const ranges = new Store({ ...common, engine, storeId: 'node', fatal: (error) => world.fail(error) })
+    const store = new Store({ ...common, engine, storeId: 'node', fatal: (error) => world.fail(error) })
     const incarnations = { next: () => ++this.#starts }
-    const services = startServices({ ...common, plugins, node: 'node', incarnations, ranges })
+    const others = new ClusterOfOne('node', clock, common.defer)
+    const cluster = { others, ranges: others.ranges(store), leases: LEASE_PORTS, hlc: new HybridClock() }
+    const services = startServices({ ...common, ...cluster, plugins, node: 'node', incarnations })
     const server = new MqttServer({ ...services.parts, ...plugins, clock, log, node: 'node' }, OPTIONS)
     this.#running = { services, server, wires: new Set() }
     void server.start()

@@ -9,6 +9,7 @@ import { InboxStoreClient } from '../../src/inbox/store-client.ts'
 import { SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
 import { type ChaosOptions, chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
+import { ClusterOfOne } from '../support/cluster-of-one.ts'
 import { SimLinks } from './feed/links.ts'
 import { Device, Fleet, Publisher } from './fleet.ts'
 import { GroupFleet } from './fleet-group.ts'
@@ -41,8 +42,10 @@ type Watcher = () => ReturnType<Device['target']> | null
 type Setup = (made: ReturnType<typeof chaosOf>, watcher: Watcher) => Fleet
 
 /** The clients connect to the node that has the ranges. */
-const together: Setup = ({ chaos: { world, client }, observer }, watcher) => {
-  const fleet = new Fleet(world, client, observer, watcher)
+const together: Setup = ({ chaos, observer }, watcher) => {
+  const { world, client } = chaos
+  const { peers } = new ClusterOfOne('n1', world.clock, world.defer)
+  const fleet = new Fleet(world, client, observer, watcher, { peers, led: () => chaos.store?.led('inbox') ?? [] })
   fleet.inbox.start(fleet)
   return fleet
 }
@@ -66,6 +69,8 @@ const apart: Setup = ({ chaos, observer }, watcher) => {
     log: silentLogger,
     node: 'store',
     others: others('store'),
+    leases: new ClusterOfOne('store', clock, defer).nodeLeases(),
+    isOpen: () => false,
   })
   const mqttNode = new InboxObserver(silentLogger, defer)
   const fleet = new Fleet(world, client, mqttNode, watcher, { ...others('n1'), led: () => [] })

@@ -13,6 +13,7 @@ import type {
 import type { InboxObserver } from '../../src/inbox/observer.ts'
 import { InboxStoreClient, type OtherInboxes } from '../../src/inbox/store-client.ts'
 import type { World } from '../sim/world.ts'
+import { ClusterOfOne } from '../support/cluster-of-one.ts'
 import { TENANT } from './harness.ts'
 
 const LIMITS: InboxLimits = { messagesMax: 100_000, bytesMax: 10 ** 9, dropPolicy: 'oldest', filtersMax: 10 }
@@ -36,7 +37,7 @@ export class Fleet implements WillPublisher {
     ranges: InboxRanges,
     observer: InboxObserver,
     watcher: () => InsertTarget | null,
-    others?: OtherInboxes,
+    others: OtherInboxes,
   ) {
     this.world = world
     this.#watcher = watcher
@@ -48,6 +49,8 @@ export class Fleet implements WillPublisher {
       log: silentLogger,
       node: 'n1',
       others,
+      leases: new ClusterOfOne('n1', world.clock, world.defer).nodeLeases(),
+      isOpen: () => false,
     })
   }
 

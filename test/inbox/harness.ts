@@ -32,6 +32,7 @@ import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import type { Peers } from '../../src/rpc/index.ts'
+import { ClusterOfOne, LEASE_PORTS } from '../support/cluster-of-one.ts'
 
 export const TENANT = 'acme' as TenantId
 export const START_MS = 1_700_000_000_000
@@ -187,7 +188,9 @@ export class World implements WillPublisher {
         this.ranges = this.store.serve(checkingShortLived(coprocessor), observer, { initialSplits, ...serving })
         return this.ranges
       },
-      others: peers && { peers, led: () => this.led },
+      others: { peers: peers ?? new ClusterOfOne('n1', clock).peers, led: () => this.led },
+      leases: LEASE_PORTS,
+      isOpen: () => false,
       clock,
       defer,
       log: silentLogger,

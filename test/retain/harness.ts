@@ -1,3 +1,4 @@
+import { systemClock } from '../../src/base/clock.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
 import type { RangeClient } from '../../src/kv/client/client.ts'
@@ -13,6 +14,7 @@ import { type RetainQuery, type RetainQueryResult, retainCoprocessor } from '../
 import type { UsageUpdate } from '../../src/retain/store/usage-index.ts'
 import { RetainStoreClient } from '../../src/retain/store-client.ts'
 import type { RequestHandler } from '../../src/rpc/index.ts'
+import { ClusterOfOne } from '../support/cluster-of-one.ts'
 
 export const TENANT = 'acme' as TenantId
 export const NO_LIMITS = { topicsMax: Infinity, bytesMax: Infinity }
@@ -43,12 +45,17 @@ export class LocalRanges implements RangeClient<RetainCommand, RetainResponse, R
   readonly observer = new RetainObserver()
   /** The client's pending timers, which the test fires by hand. */
   readonly timers = new Set<() => void>()
-  readonly client = new RetainStoreClient(this, this.observer, {
-    after: (_ms, callback) => {
-      this.timers.add(callback)
-      return () => void this.timers.delete(callback)
+  readonly client = new RetainStoreClient(
+    this,
+    this.observer,
+    {
+      after: (_ms, callback) => {
+        this.timers.add(callback)
+        return () => void this.timers.delete(callback)
+      },
     },
-  })
+    new ClusterOfOne('n1', systemClock),
+  )
   nowMs = START_MS
   queries = 0
   entries = 0
@@ -166,6 +173,7 @@ export function nodesOn(ranges: LocalRanges, names: readonly string[]): RetainSt
     const peers = {
       node,
       linkState: () => 'open',
+      clocks: { propagate: () => null },
       pacer: { broadcast: defer },
       handleRequests: (_channel: unknown, handler: RequestHandler<Uint8Array, Uint8Array>) =>
         handlers.set(node, handler),

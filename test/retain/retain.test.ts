@@ -20,6 +20,7 @@ import {
 } from '../../src/retain/store/schema.ts'
 import { readUsage } from '../../src/retain/store/usage-index.ts'
 import { RetainStoreClient } from '../../src/retain/store-client.ts'
+import { ClusterOfOne } from '../support/cluster-of-one.ts'
 import { filterArbitrary, topicArbitrary } from './arbitraries.ts'
 import { LocalRanges, matchAll, message, NO_LIMITS, nodesOn, START_MS, TENANT } from './harness.ts'
 
@@ -361,7 +362,7 @@ describe('quotas', () => {
     expect(await client.set(TENANT, message('a/2', 'x'), limits)).toBe('stored')
     await expect(client.set(TENANT, message('b/2', 'x'), limits)).rejects.toMatchObject(refused)
     // Another node's client has its own cache, and queries the usage itself.
-    const other = new RetainStoreClient(ranges, ranges.observer, systemClock)
+    const other = new RetainStoreClient(ranges, ranges.observer, systemClock, new ClusterOfOne('n2', systemClock))
     await expect(other.set(TENANT, message('c/2', 'x'), limits)).rejects.toMatchObject(refused)
     expect(client.stats().topics).toBe(3)
   })

@@ -17,6 +17,7 @@ import { RetainStoreClient } from '../../src/retain/store-client.ts'
 import { chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
 import { World } from '../sim/world.ts'
+import { ClusterOfOne } from '../support/cluster-of-one.ts'
 import { matchAll, message, NO_LIMITS, TENANT } from './harness.ts'
 
 const key = (topic: string) => topicKey(TENANT, topic)
@@ -33,6 +34,7 @@ function openStore(world: World, engine: MemoryEngine, splits: string[]) {
     decodeAlways: true,
   })
   const retain = createRetain({
+    others: new ClusterOfOne('s1', world.clock, world.defer),
     clock: world.clock,
     serve: (coprocessor, observer, options) =>
       store.serve(coprocessor, observer, { ...options, initialSplits: splits.map(key) }),
@@ -101,7 +103,12 @@ describe('under chaos', () => {
       hangMs: 2_000,
     })
     const { world } = chaos
-    const retain = new RetainStoreClient(chaos.client, observer, world.clock)
+    const retain = new RetainStoreClient(
+      chaos.client,
+      observer,
+      world.clock,
+      new ClusterOfOne('store', world.clock, world.defer),
+    )
     /** The writes by topic, in call order. Each has a later timestamp than the one before. */
     const requested = new Map<string, { message: Message; answered: boolean }[]>(TOPICS.map((topic) => [topic, []]))
     let open = 0

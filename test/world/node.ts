@@ -237,6 +237,9 @@ export class Node {
         watchAlive: (listener) => watchAlive(this.gossip, this.peers.clocks, 'mqtt', listener),
         led: () => this.ranges.led('inbox'),
         hasClients: true,
+        isSibling: () => false,
+        isWorker: () => false,
+        ownsClientIds: () => true,
       },
     })
     watchAlive(this.gossip, this.peers.clocks, 'mqtt', (alive) => it.nodeLosses.sees(machine, alive))

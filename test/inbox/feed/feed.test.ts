@@ -7,6 +7,7 @@ import type { FeedOptions, GroupKey, Inbox, InboxKey, InboxRanges, SessionHandle
 import { createInbox } from '../../../src/inbox/index.ts'
 import type { InboxObserver } from '../../../src/inbox/observer.ts'
 import type { RangeObserver } from '../../../src/kv/range/coprocessor.ts'
+import { LEASE_PORTS } from '../../support/cluster-of-one.ts'
 import { Client, LIMITS, message, TENANT, World, will } from '../harness.ts'
 import { SimLinks } from './links.ts'
 
@@ -58,6 +59,8 @@ class Apart {
       node: 'n2',
       incarnations: { next: () => 1 },
       others: { peers: this.links.node('n2').peers, led: () => [] },
+      leases: LEASE_PORTS,
+      isOpen: () => false,
     })
   }
 

@@ -242,7 +242,8 @@ describe('stop', () => {
     ])
     expect(harness.server.connections).toBe(0)
     expect(harness.open().ended).toBe(true)
-    // No timer is left.
+    // The server leaves no timer. The node stops the client registry separately.
+    harness.registry.stop()
     expect(harness.world.step()).toBe(false)
   })
 

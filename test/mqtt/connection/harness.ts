@@ -6,7 +6,7 @@ import { createDist, type DistService } from '../../../src/dist/index.ts'
 import { EVENTS, EventBus, ReservedTopics } from '../../../src/events/index.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../../src/kv/store/store.ts'
-import type { ClusterClients } from '../../../src/mqtt/client-registry/index.ts'
+import type { ClientRegistryDriver, ClusterClients } from '../../../src/mqtt/client-registry/index.ts'
 import { encodePacket, type Packet, type ProtocolVersion, type Publish } from '../../../src/mqtt/codec/index.ts'
 import {
   LocalTable,
@@ -30,6 +30,7 @@ import {
 } from '../../../src/plugin/index.ts'
 import { Quotas, SettingsSource } from '../../../src/tenant/index.ts'
 import { World } from '../../sim/world.ts'
+import { ClusterOfOne, LOADED_METADATA } from '../../support/cluster-of-one.ts'
 import { connectOf, identityOf, subscriptionOf } from '../session/values.ts'
 import { FakeInbox, FakeRetain } from './fake-services.ts'
 import { FakeTransport } from './fake-transport.ts'
@@ -83,6 +84,7 @@ export class Harness {
   readonly table: LocalTable
   readonly router: Router
   readonly server: MqttServer
+  readonly registry: ClientRegistryDriver
   #clients = 0
 
   constructor(given: HarnessOptions = {}) {
@@ -98,8 +100,10 @@ export class Harness {
     this.quotas = new Quotas({ clock, settings: this.settings, events: bus, ...(throttle && { throttle }) })
     const defer = (callback: () => void) => void setImmediate(callback)
     const store = new Store({ engine: new MemoryEngine(), clock, random: seededRandom(1), storeId: 'n1', log, defer })
+    const cluster = new ClusterOfOne('n1', clock)
     this.dist = createDist({
-      serve: (coprocessor, observer) => store.serve(coprocessor, observer),
+      serve: (coprocessor, observer, { watch }) => store.serve(coprocessor, observer, { watch }),
+      leased: { leases: cluster.matchLeases, clock },
       defer,
       now: () => clock.monotonic(),
       cacheBytesMax: 1 << 24,
@@ -120,6 +124,14 @@ export class Harness {
       brokers: new Map(),
       reservedTopics: new ReservedTopics(),
       events: bus,
+      ...cluster.routing({
+        table,
+        settings: this.settings,
+        events: bus,
+        lease: inbox.lease,
+        matchOf: (tenant, topic) => dist.match(tenant, topic),
+        redeliver: (...unfinished) => this.router.redeliver(...unfinished),
+      }),
       ...(others === undefined ? {} : { others }),
     })
     const plugin: AuthPlugin = {
@@ -131,6 +143,7 @@ export class Harness {
     Object.defineProperties(plugin, Object.getOwnPropertyDescriptors(auth))
     const routes = new SessionRoutes({ dist, inbox, settings: this.settings, clock, log })
     inbox.ended = (...session) => void routes.removeEnded(...session)
+    this.registry = cluster.clientRegistry()
     this.server = new MqttServer(
       {
         dist,
@@ -150,7 +163,9 @@ export class Harness {
         events: bus,
         hlc: new HybridClock(),
         ...(given.streams && { streams: given.streams }),
-        ...(clients === undefined ? {} : { clients }),
+        clients: clients ?? this.registry,
+        metadata: LOADED_METADATA,
+        delay: cluster.peers.pacer.delay,
       },
       { ...OPTIONS, ...options },
     )

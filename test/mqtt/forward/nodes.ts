@@ -178,6 +178,8 @@ export class DeliveryNode {
       node,
       log: silentLogger,
       others: this.deliveries,
+      // As with a lagging node, no acknowledgement waits for a receipt. Only the links keep the order then.
+      receipts: { wait: (_node, done) => done(null) },
       random: world.random,
       brokers: new Map(),
       events: { drop: () => {}, enabled: () => false, report: () => {} },

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { systemClock } from '../../../src/base/clock.ts'
 import type { InboxId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Dist, MatchedInbox, RouteChange, TopicEntry } from '../../../src/dist/index.ts'
@@ -8,6 +9,7 @@ import { LocalTable, Router, TenantTraffic } from '../../../src/mqtt/index.ts'
 import { Publication } from '../../../src/mqtt/routing/publication.ts'
 import type { SubBrokerDispatcher, TenantSettings } from '../../../src/plugin/index.ts'
 import { SettingsSource } from '../../../src/tenant/index.ts'
+import { ClusterOfOne } from '../../support/cluster-of-one.ts'
 import { FakeInbox, FakeRetain } from '../connection/fake-services.ts'
 import { messageOf } from '../session/values.ts'
 import { FakeSubscriber } from './fake-subscriber.ts'
@@ -46,6 +48,7 @@ function setup(settings: Partial<TenantSettings> = {}) {
     },
   }
   const router = new Router({
+    ...new ClusterOfOne('n1', systemClock).routing({ table, lease: inbox.lease } as never),
     dist: dist as unknown as Dist,
     inbox,
     retain,

@@ -9,6 +9,7 @@ import { FilterIndex } from '../../../src/stream/read/filter-index.ts'
 import { StreamReaderService } from '../../../src/stream/read/readers.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { World } from '../../sim/world.ts'
+import { ClusterOfOne } from '../../support/cluster-of-one.ts'
 import { Consumer, offsetsOf } from './consumer.ts'
 import { ModelStore } from './model-store.ts'
 
@@ -21,6 +22,7 @@ function setUp(seed = 1) {
   const { clock, random } = world
   const seen = { events: [] as unknown[], warnings: 0, delayMs: 0 }
   const readers = new StreamReaderService({
+    peers: new ClusterOfOne('n1', clock, world.defer).peers,
     store,
     catalog: store.catalog,
     clock,

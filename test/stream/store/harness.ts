@@ -19,6 +19,7 @@ import { isOverRetention } from '../../../src/stream/store/retention.ts'
 import { decodeHead, type Head, headKey, partitionName } from '../../../src/stream/store/schema.ts'
 import { verifyStreams } from '../../../src/stream/store/verify.ts'
 import { StreamStoreClient } from '../../../src/stream/store-client.ts'
+import { EXISTING_KEY_SPACE } from '../../support/cluster-of-one.ts'
 
 export const STREAM: Stream = {
   tenant: 'acme' as TenantId,
@@ -67,7 +68,7 @@ export class StoreHarness {
       },
     }
     this.ranges = ranges as StreamRanges
-    this.store = new StreamStoreClient(this.ranges, undefined, new StreamObserver(), () => undefined)
+    this.store = new StreamStoreClient(this.ranges, EXISTING_KEY_SPACE, new StreamObserver(), () => new Set())
   }
 
   append(message: Message, dedup: AppendCommand['dedup'] = null, partition = 0, stream = STREAM) {

@@ -8,6 +8,7 @@ import { partitionName, segmentKey } from '../../../src/stream/store/schema.ts'
 import { StreamStoreClient } from '../../../src/stream/store-client.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
+import { ClusterOfOne, EXISTING_KEY_SPACE } from '../../support/cluster-of-one.ts'
 import { Consumer } from '../read/consumer.ts'
 import { messageOf, STREAM } from './harness.ts'
 
@@ -23,7 +24,7 @@ test.each(['record', 'split'])(
       coprocessor: () => streamCoprocessor,
       makeObserver: () => new StreamObserver(),
     })
-    const store = new StreamStoreClient(cluster.client(), undefined, new StreamObserver(), () => undefined)
+    const store = new StreamStoreClient(cluster.client(), EXISTING_KEY_SPACE, new StreamObserver(), () => new Set())
     const append = async (...topics: string[]) => {
       for (const topic of topics) {
         const entry = { message: messageOf(topic), dedup: null }
@@ -65,6 +66,7 @@ test.each(['record', 'split'])(
     expect(cluster.store(survivor).ranges()).toHaveLength(last === 'split' ? 2 : 1)
 
     const readers = new StreamReaderService({
+      peers: new ClusterOfOne('reader', clock, world.defer).peers,
       store,
       catalog: { get: () => STREAM, watch: () => () => {} },
       clock,
