@@ -175,6 +175,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
 
   stop(): void {
     this.#stopped = true
+    this.#timer?.cancel()
     this.#unwatch()
   }
 
