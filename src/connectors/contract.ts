@@ -150,6 +150,12 @@ export function outageGraceMs({ retry }: ConnectorDefinition): number {
   return 12 * retry.delayMsMax
 }
 
+/** Returns those of the `later` messages that can be sent ahead of a failing one without changing the order of a topic. */
+export function nextInOtherTopics(failing: OutboundMessage, later: readonly OutboundMessage[]): OutboundMessage[] {
+  const topics = new Set([failing.message.topic])
+  return later.filter(({ message }) => !topics.has(message.topic) && topics.add(message.topic))
+}
+
 export interface DriverContext<Definition extends ConnectorDefinition = ConnectorDefinition> {
   connector: Connector<Definition>
   /** The id of this cluster. MQTT bridges use it in their default client ids. */

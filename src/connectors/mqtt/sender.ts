@@ -2,7 +2,13 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
-import type { Connector, OutboundMessage, SendLimits, SendResult } from '../contract.ts'
+import {
+  type Connector,
+  nextInOtherTopics,
+  type OutboundMessage,
+  type SendLimits,
+  type SendResult,
+} from '../contract.ts'
 import type { MqttDefinition } from './definition.ts'
 import { PublishBuilder } from './publish-builder.ts'
 import { type Failure, type Outgoing, PERMANENT, type RetryState } from './retry-state.ts'
@@ -191,15 +197,10 @@ export class Sender {
     prefersNewest: boolean,
   ): { outbound: OutboundMessage; keepsOrder: boolean }[] {
     const pending = [...this.#batches].flat()
-    const topics = new Set([suspect.message.topic])
-    const witnesses = pending
-      .slice(pending.indexOf(suspect) + 1)
-      .filter(({ id }) => this.#retry.resultOf(id) === undefined)
-      .map((outbound) => {
-        const keepsOrder = !topics.has(outbound.message.topic)
-        topics.add(outbound.message.topic)
-        return { outbound, keepsOrder, bytes: outbound.message.payload.length }
-      })
+    const later = pending.slice(pending.indexOf(suspect) + 1).filter(({ id }) => this.#retry.resultOf(id) === undefined)
+    const inOrder = new Set(nextInOtherTopics(suspect, later))
+    const witnesses = later
+      .map((outbound) => ({ outbound, keepsOrder: inOrder.has(outbound), bytes: outbound.message.payload.length }))
       .filter(({ keepsOrder }) => keepsOrder || this.#retry.needsWitness)
     if (prefersNewest) witnesses.reverse()
     return witnesses.sort((a, b) => Number(b.keepsOrder) - Number(a.keepsOrder) || a.bytes - b.bytes)

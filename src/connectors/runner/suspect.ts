@@ -1,4 +1,4 @@
-import type { OutboundMessage } from '../contract.ts'
+import { nextInOtherTopics, type OutboundMessage } from '../contract.ts'
 
 /** The accepted probes, less the failed ones, that prove that the suspect itself is the cause. */
 const PROBES_NEEDED = 5
@@ -62,8 +62,7 @@ export class Suspect {
     isDelayed: boolean,
   ): OutboundMessage | undefined {
     const mayOvertake = nowMs >= (isDelayed ? this.#delayedOvertakeAtMs : this.#sinceMs + OVERTAKE_MS_MIN)
-    const topics = new Set([this.outbound.message.topic])
-    const inOrder = later.filter(({ message }) => !topics.has(message.topic) && topics.add(message.topic))
+    const inOrder = nextInOtherTopics(this.outbound, later)
     // Bad messages often come in a row, so after a failed probe the newest message is the best one to try.
     const overtaking = !mayOvertake ? [] : this.#failedProbes.size === 0 ? later : later.toReversed()
     const candidates = [...inOrder, ...overtaking, ...(delivered === undefined ? [] : [delivered])]
