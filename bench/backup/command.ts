@@ -7,12 +7,15 @@ import type { Command } from 'commander'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
 import { encodeRecords, readBackup } from '../../src/admin/backup/format/index.ts'
 import { rssMib } from '../../src/loadgen/proc.ts'
+import { backupFormat } from '../../src/services/backup.ts'
 import { startPinned } from '../brokers/child.ts'
 import { flockmqProgram } from '../brokers/flockmq.ts'
 import { removeDirectory, temporaryDirectory } from '../brokers/index.ts'
 import { LocalCluster } from '../cluster/local-cluster.ts'
 import { formatNumber, table } from '../report.ts'
 import { createSessions, LOAD_CLIENT, publishData, type Size, startLoad } from './fill.ts'
+
+const FORMAT = backupFormat()
 
 interface Options extends Size {
   into: string[]
@@ -134,14 +137,14 @@ async function contentOf(file: string): Promise<{ counts: string; hash: string }
   const hash = createHash('sha256')
   const counts = new Map<string, number>()
   let isLoad = false
-  for await (const part of readBackup(createReadStream(file))) {
+  for await (const part of readBackup(FORMAT, createReadStream(file))) {
     if (part.type !== 'records') continue
     const records = part.records.filter((record) => {
       if (record.type !== 'queued') isLoad = 'clientId' in record && record.clientId === LOAD_CLIENT
       return !isLoad
     })
     for (const { type } of records) counts.set(type, (counts.get(type) ?? 0) + 1)
-    hash.update(encodeRecords(records))
+    hash.update(encodeRecords(FORMAT, records))
   }
   const [sessions, queued, retained] = ['session', 'queued', 'retained'].map((type) => counts.get(type) ?? 0)
   return { counts: `${sessions} sessions, ${queued} queued, ${retained} retained`, hash: hash.digest('hex') }

@@ -1,4 +1,5 @@
 /** What a stored service declares, and what the node gives it. docs/contributing.md describes how to add one. */
+import type { BackupStage } from '../admin/backup/stage.ts'
 import type { NodeNames } from '../admin/node-names.ts'
 import type { UsageMeter } from '../admin/tenants/quota-sync.ts'
 import type { ApiRoute } from '../api/index.ts'
@@ -34,6 +35,8 @@ export interface ServiceDescriptor {
   keySpace?: StoredKeySpace
   /** The sections of the cluster metadata that hold the service's user data. */
   sections?: readonly StoredSection[]
+  /** How the service's data is backed up and restored. For one of its `sections`, use `sectionStage`. */
+  backup?: BackupStage
   /** Opens the service in one process of a node, which may be a worker. The router does not exist yet. */
   open(context: ServiceContext): RunningService
 }

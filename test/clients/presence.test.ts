@@ -13,7 +13,7 @@ import type { Result } from '../../src/api-client/client.ts'
 import { hashPassword } from '../../src/auth/password.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { encodePresence, type PresenceState, presenceTopic } from '../../src/base/presence.ts'
-import { MESSAGE, QUEUED, recordsOf, SESSION } from '../admin/backup/sample.ts'
+import { FORMAT, MESSAGE, QUEUED, recordsOf, SESSION } from '../admin/backup/sample.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { hasMosquitto, Program } from './programs.ts'
@@ -240,7 +240,7 @@ test('the API and the command line list states by page, state and prefix', async
 })
 
 const restore = (records: BackupRecord[], query = '') =>
-  api<Result<'POST /restore/{backup}'>>('POST', `/restore/presence?${query}`, encodeRecords(records))
+  api<Result<'POST /restore/{backup}'>>('POST', `/restore/presence?${query}`, encodeRecords(FORMAT, records))
 
 test('a restore reports no client as online, keeps newer states, and lets versions rise', async () => {
   const [, , left] = await Promise.all(['gone', 'back', 'left'].map((id) => connect('source/device', id)))

@@ -2,10 +2,12 @@ import { civilNow } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { BackupExport, BackupScope } from './export.ts'
+import type { BackupExport } from './export.ts'
 import { assembleBackup, type BackupPage } from './pages.ts'
+import type { BackupFormat, BackupScope } from './stage.ts'
 
 export interface BackupDownloadParts {
+  format: BackupFormat
   pages: Pick<BackupExport, 'page'>
   /** The name and version of this program, which are written to the backup's header. */
   source: string
@@ -25,7 +27,7 @@ const RETRY_DELAY_MS = 500
  * a prompt error if the backup cannot start.
  */
 export function downloadBackup(parts: BackupDownloadParts, scope: BackupScope, by: string): AsyncGenerator<Buffer> {
-  const { pages, source, clock, log } = parts
+  const { format, pages, source, clock, log } = parts
   const { tenant } = scope
   const readPage = async (cursor: string | null): Promise<BackupPage> => {
     for (const untilMs = clock.monotonic() + RETRY_MS_MAX; ; ) {
@@ -38,6 +40,7 @@ export function downloadBackup(parts: BackupDownloadParts, scope: BackupScope, b
     }
   }
   return assembleBackup({
+    format,
     header: { createdAtMs: civilNow(clock), source, tenant },
     readPage,
     onEnd: ({ bytes, checksum }) => log.info({ tenant, by, bytes, checksum }, 'Sent a backup to an API client'),

@@ -7,7 +7,13 @@
  */
 import { randomUUID } from 'node:crypto'
 import { BrokerError } from '../../base/errors.ts'
-import { type BackupHeader, type BackupProgress, type BackupSummary, BackupWriter } from './format/index.ts'
+import {
+  type BackupHeader,
+  type BackupProgress,
+  type BackupSummary,
+  BackupWriter,
+  type RecordFormat,
+} from './format/index.ts'
 
 export interface BackupPage {
   /** Encoded records. It may be empty. */
@@ -30,6 +36,7 @@ export function decodePage(bytes: Buffer): BackupPage {
 }
 
 export interface BackupAssembly {
+  format: RecordFormat
   header: Omit<BackupHeader, 'id'>
   /** Reads the page of the backup that starts at `cursor`, or the first page if `cursor` is null. */
   readPage(cursor: string | null): Promise<BackupPage>
@@ -38,8 +45,14 @@ export interface BackupAssembly {
 }
 
 /** Yields the bytes of a backup. It yields nothing until the first page has been read, and reads one page ahead. */
-export async function* assembleBackup({ header, readPage, onProgress, onEnd }: BackupAssembly): AsyncGenerator<Buffer> {
-  const writer = new BackupWriter({ id: randomUUID(), ...header })
+export async function* assembleBackup({
+  format,
+  header,
+  readPage,
+  onProgress,
+  onEnd,
+}: BackupAssembly): AsyncGenerator<Buffer> {
+  const writer = new BackupWriter(format, { id: randomUUID(), ...header })
   let page: BackupPage | null = await readPage(null)
   yield writer.start()
   while (page !== null) {

@@ -2,9 +2,7 @@
 import { decodeToken } from '../../auth/builtin/records.ts'
 import { API_ROLES } from '../../base/api-access.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { BackupRecord, RowRecord } from './format/index.ts'
-import { inheritsTenant, tenantOf } from './format/validation.ts'
-import { describe } from './restore/report.ts'
+import type { BackupRecord, RecordFormat, RowRecord } from './format/index.ts'
 
 export interface TokenInBackup {
   /** Null for a cluster-wide token. */
@@ -32,16 +30,21 @@ const NAME_CHARS_MAX = 256
 
 /** Collects the {@link BackupContents} of a stream of records in bounded memory. */
 export class ContentsCollector {
+  readonly #format: RecordFormat
   readonly #tenants = new Set<string>()
   readonly #clusterWide = { settings: 0, tokens: 0, bans: 0 }
   /** Tokens by {@link rankOf}. Each rank has its own limit, so that many weak tokens cannot hide a strong one. */
   readonly #tokens: TokenInBackup[][] = []
   #tokenCount = 0
 
+  constructor(format: RecordFormat) {
+    this.#format = format
+  }
+
   add(records: readonly BackupRecord[]): void {
     for (const record of records) {
-      if (inheritsTenant(record)) continue
-      const tenant = tenantOf(record)
+      const tenant = this.#format.tenantOf(record)
+      if (tenant === undefined) continue
       if (record.type === 'row' && record.table === 'tokens') this.#addToken(record)
       if (tenant !== null) {
         if (this.#tenants.size <= TENANTS_MAX) this.#tenants.add(tenant)
@@ -72,13 +75,14 @@ export class ContentsCollector {
 }
 
 /** Throws INVALID_ARGUMENT if a record is cluster-wide or belongs to a tenant other than `tenant`. */
-export function checkScope(records: readonly BackupRecord[], tenant: string): void {
+export function checkScope(format: RecordFormat, records: readonly BackupRecord[], tenant: string): void {
   for (const record of records) {
-    if (inheritsTenant(record) || tenantOf(record) === tenant) continue
-    const reason = tenantOf(record) === null ? 'applies to the whole cluster' : 'belongs to another tenant'
+    const own = format.tenantOf(record)
+    if (own === undefined || own === tenant) continue
+    const reason = own === null ? 'applies to the whole cluster' : 'belongs to another tenant'
     throw new BrokerError(
       'INVALID_ARGUMENT',
-      `The restore is restricted to tenant "${tenant}", but the backup contains ${describe(record).slice(0, 400)}, which ${reason}`,
+      `The restore is restricted to tenant "${tenant}", but the backup contains ${format.describe(record).slice(0, 400)}, which ${reason}`,
     )
   }
 }

@@ -7,7 +7,8 @@ import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import { topicMatches } from '../../base/topic.ts'
 import { toStoredJson } from '../../connectors/manager/records.ts'
 import type { BackupRecord, QueuedRecord, SessionRecord } from '../backup/format/index.ts'
-import { problemOf, SESSION_PACKET_IDS } from '../backup/format/validation.ts'
+import { CORE_FORMAT } from '../backup/stages/index.ts'
+import { SESSION_PACKET_IDS } from '../backup/stages/queues.ts'
 import { findBridgeSessions, forwards, type ImportedBridge } from './mosquitto-db-bridges.ts'
 import { type ByteSource, type DbClient, type DbEntry, MosquittoDb, unreadable } from './mosquitto-db-file.ts'
 
@@ -279,7 +280,7 @@ class Converter {
   }
 
   #isValid(record: BackupRecord): boolean {
-    const problem = problemOf(record)
+    const problem = CORE_FORMAT.problemOf(record)
     if (problem !== null) this.#warn(`Records of type "${record.type}" with ${problem} were skipped`)
     return problem === null
   }

@@ -1,6 +1,6 @@
 import { type BackupDownloadParts, downloadBackup } from '../../admin/backup/download.ts'
-import type { BackupScope } from '../../admin/backup/export.ts'
 import { encodePage } from '../../admin/backup/pages.ts'
+import type { BackupScope } from '../../admin/backup/stage.ts'
 import { civilNow, formatCivil } from '../../base/civil-time.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { downloadRoute, type Scope } from '../define-route.ts'

@@ -1,7 +1,8 @@
 import type { TProperties } from '@sinclair/typebox'
-import { BLOCK_BYTES_MAX, RECORD_TYPES } from '../../admin/backup/format/index.ts'
+import { BLOCK_BYTES_MAX, type RecordFormat } from '../../admin/backup/format/index.ts'
 import { OUTCOMES } from '../../admin/backup/restore/report.ts'
-import { BATCH_RECORDS_MAX, type BackupRestoreParts, restoreBatch } from '../../admin/backup/restore/restore.ts'
+import { BATCH_RECORDS_MAX, restoreBatch } from '../../admin/backup/restore/restore.ts'
+import type { RestoreParts } from '../../admin/backup/stage.ts'
 import { route } from '../define-route.ts'
 import { choice, field, list, object, refine } from '../schema.ts'
 
@@ -12,21 +13,26 @@ const texts = (description: string) => list(field('string'), description)
 const each = <Key extends string, Value extends TProperties[string]>(keys: readonly Key[], value: Value) =>
   object(Object.fromEntries(keys.map((key) => [key, value])) as Record<Key, Value>)
 
-const counts = each(RECORD_TYPES, field('integer'))
-const report = object({
-  counts: refine(each(OUTCOMES, counts), { description: 'The number of records, by outcome and type.' }),
-  conflicts: field('integer', 'Number of records that already exist in the cluster with different content.'),
-  conflictExamples: texts('The first conflicts.'),
-  warnings: texts('The first records that were skipped for another reason, and other side effects.'),
-  skippedConnectors: texts('The connectors that were skipped, as TENANT/NAME. Do not send their queues.'),
-  hasOnlyFirstUser: field(
-    'boolean',
-    'True if the batch is empty and the only stored user is the first user, unchanged and under a day old.',
-  ),
-})
+function reportOf({ types }: RecordFormat) {
+  const counts = each(
+    types.map(({ name }) => name),
+    field('integer'),
+  )
+  return object({
+    counts: refine(each(OUTCOMES, counts), { description: 'The number of records, by outcome and type.' }),
+    conflicts: field('integer', 'Number of records that already exist in the cluster with different content.'),
+    conflictExamples: texts('The first conflicts.'),
+    warnings: texts('The first records that were skipped for another reason, and other side effects.'),
+    skippedConnectors: texts('The connectors that were skipped, as TENANT/NAME. Do not send their queues.'),
+    hasOnlyFirstUser: field(
+      'boolean',
+      'True if the batch is empty and the only stored user is the first user, unchanged and under a day old.',
+    ),
+  })
+}
 
 /** A restore bypasses quotas and changes settings, so a tenant's own admin cannot run one. */
-export function restoreRoute(parts: BackupRestoreParts) {
+export function restoreRoute(parts: RestoreParts) {
   return route('POST /restore/{backup}', {
     tag: 'backup',
     summary: `Restore up to ${BATCH_RECORDS_MAX} records of a backup, sent as a protobuf message flockmq.backup.v1.RecordBlock.`,
@@ -49,7 +55,7 @@ export function restoreRoute(parts: BackupRestoreParts) {
     },
     body: 'bytes',
     bodyBytesMax: BLOCK_BYTES_MAX,
-    result: report,
+    result: reportOf(parts.format),
     handle: ({ params, query, body }) =>
       restoreBatch(parts, body, {
         backup: params.backup,

@@ -1,5 +1,5 @@
-import type { BackupRecord } from '../../admin/backup/format/index.ts'
-import { describe, type RestoreReport } from '../../admin/backup/restore/report.ts'
+import type { BackupRecord, RecordFormat } from '../../admin/backup/format/index.ts'
+import type { RestoreReport } from '../../admin/backup/restore/report.ts'
 import { recordKey } from '../../connectors/manager/records.ts'
 
 /**
@@ -8,11 +8,13 @@ import { recordKey } from '../../connectors/manager/records.ts'
  * backlog even if its connector has been changed since.
  */
 export class BacklogFilter {
+  readonly #format: RecordFormat
   readonly #report: RestoreReport
   #isSkipping = false
 
   /** @param report the report of the batches so far, which must include all connectors */
-  constructor(report: RestoreReport) {
+  constructor(format: RecordFormat, report: RestoreReport) {
+    this.#format = format
     this.#report = report
   }
 
@@ -22,7 +24,7 @@ export class BacklogFilter {
     if (record.type !== 'queued') {
       this.#isSkipping =
         record.type === 'connectorQueue' && report.skippedConnectors.includes(recordKey(record.tenant, record.name))
-      if (this.#isSkipping) report.warn(`Skipped ${describe(record)}: its connector was skipped`)
+      if (this.#isSkipping) report.warn(`Skipped ${this.#format.describe(record)}: its connector was skipped`)
     }
     if (this.#isSkipping) report.counts.skipped[record.type]++
     return !this.#isSkipping

@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import type { RecordFormat } from '../../admin/backup/format/index.ts'
 import type { RestoreBatch } from '../../admin/backup/restore/batches.ts'
 import { type RestoreOptions, RestoreReport } from '../../admin/backup/restore/report.ts'
 import type { Problem } from '../../api/problems.ts'
@@ -9,6 +10,7 @@ import { CommandError, EXIT } from '../exit.ts'
 import type { Target } from '../target.ts'
 
 export interface BatchSenderOptions extends Omit<RestoreOptions, 'continued' | 'unfinished'> {
+  format: RecordFormat
   target: Target
   /** Maximum time in ms for which a restore keeps retrying one batch of records. */
   retryMsMax: number
@@ -37,7 +39,7 @@ const RETRIED_CODES = ['OVERLOADED', 'NOT_LEADER', 'EPOCH_MISMATCH']
 
 /** Sends the batches of a restore to one node, a few at a time, and adds up their reports. */
 export class BatchSender {
-  readonly report = new RestoreReport()
+  readonly report: RestoreReport
   readonly #options: BatchSenderOptions
   readonly #inFlight: Promise<void>[] = []
   readonly #stopped = new AbortController()
@@ -45,6 +47,7 @@ export class BatchSender {
   #wasReached: boolean
 
   constructor(options: BatchSenderOptions) {
+    this.report = new RestoreReport(options.format)
     this.#options = options
     this.#wasReached = options.wasReached
   }
@@ -75,7 +78,8 @@ export class BatchSender {
 
   async #sendWithRetries({ stage, block, records, continued, unfinished }: RestoreBatch): Promise<void> {
     const { target, backup, replace, dryRun, startConnectors, retryMsMax, onRetry, onSent } = this.#options
-    const { tenant, redirectBacklog = [], replaceFirstUser, publishOverdue } = this.#options
+    const { format, tenant, redirectBacklog = [], replaceFirstUser, publishOverdue } = this.#options
+    const option = format.types.find(({ name }) => name === stage)?.option
     // Parameters that are not set are omitted, because a node of an older version refuses those that it does not know.
     const flag = (isSet?: boolean) => (isSet ? 'true' : null)
     const query: Query<'POST /restore/{backup}'> = {
@@ -85,9 +89,9 @@ export class BatchSender {
       continued: flag(continued),
       unfinished: flag(unfinished),
       replaceFirstUser: flag(replaceFirstUser),
-      publishOverdue: flag(publishOverdue && stage === 'delayed'),
+      publishOverdue: flag(publishOverdue && option === 'publishOverdue'),
       tenant,
-      redirectBacklog: stage === 'connector' && redirectBacklog.length > 0 ? redirectBacklog.join(',') : null,
+      redirectBacklog: option === 'redirectBacklog' && redirectBacklog.length > 0 ? redirectBacklog.join(',') : null,
     }
     const request = { to: 'restore', params: { backup }, query, body: block, msMax: REQUEST_MS_MAX }
     const untilMs = performance.now() + retryMsMax

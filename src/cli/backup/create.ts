@@ -50,10 +50,12 @@ export async function createBackup(file: string, flags: BackupFlags): Promise<nu
   // If the file name is `-`, the backup goes to standard output, so print messages to standard error.
   const output = file === '-' ? process.stderr : process.stdout
   let summary: BackupSummary | undefined
+  const format = (await import('../../services/backup.ts')).backupFormat()
   const chunks = assembleBackup({
+    format,
     header: { createdAtMs: Date.now(), source: `flockmq ${version()}`, tenant },
     readPage: (cursor) => client.read(cursor),
-    onProgress: (done) => progress.update(() => `Backed up ${formatProgress(done)}`),
+    onProgress: (done) => progress.update(() => `Backed up ${formatProgress(format, done)}`),
     onEnd: (complete) => {
       summary = complete
     },
@@ -76,7 +78,7 @@ export async function createBackup(file: string, flags: BackupFlags): Promise<nu
   }
   if (flags.json) output.write(formatJson(summary, 2))
   else if (!flags.quiet)
-    output.write(escapeLines(`The backup is complete.\n${formatSummary(summary!)}${SECRETS_NOTICE}\n`))
+    output.write(escapeLines(`The backup is complete.\n${formatSummary(format, summary!)}${SECRETS_NOTICE}\n`))
   if (flags.json && !flags.quiet && file !== '-') printFailure(SECRETS_NOTICE)
   return EXIT.ok
 }

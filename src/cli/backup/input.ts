@@ -8,6 +8,7 @@ import {
   type BackupRecord,
   type BackupSummary,
   BLOCK_BYTES,
+  type RecordFormat,
   verifyBackup,
 } from '../../admin/backup/format/index.ts'
 
@@ -23,6 +24,7 @@ export interface VerifiedBackup {
  * name, so its secrets do not outlive the process.
  */
 export async function openVerified(
+  format: RecordFormat,
   file: string,
   onProgress: (done: BackupProgress, records: readonly BackupRecord[]) => void,
 ): Promise<VerifiedBackup> {
@@ -31,7 +33,7 @@ export async function openVerified(
   const read = () => chunksOf(handle)
   try {
     const source = isRegular ? read() : copyTo(handle, file === '-' ? process.stdin : createReadStream(file))
-    return { summary: await verifyBackup(source, onProgress), read, close: () => handle.close() }
+    return { summary: await verifyBackup(format, source, onProgress), read, close: () => handle.close() }
   } catch (error) {
     await handle.close()
     throw error

@@ -1,7 +1,8 @@
-import { RECORD_TYPES, type RecordCounts, readBackup } from '../../admin/backup/format/index.ts'
+import { type RecordCounts, type RecordType, readBackup } from '../../admin/backup/format/index.ts'
 import { RestoreBatcher } from '../../admin/backup/restore/batches.ts'
 import { OUTCOMES, type RestoreReport } from '../../admin/backup/restore/report.ts'
 import { type BackupContents, ContentsCollector, checkScope } from '../../admin/backup/scope.ts'
+import type { BackupFormat } from '../../admin/backup/stage.ts'
 import { isTenantName } from '../../auth/identity.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
@@ -16,7 +17,7 @@ import { type Target, targetOf } from '../target.ts'
 import { BacklogFilter } from './backlog-filter.ts'
 import { BatchSender } from './batch-sender.ts'
 import { openVerified, type VerifiedBackup } from './input.ts'
-import { formatContents, formatProgress, RECORD_LABELS } from './summary.ts'
+import { formatContents, formatProgress, listedTypes } from './summary.ts'
 
 export interface RestoreFlags extends ShowFlags {
   onConflict: 'fail' | 'skip' | 'replace'
@@ -30,6 +31,7 @@ export interface RestoreFlags extends ShowFlags {
 }
 
 interface Run {
+  format: BackupFormat
   backup: VerifiedBackup
   target: Target
   flags: RestoreFlags
@@ -48,11 +50,6 @@ interface Run {
  */
 type Pass = 'probe' | 'validate' | 'dry-run' | 'write'
 
-const VALIDATED_TYPES: readonly (keyof RecordCounts)[] = ['setting', 'row', 'connector', 'delayed', 'stream']
-/** Maximum connectors in a backup, far more than a cluster holds. It bounds the list of skipped ones. */
-const CONNECTORS_MAX = 10_000
-/** Maximum streams in a backup, far more than a cluster holds. A restore keeps the end offsets of each. */
-const STREAMS_MAX = 10_000
 const CONFLICT_ADVICE =
   "Use --on-conflict skip to keep the cluster's versions, or --on-conflict replace to overwrite them"
 
@@ -73,14 +70,15 @@ export async function restore(file: string, flags: RestoreFlags): Promise<number
   const target = targetOf(flags)
   const progress = new Progress(flags.quiet)
   const name = file === '-' ? 'standard input' : `"${file}"`
-  const collector = new ContentsCollector()
+  const format = (await import('../../services/backup.ts')).backupFormat()
+  const collector = new ContentsCollector(format)
   const unmatched = new Set(redirectBacklog)
-  const backup = await openVerified(file, (done, records) => {
+  const backup = await openVerified(format, file, (done, records) => {
     // The node checks the scope too, but one batch at a time. This check refuses the file before the first batch.
-    if (tenant !== undefined) checkScope(records, tenant)
+    if (tenant !== undefined) checkScope(format, records, tenant)
     collector.add(records)
     for (const each of records) if (each.type === 'connector') unmatched.delete(recordKey(each.tenant, each.name))
-    progress.update(() => `Verified ${formatProgress(done)}`)
+    progress.update(() => `Verified ${formatProgress(format, done)}`)
   })
     .catch((error) => {
       if (error instanceof BrokerError) throw new CommandError(EXIT.failed, `${name}: ${error.message}`)
@@ -88,17 +86,16 @@ export async function restore(file: string, flags: RestoreFlags): Promise<number
     })
     .finally(() => progress.end())
   try {
-    if (backup.summary.counts.connector > CONNECTORS_MAX) {
-      throw new CommandError(EXIT.failed, `${name}: The backup has more than ${CONNECTORS_MAX} connectors`)
-    }
-    if (backup.summary.counts.stream > STREAMS_MAX) {
-      throw new CommandError(EXIT.failed, `${name}: The backup has more than ${STREAMS_MAX} streams`)
+    for (const type of format.types) {
+      if (backup.summary.counts[type.name] <= (type.countMax ?? Infinity)) continue
+      throw new CommandError(EXIT.failed, `${name}: The backup has more than ${type.countMax} ${type.label}`)
     }
     const [unknown] = unmatched
     if (unknown !== undefined) {
       throw new CommandError(EXIT.usage, `--redirect-backlog: the backup has no connector "${unknown}"`)
     }
     const run = {
+      format,
       backup,
       target,
       flags,
@@ -137,12 +134,13 @@ async function checkAndWrite(run: Run): Promise<number> {
 }
 
 async function send(run: Run, pass: Pass): Promise<RestoreReport> {
-  const { backup, target, flags, progress, redirectBacklog, replaceFirstUser } = run
+  const { format, backup, target, flags, progress, redirectBacklog, replaceFirstUser } = run
   const { header, counts } = backup.summary
-  const types = typesOf(pass, flags)
+  const types = typesOf(run, pass)
   const total = types.reduce((sum, type) => sum + counts[type], 0)
   let done = 0
   const sender = new BatchSender({
+    format,
     target,
     backup: header.id,
     replace: flags.onConflict === 'replace',
@@ -171,11 +169,11 @@ async function send(run: Run, pass: Pass): Promise<RestoreReport> {
       await sender.flush()
       return sender.report
     }
-    const backlogs = new BacklogFilter(sender.report)
-    const batcher = new RestoreBatcher()
+    const backlogs = new BacklogFilter(format, sender.report)
+    const batcher = new RestoreBatcher(format)
     let left = total
     let isConnectorPending = false
-    for await (const part of readBackup(backup.read())) {
+    for await (const part of readBackup(format, backup.read())) {
       if (left === 0) break
       if (part.type !== 'records') continue
       const records = part.records.filter(({ type }) => types.includes(type))
@@ -200,18 +198,20 @@ async function send(run: Run, pass: Pass): Promise<RestoreReport> {
   }
 }
 
-function typesOf(pass: Pass, { dryRun }: RestoreFlags): readonly (keyof RecordCounts)[] {
-  if (pass === 'validate') return VALIDATED_TYPES
-  // The messages of a stream cannot conflict, so the check before a restore need not send them.
-  return pass === 'dry-run' && !dryRun ? RECORD_TYPES.filter((type) => type !== 'streamMessage') : RECORD_TYPES
+function typesOf({ format, flags }: Run, pass: Pass): (keyof RecordCounts)[] {
+  const isSent = ({ precheck }: RecordType) => {
+    if (pass === 'validate') return precheck === 'always'
+    return pass !== 'dry-run' || flags.dryRun || precheck !== 'never'
+  }
+  return format.types.filter(isSent).map(({ name }) => name)
 }
 
-function formatReport(report: RestoreReport, { flags, backup, contents }: Run): string {
+function formatReport(report: RestoreReport, { format, flags, backup, contents }: Run): string {
   const { dryRun, startConnectors } = flags
   const { counts, warnings } = report
-  const rows = Object.entries(RECORD_LABELS).map(([type, label]) => [
+  const rows = listedTypes(format).map(({ name, label }) => [
     label,
-    ...OUTCOMES.map((outcome) => String(counts[outcome][type as keyof RecordCounts])),
+    ...OUTCOMES.map((outcome) => String(counts[outcome][name])),
   ])
   const notes = [...conflictLines(report), ...warnings]
   if (!dryRun && !startConnectors && counts.restored.connector + counts.replaced.connector > 0) {

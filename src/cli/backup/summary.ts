@@ -1,35 +1,36 @@
-import type { BackupHeader, BackupProgress, BackupSummary, RecordCounts } from '../../admin/backup/format/index.ts'
+import type {
+  BackupHeader,
+  BackupProgress,
+  BackupSummary,
+  RecordFormat,
+  RecordType,
+} from '../../admin/backup/format/index.ts'
 import type { BackupContents } from '../../admin/backup/scope.ts'
 import { formatBytes, formatTable } from '../table.ts'
 
-/** The label that the command line shows for each type of record in a backup. */
-export const RECORD_LABELS: Readonly<Record<keyof RecordCounts, string>> = {
-  session: 'sessions',
-  subscription: 'subscriptions',
-  group: 'shared groups',
-  queued: 'queued messages',
-  retained: 'retained messages',
-  delayed: 'delayed messages',
-  stream: 'streams',
-  streamMessage: 'stream messages',
-  setting: 'settings and rules',
-  row: 'users, roles, tokens and bans',
-  connector: 'connectors',
-  connectorQueue: 'connector queues',
+/** The commands list the record types of the services between these two groups of core types. */
+const LISTED_FIRST: readonly string[] = ['session', 'subscription', 'group', 'queued', 'retained']
+const LISTED_LAST: readonly string[] = ['setting', 'row', 'connector', 'connectorQueue']
+
+export function listedTypes({ types }: RecordFormat): RecordType[] {
+  const rankOf = ({ name }: RecordType) => (LISTED_FIRST.includes(name) ? 0 : LISTED_LAST.includes(name) ? 2 : 1)
+  return types.toSorted((a, b) => rankOf(a) - rankOf(b))
 }
 
-export function formatProgress({ bytes, counts }: BackupProgress): string {
-  const history = counts.streamMessage > 0 ? `, ${counts.streamMessage} in streams` : ''
-  return `${formatBytes(bytes)}: ${counts.session} sessions, ${counts.queued} queued, ${counts.retained} retained${history}`
+export function formatProgress({ types }: RecordFormat, { bytes, counts }: BackupProgress): string {
+  const others = types
+    .filter(({ name, progressLabel }) => progressLabel !== undefined && counts[name] > 0)
+    .map(({ name, progressLabel }) => `, ${counts[name]} ${progressLabel}`)
+  return `${formatBytes(bytes)}: ${counts.session} sessions, ${counts.queued} queued, ${counts.retained} retained${others.join('')}`
 }
 
-export function formatSummary({ header, counts, bytes, checksum }: BackupSummary): string {
+export function formatSummary(format: RecordFormat, { header, counts, bytes, checksum }: BackupSummary): string {
   return formatTable([
     ['scope', header.tenant === null ? 'whole cluster' : `tenant ${header.tenant}`],
     ['created', `${new Date(header.createdAtMs).toISOString()} by ${header.source}`],
     ['size', formatBytes(bytes)],
     ['checksum', checksum],
-    ...Object.entries(RECORD_LABELS).map(([type, label]) => [label, String(counts[type as keyof RecordCounts])]),
+    ...listedTypes(format).map(({ name, label }) => [label, String(counts[name])]),
   ])
 }
 

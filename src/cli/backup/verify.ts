@@ -13,10 +13,11 @@ export async function verify(file: string, flags: { json?: boolean; quiet?: bool
   const name = file === '-' ? 'standard input' : `"${file}"`
   const source = file === '-' ? process.stdin : createReadStream(file, { highWaterMark: BLOCK_BYTES })
   const progress = new Progress(flags.quiet)
-  const collector = new ContentsCollector()
-  const summary = await verifyBackup(source, (done, records) => {
+  const format = (await import('../../services/backup.ts')).backupFormat()
+  const collector = new ContentsCollector(format)
+  const summary = await verifyBackup(format, source, (done, records) => {
     collector.add(records)
-    progress.update(() => `Verified ${formatProgress(done)}`)
+    progress.update(() => `Verified ${formatProgress(format, done)}`)
   })
     .catch((error) => {
       if (error instanceof BrokerError) throw new CommandError(EXIT.failed, `${name}: ${error.message}`)
@@ -24,7 +25,7 @@ export async function verify(file: string, flags: { json?: boolean; quiet?: bool
     })
     .finally(() => progress.end())
   const contents = collector.result()
-  const format = () =>
-    `The backup is complete and intact.\n${formatSummary(summary)}\n${formatContents(summary.header, contents)}`
-  return show(flags, summary, format)
+  const text = () =>
+    `The backup is complete and intact.\n${formatSummary(format, summary)}\n${formatContents(summary.header, contents)}`
+  return show(flags, summary, text)
 }

@@ -3,7 +3,8 @@ import { existsSync, mkdirSync, realpathSync, rmSync, statSync, writeFileSync } 
 import { hostname } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
 import { Document, visit } from 'yaml'
-import { type BackupRecord, noRecords, writeBackup, writeBackupFile } from '../../admin/backup/format/index.ts'
+import { type BackupRecord, writeBackup, writeBackupFile } from '../../admin/backup/format/index.ts'
+import { CORE_FORMAT } from '../../admin/backup/stages/index.ts'
 import { convertBifromq } from '../../admin/import/bifromq.ts'
 import { Conversion, type SourceFiles } from '../../admin/import/conversion.ts'
 import { convertMosquitto } from '../../admin/import/mosquitto/index.ts'
@@ -168,7 +169,7 @@ async function writeData(conversion: Conversion, path: string): Promise<ImportRe
     return null
   }
   const nowMs = Date.now()
-  const counts = noRecords()
+  const counts = CORE_FORMAT.noRecords()
   async function* records(): AsyncIterable<BackupRecord> {
     for (const role of roles) yield { type: 'row', ...encodeRole(role) }
     for (const user of users) yield { type: 'row', ...encodeUser(user) }
@@ -184,7 +185,7 @@ async function writeData(conversion: Conversion, path: string): Promise<ImportRe
   const source = `flockmq ${version()} import mosquitto`
   await writeBackupFile(
     path,
-    writeBackup({ id: randomUUID(), createdAtMs: nowMs, source, tenant: DEFAULT_TENANT }, records()),
+    writeBackup(CORE_FORMAT, { id: randomUUID(), createdAtMs: nowMs, source, tenant: DEFAULT_TENANT }, records()),
   )
   const { session, subscription, queued, retained } = counts
   return { user: users.length, role: roles.length, session, subscription, queued, retained }

@@ -3,12 +3,14 @@ import { DELAYED_GATE } from '../index.ts'
 import { DelayedService } from '../node.ts'
 import { verifyDelayed } from '../store/verify.ts'
 import { DelayedAdmin } from './admin.ts'
+import { DELAYED_BACKUP } from './backup.ts'
 import { delayedOutlet } from './outlet.ts'
 import { delayedRoutes } from './routes.ts'
 
 export const delayedService = {
   gates: [DELAYED_GATE],
   keySpace: { name: 'delayed', verifier: () => (reader, _boundary, report) => verifyDelayed(reader, report) },
+  backup: DELAYED_BACKUP,
   open(context) {
     const { ranges, ledIds, settings, clock } = context
     const service = new DelayedService({

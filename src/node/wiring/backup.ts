@@ -1,29 +1,36 @@
 import { BackupExport } from '../../admin/backup/export.ts'
+import type { ExportParts } from '../../admin/backup/stage.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { backupRoutes } from '../../api/v1/backup.ts'
-import type { Clock } from '../../base/clock.ts'
-import type { Logger } from '../../base/logging.ts'
-import type { RangeNode } from '../range-node.ts'
-import type { Services } from '../services.ts'
+import { restoreRoute } from '../../api/v1/restore.ts'
+import type { ConnectorControl } from '../../connectors/contract.ts'
+import { backupFormat } from '../../services/backup.ts'
 import { version } from '../version.ts'
+import type { NodeParts } from './parts.ts'
 
-export interface BackupWiring {
-  ranges: RangeNode
-  services: Services
-  clock: Clock
-  log: Logger
+type BackupWiring = Omit<NodeParts, 'mqtt'>
+
+export function wireBackup(node: BackupWiring): ApiRoute[] {
+  const parts = exportParts(node)
+  const { format, clock } = parts
+  return backupRoutes({ format, pages: new BackupExport(parts), source: `flockmq ${version()}`, clock, log: node.log })
 }
 
-export function wireBackup({ ranges, services, clock, log }: BackupWiring): ApiRoute[] {
-  const pages = new BackupExport({
-    meta: ranges.meta,
-    metaRanges: ranges.metaRanges,
-    records: ranges.records,
-    clock,
-    inbox: services.parts.inbox.exporter,
-    retain: services.parts.retain.exporter,
-    delayed: services.parts.delayed,
-    streams: services.parts.streams,
+export function wireRestore(node: BackupWiring, connectors: ConnectorControl): ApiRoute {
+  const { inbox, retain, routes } = node.services.parts
+  return restoreRoute({
+    ...exportParts(node),
+    inbox: inbox.restorer,
+    retain: retain.restorer,
+    settings: node.plugins.settings,
+    timeline: node.ranges.timeline,
+    routes,
+    connectors,
   })
-  return backupRoutes({ pages, source: `flockmq ${version()}`, clock, log })
+}
+
+function exportParts({ ranges, services: { parts }, clock }: BackupWiring): ExportParts {
+  const { meta, metaRanges, records } = ranges
+  const exporters = { inbox: parts.inbox.exporter, retain: parts.retain.exporter }
+  return { format: backupFormat(), services: parts, meta, metaRanges, records, exporters, clock }
 }

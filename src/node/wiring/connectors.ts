@@ -11,9 +11,9 @@ import { InboxConnectorQueues } from '../../connectors/queue/index.ts'
 import { startRunner } from '../../connectors/runner/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import { httpEnvironment } from '../http-environment.ts'
+import { wireRestore } from './backup.ts'
 import { startConnectorAdmin } from './connector-admin.ts'
 import type { NodeParts } from './parts.ts'
-import { wireRestore } from './restore.ts'
 
 export interface NodeConnectors {
   manager: Pick<ConnectorManager, 'start' | 'configured' | 'conflicts' | 'reconfigure' | 'stop'>

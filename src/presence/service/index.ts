@@ -4,11 +4,13 @@ import type { RunningService, ServiceDescriptor } from '../../services/descripto
 import { Presence } from '../publisher.ts'
 import { PresenceRepair } from '../repair.ts'
 import { PresenceAdmin } from './admin.ts'
+import { PRESENCE_BACKUP } from './backup.ts'
 import { presenceRoutes } from './routes.ts'
 
 /** Presence has no key space. `inbox` records each change with its session, and `retain` keeps the published states. */
 export const presenceService = {
   gates: [PRESENCE_GATE],
+  backup: PRESENCE_BACKUP,
   open({ ranges, inbox, retain, settings, clock, log }) {
     const isOpen = (gate: string) => ranges.isOpen?.(gate) ?? true
     let publisher: Presence | undefined

@@ -25,7 +25,7 @@ export interface RecordBlock {
   records: readonly Record[]
 }
 
-/** One item of a backup. */
+/** One item of a backup. A service may declare further field numbers in its backup stage. */
 export interface Record {
   setting: Setting | null
   row: Row | null
@@ -58,6 +58,14 @@ export interface Row {
   tenant: string
   name: string
   /** The value as the cluster stores it. */
+  value: Uint8Array
+}
+
+/** A tenant's entry in a service's section of the cluster metadata. Each such service has its own field number in Record. */
+export interface Definition {
+  tenant: string
+  name: string
+  /** In the service's own encoding. */
   value: Uint8Array
 }
 

@@ -3,6 +3,7 @@ import { STREAM_MARKS_GATE, STREAM_PREFIX_GATE, STREAMS_GATE, STREAMS_SECTION } 
 import { StreamService } from '../node.ts'
 import { verifyStreams } from '../store/verify.ts'
 import { StreamAdmin } from './admin.ts'
+import { STREAM_BACKUP } from './backup.ts'
 import { StreamHistory } from './history.ts'
 import { ReaderSearch } from './reader-search.ts'
 import { STREAM_READERS_SERVICE, streamReadersServer } from './readers-rpc.ts'
@@ -12,6 +13,7 @@ export const streamService = {
   gates: [STREAMS_GATE, STREAM_MARKS_GATE, STREAM_PREFIX_GATE],
   keySpace: { name: 'stream', verifier: () => verifyStreams },
   sections: [{ name: STREAMS_SECTION }],
+  backup: STREAM_BACKUP,
   open(context) {
     const { ranges, ledIds, inbox, clock } = context
     const streams = new StreamService({

@@ -10,7 +10,7 @@ import { discoverApis, PageClient, reachableUrl } from '../../../src/cli/backup/
 import type { Target } from '../../../src/cli/target.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
 import { runCli } from '../../cli/run-cli.ts'
-import { recordsOf } from './sample.ts'
+import { FORMAT, recordsOf } from './sample.ts'
 
 const ADMIN = 'admin-1b9d6bcd0bb5a1'
 const ACME = 'acme-9b1deb4d3b7d4b'
@@ -135,7 +135,7 @@ test("a tenant's admin gets only that tenant, without connector secrets", async 
   const { next } = decodePage(Buffer.from(await (await send('/backup/pages')).arrayBuffer()))
   const foreign = await send(`/tenants/acme/backup/pages?after=${next}`, { token: ACME })
   const { block } = decodePage(Buffer.from(await foreign.arrayBuffer()))
-  expect(decodeRecords(block).map(nameOf)).toEqual(own.slice(2).map(nameOf))
+  expect(decodeRecords(FORMAT, block).map(nameOf)).toEqual(own.slice(2).map(nameOf))
   expect((await send('/backup/pages?after=nonsense')).status).toBe(400)
 })
 
@@ -166,14 +166,14 @@ test('a backup continues across a split, a leader transfer and the loss of its n
     onRetry: (message) => retries.push(message),
   })
   let page = await client.read(null)
-  const records = decodeRecords(page.block)
+  const records = decodeRecords(FORMAT, page.block)
   const { id, leader } = (await listRanges()).find(({ service }) => service === 'inbox')!
   await change('POST', `/ranges/${id}/split`, { at: Buffer.from('default\0c\0').toString('hex') })
   await change('POST', `/ranges/${id}/transfer`, { to: leader?.node === 'n2' ? 'n1' : 'n2' })
   await nodes[2]!.stop()
   while (page.next !== null) {
     page = await client.read(page.next)
-    records.push(...decodeRecords(page.block))
+    records.push(...decodeRecords(FORMAT, page.block))
   }
   expect(retries[0]).toContain(target.api)
   expect(records.map(nameOf)).toEqual(everything.map(nameOf))

@@ -8,7 +8,7 @@ import { BACKUP_GATE } from '../../../src/inbox/index.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
 import { TestClock } from '../../inbox/harness.ts'
 import { MemoryRecords } from '../../support/memory-records.ts'
-import { DELAYED } from './sample.ts'
+import { DELAYED, FORMAT } from './sample.ts'
 
 function createCluster(id = 'one') {
   const state = new MetaState()
@@ -18,14 +18,22 @@ function createCluster(id = 'one') {
   const clock = new TestClock()
   const records = new MemoryRecords()
   const pages = new BackupExport({
-    meta: { state },
-    metaRanges: { query: async () => ({ type: 'same', revision: leader.revision }) },
+    format: FORMAT,
+    meta: { state, watch: () => () => {} },
+    metaRanges: {
+      query: async () => ({ type: 'same', revision: leader.revision }),
+      mutate: () => expect.unreachable(),
+    },
     records,
     clock,
-    inbox: { page: async () => ({ inboxes: [], next: null }) },
-    retain: { page: async () => ({ messages: [], next: null }) },
-    delayed: { exportPage: async () => ({ messages: [DELAYED], next: null }) },
-    streams: { catalog: { list: () => expect.unreachable('The gate is closed') }, store: {} as never },
+    exporters: {
+      inbox: { page: async () => ({ inboxes: [], next: null }) },
+      retain: { page: async () => ({ messages: [], next: null }) },
+    },
+    services: {
+      delayed: { exportPage: async () => ({ messages: [DELAYED], next: null }) },
+      streams: { catalog: { list: () => expect.unreachable('The gate is closed') } },
+    },
   })
   const set = (section: string, name: string) => {
     state.apply({ type: 'setting', setting: { section, name, value: Buffer.alloc(60_000), version: 1 } })
@@ -41,7 +49,7 @@ async function readAll(pages: BackupExport, tenant: string | null): Promise<Back
   let next: string | null = null
   do {
     const page = await pages.page({ ...WHOLE, tenant: tenant as TenantId | null }, next)
-    records.push(...decodeRecords(page.block))
+    records.push(...decodeRecords(FORMAT, page.block))
     next = page.next
   } while (next !== null)
   return records

@@ -23,18 +23,18 @@ import type { TenantId } from '../../../src/base/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
 import { fuzz } from '../../fuzz/fuzz.ts'
 import { target } from '../../fuzz/targets/backup.ts'
-import { bytesOf, DELAYED, FIXTURE, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf, SESSION } from './sample.ts'
+import { bytesOf, DELAYED, FIXTURE, FORMAT, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf, SESSION } from './sample.ts'
 
 const fixture = readFileSync(FIXTURE)
 
 /** Returns the start of a backup whose first record block is `body`, bypassing the writer's checks. */
 function startingWith(body: Uint8Array, header = HEADER): Buffer[] {
-  return [new BackupWriter(header).start(), encodeBlock(BLOCK_KINDS.records, body)]
+  return [new BackupWriter(FORMAT, header).start(), encodeBlock(BLOCK_KINDS.records, body)]
 }
 
 test('the fixture of format version 1 is read, and written again byte for byte', async () => {
   expect(await recordsOf([fixture])).toEqual(RECORDS)
-  expect(await verifyBackup([fixture])).toMatchObject({
+  expect(await verifyBackup(FORMAT, [fixture])).toMatchObject({
     header: HEADER,
     bytes: fixture.length,
     counts: { session: 2, subscription: 2, queued: 5, retained: 1 },
@@ -46,7 +46,7 @@ test('delayed messages are read back unchanged, and counted', async () => {
   const records = [DELAYED, { ...DELAYED, sender: null, message: { ...MESSAGE, payload: NO_BYTES, expirySeconds: 0 } }]
   const bytes = await bytesOf(records)
   expect(await recordsOf([bytes])).toEqual(records)
-  expect((await verifyBackup([bytes])).counts.delayed).toBe(2)
+  expect((await verifyBackup(FORMAT, [bytes])).counts.delayed).toBe(2)
 })
 
 test('any valid records are read back unchanged, however the input is chunked', async () => {
@@ -85,7 +85,7 @@ test('a mutated backup gives a result or a clear error', async () => {
 })
 
 test('every truncation and every changed byte is refused with its cause', async () => {
-  const problemOf = (bytes: Buffer) => verifyBackup([bytes]).catch((error) => error.problem)
+  const problemOf = (bytes: Buffer) => verifyBackup(FORMAT, [bytes]).catch((error) => error.problem)
   for (let at = 1; at < fixture.length; at++) {
     const changed = Buffer.from(fixture)
     changed[at]! ^= 1 << (at % 8)
@@ -95,13 +95,13 @@ test('every truncation and every changed byte is refused with its cause', async 
 })
 
 test('a missing or reordered block fails the overall checksum', async () => {
-  const writer = new BackupWriter(HEADER)
+  const writer = new BackupWriter(FORMAT, HEADER)
   const start = writer.start()
-  const [a, b] = ['a', 'b'].map((clientId) => writer.block(encodeRecords([{ ...SESSION, clientId }])))
+  const [a, b] = ['a', 'b'].map((clientId) => writer.block(encodeRecords(FORMAT, [{ ...SESSION, clientId }])))
   const { trailer } = writer.finish()
-  expect((await verifyBackup([start, a!, b!, trailer])).counts.session).toBe(2)
-  await expect(verifyBackup([start, a!, trailer])).rejects.toThrow('overall checksum')
-  await expect(verifyBackup([start, b!, a!, trailer])).rejects.toThrow('overall checksum')
+  expect((await verifyBackup(FORMAT, [start, a!, b!, trailer])).counts.session).toBe(2)
+  await expect(verifyBackup(FORMAT, [start, a!, trailer])).rejects.toThrow('overall checksum')
+  await expect(verifyBackup(FORMAT, [start, b!, a!, trailer])).rejects.toThrow('overall checksum')
 })
 
 test.each<[string, () => Uint8Array[]]>([
@@ -114,14 +114,17 @@ test.each<[string, () => Uint8Array[]]>([
   [
     `more than ${BLOCK_RECORDS_MAX} records`,
     () => {
-      const one = encodeRecords([{ ...QUEUED, message: null, packetId: 2 }])
+      const one = encodeRecords(FORMAT, [{ ...QUEUED, message: null, packetId: 2 }])
       return startingWith(Buffer.alloc(one.length * (BLOCK_RECORDS_MAX + 1), one))
     },
   ],
   ['a delayed record has no message', () => startingWith(Buffer.from('0a025200', 'hex'))],
-  ['does not belong to the tenant', () => startingWith(encodeRecords([SESSION]), { ...HEADER, tenant: 'other' })],
+  [
+    'does not belong to the tenant',
+    () => startingWith(encodeRecords(FORMAT, [SESSION]), { ...HEADER, tenant: 'other' }),
+  ],
 ])('the reader reports: %s', async (text, chunks) => {
-  await expect(verifyBackup(chunks())).rejects.toThrow(text)
+  await expect(verifyBackup(FORMAT, chunks())).rejects.toThrow(text)
 })
 
 test.each<[string, BackupRecord[]]>([
@@ -142,7 +145,7 @@ test.each<[string, BackupRecord[]]>([
   ['does not fit its queue', [SESSION, { ...QUEUED, packetId: 7 }]],
   ['does not follow its session', [SESSION, QUEUED, RECORDS[4]!]],
 ])('the reader and the writer refuse records with: %s', async (text, records) => {
-  await expect(verifyBackup(startingWith(encodeRecords(records)))).rejects.toThrow(text)
+  await expect(verifyBackup(FORMAT, startingWith(encodeRecords(FORMAT, records)))).rejects.toThrow(text)
   await expect(bytesOf(records)).rejects.toThrow(text)
 })
 
@@ -150,8 +153,10 @@ test('a file is private, and a failed backup leaves the previous one intact', as
   const directory = mkdtempSync(join(tmpdir(), 'flockmq-backup-'))
   onTestFinished(() => rmSync(directory, { recursive: true }))
   const path = join(directory, 'a.backup')
-  await writeBackupFile(path, writeBackup(HEADER, RECORDS))
-  await expect(writeBackupFile(path, writeBackup(HEADER, [QUEUED]))).rejects.toThrow('is not preceded by its session')
+  await writeBackupFile(path, writeBackup(FORMAT, HEADER, RECORDS))
+  await expect(writeBackupFile(path, writeBackup(FORMAT, HEADER, [QUEUED]))).rejects.toThrow(
+    'is not preceded by its session',
+  )
   expect(readdirSync(directory)).toEqual(['a.backup'])
   expect(readFileSync(path)).toEqual(fixture)
   expect(statSync(path).mode & 0o777).toBe(0o600)

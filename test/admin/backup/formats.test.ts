@@ -2,9 +2,9 @@ import { type BackupCursor, decodeCursor, encodeCursor } from '../../../src/admi
 import { encodeBlock, encodePreamble } from '../../../src/admin/backup/format/blocks.ts'
 import { type BackupRecord, decodeRecords, encodeRecords } from '../../../src/admin/backup/format/index.ts'
 import { type BackupPage, decodePage, encodePage } from '../../../src/admin/backup/pages.ts'
-import { decodeProgress, encodeProgress, type StreamProgress } from '../../../src/admin/backup/streams.ts'
+import { decodeProgress, encodeProgress, type StreamProgress } from '../../../src/stream/service/backup-export.ts'
 import { frozen } from '../../formats.ts'
-import { DELAYED, STREAM, STREAM_MESSAGE, STREAM_SUBSCRIPTION } from './sample.ts'
+import { DELAYED, FORMAT, STREAM, STREAM_MESSAGE, STREAM_SUBSCRIPTION } from './sample.ts'
 
 frozen(
   'backup preamble',
@@ -31,7 +31,7 @@ frozen<BackupPage>(
 
 frozen<BackupRecord[]>(
   'backup records',
-  { encode: encodeRecords, decode: decodeRecords },
+  { encode: (records) => encodeRecords(FORMAT, records), decode: (bytes) => decodeRecords(FORMAT, bytes) },
   {
     delayed: [
       [DELAYED],
@@ -67,8 +67,8 @@ const inside = { incarnation: 2, tail: 9, sentUpTo: 4, sequence: 3, filter: 'f' 
 frozen<BackupCursor>(
   'backup cursor',
   {
-    encode: (cursor) => Buffer.from(encodeCursor(cursor), 'base64url'),
-    decode: (bytes) => decodeCursor(Buffer.from(bytes).toString('base64url')),
+    encode: (cursor) => Buffer.from(encodeCursor(FORMAT, cursor), 'base64url'),
+    decode: (bytes) => decodeCursor(FORMAT, Buffer.from(bytes).toString('base64url')),
   },
   {
     'start of a stage': [{ cluster: 'c', stage: 'retained', position: null }, '01 0163 08'],

@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
-import { problemOf, RecordSequence } from '../../../src/admin/backup/format/validation.ts'
+import { RecordSequence } from '../../../src/admin/backup/format/validation.ts'
+import { FORMAT } from './sample.ts'
 
 test('each session of a backup may have 1,000,000 subscriptions', () => {
-  const sequence = new RecordSequence({ id: 'b', createdAtMs: 0, tenant: null } as never)
+  const sequence = new RecordSequence(FORMAT, { id: 'b', createdAtMs: 0, tenant: null } as never)
   const add = (type: string, clientId: string) => sequence.add({ type, tenant: 't', clientId } as never)
   for (const clientId of ['a', 'b']) {
     add('session', clientId)
@@ -26,7 +27,7 @@ test('a value may have 1 MiB, and a message 17 MiB', () => {
     },
   })
   const records = [row(2 ** 20), row(2 ** 20 + 1), retained(17 * 2 ** 20), retained(17 * 2 ** 20 + 1)]
-  expect(records.map((record) => problemOf(record as never))).toEqual([
+  expect(records.map((record) => FORMAT.problemOf(record as never))).toEqual([
     null,
     'a value of more than 1048576 bytes',
     null,

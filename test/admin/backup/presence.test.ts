@@ -1,19 +1,23 @@
 import { expect, test } from 'vitest'
-import { forBackup, restorePresence } from '../../../src/admin/backup/presence.ts'
-import { type RestoreOptions, RestoreReport } from '../../../src/admin/backup/restore/report.ts'
+import type { RetainedRecord } from '../../../src/admin/backup/format/index.ts'
+import { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
+import type { RestoreStep } from '../../../src/admin/backup/stage.ts'
 import type { Clock } from '../../../src/base/clock.ts'
 import { encodePresence, formerPresenceTopic, presenceStateOf } from '../../../src/base/presence.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
+import { PRESENCE_BACKUP } from '../../../src/presence/service/backup.ts'
 import type { RetainRestorer } from '../../../src/retain/index.ts'
 import { message, START_MS, TENANT } from '../../retain/harness.ts'
+import { FORMAT } from './sample.ts'
 
 const clock = { now: () => START_MS } as Clock
 const version = (START_MS - 1_000) * 1024
 const payload = encodePresence({ clientId: 'a\n', online: true, version, timeMs: START_MS - 1_000, user: '' })
 const former = message(formerPresenceTopic('a\n'), payload, { timestamp: version })
+const record: RetainedRecord = { type: 'retained', tenant: TENANT, message: former }
 
 test('a backup stores a state with a control character in its topic on the encoded one', () => {
-  const stored = forBackup(former, clock)
+  const stored = (PRESENCE_BACKUP.onExport!(record, clock) as RetainedRecord).message
   expect([stored.topic, presenceStateOf(stored)?.online]).toEqual(['$presence/a%0A', false])
 })
 
@@ -25,7 +29,7 @@ test('a restore moves such a state from an older backup to the encoded topic', a
   }
   const settings = { presence: true, presenceRetentionSeconds: 60 } as TenantSettings
   const parts = { retain: { restore } as RetainRestorer, settings: { of: () => settings }, clock }
-  const records = [{ type: 'retained', tenant: TENANT, message: former }] as const
-  expect(await restorePresence(parts, records, { dryRun: false } as RestoreOptions, new RestoreReport())).toEqual([])
+  const step = { parts, records: [record], options: { dryRun: false }, report: new RestoreReport(FORMAT) }
+  expect(await PRESENCE_BACKUP.passOn!(step as unknown as RestoreStep, {})).toEqual([])
   expect(topics).toEqual(['$presence/a%0A'])
 })

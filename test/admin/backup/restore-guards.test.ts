@@ -14,7 +14,7 @@ import type { TenantId } from '../../../src/base/ids.ts'
 import { MASK } from '../../../src/base/redaction.ts'
 import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
-import { bytesOf, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf } from './sample.ts'
+import { bytesOf, FORMAT, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf } from './sample.ts'
 
 const tenant = 'default' as TenantId
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-restore-guards-'))
@@ -159,7 +159,7 @@ describe('a connector with secret A in the backup and secret B in the cluster', 
   test('a rerun skips the backlog of a connector that was changed after the interruption', async () => {
     const records = backupOf('rerun', A)
     const file = await fileOf(records)
-    expect((await api('POST', `/restore/file-${files}`, encodeRecords(records.slice(0, 1)))).ok).toBe(true)
+    expect((await api('POST', `/restore/file-${files}`, encodeRecords(FORMAT, records.slice(0, 1)))).ok).toBe(true)
     expect((await api('PUT', '/tenants/default/connectors/rerun', { definition: definition('rerun', B) })).ok).toBe(
       true,
     )
@@ -195,7 +195,7 @@ describe('the scope of a backup', () => {
   })
 
   test('many weak tokens do not hide a strong one', () => {
-    const collector = new ContentsCollector()
+    const collector = new ContentsCollector(FORMAT)
     collector.add(Array.from({ length: 1_500 }, (_, at) => token(`t${at}`, 'read', `tenant-${at}`)))
     collector.add([token('root', 'admin', null)])
     const contents = collector.result()
@@ -207,7 +207,7 @@ describe('the scope of a backup', () => {
     for (const record of foreign) {
       const refusal = 'The restore is restricted to tenant'
       expect(await run(await fileOf([own, record]), { tenant, onConflict: 'skip' })).toContain(refusal)
-      const response = await api('POST', '/restore/x?tenant=default', encodeRecords([own, record]))
+      const response = await api('POST', '/restore/x?tenant=default', encodeRecords(FORMAT, [own, record]))
       expect([response.status, await response.text()]).toEqual([400, expect.stringContaining(refusal)])
     }
     expect(await stored()).toEqual([])

@@ -4,7 +4,7 @@ import { type BackupRecord, encodeRecords } from '../../../src/admin/backup/form
 import type { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
 import type { SettingList } from '../../../src/admin/tenants/settings-admin.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
-import { MESSAGE, RECORDS } from './sample.ts'
+import { FORMAT, MESSAGE, RECORDS } from './sample.ts'
 
 let broker: Broker
 beforeAll(async () => {
@@ -20,7 +20,7 @@ async function api<Result>(path: string, init?: RequestInit): Promise<Result> {
 }
 
 const restore = (records: BackupRecord[], query = '') =>
-  api<RestoreReport>(`/restore/old${query}`, { method: 'POST', body: encodeRecords(records) as BodyInit })
+  api<RestoreReport>(`/restore/old${query}`, { method: 'POST', body: encodeRecords(FORMAT, records) as BodyInit })
 
 async function featuresOf(tenant: string): Promise<unknown[]> {
   const { settings } = await api<SettingList>(`/tenants/${tenant}/settings`)

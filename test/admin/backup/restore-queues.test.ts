@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
-import { type QueueRestoreParts, restoreQueues } from '../../../src/admin/backup/restore/queues.ts'
 import { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
+import type { RestoreParts } from '../../../src/admin/backup/stage.ts'
+import { restoreQueues } from '../../../src/admin/backup/stages/queue-restore.ts'
 import { groupInbox, type InboxKey, type RestorePart } from '../../../src/inbox/index.ts'
-import { SESSION } from './sample.ts'
+import { FORMAT, SESSION } from './sample.ts'
 
 test('a member that connected after an interrupted restore still admits the backlog of its group', async () => {
   const { tenant, clientId } = SESSION
@@ -12,13 +13,13 @@ test('a member that connected after an interrupted restore still admits the back
     if (isFirst) marked.push(inbox)
     return 'restored'
   }
-  const parts = { inbox: { restore }, settings: { of: () => ({}) } } as unknown as QueueRestoreParts
+  const parts = { inbox: { restore }, settings: { of: () => ({}) } } as unknown as RestoreParts
   const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
   await restoreQueues(
     parts,
     [SESSION, { type: 'subscription', tenant, clientId, filter: '$share/workers/jobs', ...options }],
     { backup: 'b', replace: false, dryRun: false, continued: false, unfinished: false, startConnectors: false },
-    new RestoreReport(),
+    new RestoreReport(FORMAT),
   )
   expect(marked).toEqual([clientId, groupInbox({ tenant, group: 'workers', filter: 'jobs', ordered: false })])
 })

@@ -1,8 +1,10 @@
 import { expect, test } from 'vitest'
-import { type MetadataRestoreParts, restoreSettings } from '../../../src/admin/backup/restore/metadata.ts'
 import { type RestoreOptions, RestoreReport } from '../../../src/admin/backup/restore/report.ts'
+import type { RestoreParts } from '../../../src/admin/backup/stage.ts'
+import { restoreSettings } from '../../../src/admin/backup/stages/metadata.ts'
 import type { MetaCommand, MetaQuery } from '../../../src/kv/meta/index.ts'
 import { host, LocalMeta } from '../../kv/meta/harness.ts'
+import { FORMAT } from './sample.ts'
 
 function cluster(...features: string[]) {
   const meta = new LocalMeta().found('n1')
@@ -11,9 +13,9 @@ function cluster(...features: string[]) {
     mutate: async (_key: Uint8Array, command: MetaCommand) => meta.one(command),
     query: async (_key: Uint8Array, query: MetaQuery) => meta.query(query),
   }
-  const parts = { meta: meta.observer, metaRanges } as unknown as MetadataRestoreParts
+  const parts = { meta: meta.observer, metaRanges } as unknown as RestoreParts
   return async (json: string) => {
-    const report = new RestoreReport()
+    const report = new RestoreReport(FORMAT)
     const record = { type: 'setting', section: 'tenants', name: 'acme', value: Buffer.from(json) } as const
     await restoreSettings(parts, [record], {} as RestoreOptions, report)
     const stored = meta.observer.state.setting('tenants', 'acme')

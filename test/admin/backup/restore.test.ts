@@ -13,7 +13,7 @@ import { type Broker, startBroker } from '../../../src/index.ts'
 import { RawClient } from '../../conformance/client.ts'
 import * as wire from '../../conformance/wire.ts'
 import { rawConnect } from '../../support/raw-connect.ts'
-import { bytesOf, FIXTURE, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf, SESSION } from './sample.ts'
+import { bytesOf, FIXTURE, FORMAT, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf, SESSION } from './sample.ts'
 
 const tenant = 'default' as TenantId
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-restore-'))
@@ -38,7 +38,7 @@ function retained(topic: string, payload: string): BackupRecord {
 }
 
 function batchesOf(records: BackupRecord[]): RestoreBatch[] {
-  const batcher = new RestoreBatcher()
+  const batcher = new RestoreBatcher(FORMAT)
   return [...batcher.add(records), ...batcher.finish()]
 }
 

@@ -3,17 +3,19 @@ import {
   type BackupHeader,
   type BackupRecord,
   type BackupSource,
-  type DelayedRecord,
   type QueuedRecord,
   readBackup,
   type SessionRecord,
-  type StreamDefinitionRecord,
-  type StreamMessageRecord,
   type SubscriptionRecord,
   writeBackup,
 } from '../../../src/admin/backup/format/index.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
+import type { DelayedRecord } from '../../../src/delayed/service/backup.ts'
+import { backupFormat } from '../../../src/services/backup.ts'
+import type { StreamDefinitionRecord, StreamMessageRecord } from '../../../src/stream/service/backup-records.ts'
+
+export const FORMAT = backupFormat()
 
 /** A backup of format version 1 with {@link HEADER} and {@link RECORDS}. Every release must read it, so never change it. */
 export const FIXTURE = join(import.meta.dirname, 'fixtures/v1.backup')
@@ -137,12 +139,12 @@ export const RECORDS: readonly BackupRecord[] = [
 
 export async function bytesOf(records: Iterable<BackupRecord>, header = HEADER): Promise<Buffer> {
   const chunks: Buffer[] = []
-  for await (const chunk of writeBackup(header, records)) chunks.push(chunk)
+  for await (const chunk of writeBackup(FORMAT, header, records)) chunks.push(chunk)
   return Buffer.concat(chunks)
 }
 
 export async function recordsOf(source: BackupSource): Promise<BackupRecord[]> {
   const records: BackupRecord[] = []
-  for await (const part of readBackup(source)) if (part.type === 'records') records.push(...part.records)
+  for await (const part of readBackup(FORMAT, source)) if (part.type === 'records') records.push(...part.records)
   return records
 }

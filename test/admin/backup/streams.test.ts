@@ -8,12 +8,23 @@ import { type BackupRecord, decodeRecords, encodeRecords } from '../../../src/ad
 import { decodePage } from '../../../src/admin/backup/pages.ts'
 import { RestoreBatcher } from '../../../src/admin/backup/restore/batches.ts'
 import type { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
-import { type BackupRestoreParts, restoreBatch } from '../../../src/admin/backup/restore/restore.ts'
+import { restoreBatch } from '../../../src/admin/backup/restore/restore.ts'
+import type { RestoreParts } from '../../../src/admin/backup/stage.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { createBackup } from '../../../src/cli/backup/create.ts'
 import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
-import { bytesOf, HEADER, MESSAGE, recordsOf, SESSION, STREAM, STREAM_MESSAGE, STREAM_SUBSCRIPTION } from './sample.ts'
+import {
+  bytesOf,
+  FORMAT,
+  HEADER,
+  MESSAGE,
+  recordsOf,
+  SESSION,
+  STREAM,
+  STREAM_MESSAGE,
+  STREAM_SUBSCRIPTION,
+} from './sample.ts'
 
 const WAIT = { timeout: 30_000, interval: 20 }
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-stream-backup-'))
@@ -111,7 +122,7 @@ test('a round trip keeps offsets and times, and an interrupted restore continues
   await expect(show(target, 'trip')).rejects.toThrow('NOT_FOUND')
 
   const records = await recordsOf([readFileSync(file)])
-  const [first] = new RestoreBatcher().add(records)
+  const [first] = new RestoreBatcher(FORMAT).add(records)
   const url = `${target.addresses.api}/api/v1/restore/trip?unfinished=true`
   expect((await fetch(url, { method: 'POST', body: Buffer.from(first!.block) })).status).toBe(200)
   expect(await show(target, 'trip')).toMatchObject({ state: 'restoring' })
@@ -136,12 +147,12 @@ test('the backup of a stream ends at the offsets that it began with, and its cur
     return decodePage(Buffer.from(await response.arrayBuffer()))
   }
   let page = await read('busy', '')
-  expect(decodeRecords((await read('empty', page.next!)).block)).toEqual([])
-  const records = decodeRecords(page.block)
+  expect(decodeRecords(FORMAT, (await read('empty', page.next!)).block)).toEqual([])
+  const records = decodeRecords(FORMAT, page.block)
   while (page.next !== null) {
     await publish(source, 'busy', ['later'])
     page = await read('busy', page.next)
-    records.push(...decodeRecords(page.block))
+    records.push(...decodeRecords(FORMAT, page.block))
   }
   expect(records.filter(({ type }) => type === 'streamMessage')).toHaveLength(LARGE.length)
 })
@@ -233,9 +244,9 @@ test.each<[string, BackupRecord[]]>([
 
 test('a subscription with ;prefix is not restored while a node cannot resume it', async () => {
   const state = { cluster: 'c', isOpen: (gate: string) => gate !== 'stream-prefix' }
-  const block = encodeRecords([SESSION, { ...STREAM_SUBSCRIPTION, filter: '$stream/s;prefix/#' }])
+  const block = encodeRecords(FORMAT, [SESSION, { ...STREAM_SUBSCRIPTION, filter: '$stream/s;prefix/#' }])
   const options = { backup: HEADER.id } as Parameters<typeof restoreBatch>[2]
-  await expect(restoreBatch({ meta: { state } } as unknown as BackupRestoreParts, block, options)).rejects.toThrow(
-    'until the feature "stream-prefix" is enabled',
-  )
+  await expect(
+    restoreBatch({ format: FORMAT, meta: { state } } as unknown as RestoreParts, block, options),
+  ).rejects.toThrow('until the feature "stream-prefix" is enabled')
 })

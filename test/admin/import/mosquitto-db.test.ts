@@ -11,6 +11,7 @@ import { decodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { fuzz } from '../../fuzz/fuzz.ts'
 import { target } from '../../fuzz/targets/mosquitto-db.ts'
 import { canRunMosquitto } from '../../support/mosquitto.ts'
+import { FORMAT } from '../backup/sample.ts'
 import { writeSampleDb } from './mosquitto-db-sample.ts'
 
 const SAMPLE = readFileSync('test/admin/import/mosquitto-2.0.11.db')
@@ -131,7 +132,10 @@ test('any packet ids in flight give a valid backup, which keeps the order and ev
     const warnings: string[] = []
     const options = { tenant: DEFAULT_TENANT, nowMs: 1_000, warn: (text: string) => void warnings.push(text) }
     const records = [...convertMosquittoDb(db, options)]
-    await verifyBackup(writeBackup({ id: 'a', createdAtMs: 1_000, source: 'test', tenant: null }, records))
+    await verifyBackup(
+      FORMAT,
+      writeBackup(FORMAT, { id: 'a', createdAtMs: 1_000, source: 'test', tenant: null }, records),
+    )
     const kept = sessionOf(records, 'meter').slice(2, -1)
     expect(kept).toMatchObject(ids.map((id) => ({ packetId: id <= 32_767 ? id : 0 })))
     expect(warnings).toHaveLength(ids.some((id) => id > 32_767) ? 1 : 0)

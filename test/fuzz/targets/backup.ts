@@ -2,13 +2,14 @@ import { readFileSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
 import { BLOCK_HEAD_BYTES, encodeBlock, PREAMBLE_BYTES } from '../../../src/admin/backup/format/blocks.ts'
 import { verifyBackup } from '../../../src/admin/backup/format/index.ts'
+import { FORMAT } from '../../admin/backup/sample.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 
 /** The reader of `flockmq backup verify` and `flockmq restore`. */
 export const target: FuzzTarget = {
   samples: () => [readFileSync('test/admin/backup/fixtures/v1.backup')],
   // The checksums stop almost every mutation, so three inputs in four get valid ones and reach the decoders.
-  run: (input) => verifyBackup([crc32(input) % 4 === 0 ? input : withValidBlockChecksums(input)]),
+  run: (input) => verifyBackup(FORMAT, [crc32(input) % 4 === 0 ? input : withValidBlockChecksums(input)]),
 }
 
 function withValidBlockChecksums(input: Buffer): Buffer {

@@ -3,6 +3,7 @@ import { verifyBackup, writeBackup } from '../../../src/admin/backup/format/inde
 import { convertMosquittoDb } from '../../../src/admin/import/mosquitto-db.ts'
 import { MosquittoDb } from '../../../src/admin/import/mosquitto-db-file.ts'
 import { DEFAULT_TENANT } from '../../../src/base/ids.ts'
+import { FORMAT } from '../../admin/backup/sample.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 
 const HEADER = { id: 'fuzz', createdAtMs: 1_700_000_000_000, source: 'fuzz', tenant: null }
@@ -17,7 +18,7 @@ export const target: FuzzTarget = {
     const source = { size: input.length, read: (at: number, length: number) => input.subarray(at, at + length) }
     const db = new MosquittoDb(source, 'mosquitto.db')
     const records = convertMosquittoDb(db, { tenant: DEFAULT_TENANT, nowMs: HEADER.createdAtMs, warn: () => {} })
-    await verifyBackup(writeBackup(HEADER, records)).catch((cause: unknown) => {
+    await verifyBackup(FORMAT, writeBackup(FORMAT, HEADER, records)).catch((cause: unknown) => {
       throw new Error('An accepted file was converted to an invalid backup', { cause })
     })
   },

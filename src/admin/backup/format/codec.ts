@@ -8,21 +8,21 @@ import type * as proto from '../../../rpc/generated/backup.ts'
 import { schemaOf, withDefaults } from '../../../rpc/services/schema.ts'
 import { BLOCK_RECORDS_MAX } from './blocks.ts'
 import { BackupFormatError, damaged } from './errors.ts'
-import {
-  type BackupHeader,
-  type BackupRecord,
-  type QueuedRecord,
-  RECORD_TYPES,
-  type RetainedRecord,
-  type StreamMessageRecord,
-} from './records.ts'
-import { problemOf } from './validation.ts'
+import type { RecordFormat } from './record-format.ts'
+import type { BackupHeader, BackupRecord, RecordType } from './records.ts'
 
 /** The protobuf tag of `RecordBlock.records`: field 1, length-delimited. */
 const RECORD_TAG = 0x0a
+const LENGTH_DELIMITED = 2
 
 function typeNamed(name: string): Type {
   return schemaOf('flockmq/backup/v1/backup.proto').lookupType(`flockmq.backup.v1.${name}`)
+}
+
+/** Returns the `schema` of a record type whose message is declared in backup.proto. */
+export function backupMessage(name: string): () => Type {
+  let type: Type | undefined
+  return () => (type ??= typeNamed(name))
 }
 
 export function encodeHeader(header: BackupHeader): Uint8Array {
@@ -55,9 +55,13 @@ function decodeMessage(name: string, body: Uint8Array): object {
  * unchanged until then.
  */
 export class RecordEncoder {
-  readonly #type = typeNamed('Record')
+  readonly #format: RecordFormat
   readonly #writer = protobuf().Writer.create()
   count = 0
+
+  constructor(format: RecordFormat) {
+    this.#format = format
+  }
 
   get bytes(): number {
     return this.#writer.len
@@ -65,7 +69,10 @@ export class RecordEncoder {
 
   add(record: BackupRecord): void {
     const fields = 'message' in record && record.message ? { ...record, message: toProto(record.message) } : record
-    this.#type.encode({ [record.type]: fields }, this.#writer.uint32(RECORD_TAG).fork()).ldelim()
+    const type = this.#format.typeOf(record)
+    const writer = this.#writer.uint32(RECORD_TAG).fork()
+    writer.uint32(type.field * 8 + LENGTH_DELIMITED).fork()
+    type.schema().encode(fields, writer).ldelim().ldelim()
     this.count++
   }
 
@@ -75,8 +82,8 @@ export class RecordEncoder {
 }
 
 /** Encodes records as the body of one block. The caller keeps it within the limits of a block. */
-export function encodeRecords(records: Iterable<BackupRecord>): Buffer {
-  const encoder = new RecordEncoder()
+export function encodeRecords(format: RecordFormat, records: Iterable<BackupRecord>): Buffer {
+  const encoder = new RecordEncoder(format)
   for (const record of records) encoder.add(record)
   return encoder.finish()
 }
@@ -85,79 +92,57 @@ export function encodeRecords(records: Iterable<BackupRecord>): Buffer {
  * Decodes the body of a record block and validates each record by itself. Payloads are views into `body`.
  * @throws BackupFormatError
  */
-export function decodeRecords(body: Uint8Array): BackupRecord[] {
-  const type = typeNamed('Record')
+export function decodeRecords(format: RecordFormat, body: Uint8Array): BackupRecord[] {
   const reader = protobuf().Reader.create(asBuffer(body))
   const records: BackupRecord[] = []
   while (reader.pos < reader.len) {
     if (records.length === BLOCK_RECORDS_MAX) throw damaged(`a block has more than ${BLOCK_RECORDS_MAX} records`)
-    const record = readRecord(type, reader)
-    const problem = problemOf(record)
+    const record = readRecord(format, reader)
+    const problem = format.problemOf(record)
     if (problem !== null) throw damaged(`a ${record.type} record has ${problem}`)
     records.push(record)
   }
   return records
 }
 
-function readRecord(type: Type, reader: Reader): BackupRecord {
-  let decoded: proto.Record
+/** Reads one `Record`. Its fields come from the format, not from backup.proto. As in any oneof, the last one counts. */
+function readRecord(format: RecordFormat, block: Reader): BackupRecord {
+  let type: RecordType | undefined
+  let fields: object | undefined
   try {
-    if (reader.uint32() !== RECORD_TAG) throw new Error('unexpected field')
-    decoded = type.decode(reader.bytes()) as unknown as proto.Record
+    if (block.uint32() !== RECORD_TAG) throw new Error('unexpected field')
+    const reader = protobuf().Reader.create(block.bytes())
+    while (reader.pos < reader.len) {
+      const tag = reader.uint32()
+      const known = format.typeAt(tag >>> 3)
+      if (known === undefined) reader.skipType(tag & 7)
+      else fields = known.schema().decode(reader, reader.uint32())
+      type = known ?? type
+    }
   } catch (error) {
     throw damaged(`a record cannot be decoded (${errorMessage(error)})`)
   }
-  // Queued, retained and stream messages make up most of a backup. For speed, dedicated functions convert them instead of the
-  // generic code below.
-  if (decoded.queued) return queuedOf(decoded.queued)
-  if (decoded.retained) return retainedOf(decoded.retained)
-  if (decoded.streamMessage) return streamMessageOf(decoded.streamMessage)
-  const name = RECORD_TYPES.find((each) => decoded[each])
-  if (name === undefined) {
+  if (type === undefined) {
     throw new BackupFormatError('newer', 'The backup has a record of an unknown type. Use a newer version of FlockMQ')
   }
-  const fields = withDefaults(type.fields[name]!.resolvedType as Type, decoded[name]!)
+  return type.decode ? type.decode(fields) : copyFields(type, fields!)
+}
+
+function copyFields({ name, schema }: RecordType, decoded: object): BackupRecord {
+  const fields = withDefaults(schema(), decoded)
   // protobufjs decodes an absent bytes field as an empty plain array, so replace that with an empty Uint8Array.
   if ('value' in fields) fields.value = bytesOf(fields.value as Uint8Array)
-  if ('position' in fields && fields.position === null) delete fields.position
-  if ('message' in fields) {
-    const { message } = decoded[name] as { message: proto.Message | null }
-    if (!message) throw damaged(`a ${name} record has no message`)
-    fields.message = fromProto(message)
-  }
+  if ('message' in fields) fields.message = messageOf(name, (decoded as proto.Retained).message)
   return { type: name, ...fields } as BackupRecord
-}
-
-function queuedOf(fields: proto.Queued): QueuedRecord {
-  const { sequence, message, qos, retain, standing, subscriptionIds, packetId, member } = fields
-  return {
-    type: 'queued',
-    sequence,
-    message: message ? fromProto(message) : null,
-    qos: qos as QoS,
-    retain,
-    standing,
-    subscriptionIds,
-    packetId,
-    member,
-  }
-}
-
-function retainedOf({ tenant, message }: proto.Retained): RetainedRecord {
-  if (!message) throw damaged('a retained record has no message')
-  return { type: 'retained', tenant: tenant as RetainedRecord['tenant'], message: fromProto(message) }
-}
-
-function streamMessageOf({ partition, offset, timeMs, message }: proto.StreamMessage): StreamMessageRecord {
-  if (!message) throw damaged('a streamMessage record has no message')
-  return { type: 'streamMessage', partition, offset, timeMs, message: fromProto(message) }
 }
 
 function toProto(message: Message): proto.Message {
   return { ...message, expirySeconds: message.expirySeconds === NO_EXPIRY ? null : message.expirySeconds }
 }
 
-function fromProto(message: proto.Message): Message {
+/** Converts the decoded message of a record of the given type. Throws if the record has none. */
+export function messageOf(type: string, message: proto.Message | null): Message {
+  if (!message) throw damaged(`a ${type} record has no message`)
   return {
     topic: message.topic,
     payload: bytesOf(message.payload),

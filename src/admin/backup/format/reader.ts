@@ -11,7 +11,8 @@ import {
 } from './blocks.ts'
 import { decodeHeader, decodeRecords, decodeTrailer } from './codec.ts'
 import { BackupFormatError, damaged } from './errors.ts'
-import { type BackupHeader, type BackupRecord, type BackupSummary, RECORD_TYPES, type RecordCounts } from './records.ts'
+import type { RecordFormat } from './record-format.ts'
+import type { BackupHeader, BackupRecord, BackupSummary, RecordCounts } from './records.ts'
 import { RecordSequence } from './validation.ts'
 
 export type BackupSource = AsyncIterable<Uint8Array> | Iterable<Uint8Array>
@@ -32,14 +33,14 @@ export type BackupPart =
  * verifyBackup} before acting on any record.
  * @throws BackupFormatError
  */
-export async function* readBackup(source: BackupSource): AsyncGenerator<BackupPart> {
+export async function* readBackup(format: RecordFormat, source: BackupSource): AsyncGenerator<BackupPart> {
   const input = new Input(source)
   try {
     const hash = createHash('sha256').update(await readPreamble(input))
     let block = await readBlock(input)
     if (block.kind !== BLOCK_KINDS.header) throw damaged('it does not begin with a header')
     const header = decodeHeader(block.body)
-    const sequence = new RecordSequence(header)
+    const sequence = new RecordSequence(format, header)
     const { counts } = sequence
     yield { type: 'header', header }
     for (;;) {
@@ -47,7 +48,7 @@ export async function* readBackup(source: BackupSource): AsyncGenerator<BackupPa
       block = await readBlock(input)
       if (block.kind === BLOCK_KINDS.trailer) break
       if (block.kind !== BLOCK_KINDS.records) throw damaged(`the block at byte ${block.offset} has an unexpected kind`)
-      const records = decodeRecords(block.body)
+      const records = decodeRecords(format, block.body)
       for (const record of records) sequence.add(record)
       yield { type: 'records', records, progress: { bytes: input.offset, counts } }
     }
@@ -56,8 +57,8 @@ export async function* readBackup(source: BackupSource): AsyncGenerator<BackupPa
     if (!checksum.equals(Buffer.from(trailer.sha256))) {
       throw damaged('its overall checksum does not match, so blocks are missing, repeated or out of order')
     }
-    const miscounted = RECORD_TYPES.find((type, at) => (trailer.counts[at] ?? 0) !== counts[type])
-    if (miscounted !== undefined) throw damaged(`the number of ${miscounted} records differs from its trailer`)
+    const miscounted = format.types.find(({ name, field }) => (trailer.counts[field - 1] ?? 0) !== counts[name])
+    if (miscounted !== undefined) throw damaged(`the number of ${miscounted.name} records differs from its trailer`)
     const bytes = input.offset
     if ((await input.read(1)).length > 0) throw damaged(`other data follows its end at byte ${bytes}`)
     yield { type: 'end', summary: { header, counts, bytes, checksum: checksum.toString('hex') } }
@@ -71,11 +72,12 @@ export async function* readBackup(source: BackupSource): AsyncGenerator<BackupPa
  * @throws BackupFormatError
  */
 export async function verifyBackup(
+  format: RecordFormat,
   source: BackupSource,
   onProgress?: (progress: BackupProgress, records: readonly BackupRecord[]) => void,
 ): Promise<BackupSummary> {
   let summary: BackupSummary | undefined
-  for await (const part of readBackup(source)) {
+  for await (const part of readBackup(format, source)) {
     if (part.type === 'records') onProgress?.(part.progress, part.records)
     else if (part.type === 'end') summary = part.summary
   }

@@ -2,7 +2,8 @@ import { createHash } from 'node:crypto'
 import { BLOCK_BYTES, BLOCK_BYTES_MAX, BLOCK_KINDS, BLOCK_RECORDS_MAX, encodeBlock, encodePreamble } from './blocks.ts'
 import { decodeRecords, encodeHeader, encodeTrailer, RecordEncoder } from './codec.ts'
 import { damaged } from './errors.ts'
-import { type BackupHeader, type BackupRecord, type BackupSummary, RECORD_TYPES, type RecordCounts } from './records.ts'
+import type { RecordFormat } from './record-format.ts'
+import type { BackupHeader, BackupRecord, BackupSummary, RecordCounts } from './records.ts'
 import { RecordSequence } from './validation.ts'
 
 /** The first readers of format 1 require a count for each of the record types that they know, even if it is 0. */
@@ -13,14 +14,16 @@ const TRAILER_COUNTS_MIN = 9
  * the reader's checks, so it cannot write a backup that the reader refuses.
  */
 export class BackupWriter {
+  readonly #format: RecordFormat
   readonly #header: BackupHeader
   readonly #sequence: RecordSequence
   readonly #hash = createHash('sha256')
   bytes = 0
 
-  constructor(header: BackupHeader) {
+  constructor(format: RecordFormat, header: BackupHeader) {
+    this.#format = format
     this.#header = header
-    this.#sequence = new RecordSequence(header)
+    this.#sequence = new RecordSequence(format, header)
   }
 
   get counts(): Readonly<RecordCounts> {
@@ -37,15 +40,19 @@ export class BackupWriter {
    */
   block(body: Uint8Array): Buffer {
     if (body.length > BLOCK_BYTES_MAX) throw damaged(`a block has ${body.length} bytes, more than ${BLOCK_BYTES_MAX}`)
-    for (const record of decodeRecords(body)) this.#sequence.add(record)
+    for (const record of decodeRecords(this.#format, body)) this.#sequence.add(record)
     return this.#emit(encodeBlock(BLOCK_KINDS.records, body))
   }
 
   finish(): { trailer: Buffer; summary: BackupSummary } {
     const { counts } = this.#sequence
     const sha256 = this.#hash.digest()
-    const length = Math.max(TRAILER_COUNTS_MIN, RECORD_TYPES.findLastIndex((type) => counts[type] > 0) + 1)
-    const body = encodeTrailer({ counts: RECORD_TYPES.slice(0, length).map((type) => counts[type]), sha256 })
+    const last = this.#format.types.findLast(({ name }) => counts[name] > 0)
+    const byField = Array.from({ length: Math.max(TRAILER_COUNTS_MIN, last?.field ?? 0) }, (_, at) => {
+      const type = this.#format.typeAt(at + 1)
+      return type === undefined ? 0 : counts[type.name]
+    })
+    const body = encodeTrailer({ counts: byField, sha256 })
     const trailer = encodeBlock(BLOCK_KINDS.trailer, body)
     this.bytes += trailer.length
     return { trailer, summary: { header: this.#header, counts, bytes: this.bytes, checksum: sha256.toString('hex') } }
@@ -63,17 +70,18 @@ export class BackupWriter {
  * block is complete, so the caller must not modify a record after supplying it.
  */
 export async function* writeBackup(
+  format: RecordFormat,
   header: BackupHeader,
   records: Iterable<BackupRecord> | AsyncIterable<BackupRecord>,
 ): AsyncGenerator<Buffer> {
-  const writer = new BackupWriter(header)
+  const writer = new BackupWriter(format, header)
   yield writer.start()
-  let encoder = new RecordEncoder()
+  let encoder = new RecordEncoder(format)
   for await (const record of records) {
     encoder.add(record)
     if (encoder.bytes < BLOCK_BYTES && encoder.count < BLOCK_RECORDS_MAX) continue
     yield writer.block(encoder.finish())
-    encoder = new RecordEncoder()
+    encoder = new RecordEncoder(format)
   }
   if (encoder.count > 0) yield writer.block(encoder.finish())
   yield writer.finish().trailer

@@ -1,12 +1,13 @@
 /** Divides the records of a backup into the batches that the API restores. */
-import { type BackupRecord, type QueueOwner, RecordEncoder, type StreamDefinitionRecord } from '../format/index.ts'
+import { type BackupRecord, RecordEncoder } from '../format/index.ts'
+import type { BackupFormat } from '../stage.ts'
 
 export interface RestoreBatch {
   /**
    * The kind of records in this restore batch. Before sending a batch, wait until all earlier batches of other kinds
    * have been restored.
    */
-  stage: BackupRecord['type'] | 'shared' | 'token'
+  stage: string
   block: Uint8Array
   /** The number of the backup's records in the batch. */
   records: number
@@ -24,56 +25,46 @@ export interface RestoreBatch {
  */
 const BATCH_RECORDS = 2_000
 const BATCH_BYTES = 512 * 1024
-/** Maximum connectors or streams in one restore batch. It is low because each takes several Raft commits. */
-const BATCH_DEFINITIONS = 10
 
 export class RestoreBatcher {
-  #encoder = new RecordEncoder()
-  #stage: RestoreBatch['stage'] = 'setting'
-  #owner: QueueOwner | StreamDefinitionRecord | null = null
-  /** The offsets at which the backup of each stream ends, by the stream's id. */
-  readonly #streamEnds = new Map<string, readonly number[]>()
+  readonly #format: BackupFormat
+  readonly #hooks: ((record: BackupRecord) => BackupRecord)[]
+  #encoder: RecordEncoder
+  #stage = ''
+  #parent: BackupRecord | null = null
   #continued = false
   /** API tokens are restored last, because they can change whether the restore's own requests are authorized. */
-  #tokens = new RecordEncoder();
+  #tokens: RecordEncoder
+
+  constructor(format: BackupFormat) {
+    this.#format = format
+    this.#hooks = format.stages.flatMap((stage) => stage.beforeSend?.() ?? [])
+    this.#encoder = new RecordEncoder(format)
+    this.#tokens = new RecordEncoder(format)
+  }
 
   /** Adds backup records to the current restore batch, and yields each batch as it fills up. */
   *add(records: Iterable<BackupRecord>): Generator<RestoreBatch> {
-    for (const record of records) {
+    for (let record of records) {
+      for (const hook of this.#hooks) record = hook(record)
       if (record.type === 'row' && record.table === 'tokens') {
         if (isFull(this.#tokens, 4)) yield* this.#cutTokens()
         // Copy the value, because a view would keep the whole block of the backup file in memory.
         this.#tokens.add({ ...record, value: Buffer.from(record.value) })
         continue
       }
-      if (record.type === 'subscription' || record.type === 'queued' || record.type === 'streamMessage') {
-        if (isFull(this.#encoder, 2)) {
-          yield* this.#cut(true)
-          this.#encoder.add(this.#owner!)
-        }
-      } else {
-        const isShared = record.type === 'group' || record.type === 'connectorQueue'
-        const stage = isShared ? 'shared' : record.type
-        const isDefinition = stage === 'connector' || stage === 'stream'
-        const hasEnough = isDefinition ? this.#encoder.count >= BATCH_DEFINITIONS : isFull(this.#encoder, 1)
-        if (stage !== this.#stage || hasEnough) yield* this.#cut(false)
-        this.#stage = stage
-        if (isShared || record.type === 'session' || record.type === 'stream') this.#owner = record
-        if (record.type === 'stream') this.#streamEnds.set(record.id, record.nextOffsets)
+      const { name, batch = name, batchMax, orderProblem } = this.#format.typeOf(record)
+      if (orderProblem === undefined) {
+        const hasEnough = isFull(this.#encoder, 1) || this.#encoder.count >= (batchMax ?? Infinity)
+        if (batch !== this.#stage || hasEnough) yield* this.#cut(false)
+        this.#stage = batch
+        this.#parent = record
+      } else if (isFull(this.#encoder, 2)) {
+        yield* this.#cut(true)
+        this.#encoder.add(this.#parent!)
       }
-      this.#encoder.add(this.#clamped(record))
+      this.#encoder.add(record)
     }
-  }
-
-  /**
-   * A session is backed up after its stream, so its position may lie beyond the stream's end in the backup. The restored
-   * stream gives those offsets to new messages, which the session must not skip.
-   */
-  #clamped(record: BackupRecord): BackupRecord {
-    if (record.type !== 'subscription' || record.position === undefined) return record
-    const { id, offsets } = record.position
-    const ends = this.#streamEnds.get(id)
-    return { ...record, position: { id, offsets: offsets.map((offset, at) => Math.min(offset, ends?.[at] ?? offset)) } }
   }
 
   /** Yields the current batch if it holds connectors. */
@@ -90,7 +81,7 @@ export class RestoreBatcher {
     const encoder = this.#encoder
     if (encoder.count === 0) return
     const continued = this.#continued
-    this.#encoder = new RecordEncoder()
+    this.#encoder = new RecordEncoder(this.#format)
     this.#continued = unfinished
     const records = encoder.count - (continued ? 1 : 0)
     yield { stage: this.#stage, block: encoder.finish(), records, continued, unfinished }
@@ -99,7 +90,7 @@ export class RestoreBatcher {
   *#cutTokens(): Generator<RestoreBatch> {
     const encoder = this.#tokens
     if (encoder.count === 0) return
-    this.#tokens = new RecordEncoder()
+    this.#tokens = new RecordEncoder(this.#format)
     yield { stage: 'token', block: encoder.finish(), records: encoder.count, continued: false, unfinished: false }
   }
 }

@@ -1,6 +1,6 @@
 /** The options and the result of restoring a batch of records. */
 import { recordKey } from '../../../connectors/manager/records.ts'
-import { type BackupRecord, noRecords, type RecordCounts } from '../format/index.ts'
+import type { BackupRecord, RecordCounts, RecordFormat } from '../format/index.ts'
 
 export interface RestoreOptions {
   /** The id in the backup's header. */
@@ -47,7 +47,8 @@ const EXAMPLES_MAX = 20
 const EXAMPLE_CHARS_MAX = 400
 
 export class RestoreReport {
-  readonly counts = Object.fromEntries(OUTCOMES.map((each) => [each, noRecords()])) as Record<Outcome, RecordCounts>
+  readonly #format: RecordFormat
+  readonly counts: Record<Outcome, RecordCounts>
   /**
    * The number of backup records that conflicted with different data of the same name in the cluster. In each case,
    * either the record was skipped or the cluster's data was overwritten.
@@ -60,6 +61,11 @@ export class RestoreReport {
   /** True if the cluster's only stored user is its configured first user, which is new and unchanged. */
   hasOnlyFirstUser = false
 
+  constructor(format: RecordFormat) {
+    this.#format = format
+    this.counts = Object.fromEntries(OUTCOMES.map((each) => [each, format.noRecords()])) as typeof this.counts
+  }
+
   /**
    * Counts the outcome of restoring one backup record. `skipped` and `replaced` also count as conflicts, because the
    * cluster had different data under the same name.
@@ -69,13 +75,14 @@ export class RestoreReport {
     this.#count(record, outcome)
     if (outcome !== 'skipped' && outcome !== 'replaced') return
     this.conflicts++
-    addExample(this.conflictExamples, detail === undefined ? describe(record) : `${describe(record)}: ${detail}`)
+    const subject = this.#format.describe(record)
+    addExample(this.conflictExamples, detail === undefined ? subject : `${subject}: ${detail}`)
   }
 
   /** Counts a backup record that was skipped for a reason other than a name conflict, and adds a warning. */
   leaveOut(record: BackupRecord, reason: string): void {
     this.#count(record, 'skipped')
-    this.warn(`Skipped ${describe(record)}: ${reason}`)
+    this.warn(`Skipped ${this.#format.describe(record)}: ${reason}`)
   }
 
   warn(text: string): void {
@@ -112,37 +119,19 @@ export function predicted(outcome: Outcome, { replace }: RestoreOptions): Outcom
   return outcome === 'skipped' && replace ? 'replaced' : outcome
 }
 
-/** Describes a backup record for a warning or error message, by its kind and name. Its content is left out. */
-export function describe(record: BackupRecord): string {
-  const inTenant = 'tenant' in record && record.tenant !== '' ? ` in tenant ${record.tenant}` : ''
-  const named = (what: string, name: string) => `${what} ${JSON.stringify(name)}${inTenant}`
-  switch (record.type) {
-    case 'setting':
-      if (record.section === 'tenants-common') return 'the settings for all tenants'
-      return named(record.section === 'tenants' ? 'the settings of tenant' : `${record.section} rule`, record.name)
-    case 'row':
-      return named(record.table.replace(/s$/, ''), record.name)
-    case 'connector':
-      return named('connector', record.name)
-    case 'session':
-      return named('session', record.clientId)
-    case 'retained':
-      return named('retained message', record.message.topic)
-    case 'delayed':
-      return named('delayed message', record.id)
-    case 'subscription':
-      return named('subscription', record.filter)
-    case 'group':
-      return named('shared subscription', record.filter)
-    case 'connectorQueue':
-      return named('the queue of connector', record.name)
-    case 'queued':
-      return 'a queued message'
-    case 'stream':
-      return named('stream', record.name)
-    case 'streamMessage':
-      return 'a stream message'
-  }
+/** Returns the outcome of restoring a value that is compared byte for byte. */
+export function outcomeOf(
+  stored: { value: Uint8Array } | null,
+  value: Uint8Array,
+  { replace }: RestoreOptions,
+): Outcome {
+  if (stored === null) return 'restored'
+  if (Buffer.compare(stored.value, value) === 0) return 'present'
+  return replace ? 'replaced' : 'skipped'
+}
+
+export function isWritten(outcome: Outcome, { dryRun }: RestoreOptions): boolean {
+  return !dryRun && (outcome === 'restored' || outcome === 'replaced')
 }
 
 function addExample(examples: string[], text: string): void {

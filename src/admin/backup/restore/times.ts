@@ -1,17 +1,8 @@
 /** Converts a backup's civil times to the cluster time of the cluster that restores it. */
 import { requireCivilSettled } from '../../../base/civil-time.ts'
-import type { Clock } from '../../../base/clock.ts'
-import type { BackupExportParts } from '../export.ts'
 import type { BackupRecord } from '../format/index.ts'
-import { nullIfAbsent } from '../streams.ts'
-import { hasTimeInGap, isTimed, withClusterTimes } from '../times.ts'
-import type { RestoreOptions, RestoreReport } from './report.ts'
-
-export interface TimeRestoreParts {
-  stored: Pick<BackupExportParts, 'inbox' | 'retain' | 'delayed' | 'streams'>
-  timeline: { closeGaps(): Promise<void> }
-  clock: Clock
-}
+import type { RestoreParts, RestoreStep } from '../stage.ts'
+import { TimeConverter } from '../times.ts'
 
 /** Maximum empty pages that are read of one kind of data. After that, the cluster counts as having some. */
 const PAGES_MAX = 64
@@ -20,43 +11,29 @@ const PAGES_MAX = 64
  * A cluster has no cluster time for the spans in which it was powered off, as a standby cluster may have been until the
  * restore. While it stores no event, it can forget those spans.
  */
-export async function inClusterTime(
-  { stored, timeline, clock }: TimeRestoreParts,
-  records: readonly BackupRecord[],
-  { dryRun }: RestoreOptions,
-  report: RestoreReport,
-): Promise<BackupRecord[]> {
+export async function inClusterTime({ parts, records, options, report }: RestoreStep): Promise<BackupRecord[]> {
+  const { format, timeline, clock } = parts
+  const { dryRun } = options
+  const times = new TimeConverter(format, clock)
   await requireCivilSettled(clock)
   const hasGaps = (clock.civil?.timeline.length ?? 1) > 1
-  const canClose = hasGaps && records.some(isTimed) && !(await hasEvents(stored))
+  const canClose = hasGaps && records.some((record) => times.isTimed(record)) && !(await hasTimedData(parts))
   if (canClose && !dryRun) await timeline.closeGaps()
-  if (!(canClose && dryRun) && records.some((record) => hasTimeInGap(record, clock))) {
+  if (!(canClose && dryRun) && records.some((record) => times.hasTimeInGap(record))) {
     report.warn(
       'Some records date from a time when this cluster was powered off or had an old date, and get the time at which that ended. To keep their times, restore into a cluster without sessions or messages',
     )
   }
-  return records.map((record) => withClusterTimes(record, clock))
+  return records.map((record) => times.toCluster(record))
 }
 
-async function hasEvents({ inbox, retain, delayed, streams }: TimeRestoreParts['stored']): Promise<boolean> {
-  for (const stream of streams.catalog.list(null)) {
-    const status = await streams.store.status(stream).catch(nullIfAbsent)
-    if (status?.some(({ messages }) => messages > 0)) return true
-  }
-  type Position = Parameters<typeof inbox.page>[2]
-  const inboxes = (kind: 'sessions' | 'shared') => async (position: Position) => {
-    const { inboxes, next } = await inbox.page(kind, null, position)
-    return { messages: inboxes.filter(({ owner, entries }) => owner === 'session' || entries.length > 0), next }
-  }
-  return (
-    (await hasAny((position: Uint8Array | null) => retain.page(null, position))) ||
-    (await hasAny(inboxes('sessions'))) ||
-    (await hasAny(inboxes('shared'))) ||
-    (await hasAny((position: Uint8Array | null) => delayed.exportPage(null, position)))
-  )
+async function hasTimedData(parts: RestoreParts): Promise<boolean> {
+  for (const stage of parts.format.stages) if (await stage.hasTimedData?.(parts, parts.services)) return true
+  return false
 }
 
-async function hasAny<Position>(
+/** Whether any page of an export has a message. */
+export async function hasAny<Position>(
   readPage: (position: Position | null) => Promise<{ messages: readonly unknown[]; next: Position | null }>,
 ): Promise<boolean> {
   let position: Position | null = null

@@ -1,25 +1,23 @@
 /** Restores streams with their messages, and points restored sessions at them. */
 import { createHash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
-import type { Clock } from '../../../base/clock.ts'
-import { BrokerError, errorMessage } from '../../../base/errors.ts'
+import type { BackupRecord } from '../../admin/backup/format/index.ts'
+import type { RestoreOptions, RestoreReport } from '../../admin/backup/restore/report.ts'
+import type { RestoreStep } from '../../admin/backup/stage.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 import {
   checkedStreamDefinition,
   type Stream,
   type StreamCatalog,
   type StreamDefinition,
   type StreamStore,
-} from '../../../stream/index.ts'
-import type { BackupRecord, StreamDefinitionRecord, StreamMessageRecord } from '../format/index.ts'
-import { nullIfAbsent } from '../streams.ts'
-import { describe, type RestoreOptions, type RestoreReport } from './report.ts'
+} from '../index.ts'
+import { nullIfAbsent } from './backup-export.ts'
+import { STREAM, type StreamDefinitionRecord, type StreamMessageRecord } from './backup-records.ts'
 
 export interface StreamRestoreParts {
-  streams: {
-    catalog: Pick<StreamCatalog, 'list' | 'find' | 'beginRestore' | 'finishRestore'>
-    store: Pick<StreamStore, 'status' | 'restore'>
-  }
-  clock: Clock
+  catalog: Pick<StreamCatalog, 'list' | 'find' | 'beginRestore' | 'finishRestore'>
+  store: Pick<StreamStore, 'status' | 'restore'>
 }
 
 /** The part of one stream that a single restore batch contains. */
@@ -36,12 +34,8 @@ type Plan =
   | { outcome: 'present' }
   | { outcome: 'skipped'; reason: string; isConflict: boolean }
 
-export async function restoreStreams(
-  parts: StreamRestoreParts,
-  records: readonly BackupRecord[],
-  options: RestoreOptions,
-  report: RestoreReport,
-): Promise<void> {
+export async function restoreStreams(step: RestoreStep, service: StreamRestoreParts): Promise<void> {
+  const { records, options } = step
   const streams: StreamPart[] = []
   for (const [at, record] of records.entries()) {
     if (record.type === 'streamMessage') streams.at(-1)!.messages.push(record)
@@ -49,20 +43,19 @@ export async function restoreStreams(
     streams.push({ record, messages: [], isFirst: at > 0 || !options.continued, isLast: true })
   }
   if (options.unfinished && streams.length > 0) streams.at(-1)!.isLast = false
-  for (const part of streams) await restoreStream(parts, part, options, report)
+  for (const part of streams) await restoreStream(step, service, part)
 }
 
 async function restoreStream(
-  parts: StreamRestoreParts,
+  { parts, options, report }: RestoreStep,
+  service: StreamRestoreParts,
   { record, messages, isFirst, isLast }: StreamPart,
-  options: RestoreOptions,
-  report: RestoreReport,
 ): Promise<void> {
-  const { catalog, store } = parts.streams
+  const { catalog, store } = service
   const { counts } = report
   const origin = originOf(options, record.id)
   const existing = await catalog.find(record.tenant, record.name)
-  const plan = await planOf(parts, record, existing, options)
+  const plan = await planOf(service, record, existing, options)
   if (isFirst) reportPlan(record, plan, report)
   if (plan.outcome === 'present' || plan.outcome === 'skipped') {
     counts[plan.outcome].streamMessage += messages.length
@@ -77,7 +70,7 @@ async function restoreStream(
   }
   const stream = isFirst ? await catalog.beginRestore(plan.definition, origin) : existing
   if (stream?.restoredFrom !== origin) {
-    throw new BrokerError('CONFLICT', `Cannot restore ${describe(record)}: it was deleted during the restore`)
+    throw new BrokerError('CONFLICT', `Cannot restore ${STREAM.describe(record)}: it was deleted during the restore`)
   }
   // Wait for all partitions even if one fails, so that a retry does not overlap with this attempt.
   const results = await Promise.allSettled(
@@ -97,7 +90,7 @@ async function restoreStream(
 }
 
 async function planOf(
-  { streams: { store } }: StreamRestoreParts,
+  { store }: StreamRestoreParts,
   record: StreamDefinitionRecord,
   existing: Stream | null,
   options: RestoreOptions,
@@ -131,7 +124,9 @@ function reportPlan(record: StreamDefinitionRecord, plan: Plan, report: RestoreR
   }
   report.add(record, plan.outcome)
   if (plan.outcome !== 'present' && !isDeepStrictEqual(plan.definition, definitionOf(record))) {
-    report.warn(`The existing ${describe(record)} keeps its filters and retention, which differ from the backup's`)
+    report.warn(
+      `The existing ${STREAM.describe(record)} keeps its filters and retention, which differ from the backup's`,
+    )
   }
 }
 
@@ -139,7 +134,7 @@ function definitionOf(record: StreamDefinitionRecord): StreamDefinition {
   try {
     return checkedStreamDefinition({ ...record, partitions: record.nextOffsets.length })
   } catch (error) {
-    throw new BrokerError('INVALID_ARGUMENT', `Cannot restore ${describe(record)}: ${errorMessage(error)}`)
+    throw new BrokerError('INVALID_ARGUMENT', `Cannot restore ${STREAM.describe(record)}: ${errorMessage(error)}`)
   }
 }
 
@@ -156,9 +151,8 @@ function originOf({ backup }: RestoreOptions, id: string): string {
  * restored keeps its id, so its session reads any other stream of that name from the start.
  */
 export function withRestoredPositions(
-  { streams: { catalog } }: StreamRestoreParts,
-  records: readonly BackupRecord[],
-  options: RestoreOptions,
+  { records, options }: RestoreStep,
+  { catalog }: StreamRestoreParts,
 ): BackupRecord[] {
   const ids = new Map<string, string>()
   return records.map((record) => {
@@ -171,4 +165,19 @@ export function withRestoredPositions(
     }
     return { ...record, position: { id: ids.get(key)!, offsets } }
   })
+}
+
+/**
+ * A session is backed up after its stream, so its position may lie beyond the stream's end in the backup. The restored
+ * stream gives those offsets to new messages, which the session must not skip. The returned function moves it back.
+ */
+export function clampPositions(): (record: BackupRecord) => BackupRecord {
+  const endsById = new Map<string, readonly number[]>()
+  return (record) => {
+    if (record.type === 'stream') endsById.set(record.id, record.nextOffsets)
+    if (record.type !== 'subscription' || record.position === undefined) return record
+    const { id, offsets } = record.position
+    const ends = endsById.get(id)
+    return { ...record, position: { id, offsets: offsets.map((offset, at) => Math.min(offset, ends?.[at] ?? offset)) } }
+  }
 }

@@ -1,10 +1,11 @@
 /** Exports streams to a backup: each definition, followed by its messages partition by partition. */
+
+import { CURSOR_FORMAT } from '../../admin/backup/cursor.ts'
+import { BLOCK_BYTES } from '../../admin/backup/format/index.ts'
+import type { ExportStep } from '../../admin/backup/stage.ts'
 import { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../base/ids.ts'
-import type { Stream, StreamCatalog, StreamStore } from '../../stream/index.ts'
-import { CURSOR_FORMAT } from './cursor.ts'
-import { BLOCK_BYTES, type RecordEncoder } from './format/index.ts'
+import type { Stream, StreamCatalog, StreamStore } from '../index.ts'
 
 export interface StreamExportParts {
   catalog: Pick<StreamCatalog, 'list'>
@@ -29,17 +30,15 @@ const READ_MESSAGES_MAX = 4_096
  * null after the last stream. If a stream is deleted meanwhile, the rest of it is left out.
  */
 export async function exportStreams(
+  { scope: { tenant, withHistory = true }, position, add }: ExportStep,
   { catalog, store }: StreamExportParts,
-  { tenant, withHistory = true }: { tenant: TenantId | null; withHistory?: boolean },
-  from: Uint8Array | null,
-  encoder: Pick<RecordEncoder, 'add'>,
 ): Promise<Uint8Array | null> {
-  const progress = from === null ? null : decodeProgress(from)
+  const progress = position === null ? null : decodeProgress(position.from)
   // The position comes from the caller, so it may only select among the streams that are in the backup's scope.
   const streams = catalog.list(tenant)
   const current = streams.find((each) => each.id === progress?.id && keyOf(each) === progress.key)
   if (progress && current && progress.ends.length > 0 && progress.ends.length <= current.partitions) {
-    return encodeProgress(await addMessages(store, current, progress, encoder))
+    return encodeProgress(await addMessages(store, current, progress, add))
   }
   const [stream] = streams
     .filter((each) => keyOf(each) > (progress?.key ?? ''))
@@ -49,7 +48,7 @@ export async function exportStreams(
   const status = await store.status(stream).catch(nullIfAbsent)
   const nextOffsets = Array.from({ length: stream.partitions }, (_, at) => status?.[at]?.nextOffset ?? 0)
   const definition = { tenant: stream.tenant, name, id, filters: [...filters], retentionMs, retentionBytes }
-  encoder.add({ type: 'stream', ...definition, nextOffsets })
+  add({ type: 'stream', ...definition, nextOffsets })
   return encodeProgress({ key: keyOf(stream), id, offset: 0, ends: withHistory ? nextOffsets : [] })
 }
 
@@ -57,14 +56,14 @@ async function addMessages(
   store: StreamExportParts['store'],
   stream: Stream,
   progress: StreamProgress,
-  encoder: Pick<RecordEncoder, 'add'>,
+  add: ExportStep['add'],
 ): Promise<StreamProgress> {
   const { offset: start, ends } = progress
   const read = { filter: null, start, end: ends[0]!, messagesMax: READ_MESSAGES_MAX, bytesMax: BLOCK_BYTES }
   const page = await store.read(stream, stream.partitions - ends.length, read).catch(nullIfAbsent)
   if (page === null) return { ...progress, ends: [] }
   for (const { partition, offset, timeMs, message } of page.records) {
-    encoder.add({ type: 'streamMessage', partition, offset, timeMs, message })
+    add({ type: 'streamMessage', partition, offset, timeMs, message })
   }
   return page.done ? { ...progress, offset: 0, ends: ends.slice(1) } : { ...progress, offset: page.next }
 }

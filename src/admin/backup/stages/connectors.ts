@@ -3,13 +3,7 @@ import { connectorInbox } from '../../../base/connector-inbox.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import type { TenantId } from '../../../base/ids.ts'
 import { MASK } from '../../../base/redaction.ts'
-import type {
-  Connector,
-  ConnectorControl,
-  ConnectorDefinition,
-  ConnectorView,
-  FormerRules,
-} from '../../../connectors/contract.ts'
+import type { Connector, ConnectorDefinition, ConnectorView, FormerRules } from '../../../connectors/contract.ts'
 import {
   checkDefinition,
   invalidDefinition,
@@ -17,20 +11,75 @@ import {
   redactDefinition,
   restoreDefinition,
 } from '../../../connectors/definition.ts'
-import { parseFormerRules } from '../../../connectors/manager/former-rules.ts'
-import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../../connectors/manager/records.ts'
+import { parseFormerRules, redactRules } from '../../../connectors/manager/former-rules.ts'
+import { CONNECTORS_SECTION, decodeRecord, recordKey, toStoredJson } from '../../../connectors/manager/records.ts'
 import { hasDerivedSession } from '../../../connectors/mqtt/client-id.ts'
-import type { InboxRestorer, RestorePart } from '../../../inbox/index.ts'
-import type { ConnectorRecord } from '../format/index.ts'
-import { type MetadataRestoreParts, readSetting } from './metadata.ts'
-import { describe, type RestoreOptions, type RestoreReport } from './report.ts'
+import type { RestorePart } from '../../../inbox/index.ts'
+import type { Setting } from '../../../kv/meta/index.ts'
+import { backupMessage, type ConnectorRecord, named, ownTenant, type RecordType } from '../format/index.ts'
+import { isName, VALUE_BYTES_MAX, valueProblem } from '../format/validation.ts'
+import type { RestoreOptions, RestoreReport } from '../restore/report.ts'
+import { type BackupStage, type ExportStep, ofType, type RestoreParts } from '../stage.ts'
+import { readSetting } from './metadata.ts'
+import { readInOrder, settingsIn } from './section.ts'
 
-export interface ConnectorRestoreParts extends Pick<MetadataRestoreParts, 'meta' | 'metaRanges'> {
-  connectors: Pick<
-    ConnectorControl,
-    'get' | 'create' | 'update' | 'setPaused' | 'setOriginCluster' | 'addFormerRules' | 'backlogs'
-  >
-  inbox: InboxRestorer
+const CONNECTOR: RecordType<ConnectorRecord> = {
+  name: 'connector',
+  field: 3,
+  schema: backupMessage('Connector'),
+  label: 'connectors',
+  describe,
+  problemOf: (record) => valueProblem(record.definition) ?? problemOf(record),
+  tenantOf: ownTenant,
+  precheck: 'always',
+  batchMax: 10,
+  // A restore keeps a list of the skipped connectors.
+  countMax: 10_000,
+  option: 'redirectBacklog',
+}
+
+export const CONNECTOR_STAGE: BackupStage = {
+  name: 'connectors',
+  order: 40,
+  types: [CONNECTOR],
+  export: {
+    code: 5,
+    read(step) {
+      const settings = settingsIn(step.parts.meta.state, CONNECTORS_SECTION, step.scope.tenant)
+      return readInOrder(step, settings, (setting) => exportConnector(step, setting))
+    },
+  },
+  async restore({ parts, records, options, report }) {
+    for (const record of ofType(records, 'connector')) await restoreConnector(parts, record, options, report)
+  },
+}
+
+function describe({ name, tenant }: ConnectorRecord): string {
+  return named('connector', name, tenant)
+}
+
+function problemOf(record: ConnectorRecord): string | null {
+  if ((record.originCluster?.length ?? 0) > 128) return 'an invalid cluster id'
+  if ((record.formerRules?.length ?? 0) > VALUE_BYTES_MAX) return `rules of more than ${VALUE_BYTES_MAX} bytes`
+  return isName(record.name) ? null : 'an invalid name'
+}
+
+function exportConnector({ parts, scope, add }: ExportStep, setting: Setting): void {
+  const record = decodeRecord(setting.value)
+  if (record === null) {
+    const reason = `this version cannot read the connector "${setting.name}". Use a node of the newest version`
+    throw new BrokerError('CONFLICT', `Cannot back up: ${reason}`)
+  }
+  const { name, paused } = record
+  const complete = toStoredJson(record.definition)
+  const definition = scope.withSecrets ? complete : toStoredJson(redactDefinition(record.definition))
+  const tenant = record.definition.tenant as TenantId
+  const clusterId = record.originCluster ?? parts.meta.state.cluster?.id ?? null
+  const originCluster = hasDerivedSession(record.definition) ? clusterId : null
+  const redacted = definition !== complete
+  const rules = record.formerRules?.map((each) => (scope.withSecrets ? each : redactRules(each, record.definition)))
+  const formerRules = rules === undefined ? null : toStoredJson(rules)
+  add({ type: 'connector', tenant, name, paused, definition, redacted, originCluster, formerRules })
 }
 
 /** A connector with its secrets, as far as a restore needs it. */
@@ -41,8 +90,8 @@ type StoredConnector = Pick<Connector, 'id' | 'name' | 'definition' | 'originClu
  * accept the backup's messages. Definitions are compared with their secrets, because a secret often selects the account
  * that receives the messages.
  */
-export async function restoreConnector(
-  parts: ConnectorRestoreParts,
+async function restoreConnector(
+  parts: RestoreParts,
   record: ConnectorRecord,
   options: RestoreOptions,
   report: RestoreReport,
@@ -118,7 +167,7 @@ export async function restoreConnector(
 
 /** Gives a connector the rules that updates had removed from the original, because its backlog may need them. */
 async function restoreFormerRules(
-  { connectors }: ConnectorRestoreParts,
+  { connectors }: RestoreParts,
   record: ConnectorRecord,
   rules: readonly FormerRules[],
   report: RestoreReport,
@@ -142,7 +191,7 @@ function formerRulesOf(record: ConnectorRecord, definition: ConnectorDefinition)
 
 /** Returns the cluster id that gives a bridge the client id of the original, or undefined if nothing must change. */
 function originToAdopt(
-  { meta }: ConnectorRestoreParts,
+  { meta }: RestoreParts,
   record: ConnectorRecord,
   { definition, originCluster }: Pick<Connector, 'definition' | 'originCluster'>,
   report: RestoreReport,
@@ -158,7 +207,7 @@ function originToAdopt(
 }
 
 /** Reads a connector from the leader, because this node's copy may predate a change of its secret. */
-async function readStored(parts: ConnectorRestoreParts, key: string): Promise<StoredConnector | null> {
+async function readStored(parts: RestoreParts, key: string): Promise<StoredConnector | null> {
   const setting = await readSetting(parts, CONNECTORS_SECTION, key)
   if (setting === null) return null
   const record = decodeRecord(setting.value)
@@ -192,7 +241,7 @@ function checkStorable(record: ConnectorRecord, definition: ConnectorDefinition)
 }
 
 export async function findConnector(
-  { connectors }: ConnectorRestoreParts,
+  { connectors }: RestoreParts,
   tenant: TenantId,
   name: string,
 ): Promise<ConnectorView | null> {
@@ -210,7 +259,7 @@ export function admission({ backup }: RestoreOptions): RestorePart {
   return { backup, replace: false, isFirst: true, isLast: false, session: null, subscriptions: [], entries: [] }
 }
 
-async function admitBacklog({ inbox }: ConnectorRestoreParts, connector: StoredConnector, options: RestoreOptions) {
+async function admitBacklog({ inbox }: RestoreParts, connector: StoredConnector, options: RestoreOptions) {
   const { name, definition } = connector
   const tenant = definition.tenant as TenantId
   const length = definition.partitions

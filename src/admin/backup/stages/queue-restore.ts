@@ -1,5 +1,4 @@
 /** Restores sessions with their routes, and the queues of shared groups and connectors. */
-import type { Clock } from '../../../base/clock.ts'
 import { connectorInbox } from '../../../base/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../../base/ids.ts'
 import { parseSharedFilter } from '../../../base/topic.ts'
@@ -16,20 +15,14 @@ import {
   type RestoredSession,
   type RestorePart,
 } from '../../../inbox/index.ts'
-import { queueLimitsOf, type SessionRoutes } from '../../../mqtt/subscriptions/session-routes.ts'
-import type { SettingsSource } from '../../../tenant/index.ts'
+import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
 import type { BackupRecord, QueueOwner, SessionRecord } from '../format/index.ts'
-import { admission, type ConnectorRestoreParts, findConnector } from './connectors.ts'
-import { describe, type Outcome, predicted, type RestoreOptions, type RestoreReport } from './report.ts'
+import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from '../restore/report.ts'
+import type { RestoreParts } from '../stage.ts'
+import { admission, findConnector } from './connectors.ts'
 
 /** A session's routes are all added with its last part, so the size of a batch does not limit their number. */
 const ROUTES_IN_FLIGHT_MAX = 2_000
-
-export interface QueueRestoreParts extends ConnectorRestoreParts {
-  routes: Pick<SessionRoutes, 'add'>
-  settings: Pick<SettingsSource, 'of'>
-  clock: Clock
-}
 
 /** The part of one session or message queue that a single restore batch contains. */
 interface Queue<Owner = QueueOwner> extends RestorePart {
@@ -39,7 +32,7 @@ interface Queue<Owner = QueueOwner> extends RestorePart {
 }
 
 export async function restoreQueues(
-  parts: QueueRestoreParts,
+  parts: RestoreParts,
   records: readonly BackupRecord[],
   options: RestoreOptions,
   report: RestoreReport,
@@ -61,7 +54,7 @@ export async function restoreQueues(
       if (isFirst) report.counts[outcome][owner.type]++
       if (outcome === 'skipped' && queue.entries.length > 0) {
         const reason = owner.type === 'group' ? 'none of its members was restored' : 'its connector was not restored'
-        report.warn(`Skipped the messages of ${describe(owner)}: ${reason}`)
+        report.warn(`Skipped the messages of ${parts.format.describe(owner)}: ${reason}`)
       }
       countContent(queue, outcome, report)
     }),
@@ -75,7 +68,7 @@ function countContent({ subscriptions, entries }: Queue, outcome: Outcome, repor
 }
 
 async function previewSessions(
-  { inbox, clock }: QueueRestoreParts,
+  { inbox, clock }: RestoreParts,
   sessions: readonly Queue<SessionRecord>[],
   options: RestoreOptions,
 ): Promise<Outcome[]> {
@@ -87,7 +80,7 @@ async function previewSessions(
 }
 
 function restoreSessions(
-  { inbox, routes }: QueueRestoreParts,
+  { inbox, routes }: RestoreParts,
   sessions: readonly Queue<SessionRecord>[],
   options: RestoreOptions,
 ): Promise<Outcome[]> {
@@ -128,7 +121,7 @@ function restoreSessions(
 }
 
 async function restoreShared(
-  parts: QueueRestoreParts,
+  parts: RestoreParts,
   owner: Exclude<QueueOwner, SessionRecord>,
   { owner: _, ...part }: Queue,
 ): Promise<Outcome> {
@@ -153,7 +146,7 @@ function groupQueueOf(tenant: TenantId, filter: string): InboxKey | null {
  * Groups a batch's records by the session or queue that they belong to. The caller has already validated the record
  * order.
  */
-function queuesOf({ settings }: QueueRestoreParts, records: readonly BackupRecord[], options: RestoreOptions): Queue[] {
+function queuesOf({ settings }: RestoreParts, records: readonly BackupRecord[], options: RestoreOptions): Queue[] {
   const { backup, replace } = options
   const queues: Queue[] = []
   for (const record of records) {
@@ -175,7 +168,7 @@ function queuesOf({ settings }: QueueRestoreParts, records: readonly BackupRecor
   return queues
 }
 
-function sessionOf(record: SessionRecord, settings: QueueRestoreParts['settings']): RestoredSession {
+function sessionOf(record: SessionRecord, settings: RestoreParts['settings']): RestoredSession {
   const { user, address, protocol, expirySeconds, disconnectedAtMs, receivedPacketIds } = record
   const limits = record.limits === null ? queueLimitsOf(settings.of(record.tenant)) : limitsOf(record.limits)
   return { user, address, protocol, expirySeconds, disconnectedAtMs, limits, receivedPacketIds }

@@ -1,70 +1,41 @@
-/** Keeps `$delayed/` and `$stream/` ordinary for a tenant whose backup uses them so, as one from before those features may. */
-import type { Clock } from '../../../base/clock.ts'
+/** Keeps a service's topic prefix ordinary for a tenant whose backup uses it so, as one from before that service may. */
 import type { TenantId } from '../../../base/ids.ts'
 import { isMapping } from '../../../base/mapping.ts'
 import { parseSharedFilter } from '../../../base/topic.ts'
-import type { Delayed } from '../../../delayed/index.ts'
-import { type MetaAccess, MetaSettings } from '../../../kv/controller/meta-settings.ts'
-import type { StreamCatalog } from '../../../stream/index.ts'
-import {
-  DEFAULT_PREFIXES,
-  type DefaultPrefix,
-  gateOfSetting,
-  PREFIX_LEVELS,
-  type SettingsSource,
-} from '../../../tenant/index.ts'
+import { MetaSettings } from '../../../kv/controller/meta-settings.ts'
+import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS } from '../../../tenant/index.ts'
 import { explicitValue, keepOrdinary } from '../../tenants/prefix-check.ts'
 import type { BackupRecord } from '../format/index.ts'
-import { tenantOf } from '../format/validation.ts'
-import type { RestoreOptions, RestoreReport } from './report.ts'
+import type { BackupStage, RestoreStep } from '../stage.ts'
 
-export interface PrefixRestoreParts {
-  meta: MetaAccess['local']
-  metaRanges: MetaAccess['meta']
-  settings: Pick<SettingsSource, 'layers'>
-  delayed: Pick<Delayed, 'usage'>
-  streams: { catalog: Pick<StreamCatalog, 'list'> }
-  clock: Clock
-}
+/** It comes after the tenants' settings, and before all records that have topics. */
+export const PREFIX_STAGE: BackupStage = { name: 'prefixes', order: 30, restore: keepPrefixesOrdinary }
 
 /**
  * Turns a feature off for each tenant that has an ordinary subscription or a retained message under its prefix among the
- * records. Call it before they are restored. While the gate is closed, the check at its opening does this instead.
+ * records. While the gate is closed, the check at its opening does this instead.
  */
-export async function keepPrefixesOrdinary(
-  parts: PrefixRestoreParts,
-  records: readonly BackupRecord[],
-  { dryRun }: RestoreOptions,
-  report: RestoreReport,
-): Promise<void> {
+async function keepPrefixesOrdinary({ parts, records, options, report }: RestoreStep): Promise<void> {
   const meta = new MetaSettings({ meta: parts.metaRanges, local: parts.meta }, parts.clock)
   for (const setting of DEFAULT_PREFIXES) {
+    const stage = parts.format.stages.find(({ prefix }) => prefix?.setting === setting)
     const prefix = `${PREFIX_LEVELS[setting]}/`
     const users = records.filter((record) => topicsOf(record).some((topic) => topic.startsWith(prefix)))
     if (users.length === 0 || !meta.state.isOpen(gateOfSetting(setting)!)) continue
     // An earlier batch may have restored the tenant's settings through another node.
     await meta.catchUp()
-    for (const tenant of new Set(users.map((record) => tenantOf(record) as TenantId))) {
+    for (const tenant of new Set(users.map((record) => parts.format.tenantOf(record) as TenantId))) {
       if (explicitValue(parts.settings, tenant, setting) !== undefined) continue
       const found = `Tenant ${tenant} has subscriptions or retained messages under ${prefix}`
-      if (await usesFeature(parts, tenant, setting)) {
+      if (await stage?.prefix?.isUsed(tenant, parts.services)) {
         report.warn(`${found}. Its setting "${setting}" stays on, because it uses that feature`)
-      } else if (dryRun) {
+      } else if (options.dryRun) {
         report.warn(`${found}. A restore turns its setting "${setting}" off, unless the backup sets it`)
       } else if (await keepOrdinary(meta, parts.settings, tenant, setting)) {
         report.warn(`${found}, so its setting "${setting}" was turned off`)
       }
     }
   }
-}
-
-async function usesFeature(
-  { delayed, streams }: PrefixRestoreParts,
-  tenant: TenantId,
-  setting: DefaultPrefix,
-): Promise<boolean> {
-  if (setting === 'streamReplay') return streams.catalog.list(tenant).length > 0
-  return (await delayed.usage(tenant)).messages > 0
 }
 
 /** Returns the topic of a retained message, or the ordinary filters that a record subscribes to. */

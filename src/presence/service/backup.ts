@@ -1,4 +1,7 @@
 /** The rules for presence states in a backup. A backup holds no connections, so it can never prove that a client is online. */
+
+import type { BackupRecord, RetainedRecord } from '../../admin/backup/format/index.ts'
+import type { BackupStage, RestoreStep } from '../../admin/backup/stage.ts'
 import { civilNow, civilOfTimestamp } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { hlcToMs } from '../../base/hlc.ts'
@@ -11,21 +14,29 @@ import {
   presenceTopic,
   withCurrentTopic,
 } from '../../base/presence.ts'
-import type { RetainRestorer } from '../../retain/index.ts'
-import type { SettingsSource } from '../../tenant/index.ts'
-import type { BackupRecord, RetainedRecord } from './format/index.ts'
-import type { RestoreOptions, RestoreReport } from './restore/report.ts'
 
 const EXPIRY_SECONDS_MAX = 0xffff_ffff
 
-interface PresenceRestoreParts {
-  retain: RetainRestorer
-  settings: Pick<SettingsSource, 'of'>
-  clock: Clock
+/** Presence states are retained messages, so the stage has only hooks. It comes before sessions and retained messages. */
+export const PRESENCE_BACKUP: BackupStage = {
+  name: 'presence',
+  order: 60,
+  onExport(record, clock) {
+    if (record.type !== 'retained') return record
+    const message = forBackup(record.message, clock)
+    return message === record.message ? record : { ...record, message }
+  },
+  // The timestamp of a state is also its version, which its payload repeats.
+  onTimeShift(shifted, record) {
+    const isStored = record.type === 'retained' || record.type === 'queued'
+    const state = isStored && record.message !== null ? presenceStateOf(record.message) : null
+    return state === null ? shifted : { ...shifted, payload: encodePresence({ ...state, version: shifted.timestamp }) }
+  },
+  passOn: restorePresence,
 }
 
 /** Returns a retained message as a backup stores it: a client that is online was last seen now. */
-export function forBackup(stored: Message, clock: Clock): Message {
+function forBackup(stored: Message, clock: Clock): Message {
   const message = withCurrentTopic(stored)
   const state = stateOf(message)
   return state?.online ? offlineAt(message, state, civilNow(clock)) : message
@@ -36,12 +47,8 @@ export function forBackup(stored: Message, clock: Clock): Message {
  * has none, so it is never a conflict, and `replace` does not apply. Queued states are left out: they would reach their
  * subscriber after newer ones.
  */
-export async function restorePresence(
-  { retain, settings, clock }: PresenceRestoreParts,
-  records: readonly BackupRecord[],
-  { dryRun }: RestoreOptions,
-  report: RestoreReport,
-): Promise<BackupRecord[]> {
+async function restorePresence({ parts, records, options, report }: RestoreStep): Promise<BackupRecord[]> {
+  const { retain, settings, clock } = parts
   const others: BackupRecord[] = []
   const states: RetainedRecord[] = []
   const nowMs = clock.now()
@@ -64,7 +71,7 @@ export async function restorePresence(
       else states.push({ ...record, message })
     } else others.push(record)
   }
-  const outcomes = await (dryRun ? retain.preview(states) : retain.restore(states, false))
+  const outcomes = await (options.dryRun ? retain.preview(states) : retain.restore(states, false))
   for (const [at, record] of states.entries())
     report.add(record, outcomes[at] === 'skipped' ? 'present' : outcomes[at]!)
   return others

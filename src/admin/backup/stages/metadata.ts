@@ -1,4 +1,4 @@
-/** Restores settings, traffic rules, users, roles, API tokens and bans. */
+/** Backs up and restores settings, traffic rules, users, roles, API tokens and bans. */
 import { checkBanRecord } from '../../../auth/bans/records.ts'
 import { isUnchangedFirstUser } from '../../../auth/builtin/first-user.ts'
 import {
@@ -10,21 +10,24 @@ import {
   encodeUser,
 } from '../../../auth/builtin/records.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
-import type { RecordStore } from '../../../kv/client/record-store.ts'
-import type { MetaRanges } from '../../../kv/controller/bootstrap.ts'
-import type { MetaObserver, MetaState, Setting } from '../../../kv/meta/index.ts'
+import type { ExportPosition } from '../../../inbox/index.ts'
+import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
 import { DEFAULT_PREFIXES, gateOfSetting } from '../../../tenant/index.ts'
-import { decodeSettings, encodeSettings } from '../../tenants/records.ts'
+import { decodeSettings, encodeSettings, TENANT_SECTION } from '../../tenants/records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
-import type { RowRecord, SettingRecord } from '../format/index.ts'
-import { describe, type Outcome, type RestoreOptions, type RestoreReport } from './report.ts'
-
-export interface MetadataRestoreParts {
-  meta: Pick<MetaObserver, 'state'>
-  metaRanges: Pick<MetaRanges, 'query' | 'mutate'>
-  records: Pick<RecordStore, 'sync' | 'get' | 'scan' | 'write'>
-}
+import {
+  backupMessage,
+  named,
+  type RecordType,
+  type RowRecord,
+  SETTING_SECTIONS,
+  type SettingRecord,
+} from '../format/index.ts'
+import { isName, valueProblem } from '../format/validation.ts'
+import { isWritten, outcomeOf, type RestoreOptions, type RestoreReport } from '../restore/report.ts'
+import { type BackupStage, type ExportStep, ofType, positionAt, type RestoreParts } from '../stage.ts'
+import { readInOrder, settingsIn, textOf } from './section.ts'
 
 /**
  * An arbitrary key for addressing requests to the cluster metadata. Any key works, because one range stores all of it.
@@ -47,9 +50,87 @@ const ROW_CHECKS = new Map<string, (row: RowRecord) => { value: Uint8Array }>([
 /** How long after its creation the first user counts as new. Later, devices probably depend on its password. */
 const FIRST_USER_NEW_MS = 24 * 3_600_000
 
+/** Maximum number of users, roles, tokens or bans that a backup fetches in one storage read. */
+const ROWS_MAX = 2_000
+
+const SETTING: RecordType<SettingRecord> = {
+  name: 'setting',
+  field: 1,
+  schema: backupMessage('Setting'),
+  label: 'settings and rules',
+  describe,
+  problemOf({ section, name, value }) {
+    if (!SETTING_SECTIONS.includes(section)) return valueProblem(value) ?? 'an unknown section'
+    return valueProblem(value) ?? (isName(name) ? null : 'an invalid name')
+  },
+  tenantOf: ({ section, name }) => (section === 'tenants' ? name : null),
+  precheck: 'always',
+}
+
+const ROW: RecordType<RowRecord> = {
+  name: 'row',
+  field: 2,
+  schema: backupMessage('Row'),
+  label: 'users, roles, tokens and bans',
+  describe,
+  problemOf: ({ table, name, value }) =>
+    valueProblem(value) ?? (isName(table) && isName(name) ? null : 'an invalid table or name'),
+  tenantOf: ({ tenant }) => tenant || null,
+  precheck: 'always',
+}
+
+export const SETTINGS_STAGE: BackupStage = {
+  name: 'settings',
+  order: 10,
+  types: [SETTING],
+  export: { code: 0, read: exportSettings },
+  restore: ({ parts, records, options, report }) => restoreSettings(parts, ofType(records, 'setting'), options, report),
+}
+
+/** Each table is exported as a stage of its own. The first stage restores the rows of all tables. */
+export const ROW_STAGES: readonly BackupStage[] = [
+  {
+    ...tableStage('roles', 1),
+    types: [ROW],
+    restore: ({ parts, records, options, report }) => restoreRows(parts, ofType(records, 'row'), options, report),
+  },
+  tableStage('users', 2),
+  tableStage('tokens', 3),
+  tableStage('bans', 4),
+]
+
+function tableStage(table: RecordTable, code: number): BackupStage {
+  return { name: table, order: 20, export: { code, read: (step) => exportRows(step, table) } }
+}
+
+function describe(record: SettingRecord | RowRecord): string {
+  if (record.type === 'row') return named(record.table.replace(/s$/, ''), record.name, record.tenant)
+  if (record.section === 'tenants-common') return 'the settings for all tenants'
+  return named(record.section === 'tenants' ? 'the settings of tenant' : `${record.section} rule`, record.name)
+}
+
+function exportSettings(step: ExportStep): ExportPosition | null {
+  const { state } = step.parts.meta
+  const { tenant } = step.scope
+  const own = tenant === null ? null : state.setting(TENANT_SECTION, tenant)
+  const settings =
+    tenant === null ? SETTING_SECTIONS.flatMap((each) => settingsIn(state, each, null)) : own ? [own] : []
+  return readInOrder(step, settings, ({ section, name, value }) => {
+    step.add({ type: 'setting', section: section as SettingRecord['section'], name, value })
+  })
+}
+
+function exportRows({ parts, scope, position, add }: ExportStep, table: RecordTable): ExportPosition | null {
+  const [tenant = '', name = ''] = textOf(position).split(/\0(.*)/s)
+  const after = position === null ? null : { tenant: scope.tenant ?? tenant, name }
+  const { records, next } = parts.records.scan({ table, tenant: scope.tenant ?? undefined, after, limit: ROWS_MAX })
+  for (const { tenant, name, value } of records) add({ type: 'row', table, tenant, name, value })
+  return positionAt(next && `${next.tenant}\0${next.name}`)
+}
+
 /** Reads a record of the cluster metadata from the leader. */
 export async function readSetting(
-  { metaRanges }: Pick<MetadataRestoreParts, 'metaRanges'>,
+  { metaRanges }: Pick<RestoreParts, 'metaRanges'>,
   section: string,
   name: string,
 ): Promise<Setting | null> {
@@ -58,7 +139,7 @@ export async function readSetting(
 }
 
 /** True if the users are as `flockmq init` leaves them: there is only the first user, which is new and unchanged. */
-export async function hasOnlyFirstUser({ records }: MetadataRestoreParts, nowMs: number): Promise<boolean> {
+export async function hasOnlyFirstUser({ records }: RestoreParts, nowMs: number): Promise<boolean> {
   await records.sync()
   const [user, other] = records.scan({ table: 'users', limit: 2 }).records
   if (user === undefined || other !== undefined || !isUnchangedFirstUser(records, user)) return false
@@ -66,7 +147,7 @@ export async function hasOnlyFirstUser({ records }: MetadataRestoreParts, nowMs:
 }
 
 export async function restoreSettings(
-  { meta, metaRanges }: MetadataRestoreParts,
+  { meta, metaRanges }: RestoreParts,
   settings: readonly SettingRecord[],
   options: RestoreOptions,
   report: RestoreReport,
@@ -96,8 +177,8 @@ export async function restoreSettings(
   }
 }
 
-export async function restoreRows(
-  { records }: MetadataRestoreParts,
+async function restoreRows(
+  { records }: RestoreParts,
   rows: readonly RowRecord[],
   options: RestoreOptions,
   report: RestoreReport,
@@ -135,16 +216,6 @@ export async function restoreRows(
     bytes += size
   }
   await flush()
-}
-
-function outcomeOf(stored: { value: Uint8Array } | null, value: Uint8Array, { replace }: RestoreOptions): Outcome {
-  if (stored === null) return 'restored'
-  if (Buffer.compare(stored.value, value) === 0) return 'present'
-  return replace ? 'replaced' : 'skipped'
-}
-
-function isWritten(outcome: Outcome, { dryRun }: RestoreOptions): boolean {
-  return !dryRun && (outcome === 'restored' || outcome === 'replaced')
 }
 
 function checkedRule(record: SettingRecord): Uint8Array {

@@ -1,0 +1,120 @@
+/** Backs up data that is stored in a section of the meta range. */
+import { asBuffer } from '../../../base/binary.ts'
+import { BrokerError, errorMessage } from '../../../base/errors.ts'
+import type { ExportPosition } from '../../../inbox/index.ts'
+import { MetaSettings } from '../../../kv/controller/meta-settings.ts'
+import type { MetaState, Setting } from '../../../kv/meta/index.ts'
+import type * as proto from '../../../rpc/generated/backup.ts'
+import { type BackupRecord, backupMessage, named, ownTenant, type RecordType, type Typed } from '../format/index.ts'
+import { isName, valueProblem } from '../format/validation.ts'
+import { isWritten, outcomeOf } from '../restore/report.ts'
+import { type BackupStage, type ExportStep, positionAt, type RestoreStep } from '../stage.ts'
+
+export type SectionRecord<Name extends string = string> = Typed<Name, proto.Definition>
+
+/** Declares a section whose settings belong to tenants, and are named `TENANT/NAME`. */
+export interface SectionBackup extends Pick<RecordType, 'field' | 'label'> {
+  section: string
+  /** The name of the record type. Warnings and errors use it as a noun. */
+  type: string
+  /** The byte that stands for the stage in a cursor. */
+  code: number
+  /** The section is exported and restored only while this feature gate is open. */
+  gate: string
+  /** Throws if the record must not be stored. Only the message of a BrokerError is shown, as others may quote the value. */
+  check(record: SectionRecord): void
+  /** Removes from a stored value what concerns only this cluster. A restore compares values in this form. */
+  toBackup?(value: Uint8Array): Uint8Array
+  /** The inverse of `toBackup`. It gets the value that is being replaced, if any. */
+  toStored?(record: SectionRecord, replaced: Uint8Array | null): Uint8Array
+}
+
+/** Each record takes a query and a Raft commit, one after the other. */
+const BATCH_MAX = 50
+
+/** Returns a stage that gives a section backups of one tenant, dry runs, conflicts and `replace`. */
+export function sectionStage(declared: SectionBackup): BackupStage {
+  const { section, field, label, code, gate, toBackup = (value) => value } = declared
+  const type: RecordType<SectionRecord> = {
+    name: declared.type,
+    field,
+    schema: backupMessage('Definition'),
+    label,
+    describe: ({ type, name, tenant }) => named(type, name, tenant),
+    problemOf: ({ name, value }) => valueProblem(value) ?? (isName(name) ? null : 'an invalid name'),
+    tenantOf: ownTenant,
+    precheck: 'always',
+    batchMax: BATCH_MAX,
+  }
+  const restoreOne = async ({ parts, options, report }: RestoreStep, record: BackupRecord & SectionRecord) => {
+    try {
+      declared.check(record)
+    } catch (error) {
+      const reason = error instanceof BrokerError ? errorMessage(error) : 'its value is malformed'
+      throw new BrokerError('INVALID_ARGUMENT', `Cannot restore ${type.describe(record)}: ${reason}`)
+    }
+    const meta = new MetaSettings({ meta: parts.metaRanges, local: parts.meta }, parts.clock)
+    const name = `${record.tenant}/${record.name}`
+    const stored = await meta.read(section, name)
+    const outcome = outcomeOf(stored && { value: toBackup(stored.value) }, record.value, options)
+    if (isWritten(outcome, options)) {
+      const value = declared.toStored?.(record, stored?.value ?? null) ?? record.value
+      if (!(await meta.write(type.name, [{ section, name, value, expected: stored?.version ?? 0 }]))) {
+        const reason = 'while another request is changing it: retry'
+        throw new BrokerError('UNAVAILABLE', `Cannot restore ${type.describe(record)} ${reason}`)
+      }
+    }
+    report.add(record, outcome)
+  }
+  // The name of the type is known only at run time, so its records are not members of BackupRecord.
+  const isOwn = (record: BackupRecord): record is BackupRecord & SectionRecord => record.type === type.name
+  return {
+    name: section,
+    order: 45,
+    types: [type as unknown as RecordType],
+    export: {
+      code,
+      gate,
+      read: (step) =>
+        readInOrder(step, settingsIn(step.parts.meta.state, section, step.scope.tenant), ({ name: key, value }) => {
+          const [tenant, name] = key.split(/\/(.*)/s)
+          step.add({ type: type.name, tenant, name, value: toBackup(value) } as BackupRecord)
+        }),
+    },
+    requiredGates: (records) => (records.some(isOwn) ? [gate] : []),
+    async restore(step) {
+      for (const record of step.records.filter(isOwn)) await restoreOne(step, record)
+    },
+  }
+}
+
+/**
+ * Returns the settings of a section, or those named `TENANT/NAME` for one tenant. A cursor contains the name of the next
+ * setting, so the list must be restricted to the backup's tenant before it is divided into pages.
+ */
+export function settingsIn(state: MetaState, section: string, tenant: string | null): Setting[] {
+  const all = [...(state.settings.get(section)?.values() ?? [])]
+  return tenant === null ? all : all.filter(({ name }) => name.startsWith(`${tenant}/`))
+}
+
+/**
+ * Calls `visit` for each setting from the step's position on, until the page is full. Returns the position at which the
+ * next page must continue, or null if no settings remain.
+ */
+export function readInOrder(
+  { position, isFull }: ExportStep,
+  settings: readonly Setting[],
+  visit: (setting: Setting) => void,
+): ExportPosition | null {
+  const from = textOf(position)
+  const keyed = settings.map((setting) => ({ key: `${setting.section}\0${setting.name}`, setting }))
+  for (const { key, setting } of keyed.filter(({ key }) => key >= from).sort((a, b) => (a.key < b.key ? -1 : 1))) {
+    if (isFull()) return positionAt(key)
+    visit(setting)
+  }
+  return null
+}
+
+export function textOf(position: ExportPosition | null): string {
+  return position === null ? '' : asBuffer(position.from).toString()
+}
