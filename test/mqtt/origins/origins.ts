@@ -1,9 +1,9 @@
-/** Every way in which a user's message enters the broker, behind one interface. */
+/** Every way in which a message enters the publish stage. */
 import type { ServiceError } from '@grpc/grpc-js'
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader'
 import type { IClientOptions } from 'mqtt'
 import { vi } from 'vitest'
-import { Tenant, WAIT } from './rig.ts'
+import { SYS_TENANT, Tenant, WAIT } from './rig.ts'
 
 export interface Message {
   topic: string
@@ -53,6 +53,36 @@ export const ORIGINS: readonly Origin[] = [
     name: 'due delayed publish',
     kind: 'delayed',
     send: (tenant, message) => publisher(1)(tenant, { ...message, topic: `$delayed/1/${message.topic}` }),
+  },
+]
+
+/** An origin whose messages the broker writes itself. A test can cause one, but cannot choose its topic or payload. */
+export interface BrokerOrigin {
+  name: string
+  topic: string
+  tenant?: string
+  settings?: object
+  cause(tenant: Tenant): Promise<unknown>
+}
+
+export const BROKER_ORIGINS: readonly BrokerOrigin[] = [
+  {
+    // The topic sink publishes through the same interface as a user's plugin.
+    name: 'plugin',
+    topic: '$events/unsubscribe/acknowledged',
+    cause: async (tenant) => {
+      const client = await tenant.connect('device')
+      await client.subscribeAsync('a')
+      await client.unsubscribeAsync('a')
+    },
+  },
+  // The broker publishes its uptime every second.
+  { name: 'sys', topic: '$SYS/broker/uptime', tenant: SYS_TENANT, cause: async () => {} },
+  {
+    name: 'presence',
+    topic: '$presence/other',
+    settings: { presence: true },
+    cause: (tenant) => tenant.connect('device', { clientId: 'other' }),
   },
 ]
 

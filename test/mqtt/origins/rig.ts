@@ -7,6 +7,8 @@ import type { TenantId } from '../../../src/base/ids.ts'
 import { type AuthPlugin, type Broker, type BrokerEvent, startBroker } from '../../../src/index.ts'
 
 export const WAIT = { timeout: 20_000, interval: 20 }
+/** The only tenant that receives the `$SYS` topics. */
+export const SYS_TENANT = 'sys'
 
 /** A listener for a per-message event would turn off the raw path of QoS 0, so those are read from a trace. */
 const EVENT_TYPES = ['publish.denied', 'message.dropped', 'retain.failed', 'subscribe.acknowledged'] as const
@@ -51,12 +53,21 @@ export class Rig {
   static async start(): Promise<Rig> {
     const events: BrokerEvent[] = []
     const recorder = { name: 'recorder', types: EVENT_TYPES, report: (event: BrokerEvent) => void events.push(event) }
-    return new Rig(await startBroker({ log: { level: 'error' }, plugins: { auth: AUTH, events: [recorder] } }), events)
+    const broker = await startBroker({
+      log: { level: 'error' },
+      mqtt: { sys: { enabled: true, periodSeconds: 1, tenant: SYS_TENANT } },
+      plugins: {
+        auth: AUTH,
+        events: [recorder],
+        sinks: { topic: { type: 'topic', types: ['unsubscribe.acknowledged'] } },
+      },
+    })
+    return new Rig(broker, events)
   }
 
   /** Returns a new tenant, with a clean session that subscribes to its topics. */
-  async tenant(settings?: object): Promise<Tenant> {
-    const tenant = new Tenant(this, `t${++this.#tenants}`)
+  async tenant(settings?: object, name = `t${++this.#tenants}`): Promise<Tenant> {
+    const tenant = new Tenant(this, name)
     // A changed quota takes up to a second to apply to an active tenant, so the settings precede the first client.
     if (settings !== undefined) await tenant.set(settings)
     const observer = await tenant.connect('observer')

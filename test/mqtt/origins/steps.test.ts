@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
-import { type Kind, type Message, ORIGINS, type Origin, type Outcome } from './origins.ts'
+import { BROKER_ORIGINS, type Kind, type Message, ORIGINS, type Origin, type Outcome } from './origins.ts'
 import { Rig, type Tenant, WAIT } from './rig.ts'
 
 /** The limit of the rate quotas, in bytes per second. */
@@ -205,6 +205,7 @@ step('the live sample shows a message once, and no refused one', forAll(['seen']
 step(
   'the events of a published message',
   {
+    // events.md: only a client's PUBLISH emits `publish.routed`.
     qos0: ['publish.routed'],
     client: ['publish.routed', 'publish.acknowledged'],
     will: ['will.published'],
@@ -223,9 +224,34 @@ step(
   },
 )
 
-async function subscribePersistently(tenant: Tenant, clientId: string): Promise<void> {
+describe.concurrent("the broker's own message needs no permission, ignores the rates and is sampled", () => {
+  for (const { name, topic, tenant: tenantName, settings, cause } of BROKER_ORIGINS) {
+    test(name, { timeout: 60_000 }, async ({ onTestFinished }) => {
+      const rates = { inboundBytesPerSecondMax: RATE, persistentFanoutBytesPerSecondMax: RATE }
+      const tenant = await rig.tenant({ ...settings, ...rates }, tenantName)
+      onTestFinished(() => tenant.close())
+      await subscribePersistently(tenant, 'one', ['queued/#', topic])
+      const sampled = await sample(tenant, topic)
+      const publish = (to: string) => rig.broker.publish(to, 'x'.repeat(600 * RATE), { tenant: tenant.name, qos: 1 })
+      await expect(publish(topic)).rejects.toThrow(/reserved/)
+      // The `$SYS` messages may have used up the rate already.
+      await publish('queued/first').catch(() => {})
+      await expect(publish('queued/second')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
+      const before = tenant.countOf(topic)
+      await cause(tenant)
+      await vi.waitFor(() => {
+        const received = tenant.received.filter((message) => message.topic === topic).slice(before)
+        expect(received).not.toEqual([])
+        expect(sampled).toContain(received.at(-1)!.payload)
+      }, WAIT)
+      expect(tenant.eventsAbout(topic)).toEqual([])
+    })
+  }
+})
+
+async function subscribePersistently(tenant: Tenant, clientId: string, filters = ['queued/#']): Promise<void> {
   const client = await tenant.connect('reader', { clientId, clean: false, properties: { sessionExpiryInterval: 600 } })
-  await client.subscribeAsync('queued/#', { qos: 1 })
+  await client.subscribeAsync(filters, { qos: 1 })
 }
 
 /** What happens to a message while its tenant is over a rate. */
