@@ -23,7 +23,7 @@ const store = new Store({ ...common, engine: new MemoryEngine(), storeId: 'n1' }
 const inbox = createInbox({
   ...common,
   node: 'n1',
-  others: new ClusterOfOne('n1', systemClock),
+  others: { peers: new ClusterOfOne('n1', systemClock).peers, led: () => store.led('inbox') },
   leases: LEASE_PORTS,
   isOpen: () => false,
   incarnations: { next: () => 1 },

@@ -15,8 +15,7 @@ export interface DelayedOptions extends DelayedClientParts, Pick<SchedulerParts,
     observer: DelayedObserver,
     options: { commandBytes: typeof commandBytes },
   ): DelayedRanges
-  /** Returns the key space, or undefined if `serve` creates its range immediately. Called after `serve`. */
-  space(): KeySpace | undefined
+  space: KeySpace
 }
 
 /** The `delayed` service of one node: its replicas, its client, and the scheduler for the ranges that it leads. */
@@ -32,7 +31,7 @@ export class DelayedService implements MetricSource {
   constructor(options: DelayedOptions) {
     this.#options = options
     this.#ranges = options.serve(delayedCoprocessor, this.#observer, { commandBytes })
-    this.client = new DelayedStoreClient(this.#ranges, options.space(), options)
+    this.client = new DelayedStoreClient(this.#ranges, options.space, options)
   }
 
   /** Starts to publish due messages. */
@@ -56,7 +55,7 @@ export class DelayedService implements MetricSource {
     const nowMs = this.#options.clock.now()
     const total = { messages: 0, bytes: 0, overdueMs: 0 }
     for (const [range, tenants] of this.#observer.ranges) {
-      if (led?.has(range) === false) continue
+      if (!led.has(range)) continue
       for (const update of tenants.values()) {
         total.messages += update.messages
         total.bytes += update.bytes

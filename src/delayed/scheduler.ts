@@ -31,8 +31,8 @@ const HANDOVER_MS = 1_000
 export interface SchedulerParts {
   ranges: DelayedRanges
   observer: Pick<DelayedObserver, 'ranges' | 'onDue'>
-  /** Returns the ids of the ranges that this node leads, or undefined if it leads all. */
-  led(): ReadonlySet<string> | undefined
+  /** Returns the ids of the ranges that this node leads. */
+  led(): ReadonlySet<string>
   outlet: DelayedOutlet
   delay: Pick<QueueingDelay, 'longestMs'>
   clock: Clock
@@ -123,7 +123,7 @@ export class DelayedScheduler {
     let nextMs = Number.POSITIVE_INFINITY
     for (const [range, tenants] of observer.ranges) {
       if (tenants.size > 0) nextMs = Math.min(nextMs, nowMs + POLL_MS)
-      if (led?.has(range) === false) continue
+      if (!led.has(range)) continue
       for (const [tenant, update] of tenants) {
         const dueMs = nextDueMs(update, civil)
         if (dueMs > nowMs) nextMs = Math.min(nextMs, dueMs)

@@ -46,18 +46,14 @@ export class DelayedStoreClient implements Delayed {
   /** The messages that were stored and cancelled through this node. */
   readonly counts = { stored: 0, cancelled: 0 }
   readonly #ranges: DelayedRanges
-  readonly #space: KeySpace | undefined
+  readonly #space: KeySpace
   readonly #clock: Clock
   readonly #isOpen: (gate: string) => boolean
   readonly #reserved: Pick<ReservedTopics, 'has'>
   #creation: Promise<void> | null = null
   #awaitingCreation = 0
 
-  constructor(
-    ranges: DelayedRanges,
-    space: KeySpace | undefined,
-    { clock, reservedTopics, isOpen }: DelayedClientParts,
-  ) {
+  constructor(ranges: DelayedRanges, space: KeySpace, { clock, reservedTopics, isOpen }: DelayedClientParts) {
     this.#reserved = reservedTopics
     this.#ranges = ranges
     this.#space = space
@@ -91,7 +87,7 @@ export class DelayedStoreClient implements Delayed {
       throw new BrokerError('INVALID_ARGUMENT', `"${filter}" is not a valid, non-shared topic filter`)
     }
     const position = after === null ? null : parseId(after)
-    if (!(await this.#exists())) return { messages: [], next: null }
+    if (!(await this.#space.confirm())) return { messages: [], next: null }
     const nowMs = Math.floor(this.#clock.now())
     const offsetMs = toCivil(this.#clock, nowMs) - nowMs
     const query = { type: 'list', tenant, filter, after: position, limit: Math.max(1, limit), offsetMs } as const
@@ -101,14 +97,14 @@ export class DelayedStoreClient implements Delayed {
 
   async get(tenant: TenantId, text: string): Promise<DelayedMessage | null> {
     const id = parseId(text)
-    if (!(await this.#exists())) return null
+    if (!(await this.#space.confirm())) return null
     const { rows } = await read(this.#ranges, { type: 'get', tenant, id })
     return rows.map(toMessage)[0] ?? null
   }
 
   async cancel(tenant: TenantId, text: string): Promise<CancelOutcome> {
     const id = parseId(text)
-    return (await this.#exists()) ? (await this.#cancel(tenant, [id]))[0]! : 'absent'
+    return (await this.#space.confirm()) ? (await this.#cancel(tenant, [id]))[0]! : 'absent'
   }
 
   async cancelMatching(tenant: TenantId, scan: DelayedScan): ReturnType<Delayed['cancelMatching']> {
@@ -118,12 +114,12 @@ export class DelayedStoreClient implements Delayed {
   }
 
   async usage(tenant: TenantId): Promise<DelayedUsage> {
-    if (!(await this.#exists())) return { messages: 0, bytes: 0 }
+    if (!(await this.#space.confirm())) return { messages: 0, bytes: 0 }
     return (await read(this.#ranges, { type: 'usage', tenant })).usage
   }
 
   async exportPage(tenant: TenantId | null, position: Uint8Array | null): ReturnType<Delayed['exportPage']> {
-    if (!(await this.#exists())) return { messages: [], next: null }
+    if (!(await this.#space.confirm())) return { messages: [], next: null }
     // The byte 0xff never occurs in UTF-8, so it is past every tenant.
     const [start, to] = tenant === null ? [Buffer.of(1), Buffer.of(0xff)] : [tenantStart(tenant), tenantEnd(tenant)]
     const from = laterStart(position ?? start, start)!
@@ -145,7 +141,7 @@ export class DelayedStoreClient implements Delayed {
 
   async preview(messages: readonly DelayedMessage[]): Promise<DelayedRestoreOutcome[]> {
     for (const each of messages) this.#checkRestorable(each)
-    if (messages.length === 0 || !(await this.#exists())) return messages.map(() => 'restored')
+    if (messages.length === 0 || !(await this.#space.confirm())) return messages.map(() => 'restored')
     const outcomes: DelayedRestoreOutcome[] = []
     while (outcomes.length < messages.length) {
       const { tenant } = messages[outcomes.length]!
@@ -175,13 +171,9 @@ export class DelayedStoreClient implements Delayed {
     return outcomes
   }
 
-  async #exists(): Promise<boolean> {
-    return (await this.#space?.confirm()) ?? true
-  }
-
   /** Calls `write` once the key space exists. No write overtakes one that is still waiting for that. */
   async #whenCreated<Result>(write: () => Promise<Result>): Promise<Result> {
-    if (this.#space?.exists === false) this.#creation ??= this.#space.ensure()
+    if (!this.#space.exists) this.#creation ??= this.#space.ensure()
     if (this.#creation === null) return write()
     this.#awaitingCreation++
     try {

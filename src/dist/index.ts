@@ -33,9 +33,9 @@ export interface DistOptions extends RouteTableOptions {
   ) => RouteRanges
   /**
    * Provides leases: time-limited guarantees from a range's leader that this node's copy of the subscription routes is
-   * up to date. Absent on a standalone node, which needs none.
+   * up to date.
    */
-  leased?: { leases: RouteLeases; clock: Clock }
+  leased: { leases: RouteLeases; clock: Clock }
   changed?: RouteChanged
 }
 
@@ -82,9 +82,6 @@ export function createDist(options: DistOptions): DistService {
   const table = new RouteTable(options)
   const commandBytes = ({ key, value }: RouteCommand) => COMMAND_BYTES + key.length + value.length
   const { serve, leased, defer, changed } = options
-  if (leased === undefined) {
-    return new DistStoreClient(serve(routeCoprocessor, table, { commandBytes }), table, null, changed)
-  }
   const barrier = new MatchBarrier({
     ...leased,
     defer,

@@ -29,14 +29,10 @@ const COUNT_MAX = 0xffff_ffff
 export class DistStoreClient implements Dist {
   readonly #ranges: RouteRanges
   readonly #table: RouteTable
-  readonly #barrier: MatchBarrier | null
+  readonly #barrier: MatchBarrier
   readonly #changed: RouteChanged
 
-  /**
-   * @param barrier delays the result of a subscription change until the other nodes have applied the change. Null on a
-   * standalone node.
-   */
-  constructor(ranges: RouteRanges, table: RouteTable, barrier: MatchBarrier | null, changed: RouteChanged = () => {}) {
+  constructor(ranges: RouteRanges, table: RouteTable, barrier: MatchBarrier, changed: RouteChanged = () => {}) {
     this.#changed = changed
     this.#ranges = ranges
     this.#table = table
@@ -76,20 +72,19 @@ export class DistStoreClient implements Dist {
   }
 
   hasMatchLease(tenant: TenantId): boolean {
-    return this.#barrier === null || this.#barrier.hasMatchLease(tenant)
+    return this.#barrier.hasMatchLease(tenant)
   }
 
   isStarting(tenant: TenantId): boolean {
-    return this.#barrier?.isStarting(tenant) ?? false
+    return this.#barrier.isStarting(tenant)
   }
 
   awaitMatchLease(tenant: TenantId, bytes: number, done: (error: Error | null) => void): void {
-    if (this.#barrier === null) done(null)
-    else this.#barrier.awaitMatchLease(tenant, bytes, done)
+    this.#barrier.awaitMatchLease(tenant, bytes, done)
   }
 
   suspend(): () => void {
-    return this.#barrier === null ? () => {} : this.#barrier.suspend()
+    return this.#barrier.suspend()
   }
 
   touch(tenant: TenantId, filter: string): void {
@@ -132,7 +127,7 @@ export class DistStoreClient implements Dist {
   async tenantsUnder(level: string): Promise<TenantId[]> {
     // An idle node lets its leases lapse. Waiting for those of any tenant renews them all.
     await new Promise((resolve) => this.awaitMatchLease(DEFAULT_TENANT, 0, resolve))
-    if (this.#table.ready() && this.#barrier?.holdsAll() !== false) return this.#table.tenantsUnder(level)
+    if (this.#table.ready() && this.#barrier.holdsAll()) return this.#table.tenantsUnder(level)
     throw new BrokerError('UNAVAILABLE', "Cannot search the subscriptions: this node's routing table is not current")
   }
 
@@ -167,7 +162,7 @@ export class DistStoreClient implements Dist {
   }
 
   stats(): DistStats {
-    const { waiting = 0, waited = 0, refused = 0 } = this.#barrier ?? {}
+    const { waiting, waited, refused } = this.#barrier
     const publishes = { publishesWaiting: waiting, publishesWaited: waited, publishesRefused: refused }
     return { ...this.#table.stats(), ...publishes }
   }

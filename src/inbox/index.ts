@@ -49,21 +49,8 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
   incarnations: Incarnations
   /** Whether this node is loading routes into memory. That goes before the scan of the stored sessions. */
   isLoadingRoutes?: () => boolean
-  /**
-   * The cluster functions through which this node obtains its leases, the time-limited rights to serve sessions. Omit
-   * this for a standalone node, which then assumes that no other node has ever served its sessions.
-   */
-  leases?: LeasePorts | undefined
-}
-
-const STANDALONE: LeasePorts = {
-  gossipedRanges: () => [],
-  send: () => {},
-  attach: () => {},
-  lonely: () => true,
-  fastTakeover: () => false,
-  refusesConnections: async () => false,
-  processOf: () => null,
+  /** The cluster functions through which this node obtains its leases, the time-limited rights to serve sessions. */
+  leases: LeasePorts
 }
 
 /**
@@ -73,7 +60,7 @@ const STANDALONE: LeasePorts = {
 export function createInbox(
   options: InboxOptions,
 ): Inbox & { readonly stored: InboxUsageByTenant; readonly exporter: InboxExporter; readonly restorer: InboxRestorer } {
-  const { clock, defer, log, node, incarnations, leases: ports = STANDALONE } = options
+  const { clock, defer, log, node, incarnations, leases: ports } = options
   const observer = new InboxObserver(log, pacedScans(clock, defer, options.isLoadingRoutes ?? (() => false)))
   const leases = new NodeLeases({
     node,
@@ -84,7 +71,7 @@ export function createInbox(
     ports,
     nodeGone: (gone, incarnation) => client.nodeGone(gone, incarnation),
   })
-  const sweeping = withIndexedSweep(inboxCoprocessor, observer, () => options.isOpen?.(INDEXED_SWEEP) === true)
+  const sweeping = withIndexedSweep(inboxCoprocessor, observer, () => options.isOpen(INDEXED_SWEEP))
   const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)
   const watch = withOrphanedWills(leases.leaders.watch, ports, clock)
   const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })

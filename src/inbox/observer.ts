@@ -125,7 +125,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
    * @param confirm records that a will message was published
    * @param source notifies other nodes of newly queued messages
    */
-  connect(scheduler: FeedScheduler, confirm: Confirm, source: FeedWatchServer | null = null): void {
+  connect(scheduler: FeedScheduler, confirm: Confirm, source: FeedWatchServer): void {
     this.#scheduler = scheduler
     this.#confirm = confirm
     this.#watchServer = source
@@ -216,12 +216,9 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     return this.groups.get(group)?.find(({ member }) => member.connection === connection)
   }
 
-  /**
-   * Returns a storage reader for each of `ranges` that has an open replica on this node. The default is all such
-   * ranges.
-   */
-  readers(ranges?: readonly RangeDescriptor[]): { bounds: RangeDescriptor; reader: Reader }[] {
-    const open = ranges === undefined ? [...this.#open.values()] : ranges.filter(({ id }) => this.#open.has(id))
+  /** Returns a storage reader for each of `ranges` that has an open replica on this node. */
+  readers(ranges: readonly RangeDescriptor[]): { bounds: RangeDescriptor; reader: Reader }[] {
+    const open = ranges.filter(({ id }) => this.#open.has(id))
     return open.map((bounds) => ({ bounds, reader: this.#readers.get(bounds.id)! }))
   }
 

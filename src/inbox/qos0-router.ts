@@ -37,8 +37,8 @@ export interface Qos0RouterOptions {
   observer: InboxObserver
   scheduler: FeedScheduler
   defer: (callback: () => void) => void
-  /** Forwards QoS 0 messages to other nodes. Null if there are no other nodes. */
-  forwarder: Qos0Forwarder | null
+  /** Forwards QoS 0 messages to other nodes. */
+  forwarder: Qos0Forwarder
   feedOf: (tenant: TenantId, inbox: InboxId) => SessionFeed | undefined
   isOpen: (gate: string) => boolean
   /** Counts a QoS 0 message that another node forwarded here and that could not be delivered. */
@@ -318,7 +318,7 @@ export class Qos0Router implements InsertLog {
   }
 
   #flush(): void {
-    this.#options.forwarder?.flush()
+    this.#options.forwarder.flush()
     while (this.#generations.peek()?.waiting === 0) for (const done of this.#generations.shift()!.callbacks) done()
   }
 
@@ -335,7 +335,7 @@ export class Qos0Router implements InsertLog {
     if (receiver === undefined || receiver.node === scheduler.options.node) {
       return this.#deliverLocally(name, command, position) ? 'ok' : otherwise
     }
-    if (forwarder === null || hops >= HOPS_MAX) return otherwise
+    if (hops >= HOPS_MAX) return otherwise
     const { incarnation, retain, subscriptionIds } = command
     const forwarded: ForwardedQos0 = {
       type: 'pass',
@@ -367,7 +367,7 @@ export class Qos0Router implements InsertLog {
     // subscribers may still name one that has just disconnected.
     const isHere = observer.groups.get(name)?.some(({ acceptsQos0 }) => acceptsQos0) ?? false
     const usable = receivers.filter(({ node }) =>
-      node === scheduler.options.node ? isHere : forwarder?.reaches(node as NodeId),
+      node === scheduler.options.node ? isHere : forwarder.reaches(node as NodeId),
     )
     let candidates = usable.length > 0 ? usable : receivers
     if (isListedOrdered || isOrderedGroup(command.key)) return rendezvous(command.message.publisher, candidates)

@@ -11,8 +11,8 @@ export interface SessionOwnershipOptions {
   ranges: InboxRanges
   clock: Clock
   random: Random
-  /** The leases that permit this node to serve persistent sessions. Null on a standalone node. */
-  leases: InboxLeaseHolder | null
+  /** The leases that permit this node to serve persistent sessions. */
+  leases: InboxLeaseHolder
 }
 
 type Connecting = Pick<AttachRequest, 'lost' | 'suspend' | 'left' | 'waitedMs'>
@@ -70,21 +70,19 @@ export class SessionOwnership {
 
   async attach(command: Omit<AttachCommand, 'nodeIncarnation'>, connecting: Connecting): Promise<AttachResponse> {
     const { leases } = this.#options
-    if (leases === null) return await this.#whenFree({ nodeIncarnation: 1, ...command }, connecting)
     leases.owners.changing++
     try {
-      return await this.#attachHere(leases, command, connecting)
+      return await this.#attachHere(command, connecting)
     } finally {
       leases.owners.changing--
     }
   }
 
   async detach(command: DetachCommand): Promise<Response> {
-    const { leases, ranges } = this.#options
-    if (leases === null) return await ranges.mutate(command.key, command)
+    const { leases } = this.#options
     leases.owners.changing++
     try {
-      return await this.#detachHere(leases, command)
+      return await this.#detachHere(command)
     } finally {
       leases.owners.changing--
     }
@@ -106,13 +104,9 @@ export class SessionOwnership {
     for (const name of this.#waiting.keys()) this.freed(name)
   }
 
-  async #attachHere(
-    leases: InboxLeaseHolder,
-    command: Omit<AttachCommand, 'nodeIncarnation'>,
-    connecting: Connecting,
-  ): Promise<AttachResponse> {
+  async #attachHere(command: Omit<AttachCommand, 'nodeIncarnation'>, connecting: Connecting): Promise<AttachResponse> {
     const { key, connection } = command
-    const { clock, ranges } = this.#options
+    const { clock, ranges, leases } = this.#options
     const { lost = () => {}, suspend = () => {}, waitedMs = 0 } = connecting
     this.#detaches.startNow(nameOf(key))
     await leases.ready(key, Math.max(LEASE_WAIT_MS_MIN, LEASE_WAIT_MS - waitedMs))
@@ -131,8 +125,8 @@ export class SessionOwnership {
     )
   }
 
-  async #detachHere(leases: InboxLeaseHolder, command: DetachCommand): Promise<Response> {
-    const { clock, ranges } = this.#options
+  async #detachHere(command: DetachCommand): Promise<Response> {
+    const { clock, ranges, leases } = this.#options
     const { owners } = leases
     const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? leases.incarnation
     const untilMs = clock.monotonic() + COMMAND_OPTIONS.deadlineMs
@@ -173,7 +167,7 @@ export class SessionOwnership {
         if (response === 'none')
           throw new BrokerError('NOT_FOUND', "Cannot open a connector's queue: it does not exist")
         if (response === 'fenced') {
-          this.#options.leases?.isFenced(command.nodeIncarnation)
+          this.#options.leases.isFenced(command.nodeIncarnation)
           throw new BrokerError(
             'UNAVAILABLE',
             'Cannot open a persistent session: this node did not renew its liveness lease in time, so the cluster treated it as failed; try again',
@@ -203,14 +197,11 @@ export class SessionOwnership {
   async #propose(command: AttachCommand, left: AbortSignal | undefined): Promise<Response> {
     const { ranges, leases } = this.#options
     try {
-      return await ranges.mutate(command.key, command, {
-        signal: leases === null ? undefined : left,
-        ...COMMAND_OPTIONS,
-      })
+      return await ranges.mutate(command.key, command, { signal: left, ...COMMAND_OPTIONS })
     } catch (error) {
       // The request failed, but it may still have been committed and made this connection the session's owner. So queue
       // a command that releases the session again.
-      leases?.owners.queueDetach(undoAttach(command), command.nodeIncarnation)
+      leases.owners.queueDetach(undoAttach(command), command.nodeIncarnation)
       throw error
     }
   }
@@ -227,7 +218,7 @@ export class SessionOwnership {
     const head = await ranges.query(key, { type: 'head', key }, { deadlineMs: HEAD_MS })
     const { node = null, connection = null, incarnation, expirySeconds, subscriptions } = (head ?? {}) as InboxHead
     if (expirySeconds > 0 || subscriptions > 0) return 'persistent'
-    if (node === null || connection === null || !(await leases?.isDead(node))) return 'held'
+    if (node === null || connection === null || !(await leases.isDead(node))) return 'held'
     const command: DetachCommand = {
       ...undoAttach({ key, connection }),
       incarnation,

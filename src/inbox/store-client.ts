@@ -94,18 +94,11 @@ export interface InboxStoreClientOptions {
   log: Logger
   /** The id of this node. */
   node: string
-  /** Access to the persistent session service (`inbox`) on the other nodes. Absent on a standalone node. */
-  others?: OtherInboxes | undefined
-  /**
-   * This node's leases: time-limited rights to serve sessions. Absent on a standalone node, because no other node can
-   * take over its sessions.
-   */
-  leases?: NodeLeases
-  /**
-   * Returns whether all nodes of the cluster support the named feature, so that it can be used. If this function is not
-   * given, no such feature is used.
-   */
-  isOpen?: ((gate: string) => boolean) | undefined
+  others: OtherInboxes
+  /** This node's leases: time-limited rights to serve sessions. */
+  leases: NodeLeases
+  /** Returns whether all nodes of the cluster support the named feature, so that it can be used. */
+  isOpen: (gate: string) => boolean
 }
 
 /**
@@ -121,8 +114,6 @@ export interface OtherInboxes {
 /** Minimum and maximum interval in ms between polls that check whether a will message has been published. */
 const WILL_POLL_MS_MIN = 4
 const WILL_POLL_MS_MAX = 250
-
-const NO_LEASES: LeaseWatch = { untilMs: Number.POSITIVE_INFINITY, answersPings: true, check: () => {} }
 
 /**
  * Maximum number of range queries used to fill one page of a session listing. Each query scans a bounded number of
@@ -143,7 +134,7 @@ export class InboxStoreClient implements Inbox {
   readonly #log: Logger
   readonly #scheduler: FeedScheduler
   readonly #qos0: Qos0Router
-  readonly #watchServer: FeedWatchServer | null = null
+  readonly #watchServer: FeedWatchServer
   readonly #isOpen: (gate: string) => boolean
   /**
    * The readers that deliver queued messages to connected clients, by tenant and client id. A second index has the same
@@ -152,7 +143,7 @@ export class InboxStoreClient implements Inbox {
   readonly #feeds = new Map<TenantId, Map<InboxId, SessionFeed>>()
   #publisher: WillPublisher | null = null
   #presence: PresencePublisher | undefined
-  readonly #leases: NodeLeases | null
+  readonly #leases: NodeLeases
   readonly #ownership: SessionOwnership
   readonly #lookups: SessionLookups
   readonly #confirmer: SubscriptionConfirmer
@@ -169,12 +160,12 @@ export class InboxStoreClient implements Inbox {
     node,
     others,
     leases,
-    isOpen = () => false,
+    isOpen,
   }: InboxStoreClientOptions) {
     this.#isOpen = isOpen
-    this.#leases = leases ?? null
-    this.lease = leases?.holder ?? NO_LEASES
-    this.#ownership = new SessionOwnership({ ranges, clock, random, leases: leases?.holder ?? null })
+    this.#leases = leases
+    this.lease = leases.holder
+    this.#ownership = new SessionOwnership({ ranges, clock, random, leases: leases.holder })
     this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, clock, node })
     this.#lookups = new SessionLookups(ranges, clock)
     this.#ranges = ranges
@@ -184,7 +175,7 @@ export class InboxStoreClient implements Inbox {
     this.#clock = clock
     const done = () => this.#scheduler.runWoken()
     const onUpdate = (update: FeedUpdate) => observer.onRemoteUpdate(update)
-    const watches = others === undefined ? null : new FeedWatchClient({ ...others, ranges, clock, onUpdate, done })
+    const watches = new FeedWatchClient({ ...others, ranges, clock, onUpdate, done })
     this.#scheduler = new FeedScheduler({
       ranges,
       clock,
@@ -193,14 +184,14 @@ export class InboxStoreClient implements Inbox {
       node,
       watches,
       lease: this.lease,
-      nodeIncarnation: () => leases?.holder.incarnation ?? 1,
+      nodeIncarnation: () => leases.holder.incarnation,
       covers: (key) => observer.covers(key),
       expired: (key, count) => this.#countDropped(key, 'expired', count),
       undelivered: (key, count) => this.#countDropped(key, 'offline', count),
       closed: (feed) => this.#forget(feed),
       isMember: (group, connection) => observer.memberFeed(group, connection) !== undefined,
       countClosing: (count) => {
-        if (leases !== undefined) leases.holder.owners.changing += count
+        leases.holder.owners.changing += count
       },
     })
     this.#confirmer = new SubscriptionConfirmer({
@@ -216,29 +207,27 @@ export class InboxStoreClient implements Inbox {
       observer,
       scheduler: this.#scheduler,
       defer,
-      forwarder: others === undefined ? null : new Qos0Forwarder(others.peers, refused),
+      forwarder: new Qos0Forwarder(others.peers, refused),
       feedOf: (tenant, inbox) => this.#feeds.get(tenant)?.get(inbox),
       isOpen,
       dropped: (key) => this.#countDropped(key, 'offline'),
     })
-    if (others !== undefined) {
-      this.#watchServer = new FeedWatchServer({ ...others, clock, onQos0: (request) => this.#qos0.received(request) })
-    }
+    this.#watchServer = new FeedWatchServer({ ...others, clock, onQos0: (request) => this.#qos0.received(request) })
     const confirm = (key: Uint8Array, number: number) =>
       new Promise<void>((resolve) => ranges.mutateWith(key, { type: 'fired', key, number }, () => resolve()))
     this.#memberGc = new GroupMemberGc({
       clock,
       defer,
       ranges,
-      led: () => observer.readers(others?.led()),
+      led: () => observer.readers(others.led()),
       found: async (session, incarnation, group) => this.#publisher?.memberLost(session, incarnation, group),
     })
     observer.connect(this.#scheduler, confirm, this.#watchServer)
     observer.freed = (name) => this.#ownership.freed(name)
     observer.presenceChanged = ({ name, record }) => this.#presence?.announce(presenceChange(ranges, name, record))
-    observer.contended = (range, effect) => leases?.leaders.contended(range, effect)
+    observer.contended = (range, effect) => leases.leaders.contended(range, effect)
     observer.nodeChanged = (range, effect) => {
-      leases?.leaders.applied(range, effect)
+      leases.leaders.applied(range, effect)
       if (effect.isFence) this.#ownership.fenced()
     }
   }
@@ -324,7 +313,7 @@ export class InboxStoreClient implements Inbox {
   }
 
   async ready(key: InboxKey, msMax: number): Promise<void> {
-    await this.#leases?.holder.ready(startOf(key), msMax)
+    await this.#leases.holder.ready(startOf(key), msMax)
   }
 
   async remove(key: InboxKey, incarnation?: number): Promise<boolean> {
@@ -561,28 +550,28 @@ export class InboxStoreClient implements Inbox {
     this.#publisher = publisher
     this.#observer.start(publisher)
     this.#memberGc.start()
-    this.#leases?.start(this.#ranges)
+    this.#leases.start(this.#ranges)
   }
 
   async leave(msMax: number): Promise<void> {
     this.#observer.dropThrottledWills()
     await Promise.all([
-      this.#leases?.leave(),
+      this.#leases.leave(),
       this.#observer.wills.settled(this.#clock, msMax),
       this.#presence?.settled(msMax),
     ])
   }
 
   stats(led?: ReadonlySet<string>): InboxStats {
-    const { holder, leaders } = this.#leases ?? { holder: null, leaders: null }
+    const { holder, leaders } = this.#leases
     return {
       ...this.#observer.stats(led),
       watching: this.#scheduler.watching,
-      leasesHeld: holder?.held ?? 0,
-      leaseClosed: holder?.closed ?? 0,
-      selfFenced: holder?.fenced ?? 0,
-      fences: leaders?.fences ?? 0,
-      fencedSessions: leaders?.sessions ?? 0,
+      leasesHeld: holder.held,
+      leaseClosed: holder.closed,
+      selfFenced: holder.fenced,
+      fences: leaders.fences,
+      fencedSessions: leaders.sessions,
     }
   }
 
@@ -590,7 +579,7 @@ export class InboxStoreClient implements Inbox {
     this.connectors.close()
     this.#memberGc.stop()
     this.#scheduler.stop()
-    this.#watchServer?.stop()
+    this.#watchServer.stop()
     for (const feed of [...this.#observer.feeds.values()]) feed.lost('closed')
     for (const feeds of [...this.#observer.groups.values()]) for (const feed of [...feeds]) feed.lost('closed')
   }

@@ -25,12 +25,12 @@ export type MqttParts = Services<
   | 'log'
   | 'node'
 > & {
-  /** The latency of this node's proposals, to which admission control adapts. If absent, it is not considered. */
-  delay?: QueueingDelay
+  /** The latency of this node's proposals, to which admission control adapts. */
+  delay: QueueingDelay
   /** The bans of the cluster. If absent, no client is banned. */
   bans?: BanList
-  /** Whether this node has the cluster metadata yet. Absent on a standalone node. */
-  metadata?: Metadata | undefined
+  /** Whether this node has the cluster metadata yet. */
+  metadata: Metadata
   /** Returns how many connections the open file limit allows beside the store's files. It lowers `connectionsMax`. */
   connectionsFitting?: () => number
   /**

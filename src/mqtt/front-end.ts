@@ -7,7 +7,6 @@ import type { HealthReason } from '../base/health.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { nextMultiple } from '../base/next-multiple.ts'
-import { QueueingDelay } from '../base/queueing-delay.ts'
 import { SlotList } from '../base/slot-list.ts'
 import type { TenantSettings } from '../plugin/index.ts'
 import { AdmissionControl, type Ticket } from './admission/index.ts'
@@ -340,7 +339,7 @@ export class MqttServer implements MetricSource {
     const admission = new AdmissionControl({
       clock: parts.clock,
       log: parts.log,
-      delay: parts.delay ?? new QueueingDelay(),
+      delay: parts.delay,
       schedule: (start) => readScheduler.admit(start),
       freeConnections: (waiting) => this.#freeConnections(waiting),
     })

@@ -42,8 +42,8 @@ export interface MqttServices {
     catalog: Pick<StreamCatalog, 'find' | 'isEnabled' | 'allowsPrefix'>
     readers: Pick<StreamReaders, 'locate' | 'open'>
   }
-  /** The registry that records which node of the cluster each client is connected to. Absent on a standalone node. */
-  clients?: ClusterClients
+  /** The registry that records which node of the cluster each client is connected to. */
+  clients: ClusterClients
   auth: ClientAuth
   balancer: BalancerPlugin
   /** Plugin that rewrites user properties. If absent, messages are forwarded unchanged. */

@@ -286,8 +286,9 @@ function createMqttServer(
   { config, services, plugins, clock }: Omit<NodeParts, 'mqtt'>,
   own: Pick<MqttParts, 'bans' | 'balancer' | 'log' | 'node' | 'handoff' | 'connectionsFitting'>,
 ): MqttServer | null {
-  if (!config.node.roles.includes('mqtt')) return null
-  return new MqttServer({ ...services.parts, ...plugins, clock, ...own }, mqttOptions(config))
+  const { clients } = services.parts
+  if (clients === null) return null
+  return new MqttServer({ ...services.parts, ...plugins, clients, clock, ...own }, mqttOptions(config))
 }
 
 /** Gives the plugins the tenant settings, users and roles that are stored in the cluster. */
@@ -362,7 +363,6 @@ function startNodeServices(
       peers: cluster.peers,
       incarnation: cluster.incarnation,
       watchAlive: (listener) => cluster.watchAlive('mqtt', listener),
-      led: () => ranges.led('inbox'),
       hasClients: config.node.roles.includes('mqtt'),
       isSibling: (member) => cluster.isSibling(member),
       isWorker: (member) => cluster.isWorker(member),

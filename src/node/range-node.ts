@@ -2,7 +2,6 @@ import { recordChecks } from '../admin/tenants/prefix-gates.ts'
 import { CIVIL_TIME_GATE } from '../base/civil-time.ts'
 import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
-import type { HealthReason } from '../base/health.ts'
 import type { NodeId } from '../base/ids.ts'
 import { isKeySpace, KEY_SPACE_NAMES, type KeySpaceName } from '../base/key-spaces.ts'
 import type { Logger } from '../base/logging.ts'
@@ -314,13 +313,6 @@ export class RangeNode implements MetricSource {
     }
     this.#rules = { revision, rules }
     return rules
-  }
-
-  /**
-   * Returns the health problems of this node's own store. For problems of the cluster as well, see {@link readiness}.
-   */
-  health(): HealthReason[] {
-    return this.store.health()
   }
 
   collect(sink: MetricSink): void {

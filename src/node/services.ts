@@ -1,12 +1,11 @@
 import { joinQuotas, type UsageMeter } from '../admin/tenants/quota-sync.ts'
 import type { BanList, ClientAuth } from '../auth/index.ts'
 import { type Clock, type Random, within } from '../base/clock.ts'
-import { type Health, type HealthReason, healthFrom } from '../base/health.ts'
-import { HybridClock } from '../base/hlc.ts'
+import type { Health } from '../base/health.ts'
+import type { HybridClock } from '../base/hlc.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { QueueingDelay } from '../base/queueing-delay.ts'
 import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
@@ -20,7 +19,7 @@ import {
 } from '../inbox/index.ts'
 import type { Readiness } from '../kv/controller/readiness.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
-import type { RangeDescriptor, ServiceName } from '../kv/range/coprocessor.ts'
+import type { ServiceName } from '../kv/range/coprocessor.ts'
 import {
   ClientRegistryDriver,
   Forwarder,
@@ -55,11 +54,8 @@ const MATCH_CACHE_BYTES_MAX = 128 * 1024 * 1024
 
 export interface ServiceOptions {
   clock: Clock
-  /**
-   * The hybrid logical clock that timestamps messages. It normally follows the time that the cluster's nodes share. A
-   * new one is created if this is absent.
-   */
-  hlc?: HybridClock
+  /** The hybrid logical clock that timestamps messages. It follows the time that the cluster's nodes share. */
+  hlc: HybridClock
   random: Random
   log: Logger
   node: string
@@ -79,8 +75,7 @@ export interface ServiceOptions {
    * routes. Default true.
    */
   matches?: boolean
-  /** Access to the MQTT servers of the other nodes. Absent if this node runs without a cluster. */
-  others?: RemoteMqttServers
+  others: RemoteMqttServers
   /**
    * Allocates increasing incarnation numbers for this node. They let the cluster tell the node's current leases from
    * those that it held earlier.
@@ -88,9 +83,9 @@ export interface ServiceOptions {
   incarnations: Incarnations
   /**
    * Carries the messages with which a node obtains leases from range leaders. A node needs a range's lease to serve the
-   * persistent sessions stored there. Absent if this node runs without a cluster.
+   * persistent sessions stored there.
    */
-  leases?: LeasePorts
+  leases: LeasePorts
   /** Schedules a callback for the next event loop iteration. Default setImmediate. */
   defer?: (callback: () => void) => void
 }
@@ -108,9 +103,11 @@ export interface Services extends MetricSource {
   }
   parts: Pick<
     MqttParts,
-    'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'clients' | 'traffic' | 'delay' | 'metadata'
+    'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'traffic' | 'delay' | 'metadata'
   > &
     ServiceParts & {
+      /** The client registry. Null if this node accepts no MQTT clients. */
+      clients: MqttParts['clients'] | null
       dist: DistService
       inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer }
       retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
@@ -130,13 +127,11 @@ export interface RemoteMqttServers {
   /** Whether this node accepts MQTT clients. */
   hasClients: boolean
   /** Whether a member is another process of this node (`node.workers`). */
-  isSibling?: (member: string) => boolean
+  isSibling: (member: string) => boolean
   /** Whether a member is a worker of any node. */
-  isWorker?: (member: string) => boolean
+  isWorker: (member: string) => boolean
   /** Whether the client registry assigns client ids to a member. */
-  ownsClientIds?: (member: string) => boolean
-  /** The ranges of the persistent session store (`inbox`) that this node leads. */
-  led: () => readonly RangeDescriptor[]
+  ownsClientIds: (member: string) => boolean
   /**
    * Calls `listener` with the live nodes that have the mqtt role, including this one, now and on every change. Returns
    * a function that unsubscribes.
@@ -151,16 +146,12 @@ export interface RemoteMqttServers {
 export interface RangeLayer extends MetricSource, ServiceRanges {
   /**
    * The leases that guarantee, for a limited time, that this node's copy of the subscriptions is current enough to
-   * route publishes. Absent if this node runs without a cluster.
+   * route publishes.
    */
-  matchLeases?: MatchLeases
-  health(): HealthReason[]
-  /**
-   * Determines whether this node is ready, from the state of the cluster. Absent for a standalone store, which is ready
-   * unless it has a fault.
-   */
-  readiness?: Pick<Readiness, 'require' | 'health'>
-  metadata?: MqttParts['metadata']
+  matchLeases: MatchLeases
+  /** Determines whether this node is ready, from the state of the cluster. */
+  readiness: Pick<Readiness, 'require' | 'health'>
+  metadata: MqttParts['metadata']
   close(): Promise<void>
   /** Stops serving the ranges that are already open, without further disk writes. Used when node startup fails. */
   abandon(): void
@@ -179,11 +170,12 @@ export function startServices(options: ServiceOptions): Services {
 
 /** Opens the MQTT core on this node's ranges, and then the registered services. */
 function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }) {
-  const { clock, random, log, node, plugins, defer } = options
-  const delay = options.others?.peers.pacer.delay ?? new QueueingDelay()
+  const { clock, random, log, node, plugins, defer, others } = options
+  const { peers } = others
+  const { delay } = peers.pacer
   const serve: RangeLayer['serve'] = (coprocessor, observer, serving) =>
     ranges.serve(coprocessor, observer, { delay, ...serving })
-  const dist = startDist(serve, ranges.matchLeases, options)
+  const dist = startDist(serve, options)
   // Remember the incarnation number that the session store allocates for this node, because this node's routing table
   // entries are identified by it.
   let nodeIncarnation = 0
@@ -198,18 +190,14 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
     incarnations,
     isLoadingRoutes: () => dist.isLoading(),
     leases: options.leases,
-    others: options.others && { peers: options.others.peers, led: options.others.led },
-    isOpen: (gate) => ranges.isOpen?.(gate) ?? true,
+    others: { peers, led: () => ranges.led('inbox') },
+    isOpen: (gate) => ranges.isOpen(gate),
   })
-  const retain = createRetain({
-    clock,
-    others: options.others,
-    serve,
-  })
+  const retain = createRetain({ clock, others, serve })
   const { settings, events, reservedTopics, auth } = plugins
   const context: ServiceContext = {
     ...{ node, clock, random, log, defer, delay, ranges, serve, dist, inbox, retain },
-    ...{ settings, events, reservedTopics, auth, bans: options.bans, peers: options.others?.peers },
+    ...{ settings, events, reservedTopics, auth, bans: options.bans, peers },
     ledIds: (keySpace) => idsOf(ranges, keySpace),
   }
   const running = SERVICES.map((service) => service.open(context))
@@ -217,7 +205,7 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
 }
 
 function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }): Services {
-  const { clock, random, log, node, plugins, hlc = new HybridClock() } = options
+  const { clock, random, log, node, plugins, hlc } = options
   const { dist, inbox, retain, running, delay, nodeIncarnation } = openStores(ranges, options)
   const offered: ServiceParts = Object.assign({}, ...running.map(({ parts }) => parts))
   const traffic = new TenantTraffic()
@@ -233,7 +221,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const redeliver: Router['redeliver'] = (...unfinished) => router.redeliver(...unfinished)
   const meters = running.flatMap(({ usage }) => usage ?? [])
   const parts = { ...options, dist, table, inbox, meters, redeliver }
-  const joined = options.others === undefined ? null : connectMqttServers(options.others, parts)
+  const joined = connectMqttServers(options.others, parts)
   const router = new Router({
     dist,
     inbox,
@@ -245,7 +233,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     log,
     random,
     clock,
-    ...joined?.routing,
+    ...joined.routing,
     settings: plugins.settings,
     events: plugins.events,
     traffic,
@@ -257,7 +245,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     !needsRoutes || dist.ready()
       ? []
       : [{ part: 'dist', message: 'The node is still loading subscriptions into its routing table' }]
-  ranges.readiness?.require(loading)
+  ranges.readiness.require(loading)
   const nodes = new NodeRouteGc({ dist, table, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
   for (const service of running) service.start?.(router)
@@ -268,7 +256,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     collect: (sink: MetricSink) => {
       for (const service of running) service.collect(sink)
       ranges.collect(sink)
-      joined?.collect(sink)
+      joined.collect(sink)
     },
   }
   const portions = () => [
@@ -290,10 +278,10 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       traffic,
       delay,
       metadata: ranges.metadata,
-      ...joined?.parts,
+      clients: joined.clients,
     },
     running,
-    health: () => ranges.readiness?.health() ?? standaloneHealth([...ranges.health(), ...loading()]),
+    health: () => ranges.readiness.health(),
     portions,
     stored,
     storedByTenant: (scope) => storedByTenant(ranges, inbox.stored, retain, scope),
@@ -305,7 +293,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       const drained = running.map((service) => service.drain?.(msMax))
       await within(clock, msMax, Promise.all([inbox.leave(msMax), wills.settled(msMax), ...drained]))
       for (const service of running) service.stop?.()
-      joined?.stop()
+      joined.stop()
       await inbox.close()
       await ranges.close()
     },
@@ -314,8 +302,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
 
 function startDist(
   serve: RangeLayer['serve'],
-  leases: MatchLeases | undefined,
-  { clock, random, plugins, defer }: ServiceOptions & { defer: (callback: () => void) => void },
+  { clock, random, plugins, defer, ranges }: ServiceOptions & { defer: (callback: () => void) => void },
 ): DistService {
   return createDist({
     serve,
@@ -323,14 +310,14 @@ function startDist(
     now: () => clock.monotonic(),
     cacheBytesMax: MATCH_CACHE_BYTES_MAX,
     seed: random.below(2 ** 31),
-    ...(leases === undefined ? {} : { leased: { leases, clock } }),
+    leased: { leases: ranges.matchLeases, clock },
     changed: routeEventReporter(plugins.events),
   })
 }
 
 interface ConnectedMqttServers extends MetricSource {
   routing: Pick<RouterParts, 'others' | 'receipts'>
-  parts: Partial<Pick<MqttParts, 'clients'>>
+  clients: ClientRegistryDriver | null
   stop(): void
 }
 
@@ -338,7 +325,7 @@ interface ConnectedMqttServers extends MetricSource {
  * Connects this node to the other MQTT servers, to forward messages and to keep each client id unique in the cluster.
  */
 function connectMqttServers(
-  { peers, incarnation: run, watchAlive, hasClients, isSibling, isWorker, ownsClientIds, led }: RemoteMqttServers,
+  { peers, incarnation: run, watchAlive, hasClients, isSibling, isWorker, ownsClientIds }: RemoteMqttServers,
   {
     dist,
     inbox,
@@ -348,8 +335,9 @@ function connectMqttServers(
     random,
     plugins,
     node,
+    ranges,
     redeliver,
-  }: Pick<ServiceOptions, 'clock' | 'random' | 'plugins' | 'node'> & {
+  }: Pick<ServiceOptions, 'clock' | 'random' | 'plugins' | 'node' | 'ranges'> & {
     dist: DistService
     inbox: ReturnType<typeof createInbox>
     meters: readonly UsageMeter[]
@@ -385,22 +373,22 @@ function connectMqttServers(
       peers,
       stored: inbox.stored,
       meters,
-      led,
+      led: () => ranges.led('inbox'),
       others: () => known,
     })
   let known: ReadonlySet<string> = new Set()
   const unwatch = watchAlive((nodes) => {
     const alive = new Set(nodes.filter((other) => other !== node))
     clients?.setMembers(nodes)
-    peers.pacer.delay.setNodes(nodes.filter((member) => isWorker?.(member) !== true).length)
-    for (const other of alive) if (!known.has(other)) deliveries.joined(other, isSibling?.(other))
+    peers.pacer.delay.setNodes(nodes.filter((member) => !isWorker(member)).length)
+    for (const other of alive) if (!known.has(other)) deliveries.joined(other, isSibling(other))
     for (const other of known) if (!alive.has(other)) deliveries.left(other)
     known = alive
     plugins.quotas?.setOthers([...alive])
   })
   return {
     routing: { others: deliveries, receipts: deliveries.receipts },
-    parts: clients === null ? {} : { clients },
+    clients,
     collect: (sink) => {
       deliveries.collect(sink)
       clients?.collect(sink)
@@ -413,16 +401,11 @@ function connectMqttServers(
   }
 }
 
-function standaloneHealth(reasons: HealthReason[]): Health {
-  return healthFrom(reasons.length === 0, reasons)
-}
-
 function storedByTenant(ranges: RangeLayer, stored: InboxUsageByTenant, retain: Retain, scope = 'led') {
   const only = (service: ServiceName) => (scope === 'led' ? idsOf(ranges, service) : undefined)
   return { sessions: stored.named(Number.POSITIVE_INFINITY, only('inbox')), retained: retain.tenants(only('retain')) }
 }
 
-function idsOf(ranges: RangeLayer, service: ServiceName): ReadonlySet<string> | undefined {
-  const led = ranges.led?.(service)
-  return led && new Set(led.map(({ id }) => id))
+function idsOf(ranges: RangeLayer, service: ServiceName): ReadonlySet<string> {
+  return new Set(ranges.led(service).map(({ id }) => id))
 }

@@ -35,8 +35,7 @@ export interface RetainOptions {
     options: { commandBytes: (command: RetainCommand) => number },
   ) => RetainRanges
   clock: Pick<Clock, 'after'>
-  /** Access to the cluster's other nodes. Absent on a standalone node. */
-  others?: OtherNodes | undefined
+  others: OtherNodes
 }
 
 /** Creates the `retain` service of one node: its ranges and its client. */

@@ -29,13 +29,13 @@ export class RetainStoreClient implements Retain {
   readonly #observer: RetainObserver
   readonly #quota: RetainQuota
   readonly #pendingWrites: PendingWrites
-  readonly #remoteWrites: RemoteWriteBarrier | null
-  readonly #clocks: PeerClocks | undefined
+  readonly #remoteWrites: RemoteWriteBarrier
+  readonly #clocks: PeerClocks
 
-  constructor(ranges: RetainRanges, observer: RetainObserver, clock: Pick<Clock, 'after'>, others?: OtherNodes) {
+  constructor(ranges: RetainRanges, observer: RetainObserver, clock: Pick<Clock, 'after'>, others: OtherNodes) {
     this.#pendingWrites = new PendingWrites(clock)
-    this.#remoteWrites = others === undefined ? null : new RemoteWriteBarrier(others, this.#pendingWrites)
-    this.#clocks = others?.peers.clocks
+    this.#remoteWrites = new RemoteWriteBarrier(others, this.#pendingWrites)
+    this.#clocks = others.peers.clocks
     this.#ranges = ranges
     this.#observer = observer
     this.#quota = new RetainQuota(ranges)
@@ -48,7 +48,7 @@ export class RetainStoreClient implements Retain {
     // Of two retained messages on a topic, the one with the higher timestamp wins. A publish that follows this
     // acknowledgement must win, even on a node whose clock is behind. So delay the acknowledgement until all nodes'
     // clocks have passed this message's timestamp. The wait runs in parallel with the commit.
-    const propagated = this.#clocks?.propagate() ?? null
+    const propagated = this.#clocks.propagate()
     let hasFailed = false
     let { received } = options
     if (propagated !== null && received !== undefined) {
@@ -88,7 +88,7 @@ export class RetainStoreClient implements Retain {
     checkTenant(tenant)
     const start = scanStart(tenant, filter)
     if (after !== null) checkPosition(tenant, after)
-    else await Promise.all([this.#pendingWrites.ended(tenant), this.#remoteWrites?.ended(tenant)])
+    else await Promise.all([this.#pendingWrites.ended(tenant), this.#remoteWrites.ended(tenant)])
     if (!hasWildcard(filter))
       return after === null ? this.#page(start, { type: 'get', key: start }, request) : LAST_PAGE
     let page: RetainPage = { messages: [], next: after ?? start }

@@ -70,8 +70,8 @@ export interface ServiceContext {
   /** Like `ranges.serve`, but the ranges also report their queueing delay to admission control. */
   serve: ServiceRanges['serve']
   /** Returns the ids of the ranges of a key space that this node leads. */
-  ledIds(keySpace: ServiceName): ReadonlySet<string> | undefined
-  peers: Peers | undefined
+  ledIds(keySpace: ServiceName): ReadonlySet<string>
+  peers: Peers
   dist: DistService
   inbox: ReturnType<typeof createInbox>
   retain: ReturnType<typeof createRetain>
@@ -90,15 +90,15 @@ export interface ServiceRanges {
     options?: ServeOptions<Command>,
   ): RangeClient<Command, Response, Query, QueryResult>
   /** This node's copy of the cluster metadata. */
-  meta?: MetaAccess['local']
+  meta: MetaAccess['local']
   /** The client of the range that stores the cluster metadata. */
-  metaRanges?: MetaAccess['meta']
+  metaRanges: MetaAccess['meta']
   /** Returns the ranges of a key space that this node leads. */
-  led?(service: ServiceName): readonly RangeDescriptor[]
+  led(service: ServiceName): readonly RangeDescriptor[]
   /** Returns a key space that is created on first use. */
-  keySpace?(name: KeySpaceName): KeySpace
+  keySpace(name: KeySpaceName): KeySpace
   /** Whether a feature gate is open. */
-  isOpen?(gate: string): boolean
+  isOpen(gate: string): boolean
 }
 
 /** A service in one process. The node calls `start`, `configuration`, `routes`, `drain` and `stop` in this order. */

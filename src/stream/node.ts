@@ -20,8 +20,7 @@ export interface StreamServiceOptions
     observer: StreamObserver,
     options: { commandBytes: typeof commandBytes },
   ): StreamRanges
-  /** Returns the key space, or undefined if `serve` creates its range immediately. Called after `serve`. */
-  space(): KeySpace | undefined
+  space: KeySpace
 }
 
 /** The `stream` service of one node: its replicas and their client, the catalog, and the readers. */
@@ -34,8 +33,8 @@ export class StreamService implements Streams, MetricSource {
   constructor(options: StreamServiceOptions) {
     const observer = new StreamObserver()
     const ranges = options.serve(streamCoprocessor, observer, { commandBytes })
-    const store = new StreamStoreClient(ranges, options.space(), observer, options.led)
-    const countsMarks = () => options.ranges.meta?.state.isOpen(STREAM_MARKS_GATE) ?? false
+    const store = new StreamStoreClient(ranges, options.space, observer, options.led)
+    const countsMarks = () => options.ranges.meta.state.isOpen(STREAM_MARKS_GATE)
     store.countsMarks = countsMarks
     this.store = store
     this.catalog = new StreamCatalogService({ ...options, store })

@@ -19,8 +19,8 @@ export interface RetentionParts {
   ranges: StreamRanges
   observer: StreamObserver
   repairer: Pick<StreamRepairer, 'check' | 'isOutdated'>
-  /** Returns the ids of the ranges that this node leads, or undefined if it leads all. */
-  led(): ReadonlySet<string> | undefined
+  /** Returns the ids of the ranges that this node leads. */
+  led(): ReadonlySet<string>
   /** Whether the feature gate `stream-marks` is open. */
   countsMarks(): boolean
   clock: Clock
@@ -73,7 +73,7 @@ export class RetentionDriver {
     const nowMs = clock.now()
     if (this.#mayBeOutdated) this.#mayBeOutdated = this.#repairOutdated(led)
     for (const [name, { range, head }] of observer.expiring) {
-      if (led?.has(range) === false) continue
+      if (!led.has(range)) continue
       const hasWork = head.dropFrom < head.dropTo || isOverRetention(head, nowMs) || isTombstoneExpired(head, nowMs)
       const hasMarkWork = areMarksExpired(head, nowMs) || this.#mustCountMarks(head)
       if ((hasWork || hasMarkWork) && !this.#running.has(name)) this.#waiting.add(name)
@@ -83,14 +83,14 @@ export class RetentionDriver {
   }
 
   /** Returns true if any head is outdated. That includes those of followers, because this node may lead them later. */
-  #repairOutdated(led: ReadonlySet<string> | undefined): boolean {
+  #repairOutdated(led: ReadonlySet<string>): boolean {
     const { observer, repairer } = this.#parts
     let found = false
     for (const [name, { range, head }] of observer.heads) {
       const { id } = streamOf(name)
       if (head.removedMs > 0 || !repairer.isOutdated(id, head.version)) continue
       found = true
-      if (led?.has(range) !== false) repairer.check(id, head.version)
+      if (led.has(range)) repairer.check(id, head.version)
     }
     return found
   }

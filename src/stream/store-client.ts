@@ -44,21 +44,16 @@ export class StreamStoreClient implements StreamStore {
   /** Whether the feature gate `stream-marks` is open. */
   countsMarks: () => boolean = () => false
   readonly #ranges: StreamRanges
-  readonly #space: KeySpace | undefined
+  readonly #space: KeySpace
   readonly #observer: StreamObserver
-  readonly #led: () => ReadonlySet<string> | undefined
+  readonly #led: () => ReadonlySet<string>
   readonly #targets = new WeakMap<StreamRef, { name: PartitionName; key: Uint8Array }[]>()
   /** The segment number and filter of each unfinished scan, by partition name and next offset. */
   readonly #scans = new Map<string, Scan>()
   /** The appends that wait until this node knows of the key space. Later ones queue behind them. */
   #held: { key: Uint8Array; command: AppendCommand; done: AppendDone }[] | null = null
 
-  constructor(
-    ranges: StreamRanges,
-    space: KeySpace | undefined,
-    observer: StreamObserver,
-    led: () => ReadonlySet<string> | undefined,
-  ) {
+  constructor(ranges: StreamRanges, space: KeySpace, observer: StreamObserver, led: () => ReadonlySet<string>) {
     this.#ranges = ranges
     this.#space = space
     this.#observer = observer
@@ -78,25 +73,26 @@ export class StreamStoreClient implements StreamStore {
     const { version } = stream
     const retentionMs = checkInteger('retention', Math.ceil(stream.retentionMs))
     const retentionBytes = checkInteger('size limit', Math.ceil(stream.retentionBytes / stream.partitions))
-    if (this.#space?.exists === false) await this.#space.ensure()
+    if (!this.#space.exists) await this.#space.ensure()
     await Promise.all(names.map((name) => mutate(this.#ranges, { type, name, version, retentionMs, retentionBytes })))
     if (this.countsMarks()) await Promise.all(names.map((name) => mutate(this.#ranges, { type: 'countMarks', name })))
   }
 
   async remove(stream: StreamRef): Promise<void> {
     const names = namesOf(stream)
-    if (await this.#exists()) await Promise.all(names.map((name) => mutate(this.#ranges, { type: 'remove', name })))
+    if (await this.#space.confirm())
+      await Promise.all(names.map((name) => mutate(this.#ranges, { type: 'remove', name })))
   }
 
   append(stream: StreamRef, partition: number, entry: Parameters<StreamStore['append']>[2], done: AppendDone): void {
     const { name, key } = this.#target(stream, partition)
     const command: AppendCommand = { type: 'append', name, message: packMessage(entry.message), dedup: entry.dedup }
-    if (this.#held === null && this.#space?.exists !== false) {
+    if (this.#held === null && this.#space.exists) {
       return this.#ranges.mutateWith(key, command, done as Done<StreamResponse>)
     }
     if (this.#held === null) {
       this.#held = []
-      this.#exists().then(
+      this.#space.confirm().then(
         (exists) => this.#release(exists, null),
         (error: Error) => this.#release(false, error),
       )
@@ -106,7 +102,7 @@ export class StreamStoreClient implements StreamStore {
 
   async status(stream: StreamRef): Promise<PartitionStatus[]> {
     const names = namesOf(stream)
-    if (!(await this.#exists())) throw this.#notFound(stream)
+    if (!(await this.#space.confirm())) throw this.#notFound(stream)
     return Promise.all(
       names.map(async (name) => this.#found(stream, await read(this.#ranges, { type: 'status', name }))),
     )
@@ -222,7 +218,7 @@ export class StreamStoreClient implements StreamStore {
   }
 
   leader(stream: StreamRef, partition: number): string {
-    return this.#space?.exists === false ? '' : this.#ranges.leader(this.#target(stream, partition).key)
+    return this.#space.exists ? this.#ranges.leader(this.#target(stream, partition).key) : ''
   }
 
   rangeOf(stream: StreamRef, partition: number): string {
@@ -233,7 +229,7 @@ export class StreamStoreClient implements StreamStore {
     const led = this.#led()
     const streams = new Map<string, StreamUsage>()
     for (const [name, { range, head }] of this.#observer.heads) {
-      if (head.removedMs > 0 || led?.has(range) === false) continue
+      if (head.removedMs > 0 || !led.has(range)) continue
       const key = name.slice(0, -1)
       const total = streams.get(key) ?? { ...streamOf(name), messages: 0, bytes: 0, oldestMs: null, newestMs: null }
       streams.set(key, total)
@@ -250,7 +246,7 @@ export class StreamStoreClient implements StreamStore {
     const { storedBytes } = this.#observer
     if (storedBytes.size === 0) return []
     const led = this.#led()
-    return [...storedBytes].flatMap(([range, streams]) => (led?.has(range) === false ? [] : [...streams.values()]))
+    return [...storedBytes].flatMap(([range, streams]) => (led.has(range) ? [...streams.values()] : []))
   }
 
   /** Turns the times of a purge into a span of offsets per partition. */
@@ -291,7 +287,7 @@ export class StreamStoreClient implements StreamStore {
 
   async #open(stream: StreamRef, partition: number): Promise<PartitionName> {
     const name = nameOf(stream, partition)
-    if (this.#space?.exists === false && !(await this.#exists())) throw this.#notFound(stream)
+    if (!this.#space.exists && !(await this.#space.confirm())) throw this.#notFound(stream)
     return name
   }
 
@@ -303,10 +299,6 @@ export class StreamStoreClient implements StreamStore {
   #notFound(stream: StreamRef): BrokerError {
     this.onAbsent(stream)
     return new BrokerError('NOT_FOUND', `The stream with the id ${stream.id} has been deleted, or is not set up yet`)
-  }
-
-  async #exists(): Promise<boolean> {
-    return (await this.#space?.confirm()) ?? true
   }
 }
 

@@ -9,7 +9,7 @@ const TENANTS_MAX = 1_000
 const PORTION = 32
 
 /** Returns per-tenant metrics of the stored sessions in the ranges that this node leads. */
-export function storedPortions(stored: InboxUsageByTenant, led?: ReadonlySet<string>): MetricSource[] {
+export function storedPortions(stored: InboxUsageByTenant, led: ReadonlySet<string>): MetricSource[] {
   return inPortions([...stored.named(TENANTS_MAX, led)], collectTenant)
 }
 

@@ -92,7 +92,8 @@ export class SimulatedNode {
     const others = new ClusterOfOne('node', clock, common.defer)
     const cluster = { others, ranges: others.ranges(store), leases: LEASE_PORTS, hlc: new HybridClock() }
     const services = startServices({ ...common, ...cluster, plugins, node: 'node', incarnations })
-    const server = new MqttServer({ ...services.parts, ...plugins, clock, log, node: 'node' }, OPTIONS)
+    const parts = { ...services.parts, clients: services.parts.clients! }
+    const server = new MqttServer({ ...parts, ...plugins, clock, log, node: 'node' }, OPTIONS)
     this.#running = { services, server, wires: new Set() }
     void server.start()
   }

@@ -51,8 +51,6 @@ export class ClusterOfOne implements RemoteMqttServers {
   readonly isSibling = () => false
   readonly isWorker = () => false
   readonly ownsClientIds = () => true
-  /** No range is led until {@link ranges} is given a store. */
-  led: RemoteMqttServers['led'] = () => []
   readonly #clock: Clock
   readonly #defer: (callback: () => void) => void
   /** A separate generator, so that the cluster does not change what a test's seed replays. */
@@ -112,7 +110,6 @@ export class ClusterOfOne implements RemoteMqttServers {
       const reasons = required.flatMap((check) => check())
       return healthFrom(reasons.length === 0, reasons)
     }
-    this.led = () => store.led('inbox')
     return Object.assign(store, {
       keySpace: () => EXISTING_KEY_SPACE,
       isOpen: () => true,

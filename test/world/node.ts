@@ -235,7 +235,6 @@ export class Node {
         peers: this.peers,
         incarnation,
         watchAlive: (listener) => watchAlive(this.gossip, this.peers.clocks, 'mqtt', listener),
-        led: () => this.ranges.led('inbox'),
         hasClients: true,
         isSibling: () => false,
         isWorker: () => false,
@@ -249,6 +248,7 @@ export class Node {
     this.mqtt = new MqttServer(
       {
         ...this.services.parts,
+        clients: this.services.parts.clients!,
         auth,
         balancer: noRedirect,
         settings,

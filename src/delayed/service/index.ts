@@ -15,9 +15,9 @@ export const delayedService = {
     const { ranges, ledIds, settings, clock } = context
     const service = new DelayedService({
       ...context,
-      space: () => ranges.keySpace?.('delayed'),
+      space: ranges.keySpace('delayed'),
       led: () => ledIds('delayed'),
-      isOpen: (gate) => ranges.isOpen?.(gate) ?? true,
+      isOpen: (gate) => ranges.isOpen(gate),
     })
     const delayed = service.client
     return {

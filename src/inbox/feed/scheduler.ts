@@ -37,11 +37,8 @@ export interface FeedSchedulerOptions {
   isMember: (group: string, connection: string) => boolean
   /** Whether this node has a replica of the range that stores the given session's queue. */
   covers: (key: Uint8Array) => boolean
-  /**
-   * Fetches queue updates from other nodes, for sessions whose range has no replica on this node. Null on a standalone
-   * node.
-   */
-  watches: FeedWatchClient | null
+  /** Fetches queue updates from other nodes, for sessions whose range has no replica on this node. */
+  watches: FeedWatchClient
 }
 
 /** Time in ms for which a client's acknowledgements are collected before one command deletes their queue entries. */
@@ -79,7 +76,7 @@ export class FeedScheduler {
    * node.
    */
   get watching(): number {
-    return this.options.watches?.count ?? 0
+    return this.options.watches.count
   }
 
   /**
@@ -88,8 +85,8 @@ export class FeedScheduler {
    */
   listen(feed: WatchingFeed): void {
     const { watches, covers } = this.options
-    if (watches !== null && !covers(feed.key)) return watches.add(feed)
-    watches?.remove(feed)
+    if (!covers(feed.key)) return watches.add(feed)
+    watches.remove(feed)
     feed.resync()
   }
 
@@ -98,7 +95,7 @@ export class FeedScheduler {
    * control).
    */
   allow(feed: WatchingFeed, upTo: number): void {
-    this.options.watches?.limit({ feed, upTo })
+    this.options.watches.limit({ feed, upTo })
   }
 
   /**
@@ -176,7 +173,7 @@ export class FeedScheduler {
   }
 
   closed(feed: WatchingFeed): void {
-    this.options.watches?.remove(feed)
+    this.options.watches.remove(feed)
     this.#ticking.delete(feed)
     this.#woken.delete(feed)
     this.options.closed(feed)
@@ -185,7 +182,7 @@ export class FeedScheduler {
   stop(): void {
     this.tickAll()
     this.pages.stop()
-    this.options.watches?.stop()
+    this.options.watches.stop()
     this.#stopTick?.()
     this.#stopTick = null
   }

@@ -59,9 +59,9 @@ export interface ForwarderOptions {
   redeliver: (message: UnackedSharedMessage, expirySeconds: number, done: (error: Error | null) => void) => void
   /**
    * This node's time-limited right to serve its stored sessions. Before messages from another node are delivered, it is
-   * checked for expiry. Absent if none of this node's connections needs that right.
+   * checked for expiry.
    */
-  lease?: Inbox['lease']
+  lease: Inbox['lease']
   clock: Clock
   random: Random
   limits?: Partial<NodeLimits>
@@ -215,7 +215,7 @@ export class Forwarder implements OtherNodes, MetricSource {
    */
   #receiving(): Receiver {
     const { lease, clock } = this.#options
-    lease?.check(clock.monotonic())
+    lease.check(clock.monotonic())
     return this.#receiver
   }
 

@@ -5,7 +5,7 @@ import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import { presenceTopic } from '../../base/presence.ts'
 import { isValidTopicName } from '../../base/topic.ts'
 import type { Attached, AttachRequest, InboxKey, InboxSubscription, Will } from '../../inbox/index.ts'
-import type { ClaimedConnection, ClusterClients } from '../client-registry/index.ts'
+import type { ClaimedConnection } from '../client-registry/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { ReadControl } from '../connection/read-control.ts'
@@ -152,10 +152,7 @@ export async function attach(
     const older = services.localClients.claim(client.tenant, agreement.clientId, client)
     if (older !== null) await older
     const startedMs = services.clock.monotonic()
-    // Make sure that no newer connection with this client id exists on another node. A standalone node skips this
-    // check: its `services.clients` is undefined.
-    if (services.clients !== undefined && !(await isLatest(services, services.clients, client, agreement.clientId)))
-      return TAKEN_OVER
+    if (!(await isLatest(services, client, agreement.clientId))) return TAKEN_OVER
     return await attachSession(services, client, reads, { agreement, connect, hasPresence, startedMs })
   } catch (error) {
     // These CONNECT failures are the client's fault and are not logged, because a client could fill the log by
@@ -174,14 +171,9 @@ export async function attach(
  * Waits until any older connection with this client id is closed, on any node. Returns false if a newer connection
  * exists.
  */
-async function isLatest(
-  services: AttachServices,
-  clients: ClusterClients,
-  client: AttachingClient,
-  clientId: string,
-): Promise<boolean> {
+async function isLatest(services: AttachServices, client: AttachingClient, clientId: string): Promise<boolean> {
   if (client.session.state === 'closed') return true
-  return clients.claim(client.tenant, clientId, client, services.hlc.next(services.clock.now()))
+  return services.clients.claim(client.tenant, clientId, client, services.hlc.next(services.clock.now()))
 }
 
 async function checkRedirectAndWill(

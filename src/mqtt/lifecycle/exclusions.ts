@@ -37,13 +37,13 @@ interface Connecting {
  */
 export class Exclusions {
   readonly #bans: BanList | null
-  readonly #metadata: Metadata | undefined
+  readonly #metadata: Metadata
   /** The clients that were admitted while the metadata was missing. */
   readonly #early = new WeakSet<Connecting>()
   /** The listeners that have a CRL, by name. */
   #listeners = new Map<string, Listener>()
 
-  constructor(bans: BanList | null, metadata?: Metadata) {
+  constructor(bans: BanList | null, metadata: Metadata) {
     this.#bans = bans
     this.#metadata = metadata
   }
@@ -57,7 +57,7 @@ export class Exclusions {
    * then be checked again.
    */
   get generation(): number {
-    let generation = (this.#bans?.generation ?? 0) + (this.#metadata?.missing === false ? 1 : 0)
+    let generation = (this.#bans?.generation ?? 0) + (this.#metadata.missing ? 0 : 1)
     for (const { counters } of this.#listeners.values()) generation += counters.certificateReloads
     return generation
   }
@@ -67,7 +67,7 @@ export class Exclusions {
    * calling {@link admit}. Otherwise returns null.
    */
   loading(): Promise<void> | null {
-    return this.#bans?.missing ? this.#bans.whenLoaded(LOAD_MS_MAX) : (this.#metadata?.arrival() ?? null)
+    return this.#bans?.missing ? this.#bans.whenLoaded(LOAD_MS_MAX) : this.#metadata.arrival()
   }
 
   /**
@@ -75,18 +75,18 @@ export class Exclusions {
    * yet determine which clients are banned.
    */
   admit(client: Connecting, identity: Identity): Refusal | null {
-    if (this.#metadata?.missing) this.#early.add(client)
+    if (this.#metadata.missing) this.#early.add(client)
     return this.#bans?.missing ? NOT_LOADED : this.check(client, identity)
   }
 
   /** True while this node has no cluster metadata, and so knows no feature gates and no stored tenant settings. */
   get lacksMetadata(): boolean {
-    return this.#metadata?.missing === true
+    return this.#metadata.missing
   }
 
   /** Whether the client was admitted before the metadata arrived. Returns true only once, and only after the arrival. */
   wasAdmittedEarly(client: Connecting): boolean {
-    return this.#metadata?.missing === false && this.#early.delete(client)
+    return !this.#metadata.missing && this.#early.delete(client)
   }
 
   /**

@@ -623,9 +623,9 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (this.#attaching !== null) {
       // The client disconnected while its connection was still being bound to its session. Wait for that to finish, so
       // that the session can be released below.
-      clients?.abandon(this)
+      clients.abandon(this)
       const outcome = await this.#attaching
-      clients?.release(this) // This connection's CONNECT was never accepted, so the client's next connection need not wait for it to close.
+      clients.release(this) // This connection's CONNECT was never accepted, so the client's next connection need not wait for it to close.
       if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
     // Publishes that were read from this connection may still be in flight. Wait until they succeed or fail, and only
@@ -635,7 +635,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect)
     if (this.#discardsWill(effect)) this.#connection.end()
     if (this.#session.agreement !== null) localClients.release(this.#tenant, this.#clientId, this)
-    clients?.release(this)
+    clients.release(this)
     this.#onReleased?.()
   }
 

@@ -12,14 +12,14 @@ export const presenceService = {
   gates: [PRESENCE_GATE],
   backup: PRESENCE_BACKUP,
   open({ ranges, inbox, retain, settings, clock, log }) {
-    const isOpen = (gate: string) => ranges.isOpen?.(gate) ?? true
+    const isOpen = (gate: string) => ranges.isOpen(gate)
     let publisher: Presence | undefined
     let repair: PresenceRepair | undefined
     return {
       start: (router) => {
         publisher = new Presence({ router, clock, log })
         inbox.announcePresenceTo(publisher)
-        const led = () => ranges.led?.('retain') ?? []
+        const led = () => ranges.led('retain')
         // The release that encodes control characters in topics also added this gate.
         const isUpgraded = () => isOpen(SUBSCRIPTION_SETTINGS)
         repair = new PresenceRepair({ retain, settings, led, isUpgraded, clock, log })

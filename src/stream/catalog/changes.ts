@@ -44,17 +44,17 @@ const ROUTE_OPTIONS = { qos: 2, noLocal: false, retainAsPublished: true, subscri
 export class StreamChanges {
   readonly #parts: ChangeParts
   readonly #copy: LocalCopy
-  readonly #metadata: MetaSettings | null
+  readonly #settings: MetaSettings
 
-  constructor(parts: ChangeParts, copy: LocalCopy, access: MetaAccess | null) {
+  constructor(parts: ChangeParts, copy: LocalCopy, access: MetaAccess) {
     this.#parts = parts
     this.#copy = copy
-    this.#metadata = access && new MetaSettings(access, parts.clock)
+    this.#settings = new MetaSettings(access, parts.clock)
   }
 
   /** Reads a record from the leader of the metadata range. */
   async read(key: string): Promise<CatalogRecord | null> {
-    return this.#metadata && (await this.#readVersioned(key)).record
+    return (await this.#readVersioned(key)).record
   }
 
   /** Builds the record of a new stream, for the `edit` callback of {@link change}. */
@@ -135,11 +135,6 @@ export class StreamChanges {
     if (record?.id !== matched.id) await this.#removeData(matched, matched.filters)
     else if (record.state === 'recording')
       await this.#changeRoutes('remove', record, without(matched.filters, record.filters))
-  }
-
-  get #settings(): MetaSettings {
-    if (this.#metadata !== null) return this.#metadata
-    throw new BrokerError('UNAVAILABLE', 'Streams need the cluster metadata, which a standalone store does not have')
   }
 
   async #removeData(stream: RouteOwner, filters: readonly string[]): Promise<void> {

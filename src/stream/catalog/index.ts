@@ -14,11 +14,11 @@ import { StreamRecorder } from './recorder.ts'
 import { type CatalogRecord, keyOf } from './records.ts'
 import { StreamRepairer } from './repairer.ts'
 
-/** The cluster metadata, as the range layer provides it. A standalone store has none. */
+/** The cluster metadata, as the range layer provides it. */
 export interface MetadataRanges {
-  meta?: MetaAccess['local']
-  metaRanges?: MetaAccess['meta']
-  led?(service: 'cluster'): readonly unknown[]
+  meta: MetaAccess['local']
+  metaRanges: MetaAccess['meta']
+  led(service: 'cluster'): readonly unknown[]
 }
 
 export interface CatalogOptions extends ChangeParts {
@@ -40,11 +40,10 @@ export class StreamCatalogService implements StreamCatalog, MetricSource {
 
   constructor(options: CatalogOptions) {
     const { ranges, node, clock, log } = options
-    const access = ranges.meta && ranges.metaRanges ? { meta: ranges.metaRanges, local: ranges.meta } : null
-    const copy = new LocalCopy(access?.local ?? null, log)
-    const changes = new StreamChanges(options, copy, access)
+    const copy = new LocalCopy(ranges.meta, log)
+    const changes = new StreamChanges(options, copy, { meta: ranges.metaRanges, local: ranges.meta })
     const configured = new ConfiguredStreams(copy, changes, node as NodeId, log)
-    const leadsMetadata = () => ranges.led?.('cluster').length !== 0
+    const leadsMetadata = () => ranges.led('cluster').length > 0
     this.#copy = copy
     this.#changes = changes
     this.#configured = configured

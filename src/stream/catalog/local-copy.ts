@@ -22,25 +22,24 @@ export class LocalCopy {
   readonly stop: () => void
   readonly #byId = new Map<string, CatalogRecord>()
   readonly #listeners = new Set<() => void>()
-  readonly #local: MetaAccess['local'] | null
+  readonly #local: MetaAccess['local']
   readonly #log: Logger
 
-  /** @param local null on a standalone store, which has no cluster metadata and therefore no streams */
-  constructor(local: MetaAccess['local'] | null, log: Logger) {
+  constructor(local: MetaAccess['local'], log: Logger) {
     this.#local = local
     this.#log = log
     const changed = (change: MetaChange): void => {
       if (this.#apply(change)) for (const listener of this.#listeners) listener()
     }
-    this.stop = local?.watch(changed) ?? (() => {})
+    this.stop = local.watch(changed)
   }
 
   get isEnabled(): boolean {
-    return this.#local?.state.isOpen(STREAMS_GATE) ?? false
+    return this.#local.state.isOpen(STREAMS_GATE)
   }
 
   get allowsPrefix(): boolean {
-    return this.#local?.state.isOpen(STREAM_PREFIX_GATE) ?? false
+    return this.#local.state.isOpen(STREAM_PREFIX_GATE)
   }
 
   byId(id: string): CatalogRecord | undefined {
@@ -54,7 +53,7 @@ export class LocalCopy {
 
   /** Returns a record as a stream. Decommissioned nodes no longer count as declaring it. */
   streamOf({ removedFilters: _, ...stream }: CatalogRecord): Stream {
-    return { ...stream, declaredBy: stream.declaredBy.filter((node) => !this.#local?.state.gone.has(node)) }
+    return { ...stream, declaredBy: stream.declaredBy.filter((node) => !this.#local.state.gone.has(node)) }
   }
 
   watch(listener: () => void): () => void {

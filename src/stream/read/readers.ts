@@ -31,8 +31,7 @@ const WARNING_INTERVAL_MS = 10_000
 export interface ReaderServiceOptions extends SchedulerParts {
   store: Pick<StreamStore, 'status' | 'seek' | 'read' | 'watch' | 'localNextOffset' | 'leader'>
   catalog: Pick<StreamCatalog, 'get' | 'watch'>
-  /** Absent on a standalone node. */
-  peers?: Peers | undefined
+  peers: Peers
   events: Pick<EventBus, 'report'>
   random: Random
   log: Logger
@@ -69,7 +68,7 @@ export class StreamReaderService implements StreamReaders, MetricSource {
       random,
       defer,
       scheduler: this.#scheduler,
-      longPolls: peers === undefined ? null : new LongPolls(peers, store, clock),
+      longPolls: new LongPolls(peers, store, clock),
       memory: new ReaderMemory(() => [...this.#groups.values()].flatMap(({ readers }) => [...readers])),
       missed: (reader, count) => this.#reportMissed(reader, count),
       readFailed: (stream, partition, error) => this.#reportFailure(stream, partition, error),

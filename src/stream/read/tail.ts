@@ -37,8 +37,7 @@ export interface Follower {
 
 export interface TailParts {
   store: Pick<StreamStore, 'read' | 'watch' | 'leader'>
-  /** Null on a standalone node. */
-  longPolls: LongPolls | null
+  longPolls: LongPolls
   memory: ReaderMemory
   clock: Clock
   random: Random
@@ -304,7 +303,7 @@ export class Tail {
   /** A node with a replica polls the leader too, because a follower learns of a commit later. */
   #pollLeader(): void {
     const { longPolls, store } = this.#parts
-    if (longPolls === null || this.end > this.next) return
+    if (this.end > this.next) return
     const { partition } = this
     const node = store.leader(this.#stream, partition)
     if (this.#poll?.node === node) return

@@ -18,7 +18,7 @@ export const streamService = {
     const { ranges, ledIds, inbox, clock } = context
     const streams = new StreamService({
       ...context,
-      space: () => ranges.keySpace?.('stream'),
+      space: ranges.keySpace('stream'),
       led: () => ledIds('stream'),
     })
     const { store, catalog } = streams

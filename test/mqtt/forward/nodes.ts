@@ -158,6 +158,7 @@ export class DeliveryNode {
       peers: this.peers,
       incarnation,
       table: this.table,
+      lease: this.inbox.lease,
       clock,
       random: world.random,
       matchOf: (tenant, topic) => this.dist.match(tenant, topic),
