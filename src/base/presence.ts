@@ -97,8 +97,3 @@ export function presenceStateOf({ topic, payload, timestamp }: Message): Presenc
 export function isPresenceState(message: Message): boolean {
   return presenceStateOf(message) !== null
 }
-
-/** Returns a publisher's message such that it cannot pass for a state, even if the publisher guessed its timestamp. */
-export function asOrdinary(message: Message): Message {
-  return isPresenceState(message) ? { ...message, timestamp: message.timestamp + 1 } : message
-}

@@ -2,7 +2,6 @@ import { CIVIL_TIME_GATE, toCivil } from '../base/civil-time.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
-import { isPresenceTopic } from '../base/presence.ts'
 import { isShared, isValidTopicFilter, isValidTopicName } from '../base/topic.ts'
 import type { ReservedTopics } from '../events/index.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
@@ -158,9 +157,8 @@ export class DelayedStoreClient implements Delayed {
   #checkRestorable({ tenant, id, dueMs, message: { topic } }: DelayedMessage): void {
     const invalid = (why: string) => new BrokerError('INVALID_ARGUMENT', `Cannot restore delayed message ${id}: ${why}`)
     if (dueMsOf(parseId(id)) !== dueMs) throw invalid('its due time does not match its id')
-    // A message to a presence topic may date from when presence was off. It is checked when it is due.
-    const isReserved = !isPresenceTopic(topic) && this.#reserved.has(tenant, topic)
-    if (!isValidTopicName(topic) || isDelayedTopic(topic) || isReserved) {
+    // A prefix that a setting reserves may have been off when the message was sent. It is checked when the message is due.
+    if (!isValidTopicName(topic) || isDelayedTopic(topic) || this.#reserved.has(tenant, topic)) {
       throw invalid('its topic is invalid or reserved')
     }
   }

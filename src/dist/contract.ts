@@ -151,6 +151,8 @@ export interface TopicEntry {
    * (highest QoS, all identifiers).
    */
   readonly inboxes: readonly MatchedInbox[]
+  /** The connector queues that receive the topic. They are stored like inboxes, but never listed in `inboxes`. */
+  readonly connectors: readonly MatchedInbox[]
   /** The matching shared subscriptions, one element per pair of group and filter. */
   readonly groups: readonly MatchedGroup[]
   readonly plugins: readonly MatchedPlugin[]

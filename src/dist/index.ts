@@ -13,6 +13,7 @@ import { DistStoreClient, type RouteChanged, type RouteRanges } from './store-cl
 export { createDistClient, DIST_SERVICE, type DistClient } from './client.ts'
 export type * from './contract.ts'
 export { legacyDist } from './legacy.ts'
+export { countQueues, countStored } from './match/entry.ts'
 export { DistServer } from './server.ts'
 export { type PickOptions, pickMember } from './shared-selection.ts'
 export { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'

@@ -42,7 +42,7 @@ export class DistServer implements proto.DistRpc {
     const limit = pageLimit(request.limit, PAGE_MAX)
     if (forwardTo !== null) return await forwardTo.match(request, { signal })
     const tenant = request.tenant as TenantId
-    const { nodes, inboxes, groups, plugins, streams } = dist.match(tenant, request.topic)
+    const { nodes, inboxes: sessions, connectors, groups, plugins, streams } = dist.match(tenant, request.topic)
     let more = 0
     let textLeft = MATCH_TEXT_MAX
     const truncated = <Item>(items: readonly Item[], lengthOf: (item: Item) => number): Item[] => {
@@ -53,8 +53,6 @@ export class DistServer implements proto.DistRpc {
     const lengthOf = ({ inbox }: MatchedInbox) => inbox.length
     const subscriptionsOf = ({ subscriptions }: MatchedInbox) =>
       truncated(subscriptions, ({ filter }) => filter.length).map(({ filter, qos }) => ({ filter, qos }))
-    const sessions = inboxes.filter(({ inbox }) => !isConnectorInbox(inbox))
-    const connectors = inboxes.filter(({ inbox }) => isConnectorInbox(inbox))
     const receivers = {
       nodes: nodes.map(({ node, filters }) => ({ nodeId: node, filters: truncated(filters, ({ length }) => length) })),
       sessions: truncated(sessions, lengthOf).map((each) => ({

@@ -1,7 +1,5 @@
 import type { TenantId } from '../base/ids.ts'
-import { isPresenceTopic } from '../base/presence.ts'
 import { topicMatches } from '../base/topic.ts'
-import type { SettingsSource } from '../tenant/index.ts'
 import type { TopicSink } from './sinks/topic.ts'
 
 /**
@@ -11,26 +9,26 @@ import type { TopicSink } from './sinks/topic.ts'
 const BRIDGE_STATE = '$SYS/broker/connection/+/state'
 
 /**
- * The topics to which only the broker publishes: statistics, events and, while the tenant has it on, presence. No client may
- * publish there, regardless of its permissions, so that subscribers can trust them.
+ * The topics on which the broker publishes statistics and events. No client may publish there, regardless of its
+ * permissions, so that subscribers can trust them.
  */
 export class ReservedTopics {
   readonly #sinks: readonly TopicSink[]
-  readonly #settings: Pick<SettingsSource, 'of'> | undefined
 
   /**
    * @param sinks the components on this node that publish broker events to MQTT topics. `$events` is reserved even if
    * there are none, because other nodes may publish events there.
-   * @param settings if omitted, no tenant has presence on
    */
-  constructor(sinks: readonly TopicSink[] = [], settings?: Pick<SettingsSource, 'of'>) {
+  constructor(sinks: readonly TopicSink[] = []) {
     this.#sinks = sinks
-    this.#settings = settings
   }
 
   has(tenant: TenantId, topic: string): boolean {
-    if (isPresenceTopic(topic) && this.#settings?.of(tenant).presence) return true
-    if (topicMatches('$SYS/#', topic)) return !topicMatches(BRIDGE_STATE, topic)
-    return topicMatches('$events/#', topic) || this.#sinks.some((sink) => sink.publishesTo(tenant, topic))
+    if (topic.startsWith('$')) {
+      if (topicMatches('$SYS/#', topic)) return !topicMatches(BRIDGE_STATE, topic)
+      if (topicMatches('$events/#', topic)) return true
+    }
+    for (const sink of this.#sinks) if (sink.publishesTo(tenant, topic)) return true
+    return false
   }
 }

@@ -16,7 +16,7 @@ export function brokerAccess(services: Pick<MqttParts, 'router' | 'dist' | 'hlc'
         return Promise.reject(new BrokerError('INVALID_ARGUMENT', text))
       }
       const plain = { qos: 0, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, publisher: '' } as const
-      return router.publishMessage(tenant, { topic, payload, ...plain, timestamp: timestamp() })
+      return router.publish('plugin', tenant, { topic, payload, ...plain, timestamp: timestamp() })
     },
     route({ op, tenant, filter, broker, receiver, incarnation = timestamp() }) {
       return dist.change({ op, tenant, filter, receiver: { kind: 'plugin', broker, receiver }, incarnation })

@@ -184,10 +184,7 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
     splitPoints: splitter && { plugin: splitter, guard: guards.splitPoints },
     userProperties: customizer && guardUserProperties(customizer, guards.userProperties),
     subBrokers,
-    reservedTopics: new ReservedTopics(
-      sinks.filter((sink) => sink instanceof TopicSink),
-      settings,
-    ),
+    reservedTopics: new ReservedTopics(sinks.filter((sink) => sink instanceof TopicSink)),
     serve(broker) {
       for (const gate of subBrokers.values()) gate.serve(broker)
       for (const sink of sinks) if (sink instanceof TopicSink) sink.serve(broker)

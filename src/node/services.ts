@@ -6,6 +6,7 @@ import type { HybridClock } from '../base/hlc.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { ConnectorReceiver } from '../connectors/queue/receiver.ts'
 import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
@@ -194,22 +195,22 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
     isOpen: (gate) => ranges.isOpen(gate),
   })
   const retain = createRetain({ clock, others, serve })
-  const { settings, events, reservedTopics, auth } = plugins
+  const { settings, events, reservedTopics } = plugins
+  const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
   const context: ServiceContext = {
     ...{ node, clock, random, log, defer, delay, ranges, serve, dist, inbox, retain },
-    ...{ settings, events, reservedTopics, auth, bans: options.bans, peers },
+    ...{ settings, events, reservedTopics, quotas: table.quotas, bans: options.bans, peers },
     ledIds: (keySpace) => idsOf(ranges, keySpace),
   }
   const running = SERVICES.map((service) => service.open(context))
-  return { dist, inbox, retain, running, delay, nodeIncarnation }
+  return { dist, inbox, retain, running, table, delay }
 }
 
 function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }): Services {
   const { clock, random, log, node, plugins, hlc } = options
-  const { dist, inbox, retain, running, delay, nodeIncarnation } = openStores(ranges, options)
+  const { dist, inbox, retain, running, table, delay } = openStores(ranges, options)
   const offered: ServiceParts = Object.assign({}, ...running.map(({ parts }) => parts))
   const traffic = new TenantTraffic()
-  const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
   const routes = new SessionRoutes({
     dist,
     groupQueues: dist.groupQueues,
@@ -226,8 +227,12 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     dist,
     inbox,
     retain,
-    delayed: offered.delayed,
-    streams: offered.streams.catalog.recorder,
+    prefixes: running.flatMap(({ prefixes = [] }) => prefixes),
+    receivers: [
+      new ConnectorReceiver({ quotas: table.quotas, dist, inbox, events: plugins.events, log }),
+      ...running.flatMap(({ receivers = [] }) => receivers),
+    ],
+    auth: plugins.auth,
     table,
     node,
     log,

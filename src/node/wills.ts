@@ -1,14 +1,11 @@
-import type { ClientAuth } from '../auth/index.ts'
 import type { Clock } from '../base/clock.ts'
 import { isConnectorInbox } from '../base/connector-inbox.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { HybridClock } from '../base/hlc.ts'
 import type { Message } from '../base/message.ts'
-import { isPresenceTopic } from '../base/presence.ts'
 import { TaskTracker } from '../base/task-tracker.ts'
 import { type EventBus, eventFailureReason } from '../events/index.ts'
 import { type Dedup, type InboxKey, ownerNameOf, type WillOwner, type WillPublisher } from '../inbox/index.ts'
-import { REASON } from '../mqtt/codec/index.ts'
 import type { Router, SessionRoutes } from '../mqtt/index.ts'
 import type { NodeRouteGc } from './route-gc.ts'
 
@@ -18,14 +15,11 @@ import type { NodeRouteGc } from './route-gc.ts'
  */
 const LATE_MS = 1_000
 
-type WillAuthorizer = Pick<ClientAuth, 'mayPublishWill'>
-
 /** Publishes wills and removes ended sessions' subscriptions from the routing table, on behalf of the session store. */
 export class Wills implements WillPublisher {
   readonly #router: Router
   readonly #routes: SessionRoutes
   readonly #events: EventBus
-  readonly #auth: WillAuthorizer | undefined
   readonly #hlc: HybridClock
   readonly #clock: Clock
   /** Tracks the in-flight removals of subscription routes that belonged to ended sessions. */
@@ -35,7 +29,7 @@ export class Wills implements WillPublisher {
 
   constructor(
     { router, routes, hlc, nodes }: { router: Router; routes: SessionRoutes; hlc: HybridClock; nodes: NodeRouteGc },
-    { events, auth }: { events: EventBus; auth?: WillAuthorizer },
+    { events }: { events: EventBus },
     clock: Clock,
   ) {
     this.nodeGone = (node, incarnation) => nodes.removeRoutesOf(node, incarnation)
@@ -44,21 +38,23 @@ export class Wills implements WillPublisher {
     this.#router = router
     this.#routes = routes
     this.#events = events
-    this.#auth = auth
     this.#hlc = hlc
     this.#clock = clock
   }
 
   awaitRates(owner: InboxKey, will: Message, done: (error: Error | null) => void): void {
-    this.#router.awaitRates(owner.tenant, will, (error) => {
+    this.#router.admit('will', owner.tenant, will, (error) => {
       if (error !== null) this.#reportFailed(owner, will, error)
       done(error)
     })
   }
 
   async publishWill(owner: WillOwner, will: Message, dedup: Dedup): Promise<void> {
-    const { tenant, inbox: client } = owner
-    if (this.#isDenied(owner, will)) return
+    const { tenant, inbox: client, user, listener } = owner
+    // Permissions and reserved topics may have changed since CONNECT.
+    const sender = user === null ? null : { user, clientId: client, listener }
+    if (this.#router.authorize('will', tenant, will, sender) !== true)
+      return this.#router.reportDenied(tenant, client, will)
     // Give the will the current time as its timestamp, because its Message Expiry Interval counts from publication
     // [MQTT 5.0 3.1.3.2.4]. If the will is published late, use a time shortly after it was due instead. The retained
     // message with the newest timestamp wins, so a late will could otherwise overwrite one that the client has
@@ -66,7 +62,7 @@ export class Wills implements WillPublisher {
     const timestamp = Math.min(this.#hlc.next(this.#clock.now()), will.timestamp + LATE_MS * 1_024)
     const message = { ...will, timestamp }
     try {
-      await this.#router.publishMessage(tenant, message, { ...dedup, repeated: false })
+      await this.#router.publish('will', tenant, message, { dedup: { ...dedup, repeated: false } })
     } catch (error) {
       this.#reportFailed(owner, will, error as Error)
       // A will that was rejected by a tenant quota is not retried, because a retry would exceed the quota again.
@@ -79,16 +75,6 @@ export class Wills implements WillPublisher {
   #reportFailed({ tenant, inbox: client }: InboxKey, { topic, qos }: Message, error: Error): void {
     const detail = { reason: eventFailureReason(error), topic, qos, message: error.message }
     this.#events.report('will.failed', tenant, client, isOverQuota(error) ? error.reasonCode : 0, detail)
-  }
-
-  /** Authorizes the will again, because permissions or the setting `presence` may have changed since CONNECT. */
-  #isDenied({ tenant, inbox: clientId, user, listener }: WillOwner, will: Message): boolean {
-    const isAllowed = user === null || (this.#auth?.mayPublishWill({ tenant, user, clientId }, will, listener) ?? true)
-    const { topic, qos } = will
-    if (isAllowed && !(isPresenceTopic(topic) && this.#router.isReservedForPresence(tenant, topic))) return false
-    this.#events.report('publish.denied', tenant, clientId, REASON.NOT_AUTHORIZED, { topic, qos })
-    this.#events.drop('not-authorized', tenant, clientId, topic, qos)
-    return true
   }
 
   sessionEnded(...[key, incarnation, subscriptions, , reason]: Parameters<WillPublisher['sessionEnded']>): void {

@@ -11,6 +11,7 @@ import { TaskTracker } from '../base/task-tracker.ts'
 import { isValidTopicName } from '../base/topic.ts'
 import { PRESENCE_RETRY_MS, type PresenceChange, type PresencePublisher } from '../inbox/index.ts'
 import type { Router } from '../mqtt/index.ts'
+import { type RetainStateParts, retainState } from './retain-state.ts'
 
 /** States are collected for this long, so that their commands share log entries and a superseded one is skipped. */
 const BATCH_MS = 20
@@ -19,8 +20,8 @@ const IN_FLIGHT_MAX = 256
 /** Maximum states that wait in memory. Further ones stay on disk until their ranges announce them again. */
 const WAITING_MAX = 100_000
 
-export interface PresenceParts {
-  router: Pick<Router, 'retainPresence' | 'publishPresence'>
+export interface PresenceParts extends RetainStateParts {
+  router: Pick<Router, 'publish' | 'retainer'>
   clock: Clock
   log: Logger
 }
@@ -123,17 +124,19 @@ export class Presence implements PresencePublisher {
     }
     // A state on the former topic would outlive this one, and the repair could then bring it back.
     const former = formerPresenceTopic(clientId)
-    if (former !== message.topic) await router.retainPresence(tenant, { ...message, topic: former, payload: NO_BYTES })
+    if (former !== message.topic)
+      await retainState(this.#parts, tenant, { ...message, topic: former, payload: NO_BYTES })
     // Only a client that an earlier release admitted can have such a long id.
     if (!isValidTopicName(message.topic)) return true
     // Only the retained copy expires. If a queued copy did, its subscriber could be left with an older `online`.
     const ageSeconds = Math.max(0, Math.floor((clock.now() - hlcToMs(version)) / 1_000))
     const retained = online ? message : { ...message, expirySeconds: ageSeconds + retentionSeconds }
-    if (!(await router.retainPresence(tenant, retained))) return false
+    if (!(await retainState(this.#parts, tenant, retained))) return false
     try {
       // With `floor`, a queue drops every older version. No stored session has a name that begins with U+0001.
       const publisher = `\u0001${clientId}` as InboxId
-      await router.publishPresence(tenant, message, { publisher, number: version, floor: version })
+      const dedup = { publisher, number: version, floor: version, repeated: false }
+      await router.publish('presence', tenant, message, { dedup })
     } catch (error) {
       // The router has reported the drop. As with a will, a retry would exceed the quota again.
       if (!(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')) throw error

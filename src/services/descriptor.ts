@@ -3,7 +3,7 @@ import type { BackupStage } from '../admin/backup/stage.ts'
 import type { NodeNames } from '../admin/node-names.ts'
 import type { UsageMeter } from '../admin/tenants/quota-sync.ts'
 import type { ApiRoute } from '../api/index.ts'
-import type { BanList, ClientAuth } from '../auth/index.ts'
+import type { BanList } from '../auth/index.ts'
 import type { Clock, Random } from '../base/clock.ts'
 import type { KeySpaceName } from '../base/key-spaces.ts'
 import type { Logger } from '../base/logging.ts'
@@ -22,10 +22,10 @@ import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '.
 import type { ErasedCoprocessor } from '../kv/store/erased-types.ts'
 import type { ServiceVerifier } from '../kv/store/offline/verify.ts'
 import type { ServeOptions } from '../kv/store/store.ts'
-import type { Router } from '../mqtt/index.ts'
+import type { Receiver, Router, TopicPrefix } from '../mqtt/index.ts'
 import type { createRetain } from '../retain/index.ts'
 import type { Peers, ServiceHost } from '../rpc/index.ts'
-import type { SettingsSource } from '../tenant/index.ts'
+import type { QuotaIndex, SettingsSource } from '../tenant/index.ts'
 
 /** The members other than `open` need no running node, so offline commands such as `check` can use them. */
 export interface ServiceDescriptor {
@@ -76,9 +76,9 @@ export interface ServiceContext {
   inbox: ReturnType<typeof createInbox>
   retain: ReturnType<typeof createRetain>
   settings: SettingsSource
+  quotas: QuotaIndex
   events: EventBus
   reservedTopics: ReservedTopics
-  auth?: ClientAuth | undefined
   bans?: BanList | undefined
 }
 
@@ -105,6 +105,9 @@ export interface ServiceRanges {
 export interface RunningService extends MetricSource {
   /** The objects that the service offers to the MQTT server. They are added to `Services.parts`. */
   parts?: object
+  /** The service's rows in the publish stage: its topic prefixes, and its kinds of receivers. */
+  prefixes?: readonly TopicPrefix[]
+  receivers?: readonly Receiver[]
   /** Stored data that counts against the tenants' quotas. */
   usage?: UsageMeter
   /** Starts the background work. */

@@ -19,7 +19,7 @@ export interface SysParts {
   version: string
   members(): readonly Member[]
   nodes: { statistics(node: NodeId): Promise<StatisticsReport> }
-  router: Pick<Router, 'publishMessage'>
+  router: Pick<Router, 'publish'>
   hlc: HybridClock
   clock: Clock
   log: Logger
@@ -113,7 +113,7 @@ export class SysPublisher {
 
   #publish(topic: string, value: string): Promise<number> {
     const { options, router, hlc, clock } = this.#parts
-    return router.publishMessage(options.tenant as TenantId, {
+    return router.publish('sys', options.tenant as TenantId, {
       topic: `$SYS/broker/${topic}`,
       payload: Buffer.from(value),
       qos: 0,

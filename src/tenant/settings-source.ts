@@ -44,6 +44,8 @@ const TENANTS_MAX = 100_000
  * comparing identity.
  */
 export class SettingsSource {
+  /** Rises whenever any tenant's settings may have changed, so that a cache of derived values can detect that. */
+  revision = 0
   readonly #options: SettingsSourceOptions
   readonly #tenantsMax: number
   readonly #byTenant = new Map<TenantId, TenantSettings>()
@@ -206,6 +208,7 @@ export class SettingsSource {
 
   #replace(tenant: TenantId, settings: TenantSettings): void {
     this.#byTenant.set(tenant, settings)
+    this.revision++
     for (const listener of this.#listeners) listener(tenant, settings)
   }
 
@@ -213,6 +216,8 @@ export class SettingsSource {
     if (this.#byTenant.size >= this.#tenantsMax) {
       const oldest = this.#byTenant.keys().next()
       if (!oldest.done) this.#byTenant.delete(oldest.value)
+      // A change of the evicted tenant's settings would go unnoticed.
+      this.revision++
     }
     const overrides = this.#provided(tenant)
     const settings = this.#merge(tenant, overrides === 'failed' ? null : overrides)

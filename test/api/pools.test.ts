@@ -42,7 +42,7 @@ async function call(routes: ApiRoute[], path: string, tenant: string, by: 'tenan
 function stalledNode() {
   const storage = barrier()
   const publishMessage = () => storage.passed.then(() => 1)
-  const publisher = new ApiPublisher({ router: { publishMessage } } as never)
+  const publisher = new ApiPublisher({ router: { publish: publishMessage } } as never)
   publisher.accept = () => ({ payload: { length: 16 * MIB - 256 }, properties: { length: 0 } }) as Message
   const hub = new InProcessServices(() => [{ id: 'n', state: 'alive', roles: ['mqtt'] }] as unknown as Member[]).hub(
     'n',

@@ -16,7 +16,9 @@ function setUp() {
   const clock = new ManualClock()
   const bans = new BanList(records, clock, { set: () => {}, delete: () => {}, entries: () => [] })
   const dist = { hasMatchLease: () => true, awaitMatchLease: () => {} }
-  const outlet = delayedOutlet({ bans, dist } as unknown as Parameters<typeof delayedOutlet>[0])
+  const outlet = delayedOutlet({ bans, dist, router: { authorize: () => true } } as unknown as Parameters<
+    typeof delayedOutlet
+  >[0])
   return { records, outlet, admin: new BanAdmin(records, bans, clock) }
 }
 

@@ -21,6 +21,7 @@ function cluster(filters: string[] = []) {
         inboxes: [],
         groups: [],
         plugins: [],
+        connectors: [],
         streams: [],
       }) as unknown as TopicEntry,
     hasMatchLease: () => true,

@@ -7,7 +7,7 @@ import { ManualClock, tenant } from '../plugin/helpers.ts'
 
 test('a plugin cannot publish to an invalid topic', async () => {
   const publishMessage = vi.fn(async () => 1)
-  const services = { router: { publishMessage }, hlc: new HybridClock() } as unknown as MqttParts
+  const services = { router: { publish: publishMessage }, hlc: new HybridClock() } as unknown as MqttParts
   const publish = (topic: string) => brokerAccess(services, new ManualClock()).publish(tenant('t'), topic, NO_BYTES)
   for (const topic of ['', 'a/+', 'a/#', 'a\0', 'x'.repeat(65_536)])
     await expect(publish(topic)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })

@@ -4,7 +4,9 @@ import { connectAsync, type IClientOptions } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { HybridClock } from '../../src/base/hlc.ts'
 import type { InboxId } from '../../src/base/ids.ts'
+import { ReservedTopics } from '../../src/events/index.ts'
 import { groupInbox, type WillOwner } from '../../src/inbox/index.ts'
+import { Router } from '../../src/mqtt/index.ts'
 import { Wills } from '../../src/node/wills.ts'
 import type { AwayClient } from '../../src/plugin/index.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
@@ -17,16 +19,22 @@ const DEDUP = { publisher: OWNER.inbox, number: 1 }
 test('a will that is no longer authorized is reported and not published', async () => {
   const told: unknown[] = []
   const published: string[] = []
-  const router = {
-    publishMessage: async (_tenant: unknown, { topic }: { topic: string }) => void published.push(topic),
-  }
   const events = {
     report: (type: string) => told.push(type),
     drop: (reason: string, ...[, client, topic]: string[]) => told.push([reason, client, topic]),
   }
   const auth = { mayPublishWill: ({ user }: AwayClient, { topic }: { topic: string }) => topic === `${user}/state` }
+  const router = new Router({
+    auth,
+    events,
+    table: {},
+    reservedTopics: new ReservedTopics(),
+    prefixes: [],
+    receivers: [],
+  } as never)
+  router.publish = async (_origin, _tenant, { topic }) => published.push(topic)
   const parts = { router, hlc: new HybridClock(), nodes: null } as never
-  const wills = new Wills(parts, { events, auth } as never, { now: () => START_MS } as never)
+  const wills = new Wills(parts, { events } as never, { now: () => START_MS } as never)
 
   await wills.publishWill({ ...OWNER, user: 'alice' }, message('alice/state', ''), DEDUP)
   await wills.publishWill({ ...OWNER, user: 'bob' }, message('alice/state', ''), DEDUP)
@@ -38,7 +46,10 @@ test('a will that is no longer authorized is reported and not published', async 
 test('a retried will does not overwrite a message that its client has retained since', async () => {
   const ranges = new LocalRanges()
   const { client: retain } = ranges
-  const router = { publishMessage: (_tenant: unknown, will: never) => retain.set(TENANT, will, NO_LIMITS) }
+  const router = {
+    authorize: () => true,
+    publish: (_origin: unknown, _tenant: unknown, will: never) => retain.set(TENANT, will, NO_LIMITS),
+  }
   const events = { report: () => {} }
   const parts = { router, hlc: new HybridClock(), nodes: null } as never
   const wills = new Wills(parts, { events } as never, { now: () => ranges.nowMs } as never)

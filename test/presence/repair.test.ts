@@ -6,6 +6,7 @@ import { encodePresence, formerPresenceTopic, presenceTopic } from '../../src/ba
 import { Presence } from '../../src/presence/publisher.ts'
 import { PresenceRepair } from '../../src/presence/repair.ts'
 import { topicKey } from '../../src/retain/index.ts'
+import { SettingsSource } from '../../src/tenant/index.ts'
 import { LocalRanges, message, NO_LIMITS, START_MS, TENANT } from '../retain/harness.ts'
 
 const VERSION = START_MS * 1024 - 10
@@ -59,12 +60,9 @@ test('stored states move to their encoded topics, and replace no newer state and
 
 test('a new state deletes the one on the former topic, also if its own topic would be too long', async () => {
   const ranges = new LocalRanges()
-  const router = {
-    publishPresence: async () => 0,
-    retainPresence: async (_tenant: string, state: Message) =>
-      (await ranges.client.set(TENANT, state, NO_LIMITS)) === 'stored',
-  }
-  const presence = new Presence({ router, clock, log: silentLogger })
+  const router = { publish: async () => 0 } as never
+  const settings = new SettingsSource({ configured: {}, plugin: null, logger: silentLogger })
+  const presence = new Presence({ router, retain: ranges.client, settings, clock, log: silentLogger })
   for (const id of ['a\n', '\n'.repeat(30_000)]) {
     await ranges.client.set(TENANT, stored(formerPresenceTopic, id), NO_LIMITS)
     const change = { tenant: TENANT, name: id, state: stateOf(id, VERSION + 1), retentionSeconds: 60 }

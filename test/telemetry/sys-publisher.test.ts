@@ -30,7 +30,7 @@ function clusterOf(names: string, enabled: string) {
       hlc: new HybridClock(),
       log: silentLogger,
       router: {
-        publishMessage: async (tenant, message) => {
+        publish: async (_origin, tenant, message) => {
           if (!dead.has(id)) published.push({ by: id, tenant, message })
           return 0
         },

@@ -193,7 +193,6 @@ describe.each([1, 3])('on %i nodes', (nodes) => {
       const publisher = new ApiPublisher({
         ...parts,
         settings,
-        quotas: parts.table.quotas,
         clock,
         packetBytesMax: 1_024,
       })

@@ -32,7 +32,7 @@ async function oneNode() {
 function publish(machine: Machine, tenant: TenantId, topic: string, payload: string): Promise<number> {
   const fields = { qos: 1, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, timestamp: 1 } as const
   const message: Message = { ...fields, topic, payload: Buffer.from(payload), publisher: 'api' }
-  return machine.node!.services.parts.router.publishMessage(tenant, message)
+  return machine.node!.services.parts.router.publish('api', tenant, message)
 }
 
 function leaderOf(it: BrokerWorld): Machine {
@@ -48,9 +48,9 @@ describe('under faults', { timeout: 120_000 }, () => {
 
   test('a planted bug is caught: due messages are published without their numbers', async () => {
     restoreMocks()
-    const { publishMessage } = Router.prototype
-    vi.spyOn(Router.prototype, 'publishMessage').mockImplementation(function (this: Router, tenant, message) {
-      return publishMessage.call(this, tenant, message)
+    const { publish } = Router.prototype
+    vi.spyOn(Router.prototype, 'publish').mockImplementation(function (this: Router, origin, tenant, message) {
+      return publish.call(this, origin, tenant, message)
     })
     await expect(untilCaught()).rejects.toThrow(/M13: .* twice/)
   })

@@ -219,7 +219,7 @@ export class Node {
     this.settings = settings
     followRecords(this.ranges.meta, settings, log)
     this.quotas = new Quotas({ clock, settings, events })
-    const plugins = { settings, events, quotas: this.quotas, reservedTopics: new ReservedTopics([], settings) }
+    const plugins = { settings, events, quotas: this.quotas, reservedTopics: new ReservedTopics() }
     this.services = startServices({
       clock,
       random,

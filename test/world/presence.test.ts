@@ -139,7 +139,7 @@ test('an older state that a deposed leader publishes late reaches no subscriber 
   const queued = await connected(it, machine, { id: 'queued', filters: [`$share/g/${ALL}`], ...PERSISTENT_SESSION })
   await world.run(500)
   const announce = vi.spyOn(Presence.prototype, 'announce')
-  const route = vi.spyOn(Router.prototype, 'publishPresence')
+  const route = vi.spyOn(Router.prototype, 'publish')
   const device = await connected(it, machine, { id: 'd' })
   await world.run(500)
   device.leave('cut')
@@ -151,7 +151,7 @@ test('an older state that a deposed leader publishes late reaches no subscriber 
   // And after. A subscriber that has no state yet gets the older one, and then the current one again.
   const late = await connected(it, machine, { id: 'late', filters: ['$share/late/$presence/d'] })
   queued.leave('cut')
-  await world.resolve((route.mock.contexts[0] as Router).publishPresence(...route.mock.calls[0]!))
+  await world.resolve((route.mock.contexts[0] as Router).publish(...route.mock.calls[0]!))
   const resumed = await connected(it, machine, { id: 'queued', ...PERSISTENT_SESSION })
   await world.run(500)
   expect([seen(watcher, 'd'), seen(resumed, 'd')]).toEqual([['online', 'connection-lost'], []])
@@ -163,7 +163,7 @@ test('an older state that a deposed leader publishes late reaches no subscriber 
 test('a state is published again until that succeeds', async () => {
   const { it, world, machine, watcher } = await single()
   await world.run(500)
-  vi.spyOn(Router.prototype, 'publishPresence').mockRejectedValueOnce(new BrokerError('NO_QUORUM', 'Injected'))
+  vi.spyOn(Router.prototype, 'publish').mockRejectedValueOnce(new BrokerError('NO_QUORUM', 'Injected'))
   await connected(it, machine, { id: 'd' })
   await world.run(5_000)
   expect(seen(watcher, 'd')).toEqual([])
@@ -181,7 +181,7 @@ test('clients, wills, refused logins and clearing retained messages change no st
   expect((await world.resolve(forger.publish('$delayed/1/$presence/d', 'x'))).code).toBe(REASON.TOPIC_NAME_INVALID)
   // Connectors, plugins and embedding programs publish this way.
   const stored = (await world.resolve(retain.get(tenant, '$presence/d')))!
-  const forged = router.publishMessage(tenant, { ...stored, timestamp: stored.timestamp + 1 })
+  const forged = router.publish('plugin', tenant, { ...stored, timestamp: stored.timestamp + 1 })
   await expect(forged).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
   const will = { topic: '$presence/d', payload: Buffer.from('x'), qos: 1, retain: true } as const
   const refused = await world.resolve(new ScriptedClient(it, machine).connect('d', { will }))
@@ -203,7 +203,7 @@ test('the prefix is ordinary while presence is off, and turning it on also stops
   const stored = (await world.resolve(retain.get(tenant, topic)))!
   expect(String(stored.payload)).toBe('live')
   const older = { ...stored, payload: Buffer.from('older'), timestamp: stored.timestamp - 1 }
-  await world.resolve(router.publishMessage(tenant, older))
+  await world.resolve(router.publish('plugin', tenant, older))
   await world.resolve(client.publish(`$delayed/1/${topic}`, 'soon'))
   await world.resolve(client.publish(`$delayed/60/${topic}`, 'late'))
   await world.run(10_000)
@@ -212,7 +212,7 @@ test('the prefix is ordinary while presence is off, and turning it on also stops
 
   configure(it, { presence: true })
   expect((await world.resolve(client.publish(topic, 'cached'))).code).toBe(REASON.NOT_AUTHORIZED)
-  router.publishKept(tenant, stored, null, () => {})
+  router.pass('client', tenant, stored, {}, () => {})
   client.leave('cut')
   await world.run(70_000)
   expect([watcher.got.length, await world.resolve(retain.get(tenant, topic))]).toEqual([4, null])
@@ -236,7 +236,7 @@ test('an ordinary retained message is never listed as a state, and a state repla
   await world.run(1_000)
   const version = announce.mock.lastCall![0].state.version + 1_024
   const payload = encodePresence({ clientId: 'd', online: true, version, timeMs: 0, user: 'forged' })
-  await world.resolve(router.publishMessage(tenant, { ...online, payload, timestamp: version }))
+  await world.resolve(router.publish('plugin', tenant, { ...online, payload, timestamp: version }))
   const ordinary = (await world.resolve(retain.get(tenant, '$presence/d')))!
   expect([String(ordinary.payload), isPresenceState(ordinary)]).toEqual([String(payload), false])
   configure(it, { presence: true })

@@ -87,7 +87,7 @@ describe('stored bytes', { timeout: 60_000 }, () => {
   test('publishes without a connection reserve the quota too', async () => {
     const tenant = await tenantWith('api', { streamBytesMax: MIB })
     await resolve(Promise.all(range(10).map((i) => createStream(tenant, i))))
-    const sent = range(30).map(() => partsOf(1).router.publishMessage(tenant, messageOf(20 * KIB)))
+    const sent = range(30).map(() => partsOf(1).router.publish('api', tenant, messageOf(20 * KIB)))
     const outcomes = await resolve(Promise.allSettled(sent))
     expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(5)
   })
@@ -128,7 +128,7 @@ describe('stored bytes', { timeout: 60_000 }, () => {
     for (const i of range(10))
       (await clientOf(tenant, i, { ...PERSISTENT_SESSION, filters: ['t'] })).leave('disconnect')
     await it.world.run(500)
-    const sent = range(30).map(() => partsOf(1).router.publishMessage(tenant, messageOf(20 * KIB)))
+    const sent = range(30).map(() => partsOf(1).router.publish('api', tenant, messageOf(20 * KIB)))
     const outcomes = await resolve(Promise.allSettled(sent))
     expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(5)
   })

@@ -34,7 +34,7 @@ const create = (...definition: Parameters<typeof define>) => resolve(catalogOf(0
 function publish(topic: string, payload: string, tenant = acme): Promise<number> {
   const fields = { qos: 1, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, timestamp: 1 } as const
   const message: Message = { ...fields, topic, payload: Buffer.from(payload), publisher: 'api' }
-  return resolve(partsOf(1).router.publishMessage(tenant, message))
+  return resolve(partsOf(1).router.publish('api', tenant, message))
 }
 
 async function payloadsOf(stream: Stream): Promise<string[]> {

@@ -5,12 +5,12 @@ import { FairPool, remoteHolder } from '../../base/fair-pool.ts'
 import type { HybridClock } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import { decodeForwarded, PublishOut, publishSize, REASON, reasonName } from '../../mqtt/codec/index.ts'
-import type { Router, TenantTraffic } from '../../mqtt/index.ts'
+import { decodeForwarded, REASON, reasonName } from '../../mqtt/codec/index.ts'
+import { packetBytes, type Router } from '../../mqtt/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { Message as PublishedMessage } from '../../rpc/generated/message.ts'
 import type { PublishResponse } from '../../rpc/generated/mqtt.ts'
-import { publishRates, type QuotaIndex, type SettingsSource } from '../../tenant/index.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
 import { quote, toMessage } from './dto.ts'
 
 /** Maximum total size of pending API publishes. A quarter is reserved for operators. */
@@ -18,11 +18,11 @@ const WAITING_BYTES_MAX = 128 * 1024 * 1024
 /** Estimated memory overhead per pending message. */
 const MESSAGE_BYTES = 256
 
+type Caller = 'api' | 'connector'
+
 export interface PublisherParts {
   router: Router
   settings: SettingsSource
-  traffic: TenantTraffic
-  quotas: QuotaIndex
   hlc: HybridClock
   clock: Clock
   /** The node's packet size limit. The tenant's limit also applies. */
@@ -52,7 +52,7 @@ export class ApiPublisher {
     const bytes = message.payload.length + message.properties.length + MESSAGE_BYTES
     const share = this.#waiting.take(remoteHolder(tenant, byTenantToken), bytes)
     try {
-      const matched = await this.#parts.router.publishMessage(tenant, message)
+      const matched = await this.#parts.router.publish('api', tenant, message)
       return matched === 0 ? NO_SUBSCRIBERS : SUCCESS
     } finally {
       share.release()
@@ -65,10 +65,10 @@ export class ApiPublisher {
    */
   accept(tenant: TenantId, given: PublishedMessage): Message {
     const { hlc, clock } = this.#parts
-    const topic = this.#checkTopic(tenant, given)
+    const topic = this.#checkTopic('api', tenant, given)
     const message = toMessage(given, hlc.next(clock.now()))
     message.topic = topic
-    this.#charge(tenant, message, given.payloadFormatIndicator === 1)
+    this.#charge('api', tenant, message, given.payloadFormatIndicator === 1)
     return message
   }
 
@@ -76,20 +76,25 @@ export class ApiPublisher {
    * Checks that the tenant may publish an existing {@link Message}, and counts it against the tenant's rate quotas. To
    * build the message as well, use {@link accept}.
    */
-  admit(tenant: TenantId, message: Message): void {
-    message.topic = this.#checkTopic(tenant, message)
+  admit(origin: Caller, tenant: TenantId, message: Message): void {
+    message.topic = this.#checkTopic(origin, tenant, message)
     const { properties } = message
-    this.#charge(tenant, message, properties.length > 0 && decodeForwarded(properties).payloadFormatIndicator === 1)
+    this.#charge(
+      origin,
+      tenant,
+      message,
+      properties.length > 0 && decodeForwarded(properties).payloadFormatIndicator === 1,
+    )
   }
 
   /**
    * Validates the topic and returns the router's cached copy of its name. Throws if clients may not publish to the
    * topic.
    */
-  #checkTopic(tenant: TenantId, given: { topic: string }): string {
+  #checkTopic(origin: Caller, tenant: TenantId, given: { topic: string }): string {
     const { router, settings } = this.#parts
     const topic = Buffer.from(given.topic)
-    const slot = router.find(tenant, topic, 0, topic.length)
+    const slot = router.topics.find(tenant, topic, 0, topic.length)
     if (typeof slot === 'number') {
       const rule = "a topic must not be empty, contain + or #, or exceed the tenant's topic limits"
       throw new PublishRejected(REASON.TOPIC_NAME_INVALID, given, rule)
@@ -98,23 +103,20 @@ export class ApiPublisher {
       const rule = 'the topic contains a control character or a non-character, and "rejectControlCharacters" is on'
       throw new PublishRejected(REASON.TOPIC_NAME_INVALID, given, rule)
     }
-    if (slot.reserved && router.isReserved(tenant, slot.entry.topic))
+    // A caller has no permissions that depend on QoS or RETAIN.
+    const sent = { topic: slot.entry.topic, qos: 0, retain: false } as const
+    if (router.authorize(origin, tenant, sent, null) !== true)
       throw new PublishRejected(REASON.NOT_AUTHORIZED, given, 'the topic is reserved for the broker')
     return slot.entry.topic
   }
 
-  #charge(tenant: TenantId, message: Message, isText: boolean): void {
-    const { settings, traffic, quotas } = this.#parts
-    const bytes = packetBytes(message)
-    this.#check(settings.of(tenant), message, bytes, isText)
-    const use = quotas.of(tenant)
-    const spent = use.spent(publishRates(message.retain))
-    if (spent !== null) {
-      const why = `tenant "${tenant}" has exceeded its quota ${spent}; retry later`
-      throw new BrokerError('QUOTA_EXCEEDED', `Cannot publish to ${quote(message.topic)}: ${why}`)
-    }
-    use.receive(1, bytes)
-    traffic.of(tenant).receive(message.qos, 1, bytes)
+  #charge(origin: Caller, tenant: TenantId, message: Message, isText: boolean): void {
+    const { router, settings } = this.#parts
+    this.#check(settings.of(tenant), message, packetBytes(message), isText)
+    // These origins never wait for a rate, so the callback runs synchronously.
+    router.admit(origin, tenant, message, (error) => {
+      if (error) throw new BrokerError('QUOTA_EXCEEDED', `Cannot publish to ${quote(message.topic)}: ${error.message}`)
+    })
   }
 
   #check(settings: TenantSettings, message: Message, bytes: number, isText: boolean): void {
@@ -160,17 +162,4 @@ const SUCCESS: PublishResponse = { reasonCode: REASON.SUCCESS, reason: reasonNam
 const NO_SUBSCRIBERS: PublishResponse = {
   reasonCode: REASON.NO_MATCHING_SUBSCRIBERS,
   reason: reasonName(REASON.NO_MATCHING_SUBSCRIBERS),
-}
-
-const out = new PublishOut()
-
-/** Returns the size of the message as an MQTT 5 PUBLISH packet. */
-function packetBytes(message: Message): number {
-  out.version = 5
-  out.qos = message.qos
-  out.messageExpirySeconds = message.expirySeconds
-  out.topicEnd = Buffer.byteLength(message.topic)
-  out.forwardedEnd = message.properties.length
-  out.payloadEnd = message.payload.length
-  return publishSize(out)
 }

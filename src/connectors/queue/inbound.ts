@@ -29,7 +29,7 @@ interface Pending {
 export class InboundPublisher {
   readonly #parts: Parts
   readonly #connector: Connector
-  readonly #origin: string
+  readonly #ownQueues: string
   readonly #clientId: string
   readonly #onIdle: () => void
   readonly #pending = new Fifo<Pending>()
@@ -54,7 +54,7 @@ export class InboundPublisher {
   constructor(parts: Parts, connector: Connector, onIdle: () => void) {
     this.#parts = parts
     this.#connector = connector
-    this.#origin = connectorInboxPrefix(connector)
+    this.#ownQueues = connectorInboxPrefix(connector)
     this.#clientId = connectorClientId(connector.name)
     this.#onIdle = onIdle
   }
@@ -101,7 +101,7 @@ export class InboundPublisher {
     const { message } = pending
     try {
       if (this.#failure !== null) throw this.#failure
-      publisher.admit(tenant, message)
+      publisher.admit('connector', tenant, message)
     } catch (error) {
       this.#throttledSinceMs ??= clock.monotonic()
       if (hasCode(error, 'QUOTA_EXCEEDED') && clock.monotonic() - this.#throttledSinceMs < THROTTLE_MS_MAX) return false
@@ -112,7 +112,7 @@ export class InboundPublisher {
       return true
     }
     message.timestamp = hlc.next(clock.now())
-    router.publishMessage(tenant, message, null, this.#origin).then(
+    router.publish('connector', tenant, message, { ownQueues: this.#ownQueues }).then(
       () => {
         pending.outcome = null
         this.#settle()

@@ -15,12 +15,12 @@ export interface QueueParts {
   inbox: Pick<Inbox, 'connectors' | 'open' | 'detach' | 'insert' | 'lease'>
   dist: Pick<Dist, 'change'>
   retain: Pick<Retain, 'match'>
-  router: Pick<Router, 'publishMessage'>
+  router: Pick<Router, 'publish'>
   /**
-   * Applies the tenant's rules and rate quotas to a message. It throws INVALID_ARGUMENT if the message breaks a rule,
+   * Applies the tenant's limits and rate quotas to a message. It throws INVALID_ARGUMENT if the message breaks a limit,
    * and QUOTA_EXCEEDED if a rate is exceeded.
    */
-  publisher: { admit(tenant: TenantId, message: Message): void }
+  publisher: { admit(origin: 'connector', tenant: TenantId, message: Message): void }
   events: Pick<EventBus, 'add' | 'drop'>
   hlc: HybridClock
   clock: Clock

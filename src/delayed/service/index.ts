@@ -5,6 +5,7 @@ import { verifyDelayed } from '../store/verify.ts'
 import { DelayedAdmin } from './admin.ts'
 import { DELAYED_BACKUP } from './backup.ts'
 import { delayedOutlet } from './outlet.ts'
+import { DelayedPrefix } from './prefix.ts'
 import { delayedRoutes } from './routes.ts'
 
 export const delayedService = {
@@ -22,6 +23,7 @@ export const delayedService = {
     const delayed = service.client
     return {
       parts: { delayed },
+      prefixes: [new DelayedPrefix(context, delayed)],
       start: (router) => service.start(delayedOutlet({ ...context, router })),
       routes: () => delayedRoutes(new DelayedAdmin({ delayed, settings, clock })),
       collect: (sink) => service.collect(sink),

@@ -1,8 +1,7 @@
-import type { BanList, ClientAuth } from '../../auth/index.ts'
+import type { BanList } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Dist } from '../../dist/index.ts'
+import { countStored, type Dist } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
-import { REASON } from '../../mqtt/codec/index.ts'
 import type { Router } from '../../mqtt/index.ts'
 import type { DelayedOutlet } from '../index.ts'
 
@@ -12,12 +11,11 @@ interface OutletParts {
   router: Router
   dist: Pick<Dist, 'hasMatchLease' | 'awaitMatchLease'>
   events: EventBus
-  auth?: Pick<ClientAuth, 'mayPublishWill'> | undefined
   bans?: Pick<BanList, 'match' | 'loaded' | 'whenLoaded'> | undefined
 }
 
 /** Authorizes and routes delayed messages that are due. The sender may be offline, so it is authorized as for a will. */
-export function delayedOutlet({ router, dist, events, auth, bans }: OutletParts): DelayedOutlet {
+export function delayedOutlet({ router, dist, events, bans }: OutletParts): DelayedOutlet {
   const whenReady: DelayedOutlet['whenReady'] = (tenant) => {
     // Without the stored bans and users, every sender would pass. Overdue messages are ready just after a restart.
     if (bans?.loaded === false) {
@@ -37,7 +35,7 @@ export function delayedOutlet({ router, dist, events, auth, bans }: OutletParts)
     whenWithinRates: ({ tenant, message }) => {
       let isWithin = false
       const within = new Promise<void>((resolve, reject) => {
-        router.awaitRates(tenant, message, (error) => {
+        router.admit('delayed', tenant, message, (error) => {
           isWithin = error === null
           if (isWithin) resolve()
           else reject(error)
@@ -51,20 +49,17 @@ export function delayedOutlet({ router, dist, events, auth, bans }: OutletParts)
       const clientId = message.publisher
       if (bans?.match({ clientId, address, fingerprint: fingerprint || null, identity: { tenant, user } }))
         return 'banned'
-      const isAllowed = auth?.mayPublishWill({ tenant, user, clientId }, message, listener || undefined) ?? true
-      return isAllowed ? null : 'not-authorized'
+      // A topic that has become reserved is refused later, by `publish`.
+      const allowed = router.authorize('delayed', tenant, message, { user, clientId, listener: listener || undefined })
+      return allowed === false ? 'not-authorized' : null
     },
-    copies: ({ tenant, message }) => {
-      const { inboxes, groups, streams } = router.match(tenant, message.topic)
-      return inboxes.length + groups.length + streams.length
-    },
-    publish: (tenant, message, dedup) => router.publishMessage(tenant, message, dedup),
+    copies: ({ tenant, message }) => countStored(router.topics.match(tenant, message.topic)),
+    publish: (tenant, message, dedup) => router.publish('delayed', tenant, message, { dedup }),
     report: ({ tenant, message: { publisher, topic, qos } }, dropped) => {
       // The router has already reported a message that exceeds a quota.
       if (dropped === null || dropped === 'quota') return
       if (dropped === 'undeliverable') return events.drop(dropped, tenant, publisher, topic, qos)
-      events.report('publish.denied', tenant, publisher, REASON.NOT_AUTHORIZED, { topic, qos })
-      events.drop('not-authorized', tenant, publisher, topic, qos)
+      router.reportDenied(tenant, publisher, { topic, qos })
     },
   }
 }

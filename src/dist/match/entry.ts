@@ -42,6 +42,7 @@ export class CachedTopic implements TopicEntry {
   alive = true
   nodes: readonly MatchedNode[] = NO_NODES
   inboxes: readonly MatchedInbox[] = NO_INBOXES
+  connectors: readonly MatchedInbox[] = NO_INBOXES
   groups: readonly MatchedGroup[] = NO_GROUPS
   plugins: readonly MatchedPlugin[] = NO_PLUGINS
   streams: readonly MatchedStream[] = NO_STREAMS
@@ -71,6 +72,7 @@ export class CachedTopic implements TopicEntry {
   empty(): void {
     this.nodes = NO_NODES
     this.inboxes = NO_INBOXES
+    this.connectors = NO_INBOXES
     this.groups = NO_GROUPS
     this.plugins = NO_PLUGINS
     this.streams = NO_STREAMS
@@ -102,12 +104,25 @@ export function buildEntry(trie: RouteTrie, tenant: TenantId, topic: string, cou
   }
   // The lists are copied to their exact size, because V8 grows an empty array to 17 slots on the first push.
   if (merger.nodes.length > 0) entry.nodes = merger.nodes.slice()
-  if (merger.inboxes.length > 0) entry.inboxes = merger.inboxes.slice()
+  if (merger.hasConnectors) {
+    entry.inboxes = merger.inboxes.filter(({ inbox }) => !isConnectorInbox(inbox)).slice()
+    entry.connectors = merger.inboxes.filter(({ inbox }) => isConnectorInbox(inbox)).slice()
+  } else if (merger.inboxes.length > 0) entry.inboxes = merger.inboxes.slice()
   if (merger.groups.length > 0) entry.groups = merger.groups.slice()
   if (merger.plugins.length > 0) entry.plugins = merger.plugins.slice()
   entry.streams = merger.streams
   entry.bytes += merger.bytes
   return entry
+}
+
+/** Returns the number of queues that a topic's messages go to, as the tenant's fan-out limits count them. */
+export function countQueues({ inboxes, connectors }: Pick<TopicEntry, 'inboxes' | 'connectors'>): number {
+  return inboxes.length + connectors.length
+}
+
+/** Returns the number of receivers that may store a topic's messages. */
+export function countStored(entry: Pick<TopicEntry, 'inboxes' | 'connectors' | 'groups' | 'streams'>): number {
+  return countQueues(entry) + entry.groups.length + entry.streams.length
 }
 
 class RouteMerger {
@@ -116,6 +131,7 @@ class RouteMerger {
   readonly groups: MergedGroup[] = []
   readonly plugins: MatchedPlugin[] = []
   streams: readonly MatchedStream[] = NO_STREAMS
+  hasConnectors = false
   bytes = 0
   readonly #routes: RouteLists
   readonly #tenant: TenantId
@@ -192,7 +208,10 @@ class RouteMerger {
     if (isStreamInbox(inbox)) return this.#addStream(inbox, this.#routes.incarnation(id), filter)
     // A connector spreads its topics over several queues, but all of them subscribe to the same filters. Skip this
     // queue unless it is the one responsible for the topic.
-    if (isConnectorInbox(inbox) && !queuesTopic(inbox, this.#topic)) return
+    if (isConnectorInbox(inbox)) {
+      if (!queuesTopic(inbox, this.#topic)) return
+      this.hasConnectors = true
+    }
     this.bytes += INBOX_BYTES
     const incarnation = this.#routes.incarnation(id)
     const { qos, noLocal, retainAsPublished, subscriptionId } = unpackOptions(this.#routes.detail(id))

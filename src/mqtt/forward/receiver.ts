@@ -86,7 +86,7 @@ class ReceivedTopic {
     this.#match = matchOf(tenant, names.topic)
     const nodes = [{ node, filters: names.filters }]
     this.#fanout = new Fanout(
-      { tenant, topic: names.topic, nodes, inboxes: [], groups: [], plugins: [], streams: [] },
+      { tenant, topic: names.topic, nodes, inboxes: [], connectors: [], groups: [], plugins: [], streams: [] },
       table,
       node,
     )

@@ -2,35 +2,15 @@ import { BrokerError } from '../../base/errors.ts'
 import { hashBytes, hashText } from '../../base/hash.ts'
 import type { Message } from '../../base/message.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
-import { PACKET } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
-import type { Published } from '../routing/publish-completion.ts'
-import type { DedupKey } from '../routing/router.ts'
+import type { DedupKey, Published } from '../routing/publish-completion.ts'
 import type { Services } from '../services.ts'
+import type { PublishAcks } from './publish-acks.ts'
 
-/** Keeps the publishes of one connection, and their acknowledgements, in order. */
-export interface PublishOrder {
-  /**
-   * A connection's publishes are numbered so that they are acknowledged in order. This is the number of the next
-   * publish. {@link expectAck} increments it.
-   */
-  readonly nextPosition: number
-  /**
-   * Reserves a place for a PUBACK or PUBREC in the order of acknowledgements. Returns a callback that must be called
-   * once with the outcome of the publish.
-   */
-  expectAck(type: number, packetId: number, topic: string, bytes: number): Published
-  /**
-   * After a publish is refused, later ones may have to fail too, to preserve message order. Returns the error for this
-   * publish, or null if it may proceed.
-   */
-  refusalFor(packetId: number, topic: string, position: number): Error | null
-  /**
-   * Routes a publish, or stores it if it is delayed. If the client reconnects, its new connection waits until the
-   * publish has arrived at other nodes, so that newer messages cannot overtake it.
-   */
-  route(message: Message, dedup: DedupKey, done: Published): void
-}
+type PublishOrder = Pick<PublishAcks, 'nextPosition' | 'expect' | 'refusalFor'>
+
+/** Passes a numbered publish to the publish stage. */
+type Pass = (message: Message, dedup: DedupKey, done: Published) => void
 
 /** An incoming QoS 2 publish that is being processed. */
 interface PendingPublish {
@@ -64,6 +44,7 @@ export class Qos2Inbound {
   readonly #client: ClientInfo
   readonly #order: PublishOrder
   readonly #services: Services<'inbox' | 'router'>
+  readonly #pass: Pass
   readonly #waiting = new Set<(error: Error) => void>()
   /**
    * The failed QoS 2 publishes that have not been answered yet with a PUBREC that carries an error code, by packet id.
@@ -75,7 +56,8 @@ export class Qos2Inbound {
    */
   #firstAbandoned: Failure | null = null
 
-  constructor(client: ClientInfo, order: PublishOrder, services: Services<'inbox' | 'router'>) {
+  constructor(client: ClientInfo, order: PublishOrder, services: Services<'inbox' | 'router'>, pass: Pass) {
+    this.#pass = pass
     this.#client = client
     this.#order = order
     this.#services = services
@@ -84,7 +66,7 @@ export class Qos2Inbound {
   receive(owner: SessionHandle, packetId: number, message: Message, dup: boolean): void {
     const { inbox } = this.#services
     const publish: PendingPublish = { at: this.#order.nextPosition, packetId, message }
-    const settle = this.#order.expectAck(PACKET.PUBREC, packetId, message.topic, message.payload.length)
+    const settle = this.#order.expect(2, packetId, message.topic, message.payload.length)
     const fail = (error: Error, keepsNumber: boolean) => {
       this.#fail({ ...publish, error, keepsNumber })
       settle(error, 0)
@@ -96,7 +78,7 @@ export class Qos2Inbound {
           fail(error, assigned.repeated)
         }
         this.#whenRoutable(publish, refuse, () => {
-          this.#order.route(message, { publisher: owner.inbox, ...assigned }, (error, matched) => {
+          this.#pass(message, { publisher: owner.inbox, ...assigned }, (error, matched) => {
             // Routing failed, but some subscribers may have the message. Keep the publish's deduplication number, so
             // that their queues drop a retransmission.
             if (error !== null) fail(error, true)

@@ -196,11 +196,12 @@ async function checkRedirectAndWill(
   }
   const { will } = connect
   if (will === null) return null
-  if (!services.router.allowsTopic(tenant, will.topic, Buffer.byteLength(will.topic))) {
+  if (!services.router.topics.fitsLimits(tenant, will.topic, Buffer.byteLength(will.topic))) {
     return { reasonCode: REASON.TOPIC_NAME_INVALID, reason: 'The will topic is too long or has too many levels' }
   }
-  if (services.router.delayer.handles(tenant, will.topic)) {
-    const reason = 'The will topic must not begin with $delayed/: use the Will Delay Interval'
+  const prefix = services.router.topics.activePrefix(tenant, will.topic)
+  if (prefix?.kind === 'storing') {
+    const reason = `The will topic must not begin with ${prefix.name}: use the Will Delay Interval`
     return { reasonCode: REASON.TOPIC_NAME_INVALID, reason }
   }
   const { identity, settings } = client.session
@@ -213,8 +214,7 @@ async function checkRedirectAndWill(
   }
   const { permissions } = identity!
   const allowed =
-    !services.router.isReserved(tenant, will.topic) &&
-    (permissions.all || (await permissions.publish(will.topic, will.qos, will.retain)))
+    prefix?.kind !== 'reserved' && (permissions.all || (await permissions.publish(will.topic, will.qos, will.retain)))
   if (allowed === null)
     return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'Authorization is temporarily unavailable' }
   return allowed ? null : WILL_DENIED

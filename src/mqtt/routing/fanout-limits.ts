@@ -1,5 +1,5 @@
 import { BrokerError, MessageOverQuota } from '../../base/errors.ts'
-import type { TopicEntry } from '../../dist/index.ts'
+import { countQueues, type TopicEntry } from '../../dist/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
 import { copiesOf } from './copies.ts'
@@ -8,7 +8,7 @@ import { hasOverlap } from './fanout.ts'
 /** Returns an error if the message's fan-out to queues and groups exceeds a tenant limit, and null otherwise. */
 export function fanoutExcess(settings: TenantSettings, entry: TopicEntry, payloadBytes: number): BrokerError | null {
   const { queueFanoutMax, queueFanoutBytesMax, groupFanoutMax } = settings
-  const queues = entry.inboxes.length
+  const queues = countQueues(entry)
   if (queueFanoutMax > 0 && queues > queueFanoutMax) return excess(queues, 'queues', 'queueFanoutMax', queueFanoutMax)
   if (queueFanoutBytesMax > 0) {
     const bytes = (settings.overlappingSubscriptions === 'copy-each' ? copiesIn(entry) : queues) * payloadBytes
@@ -37,9 +37,9 @@ export function retainExcess({ tenant, totals }: TenantQuotaUsage, bytes: number
   return new MessageOverQuota(`Cannot retain a message: tenant "${tenant}" has reached its retained message quota`)
 }
 
-function copiesIn({ inboxes }: TopicEntry): number {
-  let count = 0
-  for (const inbox of inboxes) count += hasOverlap(inbox) ? copiesOf(inbox.subscriptions).length : 1
+function copiesIn(entry: TopicEntry): number {
+  let count = countQueues(entry)
+  for (const inbox of entry.inboxes) if (hasOverlap(inbox)) count += copiesOf(inbox.subscriptions).length - 1
   return count
 }
 

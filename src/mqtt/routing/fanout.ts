@@ -1,5 +1,10 @@
-import { isConnectorInbox } from '../../base/connector-inbox.ts'
-import type { MatchedInbox, SubscriptionOptions, TopicEntry } from '../../dist/index.ts'
+import {
+  countQueues,
+  countStored,
+  type MatchedInbox,
+  type SubscriptionOptions,
+  type TopicEntry,
+} from '../../dist/index.ts'
 import type { InsertTarget } from '../../inbox/index.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import type { LocalTable, MessageWatch } from './local-table.ts'
@@ -7,7 +12,7 @@ import type { NodeRoute, OtherNodes } from './remote-route.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 
 /** The subscriptions that match a topic, as found by a local lookup or reported by another node. */
-export type FanoutEntry = Pick<TopicEntry, 'tenant' | 'topic' | 'nodes' | 'inboxes' | 'groups' | 'plugins' | 'streams'>
+export type FanoutEntry = Omit<TopicEntry, 'alive' | 'derived'>
 
 /**
  * Estimated memory in bytes of a topic's cached subscriber lists: the fixed overhead, each subscriber, and each
@@ -83,8 +88,6 @@ export class Fanout {
   readonly inserts: (readonly InsertTarget[] | null)[] | null
   /** True if a persistent session matches with several subscriptions, of which at least one has an identifier. */
   readonly overlaps: boolean
-  /** The connector queues that receive this topic's messages, or null if there are none. */
-  readonly connectors: readonly MatchedInbox[] | null
   /**
    * Reports whether any event listener wants an event for each delivered message. If so, each subscriber is served
    * individually, instead of all being sent the same encoded packet.
@@ -104,16 +107,11 @@ export class Fanout {
         this.remoteNodes = appended(this.remoteNodes, matched.node)
       }
     }
-    this.transientOnly =
-      entry.inboxes.length === 0 &&
-      entry.groups.length === 0 &&
-      entry.plugins.length === 0 &&
-      entry.streams.length === 0
+    this.transientOnly = countStored(entry) === 0 && entry.plugins.length === 0
     this.localOnly = !remote && this.transientOnly
-    this.mayForward = remote || entry.groups.length > 0 || entry.inboxes.length > 0
+    this.mayForward = remote || entry.groups.length > 0 || countQueues(entry) > 0
     this.empty = this.localOnly && this.targets.length === 0
-    this.wide = this.targets.length + entry.inboxes.length + entry.groups.length >= WIDE
-    this.connectors = entry.inboxes.some(isConnector) ? entry.inboxes.filter(isConnector) : null
+    this.wide = this.targets.length + countQueues(entry) + entry.groups.length >= WIDE
     this.overlaps = entry.inboxes.some(hasOverlap)
     const same = entry.groups.length === 0 && !entry.inboxes.some(({ noLocal }) => noLocal)
     this.inserts = same ? [null, null, null, null, null, null] : null
@@ -162,10 +160,6 @@ function appended<Item>(list: readonly Item[], item: Item): readonly Item[] {
 
 export function hasOverlap({ subscriptions, subscriptionIds }: MatchedInbox): boolean {
   return subscriptions.length > 1 && subscriptionIds.length > 0
-}
-
-function isConnector({ inbox }: MatchedInbox): boolean {
-  return isConnectorInbox(inbox)
 }
 
 function merge(target: LocalTarget, options: SubscriptionOptions): void {

@@ -215,3 +215,16 @@ function copy(source: Uint8Array, start: number, end: number): Uint8Array {
   copyBytes(source, start, end, target, 0)
   return target
 }
+
+const sized = new PublishOut()
+
+/** Returns the size of the message as an MQTT 5 PUBLISH packet. */
+export function packetBytes(message: Message): number {
+  sized.version = 5
+  sized.qos = message.qos
+  sized.messageExpirySeconds = message.expirySeconds
+  sized.topicEnd = Buffer.byteLength(message.topic)
+  sized.forwardedEnd = message.properties.length
+  sized.payloadEnd = message.payload.length
+  return publishSize(sized)
+}

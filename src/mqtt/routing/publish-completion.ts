@@ -1,4 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
+import type { Dedup } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantBackpressure } from './tenant-backpressure.ts'
 
@@ -17,6 +18,43 @@ export interface Source {
 }
 
 /**
+ * Identifies a message that may be published again, so that stored receivers can drop a duplicate. If `repeated`, it may
+ * have been routed before. It then skips clean sessions and QoS 0 subscriptions, which cannot detect duplicates.
+ */
+export type DedupKey = (Dedup & { repeated: boolean }) | null
+
+/** The identity by which the publisher of a stored message is authorized again later. */
+export interface Sender {
+  user: string
+  listener: string
+  address: string
+  fingerprint: string
+}
+
+/** What an origin knows about a message, besides its content. */
+export interface PublishContext {
+  dedup?: DedupKey
+  /** The publisher's connection, whose reads pause while storage is slow. */
+  source?: Source | undefined
+  /** Describes the publisher. It is called only if the message is stored under a prefix. */
+  sender?: () => Sender
+  /** The name prefix of the publisher's own queues. They are skipped, so that a connector's messages do not loop. */
+  ownQueues?: string
+}
+
+const explained = new WeakSet<Error>()
+
+/** Marks an error whose text is meant for the publisher. An MQTT 5 client gets the text as a Reason String. */
+export function explain(error: Error): Error {
+  explained.add(error)
+  return error
+}
+
+export function isExplained(error: Error): boolean {
+  return explained.has(error)
+}
+
+/**
  * Tracks the storage writes and deliveries that one publish waits for. If one fails, the client's later publishes must
  * fail too, to keep their order. The first failure is therefore reported immediately, before those publishes can be
  * stored.
@@ -27,25 +65,28 @@ export class PublishCompletion {
   readonly waits: boolean
   /** True if the publish can be acknowledged once a Raft quorum has its writes in memory, before they are on disk. */
   readonly early: boolean
-  /**
-   * Keeps a connector from receiving its own messages. If a connector published this message, this is the name prefix
-   * of its queues, and delivery skips them. Otherwise null.
-   */
-  origin: string | null = null
-  /**
-   * Whether the broker is allowed to reject this publish when a connector's queue or the stream quota is full. False
-   * for a will message: its client is gone and cannot be slowed down, and other subscribers must not wait.
-   */
-  refusable = true
-  readonly #source: Source | null
+  /** True if a full receiver may refuse the message, because its publisher waits for the outcome and can retry. */
+  readonly isRefusable: boolean
+  readonly dedup: DedupKey
+  readonly context: PublishContext
+  readonly #backlog: TenantBackpressure
   #open = 1
   #failed = false
   readonly #done: Published
 
-  constructor(durability: TenantSettings['durability'], done: Published, source: Source | null = null) {
-    this.#source = source
+  constructor(
+    backlog: TenantBackpressure,
+    durability: TenantSettings['durability'],
+    done: Published,
+    context: PublishContext = {},
+    isRefusable = true,
+  ) {
+    this.#backlog = backlog
+    this.context = context
+    this.dedup = context.dedup ?? null
     this.waits = durability !== 'none'
     this.early = durability === 'quorum-mem'
+    this.isRefusable = isRefusable && this.waits
     this.#done = done
   }
 
@@ -77,15 +118,10 @@ export class PublishCompletion {
    * @param mustPause whether the publisher pauses until the write has finished, whatever the tenant's backlog
    * @returns a function to call when the write has finished or failed
    */
-  storing(
-    backlog: TenantBackpressure,
-    tenant: TenantId,
-    commands: number,
-    bytes: number,
-    mustPause = false,
-  ): () => void {
-    const source = this.#source
-    if (source === null) return ignore
+  storing(tenant: TenantId, commands: number, bytes: number, mustPause = false): () => void {
+    const { source } = this.context
+    if (source === undefined) return ignore
+    const backlog = this.#backlog
     const size = commands + (bytes >> 10)
     const isOver = backlog.add(tenant, size) || mustPause
     if (isOver) source.pause()

@@ -1,15 +1,12 @@
 import type { TenantId } from '../../base/ids.ts'
-import { type Message, NO_BYTES } from '../../base/message.ts'
-import { asOrdinary, presenceStateOf } from '../../base/presence.ts'
+import type { Message } from '../../base/message.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
 import { type Retain, RetainFull, type RetainResult } from '../../retain/index.ts'
 import type { QuotaIndex, SettingsSource } from '../../tenant/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import { retainExcess } from './fanout-limits.ts'
 
-const NO_LIMITS = { topicsMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY }
-
-export interface RetainerParts {
+interface RetainerParts {
   retain: Retain
   settings: SettingsSource
   traffic: TenantTraffic
@@ -46,41 +43,19 @@ export class Retainer {
     try {
       const full = bytes === 0 ? null : retainExcess(use, bytes)
       if (full !== null) throw full
-      const result = await retain.set(tenant, asOrdinary(message), { topicsMax, bytesMax, received })
+      const result = await retain.set(tenant, message, { topicsMax, bytesMax, received })
       if (bytes === 0) events.report('retain.cleared', tenant, publisher, 0, { topic })
       else events.report('retain.stored', tenant, publisher, 0, { topic, bytes })
       return result
     } catch (cause) {
       const error = cause instanceof Error ? cause : new Error(String(cause))
-      this.#failed(tenant, message, error)
+      this.reportFailed(tenant, message, error)
       throw error
     }
   }
 
-  /**
-   * Retains a presence state, and returns false if a newer one is retained. Over the quota, a client without a retained
-   * state gets none. An existing state must not become wrong, so it is replaced, or deleted if the user name has grown.
-   */
-  async setPresence(tenant: TenantId, message: Message): Promise<boolean> {
-    const { retain, settings } = this.#parts
-    const { retainTopicsMax, retainBytesMax: bytesMax } = settings.of(tenant)
-    // Like `retainEnabled: false`, a limit of 0 topics only turns off the tenant's own retained messages.
-    const topicsMax = retainTopicsMax || NO_LIMITS.topicsMax
-    try {
-      return (await retain.set(tenant, message, { topicsMax, bytesMax })) === 'stored'
-    } catch (error) {
-      if (!(error instanceof RetainFull)) throw error
-      const stored = await retain.get(tenant, message.topic)
-      const before = stored && presenceStateOf(stored)
-      if (before !== null && Buffer.byteLength(before.user) >= Buffer.byteLength(presenceStateOf(message)!.user))
-        return (await retain.set(tenant, message, NO_LIMITS)) === 'stored'
-      if (stored !== null) await retain.set(tenant, { ...message, payload: NO_BYTES }, NO_LIMITS)
-      this.#failed(tenant, message, error)
-      return true
-    }
-  }
-
-  #failed(tenant: TenantId, { topic, publisher, qos }: Message, error: Error): void {
+  /** Reports that a message could not be retained. */
+  reportFailed(tenant: TenantId, { topic, publisher, qos }: Message, error: Error): void {
     const { events, quotas } = this.#parts
     // Only the retained message store knows the tenant's exact usage. If it rejected the message for exceeding a quota,
     // mark that quota as exceeded on this node too.

@@ -1,95 +1,61 @@
 /**
- * Routes a message to all receivers whose subscriptions match its topic.
+ * The publish stage. A message of any origin passes the same steps, in the order of this file:
  *
- * Hot path: if all receivers are clean sessions, on any node, {@link Router.deliverTransient} delivers the message
- * without allocating memory. A message for a persistent session, the retained store or a shared subscription goes
- * through {@link Router.publish}. Benchmarks: `pairs`, `shared`.
+ *     authorize -> admit under the rates -> prefixes -> (rules) -> match -> quotas -> receivers -> acknowledge
+ *
+ * `origins.ts` says what differs between origins, and `rows.ts` what services add. An origin calls the first two steps
+ * itself, because it may have to wait for them in its own order. {@link Router.pass} runs all the others.
+ *
+ * Hot path: a PUBLISH to a plain topic whose receivers are all clean sessions has nothing to do in most steps. It takes
+ * {@link Router.shortcut}, which allocates nothing. Benchmarks: `pairs`, `shared`.
  */
-
-import { assert } from '../../base/assert.ts'
-import { type Clock, type Random, systemRandom } from '../../base/clock.ts'
-import { isConnectorInbox } from '../../base/connector-inbox.ts'
+import type { ClientAuth } from '../../auth/index.ts'
+import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { shiftTimestamp } from '../../base/hlc.ts'
-import type { InboxId, TenantId } from '../../base/ids.ts'
-import type { Logger } from '../../base/logging.ts'
+import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import { asOrdinary, isPresenceState, isPresenceTopic } from '../../base/presence.ts'
-import { InvalidDelayedTopic, innerTopic } from '../../delayed/index.ts'
-import type { Dist, MatchedGroup, MatchedInbox, MatchedPlugin, Route, TopicEntry } from '../../dist/index.ts'
-import { type EventBus, eventFailureReason, type ReservedTopics } from '../../events/index.ts'
-import { type Dedup, type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
-import type { SubBrokerDispatcher, TenantSettings } from '../../plugin/index.ts'
-import type { Retain } from '../../retain/index.ts'
-import type { StreamRecorder } from '../../stream/index.ts'
-import { type SettingsSource, storageRates } from '../../tenant/index.ts'
-import { checkTopicName, REASON } from '../codec/index.ts'
-import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
+import { countStored, type MatchedPlugin, type TopicEntry } from '../../dist/index.ts'
+import type { PublishDecision, SubBrokerDispatcher } from '../../plugin/index.ts'
+import type { Retain, RetainResult } from '../../retain/index.ts'
+import { publishRates, storageRates } from '../../tenant/index.ts'
+import { REASON } from '../codec/index.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
-import { ConnectorDelivery } from './connector-delivery.ts'
-import { addCopyTargets, countCopies } from './copies.ts'
-import { Delayer, type DelayerParts } from './delayer.ts'
 import { deliverLocal } from './deliver.ts'
-import { Fanout, hasOverlap } from './fanout.ts'
-import { fanoutExcess, queueExcess } from './fanout-limits.ts'
-import type { LocalTable } from './local-table.ts'
-import { Publication, type PublicationSource } from './publication.ts'
-import { PublishCompletion, type Published, type Source } from './publish-completion.ts'
-import type { DeliveryReceipts, OtherNodes } from './remote-route.ts'
+import type { Fanout } from './fanout.ts'
+import { fanoutExcess } from './fanout-limits.ts'
+import { ORIGINS, type Origin, type OriginName } from './origins.ts'
+import { Publication, type PublicationSource, packetBytes } from './publication.ts'
+import type { PublishAuthorizer } from './publish-authorizer.ts'
+import { explain, PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
 import { Retainer } from './retainer.ts'
-import { GroupDelivery } from './shared-delivery.ts'
-import { StreamDelivery } from './stream-delivery.ts'
+import type { Receiver, ReservedPrefix, Sent, StoringPrefix, TopicPrefix } from './rows.ts'
+import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
 import { TenantBackpressure } from './tenant-backpressure.ts'
-import { TopicCache, type TopicSlot } from './topic-cache.ts'
+import type { TopicSlot } from './topic-cache.ts'
+import { Topics } from './topics.ts'
 
-const late = new Publication()
-
-/**
- * Each topic caches a list of the persistent sessions that receive it. This is the estimated memory of one entry in
- * that list, in bytes.
- */
-const INSERT_BYTES = 80
-
-export interface RouterParts extends Pick<DelayerParts, 'delayed'> {
-  dist: Dist
-  inbox: Inbox
+export interface RouterParts extends SessionReceiverParts {
   retain: Retain
-  /** Absent if no stream can exist. */
-  streams?: StreamRecorder
-  table: LocalTable
-  settings: SettingsSource
-  /**
-   * Per-tenant traffic counters. The router counts the message copies that it queues and the messages that it retains.
-   */
-  traffic: TenantTraffic
+  /** The services' kinds of receivers, besides sessions. */
+  receivers: readonly Receiver[]
   /** The plugins that receive routed messages like subscribers (sub-brokers), by name. */
   brokers: ReadonlyMap<string, Pick<SubBrokerDispatcher, 'deliver'>>
-  reservedTopics: ReservedTopics
-  node: string
-  /** Forwards messages to subscribers on other nodes. Absent on a single node. */
-  others?: OtherNodes
-  /**
-   * Lets a publisher's acknowledgement wait until other nodes confirm that they have received the forwarded message. If
-   * this is absent, acknowledgements do not wait for that.
-   */
-  receipts?: DeliveryReceipts
-  /** Picks the member of a shared subscription that gets a message, when its members are on several nodes. */
-  random?: Random
-  /**
-   * The clock that gives the time shared by the cluster's nodes. It is used to correct message timestamps when that
-   * time jumps, and may be omitted if it never does.
-   */
-  clock?: Clock
-  log: Logger
-  events: Pick<EventBus, 'drop' | 'enabled' | 'report'>
+  /** Authorizes stored senders. Without it, they are all allowed. */
+  auth?: Pick<ClientAuth, 'mayPublishWill'> | undefined
+  /** The time that the cluster's nodes share. Message timestamps are corrected when it jumps. */
+  clock: Clock
 }
 
-/**
- * Identifies a QoS 2 publish from a persistent session, so that subscribers' stored queues can drop a duplicate. If
- * `repeated`, the publish may have been routed before. It then skips clean sessions and QoS 0 subscriptions, which
- * cannot detect duplicates.
- */
-export type DedupKey = (Dedup & { repeated: boolean }) | null
+/** The client that sent a will or a delayed message. It may be offline by now. */
+interface StoredSender {
+  user: string
+  clientId: string
+  listener: string | undefined
+}
+
+/** A permission's decision, `reserved` for a topic that the origin may not use, or the error for a malformed topic. */
+export type Authorization = PublishDecision | Promise<PublishDecision> | 'reserved' | BrokerError
 
 /** Observes each message once, on the node where it is published. `source` is valid only during the call. */
 export interface MessageTap {
@@ -97,62 +63,97 @@ export interface MessageTap {
 }
 
 export class Router {
-  /**
-   * The observer of published messages, set only while an operator watches topics. Code that delivers a message without
-   * {@link publish} must call this observer itself.
-   */
+  /** The observer of published messages, set only while an operator watches topics. */
   tap: MessageTap | null = null
-  readonly delayer: Delayer
+  readonly topics: Topics
+  readonly retainer: Retainer
   readonly #parts: RouterParts
-  readonly #topics: TopicCache
-  readonly #stored = new Publication()
-  readonly #groups: GroupDelivery
-  readonly #retainer: Retainer
-  readonly #connectors: ConnectorDelivery
-  readonly #streams: StreamDelivery | null
+  readonly #sessions: SessionReceiver
+  readonly #receivers: readonly Receiver[]
   readonly #backlog = new TenantBackpressure()
+  /** The reused publication. It is null while in use, because a delivery can publish an event before it returns. */
+  #spare: Publication | null = null
 
   constructor(parts: RouterParts) {
     this.#parts = parts
-    const { table, node, settings, others = null, random = systemRandom } = parts
-    this.#topics = new TopicCache(parts.reservedTopics)
-    const queuesServeAll = () => parts.inbox.acceptsTransientMembers
-    this.#groups = new GroupDelivery({
-      table,
-      node,
-      settings,
-      others,
-      random,
-      receipts: parts.receipts,
-      queuesServeAll,
-    })
-    this.#connectors = new ConnectorDelivery(parts, this.#backlog, (tenant, target, matched) =>
-      this.#removeStale(tenant, target, { inboxes: matched, groups: [] }),
-    )
-    this.#streams = parts.streams === undefined ? null : new StreamDelivery(parts, parts.streams, this.#backlog)
-    this.delayer = new Delayer(parts, this.#backlog)
-    this.#retainer = new Retainer({ ...parts, quotas: table.quotas })
+    this.topics = new Topics(parts)
+    this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
+    this.#sessions = new SessionReceiver(parts, this.topics)
+    this.#receivers = [this.#sessions, ...parts.receivers]
   }
 
   /**
-   * Looks up the routes of a topic given as UTF-8 bytes. Returns an MQTT reason code instead if the topic is invalid.
+   * Authorizes what was sent: first the reserved topics, and then the permission.
+   * @param sender of the kind that the origin's `authorizer` names, or null if the sender has every permission
    */
-  find(tenant: TenantId, buffer: Buffer, start: number, end: number): TopicSlot | number {
-    const known = this.#topics.find(tenant, buffer, start, end)
-    if (known !== null) return known
-    const failure = checkTopicName(buffer, start, end)
-    if (failure !== 0) return failure
-    const topic = buffer.toString('utf8', start, end)
-    // The tenant's limits apply to the topic on which a message is delivered.
-    const limited = this.delayer.handles(tenant, topic) ? innerTopic(topic) || topic : topic
-    if (!this.allowsTopic(tenant, limited, end - start - (topic.length - limited.length)))
-      return REASON.TOPIC_NAME_INVALID
-    return this.#topics.keep(tenant, buffer, start, end, this.#parts.dist.match(tenant, topic))
+  authorize(
+    name: OriginName,
+    tenant: TenantId,
+    sent: Sent,
+    sender: PublishAuthorizer | StoredSender | null,
+  ): Authorization {
+    const prefix = this.topics.activePrefix(tenant, sent.topic)
+    if (prefix?.kind === 'reserved' && !mayUse(name, prefix)) return 'reserved'
+    switch (ORIGINS[name].authorizer) {
+      case 'caller':
+        return true
+      case 'stored-sender': {
+        if (sender === null) return true
+        const { user, clientId, listener } = sender as StoredSender
+        return this.#parts.auth?.mayPublishWill({ tenant, user, clientId }, sent, listener) ?? true
+      }
+      case 'connection': {
+        const client = sender as PublishAuthorizer | null
+        if (prefix?.kind !== 'storing') return client === null || client.check(sent.topic, sent.qos, sent.retain)
+        const invalid = this.#checkWrapped(prefix, tenant, sent.topic)
+        if (invalid !== null || client === null) return invalid ?? true
+        return (
+          prefix.permits(client.permissions, sent) && client.check(prefix.innerTopic(sent.topic), sent.qos, sent.retain)
+        )
+      }
+    }
   }
 
-  /** Looks up the routes of a topic that has already been validated. */
-  match(tenant: TenantId, topic: string): TopicEntry {
-    return this.#parts.dist.match(tenant, topic)
+  /** Reports a message that is dropped because its publisher is not authorized. */
+  reportDenied(tenant: TenantId, clientId: string, { topic, qos }: Pick<Sent, 'topic' | 'qos'>): void {
+    this.#parts.events.report('publish.denied', tenant, clientId, REASON.NOT_AUTHORIZED, { topic, qos })
+    this.#parts.events.drop('not-authorized', tenant, clientId, topic, qos)
+  }
+
+  /**
+   * Applies the tenant's rate quotas. `done` is called synchronously, unless the origin waits for rates. Its error is
+   * temporary. A connection needs no call, because it charges the rates as it reads.
+   */
+  admit(name: OriginName, tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
+    const { rates } = ORIGINS[name]
+    const use = this.#parts.table.quotas.of(tenant)
+    if (rates === 'wait') {
+      const isStored = countStored(this.topics.match(tenant, message.topic)) > 0
+      return use.whenAvailable(storageRates(message.retain, isStored), (isAvailable) =>
+        done(
+          isAvailable
+            ? null
+            : new BrokerError('OVERLOADED', `Too many messages wait for the rates of tenant "${tenant}"`),
+        ),
+      )
+    }
+    if (rates === 'refuse') {
+      const spent = use.spent(publishRates(message.retain))
+      if (spent !== null)
+        return done(
+          new BrokerError('QUOTA_EXCEEDED', `tenant "${tenant}" has exceeded its quota ${spent}; retry later`),
+        )
+      const bytes = packetBytes(message)
+      use.receive(1, bytes)
+      this.#parts.traffic.of(tenant).receive(message.qos, 1, bytes)
+    }
+    done(null)
+  }
+
+  /** Whether the tenant has a rate that {@link admit} could wait for. */
+  hasRates(tenant: TenantId): boolean {
+    const { limitedRates } = this.#parts.table.quotas.of(tenant)
+    return limitedRates.length > 0 && storageRates(true, true).some((name) => limitedRates.includes(name))
   }
 
   /**
@@ -176,7 +177,7 @@ export class Router {
       // adopts the cluster's time. If so, shift the message's timestamp by the same amount. Otherwise the message could
       // look expired, or older than a retained message that it should replace.
       const jumpMs = Math.round(this.#clockOffsetMs() - offsetMs)
-      if (Math.abs(jumpMs) > 1 && !isPresenceState(message))
+      if (Math.abs(jumpMs) > 1 && !ownerOf(this.topics.prefixOf(tenant, message.topic))?.wrote(message))
         message.timestamp = shiftTimestamp(message.timestamp, jumpMs)
       done(error)
     })
@@ -184,164 +185,114 @@ export class Router {
 
   #clockOffsetMs(): number {
     const { clock } = this.#parts
-    return clock === undefined ? 0 : clock.now() - clock.monotonic()
+    return clock.now() - clock.monotonic()
   }
 
-  /** Checks a topic against the tenant's limits on length and levels. */
-  allowsTopic(tenant: TenantId, topic: string, bytes: number): boolean {
-    const settings = this.#parts.settings.of(tenant)
-    if (bytes > settings.topicBytesMax) return false
-    const levels = topic.split('/')
-    if (levels.length > settings.topicLevelsMax) return false
-    // If the whole topic is no longer than the maximum length of one level, the individual levels need no check.
-    if (bytes <= settings.topicLevelBytesMax) return true
-    return levels.every((level) => Buffer.byteLength(level) <= settings.topicLevelBytesMax)
-  }
-
-  /** True for topics that only the broker may publish to. Client messages and wills are refused there. */
-  isReserved(tenant: TenantId, topic: string): boolean {
-    return this.#parts.reservedTopics.has(tenant, topic)
-  }
-
-  /** True for a presence topic while the tenant has presence on. Otherwise such a topic is an ordinary one. */
-  isReservedForPresence(tenant: TenantId, topic: string): boolean {
-    return isPresenceTopic(topic) && this.#parts.settings.of(tenant).presence
-  }
-
-  fanout(entry: TopicEntry): Fanout {
-    let fanout = entry.derived as Fanout | null
-    if (fanout === null) {
-      fanout = new Fanout(entry, this.#parts.table, this.#parts.node, this.#parts.others)
-      entry.derived = fanout
-      this.#parts.dist.addCacheCost(entry, fanout.bytes)
-    }
-    return fanout
+  /** Waits for the match lease if the message needs it, and then calls {@link pass}. Resolves to the number of receivers. */
+  publish(name: OriginName, tenant: TenantId, message: Message, context: PublishContext = {}): Promise<number> {
+    return new Promise((resolve, reject) => {
+      const done: Published = (error, matched) => (error ? reject(error) : resolve(matched))
+      const pass = (error: Error | null) => (error ? reject(error) : this.pass(name, tenant, message, context, done))
+      const isStored = this.topics.activePrefix(tenant, message.topic)?.kind === 'storing'
+      if (isStored && ORIGINS[name].prefixes !== 'ignore') pass(null)
+      else this.awaitMatchLease(tenant, message, pass)
+    })
   }
 
   /**
-   * Delivers a QoS 0 message without RETAIN when all of its receivers are clean sessions. Nothing is stored, so there
-   * is nothing to wait for.
+   * Passes an authorized and admitted message through the remaining steps. `done` is the acknowledgement: it is called
+   * once, with the first failure or when the writes have the origin's durability.
+   * @param input a message, or the packet that is being read
+   * @param slot the cached lookup of the topic, if the caller has a current one
    */
-  deliverTransient(publication: Publication, fanout: Fanout): void {
+  pass(
+    name: OriginName,
+    tenant: TenantId,
+    input: Message | Publication,
+    context: PublishContext,
+    done: Published,
+    slot?: TopicSlot,
+  ): void {
+    const origin: Origin = ORIGINS[name]
+
+    // Prefixes. A reserved one is checked again, because the tenant may have turned it on while the message waited.
+    const prefix = slot === undefined ? this.topics.prefixOf(tenant, input.topic) : slot.prefix
+    const active = prefix?.isOn(tenant) ? prefix : null
+    if (active?.kind === 'reserved' && !mayUse(name, active))
+      return this.#refuseReserved(origin, active, tenant, input, done)
+    if (active?.kind === 'storing' && origin.prefixes !== 'ignore')
+      return this.#store(name, active, tenant, messageOf(input), context, done)
+    const owner = ownerOf(prefix)
+    const isOwn = owner?.origin === name
+    const message = owner === undefined || isOwn ? input : asOrdinary(prefix, messageOf(input))
+
+    const durability =
+      origin.durability === 'commit'
+        ? 'quorum-sync'
+        : message.qos > 0
+          ? this.#parts.settings.of(tenant).durability
+          : 'none'
+    const completion = new PublishCompletion(this.#backlog, durability, done, context, origin.isRefusable)
+
+    // Rules belong here. A rule may replace `message`, refuse it by failing `completion`, or drop it by skipping the
+    // call below. Each output is one more call with the same `completion`, so that the acknowledgement covers it. A
+    // topic that has a rule must not be plain: see `Topics.isPlain`.
+    this.#route(tenant, message, slot?.entry ?? this.topics.match(tenant, message.topic), completion, !isOwn)
+
+    completion.close()
+  }
+
+  /** Checks one matched message against the quotas, and hands it to its receivers. */
+  #route(
+    tenant: TenantId,
+    message: Message | Publication,
+    entry: TopicEntry,
+    completion: PublishCompletion,
+    mayRetain: boolean,
+  ): void {
+    const publication = message instanceof Publication ? message : this.#load(message)
+    const fanout = this.topics.fanout(entry)
+    const receivers = fanout.transientOnly ? NO_RECEIVERS : this.#receivers
+
+    // Quotas. A refusal must precede every delivery, or subscribers would get a duplicate when the publisher resends.
+    const excess = fanout.transientOnly ? null : this.#fanoutExcess(tenant, publication, entry)
+    let refusal = excess
+    for (let i = 0; i < receivers.length; i++) refusal ??= receivers[i]!.refusal(tenant, publication, entry, completion)
+
+    // Receivers.
+    if (refusal !== null && completion.waits) completion.expect()(refusal)
+    else {
+      if (!completion.dedup?.repeated) {
+        this.tap?.observe(tenant, publication.topic, publication)
+        deliverLocal(publication, fanout)
+        this.#sendToNodes(publication, fanout, completion)
+        for (const route of entry.plugins) this.#toSubBroker(tenant, publication.message(), route, completion)
+      }
+      completion.matched += fanout.targets.length + fanout.remotes.length
+      if (publication.retain && mayRetain) this.#retain(tenant, publication, completion)
+      for (let i = 0; i < receivers.length; i++) {
+        if (excess === null || !receivers[i]!.isQueue) receivers[i]!.deliver(tenant, publication, entry, completion)
+      }
+    }
+    if (publication !== message) this.#spare = publication
+  }
+
+  /** Replaces {@link pass} for a message without RETAIN on a plain topic, if no delivery has to be waited for. */
+  shortcut(tenant: TenantId, publication: Publication, fanout: Fanout): void {
+    this.observeShortcut(tenant, publication.topic, publication)
     deliverLocal(publication, fanout)
     const { remotes } = fanout
     for (let i = 0; i < remotes.length; i++) remotes[i]!.send(publication)
   }
 
-  /**
-   * Routes a message to all receivers, and calls `done` once. By default, `done` is called when the writes to session
-   * queues and the retained store are committed, or synchronously if there are no such writes.
-   *
-   * The tenant's `durability` setting can shorten the wait: until a quorum has the writes in memory, or no wait at all,
-   * as for QoS 0.
-   */
-  publish(
-    tenant: TenantId,
-    publication: Publication,
-    entry: TopicEntry,
-    dedup: DedupKey,
-    done: Published,
-    source?: Source,
-  ): void {
-    const durability = publication.qos > 0 ? this.#parts.settings.of(tenant).durability : 'none'
-    this.#send(tenant, publication, entry, dedup, new PublishCompletion(durability, done, source))
+  /** Shows the live sample a message that takes a shortcut. */
+  observeShortcut(tenant: TenantId, topic: string, source: PublicationSource): void {
+    this.tap?.observe(tenant, topic, source)
   }
 
-  /**
-   * Routes a message that had to wait, and was therefore copied out of the socket's read buffer. Otherwise the same as
-   * {@link publish}.
-   */
-  publishKept(tenant: TenantId, message: Message, dedup: DedupKey, done: Published, source?: Source): void {
-    // Presence may have been turned on while the message waited.
-    if (this.isReservedForPresence(tenant, message.topic)) {
-      this.#parts.events.drop('not-authorized', tenant, message.publisher, message.topic, message.qos)
-      return done(null, 0)
-    }
-    this.#stored.fromMessage(message)
-    this.publish(tenant, this.#stored, this.match(tenant, message.topic), dedup, done, source)
-  }
-
-  /**
-   * Publishes a message that did not come from a PUBLISH packet, such as a will or an HTTP publish. Always waits until
-   * the message's writes to storage are committed.
-   * @param dedup the key by which duplicates are detected; set only for a will or a due delayed message, whose
-   * caller has waited in {@link awaitRates}
-   * @param origin if a connector is the publisher, the name prefix of its queues, so that it does not receive its own
-   * message
-   */
-  publishMessage(
-    tenant: TenantId,
-    message: Message,
-    dedup: DedupKey = null,
-    origin: string | null = null,
-  ): Promise<number> {
-    if (dedup === null && this.delayer.handles(tenant, message.topic)) return this.#delay(tenant, message, origin)
-    return this.#publishCommitted(tenant, message, dedup, origin)
-  }
-
-  /**
-   * Calls `done` once the tenant's rates allow a will or a due delayed message, synchronously if they do now. Such a
-   * message was accepted earlier, so it waits instead of being refused. The error is temporary.
-   */
-  awaitRates(tenant: TenantId, { topic, retain }: Message, done: (error: Error | null) => void): void {
-    const use = this.#parts.table.quotas.of(tenant)
-    const { inboxes, groups, streams } = this.match(tenant, topic)
-    use.whenAvailable(storageRates(retain, inboxes.length + groups.length + streams.length > 0), (isAvailable) =>
-      done(
-        isAvailable
-          ? null
-          : new BrokerError('OVERLOADED', `Too many messages wait for the rates of tenant "${tenant}"`),
-      ),
-    )
-  }
-
-  /** Whether the tenant has a rate that {@link awaitRates} could wait for. */
-  hasRates(tenant: TenantId): boolean {
-    const { limitedRates } = this.#parts.table.quotas.of(tenant)
-    return limitedRates.length > 0 && storageRates(true, true).some((name) => limitedRates.includes(name))
-  }
-
-  /** Retains a presence state within the tenant's quotas. Returns false if a newer state is retained. */
-  retainPresence(tenant: TenantId, message: Message): Promise<boolean> {
-    return this.#retainer.setPresence(tenant, message)
-  }
-
-  /** Routes a presence state that the caller has already retained. Its timestamp is its version, and is never changed. */
-  publishPresence(tenant: TenantId, message: Message, dedup: Dedup): Promise<number> {
-    return this.#publishCommitted(tenant, message, { ...dedup, repeated: false }, null, true)
-  }
-
-  #delay(tenant: TenantId, message: Message, origin: string | null): Promise<number> {
-    return new Promise((resolve, reject) => {
-      // A stored message does not remember its connector, so it could loop back to it.
-      if (origin !== null) return reject(new InvalidDelayedTopic('a connector cannot publish to $delayed/'))
-      const done: Published = (error, matched) => (error ? reject(error) : resolve(matched))
-      this.delayer.store(tenant, message, { sender: null, dedup: null }, done)
-    })
-  }
-
-  #publishCommitted(
-    tenant: TenantId,
-    message: Message,
-    dedup: DedupKey,
-    origin: string | null,
-    isState = false,
-  ): Promise<number> {
-    return new Promise((resolve, reject) => {
-      this.awaitMatchLease(tenant, message, (refusal) => {
-        if (refusal !== null) return reject(refusal)
-        if (!isState && this.isReservedForPresence(tenant, message.topic)) {
-          const text = `Cannot publish to "${message.topic}": only the broker publishes there while presence is on`
-          return reject(new BrokerError('INVALID_ARGUMENT', text))
-        }
-        this.#stored.fromMessage(message)
-        const done: Published = (error, matched) => (error ? reject(error) : resolve(matched))
-        const waiter = new PublishCompletion('quorum-sync', done)
-        waiter.origin = origin
-        waiter.refusable = dedup === null
-        this.#send(tenant, this.#stored, this.match(tenant, message.topic), dedup, waiter, isState)
-      })
-    })
+  /** Stores an authorized and admitted message as its topic's retained one, without delivering it. */
+  retain(tenant: TenantId, message: Message): Promise<RetainResult> {
+    return this.retainer.set(tenant, asOrdinary(this.topics.prefixOf(tenant, message.topic), message))
   }
 
   /**
@@ -356,70 +307,76 @@ export class Router {
     const { tenant, group, filter, ordered } = key
     this.awaitMatchLease(tenant, message, (refusal) => {
       if (refusal !== null) return done(refusal)
-      const entry = this.match(tenant, message.topic)
+      const entry = this.topics.match(tenant, message.topic)
       const left = entry.groups.find((it) => it.group === group && it.filter === filter && it.ordered === ordered)
       if (left === undefined) return done(null)
-      this.#stored.fromMessage(message, expirySeconds)
-      this.#stored.redirected = redirected
-      const waiter = new PublishCompletion('quorum-sync', done)
-      const outcome = this.#groups.deliver(tenant, this.#stored, left, false, () => waiter.expect())
-      if (outcome === 'inbox')
-        this.#insert(
-          tenant,
-          this.#stored,
-          [groupTarget(left, this.#stored, this.#parts.settings.of(tenant))],
-          null,
-          entry,
-          waiter,
-        )
-      waiter.close()
+      const publication = this.#load(message, expirySeconds)
+      publication.redirected = redirected
+      const completion = new PublishCompletion(this.#backlog, 'quorum-sync', done)
+      this.#sessions.deliverToGroup(tenant, publication, entry, left, completion)
+      this.#spare = publication
+      completion.close()
     })
   }
 
-  #send(
+  #load(message: Message, expirySeconds?: number): Publication {
+    const publication = this.#spare ?? new Publication()
+    this.#spare = null
+    publication.fromMessage(message, expirySeconds)
+    return publication
+  }
+
+  #refuseReserved(
+    origin: Origin,
+    prefix: ReservedPrefix,
     tenant: TenantId,
-    publication: Publication,
-    entry: TopicEntry,
-    dedup: DedupKey,
-    waiter: PublishCompletion,
-    isState = false,
+    { topic, qos, publisher }: Message | Publication,
+    done: Published,
   ): void {
-    if (!isState && isPresenceTopic(publication.topic)) publication.fromMessage(asOrdinary(publication.message()))
-    const fanout = this.fanout(entry)
-    const excess = fanout.transientOnly ? null : this.#excess(tenant, publication, entry)
-    const { connectors } = fanout
-    const { streams } = entry
-    const recording = streams.length === 0 ? null : this.#streams
-    const refusal =
-      excess ??
-      (connectors && this.#connectors.refusal(tenant, publication, connectors, waiter)) ??
-      (recording === null ? null : recording.refusal(tenant, publication, streams, waiter))
-    if (refusal !== null && waiter.waits) {
-      // The message exceeds the tenant's fan-out limits or stream quota, or a connector's queue is full. Reject it now,
-      // before any subscriber has received it. Otherwise they would get a duplicate when the publisher resends it.
-      waiter.expect()(refusal)
-      return waiter.close()
-    }
-    if (!(dedup?.repeated ?? false)) {
-      this.tap?.observe(tenant, publication.topic, publication)
-      deliverLocal(publication, fanout)
-      this.#sendToNodes(publication, fanout, waiter)
-      for (const route of entry.plugins) this.#toSubBroker(tenant, publication.message(), route, waiter)
-    }
-    waiter.matched += fanout.targets.length + fanout.remotes.length
-    if (publication.retain && !isState) this.#retain(tenant, publication, waiter)
-    if (!fanout.transientOnly && excess === null)
-      this.#deliverToInboxesAndGroups(tenant, publication, entry, dedup, waiter)
-    if (connectors !== null && excess === null) this.#connectors.deliver(tenant, publication, connectors, dedup, waiter)
-    recording?.deliver(tenant, publication, streams, dedup, waiter)
-    waiter.close()
+    if (origin.authorizer !== 'connection')
+      return done(new BrokerError('INVALID_ARGUMENT', `Cannot publish to "${topic}": ${prefix.reason}`), 0)
+    // A failed publish would block the client's later ones, and make an MQTT 3.x client resend it.
+    this.#parts.events.drop('not-authorized', tenant, publisher, topic, qos)
+    done(null, 0)
+  }
+
+  /** Returns an error if a topic with a storing prefix is malformed, or wraps a reserved topic. */
+  #checkWrapped(prefix: StoringPrefix, tenant: TenantId, topic: string): BrokerError | null {
+    const malformed = prefix.check(topic)
+    if (malformed !== null) return malformed
+    const isReserved = this.topics.activePrefix(tenant, prefix.innerTopic(topic))?.kind === 'reserved'
+    return isReserved ? prefix.invalid('the inner topic is reserved for the broker') : null
+  }
+
+  /**
+   * Hands a message to the service that stores it. Only a client's QoS 0 publish is acknowledged immediately. Any other
+   * waits for the commit, whatever the tenant's `durability`, because only the commit shows whether the quota allowed it.
+   */
+  #store(
+    name: OriginName,
+    prefix: StoringPrefix,
+    tenant: TenantId,
+    message: Message,
+    context: PublishContext,
+    done: Published,
+  ): void {
+    const { prefixes, durability } = ORIGINS[name]
+    const finish: Published = (error, matched) => done(error && explain(error), matched)
+    if (prefixes === 'refuse') return finish(prefix.invalid(`a ${name} cannot publish to ${prefix.name}`), 0)
+    const invalid = this.#checkWrapped(prefix, tenant, message.topic)
+    if (invalid !== null) return finish(invalid, 0)
+    const waits = durability === 'commit' || message.qos > 0
+    const completion = new PublishCompletion(this.#backlog, waits ? 'quorum-sync' : 'none', finish, context)
+    completion.matched = 1
+    prefix.store(tenant, message, completion)
+    completion.close()
   }
 
   /**
    * Returns an error if the message would go to more persistent sessions or shared subscriptions than the tenant's
    * fan-out limits allow, and reports the message as dropped. Otherwise returns null.
    */
-  #excess(tenant: TenantId, publication: Publication, entry: TopicEntry): BrokerError | null {
+  #fanoutExcess(tenant: TenantId, publication: Publication, entry: TopicEntry): BrokerError | null {
     const excess = fanoutExcess(this.#parts.settings.of(tenant), entry, publication.payloadBytes)
     if (excess !== null) {
       this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
@@ -432,241 +389,57 @@ export class Router {
    * confirms receipt. For a node that has recently been too slow, it waits only until the message is buffered for
    * sending.
    */
-  #sendToNodes(publication: Publication, fanout: Fanout, waiter: PublishCompletion): void {
+  #sendToNodes(publication: Publication, fanout: Fanout, completion: PublishCompletion): void {
     const { remotes } = fanout
     for (let i = 0; i < remotes.length; i++) {
       const route = remotes[i]!
       const sent = route.send(publication)
-      if (sent === 'full') route.wait(publication.message(), waiter.expect())
-      else if (sent === 'accepted' && waiter.waits) this.#parts.receipts?.wait(fanout.remoteNodes[i]!, waiter.expect())
+      if (sent === 'full') route.wait(publication.message(), completion.expect())
+      else if (sent === 'accepted' && completion.waits)
+        this.#parts.receipts.wait(fanout.remoteNodes[i]!, completion.expect())
     }
   }
 
-  /** Delivers the message to persistent sessions and shared subscriptions. */
-  #deliverToInboxesAndGroups(
-    tenant: TenantId,
-    publication: Publication,
-    entry: TopicEntry,
-    dedup: DedupKey,
-    waiter: PublishCompletion,
-  ): void {
-    const repeated = dedup?.repeated ?? false
-    const { inserts, overlaps } = this.fanout(entry)
-    const copiesEach = overlaps && this.#copiesEach(tenant)
-    let targets: readonly InsertTarget[]
-    if (inserts === null || copiesEach) {
-      const own = insertTargets(publication, entry, copiesEach)
-      for (const group of entry.groups) {
-        const outcome = this.#groups.deliver(tenant, publication, group, repeated, () => waiter.expect())
-        if (outcome === 'taken') waiter.matched++
-        else if (outcome === 'inbox') own.push(groupTarget(group, publication, this.#parts.settings.of(tenant)))
-      }
-      targets = own
-    } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
-    waiter.matched += targets.length
-    // Skip QoS 0 subscriptions if this message may have been routed before, because duplicates are detected only for
-    // queued QoS 1 and 2 messages. QoS 0 may be lost but must not be duplicated (MQTT 5.0 3.8.4).
-    if (repeated) targets = targets.filter(({ qos }) => qos > 0)
-    if (targets.length > 0) this.#insert(tenant, publication, targets, dedup, entry, waiter)
-  }
-
-  #copiesEach(tenant: TenantId): boolean {
-    const { settings, inbox } = this.#parts
-    return settings.of(tenant).overlappingSubscriptions === 'copy-each' && inbox.acceptsSubscriptionSettings === true
-  }
-
-  #cachedTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
-    const targets = insertTargets(publication, entry, false)
-    this.#parts.dist.addCacheCost(entry, targets.length * INSERT_BYTES)
-    return targets.slice() // The copy has no spare capacity.
-  }
-
-  #toSubBroker(tenant: TenantId, message: Message, route: MatchedPlugin, waiter: PublishCompletion): void {
+  #toSubBroker(tenant: TenantId, message: Message, route: MatchedPlugin, completion: PublishCompletion): void {
     const broker = this.#parts.brokers.get(route.broker)
     if (broker === undefined) {
       // Report the message as dropped, because its route leads to a plugin that is not installed on this node.
       return this.#parts.events.drop('unroutable', tenant, message.publisher, message.topic, message.qos)
     }
-    waiter.matched++
+    completion.matched++
     const { filter, receiver, incarnation } = route
-    broker.deliver({ tenant, filter, receiver, incarnation, message }, waiter.waits ? waiter.expect() : null)
+    broker.deliver({ tenant, filter, receiver, incarnation, message }, completion.waits ? completion.expect() : null)
   }
 
-  #insert(
-    tenant: TenantId,
-    publication: Publication,
-    targets: readonly InsertTarget[],
-    dedup: DedupKey,
-    entry: TopicEntry,
-    waiter: PublishCompletion,
-  ): void {
-    const settle = waiter.expect()
-    const traffic = this.#parts.traffic.of(tenant)
-    const copies = countCopies(targets)
-    traffic.queued += copies
-    const bytes = copies * publication.payloadBytes
-    traffic.queuedBytes += bytes
-    const use = this.#parts.table.quotas.of(tenant)
-    use.charge(use.rates.persistentFanoutBytesPerSecond, bytes)
-    const full = publication.qos > 0 ? queueExcess(use, bytes) : null
-    if (full !== null) {
-      this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
-      settle(full)
-      return
-    }
-    const message = publication.message()
-    const received = waiter.early ? () => void settle(null) : undefined
-    const { inboxes, groups } = entry
-    // Pause a publisher for slow storage only if its message is written to the Raft log. QoS 0 messages normally are
-    // not, so a QoS 0 publisher can continue even while storage is unavailable.
-    const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
-    const reserved = message.qos > 0 ? bytes : 0
-    const mustPause = reserved > 0 && use.totals.persistentSessionBytes.reserve(reserved)
-    const stored = isLogged ? waiter.storing(this.#backlog, tenant, copies, message.payload.length, mustPause) : null
-    const { receipts } = this.#parts
-    // A QoS 0 copy for a persistent session is forwarded to the client's node, and the publisher's acknowledgement
-    // waits for that node's confirmation. An `early` acknowledgement, sent before the message is on disk, does not
-    // wait, because those nodes may not be known yet.
-    const confirms = receipts !== undefined && waiter.waits && !waiter.early
-    const sentTo = confirms ? (node: string) => receipts.wait(node, waiter.expect()) : undefined
-    this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {
-      if (reserved > 0) use.totals.persistentSessionBytes.reserve(-reserved)
-      for (let i = 0; i < (results?.length ?? 0); i++) {
-        const target = targets[i]!
-        const result = results![i]
-        if (result === 'absent') {
-          this.#removeStale(tenant, target, { inboxes, groups })
-          if (!dedup?.repeated) this.#toCleanMember(tenant, message, target, groups, waiter)
-        } else if (
-          result === 'dropped' &&
-          (target.qos > 0 || !this.#toCleanMember(tenant, message, target, groups, waiter))
-        ) {
-          // The persistent session's queue was full, so it dropped either an older message or this one. Report the
-          // drop.
-          const reason = target.qos === 0 ? 'offline' : 'queue-full'
-          this.#parts.events.drop(reason, tenant, ownerNameOf(target.inbox), message.topic, target.qos)
-        }
-      }
-      const publisherWaits = settle(error)
-      if (error !== null) this.#notQueued(tenant, message, targets.length, publisherWaits, error)
-      stored?.()
-    })
-  }
-
-  /**
-   * Called when a message could not be added to a shared subscription's stored queue. Sends it directly to a member
-   * that has a clean session instead. Returns false if the group has no such member.
-   */
-  #toCleanMember(
-    tenant: TenantId,
-    message: Message,
-    { inbox }: InsertTarget,
-    groups: readonly MatchedGroup[],
-    waiter: PublishCompletion,
-  ): boolean {
-    const left = groups.find(({ members }) =>
-      members.some((member) => member.kind === 'inbox' && member.inbox === inbox),
-    )
-    if (left === undefined) return false
-    const members = left.members.filter(({ kind }) => kind === 'node')
-    if (members.length === 0) return false
-    late.fromMessage(message)
-    return this.#groups.deliver(tenant, late, { ...left, members }, false, () => waiter.expect()) === 'taken'
-  }
-
-  /**
-   * Reports a failed write to a persistent session's queue. If the publisher is waiting for the result, it gets the
-   * error and can resend. If not, the message is counted as dropped.
-   */
-  #notQueued(tenant: TenantId, message: Message, count: number, publisherWaits: boolean, error: Error): void {
-    const { events } = this.#parts
-    const { topic, qos, publisher } = message
-    const detail = { reason: eventFailureReason(error), topic, qos, count, message: error.message }
-    events.report('deliver.failed', tenant, publisher, 0, detail)
-    if (!publisherWaits) events.drop('unavailable', tenant, publisher, topic, qos, count)
-  }
-
-  /**
-   * Removes the subscription routes of a session that no longer exists. A newer session with the same client id keeps
-   * its routes, because the removal applies only to the old session's incarnation number.
-   */
-  #removeStale(tenant: TenantId, target: InsertTarget, entry: Pick<TopicEntry, 'inboxes' | 'groups'>): void {
-    const { inbox, incarnation } = target
-    const matched = entry.inboxes.find((candidate) => candidate.inbox === inbox)
-    for (const { filter, ...options } of matched?.subscriptions ?? []) {
-      this.#removeRoute({ tenant, filter, receiver: { kind: 'inbox', inbox, options }, incarnation })
-    }
-    for (const { group, filter, ordered, members } of entry.groups) {
-      const member = members.find((candidate) => candidate.kind === 'inbox' && candidate.inbox === inbox)
-      if (member === undefined) continue
-      this.#removeRoute({ tenant, filter, receiver: { kind: 'group', group, ordered, member }, incarnation })
-    }
-  }
-
-  #removeRoute(route: Route): void {
-    const { tenant, filter } = route
-    this.#parts.dist.changeWith({ op: 'remove', ...route }, (error) => {
-      if (error)
-        this.#parts.log.warn(
-          { err: error, tenant, filter },
-          'Cannot remove a stale subscription from the routing table',
-        )
-    })
-  }
-
-  #retain(tenant: TenantId, publication: Publication, waiter: PublishCompletion): void {
-    const settle = waiter.expect()
-    const received = waiter.early ? () => void settle(null) : undefined
-    const stored = waiter.storing(this.#backlog, tenant, 1, publication.payloadBytes)
-    void this.#retainer
+  #retain(tenant: TenantId, publication: Publication, completion: PublishCompletion): void {
+    const settle = completion.expect()
+    const received = completion.early ? () => void settle(null) : undefined
+    const stored = completion.storing(tenant, 1, publication.payloadBytes)
+    void this.retainer
       .set(tenant, publication.message(), received)
       .then(() => settle(null), settle)
       .then(stored)
   }
 }
 
-const NO_IDS: readonly number[] = []
+const NO_RECEIVERS: readonly Receiver[] = []
 
-function insertTargets(publication: Publication, entry: TopicEntry, copiesEach: boolean): InsertTarget[] {
-  const targets: InsertTarget[] = []
-  for (const inbox of entry.inboxes) {
-    if (isConnectorInbox(inbox.inbox)) continue
-    if (copiesEach && hasOverlap(inbox)) {
-      addCopyTargets(targets, inbox, publication)
-      continue
-    }
-    const target = toInsertTarget(inbox, publication)
-    if (target !== null) targets.push(target)
-  }
-  return targets
+function mayUse(name: OriginName, { owner }: ReservedPrefix): boolean {
+  return owner === undefined ? ORIGINS[name].isBroker : owner.origin === name
 }
 
-function toInsertTarget(matched: MatchedInbox, publication: Publication): InsertTarget | null {
-  let qos = matched.qos
-  let ids = matched.subscriptionIds
-  let retainAsPublished = matched.retainAsPublished
-  if (matched.noLocal && matched.inbox === (publication.publisher as InboxId)) {
-    const left = matched.subscriptions.filter((subscription) => !subscription.noLocal)
-    if (left.length === 0) return null
-    qos = Math.max(...left.map((subscription) => subscription.qos)) as typeof qos
-    ids = left.map((subscription) => subscription.subscriptionId).filter((id) => id !== 0)
-    retainAsPublished = left.some((subscription) => subscription.retainAsPublished)
-  }
-  return {
-    inbox: matched.inbox,
-    incarnation: matched.incarnation,
-    qos: publication.qos < qos ? publication.qos : qos,
-    retain: publication.retain && retainAsPublished,
-    subscriptionIds: ids,
-  }
+function ownerOf(prefix: TopicPrefix | null): ReservedPrefix['owner'] {
+  return prefix?.kind === 'reserved' ? prefix.owner : undefined
 }
 
-function groupTarget(group: MatchedGroup, publication: Publication, settings: TenantSettings): InsertTarget {
-  const member = group.members.find((candidate) => candidate.kind === 'inbox')
-  assert(member?.kind === 'inbox', 'A group message is queued only if the group has an inbox')
-  const { inbox, incarnation } = member
-  const { qos, retain } = publication
-  const target: InsertTarget = { inbox, incarnation, qos, retain, subscriptionIds: NO_IDS }
-  if (settings.orderedGroups.includes(group.group)) target.isListedOrdered = true
-  return target
+/**
+ * While a reserved prefix is off, anyone may publish there. This changes the timestamp of such a message if it would
+ * otherwise pass for one that the prefix's owner wrote.
+ */
+function asOrdinary(prefix: TopicPrefix | null, message: Message): Message {
+  return ownerOf(prefix)?.wrote(message) ? { ...message, timestamp: message.timestamp + 1 } : message
+}
+
+function messageOf(input: Message | Publication): Message {
+  return input instanceof Publication ? input.message() : input
 }

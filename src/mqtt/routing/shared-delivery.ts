@@ -16,9 +16,9 @@ export interface GroupDeliveryParts {
   table: LocalTable
   node: string
   settings: Pick<SettingsSource, 'of'>
-  others: OtherNodes | null
+  others: OtherNodes
   random: Random
-  receipts?: DeliveryReceipts | undefined
+  receipts: DeliveryReceipts
   /**
    * Whether clean sessions, and not only persistent ones, can consume from a shared subscription's stored queue. False
    * until every node runs a release that supports this.
@@ -70,7 +70,7 @@ export class GroupDelivery {
       random: parts.random,
       localNode: parts.node,
       siblings: undefined,
-      creditOf: (node) => (node === parts.node ? 0 : parts.others!.groupCredit(node, this.#pickedGroup!)),
+      creditOf: (node) => (node === parts.node ? 0 : parts.others.groupCredit(node, this.#pickedGroup!)),
     }
   }
 
@@ -92,7 +92,7 @@ export class GroupDelivery {
     const local = table.group(tenant, group.group, group.filter, group.ordered)
     const settings = this.#parts.settings.of(tenant)
     if (keepsOrder(group, settings)) return this.#deliverOrdered(tenant, publication, group, local, expect)
-    if (others === null || !group.members.some((member) => member.kind === 'node' && member.node !== node)) {
+    if (!group.members.some((member) => member.kind === 'node' && member.node !== node)) {
       // Prefer a connected member on this node that has capacity. If there is none, the message goes to the group's
       // stored queue, if it has one.
       return deliverToLocalMember(local, publication, rest === 'nobody') ? 'taken' : rest
@@ -129,7 +129,7 @@ export class GroupDelivery {
     for (const member of group.members) {
       if (member.kind !== 'node') rivals += siblings === undefined ? 1 : 0
       else if (member.node === node) here = member.count
-      else if (siblings === undefined || (siblings.has(member.node) && others!.groupCredit(member.node, group) > 0)) {
+      else if (siblings === undefined || (siblings.has(member.node) && others.groupCredit(member.node, group) > 0)) {
         rivals += member.count
       }
     }
@@ -156,7 +156,7 @@ export class GroupDelivery {
     const route = this.#route(member.node, tenant, publication.topic, group)
     const sent = route.send(publication)
     if (sent === 'full') route.wait(publication.message(), expect())
-    else if (sent === 'accepted' && publication.qos > 0) this.#parts.receipts?.wait(member.node, expect())
+    else if (sent === 'accepted' && publication.qos > 0) this.#parts.receipts.wait(member.node, expect())
     return 'taken'
   }
 
@@ -165,7 +165,7 @@ export class GroupDelivery {
    * or has no active group member.
    */
   #isIdle(node: string, local: LocalGroup | undefined): boolean {
-    if (node !== this.#parts.node) return this.#parts.others?.isGone(node) ?? false
+    if (node !== this.#parts.node) return this.#parts.others.isGone(node)
     return local === undefined || activeMemberCount(local) === 0
   }
 
@@ -207,7 +207,7 @@ export class GroupDelivery {
     let routes = this.#routes.get(group)
     if (routes === undefined) this.#routes.set(group, (routes = new Map()))
     let route = routes.get(node)
-    if (route === undefined) routes.set(node, (route = this.#parts.others!.groupRoute(node, tenant, topic, group)))
+    if (route === undefined) routes.set(node, (route = this.#parts.others.groupRoute(node, tenant, topic, group)))
     return route
   }
 }

@@ -7,11 +7,9 @@
  */
 import { hashBytes } from '../../base/hash.ts'
 import type { TenantId } from '../../base/ids.ts'
-import { isPresenceTopic } from '../../base/presence.ts'
-import { isDelayedTopic } from '../../delayed/index.ts'
 import type { TopicEntry } from '../../dist/index.ts'
-import type { ReservedTopics } from '../../events/index.ts'
 import { hasControlCharacters } from '../codec/index.ts'
+import type { TopicPrefix } from './rows.ts'
 
 /** Capacity of the topic cache in entries, a power of two. With topics of 256 bytes the cache takes about 20 MB. */
 const SLOTS = 1 << 15
@@ -25,10 +23,11 @@ export interface TopicSlot {
   tenant: TenantId
   bytes: Uint8Array
   entry: TopicEntry
-  /** True if the topic can be reserved. A setting decides that for a presence topic, so confirm it with `Router.isReserved`. */
-  reserved: boolean
-  /** True if the topic begins with `$delayed/`. */
-  delayed: boolean
+  /** The topic's prefix, even if the tenant has it off. */
+  prefix: TopicPrefix | null
+  /** The cached result of `Topics.isPlain`, and the revision for which it holds. */
+  isPlain: boolean
+  revision: number
   /**
    * Whether the topic contains control characters. Remembered so that cached topics and topic aliases are rejected too
    * if an operator enables `rejectControlCharacters` later.
@@ -43,13 +42,8 @@ export class TopicCache {
    * line and no object.
    */
   readonly #hashes = new Int32Array(SLOTS)
-  readonly #reserved: Pick<ReservedTopics, 'has'>
   hits = 0
   misses = 0
-
-  constructor(reserved: Pick<ReservedTopics, 'has'>) {
-    this.#reserved = reserved
-  }
 
   /** Returns the cached routes of a topic, or null if the topic is not cached or its routes have changed since. */
   find(tenant: TenantId, buffer: Uint8Array, start: number, end: number): TopicSlot | null {
@@ -71,11 +65,24 @@ export class TopicCache {
    * Caches a topic's subscription routes, keyed by a copy of the topic's bytes. The cache is set-associative: the new
    * entry replaces a stale one in the topic's set if there is one, and otherwise an arbitrary one.
    */
-  keep(tenant: TenantId, buffer: Uint8Array, start: number, end: number, entry: TopicEntry): TopicSlot {
-    const reserved = isPresenceTopic(entry.topic) || this.#reserved.has(tenant, entry.topic)
+  keep(
+    tenant: TenantId,
+    buffer: Uint8Array,
+    start: number,
+    end: number,
+    entry: TopicEntry,
+    prefix: TopicPrefix | null = null,
+  ): TopicSlot {
     const bytes = new Uint8Array(buffer.subarray(start, end))
-    const delayed = isDelayedTopic(entry.topic)
-    const slot = { tenant, bytes, entry, reserved, delayed, hasControlCharacters: hasControlCharacters(entry.topic) }
+    const slot = {
+      tenant,
+      bytes,
+      entry,
+      prefix,
+      isPlain: false,
+      revision: -1,
+      hasControlCharacters: hasControlCharacters(entry.topic),
+    }
     if (end - start > TOPIC_BYTES_MAX) return slot
     const hash = hashBytes(buffer, start, end)
     const set = hash & SET_MASK

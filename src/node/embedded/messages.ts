@@ -66,10 +66,10 @@ export class EmbeddedMessages {
   #isClosed = false
 
   constructor(path: MessagePath, packetBytesMax: number, log: Logger) {
-    const { router, settings, traffic, table, hlc, clock } = path
+    const { router, settings, hlc, clock } = path
     this.#path = path
     this.#log = log
-    this.#publisher = new ApiPublisher({ router, settings, traffic, quotas: table.quotas, hlc, clock, packetBytesMax })
+    this.#publisher = new ApiPublisher({ router, settings, hlc, clock, packetBytesMax })
   }
 
   /** Makes all further publish and subscribe calls fail, and stops delivering messages to subscription handlers. */

@@ -33,11 +33,11 @@ export interface NodeConnectors {
 /** Wires the connectors' queues, runners and manager. No connector runs until the manager is started. */
 export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
   const { config, cluster, ranges, services, plugins, clock, log } = parts
-  const { inbox, dist, retain, router, table, hlc, traffic } = services.parts
+  const { inbox, dist, retain, router, hlc } = services.parts
   const { settings, events } = plugins
   const { packetBytesMax } = config.mqtt.limits
   const random = systemRandom
-  const publisher = new ApiPublisher({ router, settings, traffic, quotas: table.quotas, hlc, clock, packetBytesMax })
+  const publisher = new ApiPublisher({ router, settings, hlc, clock, packetBytesMax })
   const queues = new InboxConnectorQueues({ inbox, dist, retain, router, hlc, publisher, events, clock, random })
 
   const loadDriver = (type: string) => kindOf(type).loadDriver()

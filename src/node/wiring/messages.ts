@@ -9,14 +9,14 @@ import { LiveMessages } from '../../api/v1/subscribe-sse.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import type { EventBus } from '../../events/index.ts'
-import { type MqttParts, type MqttServiceClient, Retainer } from '../../mqtt/index.ts'
+import type { MqttParts, MqttServiceClient } from '../../mqtt/index.ts'
 import { checkMessage } from '../../mqtt/validation.ts'
 import { createRetainClient, RETAIN_SERVICE, RetainServer } from '../../retain/index.ts'
 import type { ServiceHost } from '../../rpc/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 
 export interface MessagesParts {
-  services: Pick<MqttParts, 'table' | 'retain' | 'traffic'>
+  services: Pick<MqttParts, 'table' | 'retain' | 'router'>
   publisher: ApiPublisher
   mqttClient: MqttServiceClient
   settings: SettingsSource
@@ -41,13 +41,11 @@ export function messageRoutes({
   roles,
   cluster,
 }: MessagesParts): ApiRoute[] {
-  const { table, retain, traffic } = services
-  const { quotas } = table
-  const retainer = new Retainer({ retain, settings, traffic, quotas, events })
+  const { table, retain, router } = services
   const retainServer = new RetainServer({
     retain,
     events,
-    store: (tenant, message) => retainer.set(tenant, publisher.accept(tenant, checkMessage(message))),
+    store: (tenant, message) => router.retain(tenant, publisher.accept(tenant, checkMessage(message))),
     present: (message, content) => toStoredMessage(message, clock, content),
   })
   const hasClients = roles.includes('mqtt')

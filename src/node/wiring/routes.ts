@@ -15,8 +15,8 @@ export function nodeRoutes(parts: NodeParts, rangeAdmin: RangeAdminServices): Ap
   const { config, cluster, services, plugins, clock } = parts
   const { settings, events } = plugins
   const { packetBytesMax } = config.mqtt.limits
-  const { router, table, hlc, traffic } = services.parts
-  const publisher = new ApiPublisher({ router, settings, traffic, quotas: table.quotas, hlc, clock, packetBytesMax })
+  const { router, hlc } = services.parts
+  const publisher = new ApiPublisher({ router, settings, hlc, clock, packetBytesMax })
   const mqttClient = new MqttServiceClient(cluster.services, cluster.control)
   const context = { names: cluster.names, rpc: cluster.services, hasClients: parts.mqtt !== null }
   return [

@@ -1,4 +1,4 @@
-import { PRESENCE_GATE } from '../../base/presence.ts'
+import { isPresenceState, isPresenceTopic, PRESENCE_GATE } from '../../base/presence.ts'
 import { SUBSCRIPTION_SETTINGS } from '../../inbox/index.ts'
 import type { RunningService, ServiceDescriptor } from '../../services/descriptor.ts'
 import { Presence } from '../publisher.ts'
@@ -16,8 +16,17 @@ export const presenceService = {
     let publisher: Presence | undefined
     let repair: PresenceRepair | undefined
     return {
+      prefixes: [
+        {
+          kind: 'reserved',
+          reason: 'only the broker publishes there while presence is on',
+          matches: (_tenant, topic) => isPresenceTopic(topic),
+          isOn: (tenant) => settings.of(tenant).presence,
+          owner: { origin: 'presence', wrote: isPresenceState },
+        },
+      ],
       start: (router) => {
-        publisher = new Presence({ router, clock, log })
+        publisher = new Presence({ router, retain, settings, clock, log })
         inbox.announcePresenceTo(publisher)
         const led = () => ranges.led('retain')
         // The release that encodes control characters in topics also added this gate.

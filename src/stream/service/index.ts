@@ -7,6 +7,7 @@ import { STREAM_BACKUP } from './backup.ts'
 import { StreamHistory } from './history.ts'
 import { ReaderSearch } from './reader-search.ts'
 import { STREAM_READERS_SERVICE, streamReadersServer } from './readers-rpc.ts'
+import { StreamReceiver } from './receiver.ts'
 import { streamRoutes } from './routes.ts'
 
 export const streamService = {
@@ -25,6 +26,7 @@ export const streamService = {
     const { meter } = catalog
     return {
       parts: { streams },
+      receivers: [new StreamReceiver(context, catalog.recorder)],
       usage: {
         changes: () => meter.changes(),
         of: (tenant) => ({ streamBytes: meter.bytesOf(tenant) }),

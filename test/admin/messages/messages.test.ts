@@ -6,7 +6,14 @@ import { holderOf } from '../../../src/base/fair-pool.ts'
 import { HybridClock } from '../../../src/base/hlc.ts'
 import type { InboxId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
-import { MQTT_SERVICE, MqttServiceClient, type MqttServiceParts, MqttServiceServer } from '../../../src/mqtt/index.ts'
+import { ReservedTopics } from '../../../src/events/index.ts'
+import {
+  MQTT_SERVICE,
+  MqttServiceClient,
+  type MqttServiceParts,
+  MqttServiceServer,
+  Router,
+} from '../../../src/mqtt/index.ts'
 import { messageRoutes } from '../../../src/node/wiring/messages.ts'
 import type { TenantSettings, ThrottlePlugin } from '../../../src/plugin/index.ts'
 import type { LegacyControl } from '../../../src/rpc/legacy-control.ts'
@@ -31,14 +38,19 @@ class TestNode {
   /** @param through the node to forward publishes to, as a node without the `mqtt` role does */
   constructor(settings: Partial<TenantSettings> = {}, through: TestNode | null = null, throttle?: ThrottlePlugin) {
     this.harness = new Harness({ settings, ...(throttle && { throttle }) })
-    const { router, table, traffic, clock } = this.harness
+    const { router, table, clock } = this.harness
     this.#network = through === null ? new InProcessServices(() => MEMBERS, clock) : through.#network
     const hub = this.#network.hub(through === null ? 'n1' : 'n2')
-    const limits = { settings: this.harness.settings, quotas: table.quotas, packetBytesMax: 1 << 20 }
-    const publisher = new ApiPublisher({ router, traffic, hlc: new HybridClock(), clock, ...limits })
+    const limits = { settings: this.harness.settings, packetBytesMax: 1 << 20 }
+    const publisher = new ApiPublisher({ router, hlc: new HybridClock(), clock, ...limits })
     if (through === null) hub.serve(MQTT_SERVICE, new MqttServiceServer({ publisher } as unknown as MqttServiceParts))
+    // The retained message routes use a real store, instead of the harness's fake one.
+    const { traffic, settings: source, bus: events } = this.harness
+    const retain = this.ranges.client
+    const rows = { reservedTopics: new ReservedTopics(), prefixes: [], receivers: [] }
+    const retaining = new Router({ retain, table, traffic, settings: source, events, ...rows } as never)
     this.routes = messageRoutes({
-      services: { table, traffic, retain: this.ranges.client },
+      services: { table, router: retaining, retain },
       publisher,
       mqttClient: new MqttServiceClient(hub, {} as LegacyControl),
       settings: this.harness.settings,

@@ -28,7 +28,7 @@ const bytes = (text: string) => new TextEncoder().encode(text)
  */
 function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] } = {}) {
   const nodes = localAdminCluster('n1', 'n2')
-  const match = () => ({ nodes: [], inboxes: [], groups: [], plugins: [], streams: [], ...entry })
+  const match = () => ({ nodes: [], inboxes: [], groups: [], plugins: [], connectors: [], streams: [], ...entry })
   const dist = { hasMatchLease: () => sure, match } as unknown as DistService
   const inbox = {
     head: async ({ inbox: client }: InboxKey) => {
@@ -75,7 +75,7 @@ const stored = (inbox: string, ...filters: string[]) => {
 }
 
 test("shows a connector's queue as a connector, not as a session", async () => {
-  const { explains } = world({ inboxes: [stored(connectorInbox({ name: 'lake', id: 'x' }, 1, 2), 'a/#')] })
+  const { explains } = world({ connectors: [stored(connectorInbox({ name: 'lake', id: 'x' }, 1, 2), 'a/#')] })
   const explanation = await explains[0]!.topic(acme, 'a/b')
   expect(explanation.receivers).toEqual([{ kind: 'connector', filter: 'a/#', qos: 1, connector: 'lake', partition: 1 }])
   expect(formatExplanation(explanation)).toContain('connector lake  partition 1')

@@ -237,25 +237,25 @@ const OUTBOUND: readonly Mutation[] = [
 
 const INBOUND: readonly Mutation[] = [
   {
-    file: 'mqtt/inbound/inbound.ts',
+    file: 'mqtt/inbound/publish-acks.ts',
     before: 'if (!heavy && (inFlight < this.#inFlightMax || this.#recorded.has(view.packetId))) return false',
     after: 'if (!heavy && (inFlight <= this.#inFlightMax || this.#recorded.has(view.packetId))) return false',
     caughtBy: 'more publishes than the receive maximum end the connection with 0x93',
   },
   {
-    file: 'mqtt/inbound/inbound.ts',
+    file: 'mqtt/inbound/publish-acks.ts',
     before: 'this.#received.add(packetId)',
     after: 'this.#received.delete(packetId)',
     caughtBy: 'a QoS 2 PUBLISH repeated before PUBREL is acknowledged again and delivered once',
   },
   {
-    file: 'mqtt/inbound/inbound.ts',
+    file: 'mqtt/inbound/topic-resolver.ts',
     before: 'if (view.qos > settings.maximumQos) {',
     after: 'if (view.qos > settings.maximumQos + 1) {',
     caughtBy: 'a PUBLISH over the announced QoS ends the connection with 0x9B',
   },
   {
-    file: 'mqtt/inbound/inbound.ts',
+    file: 'mqtt/inbound/publish-acks.ts',
     before: 'const known = this.#received.delete(packetId)',
     after: 'const known = this.#received.delete(packetId) || true',
     caughtBy: 'acks of unknown identifiers: PUBREL is answered by PUBCOMP and PUBREC by PUBREL, with 0x92',
@@ -304,8 +304,8 @@ const RETAINED: readonly Mutation[] = [
   },
   {
     file: 'mqtt/routing/router.ts',
-    before: 'if (publication.retain && !isState) this.#retain(tenant, publication, waiter)',
-    after: 'if (publication.retain && publication.qos > 0) this.#retain(tenant, publication, waiter)',
+    before: 'if (publication.retain && mayRetain) this.#retain(tenant, publication, completion)',
+    after: 'if (publication.retain && publication.qos > 0) this.#retain(tenant, publication, completion)',
     caughtBy: 'a retained message of QoS 0 replaces the one before',
   },
 ]
@@ -330,7 +330,7 @@ const ROUTING: readonly Mutation[] = [
     caughtBy: 'a client gets its own message only through subscriptions without No Local',
   },
   {
-    file: 'mqtt/routing/router.ts',
+    file: 'mqtt/routing/session-receiver.ts',
     before: 'retain: publication.retain && retainAsPublished,',
     after: 'retain: retainAsPublished,',
     caughtBy: 'retain as published also applies to queued messages',

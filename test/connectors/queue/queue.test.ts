@@ -35,7 +35,7 @@ beforeAll(async () => {
 function queuesOn({ node }: Machine, replaced: Partial<QueueParts> = {}): InboxConnectorQueues {
   const { services, settings, clock, events } = node!
   const { parts } = services
-  const publisher = new ApiPublisher({ ...parts, settings, quotas: parts.table.quotas, clock, packetBytesMax: 1_024 })
+  const publisher = new ApiPublisher({ ...parts, settings, clock, packetBytesMax: 1_024 })
   return new InboxConnectorQueues({ ...parts, publisher, events, clock, random: it.world.random, ...replaced })
 }
 

@@ -123,6 +123,9 @@ export class Harness {
       settings: this.settings,
       brokers: new Map(),
       reservedTopics: new ReservedTopics(),
+      clock,
+      prefixes: [],
+      receivers: [],
       events: bus,
       ...cluster.routing({
         table,

@@ -129,7 +129,7 @@ describe('a run of packets', () => {
     )
   const send = (node: DeliveryNode, packets: Buffer[], version: 4 | 5 = 4, count = packets.length) => {
     const buffer = Buffer.concat(packets)
-    const { remotes } = node.router.fanout(node.dist.match(TENANT, 't/1'))
+    const { remotes } = node.router.topics.fanout(node.dist.match(TENANT, 't/1'))
     for (const route of remotes) route.sendPackets('p', 5, { version, buffer, start: 0, end: buffer.length, count })
   }
 

@@ -106,6 +106,7 @@ class FakeDist implements Pick<Dist, 'touch' | 'match' | 'changeWith' | 'addCach
       derived: null,
       inboxes: [],
       plugins: [],
+      connectors: [],
       streams: [],
       nodes: [...nodes].map(([node, filters]) => ({ node, filters })),
       groups: [...groups.values()],
@@ -186,6 +187,9 @@ export class DeliveryNode {
       events: { drop: () => {}, enabled: () => false, report: () => {} },
       traffic: new TenantTraffic(),
       reservedTopics: new ReservedTopics(),
+      clock,
+      prefixes: [],
+      receivers: [],
       settings: this.settings,
     })
   }
@@ -213,8 +217,7 @@ export class DeliveryNode {
   publish(topic: string, payload: string, fields: Partial<Message> = {}): string[] {
     const reported: string[] = []
     this.#publication.fromMessage(messageOf({ topic, payload, timestamp: 1, ...fields } as never))
-    const entry = this.dist.match(TENANT, topic)
-    this.router.publish(TENANT, this.#publication, entry, null, (error, matched) =>
+    this.router.pass('client', TENANT, this.#publication, {}, (error, matched) =>
       reported.push(error === null ? `ok ${matched}` : error.message),
     )
     return reported

@@ -23,7 +23,7 @@ function optionsOf(fields: Partial<SubscriptionOptions> = {}): SubscriptionOptio
 }
 
 function entryOf(fields: Partial<TopicEntry>): TopicEntry {
-  const none = { nodes: [], inboxes: [], groups: [], plugins: [], streams: [] }
+  const none = { nodes: [], inboxes: [], groups: [], plugins: [], connectors: [], streams: [] }
   return { tenant: TENANT, topic: 'x', alive: true, derived: null, ...none, ...fields }
 }
 

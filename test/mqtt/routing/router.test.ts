@@ -5,8 +5,10 @@ import { silentLogger } from '../../../src/base/logging.ts'
 import type { Dist, MatchedInbox, RouteChange, TopicEntry } from '../../../src/dist/index.ts'
 import { ReservedTopics } from '../../../src/events/index.ts'
 import { groupInbox } from '../../../src/inbox/index.ts'
-import { LocalTable, Router, TenantTraffic } from '../../../src/mqtt/index.ts'
+import { LocalTable, type Receiver, Router, type RouterParts, TenantTraffic } from '../../../src/mqtt/index.ts'
 import { Publication } from '../../../src/mqtt/routing/publication.ts'
+import type { DedupKey } from '../../../src/mqtt/routing/publish-completion.ts'
+import type { TopicSlot } from '../../../src/mqtt/routing/topic-cache.ts'
 import type { SubBrokerDispatcher, TenantSettings } from '../../../src/plugin/index.ts'
 import { SettingsSource } from '../../../src/tenant/index.ts'
 import { ClusterOfOne } from '../../support/cluster-of-one.ts'
@@ -23,7 +25,10 @@ function inboxOf(name: string, fields: Partial<MatchedInbox> = {}): MatchedInbox
   return { inbox: name as InboxId, incarnation: 7, subscriptions, ...plain, ...fields }
 }
 
-function setup(settings: Partial<TenantSettings> = {}) {
+function setup(
+  settings: Partial<TenantSettings> = {},
+  rows: Partial<Pick<RouterParts, 'prefixes' | 'receivers'>> = {},
+) {
   const changes: RouteChange[] = []
   const weights: [string, number][] = []
   const dist = {
@@ -33,7 +38,8 @@ function setup(settings: Partial<TenantSettings> = {}) {
       changes.push(change)
       done(null)
     },
-    match: (tenant: TenantId, topic: string) => entryOf({ tenant, topic }),
+    match: (tenant: TenantId, topic: string) =>
+      entryOf({ tenant, topic, inboxes: topic === 'queued' ? [inboxOf('a')] : [] }),
   }
   const inbox = new FakeInbox()
   const retain = new FakeRetain()
@@ -47,6 +53,12 @@ function setup(settings: Partial<TenantSettings> = {}) {
       setImmediate(() => done?.(fails ? new Error('plugin failed') : null))
     },
   }
+  const source = new SettingsSource({
+    configured: { default: settings },
+    plugin: null,
+    logger: silentLogger,
+    tenantsMax: 2,
+  })
   const router = new Router({
     ...new ClusterOfOne('n1', systemClock).routing({ table, lease: inbox.lease } as never),
     dist: dist as unknown as Dist,
@@ -54,10 +66,14 @@ function setup(settings: Partial<TenantSettings> = {}) {
     retain,
     table,
     node: 'n1',
+    clock: systemClock,
     log: silentLogger,
-    settings: new SettingsSource({ configured: { default: settings }, plugin: null, logger: silentLogger }),
+    settings: source,
     traffic: new TenantTraffic(),
     reservedTopics: new ReservedTopics(),
+    prefixes: [],
+    receivers: [],
+    ...rows,
     brokers: new Map([['b', broker]]),
     events: {
       drop: (reason, _tenant, client, topic) => void dropped.push(`${reason} ${client} ${topic}`),
@@ -68,11 +84,11 @@ function setup(settings: Partial<TenantSettings> = {}) {
   const failPlugin = () => {
     fails = true
   }
-  return { router, inbox, retain, table, changes, weights, dropped, delivered, failPlugin }
+  return { router, source, inbox, retain, table, changes, weights, dropped, delivered, failPlugin }
 }
 
 function entryOf(fields: Partial<TopicEntry>): TopicEntry {
-  const none = { nodes: [], inboxes: [], groups: [], plugins: [], streams: [] }
+  const none = { nodes: [], inboxes: [], groups: [], plugins: [], connectors: [], streams: [] }
   return { tenant: TENANT, topic: 'x', alive: true, derived: null, ...none, ...fields }
 }
 
@@ -85,13 +101,18 @@ function publish(
   { router }: ReturnType<typeof setup>,
   entry: TopicEntry,
   message: ReturnType<typeof messageOf>,
-  dedup: Parameters<Router['publish']>[3] = null,
+  dedup: DedupKey = null,
 ): string[] {
   const publication = new Publication()
   publication.fromMessage(message)
   const reported: string[] = []
-  router.publish(TENANT, publication, entry, dedup, (error, matched) =>
-    reported.push(`${error?.message ?? 'ok'} ${matched}`),
+  router.pass(
+    'client',
+    TENANT,
+    publication,
+    { dedup },
+    (error, matched) => reported.push(`${error?.message ?? 'ok'} ${matched}`),
+    { entry, prefix: null } as TopicSlot,
   )
   return reported
 }
@@ -204,9 +225,9 @@ describe('a publish completes', () => {
   test('a will or a message of the API always waits', async () => {
     const parts = setup({ durability: 'none' })
     parts.retain.setError = new Error('retain failed')
-    await expect(parts.router.publishMessage(TENANT, messageOf({ retain: true }))).rejects.toThrow('retain failed')
+    await expect(parts.router.publish('api', TENANT, messageOf({ retain: true }))).rejects.toThrow('retain failed')
     parts.retain.setError = null
-    expect(await parts.router.publishMessage(TENANT, messageOf({ retain: true }))).toBe(0)
+    expect(await parts.router.publish('api', TENANT, messageOf({ retain: true }))).toBe(0)
   })
 })
 
@@ -374,12 +395,12 @@ describe('local subscribers', () => {
     const entry = entryOf({ nodes: [{ node: 'n1', filters: ['x'] }] })
     const publication = new Publication()
     publication.fromMessage(messageOf({ publisher: 'publisher', timestamp: 12 }))
-    parts.router.deliverTransient(publication, parts.router.fanout(entry))
+    parts.router.shortcut(TENANT, publication, parts.router.topics.fanout(entry))
     for (const each of [three, four, five]) expect([each!.plain(), each!.delivered]).toEqual([['hello'], []])
     expect([special!.plain(), special!.delivered]).toEqual([[], ['hello q0 [3]']])
     expect(publisher!.delivered).toEqual([])
     expect(five!.live).toEqual(['t/1 12'])
-    expect(parts.router.fanout(entry)).toBe(parts.router.fanout(entry))
+    expect(parts.router.topics.fanout(entry)).toBe(parts.router.topics.fanout(entry))
   })
 
   test('get their own messages unless they set No Local', () => {
@@ -417,15 +438,15 @@ test('the memory of a fan-out is charged once to the cache that holds it', () =>
 describe('topics', () => {
   const find = ({ router }: ReturnType<typeof setup>, topic: string) => {
     const buffer = Buffer.from(topic)
-    const found = router.find(TENANT, buffer, 0, buffer.length)
+    const found = router.topics.find(TENANT, buffer, 0, buffer.length)
     return typeof found === 'number' ? found : found.entry.topic
   }
 
   test('are found once and remembered', () => {
     const parts = setup()
     const buffer = Buffer.from('a/b')
-    const first = parts.router.find(TENANT, buffer, 0, 3)
-    expect(parts.router.find(TENANT, buffer, 0, 3)).toBe(first)
+    const first = parts.router.topics.find(TENANT, buffer, 0, 3)
+    expect(parts.router.topics.find(TENANT, buffer, 0, 3)).toBe(first)
   })
 
   test.each([
@@ -445,7 +466,7 @@ describe('topics', () => {
   })
 
   test('that are not UTF-8 are malformed', () => {
-    expect(setup().router.find(TENANT, Buffer.from([0x61, 0xff]), 0, 2)).toBe(0x81)
+    expect(setup().router.topics.find(TENANT, Buffer.from([0x61, 0xff]), 0, 2)).toBe(0x81)
   })
 })
 
@@ -488,5 +509,41 @@ describe('a message over the fan-out limits of its tenant', () => {
     const reported = publish(parts, entry(), messageOf({ qos: 1, payload: 'hello' }))
     await settle()
     expect(reported).toEqual(['ok 3'])
+  })
+})
+
+describe('rows', () => {
+  test("a topic's cached flag follows the tenant's settings and invalidate()", () => {
+    let isDefined = false
+    const isOn = (tenant: TenantId): boolean => isDefined || source.of(tenant).presence
+    const { router, source } = setup({}, { prefixes: [{ kind: 'reserved', reason: '', matches: () => true, isOn }] })
+    const slot = router.topics.find(TENANT, Buffer.from('$x'), 0, 2) as TopicSlot
+    const isPlain = () => router.topics.isPlain(slot)
+    expect(isPlain()).toBe(true)
+    source.set(TENANT, { presence: true })
+    expect(isPlain()).toBe(false)
+
+    // The settings of a tenant that is no longer cached change without a notification.
+    for (const other of ['u', 'v']) source.of(other as TenantId)
+    source.set(TENANT, null)
+    expect(isPlain()).toBe(true)
+
+    expect(isPlain()).toBe(true)
+    isDefined = true
+    expect(isPlain()).toBe(true)
+    router.topics.invalidate()
+    expect(isPlain()).toBe(false)
+  })
+
+  test('a message that is published during a delivery does not replace the one being delivered', async () => {
+    const seen: string[] = []
+    const rowOf = (deliver: Receiver['deliver']): Receiver => ({ isQueue: false, refusal: () => null, deliver })
+    const receivers = [
+      rowOf(() => void router.publish('plugin', TENANT, messageOf({ topic: 'event', qos: 0 }))),
+      rowOf((_tenant, { topic }) => void seen.push(topic)),
+    ]
+    const { router }: { router: Router } = setup({}, { receivers })
+    await router.publish('api', TENANT, messageOf({ topic: 'queued', qos: 0 }))
+    expect(seen).toEqual(['queued'])
   })
 })

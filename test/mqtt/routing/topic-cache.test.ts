@@ -3,7 +3,6 @@ import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import type { TopicEntry } from '../../../src/dist/index.ts'
-import { ReservedTopics } from '../../../src/events/index.ts'
 import { equalBytes, TopicCache } from '../../../src/mqtt/routing/topic-cache.ts'
 import { seeds } from '../../sim/seeds.ts'
 
@@ -24,7 +23,7 @@ function find(cache: TopicCache, tenant: TenantId, topic: string): TopicEntry | 
 }
 
 test('finds a cached topic by tenant and bytes', () => {
-  const cache = new TopicCache(new ReservedTopics())
+  const cache = new TopicCache()
   const entry = keep(cache, A!, 'some/topic')
   expect(find(cache, A!, 'some/topic')).toBe(entry)
   expect(find(cache, B!, 'some/topic')).toBeNull()
@@ -34,14 +33,14 @@ test('finds a cached topic by tenant and bytes', () => {
 })
 
 test('topics with the same hash are kept apart', () => {
-  const cache = new TopicCache(new ReservedTopics())
+  const cache = new TopicCache()
   const [one, other] = [keep(cache, A!, 'costarring'), keep(cache, A!, 'liquid')] // one FNV-1a hash of 32 bits
   expect([find(cache, A!, 'costarring'), find(cache, A!, 'liquid')]).toEqual([one, other])
   expect(find(cache, A!, 'liquid')).toBe(other)
 })
 
 test('a stale entry is not found', () => {
-  const cache = new TopicCache(new ReservedTopics())
+  const cache = new TopicCache()
   const entry = keep(cache, A!, 't')
   entry.alive = false
   expect(find(cache, A!, 't')).toBeNull()
@@ -50,7 +49,7 @@ test('a stale entry is not found', () => {
 })
 
 test('topics of more than 256 bytes are not cached', () => {
-  const cache = new TopicCache(new ReservedTopics())
+  const cache = new TopicCache()
   keep(cache, A!, 'x'.repeat(257))
   expect(find(cache, A!, 'x'.repeat(257))).toBeNull()
   const entry = keep(cache, A!, 'x'.repeat(256))
@@ -58,7 +57,7 @@ test('topics of more than 256 bytes are not cached', () => {
 })
 
 test('a working set far below its size stays cached', () => {
-  const cache = new TopicCache(new ReservedTopics())
+  const cache = new TopicCache()
   for (let i = 0; i < 5_000; i++) keep(cache, A!, `topic/${i}`)
   let found = 0
   for (let i = 0; i < 5_000; i++) if (find(cache, A!, `topic/${i}`) !== null) found++
@@ -68,7 +67,7 @@ test('a working set far below its size stays cached', () => {
 for (const seed of seeds(5)) {
   test(`never gives another topic's entry, whatever collides, seed=${seed}`, () => {
     const random = seededRandom(seed)
-    const cache = new TopicCache(new ReservedTopics())
+    const cache = new TopicCache()
     const latest = new Map<string, TopicEntry>()
     for (let i = 0; i < 60_000; i++) {
       const tenant = random.below(2) === 0 ? A! : B!

@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { connectorInbox } from '../../../src/base/connector-inbox.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
+import { ConnectorReceiver } from '../../../src/connectors/queue/receiver.ts'
 import type { MatchedInbox } from '../../../src/dist/index.ts'
-import { ConnectorDelivery } from '../../../src/mqtt/routing/connector-delivery.ts'
 import { Publication } from '../../../src/mqtt/routing/publication.ts'
 import { PublishCompletion } from '../../../src/mqtt/routing/publish-completion.ts'
 import { TenantBackpressure } from '../../../src/mqtt/routing/tenant-backpressure.ts'
@@ -18,12 +18,17 @@ test("each copy in a connector's queue is charged to the tenant's fan-out rate",
   )
   const rate = use.rates.persistentFanoutBytesPerSecond
   rate.setShare(1_000)
-  const parts = { table: { quotas: { of: () => use } }, inbox: { insert() {}, connectors: { isFull: () => false } } }
-  const delivery = new ConnectorDelivery(parts as never, new TenantBackpressure(), () => {})
+  const parts = { quotas: { of: () => use }, inbox: { insert() {}, connectors: { isFull: () => false } } }
+  const delivery = new ConnectorReceiver(parts as never)
   const queues = ['a', 'b', 'c'].map((name) => ({ inbox: connectorInbox({ name, id: name }, 0, 1) }) as MatchedInbox)
   const publication = new Publication()
   const fields = { qos: 0, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, timestamp: 1 } as const
   publication.fromMessage({ ...fields, topic: 't', payload: Buffer.alloc(100), publisher: 'p' })
-  delivery.deliver(tenant, publication, queues, null, new PublishCompletion('none', () => {}))
+  delivery.deliver(
+    tenant,
+    publication,
+    { connectors: queues } as never,
+    new PublishCompletion(new TenantBackpressure(), 'none', () => {}),
+  )
   expect([rate.used, use.slowed]).toEqual([300, true])
 })

@@ -9,23 +9,18 @@ const TOPICS_MAX = 128
  * instance replaces this one when the ACL changes.
  */
 export class PublishAuthorizer {
-  readonly #permissions: Permissions
+  readonly permissions: Permissions
   /** Cache of the topics on which this client has already been authorized to publish. There is one set per QoS. */
   readonly #granted = [new Set<string>(), new Set<string>(), new Set<string>()] as const
 
   constructor(permissions: Permissions) {
-    this.#permissions = permissions
-  }
-
-  /** Authorizes a publish to `$delayed/SECONDS/TOPIC`. `inner` is TOPIC. */
-  checkDelayed(topic: string, inner: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision> {
-    return this.#permissions.delay?.(topic, qos, retain) !== false && this.check(inner, qos, retain)
+    this.permissions = permissions
   }
 
   check(topic: string, qos: QoS, retain: boolean): PublishDecision | Promise<PublishDecision> {
     const granted = this.#granted[qos]
     if (!retain && granted.has(topic)) return true
-    const decision = this.#permissions.publish(topic, qos, retain)
+    const decision = this.permissions.publish(topic, qos, retain)
     if (decision === true && !retain) {
       if (granted.size >= TOPICS_MAX) granted.clear()
       granted.add(topic)

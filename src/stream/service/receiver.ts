@@ -5,33 +5,26 @@
 import { type BrokerError, MessageOverQuota } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type Message, messageBytes } from '../../base/message.ts'
-import type { MatchedStream } from '../../dist/index.ts'
-import { type EventBus, eventFailureReason } from '../../events/index.ts'
+import type { MatchedStream, TopicEntry } from '../../dist/index.ts'
 import type { Dedup } from '../../inbox/index.ts'
-import type { StreamRecorder } from '../../stream/index.ts'
+import { type Publication, type PublishCompletion, type Receiver, reportUndelivered } from '../../mqtt/index.ts'
+import type { ServiceContext } from '../../services/descriptor.ts'
 import type { GaugeQuota } from '../../tenant/index.ts'
-import type { LocalTable } from './local-table.ts'
-import type { Publication } from './publication.ts'
-import type { PublishCompletion } from './publish-completion.ts'
-import type { TenantBackpressure } from './tenant-backpressure.ts'
+import type { StreamRecorder } from '../index.ts'
 
-interface Parts {
-  table: Pick<LocalTable, 'quotas'>
-  events: Pick<EventBus, 'drop' | 'report'>
-}
+type Parts = Pick<ServiceContext, 'quotas' | 'events'>
 
 /** An upper bound on a record's framing and index entry, without the tenant and the topic that the entry repeats. */
 const RECORD_OVERHEAD_BYTES = 56
 
-export class StreamDelivery {
+export class StreamReceiver implements Receiver {
+  readonly isQueue = false
   readonly #parts: Parts
   readonly #recorder: StreamRecorder
-  readonly #backlog: TenantBackpressure
 
-  constructor(parts: Parts, recorder: StreamRecorder, backlog: TenantBackpressure) {
+  constructor(parts: Parts, recorder: StreamRecorder) {
     this.#parts = parts
     this.#recorder = recorder
-    this.#backlog = backlog
   }
 
   /**
@@ -41,10 +34,15 @@ export class StreamDelivery {
   refusal(
     tenant: TenantId,
     publication: Publication,
-    streams: readonly MatchedStream[],
-    waiter: PublishCompletion,
+    { streams }: TopicEntry,
+    completion: PublishCompletion,
   ): BrokerError | null {
-    if (!isRefusable(publication, waiter) || this.#fits(tenant, publication, streams.length)) return null
+    if (
+      streams.length === 0 ||
+      !isRefusable(publication, completion) ||
+      this.#fits(tenant, publication, streams.length)
+    )
+      return null
     const stream = streams.find((matched) => this.#recorder.records(matched, publication.topic))
     if (stream === undefined) return null
     this.#overQuota(stream, publication)
@@ -53,19 +51,14 @@ export class StreamDelivery {
     )
   }
 
-  deliver(
-    tenant: TenantId,
-    publication: Publication,
-    streams: readonly MatchedStream[],
-    dedup: Dedup | null,
-    waiter: PublishCompletion,
-  ): void {
-    // Reporting a drop can publish an event, which reuses the publication.
+  deliver(tenant: TenantId, publication: Publication, { streams }: TopicEntry, completion: PublishCompletion): void {
+    if (streams.length === 0) return
+    const { dedup } = completion
     const message = publication.message()
-    // A publish that `refusal` has let pass is recorded, even if its delivery has caused others that used up the quota.
-    const fits = isRefusable(message, waiter) || this.#fits(tenant, publication, streams.length)
+    // A message that `refusal` accepted is recorded, even if events published during its delivery used up the quota.
+    const fits = isRefusable(message, completion) || this.#fits(tenant, publication, streams.length)
     const { topic, payload } = message
-    const use = this.#parts.table.quotas.of(tenant)
+    const use = this.#parts.quotas.of(tenant)
     const bytes =
       messageBytes(message) +
       tenant.length +
@@ -75,17 +68,17 @@ export class StreamDelivery {
     for (let i = 0; i < streams.length; i++) {
       const stream = streams[i]!
       if (!this.#recorder.records(stream, topic)) continue
-      waiter.matched++
+      completion.matched++
       if (fits) {
         use.charge(use.rates.persistentFanoutBytesPerSecond, payload.length)
-        this.#append(stream, { message, dedup }, use.totals.streamBytes, bytes, waiter)
+        this.#append(stream, { message, dedup }, use.totals.streamBytes, bytes, completion)
       } else this.#overQuota(stream, message)
     }
   }
 
   #fits(tenant: TenantId, { topic, properties, payloadBytes }: Publication, copies: number): boolean {
     const bytes = topic.length + properties.length + payloadBytes
-    return this.#parts.table.quotas.of(tenant).totals.streamBytes.fits(copies * bytes)
+    return this.#parts.quotas.of(tenant).totals.streamBytes.fits(copies * bytes)
   }
 
   /** Appends one copy, and reserves its `bytes` in the quota until the partition's leader has counted them. */
@@ -94,12 +87,12 @@ export class StreamDelivery {
     entry: { message: Message; dedup: Dedup | null },
     quota: GaugeQuota,
     bytes: number,
-    waiter: PublishCompletion,
+    completion: PublishCompletion,
   ): void {
     const { message } = entry
     const counts = this.#recorder.countsOf(stream.id)
-    const settle = waiter.expect()
-    const stored = waiter.storing(this.#backlog, stream.tenant, 1, bytes, quota.reserve(bytes))
+    const settle = completion.expect()
+    const stored = completion.storing(stream.tenant, 1, bytes, quota.reserve(bytes))
     const done = (error: Error | null, outcome: string | null): void => {
       if (outcome === 'absent') return void this.#recorder.absent(stream).then((failure) => done(failure, null))
       quota.reserve(-bytes)
@@ -107,7 +100,7 @@ export class StreamDelivery {
       const publisherWaits = settle(error)
       if (error !== null) {
         counts.failed++
-        this.#failed(stream.tenant, message, publisherWaits, error)
+        reportUndelivered(this.#parts.events, stream.tenant, message, error, publisherWaits)
       }
       stored()
     }
@@ -118,17 +111,10 @@ export class StreamDelivery {
     this.#recorder.countsOf(id).overQuota++
     this.#parts.events.drop('quota', tenant, publisher, topic, qos)
   }
-
-  #failed(tenant: TenantId, { topic, qos, publisher }: Message, publisherWaits: boolean, error: Error): void {
-    const { events } = this.#parts
-    const detail = { reason: eventFailureReason(error), topic, qos, count: 1, message: error.message }
-    events.report('deliver.failed', tenant, publisher, 0, detail)
-    if (!publisherWaits) events.drop('unavailable', tenant, publisher, topic, qos)
-  }
 }
 
-function isRefusable({ qos }: Publication | Message, waiter: PublishCompletion): boolean {
-  return qos > 0 && waiter.waits && waiter.refusable
+function isRefusable({ qos }: Publication | Message, completion: PublishCompletion): boolean {
+  return qos > 0 && completion.isRefusable
 }
 
 /** Estimates the size of the mark by which a partition recognizes a repeat of the message. */

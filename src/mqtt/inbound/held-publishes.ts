@@ -1,0 +1,186 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { Message } from '../../base/message.ts'
+import type { PublishDecision } from '../../plugin/index.ts'
+import { REASON } from '../codec/index.ts'
+import type { Client } from '../connection/client-info.ts'
+import { pauseUntil } from '../connection/read-control.ts'
+import type { DedupKey, Published, Sender, Source } from '../routing/publish-completion.ts'
+import type { Services } from '../services.ts'
+import { RETRY_DELAY_MS } from '../session/refusals.ts'
+import type { HeldPublish } from './packet-loader.ts'
+import { type AckServices, type PublishAcks, reportOnly } from './publish-acks.ts'
+import { Qos2Inbound } from './qos2-inbound.ts'
+
+/**
+ * Before a publish is routed, it may have to wait for confirmation that this node's routing table is current (a lease).
+ * If that wait times out, the client's further publishes fail immediately for this many ms.
+ */
+const NO_LEASE_MS = 1_000
+
+export type HeldServices = AckServices & Services<'auth' | 'dist' | 'router'>
+
+/**
+ * Passes one client's publishes to the publish stage after they have waited: for their authorization, for the routing
+ * table or for storage. Reads pause meanwhile, so that no later packet overtakes them.
+ */
+export class HeldPublishes {
+  /** True once a publish was passed on, which may have been forwarded to other nodes. */
+  hasForwarded = false
+  readonly #client: Client
+  readonly #link: Source
+  readonly #acks: PublishAcks
+  readonly #services: HeldServices
+  /** Handles the QoS 2 publishes of a persistent session. Null until the client sends its first QoS 2 publish. */
+  #qos2: Qos2Inbound | null = null
+  /**
+   * Set if a publish timed out waiting for this node's routing table to be confirmed as current. Until `untilMs`, later
+   * publishes fail immediately with the same `error` instead of waiting too.
+   */
+  #noLease: { error: Error; untilMs: number } | null = null
+
+  constructor(client: Client, link: Source, acks: PublishAcks, services: HeldServices) {
+    this.#client = client
+    this.#link = link
+    this.#acks = acks
+    this.#services = services
+  }
+
+  /** Called when the connection closes. Fails the QoS 2 publishes that have not been routed yet. */
+  close(): void {
+    this.#qos2?.close()
+  }
+
+  /** Holds a publish until its authorization is decided. A null decision means that the authorizer failed. */
+  awaitAuthorization(held: HeldPublish, decision: null | Promise<PublishDecision>): void {
+    const { message, packetId } = held
+    this.#link.pause()
+    void Promise.resolve(decision).then((granted) => {
+      if (this.#client.session.state === 'closed') return
+      if (granted === null) return this.#authorizerFailed(message)
+      if (granted) this.publish(held, false)
+      else this.deny(message, packetId)
+      this.#link.resume()
+    })
+  }
+
+  /** Refuses a publish that is not authorized. An MQTT 3.x client gets a normal acknowledgement (MQTT 3.1.1 3.3.5). */
+  deny(sent: Pick<Message, 'topic' | 'qos'>, packetId: number): void {
+    this.#services.router.reportDenied(this.#client.tenant, this.#client.clientId, sent)
+    if (sent.qos > 0) this.#acks.ready(sent.qos, packetId, REASON.NOT_AUTHORIZED)
+  }
+
+  /**
+   * Holds a publish until this node's copy of the routing table is guaranteed to be current (has a lease). An outdated
+   * copy might lack a subscription whose SUBACK was already sent.
+   */
+  awaitLease(held: HeldPublish): void {
+    const { clock, router } = this.#services
+    const noLease = this.#noLease
+    if (noLease !== null && clock.monotonic() < noLease.untilMs) return this.#refuse(held, noLease.error)
+    this.#link.pause()
+    router.awaitMatchLease(this.#client.tenant, held.message, (error) => {
+      if (this.#client.session.state === 'closed') return
+      if (error === null) this.publish(held, true)
+      else {
+        this.#noLease = { error, untilMs: clock.monotonic() + NO_LEASE_MS }
+        this.#refuse(held, error)
+      }
+      this.#link.resume()
+    })
+  }
+
+  /**
+   * Holds a QoS 0 message until this starting node has loaded its routing table. If that times out, the message goes to
+   * the subscribers that are known so far.
+   */
+  awaitFirstRoutes(held: HeldPublish): void {
+    this.#link.pause()
+    this.#services.dist.awaitMatchLease(this.#client.tenant, held.message.payload.length, () => {
+      this.publish(held, false)
+      this.#link.resume()
+    })
+  }
+
+  /**
+   * Passes on an authorized publish, once the client's earlier refusals on its topic are stored.
+   * @param hasLease true if the publish needs no match lease, or the lease has just been confirmed
+   */
+  publish(held: HeldPublish, hasLease: boolean): void {
+    const { qos, topic } = held.message
+    const stored = qos > 0 ? (this.#acks.refusals?.store(topic) ?? null) : null
+    if (stored === null) return this.#route(held, hasLease)
+    pauseUntil(this.#link, this.#client, stored, () => {
+      if (this.#client.session.state === 'open') this.#route(held, false)
+    })
+  }
+
+  /** Passes on a persistent session's QoS 2 publish, once its number is committed. */
+  receiveQos2({ message, packetId, dup }: HeldPublish): void {
+    if (this.#qos2 === null) {
+      this.#qos2 = new Qos2Inbound(this.#client, this.#acks, this.#services, (...publish) => this.#pass(...publish))
+      this.#acks.qos2 = this.#qos2
+    }
+    this.#qos2.receive(this.#client.owner!, packetId, message, dup)
+  }
+
+  #route(held: HeldPublish, hasLease: boolean): void {
+    const { message, packetId } = held
+    const { topic, payload, qos } = message
+    const acks = this.#acks
+    if (qos === 2 && this.#client.persistent) return this.receiveQos2(held)
+    if (qos === 0)
+      return this.#pass(message, null, reportOnly(this.#services, this.#client, topic, payload.length), this.#link)
+    const settle = acks.expect(qos, packetId, topic, payload.length)
+    if (qos === 2 && !acks.receiveOnce(packetId)) return settle(null, 1)
+    const pass = (error: Error | null) => {
+      const refusal = error ?? acks.refusalFor(packetId, topic, acks.nextPosition)
+      if (refusal === null) this.#pass(message, null, settle, this.#link)
+      else settle(refusal, 0)
+    }
+    if (hasLease) pass(null)
+    else this.#services.router.awaitMatchLease(this.#client.tenant, message, pass)
+  }
+
+  #pass(message: Message, dedup: DedupKey, done: Published, source?: Source): void {
+    this.hasForwarded = true
+    this.#services.router.pass(
+      'client',
+      this.#client.tenant,
+      message,
+      { dedup, source, sender: () => this.#sender() },
+      done,
+    )
+  }
+
+  #sender(): Sender {
+    const { listener, remoteAddress: address, certificate } = this.#client.socket
+    return {
+      user: this.#client.session.identity!.user,
+      listener: this.#services.auth.hasOwnProvider?.(listener) ? listener : '',
+      address,
+      fingerprint: certificate?.fingerprint ?? '',
+    }
+  }
+
+  #refuse({ message: { qos, topic, payload }, packetId }: HeldPublish, error: Error): void {
+    // A duplicate of a QoS 2 publish that was already routed is acknowledged instead of refused [MQTT-4.3.3-10].
+    if (qos === 2 && this.#acks.isDuplicate(packetId)) return this.#acks.ready(qos, packetId, 0)
+    this.#acks.expect(qos, packetId, topic, payload.length)(error, 0)
+  }
+
+  /**
+   * Handles a publish for which the authorizer failed, and so gave no decision. A QoS 0 message is dropped. For QoS 1
+   * and 2, the connection is closed without an acknowledgement, so that the client resends the message. The caller must
+   * have paused reads.
+   */
+  #authorizerFailed({ topic, qos, payload }: Message): void {
+    const { tenant, clientId } = this.#client
+    if (qos === 0) {
+      this.#services.events.drop('unavailable', tenant, clientId, topic, qos)
+      return this.#link.resume()
+    }
+    const error = new BrokerError('UNAVAILABLE', 'Authorization is temporarily unavailable')
+    this.#services.clientEvents.published(this.#client, { topic, qos, bytes: payload.length }, error, 0)
+    this.#services.clock.after(RETRY_DELAY_MS, () => void this.#client.disconnect(error.reasonCode, error.message))
+  }
+}

@@ -1,0 +1,324 @@
+import { BrokerError } from '../../base/errors.ts'
+import { IdSet } from '../../base/id-set.ts'
+import type { SessionHandle } from '../../inbox/index.ts'
+import { encodeWithin, type FrameReader, PACKET, REASON } from '../codec/index.ts'
+import type { Client } from '../connection/client-info.ts'
+import type { AckWriter } from '../connection/connection.ts'
+import type { ReadControl, RequestLimit } from '../connection/read-control.ts'
+import type { WriteBuffer } from '../connection/write-buffer.ts'
+import type { ClientEvents } from '../metrics/client-events.ts'
+import { isExplained, type Published } from '../routing/publish-completion.ts'
+import type { Services } from '../services.ts'
+import { AckOrder } from '../session/ack-order.ts'
+import { boundedReason, publishReason } from '../session/reason-strings.ts'
+import { view } from './packet-loader.ts'
+import { refusalStore } from './refusal-store.ts'
+import { RefusedPublishes } from './refused-publishes.ts'
+
+/**
+ * A node is backlogged when the unacknowledged publishes of all its clients exceed this multiple of the byte limit for
+ * one client. It then lowers that limit for every client.
+ */
+const NODE_BACKLOG_FACTOR = 4
+
+export type AckServices = Services<'clock' | 'counters' | 'events' | 'inbox' | 'limits'> & {
+  clientEvents: Pick<ClientEvents, 'published'>
+}
+
+/** The part of a connection that acknowledgements need: flow control, and its output. */
+export interface AckLink extends ReadControl, RequestLimit, AckWriter {
+  readonly output: Pick<WriteBuffer, 'append'>
+}
+
+/**
+ * A client that publishes. `lastInputAtMs` is the monotonic time at which its socket was last read. The latency of a
+ * publish is measured from that time until its acknowledgement.
+ */
+export type Publisher = Client & { readonly session: { readonly lastInputAtMs: number } }
+
+/** Acknowledges one client's QoS 1 and 2 publishes in order, and limits how many of them are in flight. */
+export class PublishAcks {
+  /** Tracks the client's failed publishes, to keep later ones in order. Allocated when the first publish fails. */
+  refusals: RefusedPublishes | null = null
+  /** Is notified of each negative PUBREC. Set when a persistent session sends its first QoS 2 publish. */
+  qos2: { refusalSent(owner: SessionHandle, packetId: number): void } | null = null
+  readonly #client: Publisher
+  readonly #link: AckLink
+  readonly #services: AckServices
+  readonly #acks: AckOrder
+  /** Packet ids of a clean session's QoS 2 publishes, from PUBLISH until PUBREL. */
+  readonly #received = new IdSet()
+  /** QoS 2 packet ids for which this connection has sent PUBREC and awaits PUBREL. */
+  readonly #recorded = new IdSet()
+  /** Number of this client's publishes that have neither succeeded nor failed yet. */
+  #pendingPublishes = 0
+  /** Called when the last pending publish of a closed connection has succeeded or failed. */
+  #onSettled: (() => void) | null = null
+  /** True while reads are paused because too many of the client's publishes are unacknowledged. */
+  #pausedForAcks = false
+  #pendingBytes = 0
+  /** The reason strings of refused publishes that are not acknowledged yet, by packet id. */
+  #reasonStrings: Map<number, string> | null = null
+  readonly #inFlightMax: number
+
+  constructor(client: Publisher, link: AckLink, services: AckServices) {
+    this.#client = client
+    this.#link = link
+    this.#services = services
+    this.#acks = new AckOrder((type, packetId, reason) => this.#writeAck(type, packetId, reason))
+    const agreement = client.session.agreement!
+    this.#inFlightMax = agreement.version === 5 ? agreement.receiveMaximum : this.#services.limits.inFlight3Max
+  }
+
+  get hasPendingPublishes(): boolean {
+    return this.#pendingPublishes > 0
+  }
+
+  /**
+   * Resolves when every publish that was read has its outcome, or after `timeoutMs`. Returns null if no publish is
+   * pending.
+   */
+  settled(timeoutMs: number): Promise<void> | null {
+    if (this.#pendingPublishes === 0) return null
+    return new Promise((resolve) => {
+      const cancel = this.#services.clock.after(timeoutMs, resolve)
+      this.#onSettled = () => {
+        cancel()
+        resolve()
+      }
+    })
+  }
+
+  /**
+   * True once the client's unacknowledged publishes have fallen to half their count and byte limits, so that paused
+   * reads may resume.
+   */
+  #mayResumeReads(): boolean {
+    return this.#acks.waiting < this.#inFlightMax / 2 && this.#pendingBytes <= this.#pendingBytesMax() / 2
+  }
+
+  /**
+   * The limit on the payload bytes of this client's unfinished publishes. It is lower while the whole node has a large
+   * backlog, so that accepted publishes finish before they time out.
+   */
+  #pendingBytesMax(): number {
+    const { inFlightBytesMax } = this.#services.limits
+    const isBacklogged = this.#services.counters.pendingPublishBytes > inFlightBytesMax * NODE_BACKLOG_FACTOR
+    return isBacklogged ? inFlightBytesMax / 16 : inFlightBytesMax
+  }
+
+  /**
+   * Enforces the in-flight limits, and returns true if the publish must not be handled now. As in MQTT 5.0 4.9, a
+   * publish is in flight until its PUBACK, failed PUBREC or PUBREL.
+   */
+  isOverLimit(reader: FrameReader): boolean {
+    const inFlight = this.#acks.waiting + this.#recorded.size
+    const bytes = this.#pendingBytes + view.end - view.payloadStart
+    const heavy = this.#pendingBytes > 0 && bytes > this.#pendingBytesMax()
+    if (!heavy && (inFlight < this.#inFlightMax || this.#recorded.has(view.packetId))) return false
+    if (this.#acks.waiting > 0) {
+      // Pause reads instead of disconnecting a client with too many unacknowledged publishes: MQTT 3.x has no Receive
+      // Maximum, and many MQTT 5 clients ignore it.
+      reader.unread()
+      if (!this.#pausedForAcks) this.#link.pause()
+      this.#pausedForAcks = true
+      return true
+    }
+    if (this.#client.version < 5) return false
+    this.#client.fail(REASON.RECEIVE_MAXIMUM_EXCEEDED, 'Too many unacknowledged publishes: Receive Maximum exceeded')
+    return true
+  }
+
+  /** Records a QoS 1 or 2 PUBLISH that was just read, so that a retransmission of a refused one is recognized. */
+  read(topic: string): void {
+    this.refusals?.read(view.packetId, topic, view.dup, this.#acks.nextTicket)
+  }
+
+  /** Whether a clean session has sent a QoS 2 publish with this packet id, and no PUBREL yet. */
+  isDuplicate(packetId: number): boolean {
+    return this.#received.has(packetId)
+  }
+
+  /** Records the packet id of a clean session's QoS 2 publish. Returns false for a duplicate [MQTT-4.3.3-10]. */
+  receiveOnce(packetId: number): boolean {
+    if (this.#received.has(packetId)) return false
+    this.#received.add(packetId)
+    return true
+  }
+
+  /** Acknowledges a QoS 1 or 2 publish whose outcome is already known, after all earlier ones. */
+  ready(qos: number, packetId: number, reasonCode: number): void {
+    this.#acks.ready(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId, reasonCode)
+  }
+
+  /**
+   * Reserves a place for the acknowledgement of a QoS 1 or 2 publish. Returns a callback that must be called once with
+   * the outcome.
+   */
+  expect(qos: number, packetId: number, topic: string, bytes: number): Published {
+    const ticket = this.#acks.open(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId)
+    const { session, traffic } = this.#client
+    const readAtMs = session.lastInputAtMs
+    this.#pendingPublishes++
+    this.#pendingBytes += bytes
+    this.#services.counters.pendingPublishBytes += bytes
+    return (error, matched) => {
+      this.#pendingPublishes--
+      this.#pendingBytes -= bytes
+      this.#services.counters.pendingPublishBytes -= bytes
+      traffic.publishLatency.observe((this.#services.clock.monotonic() - readAtMs) / 1_000)
+      const reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
+      if (qos === 2 && reason >= 0x80) this.#received.delete(packetId)
+      if (reason >= 0x80 && this.#blocksLaterPublishes(error!))
+        this.#ensureRefusals().failed(packetId, topic, ticket, error!)
+      if (error !== null && isExplained(error)) this.explain(packetId, error)
+      if (error !== null || this.#services.events.messages) {
+        this.#services.clientEvents.published(this.#client, { topic, qos, bytes }, error, matched)
+      }
+      this.#acks.settle(ticket, reason)
+    }
+  }
+
+  /** Adds a reason string to a publish's negative acknowledgement, if the client accepts one [MQTT-3.1.2-29]. */
+  explain(packetId: number, error: Error): void {
+    const { version, session } = this.#client
+    if (version < 5 || session.connect?.properties.requestProblemInformation === false) return
+    this.#reasonStrings ??= new Map()
+    this.#reasonStrings.set(packetId, boundedReason(error.message))
+  }
+
+  #writeRefusal(type: number, packetId: number, reasonCode: number): void {
+    const reasonString = this.#reasonStrings?.get(packetId)
+    if (reasonString === undefined) return this.#link.writeAck(type, packetId, reasonCode)
+    this.#reasonStrings!.delete(packetId)
+    const name = type === PACKET.PUBACK ? 'puback' : 'pubrec'
+    const { clientPacketBytesMax } = this.#client.session.agreement!
+    const packet = encodeWithin(
+      { type: name, packetId, reasonCode, properties: { reasonString } },
+      5,
+      clientPacketBytesMax,
+    )
+    if (packet === null) this.#link.writeAck(type, packetId, reasonCode)
+    else this.#link.output.append(packet, 0, packet.length)
+  }
+
+  /**
+   * Handles a PUBREL: frees the packet id of the QoS 2 publish and sends PUBCOMP. For a persistent session, PUBCOMP
+   * waits until the session store has freed the id too.
+   */
+  onPubrel(packetId: number): void {
+    this.#recorded.delete(packetId)
+    const known = this.#received.delete(packetId)
+    if (this.#client.persistent) this.#releaseStored(packetId)
+    else this.#writePubcomp(packetId, known)
+  }
+
+  #releaseStored(packetId: number): void {
+    this.#link.requestBegan(1)
+    this.#services.inbox.release(this.#client.owner!, packetId).then(
+      (known) => {
+        if (this.#client.session.state === 'open') this.#writePubcomp(packetId, known)
+        this.#link.requestEnded(1)
+      },
+      (error: Error) => this.#client.closeOnError(error),
+    )
+  }
+
+  #writePubcomp(packetId: number, known: boolean): void {
+    this.#link.writeAck(PACKET.PUBCOMP, packetId, known ? REASON.SUCCESS : REASON.PACKET_IDENTIFIER_NOT_FOUND)
+  }
+
+  /**
+   * Writes the PUBACK or PUBREC for a publish. It is called in the order in which the publishes arrived. With one
+   * publish fewer in flight, it may also resume paused reads, or close a connection that was waiting for this
+   * acknowledgement.
+   */
+  #writeAck(type: number, packetId: number, reasonCode: number): void {
+    const client = this.#client
+    if (type === PACKET.PUBREC && reasonCode < 0x80) this.#recorded.add(packetId)
+    else if (type === PACKET.PUBREC) this.qos2?.refusalSent(client.owner!, packetId)
+    this.refusals?.acknowledged(packetId)
+    if (client.session.state !== 'closed') {
+      if (reasonCode >= 0x80 && client.version < 5 && reasonCode !== REASON.NOT_AUTHORIZED) {
+        // MQTT 3.x cannot report a failed publish in an acknowledgement. Close the connection instead, so that the
+        // client retransmits after it reconnects.
+        const cause = reasonCode === REASON.IMPLEMENTATION_SPECIFIC_ERROR ? REASON.SERVER_UNAVAILABLE : reasonCode
+        return void client.disconnect(
+          cause,
+          'A publish failed: closing the connection, because MQTT 3.x has no negative acknowledgement',
+        )
+      }
+      if (reasonCode < 0x80) this.#link.writeAck(type, packetId, reasonCode)
+      else this.#writeRefusal(type, packetId, reasonCode)
+    }
+    if (this.#pausedForAcks && this.#mayResumeReads()) {
+      this.#pausedForAcks = false
+      this.#link.resume()
+    }
+    if (this.#onSettled !== null && this.#pendingPublishes === 0) this.#onSettled()
+  }
+
+  /**
+   * Called when a session is resumed. `packetIds` identifies the publishes that the broker refused on the session's
+   * earlier connections. They are remembered because the client may retransmit them.
+   */
+  inheritRefusals(packetIds: readonly number[]): void {
+    const client = this.#client
+    if (client.session.state !== 'open') return
+    if (client.version === 5) return this.#ensureRefusals().inherit(packetIds)
+    // Delete the stored packet ids of publishes that were refused over MQTT 5. The client has resumed its session with
+    // MQTT 3.x, which cannot refuse a publish, so the ids are of no use.
+    const store = refusalStore(this.#services.inbox, client.owner!)
+    for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => client.closeOnError(error))
+  }
+
+  #ensureRefusals(): RefusedPublishes {
+    if (this.refusals !== null) return this.refusals
+    const { version, persistent, owner } = this.#client
+    const store = version === 5 && persistent ? refusalStore(this.#services.inbox, owner!) : null
+    this.refusals = new RefusedPublishes(store, this.#inFlightMax)
+    return this.refusals
+  }
+
+  /** The position that the next publish gets in the order of the acknowledgements. */
+  get nextPosition(): number {
+    return this.#acks.nextTicket
+  }
+
+  /** Returns an error if this publish must fail, so that it does not overtake the retry of a refused one. */
+  refusalFor(packetId: number, topic: string, position: number): Error | null {
+    return this.refusals?.errorFor(packetId, topic, position) ?? null
+  }
+
+  /**
+   * Whether the client's later publishes on a topic must fail after this error, so that they cannot overtake the failed
+   * one's retry. False only for an MQTT 5 client that exceeded a quota, which may continue with messages that fit it.
+   */
+  #blocksLaterPublishes(error: Error): boolean {
+    return this.#client.version < 5 || !(error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED')
+  }
+}
+
+/**
+ * Returns a completion callback that only reports a publish's outcome to event listeners, without sending an
+ * acknowledgement. The callback does nothing unless per-message events are enabled.
+ */
+export function reportOnly(services: AckServices, client: Client, topic: string, bytes: number, qos = 0): Published {
+  return services.events.messages ? reporter(services, client, { topic, qos, bytes }) : ignore
+}
+
+/** This is a separate function, so that {@link reportOnly} allocates no closure context while events are off. */
+function reporter(
+  { clientEvents }: AckServices,
+  client: Client,
+  sent: { topic: string; qos: number; bytes: number },
+): Published {
+  return (error, matched) => clientEvents.published(client, sent, error, matched)
+}
+
+function ignore(): void {}
+
+function reasonOf(error: Error): number {
+  const known = 'reasonCode' in error && typeof error.reasonCode === 'number'
+  return known ? publishReason(error.reasonCode as number) : REASON.UNSPECIFIED_ERROR
+}

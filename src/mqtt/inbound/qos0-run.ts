@@ -1,0 +1,95 @@
+/**
+ * Hot path: consecutive QoS 0 packets for the same subscribers are batched as a "run" and forwarded as one byte range,
+ * without allocating. That lowers the cost per message from 0.19 to 0.07 µs (bench: `pairs`, `fan-out`).
+ */
+import type { ClientInfo } from '../connection/client-info.ts'
+import { mayFanOut, sendQos0 } from '../routing/deliver.ts'
+import type { Fanout } from '../routing/fanout.ts'
+import type { Publication, PublicationSource } from '../routing/publication.ts'
+import type { TopicSlot } from '../routing/topic-cache.ts'
+import type { Services } from '../services.ts'
+import { type PacketLoader, view } from './packet-loader.ts'
+
+/** Maximum size of a run that is forwarded to another node, so that it fits in an RPC frame with other messages. */
+const REMOTE_RUN_BYTES_MAX = 16 * 1024
+
+type RunServices = Services<'clock' | 'hlc' | 'router' | 'userProperties'>
+
+/** One client's current run, which occupies the bytes [start, end) of one buffer. */
+export class Qos0Run implements PublicationSource {
+  readonly #client: ClientInfo
+  readonly #loader: PacketLoader
+  readonly #services: RunServices
+  /** The subscribers of the current run, or null if there is no run. */
+  #fanout: Fanout | null = null
+  #slot: TopicSlot | null = null
+  #buffer: Buffer | null = null
+  #start = 0
+  #end = 0
+  #count = 0
+
+  constructor(client: ClientInfo, loader: PacketLoader, services: RunServices) {
+    this.#client = client
+    this.#loader = loader
+    this.#services = services
+  }
+
+  /** Adds the current packet to the run, or starts a new run. Returns false if it cannot be forwarded unchanged. */
+  add(slot: TopicSlot, fanout: Fanout): boolean {
+    if (fanout.special.length > 0 || fanout.watch.messages || this.#services.userProperties) return false
+    const otherVersion = this.#client.version === 5 ? fanout.plain3 : fanout.plain5
+    if (otherVersion.length > 0 || view.topicAlias !== 0 || view.end - view.frameStart > fanout.packetBytesMax)
+      return false
+    const remote = fanout.remotes.length > 0
+    // An expiry interval must be reduced by the time that the message waits to be sent to another node.
+    if (remote && view.messageExpirySeconds >= 0) return false
+    const joins = this.#fanout === fanout && this.#end === view.frameStart && this.#buffer === view.buffer
+    const full = this.#count >= this.#client.quota.runMax || (remote && view.end - this.#start > REMOTE_RUN_BYTES_MAX)
+    if (!joins || full) {
+      this.deliver()
+      this.#slot = slot
+      this.#fanout = fanout
+      this.#buffer = view.buffer
+      this.#start = view.frameStart
+      this.#count = 0
+    }
+    this.#end = view.end
+    this.#count++
+    this.#services.router.observeShortcut(this.#client.tenant, slot.entry.topic, this)
+    return true
+  }
+
+  /** Returns the run's latest packet as a message, for an operator's live sample. */
+  loadPublication(): Publication {
+    return this.#loader.load(this.#slot!)
+  }
+
+  /** Counts and delivers the run, if there is one. */
+  deliver(): void {
+    const fanout = this.#fanout
+    if (fanout === null) return
+    this.#fanout = null
+    const { clientId, version, traffic } = this.#client
+    const { hlc, clock } = this.#services
+    const { topic } = this.#slot!.entry
+    const subscribers = version === 5 ? fanout.plain5 : fanout.plain3
+    const buffer = this.#buffer!
+    const size = this.#end - this.#start
+    const count = this.#count
+    this.#loader.count(0, count, size)
+    const allowed = mayFanOut(fanout, size, count, topic, 0)
+    let taken = 0
+    for (let i = 0; allowed && i < subscribers.length; i++) {
+      const subscriber = subscribers[i]!
+      taken += sendQos0(subscriber, buffer, this.#start, size, count, topic)
+      if (subscriber.streaming) subscriber.noteLive(topic, hlc.next(clock.now()))
+    }
+    traffic.send(0, taken * count, taken * size)
+    if (fanout.remotes.length > 0) {
+      const timestamp = hlc.next(clock.now())
+      const packets = { version, buffer, start: this.#start, end: this.#end, count }
+      for (const route of fanout.remotes) route.sendPackets(clientId, timestamp, packets)
+    }
+    this.#buffer = null
+  }
+}

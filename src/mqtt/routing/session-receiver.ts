@@ -1,0 +1,237 @@
+import { assert } from '../../base/assert.ts'
+import { type Random, systemRandom } from '../../base/clock.ts'
+import type { InboxId, TenantId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { Message } from '../../base/message.ts'
+import type { MatchedGroup, MatchedInbox, TopicEntry } from '../../dist/index.ts'
+import type { EventBus } from '../../events/index.ts'
+import { type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
+import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
+import { addCopyTargets, countCopies } from './copies.ts'
+import { hasOverlap } from './fanout.ts'
+import { queueExcess } from './fanout-limits.ts'
+import { Publication } from './publication.ts'
+import type { PublishCompletion } from './publish-completion.ts'
+import type { DeliveryReceipts } from './remote-route.ts'
+import type { Receiver } from './rows.ts'
+import { GroupDelivery } from './shared-delivery.ts'
+import type { Topics, TopicsParts } from './topics.ts'
+import { removeStaleRoutes, reportUndelivered } from './undelivered.ts'
+
+const late = new Publication()
+
+/**
+ * Each topic caches a list of the persistent sessions that receive it. This is the estimated memory of one entry in
+ * that list, in bytes.
+ */
+const INSERT_BYTES = 80
+
+export interface SessionReceiverParts extends TopicsParts {
+  inbox: Inbox
+  traffic: TenantTraffic
+  /** Lets a publisher's acknowledgement wait until other nodes confirm that they have received the message. */
+  receipts: DeliveryReceipts
+  /** Picks the member of a shared subscription that gets a message, when its members are on several nodes. */
+  random?: Random
+  log: Logger
+  events: Pick<EventBus, 'drop' | 'enabled' | 'report'>
+}
+
+/** Delivers messages to persistent sessions and shared subscriptions. */
+export class SessionReceiver implements Receiver {
+  readonly isQueue = true
+  readonly #parts: SessionReceiverParts
+  readonly #topics: Topics
+  readonly #groups: GroupDelivery
+
+  constructor(parts: SessionReceiverParts, topics: Topics) {
+    this.#parts = parts
+    this.#topics = topics
+    const { table, node, settings, receipts, others, random = systemRandom } = parts
+    const queuesServeAll = () => parts.inbox.acceptsTransientMembers
+    this.#groups = new GroupDelivery({ table, node, settings, others, random, receipts, queuesServeAll })
+  }
+
+  /** A full session queue drops a message by its own policy, and never refuses the publisher in advance. */
+  refusal(): null {
+    return null
+  }
+
+  /** Delivers a message to one of the shared subscriptions in `entry`, and to no other receiver. */
+  deliverToGroup(
+    tenant: TenantId,
+    publication: Publication,
+    entry: TopicEntry,
+    group: MatchedGroup,
+    completion: PublishCompletion,
+  ): void {
+    if (this.#groups.deliver(tenant, publication, group, false, () => completion.expect()) !== 'inbox') return
+    this.#insert(
+      tenant,
+      publication,
+      [groupTarget(group, publication, this.#parts.settings.of(tenant))],
+      entry,
+      completion,
+    )
+  }
+
+  deliver(tenant: TenantId, publication: Publication, entry: TopicEntry, completion: PublishCompletion): void {
+    const repeated = completion.dedup?.repeated ?? false
+    const { inserts, overlaps } = this.#topics.fanout(entry)
+    const copiesEach = overlaps && this.#copiesEach(tenant)
+    let targets: readonly InsertTarget[]
+    if (inserts === null || copiesEach) {
+      const own = insertTargets(publication, entry, copiesEach)
+      for (const group of entry.groups) {
+        const outcome = this.#groups.deliver(tenant, publication, group, repeated, () => completion.expect())
+        if (outcome === 'taken') completion.matched++
+        else if (outcome === 'inbox') own.push(groupTarget(group, publication, this.#parts.settings.of(tenant)))
+      }
+      targets = own
+    } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
+    completion.matched += targets.length
+    // Skip QoS 0 subscriptions if this message may have been routed before, because duplicates are detected only for
+    // queued QoS 1 and 2 messages. QoS 0 may be lost but must not be duplicated (MQTT 5.0 3.8.4).
+    if (repeated) targets = targets.filter(({ qos }) => qos > 0)
+    if (targets.length > 0) this.#insert(tenant, publication, targets, entry, completion)
+  }
+
+  #copiesEach(tenant: TenantId): boolean {
+    const { settings, inbox } = this.#parts
+    return settings.of(tenant).overlappingSubscriptions === 'copy-each' && inbox.acceptsSubscriptionSettings === true
+  }
+
+  #cachedTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
+    const targets = insertTargets(publication, entry, false)
+    this.#parts.dist.addCacheCost(entry, targets.length * INSERT_BYTES)
+    return targets.slice() // The copy has no spare capacity.
+  }
+
+  #insert(
+    tenant: TenantId,
+    publication: Publication,
+    targets: readonly InsertTarget[],
+    entry: TopicEntry,
+    completion: PublishCompletion,
+  ): void {
+    const { dedup } = completion
+    const settle = completion.expect()
+    const traffic = this.#parts.traffic.of(tenant)
+    const copies = countCopies(targets)
+    traffic.queued += copies
+    const bytes = copies * publication.payloadBytes
+    traffic.queuedBytes += bytes
+    const use = this.#parts.table.quotas.of(tenant)
+    use.charge(use.rates.persistentFanoutBytesPerSecond, bytes)
+    const full = publication.qos > 0 ? queueExcess(use, bytes) : null
+    if (full !== null) {
+      this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
+      settle(full)
+      return
+    }
+    const message = publication.message()
+    const received = completion.early ? () => void settle(null) : undefined
+    const { inboxes, groups } = entry
+    // Pause a publisher for slow storage only if its message is written to the Raft log. QoS 0 messages normally are
+    // not, so a QoS 0 publisher can continue even while storage is unavailable.
+    const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
+    const reserved = message.qos > 0 ? bytes : 0
+    const mustPause = reserved > 0 && use.totals.persistentSessionBytes.reserve(reserved)
+    const stored = isLogged ? completion.storing(tenant, copies, message.payload.length, mustPause) : null
+    const { receipts } = this.#parts
+    // A QoS 0 copy for a persistent session is forwarded to the client's node, and the publisher's acknowledgement
+    // waits for that node's confirmation. An `early` acknowledgement, sent before the message is on disk, does not
+    // wait, because those nodes may not be known yet.
+    const confirms = completion.waits && !completion.early
+    const sentTo = confirms ? (node: string) => receipts.wait(node, completion.expect()) : undefined
+    this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {
+      if (reserved > 0) use.totals.persistentSessionBytes.reserve(-reserved)
+      for (let i = 0; i < (results?.length ?? 0); i++) {
+        const target = targets[i]!
+        const result = results![i]
+        if (result === 'absent') {
+          removeStaleRoutes(this.#parts, tenant, target, { inboxes, groups })
+          if (!dedup?.repeated) this.#toCleanMember(tenant, message, target, groups, completion)
+        } else if (
+          result === 'dropped' &&
+          (target.qos > 0 || !this.#toCleanMember(tenant, message, target, groups, completion))
+        ) {
+          // The persistent session's queue was full, so it dropped either an older message or this one. Report the
+          // drop.
+          const reason = target.qos === 0 ? 'offline' : 'queue-full'
+          this.#parts.events.drop(reason, tenant, ownerNameOf(target.inbox), message.topic, target.qos)
+        }
+      }
+      const publisherWaits = settle(error)
+      if (error !== null) reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, targets.length)
+      stored?.()
+    })
+  }
+
+  /**
+   * Called when a message could not be added to a shared subscription's stored queue. Sends it directly to a member
+   * that has a clean session instead. Returns false if the group has no such member.
+   */
+  #toCleanMember(
+    tenant: TenantId,
+    message: Message,
+    { inbox }: InsertTarget,
+    groups: readonly MatchedGroup[],
+    completion: PublishCompletion,
+  ): boolean {
+    const left = groups.find(({ members }) =>
+      members.some((member) => member.kind === 'inbox' && member.inbox === inbox),
+    )
+    if (left === undefined) return false
+    const members = left.members.filter(({ kind }) => kind === 'node')
+    if (members.length === 0) return false
+    late.fromMessage(message)
+    return this.#groups.deliver(tenant, late, { ...left, members }, false, () => completion.expect()) === 'taken'
+  }
+}
+
+const NO_IDS: readonly number[] = []
+
+function insertTargets(publication: Publication, entry: TopicEntry, copiesEach: boolean): InsertTarget[] {
+  const targets: InsertTarget[] = []
+  for (const inbox of entry.inboxes) {
+    if (copiesEach && hasOverlap(inbox)) {
+      addCopyTargets(targets, inbox, publication)
+      continue
+    }
+    const target = toInsertTarget(inbox, publication)
+    if (target !== null) targets.push(target)
+  }
+  return targets
+}
+
+function toInsertTarget(matched: MatchedInbox, publication: Publication): InsertTarget | null {
+  let qos = matched.qos
+  let ids = matched.subscriptionIds
+  let retainAsPublished = matched.retainAsPublished
+  if (matched.noLocal && matched.inbox === (publication.publisher as InboxId)) {
+    const left = matched.subscriptions.filter((subscription) => !subscription.noLocal)
+    if (left.length === 0) return null
+    qos = Math.max(...left.map((subscription) => subscription.qos)) as typeof qos
+    ids = left.map((subscription) => subscription.subscriptionId).filter((id) => id !== 0)
+    retainAsPublished = left.some((subscription) => subscription.retainAsPublished)
+  }
+  return {
+    inbox: matched.inbox,
+    incarnation: matched.incarnation,
+    qos: publication.qos < qos ? publication.qos : qos,
+    retain: publication.retain && retainAsPublished,
+    subscriptionIds: ids,
+  }
+}
+
+function groupTarget(group: MatchedGroup, publication: Publication, settings: TenantSettings): InsertTarget {
+  const member = group.members.find((candidate) => candidate.kind === 'inbox')
+  assert(member?.kind === 'inbox', 'A group message is queued only if the group has an inbox')
+  const { inbox, incarnation } = member
+  const { qos, retain } = publication
+  const target: InsertTarget = { inbox, incarnation, qos, retain, subscriptionIds: NO_IDS }
+  if (settings.orderedGroups.includes(group.group)) target.isListedOrdered = true
+  return target
+}

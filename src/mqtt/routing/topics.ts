@@ -1,0 +1,118 @@
+import type { TenantId } from '../../base/ids.ts'
+import type { Dist, TopicEntry } from '../../dist/index.ts'
+import type { ReservedTopics } from '../../events/index.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
+import { checkTopicName, REASON } from '../codec/index.ts'
+import { Fanout } from './fanout.ts'
+import type { LocalTable } from './local-table.ts'
+import type { OtherNodes } from './remote-route.ts'
+import type { TopicPrefix } from './rows.ts'
+import { TopicCache, type TopicSlot } from './topic-cache.ts'
+
+export interface TopicsParts {
+  dist: Dist
+  table: LocalTable
+  settings: SettingsSource
+  reservedTopics: ReservedTopics
+  /** The prefixes of the services. */
+  prefixes: readonly TopicPrefix[]
+  node: string
+  /** Forwards messages to subscribers on other nodes. */
+  others: OtherNodes
+}
+
+/** Looks up what the publish stage needs to know about a topic: its validity, its prefix and its receivers. */
+export class Topics {
+  readonly #parts: TopicsParts
+  readonly #prefixes: readonly TopicPrefix[]
+  readonly #cache = new TopicCache()
+  #invalidations = 0
+
+  constructor(parts: TopicsParts) {
+    this.#parts = parts
+    const reserved: TopicPrefix = {
+      kind: 'reserved',
+      reason: 'the topic is reserved for the broker',
+      matches: (tenant, topic) => parts.reservedTopics.has(tenant, topic),
+      isOn: () => true,
+    }
+    this.#prefixes = [reserved, ...parts.prefixes]
+  }
+
+  /** Looks up a topic given as UTF-8 bytes. Returns an MQTT reason code instead if the topic is invalid. */
+  find(tenant: TenantId, buffer: Buffer, start: number, end: number): TopicSlot | number {
+    const known = this.#cache.find(tenant, buffer, start, end)
+    if (known !== null) return known
+    const failure = checkTopicName(buffer, start, end)
+    if (failure !== 0) return failure
+    const topic = buffer.toString('utf8', start, end)
+    const prefix = this.prefixOf(tenant, topic)
+    // The tenant's limits apply to the topic on which a message is delivered.
+    const limited = prefix?.kind === 'storing' && prefix.isOn(tenant) ? prefix.innerTopic(topic) || topic : topic
+    if (!this.fitsLimits(tenant, limited, end - start - (topic.length - limited.length)))
+      return REASON.TOPIC_NAME_INVALID
+    return this.#cache.keep(tenant, buffer, start, end, this.match(tenant, topic), prefix)
+  }
+
+  /**
+   * Whether the topic is plain: its messages need only the publisher's permission before they are matched, so they may
+   * take a shortcut. The flag is cached until a tenant's settings change or {@link invalidate} is called.
+   */
+  isPlain(slot: TopicSlot): boolean {
+    const revision = this.#parts.settings.revision + this.#invalidations
+    if (slot.revision !== revision) {
+      slot.revision = revision
+      slot.isPlain = !slot.prefix?.isOn(slot.tenant)
+    }
+    return slot.isPlain
+  }
+
+  /** Discards every topic's cached flag. Call this when something changes that {@link isPlain} reads, except settings. */
+  invalidate(): void {
+    this.#invalidations++
+  }
+
+  /** Whether a message on this topic is matched now. A message that its prefix stores needs no routing table. */
+  isMatched({ prefix, tenant }: TopicSlot): boolean {
+    return prefix?.kind !== 'storing' || !prefix.isOn(tenant)
+  }
+
+  /** Returns the topic's prefix, even if the tenant has it off. */
+  prefixOf(tenant: TenantId, topic: string): TopicPrefix | null {
+    const prefixes = this.#prefixes
+    for (let i = 0; i < prefixes.length; i++) if (prefixes[i]!.matches(tenant, topic)) return prefixes[i]!
+    return null
+  }
+
+  /** Returns the topic's prefix if the tenant has it on. */
+  activePrefix(tenant: TenantId, topic: string): TopicPrefix | null {
+    const prefix = this.prefixOf(tenant, topic)
+    return prefix?.isOn(tenant) ? prefix : null
+  }
+
+  /** Looks up the routes of a topic that has already been validated. */
+  match(tenant: TenantId, topic: string): TopicEntry {
+    return this.#parts.dist.match(tenant, topic)
+  }
+
+  /** Checks a topic against the tenant's limits on length and levels. */
+  fitsLimits(tenant: TenantId, topic: string, bytes: number): boolean {
+    const settings = this.#parts.settings.of(tenant)
+    if (bytes > settings.topicBytesMax) return false
+    const levels = topic.split('/')
+    if (levels.length > settings.topicLevelsMax) return false
+    // If the whole topic is no longer than the maximum length of one level, the individual levels need no check.
+    if (bytes <= settings.topicLevelBytesMax) return true
+    return levels.every((level) => Buffer.byteLength(level) <= settings.topicLevelBytesMax)
+  }
+
+  fanout(entry: TopicEntry): Fanout {
+    let fanout = entry.derived as Fanout | null
+    if (fanout === null) {
+      fanout = new Fanout(entry, this.#parts.table, this.#parts.node, this.#parts.others)
+      entry.derived = fanout
+      this.#parts.dist.addCacheCost(entry, fanout.bytes)
+    }
+    return fanout
+  }
+}
