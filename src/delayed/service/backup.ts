@@ -17,7 +17,7 @@ declare module '../../admin/backup/format/records.ts' {
   }
 }
 
-interface Service {
+type Service = {
   delayed: Pick<Delayed, 'exportPage' | 'restore' | 'preview' | 'usage'>
 }
 
