@@ -18,7 +18,7 @@ export interface Message {
  */
 export type Outcome = string
 
-/** The origins of one kind are documented to behave alike. */
+/** A key of the stage's table of origins, or `qos0` for a client without acknowledgements. Its rows behave alike. */
 export type Kind = 'qos0' | 'client' | 'will' | 'api' | 'connector' | 'delayed'
 
 export interface Origin {

@@ -7,6 +7,7 @@ import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { ORIGINS as STAGE_ORIGINS } from '../../../src/mqtt/routing/origins.ts'
 import { BROKER_ORIGINS, type Kind, type Message, ORIGINS, type Origin, type Outcome } from './origins.ts'
 import { Rig, type Tenant, WAIT } from './rig.ts'
 
@@ -80,6 +81,12 @@ async function expectFate(tenant: Tenant, origin: Origin, message: Message, expe
   await tenant.flush()
   check()
 }
+
+test('every origin of the publish stage has a row', () => {
+  const users = ORIGINS.map(({ kind }) => (kind === 'qos0' ? 'client' : kind))
+  const brokers = BROKER_ORIGINS.map(({ name }) => name)
+  expect(new Set([...users, ...brokers])).toEqual(new Set(Object.keys(STAGE_ORIGINS)))
+})
 
 describe.concurrent('permission', () => {
   step('an allowed message arrives once and unchanged', DELIVERED, async (tenant, origin, expected) => {
@@ -234,9 +241,8 @@ describe.concurrent("the broker's own message needs no permission, ignores the r
       const sampled = await sample(tenant, topic)
       const publish = (to: string) => rig.broker.publish(to, 'x'.repeat(600 * RATE), { tenant: tenant.name, qos: 1 })
       await expect(publish(topic)).rejects.toThrow(/reserved/)
-      // The `$SYS` messages may have used up the rate already.
-      await publish('queued/first').catch(() => {})
-      await expect(publish('queued/second')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
+      // The tenant of `$SYS` was active before it got its quotas, so they take up to a second to apply.
+      await vi.waitFor(() => expect(publish('queued/a')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' }), WAIT)
       const before = tenant.countOf(topic)
       await cause(tenant)
       await vi.waitFor(() => {
