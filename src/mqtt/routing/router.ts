@@ -226,12 +226,8 @@ export class Router {
     const isOwn = owner?.origin === name
     const message = owner === undefined || isOwn ? input : asOrdinary(prefix, messageOf(input))
 
-    const durability =
-      origin.durability === 'commit'
-        ? 'quorum-sync'
-        : message.qos > 0
-          ? this.#parts.settings.of(tenant).durability
-          : 'none'
+    const chosen = message.qos > 0 ? this.#parts.settings.of(tenant).durability : 'none'
+    const durability = origin.durability === 'commit' ? 'quorum-sync' : chosen
     const completion = new PublishCompletion(this.#backlog, durability, done, context, origin.isRefusable)
 
     // Rules belong here. A rule may replace `message`, refuse it by failing `completion`, or drop it by skipping the
@@ -285,7 +281,7 @@ export class Router {
     for (let i = 0; i < remotes.length; i++) remotes[i]!.send(publication)
   }
 
-  /** Shows the live sample a message that takes a shortcut. */
+  /** Passes a message that takes a shortcut to the live sample. */
   observeShortcut(tenant: TenantId, topic: string, source: PublicationSource): void {
     this.tap?.observe(tenant, topic, source)
   }
