@@ -11,7 +11,7 @@ import { isValidTopicName } from '../base/topic.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
 import { PAGE_MESSAGES_MAX, type Retain, topicKey } from '../retain/index.ts'
 
-/** The interval between checks for ranges to scan doubles, because leaders change mostly after a start. */
+/** The repair checks for unscanned ranges at an interval that doubles, because leaders change mostly after a start. */
 const CHECK_MS_MIN = 1_000
 const CHECK_MS_MAX = 300_000
 /** The pause after each read. It keeps the scan below a tenth of a core. */
@@ -84,7 +84,10 @@ export class PresenceRepair {
     }
   }
 
-  /** The state keeps its version, so it replaces no newer one. It is deleted last, so a crash loses nothing. */
+  /**
+   * Copies a state to its current topic. The copy keeps its version, so it cannot replace a newer state. The old topic
+   * is cleared last, so a crash loses nothing.
+   */
   async #move(tenant: TenantId, message: Message): Promise<void> {
     const { retain, log } = this.#parts
     const { clientId } = presenceStateOf(message)!

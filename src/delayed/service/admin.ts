@@ -52,7 +52,7 @@ export class DelayedAdmin {
     return this.#parts.delayed.cancelMatching(tenant, scan)
   }
 
-  /** A limit is null if there is none. */
+  /** Returns a tenant's usage and its limits. An unlimited quota is null. */
   async usage(tenant: TenantId): Promise<DelayedUsage & { messagesMax: number | null; bytesMax: number | null }> {
     const { messages, bytes } = await this.#parts.delayed.usage(tenant)
     const { delayedMessagesMax, delayedBytesMax } = this.#parts.settings.of(tenant)

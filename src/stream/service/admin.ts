@@ -36,7 +36,7 @@ interface Contents {
 export interface StreamView extends StreamDefinition, Pick<Stream, 'id' | 'state'>, Warned {
   createdAt: string
   declaredBy: string[]
-  /** Null, like `bytes`, if the partitions could not be read. `error` then has the cause. */
+  /** This count and `bytes` are null if the partitions could not be read. `error` then has the cause. */
   messages: number | null
   bytes: number | null
   oldestAt: string | null
@@ -124,7 +124,7 @@ export class StreamAdmin {
     return { deleted: true }
   }
 
-  /** Assumes that the records of a partition are of equal size. */
+  /** This estimate assumes that the records of a partition are of equal size. */
   async #expiring(old: Stream, { retentionMs, retentionBytes }: StreamDefinition) {
     const total = { messages: 0, bytes: 0 }
     if (retentionMs >= old.retentionMs && retentionBytes >= old.retentionBytes) return total

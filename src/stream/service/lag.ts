@@ -10,7 +10,7 @@ import {
 interface Lag {
   /** The records after the position, whether or not they match the reader's filter. */
   messages: number
-  /** The cluster time of the oldest of them, or null if there is none. */
+  /** The cluster time of the oldest unread record, or null if there is none. */
   oldestMs: number | null
 }
 
