@@ -18,7 +18,7 @@ export const notesService = {
     check: ({ value }) => void decodeNote(value),
   }),
   open({ ranges, clock, log }) {
-    const meta = new MetaSettings({ meta: ranges.metaRanges!, local: ranges.meta! }, clock)
+    const meta = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
     const count = () => meta.state.settings.get(NOTES_SECTION)?.size ?? 0
     return {
       start: () => log.info({}, 'Notes started'),
