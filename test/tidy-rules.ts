@@ -31,7 +31,7 @@ export const LAYERS: readonly (readonly string[])[] = [
 /** The broker's modules that the console may import. At run time they import only each other. */
 const SHARED_WITH_CONSOLE = ['src/api-client/client.ts', 'src/base/api-roles.ts', 'src/base/stray-characters.ts']
 /** Folders that others may import only through their index.ts. */
-const SERVICES = ['dist', 'inbox', 'retain', 'delayed']
+const SERVICES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
 
 /** Code that a simulator replays from a seed: no clock, no randomness, no timers, no I/O of its own. */
 export const PURE: readonly string[] = [

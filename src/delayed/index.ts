@@ -5,7 +5,5 @@ export const DELAYED_GATE = KEY_SPACES.delayed.gate
 export type { DelayedOutlet } from './batch-publisher.ts'
 export type * from './contract.ts'
 export { civilDueTime, withDueTime } from './due-time.ts'
-export { DelayedService } from './node.ts'
-export { verifyDelayed } from './store/verify.ts'
 export type { DelayedStoreClient } from './store-client.ts'
 export { innerTopic, isDelayedTopic, parseDelayedTopic } from './topic.ts'

@@ -1,7 +1,7 @@
 export type { MetadataRanges } from './catalog/index.ts'
 export type { StreamMeter } from './catalog/meter.ts'
 export type { StreamRecorder } from './catalog/recorder.ts'
-export { STREAM_MARKS_GATE, STREAM_PREFIX_GATE, STREAMS_GATE, STREAMS_SECTION } from './catalog/records.ts'
+export { STREAM_PREFIX_GATE, STREAMS_GATE } from './catalog/records.ts'
 export type * from './contract.ts'
 export {
   checkedStreamDefinition,
@@ -13,7 +13,7 @@ export {
   STREAMS_OPTION,
   STREAMS_PER_TENANT_MAX,
 } from './definition.ts'
-export { StreamService } from './node.ts'
+export type { StreamService } from './node.ts'
 export { QUERY_LIMIT_MAX, queryStream } from './query.ts'
 export { offsetsBetween, partitionsFor } from './span.ts'
 export { stampOf } from './stamp.ts'
@@ -28,4 +28,3 @@ export {
   topicPrefixOf,
 } from './start.ts'
 export { STREAM_RECOVERY } from './store/coprocessor.ts'
-export { verifyStreams } from './store/verify.ts'
