@@ -1,5 +1,7 @@
 /** Delayed publish as clients see it, on a real node. */
-import { expect, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { BrokerError } from '../../src/base/errors.ts'
+import { Router } from '../../src/mqtt/index.ts'
 import { KEPT, name, useBroker } from '../conformance/harness.ts'
 
 const h = useBroker({
@@ -86,6 +88,16 @@ test('a tenant over its limits gets 0x97 with the name of the limit', async () =
   await refused('x'.repeat(500), 'delayedBytesMax')
   expect(await client.publish('$delayed/600/t', 'x', { qos: 1 })).toBe(0)
   await refused('x', 'delayedMessagesMax')
+})
+
+test('a delayed publish that fails before it reaches the store also gets a reason', async () => {
+  const client = await h.connect(KEPT)
+  const lease = vi
+    .spyOn(Router.prototype, 'awaitMatchLease')
+    .mockImplementation((_tenant, _message, done) => done(new BrokerError('NO_QUORUM', 'No lease')))
+  onTestFinished(() => lease.mockRestore())
+  client.sendPublish({ topic: '$delayed/600/t', qos: 2, packetId: 1 })
+  await client.expect('pubrec', { properties: { reasonString: 'No lease' } })
 })
 
 test('the inner topic is authorized, also by a plugin that responds asynchronously', async () => {

@@ -17,14 +17,14 @@ import { Qos2Inbound } from './qos2-inbound.ts'
  */
 const NO_LEASE_MS = 1_000
 
-export type HeldServices = AckServices & Services<'auth' | 'dist' | 'router'>
+export type HeldServices = AckServices & Services<'auth' | 'dist'>
 
 /**
  * Passes one client's publishes to the publish stage after they have waited: for their authorization, for the routing
  * table or for storage. Reads pause meanwhile, so that no later packet overtakes them.
  */
 export class HeldPublishes {
-  /** True once a publish was passed on, which may have been forwarded to other nodes. */
+  /** True once a held publish has entered the publish stage, which may forward it to other nodes. */
   hasForwarded = false
   readonly #client: Client
   readonly #link: Source
@@ -114,7 +114,7 @@ export class HeldPublishes {
     })
   }
 
-  /** Passes on a persistent session's QoS 2 publish, once its number is committed. */
+  /** Passes on a persistent session's QoS 2 publish, once its deduplication number is committed. */
   receiveQos2({ message, packetId, dup }: HeldPublish): void {
     if (this.#qos2 === null) {
       this.#qos2 = new Qos2Inbound(this.#client, this.#acks, this.#services, (...publish) => this.#pass(...publish))

@@ -7,7 +7,7 @@ import type { AckWriter } from '../connection/connection.ts'
 import type { ReadControl, RequestLimit } from '../connection/read-control.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
-import { isExplained, type Published } from '../routing/publish-completion.ts'
+import type { Published } from '../routing/publish-completion.ts'
 import type { Services } from '../services.ts'
 import { AckOrder } from '../session/ack-order.ts'
 import { boundedReason, publishReason } from '../session/reason-strings.ts'
@@ -21,7 +21,7 @@ import { RefusedPublishes } from './refused-publishes.ts'
  */
 const NODE_BACKLOG_FACTOR = 4
 
-export type AckServices = Services<'clock' | 'counters' | 'events' | 'inbox' | 'limits'> & {
+export type AckServices = Services<'clock' | 'counters' | 'events' | 'inbox' | 'limits' | 'router'> & {
   clientEvents: Pick<ClientEvents, 'published'>
 }
 
@@ -171,12 +171,17 @@ export class PublishAcks {
       if (qos === 2 && reason >= 0x80) this.#received.delete(packetId)
       if (reason >= 0x80 && this.#blocksLaterPublishes(error!))
         this.#ensureRefusals().failed(packetId, topic, ticket, error!)
-      if (error !== null && isExplained(error)) this.explain(packetId, error)
+      if (error !== null && this.#hasStoringPrefix(topic)) this.explain(packetId, error)
       if (error !== null || this.#services.events.messages) {
         this.#services.clientEvents.published(this.#client, { topic, qos, bytes }, error, matched)
       }
       this.#acks.settle(ticket, reason)
     }
+  }
+
+  /** Every failure of a publish to a topic such as `$delayed/...` gets a reason string, whichever step failed. */
+  #hasStoringPrefix(topic: string): boolean {
+    return this.#services.router.topics.activePrefix(this.#client.tenant, topic)?.kind === 'storing'
   }
 
   /** Adds a reason string to a publish's negative acknowledgement, if the client accepts one [MQTT-3.1.2-29]. */

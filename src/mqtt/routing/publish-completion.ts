@@ -42,18 +42,6 @@ export interface PublishContext {
   ownQueues?: string
 }
 
-const explained = new WeakSet<Error>()
-
-/** Marks an error whose text is meant for the publisher. An MQTT 5 client gets the text as a Reason String. */
-export function explain(error: Error): Error {
-  explained.add(error)
-  return error
-}
-
-export function isExplained(error: Error): boolean {
-  return explained.has(error)
-}
-
 /**
  * Tracks the storage writes and deliveries that one publish waits for. If one fails, the client's later publishes must
  * fail too, to keep their order. The first failure is therefore reported immediately, before those publishes can be

@@ -3,8 +3,8 @@
  *
  *     authorize -> admit under the rates -> prefixes -> (rules) -> match -> quotas -> receivers -> acknowledge
  *
- * `origins.ts` says what differs between origins, and `rows.ts` what services add. An origin calls the first two steps
- * itself, because it may have to wait for them in its own order. {@link Router.pass} runs all the others.
+ * `origins.ts` lists the differences between origins, and `rows.ts` defines what services add. An origin calls the first
+ * two steps itself, because it may have to wait for them in its own order. {@link Router.pass} runs all the others.
  *
  * Hot path: a PUBLISH to a plain topic whose receivers are all clean sessions has nothing to do in most steps. It takes
  * {@link Router.shortcut}, which allocates nothing. Benchmarks: `pairs`, `shared`.
@@ -27,7 +27,7 @@ import { fanoutExcess } from './fanout-limits.ts'
 import { ORIGINS, type Origin, type OriginName } from './origins.ts'
 import { Publication, type PublicationSource, packetBytes } from './publication.ts'
 import type { PublishAuthorizer } from './publish-authorizer.ts'
-import { explain, PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
+import { PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
 import { Retainer } from './retainer.ts'
 import type { Receiver, ReservedPrefix, Sent, StoringPrefix, TopicPrefix } from './rows.ts'
 import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
@@ -41,7 +41,7 @@ export interface RouterParts extends SessionReceiverParts {
   receivers: readonly Receiver[]
   /** The plugins that receive routed messages like subscribers (sub-brokers), by name. */
   brokers: ReadonlyMap<string, Pick<SubBrokerDispatcher, 'deliver'>>
-  /** Authorizes stored senders. Without it, they are all allowed. */
+  /** Authorizes the senders of wills and delayed messages. Without it, they are all allowed. */
   auth?: Pick<ClientAuth, 'mayPublishWill'> | undefined
   /** The time that the cluster's nodes share. Message timestamps are corrected when it jumps. */
   clock: Clock
@@ -84,7 +84,7 @@ export class Router {
 
   /**
    * Authorizes what was sent: first the reserved topics, and then the permission.
-   * @param sender of the kind that the origin's `authorizer` names, or null if the sender has every permission
+   * @param sender the connection's authorizer or the stored sender, depending on the origin. Null has every permission.
    */
   authorize(
     name: OriginName,
@@ -357,12 +357,11 @@ export class Router {
     done: Published,
   ): void {
     const { prefixes, durability } = ORIGINS[name]
-    const finish: Published = (error, matched) => done(error && explain(error), matched)
-    if (prefixes === 'refuse') return finish(prefix.invalid(`a ${name} cannot publish to ${prefix.name}`), 0)
+    if (prefixes === 'refuse') return done(prefix.invalid(`a ${name} cannot publish to ${prefix.name}`), 0)
     const invalid = this.#checkWrapped(prefix, tenant, message.topic)
-    if (invalid !== null) return finish(invalid, 0)
+    if (invalid !== null) return done(invalid, 0)
     const waits = durability === 'commit' || message.qos > 0
-    const completion = new PublishCompletion(this.#backlog, waits ? 'quorum-sync' : 'none', finish, context)
+    const completion = new PublishCompletion(this.#backlog, waits ? 'quorum-sync' : 'none', done, context)
     completion.matched = 1
     prefix.store(tenant, message, completion)
     completion.close()
@@ -430,7 +429,7 @@ function ownerOf(prefix: TopicPrefix | null): ReservedPrefix['owner'] {
 
 /**
  * While a reserved prefix is off, anyone may publish there. This changes the timestamp of such a message if it would
- * otherwise pass for one that the prefix's owner wrote.
+ * otherwise be mistaken for one that the prefix's owner wrote.
  */
 function asOrdinary(prefix: TopicPrefix | null, message: Message): Message {
   return ownerOf(prefix)?.wrote(message) ? { ...message, timestamp: message.timestamp + 1 } : message
