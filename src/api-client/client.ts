@@ -1,4 +1,4 @@
-/** The typed client of the CLI and the console. It builds requests, and each of them sends those with its own transport. */
+/** The typed client of the CLI and the console. It only builds requests. The caller's transport sends them. */
 import type { Operation, StreamEvent } from './contract.ts'
 
 export type { Body, Input, Query, Result, StreamEvent } from './contract.ts'

@@ -15,7 +15,7 @@ import { type RetainStateParts, retainState } from './retain-state.ts'
 
 /** States are collected for this long, so that their commands share log entries and a superseded one is skipped. */
 const BATCH_MS = 20
-/** Maximum states in flight. It leaves the proposal queues to wills and connected clients. */
+/** Maximum states in flight. The limit keeps space in the proposal queues for wills and connected clients. */
 const IN_FLIGHT_MAX = 256
 /** Maximum states that wait in memory. Further ones stay on disk until their ranges announce them again. */
 const WAITING_MAX = 100_000

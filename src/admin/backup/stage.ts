@@ -30,11 +30,11 @@ export interface BackupStage<Service = unknown> {
     /** Adds the records of one storage read. Returns the position at which to continue, or null at the end. */
     read(step: ExportStep, service: Service): Promise<ExportPosition | null> | ExportPosition | null
   }
-  /** Returns the feature gates without which a batch is refused as a whole. */
+  /** Returns the feature gates that the records need. If one is closed, the whole batch is refused. */
   requiredGates?(records: readonly BackupRecord[]): string[]
-  /** Restores the stage's records among those of a batch. Repeating it must change nothing. */
+  /** Restores the records of a batch that belong to this stage. It must be idempotent. */
   restore?(step: RestoreStep, service: Service): Promise<void>
-  /** Whether the cluster stores data of this stage that has a cluster time. */
+  /** Whether the cluster stores any data of this stage with a timestamp in cluster time. */
   hasTimedData?(parts: RestoreParts, service: Service): Promise<boolean>
 
   // The remaining members are hooks on the records of other stages. A hook returns the record itself if it does not apply.
@@ -48,7 +48,10 @@ export interface BackupStage<Service = unknown> {
   beforeSend?(): (record: BackupRecord) => BackupRecord
   /** Runs after `restore`, and returns the records that the later stages get. */
   passOn?(step: RestoreStep, service: Service): Promise<readonly BackupRecord[]> | readonly BackupRecord[]
-  /** The service's topic prefix. A restore keeps it ordinary for a tenant that uses it so, and does not use the service. */
+  /**
+   * The service's topic prefix. If a tenant's backup has ordinary topics under it, a restore turns `setting` off, unless
+   * the tenant already uses the service.
+   */
   prefix?: { setting: DefaultPrefix; isUsed(tenant: TenantId, service: Service): Promise<boolean> | boolean }
 }
 

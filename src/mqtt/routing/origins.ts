@@ -37,7 +37,7 @@ export const ORIGINS = {
   },
   /** HTTP, gRPC and the library. */
   api: { ...CALLER, isBroker: false, prefixes: 'apply', rates: 'refuse' },
-  /** A stored message does not remember its connector, and could loop back to it. Prefixes are therefore refused. */
+  /** A delayed message does not record its connector, and could loop back to it. Storing prefixes are therefore refused. */
   connector: { ...CALLER, isBroker: false, prefixes: 'refuse', rates: 'refuse' },
   /** A plugin's broker access, which also publishes the events of the topic sink. */
   plugin: { ...CALLER, isBroker: true, prefixes: 'apply', rates: 'exempt' },

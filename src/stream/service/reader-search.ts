@@ -14,7 +14,7 @@ import type { StreamReadersClient } from './readers-rpc.ts'
 
 /** A page ends once measuring its readers' lag has taken this many store reads. */
 const LAG_READS_MAX = 512
-/** The search waits for its pending store reads each time that it has started this many. */
+/** Maximum concurrent store reads. After starting this many, the search waits for all of them. */
 const LAG_READS_CONCURRENT = 32
 
 export interface ReaderView {

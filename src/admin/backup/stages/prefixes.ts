@@ -1,4 +1,7 @@
-/** Keeps a service's topic prefix ordinary for a tenant whose backup uses it so, as one from before that service may. */
+/**
+ * A backup that is older than a service may have ordinary topics under that service's prefix. This stage turns the prefix
+ * off for their tenant, so that those topics keep working.
+ */
 import type { TenantId } from '../../../base/ids.ts'
 import { isMapping } from '../../../base/mapping.ts'
 import { parseSharedFilter } from '../../../base/topic.ts'
@@ -8,12 +11,12 @@ import { explicitValue, keepOrdinary } from '../../tenants/prefix-check.ts'
 import type { BackupRecord } from '../format/index.ts'
 import type { BackupStage, RestoreStep } from '../stage.ts'
 
-/** It comes after the tenants' settings, and before all records that have topics. */
+/** This stage runs after the tenants' settings, and before all records that have topics. */
 export const PREFIX_STAGE: BackupStage = { name: 'prefixes', order: 30, restore: keepPrefixesOrdinary }
 
 /**
  * Turns a feature off for each tenant that has an ordinary subscription or a retained message under its prefix among the
- * records. While the gate is closed, the check at its opening does this instead.
+ * records. If the feature's gate is closed, this is left to the check that runs when the gate opens.
  */
 async function keepPrefixesOrdinary({ parts, records, options, report }: RestoreStep): Promise<void> {
   const meta = new MetaSettings({ meta: parts.metaRanges, local: parts.meta }, parts.clock)

@@ -115,7 +115,7 @@ const QUEUED: RecordType<QueuedRecord> = {
   orderProblem: queuedOrderProblem,
 }
 
-/** It also restores the records of {@link SHARED_STAGE}, because all queues have the same children. */
+/** This stage also restores the records of {@link SHARED_STAGE}, because all queues have the same child records. */
 export const SESSION_STAGE: BackupStage = {
   name: 'sessions',
   order: 70,
@@ -125,7 +125,7 @@ export const SESSION_STAGE: BackupStage = {
   hasTimedData: (parts) => hasQueues(parts, 'sessions'),
 }
 
-/** It comes after the sessions, because restoring a group requires the sessions of its members. */
+/** This stage follows the sessions, because restoring a group requires the sessions of its members. */
 export const SHARED_STAGE: BackupStage = {
   name: 'shared',
   order: 71,

@@ -23,7 +23,7 @@ export interface SectionBackup extends Pick<RecordType, 'field' | 'label'> {
   gate: string
   /** Throws if the record must not be stored. Only the message of a BrokerError is shown, as others may quote the value. */
   check(record: SectionRecord): void
-  /** Removes from a stored value what concerns only this cluster. A restore compares values in this form. */
+  /** Removes the cluster-specific fields from a stored value. A restore compares values in this form. */
   toBackup?(value: Uint8Array): Uint8Array
   /** The inverse of `toBackup`. It gets the value that is being replaced, if any. */
   toStored?(record: SectionRecord, replaced: Uint8Array | null): Uint8Array
@@ -32,7 +32,7 @@ export interface SectionBackup extends Pick<RecordType, 'field' | 'label'> {
 /** Each record takes a query and a Raft commit, one after the other. */
 const BATCH_MAX = 50
 
-/** Returns a stage that gives a section backups of one tenant, dry runs, conflicts and `replace`. */
+/** Returns the backup stage of a section. It supports backups of one tenant, dry runs, conflicts and `replace`. */
 export function sectionStage(declared: SectionBackup): BackupStage {
   const { section, field, label, code, gate, toBackup = (value) => value } = declared
   const type: RecordType<SectionRecord> = {

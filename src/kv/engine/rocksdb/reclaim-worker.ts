@@ -212,7 +212,10 @@ async function failure(action: string): Promise<Error> {
   )
 }
 
-/** Makes RocksDB compact a family until it is small enough or has been rewritten. Returns false if it would not. */
+/**
+ * Makes RocksDB compact a column family until it is small enough or has been rewritten. Returns false if the disk has too
+ * little free space to continue, or if RocksDB has not compacted the family after {@link ROUNDS_MAX} attempts.
+ */
 async function compact(name: ColumnName, bytesMax: number): Promise<boolean> {
   const original = new Set(manifest.filesOf(name).keys())
   for (let round = 0; round < ROUNDS_MAX; round++) {
