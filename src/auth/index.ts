@@ -11,6 +11,5 @@ export {
   type UserNameReader,
   userNameReader,
 } from './identity.ts'
-export { checkAnonymousBeyondLoopback, type ListenerAddress } from './none.ts'
 export { hashPassword } from './password.ts'
-export { deleteUser, listUsers, setPassword, type UserName } from './users-edit.ts'
+export { deleteUser, setPassword, type UserName } from './users-edit.ts'

@@ -1,5 +1,3 @@
-import { BrokerError } from '../base/errors.ts'
-import { isLoopback } from '../base/io/loopback.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, Permissions } from '../plugin/contract.ts'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim } from './identity.ts'
 
@@ -40,26 +38,4 @@ export class NoAuth implements AuthPlugin {
       identity: { tenant, user: user ?? '', attributes: NO_ATTRIBUTES, permissions: ALL_PERMISSIONS },
     }
   }
-}
-
-export interface ListenerAddress {
-  name: string
-  type: string
-  host: string
-}
-
-/**
- * Throws if `auth: none` would accept clients from other machines, unless the configuration allows that. The node calls
- * it before it opens any listener.
- */
-export function checkAnonymousBeyondLoopback(listeners: readonly ListenerAddress[], allowed: boolean): void {
-  if (allowed) return
-  const open = listeners.filter((listener) => listener.type !== 'unix' && !isLoopback(listener.host))
-  if (open.length === 0) return
-  const names = open.map(({ name, host }) => `"${name}" on ${host}`).join(', ')
-  throw new BrokerError(
-    'CONFIG_INVALID',
-    `Cannot open listener ${names} with auth "none": anyone on the network would have full access. ` +
-      'Use auth "file", listen on 127.0.0.1, or set plugins.authNone.beyondLoopback: true',
-  )
 }

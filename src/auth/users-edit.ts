@@ -62,12 +62,6 @@ export async function deleteUser(
   return existed
 }
 
-/** Lists the users in file order. */
-export async function listUsers(file: string): Promise<{ tenant: string; user: string; superuser: boolean }[]> {
-  const { users } = parseUsersFile(await readListFile(file), file)
-  return [...users.values()].map(({ tenant, name, superuser }) => ({ tenant, user: name, superuser }))
-}
-
 function setInYaml(text: string, tenant: string, name: string, hash: string, readName: UserNameReader): string {
   const document = yaml().parseDocument(text, NO_NUMBERS)
   const users = usersOf(document)

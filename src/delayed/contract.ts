@@ -49,37 +49,3 @@ export interface DelayedUsage {
 export type CancelOutcome = 'cancelled' | 'publishing' | 'absent'
 
 export type DelayedRestoreOutcome = 'restored' | 'present'
-
-/**
- * The stored delayed messages of the whole cluster, on a node with any roles. Reads are linearizable. Until the first
- * message is stored, they return nothing and create nothing.
- *
- * Errors: INVALID_ARGUMENT for a malformed id, cursor or filter; NO_QUORUM; OVERLOADED.
- */
-export interface Delayed {
-  /** Returns one page of a tenant's messages in due order. `next` is null after the last page. */
-  list(tenant: TenantId, scan: DelayedScan): Promise<{ messages: DelayedSummary[]; next: string | null }>
-  get(tenant: TenantId, id: string): Promise<DelayedMessage | null>
-  /** A message that is reported as `cancelled` is never delivered. */
-  cancel(tenant: TenantId, id: string): Promise<CancelOutcome>
-  /** Cancels one page of matching messages. Those that are being delivered are skipped, and not counted. */
-  cancelMatching(tenant: TenantId, scan: DelayedScan): Promise<{ cancelled: number; next: string | null }>
-  /** Returns what counts against the tenant settings `delayedMessagesMax` and `delayedBytesMax`. */
-  usage(tenant: TenantId): Promise<DelayedUsage>
-  /**
-   * Reads about 1 MiB of messages for a backup. An empty page may be followed by more.
-   * @param tenant the tenant to read, or null for all. If it is set, no `position` reveals another tenant's data.
-   */
-  exportPage(
-    tenant: TenantId | null,
-    position: Uint8Array | null,
-  ): Promise<{ messages: DelayedMessage[]; next: Uint8Array | null }>
-  /**
-   * Stores messages under their ids, ignoring quotas. A delivered message leaves no tombstone, and an overdue one is
-   * published immediately. A restore is therefore idempotent only if the caller leaves out overdue messages.
-   * Rejects with UNAVAILABLE while the feature gate is closed.
-   */
-  restore(messages: readonly DelayedMessage[]): Promise<DelayedRestoreOutcome[]>
-  /** Returns what {@link restore} would, without changing anything. */
-  preview(messages: readonly DelayedMessage[]): Promise<DelayedRestoreOutcome[]>
-}

@@ -8,10 +8,10 @@ import type { KeySpace } from '../kv/client/key-space.ts'
 import { laterStart } from '../kv/engine/bytes.ts'
 import type {
   CancelOutcome,
-  Delayed,
   DelayedMessage,
   DelayedRestoreOutcome,
   DelayedScan,
+  DelayedSummary,
   DelayedUsage,
 } from './contract.ts'
 import { storedDueMs } from './due-time.ts'
@@ -40,8 +40,14 @@ export interface DelayedClientParts {
   isOpen(gate: string): boolean
 }
 
-/** Validates requests, and sends them to the range of their tenant. The first write creates the key space. */
-export class DelayedStoreClient implements Delayed {
+/**
+ * The stored delayed messages of the whole cluster, on a node with any roles. It validates requests, and sends them to
+ * the range of their tenant. Reads are linearizable. The first write creates the key space: until then, reads return
+ * nothing and create nothing.
+ *
+ * Errors: INVALID_ARGUMENT for a malformed id, cursor or filter; NO_QUORUM; OVERLOADED.
+ */
+export class DelayedStoreClient {
   /** The messages that were stored and cancelled through this node. */
   readonly counts = { stored: 0, cancelled: 0 }
   readonly #ranges: DelayedRanges
@@ -81,7 +87,11 @@ export class DelayedStoreClient implements Delayed {
     }
   }
 
-  async list(tenant: TenantId, { filter, after, limit }: DelayedScan): ReturnType<Delayed['list']> {
+  /** Returns one page of a tenant's messages in due order. `next` is null after the last page. */
+  async list(
+    tenant: TenantId,
+    { filter, after, limit }: DelayedScan,
+  ): Promise<{ messages: DelayedSummary[]; next: string | null }> {
     if (filter !== null && (!isValidTopicFilter(filter) || isShared(filter))) {
       throw new BrokerError('INVALID_ARGUMENT', `"${filter}" is not a valid, non-shared topic filter`)
     }
@@ -101,23 +111,33 @@ export class DelayedStoreClient implements Delayed {
     return rows.map(toMessage)[0] ?? null
   }
 
+  /** A message that is reported as `cancelled` is never delivered. */
   async cancel(tenant: TenantId, text: string): Promise<CancelOutcome> {
     const id = parseId(text)
     return (await this.#space.confirm()) ? (await this.#cancel(tenant, [id]))[0]! : 'absent'
   }
 
-  async cancelMatching(tenant: TenantId, scan: DelayedScan): ReturnType<Delayed['cancelMatching']> {
+  /** Cancels one page of matching messages. Those that are being delivered are skipped, and not counted. */
+  async cancelMatching(tenant: TenantId, scan: DelayedScan): Promise<{ cancelled: number; next: string | null }> {
     const { messages, next } = await this.list(tenant, scan)
     const ids = messages.map(({ id }) => parseId(id))
     return { cancelled: ids.length === 0 ? 0 : countCancelled(await this.#cancel(tenant, ids)), next }
   }
 
+  /** Returns what counts against the tenant settings `delayedMessagesMax` and `delayedBytesMax`. */
   async usage(tenant: TenantId): Promise<DelayedUsage> {
     if (!(await this.#space.confirm())) return { messages: 0, bytes: 0 }
     return (await read(this.#ranges, { type: 'usage', tenant })).usage
   }
 
-  async exportPage(tenant: TenantId | null, position: Uint8Array | null): ReturnType<Delayed['exportPage']> {
+  /**
+   * Reads about 1 MiB of messages for a backup. An empty page may be followed by more.
+   * @param tenant the tenant to read, or null for all. If it is set, no `position` reveals another tenant's data.
+   */
+  async exportPage(
+    tenant: TenantId | null,
+    position: Uint8Array | null,
+  ): Promise<{ messages: DelayedMessage[]; next: Uint8Array | null }> {
     if (!(await this.#space.confirm())) return { messages: [], next: null }
     // The byte 0xff never occurs in UTF-8, so it is past every tenant.
     const [start, to] = tenant === null ? [Buffer.of(1), Buffer.of(0xff)] : [tenantStart(tenant), tenantEnd(tenant)]
@@ -128,6 +148,11 @@ export class DelayedStoreClient implements Delayed {
     return { messages: rows.map(toMessage), next }
   }
 
+  /**
+   * Stores messages under their ids, ignoring quotas. A delivered message leaves no tombstone, and an overdue one is
+   * published immediately. A restore is therefore idempotent only if the caller leaves out overdue messages.
+   * Rejects with UNAVAILABLE while the feature gate is closed.
+   */
   async restore(messages: readonly DelayedMessage[]): Promise<DelayedRestoreOutcome[]> {
     if (messages.length === 0) return []
     const commands = messages.map((each) => {
@@ -138,6 +163,7 @@ export class DelayedStoreClient implements Delayed {
     return responses.map(({ outcome }) => outcome)
   }
 
+  /** Returns what {@link restore} would, without changing anything. */
   async preview(messages: readonly DelayedMessage[]): Promise<DelayedRestoreOutcome[]> {
     for (const each of messages) this.#checkRestorable(each)
     if (messages.length === 0 || !(await this.#space.confirm())) return messages.map(() => 'restored')

@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto'
 import { FlapGuard } from '../auth/index.ts'
 import { atMonotonic } from '../base/aligned-timer.ts'
 import { wallClock } from '../base/clock.ts'
-import { BrokerError } from '../base/errors.ts'
 import type { HealthReason } from '../base/health.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
@@ -368,12 +367,6 @@ export class MqttServer implements MetricSource {
       ...services,
     }
   }
-}
-
-/** Validates the options before anything starts. Throws if no listener is enabled. */
-export function checkMqttOptions(options: MqttOptions): void {
-  if (options.listeners.length > 0) return
-  throw new BrokerError('CONFIG_INVALID', 'Cannot start: no MQTT listener is enabled (mqtt.listeners)')
 }
 
 /**

@@ -2,7 +2,7 @@ export { type ClientResult, MqttServiceClient, noResponseSuffix } from './client
 export { ClientRegistryDriver, type ClientRegistryDriverOptions, NODE_REGISTRY_GATE } from './client-registry/index.ts'
 export type { MqttOptions, MqttParts } from './contract.ts'
 export { Forwarder, type ForwarderOptions } from './forward/index.ts'
-export { checkMqttOptions, MqttServer } from './front-end.ts'
+export { MqttServer } from './front-end.ts'
 export { serveLegacyMqtt } from './legacy.ts'
 export { byScore, clientMatcher, type Ranked, Ranking } from './lifecycle/client-search.ts'
 export type { OpenPage, OpenSession, OpenSessions, RedirectTarget, TenantPage } from './lifecycle/open-sessions.ts'

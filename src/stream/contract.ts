@@ -162,34 +162,6 @@ export interface StreamStore {
   storedBytes(): StoredBytes[]
 }
 
-/** The stream definitions, in the cluster metadata. */
-export interface StreamCatalog {
-  /** True once the feature gate `streams` is open. */
-  readonly isEnabled: boolean
-  /** True once the feature gate `stream-prefix` is open. */
-  readonly allowsPrefix: boolean
-  /** Reads this node's copy, which may lag by a moment. */
-  get(tenant: TenantId, name: string): Stream | null
-  /** Like {@link get}, but asks the metadata's leader before it answers null. */
-  find(tenant: TenantId, name: string): Promise<Stream | null>
-  /** Lists one tenant's streams by name, or all if `tenant` is null. */
-  list(tenant: TenantId | null): Stream[]
-  /** Calls `listener` after each change of this node's copy. Returns a stop function. */
-  watch(listener: () => void): () => void
-  /** Resolves once every later publish on any node is recorded. Rejects with CONFLICT if the name is taken. */
-  create(definition: StreamDefinition): Promise<Stream>
-  update(definition: StreamDefinition): Promise<Stream>
-  /** Returns false if there was no such stream. */
-  delete(tenant: TenantId, name: string): Promise<boolean>
-  /**
-   * Creates a stream in the state `restoring`. One with the same name is deleted first, and its `declaredBy` is kept. If
-   * that one is being restored from the same id, it is returned instead.
-   */
-  beginRestore(definition: StreamDefinition, restoredFrom: string): Promise<Stream>
-  /** Makes a restored stream record. */
-  finishRestore(tenant: TenantId, name: string): Promise<Stream>
-}
-
 /** With `micros`, the start is the stamp `timeMs * 1000 + micros`. */
 export type StreamStart = 'earliest' | 'latest' | { timeMs: number; micros?: number }
 
@@ -230,19 +202,4 @@ export interface ReaderStatus {
   position: StreamPosition
   /** Records that the retention deleted before this reader read them, since it was opened. */
   missed: number
-}
-
-/** The readers on one node. */
-export interface StreamReaders {
-  /** Turns a start into a position. `latest` precedes every record that is acknowledged after the call resolves. */
-  locate(stream: Stream, start: StreamStart): Promise<StreamPosition>
-  open(options: ReaderOptions): StreamReader
-  list(tenant: TenantId, name: string): ReaderStatus[]
-}
-
-/** The `stream` service of one node. */
-export interface Streams {
-  readonly catalog: StreamCatalog
-  readonly store: StreamStore
-  readonly readers: StreamReaders
 }

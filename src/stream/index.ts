@@ -1,4 +1,4 @@
-export type { MetadataRanges } from './catalog/index.ts'
+export type { MetadataRanges, StreamCatalog } from './catalog/index.ts'
 export type { StreamMeter } from './catalog/meter.ts'
 export type { StreamRecorder } from './catalog/recorder.ts'
 export { STREAM_PREFIX_GATE, STREAMS_GATE } from './catalog/records.ts'
@@ -15,6 +15,7 @@ export {
 } from './definition.ts'
 export type { StreamService } from './node.ts'
 export { QUERY_LIMIT_MAX, queryStream } from './query.ts'
+export type { StreamReaders } from './read/readers.ts'
 export { offsetsBetween, partitionsFor } from './span.ts'
 export { stampOf } from './stamp.ts'
 export {

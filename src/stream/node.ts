@@ -1,11 +1,11 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
-import { type CatalogOptions, StreamCatalogService } from './catalog/index.ts'
+import { type CatalogOptions, StreamCatalog } from './catalog/index.ts'
 import { STREAM_MARKS_GATE } from './catalog/records.ts'
-import type { StreamStore, Streams } from './contract.ts'
+import type { StreamStore } from './contract.ts'
 import { StreamObserver } from './observer.ts'
 import type { StreamRanges } from './ranges.ts'
-import { type ReaderServiceOptions, StreamReaderService } from './read/readers.ts'
+import { type ReaderServiceOptions, StreamReaders } from './read/readers.ts'
 import { RetentionDriver, type RetentionParts } from './retention-driver.ts'
 import { commandBytes } from './store/codec.ts'
 import { type StreamCoprocessor, streamCoprocessor } from './store/coprocessor.ts'
@@ -24,10 +24,10 @@ export interface StreamServiceOptions
 }
 
 /** The `stream` service of one node: its replicas and their client, the catalog, and the readers. */
-export class StreamService implements Streams, MetricSource {
+export class StreamService implements MetricSource {
   readonly store: StreamStore
-  readonly catalog: StreamCatalogService
-  readonly readers: StreamReaderService
+  readonly catalog: StreamCatalog
+  readonly readers: StreamReaders
   readonly #retention: RetentionDriver
 
   constructor(options: StreamServiceOptions) {
@@ -37,8 +37,8 @@ export class StreamService implements Streams, MetricSource {
     const countsMarks = () => options.ranges.meta.state.isOpen(STREAM_MARKS_GATE)
     store.countsMarks = countsMarks
     this.store = store
-    this.catalog = new StreamCatalogService({ ...options, store })
-    this.readers = new StreamReaderService({ ...options, store, catalog: this.catalog })
+    this.catalog = new StreamCatalog({ ...options, store })
+    this.readers = new StreamReaders({ ...options, store, catalog: this.catalog })
     const { repairer, meter } = this.catalog
     observer.onBytes = (tenant, bytes) => meter.add(tenant, bytes)
     store.onAbsent = ({ id }) => repairer.check(id, 0)

@@ -12,7 +12,6 @@ export {
   SETTING_GROUPS,
   SETTINGS,
   sameSetting,
-  validateSettings,
 } from './settings.ts'
 export {
   type ConfiguredSettings,

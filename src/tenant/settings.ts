@@ -39,11 +39,6 @@ export function gateOfSetting(name: keyof TenantSettings): string | null {
   return (SETTINGS as SettingTable)[name]!.gate ?? null
 }
 
-/** Validates setting overrides. Returns one sentence per error. */
-export function validateSettings(overrides: Readonly<Record<string, unknown>>): string[] {
-  return parseSettings(overrides).errors
-}
-
 /**
  * Parses overrides of tenant settings, which come from a file, a plugin or the API. Any value may be given as a string
  * with a unit. Invalid values are omitted and reported in `errors`, and undefined values are skipped.

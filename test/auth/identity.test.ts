@@ -1,6 +1,5 @@
 import { describe, expect, test } from 'vitest'
 import { type CertificateMapping, isTenantName, NO_CERTIFICATE_MAPPING, readClaim } from '../../src/auth/identity.ts'
-import { checkAnonymousBeyondLoopback } from '../../src/auth/index.ts'
 import { NoAuth } from '../../src/auth/none.ts'
 import { isLoopback } from '../../src/base/io/loopback.ts'
 import { authRequest } from '../plugin/helpers.ts'
@@ -113,17 +112,4 @@ describe('auth none', () => {
     'fe80::1',
     '::ffff:10.0.0.1',
   ])('%j is not a loopback address', (host) => expect(isLoopback(host)).toBe(false))
-
-  test('listens beyond loopback only if that is explicitly allowed', () => {
-    const listeners = [
-      { name: 'tcp', type: 'tcp', host: '127.0.0.1' },
-      { name: 'sock', type: 'unix', host: '' },
-    ]
-    checkAnonymousBeyondLoopback(listeners, false)
-    const open = [...listeners, { name: 'ws', type: 'ws', host: '0.0.0.0' }]
-    checkAnonymousBeyondLoopback(open, true)
-    expect(() => checkAnonymousBeyondLoopback(open, false)).toThrow(
-      'Cannot open listener "ws" on 0.0.0.0 with auth "none": anyone on the network would have full access.',
-    )
-  })
 })

@@ -2,10 +2,15 @@ import { lstatSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync,
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { deleteUser, listUsers, setPassword, userNameReader } from '../../src/auth/index.ts'
+import { deleteUser, setPassword, userNameReader } from '../../src/auth/index.ts'
 import { parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 import { parseUsersFile, userKey } from '../../src/auth/users-file.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
+
+async function listUsers(file: string): Promise<{ tenant: string; user: string; superuser: boolean }[]> {
+  const { users } = parseUsersFile(await readFile(file, 'utf8'), file)
+  return [...users.values()].map(({ tenant, name, superuser }) => ({ tenant, user: name, superuser }))
+}
 
 async function accepts(file: string, tenant: string, user: string, password: string): Promise<boolean> {
   const stored = parseUsersFile(readFileSync(file, 'utf8'), file).users.get(userKey(tenant, user))?.password

@@ -1,8 +1,8 @@
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
 import { ClientSessions } from '../../src/kv/range/client-sessions.ts'
 import { type ChaosOptions, type ChaosWorld, chaosWorld } from '../sim/chaos.ts'
 import { seeds } from '../sim/seeds.ts'
+import { SimulatedEngine } from '../sim/simulated-engine.ts'
 import { bytes, Toy, type ToyCommand, type ToyEffect, ToyObserver, type ToyQuery, type ToyResponse } from './toy.ts'
 
 const KEYS = ['a', 'c', 'e', 'g', 'i', 'k', 'm', 'o', 'q', 's', 'u', 'w', 'y']

@@ -10,13 +10,13 @@ import type {
   RangeTransport,
 } from '../../src/kv/client/transport.ts'
 import type { Engine } from '../../src/kv/engine/engine.ts'
-import type { CrashOptions, SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
 import type { MatchMessage } from '../../src/kv/lease/index.ts'
 import { MatchLeases } from '../../src/kv/lease-driver/match-leases.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver } from '../../src/kv/range/coprocessor.ts'
 import { decodePackets, encodePackets } from '../../src/kv/remote/packet-codec.ts'
 import { Store, type StoreOptions } from '../../src/kv/store/store.ts'
 import type { Packet } from '../../src/kv/store/transport/packet.ts'
+import type { CrashOptions, SimulatedEngine } from './simulated-engine.ts'
 import type { SimulatedProcess, World } from './world.ts'
 
 export interface ClusterOptions<Command, Response, Query, Answer, Effect> {

@@ -1,7 +1,7 @@
 import { type Clock, type Random, seededRandom } from '../../src/base/clock.ts'
-import { type CrashOptions, SimulatedEngine } from '../../src/kv/engine/memory/simulated.ts'
 import { EventLoop, type Phase } from './event-loop.ts'
 import { Network, type NetworkOptions, type Receive } from './network.ts'
+import { type CrashOptions, SimulatedEngine } from './simulated-engine.ts'
 import { TimerHeap } from './timer-heap.ts'
 
 export interface WorldOptions {

@@ -35,10 +35,6 @@ export const EXISTING_KEY_SPACE: KeySpace = {
   exists: true,
   confirm: async () => true,
   ensure: async () => {},
-  whenExists: (callback) => {
-    callback()
-    return () => {}
-  },
 }
 
 export const LOADED_METADATA = { missing: false, arrival: () => null }

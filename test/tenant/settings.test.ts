@@ -1,7 +1,7 @@
 import { describe, expect, expectTypeOf, test, vi } from 'vitest'
 import type { OptionValues } from '../../src/base/option.ts'
 import type { SettingsPlugin, TenantSettings } from '../../src/plugin/index.ts'
-import { defaultSettings, parseSettings, SETTINGS, SettingsSource, validateSettings } from '../../src/tenant/index.ts'
+import { defaultSettings, parseSettings, SETTINGS, SettingsSource } from '../../src/tenant/index.ts'
 import { QUOTA_SETTINGS } from '../../src/tenant/quota/resources.ts'
 import { CLIENT_SETTINGS } from '../../src/tenant/settings-client.ts'
 import { PROTOCOL_SETTINGS } from '../../src/tenant/settings-protocol.ts'
@@ -22,7 +22,7 @@ describe('the table', () => {
   })
 
   test('every setting is live, and has a valid default and a description', () => {
-    expect(validateSettings(defaultSettings() as unknown as Record<string, unknown>)).toEqual([])
+    expect(parseSettings(defaultSettings() as unknown as Record<string, unknown>).errors).toEqual([])
     for (const [name, option] of Object.entries(SETTINGS)) {
       expect(option.live, name).toBe(true)
       expect(option.sentence, name).toMatch(/^[A-Z].+\.$/)
@@ -61,7 +61,7 @@ describe('validation', () => {
     [{ queueBytes: 1 }, 'Unknown setting "queueBytes"'],
     [{ toString: 1 }, 'Unknown setting "toString"'],
   ])('%j', (overrides, problem) => {
-    expect(validateSettings(overrides)).toEqual([expect.stringContaining(problem)])
+    expect(parseSettings(overrides).errors).toEqual([expect.stringContaining(problem)])
   })
 
   test('parses units and strings, and keeps the valid values', () => {

@@ -52,8 +52,6 @@ test('nothing exists before the first use, which all nodes can make at the same 
   expect(await it.world.resolve(spaceOf(first).confirm())).toBe(false)
   expect(replicas(it)).toEqual([])
   expect(ruleNames().filter((name) => name.includes(NAME))).toEqual([])
-  const notified: string[] = []
-  for (const machine of it.machines) spaceOf(machine).whenExists(() => notified.push(machine.name))
 
   const startMs = it.world.elapsedMs
   await it.world.resolve(Promise.all(it.machines.map((machine) => append(machine, 'a', machine.name))))
@@ -63,7 +61,6 @@ test('nothing exists before the first use, which all nodes can make at the same 
   )
   const names = it.machines.map(({ name }) => name)
   expect(await wordsOf(it, first, 'a')).toEqual(names)
-  expect(notified.sort()).toEqual(names)
   expect(ruleNames()).toContain('services.delayed.voters')
   for (let i = 0; i < 40; i++) {
     expect(isHealthy(it)).toBe(true)

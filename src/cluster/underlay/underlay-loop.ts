@@ -198,14 +198,6 @@ export class UnderlayLoop implements UnderlayPort {
   }
 
   /**
-   * Tells the membership protocol whether this node stores user data. If it does, the node never leaves its cluster to
-   * join another one that it discovers.
-   */
-  setUserData(present: boolean): void {
-    this.step({ type: 'user-data', present })
-  }
-
-  /**
    * Records that this node has finished creating a new cluster. Call it after the `formed` event, once the cluster's
    * initial data is on disk.
    */

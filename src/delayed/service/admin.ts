@@ -6,11 +6,11 @@ import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
-import type { Delayed, DelayedMessage, DelayedScan, DelayedSummary, DelayedUsage } from '../index.ts'
+import type { DelayedMessage, DelayedScan, DelayedStoreClient, DelayedSummary, DelayedUsage } from '../index.ts'
 import { civilDueTime } from '../index.ts'
 
 export interface DelayedAdminParts {
-  delayed: Delayed
+  delayed: DelayedStoreClient
   settings: SettingsSource
   clock: Clock
 }

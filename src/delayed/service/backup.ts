@@ -7,7 +7,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import type * as proto from '../../rpc/generated/backup.ts'
-import { civilDueTime, DELAYED_GATE, type Delayed, withDueTime } from '../index.ts'
+import { civilDueTime, DELAYED_GATE, type DelayedStoreClient, withDueTime } from '../index.ts'
 
 export type DelayedRecord = Typed<'delayed', proto.Delayed, { tenant: TenantId; message: Message }>
 
@@ -18,7 +18,7 @@ declare module '../../admin/backup/format/records.ts' {
 }
 
 type Service = {
-  delayed: Pick<Delayed, 'exportPage' | 'restore' | 'preview' | 'usage'>
+  delayed: Pick<DelayedStoreClient, 'exportPage' | 'restore' | 'preview' | 'usage'>
 }
 
 /** The type has no `withTimes`. The due time is part of the message's id, so export and restore convert it themselves. */

@@ -9,6 +9,4 @@ export interface KeySpace {
    * feature gate is closed, the meta range has no quorum, or no node can host the ranges.
    */
   ensure(): Promise<void>
-  /** Calls `callback` once, as soon as the key space exists. Returns a function that cancels the call. */
-  whenExists(callback: () => void): () => void
 }

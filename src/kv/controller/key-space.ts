@@ -41,7 +41,6 @@ const STARTING_MS = 3_000
 export class MetaKeySpace implements KeySpace {
   readonly #name: KeySpaceName
   readonly #options: KeySpaceOptions
-  readonly #waiting = new Set<() => void>()
   #creating: Promise<void> | null = null
   #startingUntilMs = Number.NEGATIVE_INFINITY
 
@@ -53,10 +52,7 @@ export class MetaKeySpace implements KeySpace {
       if (change.setting.name !== name) return
       this.#startingUntilMs = options.clock.monotonic() + STARTING_MS
       // Deferred, because the store loop is in the middle of applying an entry.
-      options.defer(() => {
-        this.join()
-        for (const callback of this.#waiting) if (this.#waiting.delete(callback)) callback()
-      })
+      options.defer(() => this.join())
     })
   }
 
@@ -77,12 +73,6 @@ export class MetaKeySpace implements KeySpace {
       this.#creating = null
     })
     return this.#creating
-  }
-
-  whenExists(callback: () => void): () => void {
-    if (this.exists) callback()
-    else this.#waiting.add(callback)
-    return () => this.#waiting.delete(callback)
   }
 
   /** Returns the first range while it is too new to be in gossip, so that it is not mistaken for a lost range. */

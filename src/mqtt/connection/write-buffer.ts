@@ -3,8 +3,7 @@
  *
  * Hot path: one write per message costs 29 times as much as one write per turn, and a new buffer per message causes a
  * garbage collection every few milliseconds (bench: `pairs`, `fan-out`). Bytes are therefore appended to pooled slabs,
- * and a slab returns to the pool if the kernel accepted it synchronously. A single packet shared by many subscribers is
- * not copied at all.
+ * and a slab returns to the pool if the kernel accepted it synchronously.
  */
 
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
@@ -79,7 +78,6 @@ export class WriteBuffer {
   /** True once the socket has closed. The session may stay open for longer, until admission control lets it depart. */
   isLost = false
   #length = 0
-  #shared: Buffer | null = null
   #full: Buffer[] | null = null
   #closed = false
   /** While true, output is buffered and nothing is written to the socket. */
@@ -126,20 +124,9 @@ export class WriteBuffer {
   }
 
   /**
-   * Appends an immutable encoded packet that several subscribers share. The packet is not copied as long as it is this
-   * client's only output in the current event loop turn.
-   */
-  appendShared(packet: Buffer): void {
-    if (this.pendingBytes !== 0 || this.#closed) return this.append(packet, 0, packet.length)
-    this.#shared = packet
-    this.#addPending(packet.length)
-  }
-
-  /**
    * Reserves `size` bytes in {@link buffer} and returns their offset. The caller must fill them before any other call.
    */
   reserve(size: number): number {
-    if (this.#shared !== null) this.#unshare()
     if (this.buffer === null || this.#length + size > this.buffer.length) this.#grow(size)
     const at = this.#length
     this.#length = at + size
@@ -267,12 +254,6 @@ export class WriteBuffer {
 
   #write(): void {
     const sink = this.sink
-    if (this.#shared !== null) {
-      sink.write(this.#shared)
-      this.#shared = null
-      this.unsentBytes = sink.writableBytes
-      return
-    }
     if (this.#full !== null) {
       for (const slab of this.#full) sink.write(slab)
       this.#full = null
@@ -299,14 +280,6 @@ export class WriteBuffer {
     this.endIdle()
   }
 
-  #unshare(): void {
-    const packet = this.#shared!
-    this.#shared = null
-    if (this.buffer === null || packet.length > this.buffer.length) this.#grow(packet.length)
-    packet.copy(this.buffer!, this.#length)
-    this.#length += packet.length
-  }
-
   #grow(size: number): void {
     const old = this.buffer
     if (old === null) {
@@ -329,7 +302,6 @@ export class WriteBuffer {
     if (this.buffer !== null) release(this.buffer)
     this.buffer = null
     this.#length = 0
-    this.#shared = null
     this.#full = null
   }
 }

@@ -2,8 +2,6 @@ import { isUtf8 } from 'node:buffer'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
-import { presenceTopic } from '../../base/presence.ts'
-import { isValidTopicName } from '../../base/topic.ts'
 import type { Attached, AttachRequest, InboxKey, InboxSubscription, Will } from '../../inbox/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
@@ -101,11 +99,6 @@ const RESERVED_CLIENT_ID: Refusal = {
   reason: 'A client id that starts with U+0001 cannot have a stored session',
 }
 
-const CLIENT_ID_TOO_LONG: Refusal = {
-  reasonCode: REASON.CLIENT_IDENTIFIER_NOT_VALID,
-  reason: 'The client id is too long: its presence topic would exceed 65,535 bytes',
-}
-
 /**
  * The refusal for a connection that was superseded before its CONNACK, because the same client id connected again on
  * another node [MQTT-3.1.4-3].
@@ -142,7 +135,6 @@ export async function attach(
     // First wait until the range that stores the session is reachable. A node that is cut off from the cluster then
     // refuses the client after one timeout, instead of one per step.
     const hasPresence = client.session.settings!.presence && services.inbox.recordsPresence
-    if (hasPresence && !isValidTopicName(presenceTopic(agreement.clientId))) return CLIENT_ID_TOO_LONG
     if (hasPresence || needsStoredSession(agreement, connect)) await services.inbox.ready(key, READY_MS)
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot

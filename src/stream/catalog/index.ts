@@ -3,7 +3,7 @@ import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
-import type { Stream, StreamCatalog, StreamDefinition, StreamStore } from '../contract.ts'
+import type { Stream, StreamDefinition, StreamStore } from '../contract.ts'
 import { checkedStreamDefinition, isStreamName } from '../definition.ts'
 import { type ChangeParts, redefined, StreamChanges } from './changes.ts'
 import { type AmbiguousKeys, type ConfiguredOptions, ConfiguredStreams } from './configured.ts'
@@ -28,8 +28,11 @@ export interface CatalogOptions extends ChangeParts {
   log: Logger
 }
 
-/** The stream catalog of one node, with the parts that follow it: the recorder, the repairer and the meter. */
-export class StreamCatalogService implements StreamCatalog, MetricSource {
+/**
+ * The stream definitions in the cluster metadata, with the parts of this node that follow them: the recorder, the
+ * repairer and the meter.
+ */
+export class StreamCatalog implements MetricSource {
   readonly recorder: StreamRecorder
   readonly repairer: StreamRepairer
   readonly meter: StreamMeter
@@ -82,11 +85,13 @@ export class StreamCatalogService implements StreamCatalog, MetricSource {
     return this.#configured.conflicts(streams)
   }
 
+  /** Reads this node's copy, which may lag by a moment. */
   get(tenant: TenantId, name: string): Stream | null {
     const record = this.#copy.records.get(keyOf({ tenant, name }))
     return record === undefined ? null : this.#copy.streamOf(record)
   }
 
+  /** Like {@link get}, but asks the metadata's leader before it answers null. */
   async find(tenant: TenantId, name: string): Promise<Stream | null> {
     if (!isStreamName(name)) return null
     const key = keyOf({ tenant, name })
@@ -94,22 +99,27 @@ export class StreamCatalogService implements StreamCatalog, MetricSource {
     return record && this.#copy.streamOf(record)
   }
 
+  /** True once the feature gate `streams` is open. */
   get isEnabled(): boolean {
     return this.#copy.isEnabled
   }
 
+  /** True once the feature gate `stream-prefix` is open. */
   get allowsPrefix(): boolean {
     return this.#copy.allowsPrefix
   }
 
+  /** Lists one tenant's streams by name, or all if `tenant` is null. */
   list(tenant: TenantId | null): Stream[] {
     return this.#copy.list(tenant).map((record) => this.#copy.streamOf(record))
   }
 
+  /** Calls `listener` after each change of this node's copy. Returns a stop function. */
   watch(listener: () => void): () => void {
     return this.#copy.watch(listener)
   }
 
+  /** Resolves once every later publish on any node is recorded. Rejects with CONFLICT if the name is taken. */
   async create(input: StreamDefinition): Promise<Stream> {
     const definition = checkedStreamDefinition(input)
     const record = await this.#changes.change(keyOf(definition), (stored) => {
@@ -127,6 +137,7 @@ export class StreamCatalogService implements StreamCatalog, MetricSource {
     return this.#applied(record)
   }
 
+  /** Returns false if there was no such stream. */
   async delete(tenant: TenantId, name: string): Promise<boolean> {
     if (!isStreamName(name)) return false
     let deleted = null as CatalogRecord | null
@@ -140,6 +151,10 @@ export class StreamCatalogService implements StreamCatalog, MetricSource {
     return true
   }
 
+  /**
+   * Creates a stream in the state `restoring`. One with the same name is deleted first, and its `declaredBy` is kept. If
+   * that one is being restored from the same id, it is returned instead.
+   */
   async beginRestore(input: StreamDefinition, restoredFrom: string): Promise<Stream> {
     const definition = checkedStreamDefinition(input)
     let replaced = null as CatalogRecord | null
@@ -154,6 +169,7 @@ export class StreamCatalogService implements StreamCatalog, MetricSource {
     return this.#applied(record)
   }
 
+  /** Makes a restored stream record. */
   async finishRestore(tenant: TenantId, name: string): Promise<Stream> {
     const record = await this.#changes.change(keyOf({ tenant, name }), (stored): CatalogRecord => {
       const current = stored ?? notFound({ tenant, name })

@@ -5,14 +5,13 @@ import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { Peers } from '../../rpc/index.ts'
+import type { StreamCatalog } from '../catalog/index.ts'
 import type {
   ReaderOptions,
   ReaderStatus,
   Stream,
-  StreamCatalog,
   StreamPosition,
   StreamReader,
-  StreamReaders,
   StreamRef,
   StreamStart,
   StreamStore,
@@ -47,7 +46,7 @@ interface Group extends ReaderGroup {
 }
 
 /** The stream readers of one node. */
-export class StreamReaderService implements StreamReaders, MetricSource {
+export class StreamReaders implements MetricSource {
   readonly #options: ReaderServiceOptions
   readonly #groups = new Map<string, Group>()
   readonly #scheduler: CatchUpScheduler
@@ -79,6 +78,7 @@ export class StreamReaderService implements StreamReaders, MetricSource {
     }
   }
 
+  /** Turns a start into a position. `latest` precedes every record that is acknowledged after the call resolves. */
   locate(stream: Stream, start: StreamStart): Promise<StreamPosition> {
     if (stream.state !== 'restoring') return this.#locator.locate(stream, start)
     return Promise.reject(new BrokerError('UNAVAILABLE', `Stream "${stream.name}" is being restored from a backup`))

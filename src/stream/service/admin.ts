@@ -11,7 +11,7 @@ import {
   parseStreamDefinition,
   type Stream,
   type StreamDefinition,
-  type Streams,
+  type StreamService,
 } from '../index.ts'
 
 /** The number of streams whose partitions a listing reads concurrently. */
@@ -50,7 +50,7 @@ export interface PartitionView extends Contents, Pick<PartitionStatus, 'firstOff
 }
 
 export interface StreamAdminParts {
-  streams: Streams
+  streams: Pick<StreamService, 'catalog' | 'store' | 'readers'>
   names: Pick<NodeNames, 'of' | 'replaceIds'>
   clock: Clock
 }

@@ -1,6 +1,6 @@
 import { seededRandom } from '../../../src/base/clock.ts'
 import { LAN } from '../../../src/cluster/underlay/core/index.ts'
-import { reunionBoundMs } from '../../../src/cluster/underlay/core/timeouts.ts'
+import { reunionBoundMs } from '../underlay/bounds.ts'
 import { AGENTS, bytes, type OverlayHost, SimOverlay } from './sim-overlay.ts'
 
 export interface OverlayChaosResult {

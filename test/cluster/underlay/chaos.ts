@@ -1,6 +1,7 @@
 import { seededRandom } from '../../../src/base/clock.ts'
 import { LAN, type SwimOptions } from '../../../src/cluster/underlay/core/index.ts'
-import { reunionBoundMs, suspicionRange } from '../../../src/cluster/underlay/core/timeouts.ts'
+import { suspicionRange } from '../../../src/cluster/underlay/core/timeouts.ts'
+import { reunionBoundMs } from './bounds.ts'
 import { SimCluster, type SimHost } from './sim-cluster.ts'
 
 export interface ChaosOptions {

@@ -8,10 +8,9 @@ import {
   pushPullIntervalMs,
   remainingSuspicionMs,
   retransmitLimit,
-  reunionBoundMs,
-  spreadMs,
   suspicionRange,
 } from '../../../src/cluster/underlay/core/timeouts.ts'
+import { reunionBoundMs, spreadMs } from './bounds.ts'
 
 describe('formulas', () => {
   test.each([

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom, systemClock } from '../../../src/base/clock.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
-import { SimulatedEngine } from '../../../src/kv/engine/memory/simulated.ts'
 import { Tree } from '../../../src/kv/engine/memory/tree.ts'
+import { SimulatedEngine } from '../../sim/simulated-engine.ts'
 import { engineContract } from './contract.ts'
 
 engineContract('memory', () => new MemoryEngine())

@@ -1,5 +1,4 @@
 import type { Batch } from '../../../src/kv/engine/engine.ts'
-import { SimulatedEngine } from '../../../src/kv/engine/memory/simulated.ts'
 import type { ConfState, Entry, HardState } from '../../../src/kv/raft/index.ts'
 import { RaftLog } from '../../../src/kv/raft/log.ts'
 import { Outbox } from '../../../src/kv/raft/outbox.ts'
@@ -12,6 +11,7 @@ import { RaftGroup } from '../../../src/kv/store/replica/raft-group.ts'
 import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
 import { Replica } from '../../../src/kv/store/replica/replica.ts'
 import { ReplicaSet } from '../../../src/kv/store/replica-set.ts'
+import { SimulatedEngine } from '../../sim/simulated-engine.ts'
 import { SERVICE } from './disk-view.ts'
 import type { RunOptions } from './run.ts'
 

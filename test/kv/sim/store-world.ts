@@ -1,5 +1,4 @@
 import type { Batch } from '../../../src/kv/engine/engine.ts'
-import type { SimulatedEngine } from '../../../src/kv/engine/memory/simulated.ts'
 import type { HardState } from '../../../src/kv/raft/index.ts'
 import type { RangeDescriptor, Reader } from '../../../src/kv/range/coprocessor.ts'
 import { decodeEntry } from '../../../src/kv/range/entry.ts'
@@ -9,6 +8,7 @@ import { decodeState, rangeOfKey } from '../../../src/kv/store/replica/raft-sche
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { RESPONSE_CODEC } from '../../../src/kv/store/transport/response-codec.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
+import type { SimulatedEngine } from '../../sim/simulated-engine.ts'
 import { World } from '../../sim/world.ts'
 import { Clients } from './clients.ts'
 import { Consensus } from './consensus.ts'

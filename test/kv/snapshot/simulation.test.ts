@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { TokenBucket } from '../../../src/base/token-bucket.ts'
-import { SimulatedEngine } from '../../../src/kv/engine/memory/simulated.ts'
 import {
   decodeSnapshotMessage,
   emptyRange,
@@ -11,6 +10,7 @@ import {
   type SnapshotSender,
 } from '../../../src/kv/snapshot/index.ts'
 import { seeds } from '../../sim/seeds.ts'
+import { SimulatedEngine } from '../../sim/simulated-engine.ts'
 import { World } from '../../sim/world.ts'
 import { bytes, checksum, DESCRIPTOR, dump, LIMITS, offerOf, put, records, senderOf } from './fixture.ts'
 

@@ -116,34 +116,6 @@ describe('output', () => {
     expect(held.size).toBeLessThanOrEqual(3)
   })
 
-  test('a lone shared packet is not copied', () => {
-    const { output, sink, turn } = setup()
-    const packet = Buffer.from('shared')
-    let handed: Buffer | null = null
-    sink.write = (buffer) => {
-      handed = buffer
-      return true
-    }
-    output.appendShared(packet)
-    turn()
-    expect(handed).toBe(packet)
-  })
-
-  test('a shared packet among others keeps its place', () => {
-    const { output, sink, turn } = setup()
-    output.append(Buffer.from('a'), 0, 1)
-    output.appendShared(Buffer.from('b'))
-    turn()
-    output.appendShared(Buffer.from('c'))
-    output.appendShared(Buffer.from('d'))
-    output.append(Buffer.from('e'), 0, 1)
-    turn()
-    output.appendShared(Buffer.alloc(100_000, 'f'))
-    output.append(Buffer.from('g'), 0, 1)
-    turn()
-    expect(sink.bytes.equals(Buffer.from(`abcde${'f'.repeat(100_000)}g`))).toBe(true)
-  })
-
   test('the unused part of a reservation is returned', () => {
     const { output, sink, turn } = setup()
     const at = output.reserve(5)
@@ -161,7 +133,6 @@ describe('output', () => {
     output.close()
     expect([queue.pendingBytes, output.pendingBytes]).toEqual([0, 0])
     output.append(Buffer.from('late'), 0, 4)
-    output.appendShared(Buffer.from('late'))
     turn()
     expect([sink.written, queue.pendingBytes, output.pendingBytes]).toEqual([[], 0, 0])
     expect(output.isFull(1, 4)).toBe(false)
@@ -223,7 +194,7 @@ describe('output', () => {
           source.fill(0)
         } else if (dice < 60) {
           const packet = anyBytes(random, size)
-          output.appendShared(packet)
+          output.append(packet, 0, size)
           expected.push(packet)
         } else if (dice < 70) {
           const bytes = anyBytes(random, size)

@@ -1,4 +1,5 @@
-import type { Stream, StreamPosition, StreamReader, StreamReaders, StreamRecord } from '../../../src/stream/contract.ts'
+import type { Stream, StreamPosition, StreamReader, StreamRecord } from '../../../src/stream/contract.ts'
+import type { StreamReaders } from '../../../src/stream/read/readers.ts'
 
 /** Consumes a reader like a subscription does. `credit` is the number of records that it may still take. */
 export class Consumer {

@@ -6,7 +6,7 @@ import type { MetricLabels } from '../../../src/base/metrics.ts'
 import { topicMatches } from '../../../src/base/topic.ts'
 import type { Stream, StreamRecord } from '../../../src/stream/contract.ts'
 import { FilterIndex } from '../../../src/stream/read/filter-index.ts'
-import { StreamReaderService } from '../../../src/stream/read/readers.ts'
+import { StreamReaders } from '../../../src/stream/read/readers.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { World } from '../../sim/world.ts'
 import { ClusterOfOne } from '../../support/cluster-of-one.ts'
@@ -21,7 +21,7 @@ function setUp(seed = 1) {
   const store = new ModelStore(world)
   const { clock, random } = world
   const seen = { events: [] as unknown[], warnings: 0, delayMs: 0 }
-  const readers = new StreamReaderService({
+  const readers = new StreamReaders({
     peers: new ClusterOfOne('n1', clock, world.defer).peers,
     store,
     catalog: store.catalog,

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { planRecovery, recoveryWrites } from '../../../src/kv/store/offline/unsafe-recovery.ts'
 import { StreamObserver } from '../../../src/stream/observer.ts'
-import { StreamReaderService } from '../../../src/stream/read/readers.ts'
+import { StreamReaders } from '../../../src/stream/read/readers.ts'
 import { STREAM_RECOVERY, streamCoprocessor } from '../../../src/stream/store/coprocessor.ts'
 import { partitionName, segmentKey } from '../../../src/stream/store/schema.ts'
 import { StreamStoreClient } from '../../../src/stream/store-client.ts'
@@ -65,7 +65,7 @@ test.each(['record', 'split'])(
     await append(...fresh)
     expect(cluster.store(survivor).ranges()).toHaveLength(last === 'split' ? 2 : 1)
 
-    const readers = new StreamReaderService({
+    const readers = new StreamReaders({
       peers: new ClusterOfOne('reader', clock, world.defer).peers,
       store,
       catalog: { get: () => STREAM, watch: () => () => {} },

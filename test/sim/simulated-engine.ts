@@ -1,8 +1,8 @@
-import { assert } from '../../../base/assert.ts'
-import type { Clock, Random } from '../../../base/clock.ts'
-import { BrokerError } from '../../../base/errors.ts'
-import type { Batch, Bounds, Cursor, Engine, EngineStats, Family } from '../engine.ts'
-import { type Image, MemoryEngine } from './engine.ts'
+import { assert } from '../../src/base/assert.ts'
+import type { Clock, Random } from '../../src/base/clock.ts'
+import { BrokerError } from '../../src/base/errors.ts'
+import type { Batch, Bounds, Cursor, Engine, EngineStats, Family } from '../../src/kv/engine/engine.ts'
+import { type Image, MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 
 export interface SimulatedOptions {
   clock: Clock
