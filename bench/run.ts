@@ -1,7 +1,7 @@
 /** One run: starts the broker and the load generator, follows both, stops both, returns the result. */
 import { fileURLToPath } from 'node:url'
 import { cpuMicros, rssMib } from '../src/loadgen/proc.ts'
-import { type Measured, type Progress, type Result, type Spec, sharingScenarios } from '../src/loadgen/spec.ts'
+import type { Measured, Progress, Result, ScenarioName, Spec } from '../src/loadgen/spec.ts'
 import { generatorCore, startPinned } from './brokers/child.ts'
 import { type Broker, type BrokerOptions, startBroker, unsupported } from './brokers/index.ts'
 import { tlsListener } from './brokers/tls.ts'
@@ -22,6 +22,12 @@ const rssEveryMs = 200
 const spareMs = 120_000
 /** `queue-fill` fails if it fills and drains its queues more slowly than this. */
 const slowestFillBytesPerMs = 500
+/**
+ * The benchmark scenarios in which the broker is also allowed to run on the load generator's CPU core, because the
+ * broker does disk and CPU work in parallel. In these scenarios the generator sleeps when it is idle, to leave the core
+ * free.
+ */
+const sharingScenarios: readonly ScenarioName[] = ['offline-acks', 'offline-fan-out', 'long', 'queue-fill']
 
 export async function runOnce(options: BrokerOptions, spec: Spec, onLine: (line: Line) => void): Promise<Result> {
   const reason = unsupported(options.name, spec)

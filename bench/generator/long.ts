@@ -12,10 +12,10 @@ import { Meter } from '../../src/loadgen/meter.ts'
 import { rssMib } from '../../src/loadgen/proc.ts'
 import type { Measured, Progress } from '../../src/loadgen/spec.ts'
 import { anomalyCounts } from '../../src/loadgen/steady.ts'
-import { StridedTracker } from '../../src/loadgen/tracker.ts'
 import { Flow, runSchedule, Subscriber } from '../../src/loadgen/traffic.ts'
 import { DiskCostMeter } from './disk-cost.ts'
 import { createAckedPublishers, createSessions, sessionLink, topicsOfPublisher } from './offline-acks.ts'
+import { StridedTracker } from './strided-tracker.ts'
 
 const stallMs = 30_000
 /** Time to wait after the last message, for compaction to reclaim disk space. */

@@ -17,10 +17,11 @@ import {
 import { Link, type LinkOptions } from '../../src/loadgen/link.ts'
 import type { Measured } from '../../src/loadgen/spec.ts'
 import { anomalyCounts, nodeMetrics } from '../../src/loadgen/steady.ts'
-import { StridedTracker, type Tracker } from '../../src/loadgen/tracker.ts'
+import type { Tracker } from '../../src/loadgen/tracker.ts'
 import { Flow, Publisher, runSchedule, Subscriber } from '../../src/loadgen/traffic.ts'
 import { DiskCostMeter } from './disk-cost.ts'
 import { probeDisk } from './disk-probe.ts'
+import { StridedTracker } from './strided-tracker.ts'
 
 export type Account = Pick<Measured, 'lost' | 'duplicated' | 'outOfOrder'>
 

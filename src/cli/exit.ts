@@ -24,3 +24,7 @@ export class CommandError extends Error {
     this.exitCode = exitCode
   }
 }
+
+export function usageError(message: string): CommandError {
+  return new CommandError(EXIT.usage, message)
+}

@@ -126,6 +126,13 @@ export interface Rejection {
   detail?: string
 }
 
+/** Returns the result of a message from the records or rows that it became. An undefined outcome is still open. */
+export function resultOf(parts: readonly { outcome: null | Rejection | undefined }[]): SendResult {
+  if (parts.length === 0) return { rejected: 'No rule of the connector matches the message any more' }
+  if (parts.some(({ outcome }) => outcome === undefined)) return 'deferred'
+  return parts.find(({ outcome }) => outcome !== null)?.outcome ?? null
+}
+
 /** A message that a connector received from the remote system. Its topic is already mapped to the local topic. */
 export type InboundMessage = Omit<Message, 'timestamp' | 'publisher'>
 

@@ -28,22 +28,9 @@ export const scenarioNames = [
 ] as const
 export const brokerNames = ['flockmq', 'mosquitto', 'aedes', 'external', 'ceiling'] as const
 
-/**
- * The benchmark scenarios in which the broker is also allowed to run on the load generator's CPU core, because the
- * broker does disk and CPU work in parallel. In these scenarios the generator sleeps when it is idle, to leave the core
- * free.
- */
-export const sharingScenarios: readonly (typeof scenarioNames)[number][] = [
-  'offline-acks',
-  'offline-fan-out',
-  'long',
-  'queue-fill',
-]
-
 /** The benchmark scenarios whose subscribers use persistent sessions and stay connected throughout the run. */
 export const onlineSessionScenarios: readonly ScenarioName[] = ['persistent-online', 'persistent-shared']
 
-export type TrafficScenario = (typeof trafficScenarios)[number]
 export type ScenarioName = (typeof scenarioNames)[number]
 export type BrokerName = (typeof brokerNames)[number]
 /** MQTT protocol level: 3 is 3.1, 4 is 3.1.1, 5 is 5.0. */

@@ -90,20 +90,6 @@ export class OrderedTracker implements Tracker {
   }
 }
 
-/** Tracks a receiver that gets every `stride`-th message of a publisher. */
-export class StridedTracker extends OrderedTracker {
-  readonly #stride: number
-
-  constructor(stride: number) {
-    super()
-    this.#stride = stride
-  }
-
-  override accept(sequence: number): number {
-    return super.accept(Math.floor(sequence / this.#stride))
-  }
-}
-
 /**
  * Counts the benchmark messages that the members of a shared subscription receive. Losses and duplicates are detected
  * across all members. Order is checked per member, because a shared subscription guarantees no other order.

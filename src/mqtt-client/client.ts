@@ -181,11 +181,6 @@ export class MqttClient {
     }
   }
 
-  /** Returns the size of the PUBLISH packet for a message, to compare with `limits.maximumPacketBytes`. */
-  packetBytes(message: OutgoingMessage): number {
-    return encode({ ...message, type: 'publish', dup: false, packetId: 1 }, this.#connect.version).length
-  }
-
   /**
    * Publishes a message, and resolves with the reason code of the broker's acknowledgement. At QoS 0 it resolves
    * immediately.

@@ -14,11 +14,9 @@ import type { Logger } from '../base/logging.ts'
 import { constantTimeline, offsetOf, type Timeline, timelineFromJson, timelineToJson } from '../base/timeline.ts'
 import { agreedOffset, CIVIL_TOLERANCE_MS, DRIFT_MS_MAX, steer, type WallReading } from '../base/timeline-steering.ts'
 import type { MetaRanges } from '../kv/controller/bootstrap.ts'
-import { MetaSettings } from '../kv/controller/meta-settings.ts'
+import { ANY_KEY, MetaSettings } from '../kv/controller/meta-settings.ts'
 import { type MetaObserver, type Setting, TIMELINE_SETTING } from '../kv/meta/index.ts'
 
-/** One range stores all of the cluster metadata, so any key addresses it. */
-const ANY_KEY = new Uint8Array(1)
 const CHECK_MS = 1_000
 const UNSETTLED_CHECK_MS = 100
 /** A recorded change begins this far in the future, so that every node has it before it affects an event. */

@@ -98,7 +98,6 @@ test("the broker's limits are visible, and Receive Maximum holds back every wait
     maximumPacketBytes: 500,
     retainAvailable: false,
   })
-  expect(client.packetBytes(MESSAGE)).toBe(encodePacket(publish(1), 5).length)
   const acknowledged = client.publish(MESSAGE)
   const waiting = Promise.all([client.ready(), client.ready()])
   expect(client.canPublish).toBe(false)

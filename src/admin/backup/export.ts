@@ -1,6 +1,7 @@
 import { CIVIL_TIME_GATE, requireCivilSettled } from '../../base/civil-time.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { BACKUP_GATE, type ExportPosition } from '../../inbox/index.ts'
+import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
 import { TENANT_SECTION } from '../tenants/records.ts'
 import { type BackupCursor, decodeCursor, encodeCursor } from './cursor.ts'
 import { type BackupRecord, BLOCK_BYTES, BLOCK_RECORDS_MAX, RecordEncoder } from './format/index.ts'
@@ -15,8 +16,6 @@ import { TimeConverter } from './times.ts'
 const READS_MAX = 32
 const CATCH_UP_MS_MAX = 2_000
 const CATCH_UP_POLL_MS = 10
-/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
-const ANY_KEY = new Uint8Array(1)
 
 /**
  * Reads the stored state of a running cluster as pages of backup records. It keeps no state between pages and every

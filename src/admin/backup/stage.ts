@@ -6,7 +6,7 @@ import type { Message } from '../../base/message.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import type { ExportPosition, InboxExporter, InboxRestorer } from '../../inbox/index.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
-import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
+import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { SessionRoutes } from '../../mqtt/subscriptions/session-routes.ts'
 import type { RetainExporter, RetainRestorer } from '../../retain/index.ts'
 import type { DefaultPrefix, SettingsSource } from '../../tenant/index.ts'
@@ -122,6 +122,10 @@ export interface RestoreStep {
   isCivil: boolean
   options: RestoreOptions
   report: RestoreReport
+}
+
+export function metaSettingsOf({ metaRanges, meta, clock }: ExportParts): MetaSettings {
+  return new MetaSettings({ meta: metaRanges, local: meta }, clock)
 }
 
 export function ofType<Name extends BackupRecord['type']>(records: readonly BackupRecord[], name: Name) {

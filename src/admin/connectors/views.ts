@@ -2,6 +2,7 @@
  * Pure functions that build the API's view of a connector from its stored definition, its queue sizes and the status
  * that each node reports.
  */
+import { formatUnixMs } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Backlog, ConnectorView } from '../../connectors/contract.ts'
 import { kindOf } from '../../connectors/kinds.ts'
@@ -141,9 +142,9 @@ function partitionInfo(
     partition,
     node: node === null ? null : nameOf(node),
     state,
-    since: status === undefined ? null : isoTime(status.sinceMs),
+    since: status === undefined ? null : formatUnixMs(status.sinceMs),
     backlog,
-    lastError: lastError === null ? null : { message: lastError.message, time: isoTime(lastError.timeMs) },
+    lastError: lastError === null ? null : { message: lastError.message, time: formatUnixMs(lastError.timeMs) },
     sent,
     received,
     deadLetters,
@@ -157,8 +158,4 @@ function runningState(status: ConnectorPartition | undefined, backlog: Backlog |
   if (status === undefined || status.state === 'stopped') return 'starting'
   if (status.state === 'connected' && (backlog?.oldestAgeMs ?? 0) > STALLED_MS) return 'stalled'
   return CONNECTOR_STATES.find((state) => state === status.state) ?? 'unknown'
-}
-
-function isoTime(ms: number): string {
-  return new Date(ms).toISOString()
 }

@@ -16,6 +16,7 @@ import {
 } from '../../kv/balance/index.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { KEY_SPACES_SECTION } from '../../kv/controller/key-space-record.ts'
+import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
 import {
   BALANCER_SECTION,
   configuredTexts,
@@ -77,8 +78,6 @@ export interface BalancerList {
 
 /** The services that store their data in ranges. Balancer rules, such as the replica count, can be set for each. */
 const SERVICES = ['cluster', 'dist', 'inbox', 'retain'] as const
-/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
-const ANY_KEY = new Uint8Array(1)
 const VALUE_CHARS_MAX = 16_384
 
 /** Shows the range balancers and their planned actions, and changes their rules. */

@@ -11,6 +11,7 @@ import {
   type StoreView,
 } from '../../kv/balance/index.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
+import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
 import { UnknownStores } from '../../kv/controller/unknown-stores.ts'
 import { META_LIMITS, type MetaCommand, type MetaState, MetaWatch } from '../../kv/meta/index.ts'
 import type { NodeNames } from '../node-names.ts'
@@ -89,8 +90,6 @@ const WAIT_MS_MAX = 5_000
 const WAIT_POLL_MS = 100
 /** Maximum ranges that an error message lists. */
 const LISTED_MAX = 5
-/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
-const ANY_KEY = new Uint8Array(1)
 
 /**
  * Removes nodes from the cluster permanently. A node is first marked as leaving, and automatic balancing moves its

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { ANY_KEY, type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { GATE_HOLD } from '../../kv/meta/index.ts'
 import type { NodeNames } from '../node-names.ts'
 import { isOpening } from '../tenants/prefix-gates.ts'
@@ -26,10 +26,6 @@ export interface FeatureGateAdminOptions extends MetaAccess {
   names: Pick<NodeNames, 'of'>
 }
 
-/**
- * An arbitrary key for addressing requests to the cluster metadata. Any key works, because one range stores all of it.
- */
-const ANY_KEY = new Uint8Array(1)
 /** Maximum time in ms for which a release waits until the features have taken effect. */
 const OPENING_MS_MAX = 4_000
 

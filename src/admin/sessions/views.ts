@@ -3,6 +3,7 @@
  * API.
  */
 
+import { formatUnixMs } from '../../base/clock.ts'
 import type { InboxHead } from '../../inbox/index.ts'
 import { type CollectedSession, cutMergedPage } from '../../mqtt/merge-pages.ts'
 import type { StoredTenant } from '../../rpc/generated/diagnostics.ts'
@@ -111,7 +112,8 @@ export function sessionOf({ client, open, node, head }: CollectedSession, nameOf
     user,
     address,
     protocol: PROTOCOLS[protocol],
-    connectedAt: timeOf(open.connectedAtMs),
+    // The gRPC services already report civil time.
+    connectedAt: formatUnixMs(open.connectedAtMs),
     disconnectedAt: null,
     expiresAt: null,
     persistent,
@@ -140,8 +142,8 @@ function storedSession(head: InboxHead, nameOf: (id: string) => string): Session
     address,
     protocol: PROTOCOLS[protocol],
     connectedAt: null,
-    disconnectedAt: head.detachedAtMs === null ? null : timeOf(head.detachedAtMs),
-    expiresAt: head.expiresAtMs ? timeOf(head.expiresAtMs) : null,
+    disconnectedAt: head.detachedAtMs === null ? null : formatUnixMs(head.detachedAtMs),
+    expiresAt: head.expiresAtMs ? formatUnixMs(head.expiresAtMs) : null,
     persistent: true,
     keepAliveSeconds: null,
     expirySeconds,
@@ -155,9 +157,4 @@ function storedSession(head: InboxHead, nameOf: (id: string) => string): Session
     messagesOut: null,
     lost: null,
   }
-}
-
-/** The gRPC services already report civil time. */
-function timeOf(unixMs: number): string {
-  return new Date(unixMs).toISOString()
 }

@@ -3,7 +3,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { ambiguityOf } from '../../base/option-value.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
-import { type CountLimit, type MetaSettings, setWithinLimits } from '../../kv/controller/meta-settings.ts'
+import { ANY_KEY, type CountLimit, type MetaSettings, setWithinLimits } from '../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import {
@@ -65,11 +65,6 @@ export interface SettingsChange {
   by: string
 }
 
-/**
- * The key used to address requests for cluster metadata. Any key works, because the metadata is stored in a single
- * range.
- */
-const ANY_KEY = new Uint8Array(1)
 /**
  * Maximum size of the stored settings of all tenants together. They are stored in the cluster metadata and may use half
  * of its capacity. The rest is needed for other data, such as the rules for balancing ranges.

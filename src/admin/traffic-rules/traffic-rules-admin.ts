@@ -3,7 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { isRuleTag } from '../../cluster/tags.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
-import { setWithinLimits } from '../../kv/controller/meta-settings.ts'
+import { ANY_KEY, setWithinLimits } from '../../kv/controller/meta-settings.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
 import { EVERY_TENANT, type ServiceDirectory, type TrafficRule } from '../../rpc/index.ts'
 import type { NodeNames } from '../node-names.ts'
@@ -30,8 +30,6 @@ export interface TrafficList {
   rules: TrafficRuleInfo[]
 }
 
-/** The cluster metadata is stored in a single range, so a request with any key reaches it. */
-const ANY_KEY = new Uint8Array(1)
 const RULES_MAX = 1_000
 const LIMIT = {
   section: TRAFFIC_SECTION,

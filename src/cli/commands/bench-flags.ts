@@ -7,7 +7,7 @@ import { isValidTopicName } from '../../base/topic.ts'
 import type { Endpoint } from '../../loadgen/remote/endpoint.ts'
 import { flagOf } from '../../loadgen/remote/result.ts'
 import type { TransportOptions } from '../../mqtt-client/transport.ts'
-import { CommandError, EXIT } from '../exit.ts'
+import { CommandError, EXIT, usageError } from '../exit.ts'
 import { type AccessFlags, credentialsOf, localAddress, parseBrokerUrl, transportOf } from '../mqtt-connection.ts'
 import type { ShowFlags } from '../output.ts'
 import { promptHidden } from '../prompt.ts'
@@ -46,10 +46,6 @@ export interface BenchFlags extends ShowFlags, AccessFlags, Load {
   clean?: true
   backEnd?: true
   sourceAddress?: string[]
-}
-
-export function usageError(message: string): CommandError {
-  return new CommandError(EXIT.usage, message)
 }
 
 export function loadOf(scenario: string, defaults: Load, flags: Load): Load {

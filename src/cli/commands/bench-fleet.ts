@@ -8,7 +8,7 @@ import { runFleetTest } from '../../loadgen/fleet/run.ts'
 import { formatSettings } from '../../loadgen/remote/result.ts'
 import { formatAddress } from '../../mqtt-client/transport.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
-import { CommandError, EXIT } from '../exit.ts'
+import { CommandError, EXIT, usageError } from '../exit.ts'
 import { show } from '../output.ts'
 import { printFailure } from '../report-error.ts'
 import { formatLine, formatTable } from '../table.ts'
@@ -20,7 +20,6 @@ import {
   endpointsOf,
   type Load,
   loadOf,
-  usageError,
   VERSIONS,
   writeReport,
 } from './bench-flags.ts'

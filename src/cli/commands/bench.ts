@@ -3,7 +3,7 @@ import { type BenchResult, flagOf, formatSample, formatSettings, summaryRows } f
 import { type Outcome, runLoadTest } from '../../loadgen/remote/run.ts'
 import { completeSpec, type ScenarioName, type Spec } from '../../loadgen/spec.ts'
 import { formatAddress } from '../../mqtt-client/transport.ts'
-import { CommandError, EXIT } from '../exit.ts'
+import { CommandError, EXIT, usageError } from '../exit.ts'
 import { show } from '../output.ts'
 import { printFailure } from '../report-error.ts'
 import { formatLine, formatTable } from '../table.ts'
@@ -15,7 +15,6 @@ import {
   endpointsOf,
   type Load,
   loadOf,
-  usageError,
   VERSIONS,
   writeReport,
 } from './bench-flags.ts'

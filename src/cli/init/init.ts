@@ -9,7 +9,7 @@ import { hashPassword } from '../../auth/password.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { addressOf, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import { CLUSTER_OPTIONS } from '../../config/schema-cluster.ts'
-import { CommandError, EXIT } from '../exit.ts'
+import { CommandError, EXIT, usageError } from '../exit.ts'
 import { show } from '../output.ts'
 import { readLineFromStdin } from '../prompt.ts'
 import { configText, FILE_NAMES } from './config-text.ts'
@@ -45,16 +45,16 @@ const DNS_NAME = /^(?=.{1,253}$)[\w-]+(\.[\w-]+)*\.?$/
 /** Writes a configuration with its secrets into a directory. It writes all files, or none. */
 export async function init(given: string, flags: InitFlags): Promise<number> {
   const { user, tls = false, tlsName = [] } = flags
-  if (tlsName.length > 0 && !tls) throw usage('--tls-name needs --tls')
+  if (tlsName.length > 0 && !tls) throw usageError('--tls-name needs --tls')
   const directory = resolve(given)
   const nodes = parseNodes(flags.cluster)
   const seeds = nodes.map(({ host, port }) => addressOf(host, port))
   const hosts = [...tlsName.map((name) => checkedHost('--tls-name', name)), ...nodes.map(({ host }) => host)]
   const password = flags.stdin ? await readLineFromStdin() : randomBytes(12).toString('hex')
-  if (password === '') throw usage('An empty password is not allowed')
+  if (password === '') throw usageError('An empty password is not allowed')
   const passwordHash = await hashPassword(password)
   const [problem] = checkFirstUser({ name: user, passwordHash })
-  if (problem !== undefined) throw usage(`--user: ${problem}`)
+  if (problem !== undefined) throw usageError(`--user: ${problem}`)
 
   const plans = planConfigs(nodes)
   const files = new Map<string, string>([
@@ -91,17 +91,20 @@ function parseNodes(lists: readonly string[] | undefined): Endpoint[] {
   const nodes = new Map<string, Endpoint>()
   for (const text of lists.flatMap((list) => list.split(/[\s,]+/)).filter((each) => each !== '')) {
     const endpoint = parseEndpoint(text, CLUSTER_OPTIONS.port.default)
-    if (endpoint === null) throw usage(`--cluster: "${text}" is not allowed; must be host, host:port or [ip6]:port`)
+    if (endpoint === null)
+      throw usageError(`--cluster: "${text}" is not allowed; must be host, host:port or [ip6]:port`)
     const node = { host: checkedHost('--cluster', endpoint.host), port: endpoint.port }
     const address = addressOf(ipOf(node.host), node.port)
     // A new cluster forms only when as many nodes have started as `--cluster` lists. With a duplicate address it would
     // wait forever, so reject that.
-    if (nodes.has(address)) throw usage(`--cluster: "${text}" is listed twice`)
+    if (nodes.has(address)) throw usageError(`--cluster: "${text}" is listed twice`)
     nodes.set(address, node)
   }
   const { max } = CLUSTER_OPTIONS.expect
   if (nodes.size < 2 || nodes.size > max) {
-    throw usage(`--cluster: list 2 to ${max} hosts, such as 10.0.0.1,10.0.0.2,10.0.0.3; three survive the loss of one`)
+    throw usageError(
+      `--cluster: list 2 to ${max} hosts, such as 10.0.0.1,10.0.0.2,10.0.0.3; three survive the loss of one`,
+    )
   }
   return [...nodes.values()]
 }
@@ -115,7 +118,7 @@ function canonicalHost(text: string): string | null {
 
 function checkedHost(flag: string, text: string): string {
   const host = canonicalHost(text)
-  if (host === null) throw usage(`${flag}: "${text}" is not a DNS name or an IP address`)
+  if (host === null) throw usageError(`${flag}: "${text}" is not a DNS name or an IP address`)
   return host
 }
 
@@ -140,7 +143,7 @@ function createFiles(directory: string, files: ReadonlyMap<string, string>): str
     mkdirSync(directory, { recursive: true })
     const existing = [...files.keys()].filter((name) => lstatSync(join(directory, name), { throwIfNoEntry: false }))
     if (existing.length > 0) {
-      throw usage(
+      throw usageError(
         `"${directory}" already contains ${existing.join(', ')}: choose another directory. Nothing was written`,
       )
     }
@@ -188,8 +191,4 @@ function formatStart({ seeds, nodes, next }: InitResult, isLocal: boolean): stri
 function shellWord(text: string): string {
   if (process.platform === 'win32') return /^[\w./:@\\-]+$/.test(text) ? text : `"${text}"`
   return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
-}
-
-function usage(message: string): CommandError {
-  return new CommandError(EXIT.usage, message)
 }

@@ -1,6 +1,6 @@
 /** Turns the outcomes of Kafka records into the results of the messages that they were made from. */
 import { errorMessage } from '../../base/errors.ts'
-import type { OutboundMessage, SendResult } from '../contract.ts'
+import { type OutboundMessage, resultOf, type SendResult } from '../contract.ts'
 import type { OutboundRecord } from './mapping.ts'
 import { type KafkaProducer, sizeOf } from './producer.ts'
 
@@ -41,10 +41,4 @@ export async function sendMessages(
   }
   if (failure !== null && results.every((result) => result === 'deferred')) throw failure
   return results
-}
-
-function resultOf(records: readonly OutboundRecord[]): SendResult {
-  if (records.length === 0) return { rejected: 'No rule of the connector matches the message any more' }
-  if (records.some(({ outcome }) => outcome === undefined)) return 'deferred'
-  return records.find(({ outcome }) => outcome !== null)?.outcome ?? null
 }

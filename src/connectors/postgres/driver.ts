@@ -1,12 +1,13 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { topicMatches } from '../../base/topic.ts'
-import type {
-  ConnectorDriver,
-  OpenContext,
-  OutboundMessage,
-  RemoteConnection,
-  SendLimits,
-  SendResult,
+import {
+  type ConnectorDriver,
+  type OpenContext,
+  type OutboundMessage,
+  type RemoteConnection,
+  resultOf,
+  type SendLimits,
+  type SendResult,
 } from '../contract.ts'
 import type { Row } from './blame.ts'
 import type { Destination, PostgresDefinition } from './definition.ts'
@@ -158,10 +159,4 @@ class PostgresConnection implements RemoteConnection {
     this.#writers.set(destination, writer)
     return writer
   }
-}
-
-function resultOf(rows: readonly Row[]): SendResult {
-  if (rows.length === 0) return { rejected: 'No rule of the connector matches the message any more' }
-  if (rows.some(({ outcome }) => outcome === undefined)) return 'deferred'
-  return rows.find(({ outcome }) => outcome !== null)?.outcome ?? null
 }

@@ -20,7 +20,7 @@ export interface MetaAccess {
 }
 
 /** One range stores all of the cluster metadata, so any key addresses it. */
-const ANY_KEY = new Uint8Array(1)
+export const ANY_KEY = new Uint8Array(1)
 /** Maximum time in ms to wait for a stored change to reach this node's copy of the cluster metadata. */
 const CATCH_UP_MS_MAX = 2_000
 

@@ -4,7 +4,7 @@ import { CURSOR_FORMAT } from '../../admin/backup/cursor.ts'
 import { BLOCK_BYTES } from '../../admin/backup/format/index.ts'
 import type { ExportStep } from '../../admin/backup/stage.ts'
 import { BinaryReader, BinaryWriter } from '../../base/binary.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { nullIfNotFound } from '../../base/errors.ts'
 import type { Stream, StreamCatalog, StreamStore } from '../index.ts'
 
 export interface StreamExportParts {
@@ -45,7 +45,8 @@ export async function exportStreams(
     .sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))
   if (stream === undefined) return null
   const { id, name, filters, retentionMs, retentionBytes } = stream
-  const status = await store.status(stream).catch(nullIfAbsent)
+  // The stream's partitions may be deleted, or not created yet.
+  const status = await store.status(stream).catch(nullIfNotFound)
   const nextOffsets = Array.from({ length: stream.partitions }, (_, at) => status?.[at]?.nextOffset ?? 0)
   const definition = { tenant: stream.tenant, name, id, filters: [...filters], retentionMs, retentionBytes }
   add({ type: 'stream', ...definition, nextOffsets })
@@ -60,18 +61,12 @@ async function addMessages(
 ): Promise<StreamProgress> {
   const { offset: start, ends } = progress
   const read = { filter: null, start, end: ends[0]!, messagesMax: READ_MESSAGES_MAX, bytesMax: BLOCK_BYTES }
-  const page = await store.read(stream, stream.partitions - ends.length, read).catch(nullIfAbsent)
+  const page = await store.read(stream, stream.partitions - ends.length, read).catch(nullIfNotFound)
   if (page === null) return { ...progress, ends: [] }
   for (const { partition, offset, timeMs, message } of page.records) {
     add({ type: 'streamMessage', partition, offset, timeMs, message })
   }
   return page.done ? { ...progress, offset: 0, ends: ends.slice(1) } : { ...progress, offset: page.next }
-}
-
-/** Turns the error for a stream whose partitions are deleted, or not created yet, into null. */
-export function nullIfAbsent(error: unknown): null {
-  if (error instanceof BrokerError && error.code === 'NOT_FOUND') return null
-  throw error
 }
 
 function keyOf({ tenant, name }: Stream): string {

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { BackupRecord } from '../../admin/backup/format/index.ts'
 import type { RestoreOptions, RestoreReport } from '../../admin/backup/restore/report.ts'
 import type { RestoreStep } from '../../admin/backup/stage.ts'
-import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { BrokerError, errorMessage, nullIfNotFound } from '../../base/errors.ts'
 import {
   checkedStreamDefinition,
   type Stream,
@@ -12,7 +12,6 @@ import {
   type StreamDefinition,
   type StreamStore,
 } from '../index.ts'
-import { nullIfAbsent } from './backup-export.ts'
 import { STREAM, type StreamDefinitionRecord, type StreamMessageRecord } from './backup-records.ts'
 
 export interface StreamRestoreParts {
@@ -107,7 +106,7 @@ async function planOf(
     const reason = `a node's configuration file sets its partitions to ${own.partitions}; set them to ${given.partitions}, or remove it from the file`
     return { outcome: 'skipped', reason, isConflict: false }
   }
-  const status = (await store.status(existing).catch(nullIfAbsent)) ?? []
+  const status = (await store.status(existing).catch(nullIfNotFound)) ?? []
   const isEmpty = status.every(({ messages }) => messages === 0)
   const definition = isDeclared || !options.replace ? own : given
   if (isEmpty && hasSamePartitions && isDeepStrictEqual(definition, own)) return { outcome: 'restored', definition }

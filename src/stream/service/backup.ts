@@ -1,6 +1,7 @@
 import { type BackupStage, ofType, positionAt } from '../../admin/backup/stage.ts'
+import { nullIfNotFound } from '../../base/errors.ts'
 import { STREAM_PREFIX_GATE, STREAMS_GATE, topicPrefixOf } from '../index.ts'
-import { exportStreams, nullIfAbsent, type StreamExportParts } from './backup-export.ts'
+import { exportStreams, type StreamExportParts } from './backup-export.ts'
 import { positionProblem, STREAM, STREAM_MESSAGE } from './backup-records.ts'
 import { clampPositions, restoreStreams, type StreamRestoreParts, withRestoredPositions } from './backup-restore.ts'
 
@@ -22,7 +23,7 @@ export const STREAM_BACKUP: BackupStage<{ streams: StreamExportParts & StreamRes
   restore: (step, { streams }) => restoreStreams(step, streams),
   async hasTimedData(_, { streams: { catalog, store } }) {
     for (const stream of catalog.list(null)) {
-      const status = await store.status(stream).catch(nullIfAbsent)
+      const status = await store.status(stream).catch(nullIfNotFound)
       if (status?.some(({ messages }) => messages > 0)) return true
     }
     return false

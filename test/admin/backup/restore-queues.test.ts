@@ -15,11 +15,19 @@ test('a member that connected after an interrupted restore still admits the back
   }
   const parts = { inbox: { restore }, settings: { of: () => ({}) } } as unknown as RestoreParts
   const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
-  await restoreQueues(
+  await restoreQueues({
     parts,
-    [SESSION, { type: 'subscription', tenant, clientId, filter: '$share/workers/jobs', ...options }],
-    { backup: 'b', replace: false, dryRun: false, continued: false, unfinished: false, startConnectors: false },
-    new RestoreReport(FORMAT),
-  )
+    records: [SESSION, { type: 'subscription', tenant, clientId, filter: '$share/workers/jobs', ...options }],
+    isCivil: false,
+    options: {
+      backup: 'b',
+      replace: false,
+      dryRun: false,
+      continued: false,
+      unfinished: false,
+      startConnectors: false,
+    },
+    report: new RestoreReport(FORMAT),
+  })
   expect(marked).toEqual([clientId, groupInbox({ tenant, group: 'workers', filter: 'jobs', ordered: false })])
 })

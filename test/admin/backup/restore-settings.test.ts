@@ -17,7 +17,7 @@ function cluster(...features: string[]) {
   return async (json: string) => {
     const report = new RestoreReport(FORMAT)
     const record = { type: 'setting', section: 'tenants', name: 'acme', value: Buffer.from(json) } as const
-    await restoreSettings(parts, [record], {} as RestoreOptions, report)
+    await restoreSettings({ parts, records: [record], isCivil: false, options: {} as RestoreOptions, report })
     const stored = meta.observer.state.setting('tenants', 'acme')
     return { stored: stored && Buffer.from(stored.value).toString(), report }
   }

@@ -19,8 +19,14 @@ import type { Setting } from '../../../kv/meta/index.ts'
 import { backupMessage, type ConnectorRecord, named, ownTenant, type RecordType } from '../format/index.ts'
 import { isName, VALUE_BYTES_MAX, valueProblem } from '../format/validation.ts'
 import type { RestoreOptions, RestoreReport } from '../restore/report.ts'
-import { type BackupStage, type ExportStep, ofType, type RestoreParts } from '../stage.ts'
-import { readSetting } from './metadata.ts'
+import {
+  type BackupStage,
+  type ExportStep,
+  metaSettingsOf,
+  ofType,
+  type RestoreParts,
+  type RestoreStep,
+} from '../stage.ts'
 import { readInOrder, settingsIn } from './section.ts'
 
 const CONNECTOR: RecordType<ConnectorRecord> = {
@@ -49,8 +55,8 @@ export const CONNECTOR_STAGE: BackupStage = {
       return readInOrder(step, settings, (setting) => exportConnector(step, setting))
     },
   },
-  async restore({ parts, records, options, report }) {
-    for (const record of ofType(records, 'connector')) await restoreConnector(parts, record, options, report)
+  async restore(step) {
+    for (const record of ofType(step.records, 'connector')) await restoreConnector(step, record)
   },
 }
 
@@ -90,12 +96,7 @@ type StoredConnector = Pick<Connector, 'id' | 'name' | 'definition' | 'originClu
  * accept the backup's messages. Definitions are compared with their secrets, because a secret often selects the account
  * that receives the messages.
  */
-async function restoreConnector(
-  parts: RestoreParts,
-  record: ConnectorRecord,
-  options: RestoreOptions,
-  report: RestoreReport,
-): Promise<void> {
+async function restoreConnector({ parts, options, report }: RestoreStep, record: ConnectorRecord): Promise<void> {
   const { connectors } = parts
   const { tenant, name } = record
   const key = recordKey(tenant, name)
@@ -208,7 +209,7 @@ function originToAdopt(
 
 /** Reads a connector from the leader, because this node's copy may predate a change of its secret. */
 async function readStored(parts: RestoreParts, key: string): Promise<StoredConnector | null> {
-  const setting = await readSetting(parts, CONNECTORS_SECTION, key)
+  const setting = await metaSettingsOf(parts).read(CONNECTORS_SECTION, key)
   if (setting === null) return null
   const record = decodeRecord(setting.value)
   if (record !== null) return record

@@ -11,6 +11,7 @@ import {
 } from '../../../auth/builtin/records.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import type { ExportPosition } from '../../../inbox/index.ts'
+import { ANY_KEY } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
 import { DEFAULT_PREFIXES, gateOfSetting } from '../../../tenant/index.ts'
@@ -25,14 +26,18 @@ import {
   type SettingRecord,
 } from '../format/index.ts'
 import { isName, valueProblem } from '../format/validation.ts'
-import { isWritten, outcomeOf, type RestoreOptions, type RestoreReport } from '../restore/report.ts'
-import { type BackupStage, type ExportStep, ofType, positionAt, type RestoreParts } from '../stage.ts'
+import { isWritten, outcomeOf, type RestoreReport } from '../restore/report.ts'
+import {
+  type BackupStage,
+  type ExportStep,
+  metaSettingsOf,
+  ofType,
+  positionAt,
+  type RestoreParts,
+  type RestoreStep,
+} from '../stage.ts'
 import { readInOrder, settingsIn, textOf } from './section.ts'
 
-/**
- * An arbitrary key for addressing requests to the cluster metadata. Any key works, because one range stores all of it.
- */
-const ANY_KEY = new Uint8Array(1)
 /** Maximum number of settings that a restore reads or writes concurrently. */
 const SETTINGS_IN_FLIGHT_MAX = 100
 
@@ -84,16 +89,12 @@ export const SETTINGS_STAGE: BackupStage = {
   order: 10,
   types: [SETTING],
   export: { code: 0, read: exportSettings },
-  restore: ({ parts, records, options, report }) => restoreSettings(parts, ofType(records, 'setting'), options, report),
+  restore: restoreSettings,
 }
 
 /** Each table is exported as a stage of its own. The first stage restores the rows of all tables. */
 export const ROW_STAGES: readonly BackupStage[] = [
-  {
-    ...tableStage('roles', 1),
-    types: [ROW],
-    restore: ({ parts, records, options, report }) => restoreRows(parts, ofType(records, 'row'), options, report),
-  },
+  { ...tableStage('roles', 1), types: [ROW], restore: restoreRows },
   tableStage('users', 2),
   tableStage('tokens', 3),
   tableStage('bans', 4),
@@ -128,16 +129,6 @@ function exportRows({ parts, scope, position, add }: ExportStep, table: RecordTa
   return positionAt(next && `${next.tenant}\0${next.name}`)
 }
 
-/** Reads a record of the cluster metadata from the leader. */
-export async function readSetting(
-  { metaRanges }: Pick<RestoreParts, 'metaRanges'>,
-  section: string,
-  name: string,
-): Promise<Setting | null> {
-  const found = await metaRanges.query(ANY_KEY, { type: 'setting', section, name })
-  return found.type === 'setting' ? found.setting : null
-}
-
 /** True if the users are as `flockmq init` leaves them: there is only the first user, which is new and unchanged. */
 export async function hasOnlyFirstUser({ records }: RestoreParts, nowMs: number): Promise<boolean> {
   await records.sync()
@@ -146,12 +137,9 @@ export async function hasOnlyFirstUser({ records }: RestoreParts, nowMs: number)
   return nowMs - decodeUser(user).createdMs < FIRST_USER_NEW_MS
 }
 
-export async function restoreSettings(
-  { meta, metaRanges }: RestoreParts,
-  settings: readonly SettingRecord[],
-  options: RestoreOptions,
-  report: RestoreReport,
-): Promise<void> {
+export async function restoreSettings({ parts, records, options, report }: RestoreStep): Promise<void> {
+  const { meta, metaRanges } = parts
+  const settings = ofType(records, 'setting')
   const restoreOne = async (record: SettingRecord) => {
     const { section, name } = record
     if (section === 'balancer') {
@@ -159,7 +147,7 @@ export async function restoreSettings(
     }
     const storable = section === 'traffic' ? checkedRule(record) : storableSettings(record, meta.state, report)
     if (storable === null) return report.leaveOut(record, 'this cluster can store none of them')
-    const stored = await readSetting({ metaRanges }, section, name)
+    const stored = await metaSettingsOf(parts).read(section, name)
     const value = section === 'tenants' ? withOrdinaryPrefixes(storable, stored) : storable
     const outcome = outcomeOf(stored, value, options)
     if (isWritten(outcome, options)) {
@@ -177,12 +165,8 @@ export async function restoreSettings(
   }
 }
 
-async function restoreRows(
-  { records }: RestoreParts,
-  rows: readonly RowRecord[],
-  options: RestoreOptions,
-  report: RestoreReport,
-): Promise<void> {
+async function restoreRows({ parts: { records }, records: batch, options, report }: RestoreStep): Promise<void> {
+  const rows = ofType(batch, 'row')
   if (rows.length === 0) return
   await records.sync()
   let writes: RecordWrite[] = []

@@ -5,11 +5,10 @@
 import type { TenantId } from '../../../base/ids.ts'
 import { isMapping } from '../../../base/mapping.ts'
 import { parseSharedFilter } from '../../../base/topic.ts'
-import { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS } from '../../../tenant/index.ts'
 import { explicitValue, keepOrdinary } from '../../tenants/prefix-check.ts'
 import type { BackupRecord } from '../format/index.ts'
-import type { BackupStage, RestoreStep } from '../stage.ts'
+import { type BackupStage, metaSettingsOf, type RestoreStep } from '../stage.ts'
 
 /** This stage runs after the tenants' settings, and before all records that have topics. */
 export const PREFIX_STAGE: BackupStage = { name: 'prefixes', order: 30, restore: keepPrefixesOrdinary }
@@ -19,7 +18,7 @@ export const PREFIX_STAGE: BackupStage = { name: 'prefixes', order: 30, restore:
  * records. If the feature's gate is closed, this is left to the check that runs when the gate opens.
  */
 async function keepPrefixesOrdinary({ parts, records, options, report }: RestoreStep): Promise<void> {
-  const meta = new MetaSettings({ meta: parts.metaRanges, local: parts.meta }, parts.clock)
+  const meta = metaSettingsOf(parts)
   for (const setting of DEFAULT_PREFIXES) {
     const stage = parts.format.stages.find(({ prefix }) => prefix?.setting === setting)
     const prefix = `${PREFIX_LEVELS[setting]}/`

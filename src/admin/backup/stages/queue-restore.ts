@@ -18,7 +18,7 @@ import {
 import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
 import type { BackupRecord, QueueOwner, SessionRecord } from '../format/index.ts'
 import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from '../restore/report.ts'
-import type { RestoreParts } from '../stage.ts'
+import type { RestoreParts, RestoreStep } from '../stage.ts'
 import { admission, findConnector } from './connectors.ts'
 
 /** A session's routes are all added with its last part, so the size of a batch does not limit their number. */
@@ -31,12 +31,7 @@ interface Queue<Owner = QueueOwner> extends RestorePart {
   entries: RestoredEntry[]
 }
 
-export async function restoreQueues(
-  parts: RestoreParts,
-  records: readonly BackupRecord[],
-  options: RestoreOptions,
-  report: RestoreReport,
-): Promise<void> {
+export async function restoreQueues({ parts, records, options, report }: RestoreStep): Promise<void> {
   const queues = queuesOf(parts, records, options)
   const sessions = queues.filter((queue): queue is Queue<SessionRecord> => queue.owner.type === 'session')
   const outcomes = await (options.dryRun ? previewSessions : restoreSessions)(parts, sessions, options)

@@ -121,7 +121,7 @@ export const SESSION_STAGE: BackupStage = {
   order: 70,
   types: [SESSION, SUBSCRIPTION, QUEUED],
   export: { code: 6, read: (step) => exportQueues(step, 'sessions') },
-  restore: ({ parts, records, options, report }) => restoreQueues(parts, records, options, report),
+  restore: restoreQueues,
   hasTimedData: (parts) => hasQueues(parts, 'sessions'),
 }
 

@@ -2,13 +2,12 @@
 import { asBuffer } from '../../../base/binary.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import type { ExportPosition } from '../../../inbox/index.ts'
-import { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 import { type BackupRecord, backupMessage, named, ownTenant, type RecordType, type Typed } from '../format/index.ts'
 import { isName, valueProblem } from '../format/validation.ts'
 import { isWritten, outcomeOf } from '../restore/report.ts'
-import { type BackupStage, type ExportStep, positionAt, type RestoreStep } from '../stage.ts'
+import { type BackupStage, type ExportStep, metaSettingsOf, positionAt, type RestoreStep } from '../stage.ts'
 
 export type SectionRecord<Name extends string = string> = Typed<Name, proto.Definition>
 
@@ -53,7 +52,7 @@ export function sectionStage(declared: SectionBackup): BackupStage {
       const reason = error instanceof BrokerError ? errorMessage(error) : 'its value is malformed'
       throw new BrokerError('INVALID_ARGUMENT', `Cannot restore ${type.describe(record)}: ${reason}`)
     }
-    const meta = new MetaSettings({ meta: parts.metaRanges, local: parts.meta }, parts.clock)
+    const meta = metaSettingsOf(parts)
     const name = `${record.tenant}/${record.name}`
     const stored = await meta.read(section, name)
     const outcome = outcomeOf(stored && { value: toBackup(stored.value) }, record.value, options)
