@@ -1,4 +1,4 @@
-import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks'
+import { createHistogram } from 'node:perf_hooks'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 
 const RESOLUTION_MS = 10
@@ -6,16 +6,25 @@ const RESOLUTION_MS = 10
 /**
  * Measures how late timers have fired since the last scrape. This one metric reveals any overload of the process,
  * whatever its cause.
+ *
+ * It does not use `monitorEventLoopDelay`, which discards the first interval after it is enabled and after each reset.
+ * That would hide a stall of any length that begins within 10 ms of a scrape, or that the scrape itself causes.
  */
 export class EventLoopDelay implements MetricSource {
-  readonly #histogram: IntervalHistogram = monitorEventLoopDelay({ resolution: RESOLUTION_MS })
+  readonly #histogram = createHistogram()
+  #timer: NodeJS.Timeout | undefined
 
   start(): void {
-    this.#histogram.enable()
+    let previousMs = performance.now()
+    this.#timer = setInterval(() => {
+      const nowMs = performance.now()
+      this.#histogram.record(Math.max(1, Math.round((nowMs - previousMs) * 1e6)))
+      previousMs = nowMs
+    }, RESOLUTION_MS).unref()
   }
 
   stop(): void {
-    this.#histogram.disable()
+    clearInterval(this.#timer)
   }
 
   collect(sink: MetricSink): void {
@@ -32,7 +41,7 @@ export class EventLoopDelay implements MetricSource {
 }
 
 /**
- * Converts a Node.js event loop delay sample to seconds. A sample is the whole interval between two timer firings, in
+ * Converts an event loop delay sample to seconds. A sample is the whole interval between two timer firings, in
  * ns, so the timer's period is subtracted.
  */
 function delaySeconds(intervalNs: number): number {
