@@ -16,7 +16,7 @@ export const LAYERS: readonly (readonly string[])[] = [
   ['dist', 'inbox', 'retain', 'delayed', 'stream'],
   ['stream'],
   ['mqtt'],
-  ['presence'],
+  ['presence', 'rules'],
   ['mqtt-client'],
   ['connectors'],
   ['telemetry'],
