@@ -72,6 +72,18 @@ export class MessageOverQuota extends BrokerError {
   }
 }
 
+/** A rule refused a publish. No receiver has the message, a retry would be refused too, and later ones are not affected. */
+export class MessageRefused extends BrokerError {
+  constructor(message: string) {
+    super('INVALID_ARGUMENT', message)
+  }
+
+  /** Payload Format Invalid. */
+  override get reasonCode(): number {
+    return 0x99
+  }
+}
+
 /** Whether a client should retry after this error. An unexpected error is not the client's fault, so it counts as temporary. */
 export function isTemporary(error: unknown): boolean {
   return !(error instanceof BrokerError) || ERRORS[error.code].temporary

@@ -1,5 +1,5 @@
 import type { Clock } from '../base/clock.ts'
-import { BrokerError, isTemporary } from '../base/errors.ts'
+import { BrokerError, isTemporary, MessageRefused } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 import type { DelayedMessage } from './contract.ts'
@@ -11,7 +11,7 @@ const SLICE_MS = 4
 /** Routing waits for storage when a batch has this many copies for queues in flight. */
 const COPIES_MAX = 1_024
 
-export type DropReason = 'not-authorized' | 'banned' | 'quota' | 'undeliverable'
+export type DropReason = 'not-authorized' | 'banned' | 'quota' | 'rule-refused' | 'undeliverable'
 
 /** The part of a node that authorizes and routes due messages. */
 export interface DelayedOutlet {
@@ -25,11 +25,12 @@ export interface DelayedOutlet {
   refusal(due: DelayedMessage): 'not-authorized' | 'banned' | null
   /** Returns the number of queues that the message may be copied to. */
   copies(due: DelayedMessage): number
-  /** Routes the message before it returns, and resolves when all copies are stored. */
+  /** Routes the messages in the order of the calls, and resolves when all copies are stored. */
   publish(
     tenant: TenantId,
     message: Message,
     dedup: { publisher: InboxId; number: number; floor: number; repeated: boolean },
+    user: string,
   ): Promise<unknown>
   /** Reports the final outcome of a message: null if it was published. */
   report(due: DelayedMessage, dropped: DropReason | null): void
@@ -98,10 +99,12 @@ export class BatchPublisher {
     const number = this.firstNumber + at
     const dedup = { publisher: PUBLISHER, number, floor: this.firstNumber, repeated }
     try {
-      if (dropped === null) await this.#outlet.publish(due.tenant, { ...due.message, timestamp: number }, dedup)
+      if (dropped === null)
+        await this.#outlet.publish(due.tenant, { ...due.message, timestamp: number }, dedup, due.sender?.user ?? '')
     } catch (error) {
       if (isTemporary(error)) return void errors.push(error)
-      dropped = error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED' ? 'quota' : 'undeliverable'
+      if (error instanceof MessageRefused) dropped = 'rule-refused'
+      else dropped = error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED' ? 'quota' : 'undeliverable'
     }
     this.#settled.add(at)
     this.#outlet.report(due, dropped)

@@ -26,7 +26,13 @@ export class DelayedService implements MetricSource {
   readonly #ranges: DelayedRanges
   #scheduler: DelayedScheduler | null = null
   #published = 0
-  readonly #dropped: Record<DropReason, number> = { 'not-authorized': 0, banned: 0, quota: 0, undeliverable: 0 }
+  readonly #dropped: Record<DropReason, number> = {
+    'not-authorized': 0,
+    banned: 0,
+    quota: 0,
+    'rule-refused': 0,
+    undeliverable: 0,
+  }
 
   constructor(options: DelayedOptions) {
     this.#options = options

@@ -44,6 +44,8 @@ export const DROP_REASONS = [
   'loop', // Loop prevention discarded a message that came back to a connector
   'no-rule', // A bridge received a message that matches none of its inbound rules
   'invalid-topic', // A publish to $delayed/ has a malformed delay, or an inner topic that is not allowed
+  'rule-refused', // A rule refused the message
+  'rule-dropped', // A rule with `drop` discarded the message
 ] as const
 export type DropReason = (typeof DROP_REASONS)[number]
 

@@ -23,6 +23,7 @@ const DROP_REASON_CODES: { readonly [Reason in DropReason]?: number } = {
   overload: 0x97,
   unavailable: 0x88,
   unroutable: 0x83,
+  'rule-refused': 0x99,
 }
 
 /**

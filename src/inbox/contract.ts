@@ -664,6 +664,8 @@ export interface WillOwner extends InboxKey {
    * it was just made when the client disconnected, or because this is a retry of publishing the will.
    */
   user: string | null
+  /** The user name that rules see. A retry lacks it if the session has ended or has been resumed since. */
+  sender?: string
   /** See {@link Will.listener}. */
   listener?: string | undefined
 }
@@ -677,7 +679,7 @@ export interface WillPublisher {
    * Calls `done` once the tenant's rates allow a will, synchronously if they do now, or with a temporary error. `done`
    * must call {@link publishWill} before it returns, or not at all. Without this method, no will waits.
    */
-  awaitRates?(owner: InboxKey, message: Message, done: (error: Error | null) => void): void
+  awaitRates?(owner: WillOwner, message: Message, done: (error: Error | null) => void): void
   /**
    * Publishes a will message like any other message. Resolves when it is in every matching session's queue, and
    * retained if requested. After a crash it is called again with the same message and `dedup`, so that the queues drop

@@ -374,8 +374,9 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   }
 
   #publish(effect: WillEffect, publisher: WillPublisher): void {
-    const { key, number, message, user, listener } = effect
+    const { key, number, message, user, sender, listener } = effect
     const { tenant, inbox } = parseStart(key)
+    const owner = { tenant, inbox, user, sender, listener }
     const name = willNameOf(effect)
     if (this.#firing.has(name) || this.#throttled.has(name)) return
     const publish = (refusal: Error | null): void => {
@@ -383,9 +384,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       this.#throttled.delete(name)
       this.#firing.add(name)
       const attempt =
-        refusal === null
-          ? publisher.publishWill({ tenant, inbox, user, listener }, message, { publisher: inbox, number })
-          : Promise.reject(refusal)
+        refusal === null ? publisher.publishWill(owner, message, { publisher: inbox, number }) : Promise.reject(refusal)
       const published = attempt
         .then(
           () => this.#confirm(key, number),
@@ -396,7 +395,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     }
     this.#throttled.set(name, effect)
     if (publisher.awaitRates === undefined) publish(null)
-    else publisher.awaitRates({ tenant, inbox }, message, publish)
+    else publisher.awaitRates(owner, message, publish)
   }
 
   #count(range: string, effect: CountEffect, leader: boolean): void {

@@ -30,9 +30,20 @@ export { ACK_LATENCY_BOUNDS, type TrafficCounters } from './metrics/traffic-coun
 export { InternalSubscriber } from './routing/internal-subscriber.ts'
 export { firstRouteOf, LocalTable } from './routing/local-table.ts'
 export { type Publication, packetBytes } from './routing/publication.ts'
-export type { PublishCompletion } from './routing/publish-completion.ts'
+export type { PublishCompletion, PublishContext } from './routing/publish-completion.ts'
 export { Router, type RouterParts } from './routing/router.ts'
-export type { Receiver, ReservedPrefix, Sent, StoringPrefix, TopicPrefix } from './routing/rows.ts'
+export type {
+  MessageCheck,
+  Output,
+  Problem,
+  Receiver,
+  ReservedPrefix,
+  RulesRow,
+  Ruling,
+  Sent,
+  StoringPrefix,
+  TopicPrefix,
+} from './routing/rows.ts'
 export { removeStaleRoutes, reportUndelivered } from './routing/undelivered.ts'
 export { type ClusterSubscriptions, type MqttServiceParts, MqttServiceServer } from './server.ts'
 export { MQTT_SERVICE, SAMPLE_MS } from './service.ts'

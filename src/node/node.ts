@@ -357,6 +357,7 @@ function startNodeServices(
     bans,
     ranges,
     matches: hasMatchingRole(config.node.roles),
+    packetBytesMax: config.mqtt.limits.packetBytesMax,
     incarnations: new StoredIncarnations(context.dataPath),
     leases: ranges.leasePorts('inbox'),
     others: {

@@ -76,6 +76,8 @@ export interface ServiceOptions {
    * routes. Default true.
    */
   matches?: boolean
+  /** The node's packet size limit, for the messages that rules make. */
+  packetBytesMax?: number
   others: RemoteMqttServers
   /**
    * Allocates increasing incarnation numbers for this node. They let the cluster tell the node's current leases from
@@ -227,11 +229,10 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     dist,
     inbox,
     retain,
-    prefixes: running.flatMap(({ prefixes = [] }) => prefixes),
-    receivers: [
-      new ConnectorReceiver({ quotas: table.quotas, dist, inbox, events: plugins.events, log }),
-      ...running.flatMap(({ receivers = [] }) => receivers),
-    ],
+    ...rowsOf(running, new ConnectorReceiver({ quotas: table.quotas, dist, inbox, events: plugins.events, log })),
+    metadata: ranges.metadata,
+    defer: options.defer,
+    packetBytesMax: options.packetBytesMax,
     auth: plugins.auth,
     table,
     node,
@@ -260,6 +261,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const own = {
     collect: (sink: MetricSink) => {
       for (const service of running) service.collect(sink)
+      router.ruleTime.collect(sink)
       ranges.collect(sink)
       joined.collect(sink)
     },
@@ -302,6 +304,18 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       await inbox.close()
       await ranges.close()
     },
+  }
+}
+
+/** Collects the rows that the services add to the publish stage. */
+function rowsOf(
+  running: readonly RunningService[],
+  connectors: ConnectorReceiver,
+): Pick<RouterParts, 'prefixes' | 'rules' | 'receivers'> {
+  return {
+    prefixes: running.flatMap(({ prefixes = [] }) => prefixes),
+    rules: running.find(({ rules }) => rules !== undefined)?.rules,
+    receivers: [connectors, ...running.flatMap(({ receivers = [] }) => receivers)],
   }
 }
 

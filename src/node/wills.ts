@@ -1,6 +1,6 @@
 import type { Clock } from '../base/clock.ts'
 import { isConnectorInbox } from '../base/connector-inbox.ts'
-import { BrokerError } from '../base/errors.ts'
+import { BrokerError, MessageRefused } from '../base/errors.ts'
 import type { HybridClock } from '../base/hlc.ts'
 import type { Message } from '../base/message.ts'
 import { TaskTracker } from '../base/task-tracker.ts'
@@ -42,11 +42,12 @@ export class Wills implements WillPublisher {
     this.#clock = clock
   }
 
-  awaitRates(owner: InboxKey, will: Message, done: (error: Error | null) => void): void {
-    this.#router.admit('will', owner.tenant, will, (error) => {
+  awaitRates(owner: WillOwner, will: Message, done: (error: Error | null) => void): void {
+    const admitted = (error: Error | null) => {
       if (error !== null) this.#reportFailed(owner, will, error)
       done(error)
-    })
+    }
+    this.#router.admit('will', owner.tenant, will, admitted, owner.sender)
   }
 
   async publishWill(owner: WillOwner, will: Message, dedup: Dedup): Promise<void> {
@@ -62,8 +63,13 @@ export class Wills implements WillPublisher {
     const timestamp = Math.min(this.#hlc.next(this.#clock.now()), will.timestamp + LATE_MS * 1_024)
     const message = { ...will, timestamp }
     try {
-      await this.#router.publish('will', tenant, message, { dedup: { ...dedup, repeated: false } })
+      await this.#router.publish('will', tenant, message, {
+        dedup: { ...dedup, repeated: false },
+        user: owner.sender ?? '',
+      })
     } catch (error) {
+      // The router has counted the drop, and a retry would be refused again.
+      if (error instanceof MessageRefused) return
       this.#reportFailed(owner, will, error as Error)
       // A will that was rejected by a tenant quota is not retried, because a retry would exceed the quota again.
       if (isOverQuota(error)) return

@@ -22,7 +22,7 @@ import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '.
 import type { ErasedCoprocessor } from '../kv/store/erased-types.ts'
 import type { ServiceVerifier } from '../kv/store/offline/verify.ts'
 import type { ServeOptions } from '../kv/store/store.ts'
-import type { Receiver, Router, TopicPrefix } from '../mqtt/index.ts'
+import type { Receiver, Router, RulesRow, TopicPrefix } from '../mqtt/index.ts'
 import type { createRetain } from '../retain/index.ts'
 import type { Peers, ServiceHost } from '../rpc/index.ts'
 import type { QuotaIndex, SettingsSource } from '../tenant/index.ts'
@@ -105,8 +105,10 @@ export interface ServiceRanges {
 export interface RunningService extends MetricSource {
   /** The objects that the service offers to the MQTT server. They are added to `Services.parts`. */
   parts?: object
-  /** The service's rows in the publish stage: its topic prefixes, and its kinds of receivers. */
+  /** The service's rows in the publish stage: its topic prefixes, the rules step, and its kinds of receivers. */
   prefixes?: readonly TopicPrefix[]
+  /** At most one service supplies this step. */
+  rules?: RulesRow
   receivers?: readonly Receiver[]
   /** Stored data that counts against the tenants' quotas. */
   usage?: UsageMeter

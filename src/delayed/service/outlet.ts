@@ -1,6 +1,6 @@
 import type { BanList } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { countStored, type Dist } from '../../dist/index.ts'
+import type { Dist } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { Router } from '../../mqtt/index.ts'
 import type { DelayedOutlet } from '../index.ts'
@@ -32,14 +32,15 @@ export function delayedOutlet({ router, dist, events, bans }: OutletParts): Dela
   return {
     whenReady,
     hasRates: (tenant) => router.hasRates(tenant),
-    whenWithinRates: ({ tenant, message }) => {
+    whenWithinRates: ({ tenant, message, sender }) => {
       let isWithin = false
       const within = new Promise<void>((resolve, reject) => {
-        router.admit('delayed', tenant, message, (error) => {
+        const admitted = (error: Error | null) => {
           isWithin = error === null
           if (isWithin) resolve()
           else reject(error)
-        })
+        }
+        router.admit('delayed', tenant, message, admitted, sender?.user)
       })
       return isWithin ? null : within
     },
@@ -53,11 +54,11 @@ export function delayedOutlet({ router, dist, events, bans }: OutletParts): Dela
       const allowed = router.authorize('delayed', tenant, message, { user, clientId, listener: listener || undefined })
       return allowed === false ? 'not-authorized' : null
     },
-    copies: ({ tenant, message }) => countStored(router.topics.match(tenant, message.topic)),
-    publish: (tenant, message, dedup) => router.publish('delayed', tenant, message, { dedup }),
+    copies: ({ tenant, message, sender }) => router.storedCopies(tenant, message, sender?.user ?? ''),
+    publish: (tenant, message, dedup, user) => router.publish('delayed', tenant, message, { dedup, user }),
     report: ({ tenant, message: { publisher, topic, qos } }, dropped) => {
-      // The router has already reported a message that exceeds a quota.
-      if (dropped === null || dropped === 'quota') return
+      // The router has already reported a message that exceeds a quota, or that a rule refused.
+      if (dropped === null || dropped === 'quota' || dropped === 'rule-refused') return
       if (dropped === 'undeliverable') return events.drop(dropped, tenant, publisher, topic, qos)
       router.reportDenied(tenant, publisher, { topic, qos })
     },

@@ -530,6 +530,7 @@ export interface WillEffect {
   number: number
   message: Message
   user: WillOwner['user']
+  sender: string
   listener?: string
 }
 

@@ -1,3 +1,4 @@
+import { hlcToMs } from '../../base/hlc.ts'
 import type { Message } from '../../base/message.ts'
 import type { WillEffect } from './command.ts'
 import { decodeWill, encodeWill, NEVER_SECONDS, type PublishNumbers, type StoredWill } from './records.ts'
@@ -101,8 +102,8 @@ export function settleWill(
   if (decision !== 'fire') return
   // A null `user` skips the permission check before the will is published. After a lost connection, the node that
   // served the client has already made that check.
-  const user = given.moment === 'lost' ? null : inbox.session.get()!.user
-  fire(txn, inbox, incarnation, { user, ...will })
+  const sender = inbox.session.get()!.user
+  fire(txn, inbox, incarnation, { user: given.moment === 'lost' ? null : sender, sender, ...will })
 }
 
 /**
@@ -119,7 +120,7 @@ function fire(
   txn: InboxTxn,
   inbox: InboxState,
   incarnation: number,
-  will: StoredWill & Pick<WillEffect, 'user'>,
+  will: StoredWill & Pick<WillEffect, 'user' | 'sender'>,
 ): void {
   const numbers = numbersOf(inbox, incarnation)
   const number = numbers.next++
@@ -128,8 +129,8 @@ function fire(
   // Give the will a new timestamp, because its message expiry interval starts at publication. The value is a hybrid
   // logical timestamp (`hlc.ts`) derived from the log entry's time, so every replica computes the same one.
   const message: Message = { ...will.message, timestamp: Math.max(will.message.timestamp + 1, txn.nowMs * 1_024) }
-  const { user, listener } = will
-  announce(txn, inbox, { number, message, user, ...(listener !== undefined && { listener }) })
+  const { user, sender, listener } = will
+  announce(txn, inbox, { number, message, user, sender, ...(listener !== undefined && { listener }) })
   txn.count.wills++
 }
 
@@ -146,7 +147,11 @@ export function fireAgain(txn: InboxTxn, inbox: InboxState, number: number, dueM
   const stored = txn.get(firingKey(inbox.key, number))
   if (stored === undefined) return
   const will = decodeWill(stored)
-  if (will.dueMs === dueMs) announce(txn, inbox, { number, message: will.message, user: null })
+  if (will.dueMs !== dueMs) return
+  // The stored will has no user name. The session's is the sender's only if no client has connected since.
+  const session = inbox.session.get()
+  const isSame = session !== null && !session.attached && session.detachedAtMs <= hlcToMs(will.message.timestamp)
+  announce(txn, inbox, { number, message: will.message, user: null, sender: isSame ? session.user : '' })
 }
 
 /** Deletes a will whose publication is confirmed. */

@@ -143,13 +143,10 @@ export class HeldPublishes {
 
   #pass(message: Message, dedup: DedupKey, done: Published, source?: Source): void {
     this.hasForwarded = true
-    this.#services.router.pass(
-      'client',
-      this.#client.tenant,
-      message,
-      { dedup, source, sender: () => this.#sender() },
-      done,
-    )
+    const client = this.#client
+    const { user } = client.session.identity!
+    const context = { dedup, source, sender: () => this.#sender(), user, connection: client }
+    this.#services.router.pass('client', client.tenant, message, context, done)
   }
 
   #sender(): Sender {

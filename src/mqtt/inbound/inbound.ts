@@ -188,10 +188,21 @@ export class Inbound implements PublishHandler {
       this.#acks.ready(qos, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
       return reportOnly(this.#services, client, topic, bytes, qos)(null, fanout.targets.length)
     }
-    if (fanout.mayForward) this.#hasForwarded = true
+    // A rule may send the message, or an output, to another topic.
+    if (fanout.mayForward || !isPlain) this.#hasForwarded = true
     const done =
       qos === 0 ? reportOnly(this.#services, client, topic, bytes) : this.#acks.expect(qos, packetId, topic, bytes)
-    router.pass('client', client.tenant, publication, { source: this.#link }, done, slot)
+    const link = this.#link
+    if (isPlain) return router.pass('client', client.tenant, publication, { source: link }, done, slot)
+    const context = { source: link, user: client.session.identity!.user, connection: client }
+    router.pass('client', client.tenant, publication, context, done, slot)
+    link.yieldIfExhausted()
+    if (router.ruleTime.isSpent(client.tenant)) this.#awaitRuleTime()
+  }
+
+  #awaitRuleTime(): void {
+    this.#link.pause()
+    this.#services.router.ruleTime.whenAvailable(this.#client.tenant, () => this.#link.resume())
   }
 
   /** Returns true if the current QoS 1 or 2 publish can be routed now. Otherwise holds it, or acknowledges a duplicate. */

@@ -1,4 +1,4 @@
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, MessageRefused } from '../../base/errors.ts'
 import { IdSet } from '../../base/id-set.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
 import { encodeWithin, type FrameReader, PACKET, REASON } from '../codec/index.ts'
@@ -167,11 +167,14 @@ export class PublishAcks {
       this.#pendingBytes -= bytes
       this.#services.counters.pendingPublishBytes -= bytes
       traffic.publishLatency.observe((this.#services.clock.monotonic() - readAtMs) / 1_000)
-      const reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
+      let reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
+      const isRefused = error instanceof MessageRefused
+      // An MQTT 3.x client gets a normal acknowledgement. If it were disconnected, it would retransmit without end.
+      if (isRefused && this.#client.version < 5) reason = 0
       if (qos === 2 && reason >= 0x80) this.#received.delete(packetId)
-      if (reason >= 0x80 && this.#blocksLaterPublishes(error!))
+      if (reason >= 0x80 && !isRefused && this.#blocksLaterPublishes(error!))
         this.#ensureRefusals().failed(packetId, topic, ticket, error!)
-      if (error !== null && this.#hasStoringPrefix(topic)) this.explain(packetId, error)
+      if (error !== null && (isRefused || this.#hasStoringPrefix(topic))) this.explain(packetId, error)
       if (error !== null || this.#services.events.messages) {
         this.#services.clientEvents.published(this.#client, { topic, qos, bytes }, error, matched)
       }

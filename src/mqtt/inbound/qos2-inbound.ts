@@ -1,4 +1,4 @@
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, MessageRefused } from '../../base/errors.ts'
 import { hashBytes, hashText } from '../../base/hash.ts'
 import type { Message } from '../../base/message.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
@@ -77,8 +77,22 @@ export class Qos2Inbound {
           if (!assigned.repeated) inbox.release(owner, packetId).catch(() => {})
           fail(error, assigned.repeated)
         }
+        const refuseFinally = (error: MessageRefused) => {
+          // An MQTT 3.x client gets a normal PUBREC, so its PUBREL releases the number.
+          if (this.#client.version < 5) settle(error, 0)
+          // An earlier attempt may have been routed under other rules.
+          else if (assigned.repeated) fail(error, true)
+          // The client may reuse the packet id as soon as it has the PUBREC, so the release must be committed first.
+          else {
+            inbox.release(owner, packetId).then(
+              () => settle(error, 0),
+              (failure: Error) => fail(failure, true),
+            )
+          }
+        }
         this.#whenRoutable(publish, refuse, () => {
           this.#pass(message, { publisher: owner.inbox, ...assigned }, (error, matched) => {
+            if (error instanceof MessageRefused) return refuseFinally(error)
             // Routing failed, but some subscribers may have the message. Keep the publish's deduplication number, so
             // that their queues drop a retransmission.
             if (error !== null) fail(error, true)

@@ -40,6 +40,10 @@ export interface PublishContext {
   sender?: () => Sender
   /** The name prefix of the publisher's own queues. They are skipped, so that a connector's messages do not loop. */
   ownQueues?: string
+  /** The publisher's user name, for rules. Absent if the origin has none. */
+  user?: string
+  /** The publisher's connection, with which rules keep their state. Without it, they start empty for each message. */
+  connection?: object
 }
 
 /**
@@ -55,7 +59,8 @@ export class PublishCompletion {
   readonly early: boolean
   /** True if a full receiver may refuse the message, because its publisher waits for the outcome and can retry. */
   readonly isRefusable: boolean
-  readonly dedup: DedupKey
+  /** The identity of the message that is being handed to the receivers: the publish, or one of its outputs. */
+  dedup: DedupKey
   readonly context: PublishContext
   readonly #backlog: TenantBackpressure
   #open = 1

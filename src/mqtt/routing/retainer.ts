@@ -1,3 +1,5 @@
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError, isTemporary } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
@@ -6,7 +8,12 @@ import type { QuotaIndex, SettingsSource } from '../../tenant/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import { retainExcess } from './fanout-limits.ts'
 
+/** `setReliably` makes this many attempts, with this pause between them. */
+const ATTEMPTS_MAX = 30
+const RETRY_MS = 1_000
+
 interface RetainerParts {
+  clock: Pick<Clock, 'after'>
   retain: Retain
   settings: SettingsSource
   traffic: TenantTraffic
@@ -51,6 +58,19 @@ export class Retainer {
       const error = cause instanceof Error ? cause : new Error(String(cause))
       this.reportFailed(tenant, message, error)
       throw error
+    }
+  }
+
+  /** Like {@link set}, but retries temporary failures. A late attempt cannot replace a newer message. */
+  async setReliably(tenant: TenantId, message: Message): Promise<RetainResult> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.set(tenant, message)
+      } catch (error) {
+        const isClosed = error instanceof BrokerError && error.code === 'CLOSED'
+        if (attempt === ATTEMPTS_MAX || isClosed || !isTemporary(error)) throw error
+      }
+      await new Promise<void>((resolve) => this.#parts.clock.after(RETRY_MS, resolve))
     }
   }
 

@@ -1,7 +1,7 @@
 /**
  * The publish stage. A message of any origin passes the same steps, in the order of this file:
  *
- *     authorize -> admit under the rates -> prefixes -> (rules) -> match -> quotas -> receivers -> acknowledge
+ *     authorize -> admit under the rates -> prefixes -> rules -> match -> quotas -> receivers -> acknowledge
  *
  * `origins.ts` lists the differences between origins, and `rows.ts` defines what services add. An origin calls the first
  * two steps itself, because it may have to wait for them in its own order. {@link Router.pass} runs all the others.
@@ -16,6 +16,7 @@ import { shiftTimestamp } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { countStored, type MatchedPlugin, type TopicEntry } from '../../dist/index.ts'
+import { eventFailureReason } from '../../events/index.ts'
 import type { PublishDecision, SubBrokerDispatcher } from '../../plugin/index.ts'
 import type { Retain, RetainResult } from '../../retain/index.ts'
 import { publishRates, storageRates } from '../../tenant/index.ts'
@@ -25,17 +26,20 @@ import { deliverLocal } from './deliver.ts'
 import type { Fanout } from './fanout.ts'
 import { fanoutExcess } from './fanout-limits.ts'
 import { ORIGINS, type Origin, type OriginName } from './origins.ts'
+import { outputKey, separateTimestamps } from './outputs.ts'
 import { Publication, type PublicationSource, packetBytes } from './publication.ts'
 import type { PublishAuthorizer } from './publish-authorizer.ts'
 import { PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
 import { Retainer } from './retainer.ts'
-import type { Receiver, ReservedPrefix, Sent, StoringPrefix, TopicPrefix } from './rows.ts'
+import type { Output, Problem, Receiver, ReservedPrefix, Ruling, Sent, StoringPrefix, TopicPrefix } from './rows.ts'
+import { RuleRunner, type RuleRunnerParts } from './rule-runner.ts'
+import type { RuleTime } from './rule-time.ts'
 import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
 import { TenantBackpressure } from './tenant-backpressure.ts'
 import type { TopicSlot } from './topic-cache.ts'
 import { Topics } from './topics.ts'
 
-export interface RouterParts extends SessionReceiverParts {
+export interface RouterParts extends SessionReceiverParts, Pick<RuleRunnerParts, 'defer' | 'packetBytesMax'> {
   retain: Retain
   /** The services' kinds of receivers, besides sessions. */
   receivers: readonly Receiver[]
@@ -67,7 +71,9 @@ export class Router {
   tap: MessageTap | null = null
   readonly topics: Topics
   readonly retainer: Retainer
+  readonly ruleTime: RuleTime
   readonly #parts: RouterParts
+  readonly #rules: RuleRunner
   readonly #sessions: SessionReceiver
   readonly #receivers: readonly Receiver[]
   readonly #backlog = new TenantBackpressure()
@@ -77,6 +83,8 @@ export class Router {
   constructor(parts: RouterParts) {
     this.#parts = parts
     this.topics = new Topics(parts)
+    this.#rules = new RuleRunner(parts, this.topics)
+    this.ruleTime = this.#rules.time
     this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
     this.#sessions = new SessionReceiver(parts, this.topics)
     this.#receivers = [this.#sessions, ...parts.receivers]
@@ -123,18 +131,15 @@ export class Router {
   /**
    * Applies the tenant's rate quotas. `done` is called synchronously, unless the origin waits for rates. Its error is
    * temporary. A connection needs no call, because it charges the rates as it reads.
+   * @param user the sender of a message that may wait. It waits for the rates of what the rules will make of it.
    */
-  admit(name: OriginName, tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
+  admit(name: OriginName, tenant: TenantId, message: Message, done: (error: Error | null) => void, user = ''): void {
     const { rates } = ORIGINS[name]
     const use = this.#parts.table.quotas.of(tenant)
     if (rates === 'wait') {
-      const isStored = countStored(this.topics.match(tenant, message.topic)) > 0
-      return use.whenAvailable(storageRates(message.retain, isStored), (isAvailable) =>
-        done(
-          isAvailable
-            ? null
-            : new BrokerError('OVERLOADED', `Too many messages wait for the rates of tenant "${tenant}"`),
-        ),
+      if (!this.hasRates(tenant)) return this.#awaitRates(tenant, [message], done)
+      return this.ruleTime.whenAvailable(tenant, () =>
+        this.#awaitRates(tenant, this.#rules.preview(tenant, message, user), done),
       )
     }
     if (rates === 'refuse') {
@@ -148,6 +153,22 @@ export class Router {
       this.#parts.traffic.of(tenant).receive(message.qos, 1, bytes)
     }
     done(null)
+  }
+
+  #awaitRates(tenant: TenantId, messages: readonly Message[], done: (error: Error | null) => void): void {
+    const isRetained = messages.some(({ retain }) => retain)
+    const rates = storageRates(isRetained, this.#copies(tenant, messages) > 0)
+    const tooMany = () => new BrokerError('OVERLOADED', `Too many messages wait for the rates of tenant "${tenant}"`)
+    this.#parts.table.quotas.of(tenant).whenAvailable(rates, (isAvailable) => done(isAvailable ? null : tooMany()))
+  }
+
+  /** Returns the number of queues and streams that a message and its outputs may be copied to. */
+  storedCopies(tenant: TenantId, message: Message, user: string): number {
+    return this.#copies(tenant, this.#rules.preview(tenant, message, user))
+  }
+
+  #copies(tenant: TenantId, messages: readonly Message[]): number {
+    return messages.reduce((sum, { topic }) => sum + countStored(this.topics.match(tenant, topic)), 0)
   }
 
   /** Whether the tenant has a rate that {@link admit} could wait for. */
@@ -166,9 +187,14 @@ export class Router {
 
   /**
    * Calls `done` once the message may be routed, or with an error. A QoS 1 or 2 message waits until this node's copy of
-   * the subscriptions is guaranteed to be current. If there is no need to wait, `done` is called synchronously.
+   * the subscriptions is guaranteed to be current. Any message waits while its tenant has no rule time left. If there is
+   * no need to wait, `done` is called synchronously.
    */
   awaitMatchLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
+    this.#awaitLease(tenant, message, (error) => this.ruleTime.whenAvailable(tenant, () => done(error)))
+  }
+
+  #awaitLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
     if (message.qos === 0 || this.hasMatchLease(tenant)) return done(null)
     const bytes = message.topic.length + message.payload.length + message.properties.length
     const offsetMs = this.#clockOffsetMs()
@@ -193,8 +219,13 @@ export class Router {
     return new Promise((resolve, reject) => {
       const done: Published = (error, matched) => (error ? reject(error) : resolve(matched))
       const pass = (error: Error | null) => (error ? reject(error) : this.pass(name, tenant, message, context, done))
-      const isStored = this.topics.activePrefix(tenant, message.topic)?.kind === 'storing'
-      if (isStored && ORIGINS[name].prefixes !== 'ignore') pass(null)
+      const kind = this.topics.activePrefix(tenant, message.topic)?.kind
+      if (kind === 'storing' && ORIGINS[name].prefixes !== 'ignore') return pass(null)
+      // A node that is starting gets a moment to receive the rules. A client has had it before its CONNACK.
+      const arrival = kind === 'reserved' ? null : this.#parts.metadata?.arrival()
+      if (arrival) void arrival.then(() => this.awaitMatchLease(tenant, message, pass))
+      // `admit` has waited for rule time already, and the rates must be charged before it releases the next message.
+      else if (ORIGINS[name].rates === 'wait' && this.hasRates(tenant)) this.#awaitLease(tenant, message, pass)
       else this.awaitMatchLease(tenant, message, pass)
     })
   }
@@ -222,20 +253,107 @@ export class Router {
       return this.#refuseReserved(origin, active, tenant, input, done)
     if (active?.kind === 'storing' && origin.prefixes !== 'ignore')
       return this.#store(name, active, tenant, messageOf(input), context, done)
+
+    // Rules. The broker's own messages on reserved topics meet none, because an output could cause an event without end.
+    const mayHaveRules = active?.kind !== 'reserved' && (slot === undefined || !this.topics.isPlain(slot))
+    if (mayHaveRules && this.#rules.applies(tenant, input.topic))
+      return this.#passRules(origin, tenant, messageOf(input), context, done)
+
     const owner = ownerOf(prefix)
     const isOwn = owner?.origin === name
     const message = owner === undefined || isOwn ? input : asOrdinary(prefix, messageOf(input))
-
-    const chosen = message.qos > 0 ? this.#parts.settings.of(tenant).durability : 'none'
-    const durability = origin.durability === 'commit' ? 'quorum-sync' : chosen
-    const completion = new PublishCompletion(this.#backlog, durability, done, context, origin.isRefusable)
-
-    // Rules belong here. A rule may replace `message`, refuse it by failing `completion`, or drop it by skipping the
-    // call below. Each output is one more call with the same `completion`, so that the acknowledgement covers it. A
-    // topic that has a rule must not be plain: see `Topics.isPlain`.
+    const completion = this.#begin(origin, tenant, message, context, done)
     this.#route(tenant, message, slot?.entry ?? this.topics.match(tenant, message.topic), completion, !isOwn)
-
     completion.close()
+  }
+
+  #begin(
+    origin: Origin,
+    tenant: TenantId,
+    { qos }: Message | Publication,
+    context: PublishContext,
+    done: Published,
+  ): PublishCompletion {
+    const chosen = qos > 0 ? this.#parts.settings.of(tenant).durability : 'none'
+    const durability = origin.durability === 'commit' ? 'quorum-sync' : chosen
+    return new PublishCompletion(this.#backlog, durability, done, context, origin.isRefusable)
+  }
+
+  /** Routes what the rules make of a message. All results share one acknowledgement, and meet no further rule. */
+  #passRules(origin: Origin, tenant: TenantId, input: Message, context: PublishContext, done: Published): void {
+    const ruling = this.#rules.run(tenant, input, context)
+    if (ruling instanceof Error) return done(ruling, 0)
+    const { message, outputs, undo } = ruling
+    const completion = this.#begin(origin, tenant, input, context, undo === null ? done : undoing(undo, done))
+    if (outputs.length > 0) this.#routeAll(origin, tenant, ruling, completion)
+    else if (message !== null) {
+      const entry = this.topics.match(tenant, message.topic)
+      this.#route(tenant, this.#asOrdinary(tenant, message), entry, completion, true)
+    }
+    completion.close()
+  }
+
+  /** Routes a message and then its outputs. If one of them is refused, none is delivered. */
+  #routeAll(origin: Origin, tenant: TenantId, ruling: Ruling, completion: PublishCompletion): void {
+    const { dedup } = completion
+    const messages = this.#messagesOf(tenant, ruling)
+    const first = messages.length - ruling.outputs.length
+    const excesses: boolean[] = []
+    for (let i = 0; i < messages.length; i++) {
+      if (i >= first && ruling.outputs[i - first]!.isBuiltIn) continue
+      const publication = this.#load(messages[i]!)
+      const entry = this.topics.match(tenant, publication.topic)
+      const excess = this.#fanoutExcess(tenant, publication, entry)
+      const refusal = excess ?? this.#refusal(tenant, publication, entry, completion)
+      this.#spare = publication
+      if (refusal !== null && completion.waits) return void completion.expect()(refusal)
+      excesses[i] = excess !== null
+    }
+    for (let i = 0; i < messages.length; i++) {
+      const output = i < first ? null : ruling.outputs[i - first]!
+      completion.dedup = output === null ? dedup : outputKey(dedup, output)
+      if (output?.isBuiltIn) this.#routeBuiltIn(origin, tenant, messages[i]!, output, completion)
+      else {
+        const publication = this.#load(messages[i]!)
+        this.#deliver(tenant, publication, this.topics.match(tenant, publication.topic), completion, true, excesses[i]!)
+        this.#spare = publication
+      }
+    }
+  }
+
+  /** Routes the output of a built-in rule. The acknowledgement waits for it, but does not depend on its outcome. */
+  #routeBuiltIn(origin: Origin, tenant: TenantId, message: Message, output: Output, outer: PublishCompletion): void {
+    const report = (field: Problem['field'], settle: (error: null) => void) => (error: Error | null) => {
+      if (error !== null) output.failed({ field, why: `the output failed: ${eventFailureReason(error)}` })
+      settle(null)
+    }
+    if (message.retain) {
+      const retained = report('retain', outer.expect())
+      const stored = outer.storing(tenant, 1, message.payload.length)
+      void this.retainer
+        .setReliably(tenant, { ...message, payload: Buffer.from(message.payload) })
+        .then(() => retained(null), retained)
+        .then(stored)
+    }
+    const context = { ...outer.context, dedup: outer.dedup }
+    const routed = report('topic', outer.expect())
+    const completion = this.#begin({ ...origin, isRefusable: false }, tenant, message, context, routed)
+    this.#route(tenant, message, this.topics.match(tenant, message.topic), completion, false)
+    outer.matched += completion.matched
+    completion.close()
+  }
+
+  /** Returns the message, unless it is dropped, and then the outputs. */
+  #messagesOf(tenant: TenantId, { message, outputs }: Ruling): Message[] {
+    const messages = message === null ? [] : [message]
+    for (const output of outputs) messages.push(output.message)
+    separateTimestamps(messages)
+    for (let i = 0; i < messages.length; i++) messages[i] = this.#asOrdinary(tenant, messages[i]!)
+    return messages
+  }
+
+  #asOrdinary(tenant: TenantId, message: Message): Message {
+    return asOrdinary(this.topics.prefixOf(tenant, message.topic), message)
   }
 
   /** Checks one matched message against the quotas, and hands it to its receivers. */
@@ -247,30 +365,49 @@ export class Router {
     mayRetain: boolean,
   ): void {
     const publication = message instanceof Publication ? message : this.#load(message)
-    const fanout = this.topics.fanout(entry)
-    const receivers = fanout.transientOnly ? NO_RECEIVERS : this.#receivers
-
-    // Quotas. A refusal must precede every delivery, or subscribers would get a duplicate when the publisher resends.
-    const excess = fanout.transientOnly ? null : this.#fanoutExcess(tenant, publication, entry)
-    let refusal = excess
-    for (let i = 0; i < receivers.length; i++) refusal ??= receivers[i]!.refusal(tenant, publication, entry, completion)
-
-    // Receivers.
+    // A refusal must precede every delivery, or subscribers would get a duplicate when the publisher resends.
+    const excess = this.#fanoutExcess(tenant, publication, entry)
+    const refusal = excess ?? this.#refusal(tenant, publication, entry, completion)
     if (refusal !== null && completion.waits) completion.expect()(refusal)
-    else {
-      if (!completion.dedup?.repeated) {
-        this.tap?.observe(tenant, publication.topic, publication)
-        deliverLocal(publication, fanout)
-        this.#sendToNodes(publication, fanout, completion)
-        for (const route of entry.plugins) this.#toSubBroker(tenant, publication.message(), route, completion)
-      }
-      completion.matched += fanout.targets.length + fanout.remotes.length
-      if (publication.retain && mayRetain) this.#retain(tenant, publication, completion)
-      for (let i = 0; i < receivers.length; i++) {
-        if (excess === null || !receivers[i]!.isQueue) receivers[i]!.deliver(tenant, publication, entry, completion)
-      }
-    }
+    else this.#deliver(tenant, publication, entry, completion, mayRetain, excess !== null)
     if (publication !== message) this.#spare = publication
+  }
+
+  /** Returns the error of the first receiver that refuses the message, or null. */
+  #refusal(
+    tenant: TenantId,
+    publication: Publication,
+    entry: TopicEntry,
+    completion: PublishCompletion,
+  ): BrokerError | null {
+    const receivers = this.topics.fanout(entry).transientOnly ? NO_RECEIVERS : this.#receivers
+    let refusal: BrokerError | null = null
+    for (let i = 0; i < receivers.length; i++) refusal ??= receivers[i]!.refusal(tenant, publication, entry, completion)
+    return refusal
+  }
+
+  /** @param skipsQueues true if the message exceeds a fan-out limit, and its publisher cannot be refused */
+  #deliver(
+    tenant: TenantId,
+    publication: Publication,
+    entry: TopicEntry,
+    completion: PublishCompletion,
+    mayRetain: boolean,
+    skipsQueues: boolean,
+  ): void {
+    const fanout = this.topics.fanout(entry)
+    if (!completion.dedup?.repeated) {
+      this.tap?.observe(tenant, publication.topic, publication)
+      deliverLocal(publication, fanout)
+      this.#sendToNodes(publication, fanout, completion)
+      for (const route of entry.plugins) this.#toSubBroker(tenant, publication.message(), route, completion)
+    }
+    completion.matched += fanout.targets.length + fanout.remotes.length
+    if (publication.retain && mayRetain) this.#retain(tenant, publication, completion)
+    const receivers = fanout.transientOnly ? NO_RECEIVERS : this.#receivers
+    for (let i = 0; i < receivers.length; i++) {
+      if (!skipsQueues || !receivers[i]!.isQueue) receivers[i]!.deliver(tenant, publication, entry, completion)
+    }
   }
 
   /** Replaces {@link pass} for a message without RETAIN on a plain topic, if no delivery has to be waited for. */
@@ -286,9 +423,21 @@ export class Router {
     this.tap?.observe(tenant, topic, source)
   }
 
-  /** Stores an authorized and admitted message as its topic's retained one, without delivering it. */
-  retain(tenant: TenantId, message: Message): Promise<RetainResult> {
-    return this.retainer.set(tenant, asOrdinary(this.topics.prefixOf(tenant, message.topic), message))
+  /**
+   * Stores an authorized and admitted message as its topic's retained one, without delivering it. It meets the rules,
+   * and those of their results that have RETAIN are stored. Resolves to the result for the message itself.
+   */
+  async retain(tenant: TenantId, message: Message): Promise<RetainResult> {
+    if (this.#rules.applies(tenant, message.topic)) {
+      await this.#parts.metadata?.arrival()
+      await new Promise<void>((resolve) => this.ruleTime.whenAvailable(tenant, resolve))
+    }
+    if (!this.#rules.applies(tenant, message.topic)) return this.retainer.set(tenant, this.#asOrdinary(tenant, message))
+    const ruling = this.#rules.run(tenant, message, {})
+    if (ruling instanceof Error) throw ruling
+    const retained = this.#messagesOf(tenant, ruling).filter(({ retain }) => retain)
+    const [first] = await Promise.all(retained.map((each) => this.retainer.set(tenant, each)))
+    return ruling.message?.retain ? first! : 'unchanged'
   }
 
   /**
@@ -372,6 +521,7 @@ export class Router {
    * fan-out limits allow, and reports the message as dropped. Otherwise returns null.
    */
   #fanoutExcess(tenant: TenantId, publication: Publication, entry: TopicEntry): BrokerError | null {
+    if (this.topics.fanout(entry).transientOnly) return null
     const excess = fanoutExcess(this.#parts.settings.of(tenant), entry, publication.payloadBytes)
     if (excess !== null) {
       this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
@@ -419,7 +569,8 @@ export class Router {
 
 const NO_RECEIVERS: readonly Receiver[] = []
 
-function mayUse(name: OriginName, { owner }: ReservedPrefix): boolean {
+function mayUse(name: OriginName, { owner, builtInRules }: ReservedPrefix): boolean {
+  if (builtInRules) return false
   return owner === undefined ? ORIGINS[name].isBroker : owner.origin === name
 }
 
@@ -433,6 +584,13 @@ function ownerOf(prefix: TopicPrefix | null): ReservedPrefix['owner'] {
  */
 function asOrdinary(prefix: TopicPrefix | null, message: Message): Message {
   return ownerOf(prefix)?.wrote(message) ? { ...message, timestamp: message.timestamp + 1 } : message
+}
+
+function undoing(undo: () => void, done: Published): Published {
+  return (error, matched) => {
+    if (error !== null) undo()
+    done(error, matched)
+  }
 }
 
 function messageOf(input: Message | Publication): Message {

@@ -1,4 +1,4 @@
-/** The rows that services add to the publish stage: topic prefixes and kinds of receivers. */
+/** The rows that services add to the publish stage: topic prefixes, rules and kinds of receivers. */
 import type { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
@@ -6,7 +6,7 @@ import type { TopicEntry } from '../../dist/index.ts'
 import type { Permissions } from '../../plugin/index.ts'
 import type { OriginName } from './origins.ts'
 import type { Publication } from './publication.ts'
-import type { PublishCompletion } from './publish-completion.ts'
+import type { PublishCompletion, PublishContext } from './publish-completion.ts'
 
 /** The fields of a message on which its authorization depends. */
 export type Sent = Pick<Message, 'topic' | 'qos' | 'retain'>
@@ -30,6 +30,8 @@ export interface ReservedPrefix extends Prefix {
    * the stage must not change. `wrote` recognizes such a message by its timestamp.
    */
   owner?: { origin: OriginName; wrote(message: Message): boolean }
+  /** Restricts the prefix to the outputs of built-in rules. No origin may publish there. */
+  builtInRules?: true
 }
 
 /** Topics that wrap an inner topic. A service stores such a message, and later publishes it to the inner topic. */
@@ -49,6 +51,45 @@ export interface StoringPrefix extends Prefix {
   refused(tenant: TenantId, message: Pick<Message, 'topic' | 'qos' | 'publisher'>, error: Error): void
   /** Stores a message whose topic still has the prefix, and registers the write with `completion`. */
   store(tenant: TenantId, message: Message, completion: PublishCompletion): void
+}
+
+/** The step that changes, refuses or drops a message, and adds further ones. It is synchronous, and never throws. */
+export interface RulesRow {
+  /** Whether a rule applies to the topic. The result is cached until `Topics.invalidate` is called. */
+  matches(tenant: TenantId, topic: string): boolean
+  /** Runs the rules on a message whose topic {@link matches}. Each new or changed message must pass `check`. */
+  apply(tenant: TenantId, message: Message, context: PublishContext, check: MessageCheck): Ruling
+  /** Returns the messages that {@link apply} would have routed, without counting or remembering anything. */
+  preview(tenant: TenantId, message: Message, user: string): Message[]
+}
+
+/** Returns why the tenant may not publish a message that a rule has made, or null if it may. */
+export type MessageCheck = (tenant: TenantId, message: Message, isBuiltIn: boolean) => Problem | null
+
+export interface Problem {
+  field: 'topic' | 'payload' | 'retain'
+  why: string
+}
+
+/** What the rules made of one message. All resulting messages keep its QoS, publisher and timestamp. */
+export interface Ruling {
+  /** The message as the rules left it, or null if it is dropped or refused. */
+  message: Message | null
+  outputs: readonly Output[]
+  /** The reason for the publisher, if the message is refused. */
+  refusal: string | null
+  /** Makes the rules forget the message, so that its retry has the same outputs. It is called if the publish fails. */
+  undo: (() => void) | null
+}
+
+/** A further message that a rule publishes. `rule` and `item` identify it among the outputs of its input. */
+export interface Output {
+  readonly message: Message
+  readonly rule: string
+  readonly item: number
+  /** A built-in output is retained reliably at any QoS. Its failure goes to {@link failed}, and not to the publisher. */
+  readonly isBuiltIn: boolean
+  failed(problem: Problem): void
 }
 
 /**

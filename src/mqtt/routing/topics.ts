@@ -2,11 +2,12 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Dist, TopicEntry } from '../../dist/index.ts'
 import type { ReservedTopics } from '../../events/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
-import { checkTopicName, REASON } from '../codec/index.ts'
+import { checkTopicName, hasControlCharacters, REASON } from '../codec/index.ts'
+import type { Metadata } from '../lifecycle/exclusions.ts'
 import { Fanout } from './fanout.ts'
 import type { LocalTable } from './local-table.ts'
 import type { OtherNodes } from './remote-route.ts'
-import type { TopicPrefix } from './rows.ts'
+import type { RulesRow, TopicPrefix } from './rows.ts'
 import { TopicCache, type TopicSlot } from './topic-cache.ts'
 
 export interface TopicsParts {
@@ -16,6 +17,9 @@ export interface TopicsParts {
   reservedTopics: ReservedTopics
   /** The prefixes of the services. */
   prefixes: readonly TopicPrefix[]
+  rules?: RulesRow | undefined
+  /** Until this node has the cluster metadata, it cannot know which topics have rules. */
+  metadata?: Metadata
   node: string
   /** Forwards messages to subscribers on other nodes. */
   others: OtherNodes
@@ -61,10 +65,26 @@ export class Topics {
   isPlain(slot: TopicSlot): boolean {
     const revision = this.#parts.settings.revision + this.#invalidations
     if (slot.revision !== revision) {
+      if (this.#parts.metadata?.missing) return false
       slot.revision = revision
-      slot.isPlain = !slot.prefix?.isOn(slot.tenant)
+      slot.isPlain = !slot.prefix?.isOn(slot.tenant) && !this.hasRules(slot.tenant, slot.entry.topic)
     }
     return slot.isPlain
+  }
+
+  hasRules(tenant: TenantId, topic: string): boolean {
+    return this.#parts.rules?.matches(tenant, topic) ?? false
+  }
+
+  /** Returns why a rule may not write to a well-formed topic, or null if it may. The reason does not quote the topic. */
+  writeProblem(tenant: TenantId, topic: string, isBuiltIn = false): string | null {
+    const prefix = this.activePrefix(tenant, topic)
+    if (prefix?.kind === 'storing') return `a rule cannot publish to ${prefix.name}`
+    if (prefix !== null && !(isBuiltIn && prefix.builtInRules)) return prefix.reason
+    if (!this.fitsLimits(tenant, topic, Buffer.byteLength(topic))) return "the topic exceeds the tenant's topic limits"
+    if (this.#parts.settings.of(tenant).rejectControlCharacters && hasControlCharacters(topic))
+      return 'the topic contains a control character or a non-character, and "rejectControlCharacters" is on'
+    return null
   }
 
   /** Discards every topic's cached flag. Call this when something changes that {@link isPlain} reads, except settings. */
@@ -99,11 +119,12 @@ export class Topics {
   fitsLimits(tenant: TenantId, topic: string, bytes: number): boolean {
     const settings = this.#parts.settings.of(tenant)
     if (bytes > settings.topicBytesMax) return false
-    const levels = topic.split('/')
-    if (levels.length > settings.topicLevelsMax) return false
+    let levels = 1
+    for (let at = topic.indexOf('/'); at >= 0; at = topic.indexOf('/', at + 1)) levels++
+    if (levels > settings.topicLevelsMax) return false
     // If the whole topic is no longer than the maximum length of one level, the individual levels need no check.
     if (bytes <= settings.topicLevelBytesMax) return true
-    return levels.every((level) => Buffer.byteLength(level) <= settings.topicLevelBytesMax)
+    return topic.split('/').every((level) => Buffer.byteLength(level) <= settings.topicLevelBytesMax)
   }
 
   fanout(entry: TopicEntry): Fanout {

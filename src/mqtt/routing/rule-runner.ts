@@ -1,0 +1,80 @@
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError, MessageRefused } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { Message } from '../../base/message.ts'
+import type { EventBus } from '../../events/index.ts'
+import { packetBytes } from './publication.ts'
+import type { PublishContext } from './publish-completion.ts'
+import type { MessageCheck, Ruling } from './rows.ts'
+import { RuleTime } from './rule-time.ts'
+import type { Topics, TopicsParts } from './topics.ts'
+
+export interface RuleRunnerParts extends Pick<TopicsParts, 'rules' | 'metadata' | 'settings' | 'table'> {
+  events: Pick<EventBus, 'drop'>
+  clock: Clock
+  /** Schedules a callback for the next event loop iteration. Default setImmediate. */
+  defer?: (callback: () => void) => void
+  /** The node's packet size limit, which messages from rules obey besides the tenant's. */
+  packetBytesMax?: number | undefined
+}
+
+/** Runs the rules step for the router: it limits what rules make, charges the tenant, and counts the drops. */
+export class RuleRunner {
+  readonly time: RuleTime
+  readonly #parts: RuleRunnerParts
+  readonly #topics: Topics
+
+  constructor(parts: RuleRunnerParts, topics: Topics) {
+    this.#parts = parts
+    this.#topics = topics
+    this.time = new RuleTime(parts.clock, parts.defer ?? ((callback) => void setImmediate(callback)))
+  }
+
+  /** Whether a message on this topic must go through {@link run}. */
+  applies(tenant: TenantId, topic: string): boolean {
+    return this.#parts.metadata?.missing === true || this.#topics.hasRules(tenant, topic)
+  }
+
+  /** Returns what the rules made of a message, or the error for its publisher. */
+  run(tenant: TenantId, input: Message, context: PublishContext): Ruling | BrokerError {
+    const { rules, metadata, clock, events, table } = this.#parts
+    const { publisher, topic, qos } = input
+    if (metadata?.missing) {
+      // A QoS 1 or 2 message is not lost, because its publisher retries.
+      if (qos === 0) events.drop('unavailable', tenant, publisher, topic, qos)
+      return new BrokerError('UNAVAILABLE', 'Cannot publish: this node has not joined its cluster yet; retry later')
+    }
+    const startMs = clock.monotonic()
+    const ruling = rules!.apply(tenant, input, context, this.#check)
+    this.time.charge(tenant, clock.monotonic() - startMs)
+    if (ruling.refusal !== null) {
+      ruling.undo?.()
+      events.drop('rule-refused', tenant, publisher, topic, qos)
+      return new MessageRefused(ruling.refusal)
+    }
+    if (ruling.message === null) events.drop('rule-dropped', tenant, publisher, topic, qos)
+    for (const { message } of ruling.outputs) table.quotas.of(tenant).receive(1, packetBytes(message))
+    return ruling
+  }
+
+  /** Returns the messages that would be routed for this one. */
+  preview(tenant: TenantId, message: Message, user: string): Message[] {
+    if (!this.#topics.hasRules(tenant, message.topic)) return [message]
+    const { rules, clock } = this.#parts
+    const startMs = clock.monotonic()
+    const messages = rules!.preview(tenant, message, user)
+    this.time.charge(tenant, clock.monotonic() - startMs)
+    return messages
+  }
+
+  readonly #check: MessageCheck = (tenant, message, isBuiltIn) => {
+    const why = this.#topics.writeProblem(tenant, message.topic, isBuiltIn)
+    if (why !== null) return { field: 'topic', why }
+    const settings = this.#parts.settings.of(tenant)
+    if (message.retain && !settings.retainEnabled) return { field: 'retain', why: 'the tenant has "retainEnabled" off' }
+    const bytes = packetBytes(message)
+    const bytesMax = Math.min(settings.packetBytesMax, this.#parts.packetBytesMax ?? Number.POSITIVE_INFINITY)
+    if (bytes <= bytesMax) return null
+    return { field: 'payload', why: `the packet would be ${bytes} bytes, but the limit is ${bytesMax}` }
+  }
+}
