@@ -29,8 +29,9 @@ export const RULE_LIMITS = {
   /** The longest text or byte string that an expression computes, and the largest payload that it produces. */
   valueBytes: 512 * 1024,
   outputsPerMessage: 256,
-  /** The topics, properties and computed payloads of the outputs of one message. */
+  /** The size of the outputs of one message, in addition to `outputCopies` times the size of its own payload. */
   outputBytes: 1024 * 1024,
+  outputCopies: 4,
   /** The work that the rules may do for one message. README.md defines the unit. */
   workPerMessage: 2_000_000,
   /** The `changed` state of one publisher. */
@@ -104,7 +105,7 @@ export interface RuleHost {
    * Returns why a rule may not write to this valid topic name (reserved, or over the tenant's limits), or null. The
    * reason must not quote the topic. It is called for every topic that a rule produces.
    */
-  topicProblem(topic: string): string | null
+  topicProblem(topic: string, rule: string): string | null
 }
 
 /** The circumstances of one message. The evaluator keeps no reference to it, so the caller may reuse the object. */

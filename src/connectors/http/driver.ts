@@ -14,7 +14,7 @@ import {
   type SendResult,
 } from '../contract.ts'
 import { eventEnvelope, messageEnvelope } from '../envelope.ts'
-import { hasPlaceholders } from '../template.ts'
+import { hasPlaceholders } from '../../base/template.ts'
 import type { HttpDefinition } from './definition.ts'
 import { compileTarget, type RequestTarget, SAMPLE_MESSAGE, splitUrl, targetProblem } from './target.ts'
 

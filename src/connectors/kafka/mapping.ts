@@ -8,7 +8,7 @@ import { decodeForwarded, encodeForwarded, hasControlCharacters } from '../../mq
 import type { Connector, InboundMessage, OutboundMessage } from '../contract.ts'
 import { eventEnvelope, messageEnvelope } from '../envelope.ts'
 import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from '../mqtt/origin.ts'
-import { compileTemplate, hasPlaceholders, messagePlaceholders, type Placeholders } from '../template.ts'
+import { compileTemplate, hasPlaceholders, messagePlaceholders, type Placeholders } from '../../base/template.ts'
 import { RECORD_HEADERS_MAX, type Unreadable } from './batches.ts'
 import { type KafkaDefinition, NO_KEY, parseHeader, type RecordTemplates } from './definition.ts'
 import { type ConsumedRecord, eventPlaceholders, recordPlaceholders } from './placeholders.ts'

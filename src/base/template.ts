@@ -1,9 +1,9 @@
 /**
- * Templates for text that a connector derives from a message, such as `site-{topic[1]}`. The syntax has no `$`, because
- * the configuration file expands `${NAME}` to an environment variable. `{{` and `}}` stand for literal braces.
+ * Templates for text that a connector or rule derives from a message, such as `site-{topic[1]}`. The syntax has no `$`,
+ * because the configuration file expands `${NAME}` to an environment variable. `{{` and `}}` are literal braces.
  */
-import { BrokerError } from '../base/errors.ts'
-import type { Message } from '../base/message.ts'
+import { BrokerError } from './errors.ts'
+import type { Message } from './message.ts'
 
 /** Renders a compiled template. Rendering runs once per message, so all parsing is done at compile time. */
 export type Template<Input> = (input: Input) => string
@@ -18,6 +18,22 @@ export type Placeholders<Input> = Readonly<Record<string, (input: Input, argumen
 export const TEMPLATE_LENGTH_MAX = 2_048
 
 const TOKEN = /\{\{|\}\}|\{([^{}]*)\}|[{}]|[^{}]+/g
+
+export interface TemplateToken {
+  kind: 'literal' | 'placeholder' | 'unmatched'
+  /** The literal text, the placeholder without its braces, or the unmatched brace. */
+  text: string
+  /** The token's offset in the template. */
+  index: number
+}
+
+export function templateTokens(text: string): TemplateToken[] {
+  return Array.from(text.matchAll(TOKEN), ({ 0: token, 1: placeholder, index }) => {
+    if (placeholder !== undefined) return { kind: 'placeholder', text: placeholder, index }
+    if (token === '{' || token === '}') return { kind: 'unmatched', text: token, index }
+    return { kind: 'literal', text: token === '{{' || token === '}}' ? token[0]! : token, index }
+  })
+}
 
 /**
  * Returns the placeholders, such as `{clientId}`, that a connector's templates may use for an outgoing message.
@@ -46,15 +62,15 @@ export function compileTemplate<Input>(
 ): Template<Input> {
   if (text.length > TEMPLATE_LENGTH_MAX) throw invalid(`the template is longer than ${TEMPLATE_LENGTH_MAX} characters`)
   const parts: (string | Template<Input>)[] = []
-  for (const { 0: token, 1: placeholder, index } of text.matchAll(TOKEN)) {
-    if (placeholder !== undefined) {
-      const read = resolve(placeholder, index, placeholders)
+  for (const { kind, text: token, index } of templateTokens(text)) {
+    if (kind === 'placeholder') {
+      const read = resolve(token, index, placeholders)
       parts.push((input) => encode(read(input)))
-    } else if (token === '{' || token === '}') {
+    } else if (kind === 'unmatched') {
       throw invalid(
         `the template has an unmatched "${token}" at position ${index + 1}: write "${token}${token}" for a literal brace`,
       )
-    } else parts.push(token === '{{' || token === '}}' ? token[0]! : token)
+    } else parts.push(token)
   }
   return (input) => {
     let rendered = ''
@@ -79,7 +95,7 @@ export function templateProblem<Input>(text: string, placeholders: Placeholders<
  * messages. The template must be valid.
  */
 export function hasPlaceholders(text: string): boolean {
-  return [...text.matchAll(TOKEN)].some((match) => match[1] !== undefined)
+  return templateTokens(text).some(({ kind }) => kind === 'placeholder')
 }
 
 function resolve<Input>(placeholder: string, index: number, placeholders: Placeholders<Input>): Template<Input> {

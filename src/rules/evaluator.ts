@@ -1,0 +1,344 @@
+/**
+ * Runs a tenant's rules on one message, in one pass.
+ *
+ * Hot path: a rule that only rewrites the topic allocates the pass, the message and the result, and touches neither the
+ * payload nor the properties. Benchmark: `rules`.
+ */
+import { errorMessage } from '../base/errors.ts'
+import type { Message } from '../base/message.ts'
+import { topicMatches } from '../base/topic.ts'
+import {
+  newRuleCounters,
+  RULE_LIMITS,
+  type RuleContext,
+  type RuleCounters,
+  type RuleDefinition,
+  type RuleFailure,
+  type RuleHost,
+  type RuleOutput,
+  type RuleResult,
+  type RuleSet,
+  type RuleStep,
+  type RuleVerdict,
+  type StepOutcome,
+} from './contract.ts'
+import { Fault, NO_PAYLOAD } from './errors.ts'
+import type { Expression } from './expression.ts'
+import { toJson } from './json.ts'
+import { type CompiledFields, rewrite, topicOf, unlessDeleted } from './rewrite.ts'
+import { Scope } from './scope.ts'
+import type { Value } from './values.ts'
+import { COST, Work } from './work.ts'
+
+export interface CompiledRule {
+  name: string
+  index: number
+  filter: string
+  enabled: boolean
+  when: Expression | null
+  changed: Expression | null
+  /** Followed by the topic, this is the rule's key in the `changed` state. */
+  changedPrefix: string
+  everyMs: number
+  require: Expression | null
+  otherwise: CompiledFields | null
+  set: CompiledFields | null
+  forEach: Expression | null
+  publish: CompiledFields | null
+  drop: boolean
+}
+
+const NONE: readonly never[] = Object.freeze([])
+const QUOTED_LENGTH_MAX = 120
+const TRACED_LENGTH_MAX = 1_000
+
+export class Evaluator implements RuleSet {
+  readonly definitions: readonly RuleDefinition[]
+  readonly counters: RuleCounters[]
+  readonly #rules: readonly CompiledRule[]
+  readonly #host: RuleHost
+
+  constructor(definitions: readonly RuleDefinition[], rules: readonly CompiledRule[], host: RuleHost) {
+    this.definitions = definitions
+    this.counters = rules.map(newRuleCounters)
+    this.#rules = rules
+    this.#host = host
+  }
+
+  matches(topic: string): boolean {
+    for (const { enabled, filter } of this.#rules) if (enabled && topicMatches(filter, topic)) return true
+    return false
+  }
+
+  evaluate(message: Message, context: RuleContext): RuleResult {
+    return new Pass(this.#host, context, message).run(this.#rules, this.counters, null)
+  }
+
+  trace(message: Message, context: RuleContext): { result: RuleResult; steps: RuleStep[] } {
+    const steps = this.#rules.map(({ name }): RuleStep => {
+      return { rule: name, outcome: 'not-reached', values: [], message: null, outputs: [], failure: null }
+    })
+    const result = new Pass(this.#host, context, message).run(this.#rules, this.#rules.map(newRuleCounters), steps)
+    return { result, steps }
+  }
+}
+
+class Pass extends Scope {
+  #verdict: RuleVerdict = 'pass'
+  #reason: string | null = null
+  #outputs: RuleOutput[] | null = null
+  /** The bytes that further outputs may have. */
+  #outputBytesLeft = RULE_LIMITS.outputBytes + RULE_LIMITS.outputCopies * this.message.payload.length
+  #failures: RuleFailure[] | null = null
+  #changedKeys: string[] | null = null
+  #step: RuleStep | null = null
+  /** The trace has its own budget, so that it does not change the result. */
+  #traceWork: Work | null = null
+
+  run(rules: readonly CompiledRule[], counters: readonly RuleCounters[], steps: RuleStep[] | null): RuleResult {
+    let last: string | null = null
+    for (let index = 0; index < rules.length && last === null; index++) {
+      const rule = rules[index]!
+      const before = this.message
+      this.#step = steps === null ? null : steps[index]!
+      const outcome = this.#apply(rule, counters[index]!)
+      if (this.#verdict !== 'pass') last = rule.name
+      if (this.#step === null) continue
+      this.#step.outcome = outcome
+      this.#step.message = this.message === before ? null : this.message
+      this.#step.outputs = this.#outputs?.filter(({ ruleIndex }) => ruleIndex === index) ?? []
+    }
+    if (this.#verdict === 'refuse') {
+      if (this.#changedKeys !== null) this.context.changed?.forget(this.#changedKeys)
+      this.#outputs = this.#changedKeys = null
+    }
+    if (this.#outputs !== null) for (const { ruleIndex } of this.#outputs) counters[ruleIndex]!.published++
+    return {
+      verdict: this.#verdict,
+      message: this.message,
+      rule: last,
+      reason: this.#reason,
+      outputs: this.#outputs ?? NONE,
+      failures: this.#failures ?? NONE,
+      changedKeys: this.#changedKeys,
+      work: this.spent,
+    }
+  }
+
+  #apply(rule: CompiledRule, counters: RuleCounters): StepOutcome {
+    if (!rule.enabled) return 'disabled'
+    // Filters are matched even when the budget is spent, so that a `require` or `set` is never passed over.
+    this.spent += 1 + (this.message.topic.length >> 1)
+    if (!topicMatches(rule.filter, this.message.topic)) return 'no-match'
+    counters.matched++
+
+    let value: string | null = null
+    try {
+      const applies = rule.when === null || this.#read('when', rule.when)
+      if (applies === undefined) return this.#deleteCopies(rule)
+      if (applies === false) {
+        counters.skipped++
+        return 'skipped'
+      }
+      if (rule.changed !== null && !this.isDeletion) {
+        value = toJson(this.#read('changed', rule.changed) as Value, this)
+        if (!this.#isDue(rule, value)) {
+          counters.skipped++
+          return 'unchanged'
+        }
+      }
+    } catch (fault) {
+      return this.#fail(rule, counters, fault)
+    }
+
+    try {
+      if (rule.require !== null && !this.isDeletion && !this.#meets(rule, counters)) return this.#reject(rule, counters)
+      if (rule.set !== null) {
+        this.replace(this.#rewritten(rule.set))
+        counters.modified++
+      }
+    } catch (fault) {
+      this.#fail(rule, counters, fault)
+      return this.#refuse(counters, `Rule "${rule.name}" cannot be evaluated for this message (${this.field})`)
+    }
+
+    if (rule.publish !== null) {
+      try {
+        this.#publish(rule, rule.publish, false)
+      } catch (fault) {
+        // The rule's `drop` is skipped too, or a message that could not be republished would be lost.
+        return this.#fail(rule, counters, fault)
+      }
+      if (rule.changed !== null) this.#remember(rule, value)
+    }
+    if (!rule.drop) return 'applied'
+    counters.dropped++
+    this.#verdict = 'drop'
+    return 'dropped'
+  }
+
+  /** Evaluates a field. The result is undefined if it needs the payload and the message is a deletion. */
+  #read(field: string, expression: Expression): Value | undefined {
+    this.field = field
+    const value = unlessDeleted(this, expression)
+    if (this.#step !== null && value !== undefined) this.#step.values.push({ field, value: this.#describe(value) })
+    return value
+  }
+
+  #describe(value: Value): string {
+    try {
+      this.#traceWork ??= new Work()
+      return shorten(toJson(value, this.#traceWork), TRACED_LENGTH_MAX)
+    } catch {
+      return '"(too large to show)"'
+    }
+  }
+
+  #isDue(rule: CompiledRule, value: string): boolean {
+    const { changed, nowMs } = this.context
+    this.spend(COST.output + value.length + this.message.topic.length)
+    return changed === null || changed.isDue(rule.changedPrefix + this.message.topic, value, nowMs, rule.everyMs)
+  }
+
+  /** Records the value that was published. After a deletion, which has none, the next value counts as changed. */
+  #remember(rule: CompiledRule, value: string | null): void {
+    const { changed } = this.context
+    if (changed === null) return
+    const key = rule.changedPrefix + this.message.topic
+    if (value === null) return changed.forget([key])
+    changed.remember(key, value, this.context.nowMs)
+    this.#changedKeys ??= []
+    this.#changedKeys.push(key)
+  }
+
+  #meets(rule: CompiledRule, counters: RuleCounters): boolean {
+    try {
+      return this.#read('require', rule.require!) === true
+    } catch (fault) {
+      this.#fail(rule, counters, fault)
+      return false
+    }
+  }
+
+  #reject(rule: CompiledRule, counters: RuleCounters): StepOutcome {
+    if (rule.otherwise === null) return this.#refuse(counters, `The message does not meet rule "${rule.name}"`)
+    // The pass ends here, so a small reserve lets a message be set aside even if it has used up the budget.
+    const { spent } = this
+    const credit = Math.max(0, spent - (RULE_LIMITS.workPerMessage - COST.reserve))
+    this.spent -= credit
+    try {
+      this.replace(this.#rewritten(rule.otherwise))
+    } finally {
+      this.spent += credit
+    }
+    counters.setAside++
+    this.#verdict = 'set-aside'
+    return 'set-aside'
+  }
+
+  #refuse(counters: RuleCounters, reason: string): StepOutcome {
+    counters.refused++
+    this.#verdict = 'refuse'
+    this.#reason = reason
+    return 'refused'
+  }
+
+  #rewritten(fields: CompiledFields): Message {
+    return this.isDeletion ? this.#rewrittenDeletion(fields) : rewrite(this, fields, topicOf(this, fields), false)
+  }
+
+  /** A deletion keeps its topic if the new one would come from the payload. */
+  #rewrittenDeletion(fields: CompiledFields): Message {
+    const topic = unlessDeleted(this, (scope) => topicOf(scope, fields))
+    return rewrite(this, fields, topic ?? this.message.topic, true)
+  }
+
+  /**
+   * Handles a deletion at a rule whose `when` reads the payload. The rule may or may not have applied to the retained
+   * message, so the deletion goes on unchanged, and is also sent wherever the rule would have left a retained message.
+   */
+  #deleteCopies(rule: CompiledRule): StepOutcome {
+    const original = this.message
+    try {
+      if (rule.set !== null) this.replace(this.#rewrittenDeletion(rule.set))
+      if (rule.publish !== null) this.#publish(rule, rule.publish, true)
+      if (this.message.topic !== original.topic && !rule.drop)
+        this.#emit([{ message: this.message, rule: rule.name, ruleIndex: rule.index, item: MOVED_ITEM }])
+      if (rule.changed !== null) this.#remember(rule, null)
+    } finally {
+      this.replace(original)
+    }
+    return 'applied'
+  }
+
+  /** Adds all of a rule's outputs, or none. */
+  #publish(rule: CompiledRule, fields: CompiledFields, onlyDeletions: boolean): void {
+    const deletes = this.isDeletion && fields.retain !== false
+    if (onlyDeletions && !deletes) return
+    const items = rule.forEach === null ? ONE_ITEM : (this.#read('forEach', rule.forEach) as Value[] | undefined)
+    if (items === undefined) return
+    this.#checkCount(items.length)
+    const outputs: RuleOutput[] = []
+    try {
+      for (let item = 0; item < items.length; item++) {
+        this.item = items[item]!
+        this.index = item
+        const message = rewrite(this, fields, topicOf(this, fields), deletes)
+        this.spend(COST.output)
+        outputs.push({ message, rule: rule.name, ruleIndex: rule.index, item })
+      }
+    } catch (fault) {
+      if (fault === NO_PAYLOAD) return
+      throw fault
+    }
+    this.#emit(outputs)
+  }
+
+  #checkCount(added: number): void {
+    if ((this.#outputs?.length ?? 0) + added <= RULE_LIMITS.outputsPerMessage) return
+    this.field = 'publish'
+    throw new Fault(`a message may have at most ${RULE_LIMITS.outputsPerMessage} outputs`)
+  }
+
+  #emit(outputs: RuleOutput[]): void {
+    this.#checkCount(outputs.length)
+    let bytes = 0
+    for (const { message } of outputs) bytes += message.topic.length + message.properties.length + message.payload.length
+    if (bytes > this.#outputBytesLeft) {
+      this.field = 'publish'
+      const { outputBytes, outputCopies } = RULE_LIMITS
+      throw new Fault(`the outputs of a message may have ${outputBytes} bytes plus ${outputCopies} times its payload`)
+    }
+    this.#outputBytesLeft -= bytes
+    if (this.#outputs === null) this.#outputs = outputs
+    else this.#outputs.push(...outputs)
+  }
+
+  #fail(rule: CompiledRule, counters: RuleCounters, thrown: unknown): StepOutcome {
+    const { problem, offset, quoted } =
+      thrown instanceof Fault ? thrown : new Fault('internal error', null, errorMessage(thrown))
+    const failure: RuleFailure = {
+      rule: rule.name,
+      ruleIndex: rule.index,
+      field: this.field,
+      position: offset === null ? null : offset + 1,
+      message: quoted === null ? problem : `${problem}: ${JSON.stringify(shorten(quoted, QUOTED_LENGTH_MAX))}`,
+      redacted: problem,
+    }
+    this.spent += COST.fault
+    counters.errors++
+    counters.lastError = failure
+    this.#failures ??= []
+    this.#failures.push(failure)
+    if (this.#step !== null) this.#step.failure = failure
+    return 'failed'
+  }
+}
+
+const ONE_ITEM: readonly Value[] = [null]
+/** The item of a deletion that follows a `set`. No item of the same rule can have it, because of the limit on outputs. */
+const MOVED_ITEM = RULE_LIMITS.outputsPerMessage - 1
+
+function shorten(text: string, lengthMax: number): string {
+  return text.length > lengthMax ? `${text.slice(0, lengthMax)}...` : text
+}

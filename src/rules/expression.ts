@@ -1,0 +1,374 @@
+/**
+ * Checks an expression and compiles it to closures. Only the syntax below and the tables of functions.ts can run. There
+ * is no loop, so each node runs at most once in an evaluation.
+ */
+import { RULE_LIMITS } from './contract.ts'
+import { Fault, Mistake, suggest } from './errors.ts'
+import { FUNCTIONS, METHODS, OPERATORS, type Overload } from './functions.ts'
+import { compilePattern, parseSyntax, type SyntaxNode } from './libraries.ts'
+import { PROPERTY_NAMES, type Scope, VARIABLES } from './scope.ts'
+import { asKey, fieldOf, KINDS, type Kind, kindOf, newMap, type Type, type Value, type ValueMap } from './values.ts'
+import { COST, OUT_OF_WORK } from './work.ts'
+
+export type Expression<Result = Value> = (scope: Scope) => Result
+
+/** What the checker knows about the place of an expression in its rule. */
+export interface Place {
+  hasItem: boolean
+  /** The number of levels of the topic, if the filter fixes it. */
+  levels: number | null
+  /** Counts the patterns of all of the tenant's rules. */
+  patterns: { count: number }
+}
+
+interface Term<Result = Value> {
+  type: Type
+  run: Expression<Result>
+}
+
+/** A term that may follow `.?` or `[?`, and then gives undefined for a missing value. */
+interface MaybeTerm extends Term<Value | undefined> {
+  isOptional?: boolean
+}
+
+const LOOPS = 'loops are not available; use forEach to publish the items of a list'
+const DATES = 'dates and time zones are not available; use time (Unix ms) or isoTime (UTC)'
+const REFUSED: readonly [RegExp, string][] = [
+  [/^(all|exists|exists_one|map|filter|bind)$/, LOOPS],
+  [/^matches$/, "use text.test('pattern'), which runs in linear time"],
+  [/^join$/, 'use + or json()'],
+  [/^(timestamp|duration|now|get[A-Z]\w*)$/, DATES],
+]
+
+/**
+ * Compiles an expression whose value must have one of the given kinds. Throws a {@link Mistake}.
+ * @param offset where the text begins in its field
+ */
+export function compileExpression(text: string, place: Place, kinds: readonly Kind[] = KINDS, offset = 0): Expression {
+  if (text.length > RULE_LIMITS.expressionLength)
+    throw new Mistake(`the expression is longer than ${RULE_LIMITS.expressionLength} characters`)
+  const compiler = new Compiler(place, offset)
+  // A plain variable needs no parser, so a tenant whose rules only have simple templates never loads it.
+  const term = Object.hasOwn(VARIABLES, text) ? compiler.variable(text, offset) : compiler.term(parseSyntax(text, offset))
+  const { run } = expecting(term, kinds, offset)
+  const cost = Math.max(1, compiler.nodes) * COST.step
+  return (scope) => {
+    scope.spend(cost)
+    return run(scope)
+  }
+}
+
+/** Compiles `topic[N]` with a literal N. */
+export function compileLevel(level: number, place: Place, at: number): Expression<string> {
+  if (place.levels !== null && level >= place.levels)
+    throw new Mistake(`the filter has no level ${level}`, at, `its levels are topic[0] to topic[${place.levels - 1}]`)
+  return (scope) => {
+    const text = scope.level(level)
+    if (text === undefined) throw new Fault(`the topic has no level ${level}`, at)
+    return text
+  }
+}
+
+/** Checks a term's kind now if it is known, and otherwise at each evaluation. */
+function expecting(term: Term, kinds: readonly Kind[], at: number): Term {
+  const { type, run } = term
+  if (kinds === KINDS || (type !== 'dyn' && kinds.includes(type))) return term
+  const expected = `expected ${kinds.join(' or ')}`
+  if (type !== 'dyn') throw new Mistake(`type error: ${expected}, found ${type}`, at)
+  return {
+    type,
+    run(scope) {
+      const value = run(scope)
+      if (kinds.includes(kindOf(value))) return value
+      throw new Fault(`${expected}, found ${kindOf(value)}`, at)
+    },
+  }
+}
+
+class Compiler {
+  nodes = 0
+  readonly #place: Place
+  readonly #offset: number
+
+  constructor(place: Place, offset: number) {
+    this.#place = place
+    this.#offset = offset
+  }
+
+  term(node: SyntaxNode): Term {
+    const term = this.#maybe(node)
+    if (term.isOptional) throw new Mistake('the value is optional', this.#at(node), 'add .orValue(...) or .hasValue()')
+    return term as Term
+  }
+
+  variable(name: string, at: number): Term {
+    if (!Object.hasOwn(VARIABLES, name)) {
+      const hint = suggest(name, Object.keys(VARIABLES))
+      const rest = hint.startsWith('use') ? `write payload.${name} for a field or '${name}' for text, or ` : ''
+      throw new Mistake(`unknown variable ${name}`, at, rest + hint)
+    }
+    const { type, read, needsForEach } = VARIABLES[name]!
+    if (needsForEach && !this.#place.hasItem)
+      throw new Mistake(`${name} is not available here`, at, 'it exists only in the publish of a rule with forEach')
+    return { type, run: read }
+  }
+
+  #at(node: SyntaxNode): number {
+    return this.#offset + node.pos
+  }
+
+  #maybe(node: SyntaxNode): MaybeTerm {
+    this.nodes++
+    const at = this.#at(node)
+    switch (node.op) {
+      case 'value':
+        return literal(node.args, at)
+      case 'id':
+        return this.variable(node.args, at)
+      case '.':
+      case '[]':
+        return this.#access(node.args[0], node.args[1], at, false)
+      case '.?':
+      case '[?]':
+        return this.#access(node.args[0], node.args[1], at, true)
+      case 'list': {
+        const items = node.args.map((item) => this.term(item).run)
+        return { type: 'list', run: (scope) => items.map((item) => item(scope)) }
+      }
+      case 'map':
+        return this.#map(node.args)
+      case '?:': {
+        const condition = this.#condition(node.args[0])
+        const [yes, no] = [this.term(node.args[1]), this.term(node.args[2])]
+        const type = yes.type === no.type ? yes.type : 'dyn'
+        return { type, run: (scope) => (condition(scope) ? yes.run(scope) : no.run(scope)) }
+      }
+      case '&&':
+      case '||':
+        return logical(this.#condition(node.args[0]), this.#condition(node.args[1]), node.op === '||')
+      case '!_':
+      case '-_':
+        return call(node.op[0]!, OPERATORS[node.op[0]!]!, [this.term(node.args)], at)
+      case 'call':
+        return this.#function(node.args[0], node.args[1], at)
+      case 'rcall':
+        return this.#method(node, ...node.args)
+      default:
+        return this.#binary(node.op, node.args[0], node.args[1], at)
+    }
+  }
+
+  #condition(node: SyntaxNode): Expression {
+    return expecting(this.term(node), ['bool'], this.#at(node)).run
+  }
+
+  #binary(operator: string, leftNode: SyntaxNode, rightNode: SyntaxNode, at: number): Term {
+    const [left, right] = [this.term(leftNode), this.term(rightNode)]
+    if (operator === '==' || operator === '!=') {
+      if (left.type !== 'dyn' && right.type !== 'dyn' && left.type !== right.type)
+        throw new Mistake(`type error: ${left.type} never equals ${right.type}`, at, CONVERT)
+      const isTypeTest = leftNode.op === 'call' && leftNode.args[0] === 'type' && rightNode.op === 'value'
+      if (isTypeTest && !KINDS.includes(rightNode.args as Kind))
+        throw new Mistake('unknown type', this.#at(rightNode), `use one of '${KINDS.join("', '")}'`)
+    }
+    return call(operator, OPERATORS[operator]!, [left, right], at)
+  }
+
+  #map(nodes: readonly (readonly [SyntaxNode, SyntaxNode])[]): Term {
+    this.nodes += nodes.length
+    const entries = nodes.map(([key, value]) => {
+      const at = this.#at(key)
+      return { at, key: expecting(this.term(key), ['string', 'number'], at).run, value: this.term(value).run }
+    })
+    return {
+      type: 'map',
+      run(scope) {
+        const map = newMap()
+        for (const { at, key, value } of entries) map[asKey(key(scope), scope, at)] = value(scope)
+        return map
+      },
+    }
+  }
+
+  /** Compiles `a.name` or `a[key]`. With `mayMiss`, or after an optional value, a missing one is no fault. */
+  #access(fromNode: SyntaxNode, keyNode: SyntaxNode | string, at: number, mayMiss: boolean): MaybeTerm {
+    const name = typeof keyNode === 'string' ? keyNode : keyNode.op === 'value' ? keyNode.args : undefined
+    const variable = fromNode.op === 'id' ? fromNode.args : null
+    const key = typeof keyNode === 'string' ? literal(keyNode, at) : this.term(keyNode)
+    if (variable === 'topic' && typeof keyNode !== 'string') {
+      if (typeof name === 'bigint' && !mayMiss) return { type: 'string', run: compileLevel(Number(name), this.#place, at) }
+      return levelAt(expecting(key, ['number'], at).run, at, mayMiss)
+    }
+    if (variable === 'properties' && typeof name === 'string' && !PROPERTY_NAMES.includes(name))
+      throw new Mistake(`unknown property ${name}`, at, suggest(name, PROPERTY_NAMES))
+    const from = this.#maybe(fromNode)
+    if (from.type !== 'dyn' && from.type !== 'map' && !(from.type === 'list' && key.type !== 'string')) {
+      const hint = from.type === 'bytes' ? 'read a byte with bytes.uint8(0)' : null
+      throw new Mistake(`type error: ${from.type} has no fields`, at, hint)
+    }
+    const readKey = expecting(key, ['string', 'number'], at).run
+    const isOptional = mayMiss || from.isOptional === true
+    // A key that is written in the rule may be shown to anyone who can read the rule. A computed one may not.
+    const missing = name === undefined ? 'no such field or item' : `no such ${typeof name === 'string' ? 'field' : 'item'}: ${name}`
+    return {
+      type: 'dyn',
+      isOptional,
+      run(scope) {
+        const container = from.run(scope)
+        if (container === undefined) return undefined
+        const index = readKey(scope)
+        const kind = kindOf(container)
+        let value: Value | undefined
+        if (kind === 'map') value = fieldOf(container as ValueMap, asKey(index, scope, at))
+        else if (kind === 'list' && typeof index !== 'string') value = (container as Value[])[Number(index)]
+        if (typeof value === 'number' && !Number.isFinite(value)) throw new Fault('the number is too large', at)
+        if (value !== undefined || isOptional) return value
+        const problem = kind === 'map' ? missing : `${missing} (in a value of type ${kind})`
+        throw new Fault(problem, at, name === undefined ? String(index) : null)
+      },
+    }
+  }
+
+  #function(name: string, args: readonly SyntaxNode[], at: number): Term {
+    if (name === 'has') {
+      if (args.length !== 1 || (args[0]!.op !== '.' && args[0]!.op !== '[]'))
+        throw new Mistake('has takes one field', at, 'write has(payload.temp)')
+      const { run } = this.#maybe(asOptional(args[0]!))
+      return { type: 'bool', run: (scope) => run(scope) !== undefined }
+    }
+    if (!Object.hasOwn(FUNCTIONS, name)) throw unknownFunction(name, at, false)
+    const terms = args.map((arg) => this.term(arg))
+    return call(name, FUNCTIONS[name]!, terms, at)
+  }
+
+  #method(node: SyntaxNode, name: string, receiver: SyntaxNode, args: readonly SyntaxNode[]): Term {
+    const at = this.#offset + Math.max(node.pos, node.input.indexOf(name, receiver.end))
+    if (name === 'test') return this.#test(receiver, args, at)
+    if (name === 'orValue' || name === 'hasValue') {
+      const { run, isOptional } = this.#maybe(receiver)
+      if (!isOptional || args.length !== (name === 'orValue' ? 1 : 0))
+        throw new Mistake(`wrong use of ${name}`, at, 'write payload.?temp.orValue(0) or payload.?temp.hasValue()')
+      if (name === 'hasValue') return { type: 'bool', run: (scope) => run(scope) !== undefined }
+      const fallback = this.term(args[0]!).run
+      return {
+        type: 'dyn',
+        run(scope) {
+          const value = run(scope)
+          return value === undefined ? fallback(scope) : value
+        },
+      }
+    }
+    if (!Object.hasOwn(METHODS, name)) throw unknownFunction(name, at, true)
+    const terms = [receiver, ...args].map((arg) => this.term(arg))
+    return call(name, METHODS[name]!, terms, at)
+  }
+
+  #test(receiver: SyntaxNode, args: readonly SyntaxNode[], at: number): Term {
+    const subject = expecting(this.term(receiver), ['string'], at).run
+    const [source] = args
+    if (args.length !== 1 || source?.op !== 'value' || typeof source.args !== 'string')
+      throw new Mistake('test takes one literal pattern', at, "write clientId.test('^sensor-[0-9]+$')")
+    if (++this.#place.patterns.count > RULE_LIMITS.patternsPerTenant)
+      throw new Mistake(`a tenant's rules may have at most ${RULE_LIMITS.patternsPerTenant} patterns`, at)
+    const pattern = compilePattern(source.args, this.#at(source))
+    return {
+      type: 'bool',
+      run(scope) {
+        const text = subject(scope) as string
+        scope.spend((text.length + COST.step) * pattern.instructions * COST.patternStep)
+        return pattern.test(text)
+      },
+    }
+  }
+}
+
+const CONVERT = 'convert with int(), double() or string()'
+
+function literal(value: unknown, at: number): Term {
+  if (typeof value === 'object' && value !== null && !(value instanceof Uint8Array))
+    throw new Mistake('unsigned integers are not available', at, 'omit the u')
+  if (typeof value === 'number' ? !Number.isFinite(value) : typeof value === 'bigint' && value >= 2n ** 64n)
+    throw new Mistake('the number is too large', at)
+  return { type: kindOf(value as Value), run: () => value as Value }
+}
+
+/** Makes every step of a path optional, so that `has(a.b.c)` is false if `b` is missing. */
+function asOptional(node: SyntaxNode): SyntaxNode {
+  if (node.op !== '.' && node.op !== '[]') return node
+  const [from, key] = node.args
+  const args = [asOptional(from), key]
+  return { op: node.op === '.' ? '.?' : '[?]', pos: node.pos, args } as unknown as SyntaxNode
+}
+
+function levelAt(index: Expression, at: number, isOptional: boolean): MaybeTerm {
+  return {
+    type: 'string',
+    isOptional,
+    run(scope) {
+      const level = Number(index(scope))
+      const text = Number.isInteger(level) ? scope.level(level) : undefined
+      if (text === undefined && !isOptional) throw new Fault('the topic has no such level', at, String(level))
+      return text
+    },
+  }
+}
+
+/** As in CEL, either side can decide the result although the other fails: `payload.a > 1 || true` is true. */
+function logical(left: Expression, right: Expression, decisive: boolean): Term {
+  return {
+    type: 'bool',
+    run(scope) {
+      try {
+        if (left(scope) === decisive) return decisive
+      } catch (fault) {
+        if (!(fault instanceof Fault) || fault === OUT_OF_WORK) throw fault
+        scope.spend(COST.fault)
+        if (right(scope) === decisive) return decisive
+        throw fault
+      }
+      return right(scope)
+    },
+  }
+}
+
+function call(name: string, overloads: readonly Overload[], args: readonly Term[], at: number): Term {
+  const fits = (wanted: Type, given: Type) => wanted === 'dyn' || given === 'dyn' || wanted === given
+  const candidates = overloads.filter(({ takes }) => {
+    return takes.length === args.length && takes.every((wanted, index) => fits(wanted, args[index]!.type))
+  })
+  if (candidates.length === 0) {
+    const given = args.map(({ type }) => (type === 'dyn' ? 'any' : type)).join(', ')
+    const accepted = overloads.map(({ takes }) => `(${takes.join(', ').replaceAll('dyn', 'any')})`).join(' or ')
+    throw new Mistake(`type error: ${name} cannot take (${given})`, at, `it takes ${accepted}`)
+  }
+  const { gives } = candidates[0]!
+  const [first, second, third] = args.map(({ run }) => run)
+  return {
+    type: candidates.every((candidate) => candidate.gives === gives) ? gives : 'dyn',
+    run(scope) {
+      const a = first!(scope)
+      const b = second?.(scope)
+      const c = third?.(scope)
+      for (const { takes, run } of candidates) {
+        if (accepts(takes[0], a) && accepts(takes[1], b) && accepts(takes[2], c))
+          return run(scope, at, a as never, b as never, c as never)
+      }
+      const given = [a, b, c].slice(0, args.length).map((value) => kindOf(value as Value))
+      throw new Fault(`${name} cannot take (${given.join(', ')})`, at)
+    },
+  }
+}
+
+function accepts(wanted: Type | undefined, value: Value | undefined): boolean {
+  return value === undefined || wanted === 'dyn' || wanted === kindOf(value)
+}
+
+function unknownFunction(name: string, at: number, isMethod: boolean): Mistake {
+  const refusal = REFUSED.find(([names]) => names.test(name))
+  if (refusal !== undefined) return new Mistake(`the function ${name} is not allowed`, at, refusal[1])
+  const functions = [...Object.keys(FUNCTIONS), 'has']
+  const methods = [...Object.keys(METHODS), 'test', 'orValue', 'hasValue']
+  const [own, other] = isMethod ? [methods, functions] : [functions, methods]
+  const otherForm = `write ${isMethod ? `${name}(x)` : `x.${name}(...)`}`
+  return new Mistake(`unknown function ${name}`, at, other.includes(name) ? otherForm : suggest(name, own))
+}

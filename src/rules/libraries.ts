@@ -1,0 +1,71 @@
+/**
+ * The only module that uses the CEL parser and RE2. Each is loaded by the first rule that needs it, so a node without
+ * such rules pays nothing.
+ */
+import { createRequire } from 'node:module'
+import type * as Cel from '@marcbachmann/cel-js'
+import type * as Re2 from 're2js'
+import { errorMessage } from '../base/errors.ts'
+import { RULE_LIMITS } from './contract.ts'
+import { Mistake } from './errors.ts'
+
+const require = createRequire(import.meta.url)
+
+export type SyntaxNode = Cel.ASTNode
+
+let parser: Cel.Environment | undefined
+
+/** Parses CEL. `offset` is where the text begins in its field. */
+export function parseSyntax(text: string, offset: number): SyntaxNode {
+  const cel: typeof Cel = require('@marcbachmann/cel-js')
+  const { expressionNodes, expressionDepth } = RULE_LIMITS
+  parser ??= new cel.Environment({
+    enableOptionalTypes: true,
+    limits: { maxAstNodes: expressionNodes, maxDepth: expressionDepth },
+  })
+  try {
+    return parser.parse(text).ast
+  } catch (error) {
+    if (!(error instanceof cel.ParseError)) throw new Mistake(`syntax error: ${errorMessage(error)}`, offset)
+    const at = Math.min(error.range?.start ?? 0, text.length)
+    if (error.code === 'limit_exceeded') {
+      const limits = `the limits are ${expressionNodes} terms and ${expressionDepth} levels`
+      throw new Mistake('the expression is too large', offset + at, limits)
+    }
+    if (at >= text.trimEnd().length) throw new Mistake('the expression is incomplete', offset + at)
+    throw new Mistake(`syntax error: ${error.summary}`, offset + at, syntaxHint(text, at))
+  }
+}
+
+function syntaxHint(text: string, at: number): string | null {
+  const rest = text.slice(at)
+  if (rest.startsWith('=')) return 'compare with =='
+  if (/^(and|or|&|\|)/i.test(rest)) return 'combine conditions with && and ||'
+  return rest.startsWith('$') ? 'write a variable without $, as in payload.temp' : null
+}
+
+export interface Pattern {
+  instructions: number
+  test(text: string): boolean
+}
+
+export function compilePattern(source: string, offset: number): Pattern {
+  const { patternLength, patternInstructions } = RULE_LIMITS
+  if (source.length > patternLength) throw new Mistake(`the pattern is longer than ${patternLength} characters`, offset)
+  // RE2 folds the case of a range one character at a time, which takes long for a large one.
+  if (/\(\?[a-zA-Z-]*i/.test(source) && /[^\0-\x7f]|\\[pP]|\\x\{/.test(source))
+    throw new Mistake('a pattern that ignores case must be ASCII', offset, 'list both cases, as in [äÄ]')
+  const { RE2JS }: typeof Re2 = require('re2js')
+  let compiled: Re2.RE2JS
+  try {
+    compiled = RE2JS.compile(source)
+  } catch (error) {
+    throw new Mistake(errorMessage(error), offset, 'patterns have RE2 syntax, without lookaround or backreferences')
+  }
+  const instructions = compiled.programSize()
+  if (instructions > patternInstructions) {
+    const problem = `the pattern compiles to more than ${patternInstructions} instructions`
+    throw new Mistake(problem, offset, 'use smaller repeat counts')
+  }
+  return { instructions, test: (text) => compiled.matcher(text).find() }
+}

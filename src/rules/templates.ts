@@ -1,0 +1,99 @@
+/** The templates of topics and user properties. The syntax is the connectors', and a placeholder may be any expression. */
+import { TEMPLATE_LENGTH_MAX, templateTokens } from '../base/template.ts'
+import { encodeDisallowed, isValidTopicName, TOPIC_BYTES_MAX } from '../base/topic.ts'
+import { hasControlCharacters } from '../mqtt/codec/index.ts'
+import type { RuleHost } from './contract.ts'
+import { Fault, Mistake } from './errors.ts'
+import { compileExpression, compileLevel, type Expression, type Place } from './expression.ts'
+import { toJson } from './json.ts'
+import { COST } from './work.ts'
+
+type Part = string | Expression<string>
+
+const LEVEL = /^topic\[(\d{1,3})\]$/
+const LONE_SURROGATE = /\p{Surrogate}/u
+const NOT_PLAIN = /[^ -~]/
+
+/** Whether a text that is written in a rule can be sent in an MQTT string. */
+export function isSendable(text: string): boolean {
+  return !hasControlCharacters(text) && !LONE_SURROGATE.test(text)
+}
+
+export function compileText(text: string, place: Place): Expression<string> {
+  return joined(compileParts(text, place, false))
+}
+
+/** Compiles a topic. No value can add a level, a wildcard or a leading `$`, and the host approves every result. */
+export function compileTopic(text: string, place: Place, host: RuleHost, rule: string): Expression<string> {
+  const parts = compileParts(text, place, true)
+  if (parts.every((part) => typeof part === 'string')) {
+    const problem = host.topicProblem(parts.join(''), rule)
+    if (problem !== null) throw new Mistake(problem)
+  }
+  const render = joined(parts)
+  const mayStartWithDollar = text.startsWith('$') || text.startsWith('{topic}')
+  return (scope) => {
+    const topic = render(scope)
+    if (topic === '') throw new Fault('the topic is empty')
+    if (!mayStartWithDollar && topic[0] === '$') throw new Fault('a value cannot begin a topic with $', null, topic)
+    const problem = scope.host.topicProblem(topic, rule)
+    if (problem !== null) throw new Fault(problem, null, topic)
+    return topic
+  }
+}
+
+function compileParts(text: string, place: Place, isTopic: boolean): Part[] {
+  if (text.length > TEMPLATE_LENGTH_MAX) throw new Mistake(`the template is longer than ${TEMPLATE_LENGTH_MAX} characters`)
+  return templateTokens(text).map(({ kind, text: token, index }) => {
+    if (kind === 'unmatched') throw new Mistake(`unmatched "${token}"`, index, `write "${token}${token}" for a literal brace`)
+    if (kind === 'literal') {
+      if (!isSendable(token)) throw new Mistake('the text has a control character', index)
+      if (isTopic && !isValidTopicName(token)) {
+        const hint = 'write {topic[1]} for a level of the original topic'
+        throw new Mistake('a topic cannot have a wildcard', index + token.search(/[+#]/), hint)
+      }
+      return token
+    }
+    if (isTopic && text[index - 1] === '$') throw new Mistake('a placeholder has no $', index - 1, `write {${token}}`)
+    if (isTopic && token === 'topic') return (scope) => scope.message.topic
+    const level = LEVEL.exec(token)
+    if (level === null) return placeholder(compileExpression(token, place, SCALARS, index + 1), index + 1, isTopic)
+    const read = compileLevel(Number(level[1]), place, index + 1)
+    // A level of a valid topic is safe in another topic.
+    return isTopic ? read : placeholder(read, index + 1, false)
+  })
+}
+
+const SCALARS = ['string', 'number', 'bool'] as const
+
+function placeholder(read: Expression, at: number, isTopic: boolean): Expression<string> {
+  return (scope) => {
+    const value = read(scope)
+    if (typeof value !== 'string') return toJson(value, scope)
+    if (value.length > TOPIC_BYTES_MAX) throw tooLong()
+    scope.spend(value.length)
+    if (isTopic && /[/+#\0]/.test(value)) throw new Fault('a value in a topic cannot have /, +, # or U+0000', at, value)
+    if (!NOT_PLAIN.test(value)) return value
+    scope.spend(value.length * 2 * COST.step)
+    if (LONE_SURROGATE.test(value)) throw new Fault('the value is not valid Unicode', at)
+    return encodeDisallowed(value)
+  }
+}
+
+function joined(parts: readonly Part[]): Expression<string> {
+  return (scope) => {
+    let text = ''
+    for (let index = 0; index < parts.length; index++) {
+      const part = parts[index]!
+      text += typeof part === 'string' ? part : part(scope)
+      if (text.length > TOPIC_BYTES_MAX) throw tooLong()
+    }
+    scope.spend(parts.length * COST.step + text.length)
+    if (text.length * 3 > TOPIC_BYTES_MAX && Buffer.byteLength(text) > TOPIC_BYTES_MAX) throw tooLong()
+    return text
+  }
+}
+
+function tooLong(): Fault {
+  return new Fault(`the text is longer than ${TOPIC_BYTES_MAX} bytes`)
+}

@@ -1,0 +1,91 @@
+/** The values of expressions. As in CEL, a `bigint` is an int and a `number` is a double. */
+import { Fault } from './errors.ts'
+import { COST, type Work } from './work.ts'
+
+export type Value = null | boolean | number | bigint | string | Uint8Array | readonly Value[] | ValueMap
+/** A map is read only through {@link fieldOf}, so `constructor` and `__proto__` are ordinary keys. */
+export type ValueMap = { readonly [key: string]: Value }
+export type Numeric = number | bigint
+
+export type Kind = 'null' | 'bool' | 'number' | 'string' | 'bytes' | 'list' | 'map'
+export const KINDS: readonly Kind[] = ['null', 'bool', 'number', 'string', 'bytes', 'list', 'map']
+/** What is known about a value when its rule is saved. `dyn` is any kind. */
+export type Type = Kind | 'dyn'
+
+export function kindOf(value: Value): Kind {
+  if (typeof value === 'number' || typeof value === 'bigint') return 'number'
+  if (typeof value === 'string') return 'string'
+  if (typeof value === 'boolean') return 'bool'
+  if (value === null) return 'null'
+  if (Array.isArray(value)) return 'list'
+  return value instanceof Uint8Array ? 'bytes' : 'map'
+}
+
+/** Returns a map without a prototype, in which any key can be assigned. */
+export function newMap(): Record<string, Value> {
+  return Object.create(null)
+}
+
+export function fieldOf(map: ValueMap, key: string): Value | undefined {
+  return Object.hasOwn(map, key) ? map[key] : undefined
+}
+
+export function keysOf(map: ValueMap, work: Work): string[] {
+  // The number of keys is unknown until they are listed. The limit on the payload bounds this one step.
+  const keys = Object.keys(map)
+  work.spend(keys.length * COST.key)
+  return keys
+}
+
+/** Converts a value to a map's key. As in JSON, keys are text, so a number stands for its digits. */
+export function asKey(value: Value, work: Work, offset: number): string {
+  if (typeof value === 'string') {
+    work.copy(value.length)
+    return value
+  }
+  if (kindOf(value) !== 'number') throw new Fault(`a key must be a string, not ${kindOf(value)}`, offset)
+  work.spend(COST.key)
+  return String(value)
+}
+
+export function finite(value: number, offset: number | null): number {
+  if (Number.isFinite(value)) return value
+  throw new Fault('the result is not a finite number', offset)
+}
+
+export function int64(value: bigint, offset: number): bigint {
+  if (BigInt.asIntN(64, value) === value) return value
+  throw new Fault('the result does not fit in a 64-bit integer', offset)
+}
+
+/** Compares deeply. An int equals the double of the same value, and values of different kinds are unequal. */
+export function areEqual(a: Value, b: Value, work: Work): boolean {
+  const kind = kindOf(a)
+  if (kind !== kindOf(b)) return false
+  switch (kind) {
+    case 'number':
+      return (a as Numeric) <= (b as Numeric) && (a as Numeric) >= (b as Numeric)
+    case 'string':
+      work.copy(Math.min((a as string).length, (b as string).length))
+      return a === b
+    case 'bytes':
+      work.copy((a as Uint8Array).length)
+      return Buffer.compare(a as Uint8Array, b as Uint8Array) === 0
+    case 'list': {
+      const [left, right] = [a as Value[], b as Value[]]
+      if (left.length !== right.length) return false
+      work.spend(left.length * COST.step)
+      return left.every((item, index) => areEqual(item, right[index]!, work))
+    }
+    case 'map': {
+      const keys = keysOf(a as ValueMap, work)
+      if (keys.length !== keysOf(b as ValueMap, work).length) return false
+      return keys.every((key) => {
+        const other = fieldOf(b as ValueMap, key)
+        return other !== undefined && areEqual((a as ValueMap)[key]!, other, work)
+      })
+    }
+    default:
+      return a === b
+  }
+}
