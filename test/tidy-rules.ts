@@ -55,8 +55,9 @@ export const PURE: readonly string[] = [
   'src/retain/store/',
   'src/delayed/store/',
   'src/stream/store/',
+  'src/rules/',
 ]
-const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/io/']
+const PURE_EXCEPT = ['src/base/clock.ts', 'src/base/io/', 'src/rules/service/', 'src/rules/libraries.ts']
 
 /** Pure code that must also be synchronous. Folders with an asynchronous interface are excluded. */
 export const MACHINES: readonly string[] = PURE.filter((folder) => !/^src\/(base|kv\/(engine|range))\//.test(folder))

@@ -27,10 +27,19 @@ export function compileRules(definitions: readonly RuleDefinition[], host: RuleH
   return new Evaluator(definitions, rules, host)
 }
 
-function compileRule(definition: RuleDefinition, index: number, host: RuleHost, patterns: Place['patterns']): CompiledRule {
+function compileRule(
+  definition: RuleDefinition,
+  index: number,
+  host: RuleHost,
+  patterns: Place['patterns'],
+): CompiledRule {
   const { name, filter, set, forEach } = definition
 
-  function field<Compiled>(path: string, text: string | undefined, compile: (text: string) => Compiled): Compiled | null {
+  function field<Compiled>(
+    path: string,
+    text: string | undefined,
+    compile: (text: string) => Compiled,
+  ): Compiled | null {
     try {
       return text === undefined ? null : compile(text)
     } catch (error) {
@@ -79,5 +88,6 @@ function compileRule(definition: RuleDefinition, index: number, host: RuleHost, 
     forEach: expression('forEach', afterSet, ['list']),
     publish: action('publish', definition.publish, { ...afterSet, hasItem: forEach !== undefined }),
     drop: definition.drop === true,
+    builtIn: definition.builtIn === true,
   }
 }

@@ -69,6 +69,8 @@ export interface RuleDefinition {
   forEach?: string
   publish?: MessageFields
   drop?: true
+  /** Marks a rule of the broker itself, which the limits per message do not count. No user's definition can have it. */
+  builtIn?: true
 }
 
 /** A mistake in a definition. */

@@ -15,7 +15,8 @@ const PROPERTY_NAME_LENGTH_MAX = 256
 
 const text: Reader = (raw, field, refuse) => {
   if (typeof raw === 'number' || typeof raw === 'boolean') return String(raw)
-  if (typeof raw !== 'string') return refuse(field, 'must be text', 'in YAML, put quotes around text that begins with { or [')
+  if (typeof raw !== 'string')
+    return refuse(field, 'must be text', 'in YAML, put quotes around text that begins with { or [')
   return raw
 }
 
@@ -81,7 +82,8 @@ export function readDefinitions(raw: unknown): RuleDefinition[] {
   const refuseList = (problem: string) =>
     new InvalidRule({ rule: null, index: null, field: '', position: null, problem, hint: null })
   if (!Array.isArray(raw)) throw refuseList('must be a list')
-  if (raw.length > RULE_LIMITS.rulesPerTenant) throw refuseList(`a tenant may have at most ${RULE_LIMITS.rulesPerTenant}`)
+  if (raw.length > RULE_LIMITS.rulesPerTenant)
+    throw refuseList(`a tenant may have at most ${RULE_LIMITS.rulesPerTenant}`)
   const names = new Set<string>()
   const definitions = raw.map((entry, index) => readDefinition(entry, index, names))
   if (Buffer.byteLength(JSON.stringify(definitions)) > RULE_LIMITS.definitionBytes)
@@ -96,11 +98,13 @@ function readDefinition(raw: unknown, index: number, names: Set<string>): RuleDe
     throw new InvalidRule({ rule: name, index, field, position: null, problem, hint: hint ?? null })
   }
   const { filter, enabled = true, drop, ...rest } = rule(raw, '', refuse) as Partial<RuleDefinition>
-  if (name === null) refuse('name', 'must have 1 to 64 letters, digits, "_", "." or "-", and begin with a letter or digit')
+  if (name === null)
+    refuse('name', 'must have 1 to 64 letters, digits, "_", "." or "-", and begin with a letter or digit')
   if (names.has(name)) refuse('name', 'another rule has this name')
   names.add(name)
   if (filter === undefined) refuse('filter', 'is missing', 'give a topic filter, such as site/#')
-  if (filter.length > RULE_LIMITS.filterLength) refuse('filter', `is longer than ${RULE_LIMITS.filterLength} characters`)
+  if (filter.length > RULE_LIMITS.filterLength)
+    refuse('filter', `is longer than ${RULE_LIMITS.filterLength} characters`)
   if (isShared(filter)) refuse('filter', 'cannot be a shared subscription')
   if (!isValidTopicFilter(filter) || !isSendable(filter))
     refuse('filter', 'is not a valid topic filter', '+ stands for one whole level, and # for all levels at the end')

@@ -46,6 +46,7 @@ export interface CompiledRule {
   forEach: Expression | null
   publish: CompiledFields | null
   drop: boolean
+  builtIn: boolean
 }
 
 const NONE: readonly never[] = Object.freeze([])
@@ -164,7 +165,8 @@ class Pass extends Scope {
 
     if (rule.publish !== null) {
       try {
-        this.#publish(rule, rule.publish, false)
+        if (rule.builtIn) this.#publishBuiltIn(rule, rule.publish)
+        else this.#publish(rule, rule.publish, false)
       } catch (fault) {
         // The rule's `drop` is skipped too, or a message that could not be republished would be lost.
         return this.#fail(rule, counters, fault)
@@ -294,6 +296,15 @@ class Pass extends Scope {
     this.#emit(outputs)
   }
 
+  /** Adds the one output of a built-in rule, whatever the tenant's own rules have used up. */
+  #publishBuiltIn(rule: CompiledRule, fields: CompiledFields): void {
+    const scope = new Scope(this.host, this.context, this.message)
+    this.field = 'publish'
+    const message = rewrite(scope, fields, topicOf(scope, fields), this.isDeletion)
+    this.#outputs ??= []
+    this.#outputs.push({ message, rule: rule.name, ruleIndex: rule.index, item: 0 })
+  }
+
   #checkCount(added: number): void {
     if ((this.#outputs?.length ?? 0) + added <= RULE_LIMITS.outputsPerMessage) return
     this.field = 'publish'
@@ -303,7 +314,8 @@ class Pass extends Scope {
   #emit(outputs: RuleOutput[]): void {
     this.#checkCount(outputs.length)
     let bytes = 0
-    for (const { message } of outputs) bytes += message.topic.length + message.properties.length + message.payload.length
+    for (const { message } of outputs)
+      bytes += message.topic.length + message.properties.length + message.payload.length
     if (bytes > this.#outputBytesLeft) {
       this.field = 'publish'
       const { outputBytes, outputCopies } = RULE_LIMITS

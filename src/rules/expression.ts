@@ -49,7 +49,9 @@ export function compileExpression(text: string, place: Place, kinds: readonly Ki
     throw new Mistake(`the expression is longer than ${RULE_LIMITS.expressionLength} characters`)
   const compiler = new Compiler(place, offset)
   // A plain variable needs no parser, so a tenant whose rules only have simple templates never loads it.
-  const term = Object.hasOwn(VARIABLES, text) ? compiler.variable(text, offset) : compiler.term(parseSyntax(text, offset))
+  const term = Object.hasOwn(VARIABLES, text)
+    ? compiler.variable(text, offset)
+    : compiler.term(parseSyntax(text, offset))
   const { run } = expecting(term, kinds, offset)
   const cost = Math.max(1, compiler.nodes) * COST.step
   return (scope) => {
@@ -196,7 +198,8 @@ class Compiler {
     const variable = fromNode.op === 'id' ? fromNode.args : null
     const key = typeof keyNode === 'string' ? literal(keyNode, at) : this.term(keyNode)
     if (variable === 'topic' && typeof keyNode !== 'string') {
-      if (typeof name === 'bigint' && !mayMiss) return { type: 'string', run: compileLevel(Number(name), this.#place, at) }
+      if (typeof name === 'bigint' && !mayMiss)
+        return { type: 'string', run: compileLevel(Number(name), this.#place, at) }
       return levelAt(expecting(key, ['number'], at).run, at, mayMiss)
     }
     if (variable === 'properties' && typeof name === 'string' && !PROPERTY_NAMES.includes(name))
@@ -209,7 +212,8 @@ class Compiler {
     const readKey = expecting(key, ['string', 'number'], at).run
     const isOptional = mayMiss || from.isOptional === true
     // A key that is written in the rule may be shown to anyone who can read the rule. A computed one may not.
-    const missing = name === undefined ? 'no such field or item' : `no such ${typeof name === 'string' ? 'field' : 'item'}: ${name}`
+    const missing =
+      name === undefined ? 'no such field or item' : `no such ${typeof name === 'string' ? 'field' : 'item'}: ${name}`
     return {
       type: 'dyn',
       isOptional,

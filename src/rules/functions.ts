@@ -52,7 +52,11 @@ function overload<const Takes extends readonly Type[], Gives extends Type>(
 }
 
 /** Two ints give an int. With a double on either side, the result is a double. */
-function arithmetic(ints: (a: bigint, b: bigint) => bigint, doubles: (a: number, b: number) => number, divides = false) {
+function arithmetic(
+  ints: (a: bigint, b: bigint) => bigint,
+  doubles: (a: number, b: number) => number,
+  divides = false,
+) {
   return overload(['number', 'number'], 'number', (_, at, a, b) => {
     if (divides && Number(b) === 0) throw new Fault('division by zero', at)
     if (typeof a === 'bigint' && typeof b === 'bigint') return int64(ints(a, b), at)
@@ -174,7 +178,9 @@ export const FUNCTIONS: Table = {
   size: SIZE,
   type: [overload(['dyn'], 'string', (_, __, value) => kindOf(value))],
   int: [
-    overload(['number'], 'number', (_, at, a) => int64(typeof a === 'bigint' ? a : BigInt(Math.trunc(finite(a, at))), at)),
+    overload(['number'], 'number', (_, at, a) =>
+      int64(typeof a === 'bigint' ? a : BigInt(Math.trunc(finite(a, at))), at),
+    ),
     overload(['string'], 'number', (_, at, text) => {
       if (text.length > 20 || !/^[+-]?\d+$/.test(text)) throw new Fault('the string is not an integer', at, text)
       return int64(BigInt(text), at)
@@ -203,7 +209,9 @@ export const FUNCTIONS: Table = {
     }),
   ],
   json: [overload(['dyn'], 'string', (work, _, value) => toJson(value, work))],
-  abs: [overload(['number'], 'number', (_, at, a) => (typeof a === 'bigint' ? int64(a < 0n ? -a : a, at) : Math.abs(a)))],
+  abs: [
+    overload(['number'], 'number', (_, at, a) => (typeof a === 'bigint' ? int64(a < 0n ? -a : a, at) : Math.abs(a))),
+  ],
   floor: [rounding(Math.floor)],
   ceil: [rounding(Math.ceil)],
   round: [

@@ -43,9 +43,11 @@ export function compileTopic(text: string, place: Place, host: RuleHost, rule: s
 }
 
 function compileParts(text: string, place: Place, isTopic: boolean): Part[] {
-  if (text.length > TEMPLATE_LENGTH_MAX) throw new Mistake(`the template is longer than ${TEMPLATE_LENGTH_MAX} characters`)
+  if (text.length > TEMPLATE_LENGTH_MAX)
+    throw new Mistake(`the template is longer than ${TEMPLATE_LENGTH_MAX} characters`)
   return templateTokens(text).map(({ kind, text: token, index }) => {
-    if (kind === 'unmatched') throw new Mistake(`unmatched "${token}"`, index, `write "${token}${token}" for a literal brace`)
+    if (kind === 'unmatched')
+      throw new Mistake(`unmatched "${token}"`, index, `write "${token}${token}" for a literal brace`)
     if (kind === 'literal') {
       if (!isSendable(token)) throw new Mistake('the text has a control character', index)
       if (isTopic && !isValidTopicName(token)) {

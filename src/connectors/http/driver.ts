@@ -4,6 +4,7 @@ import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { loadTls } from '../../base/io/client-tls.ts'
 import { describeStatus, HttpClient, isRedirect } from '../../base/io/http-client.ts'
 import type { Message } from '../../base/message.ts'
+import { hasPlaceholders } from '../../base/template.ts'
 import {
   type ConnectorDriver,
   type DriverContext,
@@ -14,7 +15,6 @@ import {
   type SendResult,
 } from '../contract.ts'
 import { eventEnvelope, messageEnvelope } from '../envelope.ts'
-import { hasPlaceholders } from '../../base/template.ts'
 import type { HttpDefinition } from './definition.ts'
 import { compileTarget, type RequestTarget, SAMPLE_MESSAGE, splitUrl, targetProblem } from './target.ts'
 

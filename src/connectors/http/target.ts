@@ -5,8 +5,8 @@
 import { unescape as percentDecode } from 'node:querystring'
 import { BrokerError } from '../../base/errors.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../base/message.ts'
-import type { DefinitionProblem } from '../options.ts'
 import { compileTemplate, messagePlaceholders, type Template, templateProblem } from '../../base/template.ts'
+import type { DefinitionProblem } from '../options.ts'
 
 export interface RequestTarget {
   /** The path and query, percent-encoded. */

@@ -1,7 +1,7 @@
 import type { OptionTable, OptionValues } from '../../base/option.ts'
+import { hasPlaceholders, messagePlaceholders, type Placeholders, templateProblem } from '../../base/template.ts'
 import { isValidTopicName } from '../../base/topic.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
-import { hasPlaceholders, messagePlaceholders, type Placeholders, templateProblem } from '../../base/template.ts'
 import { eventPlaceholders, recordPlaceholders } from './placeholders.ts'
 
 const BROKERS_MAX = 16

@@ -2,9 +2,9 @@
 
 import { BrokerError } from '../../base/errors.ts'
 import { loadTls } from '../../base/io/client-tls.ts'
+import { hasPlaceholders } from '../../base/template.ts'
 import { hasControlCharacters } from '../../mqtt/codec/index.ts'
 import type { ConnectorDriver, DriverContext, OpenContext, RemoteConnection, SendLimits } from '../contract.ts'
-import { hasPlaceholders } from '../../base/template.ts'
 import { KafkaClient, type TopicMetadata } from './client.ts'
 import { KafkaConsumer } from './consumer.ts'
 import type { KafkaDefinition } from './definition.ts'

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { asCivil } from '../../src/base/civil-time.ts'
 import { hlcToMs } from '../../src/base/hlc.ts'
-import { encodeEvent, eventEnvelope, messageEnvelope } from '../../src/connectors/envelope.ts'
 import { compileTemplate, messagePlaceholders, templateProblem } from '../../src/base/template.ts'
+import { encodeEvent, eventEnvelope, messageEnvelope } from '../../src/connectors/envelope.ts'
 import { encodeForwarded } from '../../src/mqtt/codec/index.ts'
 import { connectorOf, messageOf } from './runner/rig.ts'
 
