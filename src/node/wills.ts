@@ -14,6 +14,8 @@ import type { NodeRouteGc } from './route-gc.ts'
  * could overwrite a message that the client has published since.
  */
 const LATE_MS = 1_000
+/** The number of failed wills whose user names are kept for their retries. */
+const SENDERS_MAX = 65_536
 
 /** Publishes wills and removes ended sessions' subscriptions from the routing table, on behalf of the session store. */
 export class Wills implements WillPublisher {
@@ -24,6 +26,8 @@ export class Wills implements WillPublisher {
   readonly #clock: Clock
   /** Tracks the in-flight removals of subscription routes that belonged to ended sessions. */
   readonly #removals = new TaskTracker()
+  /** The user names of failed wills, for rules. The stored will has none, and its session may be gone. */
+  readonly #senders = new Map<string, string>()
   readonly nodeGone: WillPublisher['nodeGone']
   readonly renewed: WillPublisher['renewed']
 
@@ -62,10 +66,13 @@ export class Wills implements WillPublisher {
     // published since.
     const timestamp = Math.min(this.#hlc.next(this.#clock.now()), will.timestamp + LATE_MS * 1_024)
     const message = { ...will, timestamp }
+    const name = `${tenant}\0${client}\0${dedup.number}`
+    const senderName = owner.sender || (this.#senders.get(name) ?? '')
+    this.#senders.delete(name)
     try {
       await this.#router.publish('will', tenant, message, {
         dedup: { ...dedup, repeated: false },
-        user: owner.sender ?? '',
+        user: senderName,
       })
     } catch (error) {
       // The router has counted the drop, and a retry would be refused again.
@@ -73,6 +80,8 @@ export class Wills implements WillPublisher {
       this.#reportFailed(owner, will, error as Error)
       // A will that was rejected by a tenant quota is not retried, because a retry would exceed the quota again.
       if (isOverQuota(error)) return
+      if (this.#senders.size === SENDERS_MAX) this.#senders.delete(this.#senders.keys().next().value!)
+      this.#senders.set(name, senderName)
       throw error
     }
     this.#events.report('will.published', tenant, client, 0, { topic: will.topic, qos: will.qos })

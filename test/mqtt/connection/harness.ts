@@ -14,6 +14,7 @@ import {
   type MqttParts,
   MqttServer,
   Router,
+  type RouterParts,
   SessionRoutes,
   TenantTraffic,
 } from '../../../src/mqtt/index.ts'
@@ -62,6 +63,7 @@ export interface HarnessOptions {
   throttle?: ThrottlePlugin
   log?: Logger
   streams?: MqttParts['streams']
+  router?: Partial<RouterParts>
   /** Also records per-message events. */
   eachMessage?: boolean
 }
@@ -136,6 +138,7 @@ export class Harness {
         redeliver: (...unfinished) => this.router.redeliver(...unfinished),
       }),
       ...(others === undefined ? {} : { others }),
+      ...given.router,
     })
     const plugin: AuthPlugin = {
       name: 'test',

@@ -1,0 +1,141 @@
+/** The rules step under faults and load, with a virtual clock. test/mqtt/origins has what users see of it. */
+import { expect, test, vi } from 'vitest'
+import { systemClock } from '../../../src/base/clock.ts'
+import { BrokerError } from '../../../src/base/errors.ts'
+import type { TenantId } from '../../../src/base/ids.ts'
+import { RuleTime } from '../../../src/mqtt/routing/rule-time.ts'
+import { compileRules, parseRules } from '../../../src/rules/compile.ts'
+import { RulesStep } from '../../../src/rules/service/step.ts'
+import { identityOf, messageOf } from '../session/values.ts'
+import { Harness, type HarnessOptions } from './harness.ts'
+
+const TENANT = identityOf().tenant
+const COPY = { name: 'copy', filter: 'in', publish: { topic: 'out' } }
+const PERSISTENT = { cleanStart: false, properties: { sessionExpiryInterval: 60 } }
+const NO_QUORUM = new BrokerError('NO_QUORUM', 'no quorum')
+
+async function start(rule: object, options: HarnessOptions = {}, isBuiltIn = false) {
+  const definitions = parseRules([rule]).map((each) => (isBuiltIn ? { ...each, builtIn: true as const } : each))
+  const set = compileRules(definitions, { tenant: TENANT, topicProblem: () => null })
+  const rules = new RulesStep(() => ({ set, failed() {} }), systemClock)
+  const harness = await new Harness({ ...options, router: { rules, ...options.router } }).start()
+  return { harness, counters: set.counters[0]! }
+}
+
+test('the acknowledgement waits for an output, and after a failure `changed` sends it again', async () => {
+  const { harness } = await start({ ...COPY, changed: 'text' })
+  await harness.subscriber('out', 1, { ...PERSISTENT, clientId: 'reader' })
+  const client = await harness.connect()
+  const codes: number[] = []
+  for (const error of [NO_QUORUM, null, null]) {
+    harness.inbox.insertError = error
+    client.publish('in', 'same', { qos: 1 })
+    codes.push((await client.expect('puback')).reasonCode)
+  }
+  expect(codes).toEqual([0x83, 0, 0x10])
+  expect(harness.inbox.inserted.map(({ message }) => message.topic)).toEqual(['out', 'out'])
+})
+
+test('a refused QoS 2 publish is released before its PUBREC, and does not fail the next one in flight', async () => {
+  const { harness } = await start({ name: 'valid', filter: 'in', require: "text == 'good'" })
+  const client = await harness.connect({ ...PERSISTENT, clientId: 'p' })
+  harness.inbox.releases.shut()
+  client.send(client.publishOf('in', 'bad', { qos: 2 }), client.publishOf('in', 'good', { qos: 2 }))
+  await harness.settle()
+  expect(client.lines()).toEqual([])
+  harness.inbox.releases.open()
+  expect([(await client.expect('pubrec')).reasonCode, (await client.expect('pubrec')).reasonCode]).toEqual([0x99, 0x10])
+  expect(harness.inbox.calls.filter((call) => /^re(lease|fuse)/.test(call))).toEqual(['release p'])
+})
+
+test('a node without metadata routes nothing, and afterwards applies the rules', async () => {
+  const metadata = { missing: true, arrival: () => null }
+  const { harness } = await start(COPY, { router: { metadata } })
+  const subscriber = await harness.subscriber('#')
+  const client = await harness.connect()
+  client.publish('in', 'dropped')
+  client.publish('other', 'refused', { qos: 1 })
+  expect((await client.expect('puback')).reasonCode).toBe(0x83)
+  expect(harness.eventsOf('message.dropped')).toMatchObject([{ detail: { reason: 'unavailable', topic: 'in' } }])
+  metadata.missing = false
+  client.publish('in', 'x')
+  client.publish('other', 'y')
+  await harness.settle()
+  expect(subscriber.payloads()).toEqual(['x', 'x', 'y'])
+})
+
+test.each([0, 1] as const)('a built-in copy at QoS %i is retried, and never fails its input', async (qos) => {
+  const { harness, counters } = await start({ ...COPY, publish: { topic: 'out', retain: true } }, {}, true)
+  const client = await harness.connect()
+  harness.retain.setError = NO_QUORUM
+  client.publish('in', 'birth', { qos })
+  await harness.settle()
+  harness.retain.setError = null
+  await harness.run(1_000)
+  await harness.settle()
+  expect([...harness.retain.topics.keys()]).toEqual(['out'])
+  expect(client.lines()).toHaveLength(qos)
+
+  harness.retain.setError = new BrokerError('QUOTA_EXCEEDED', 'full')
+  client.publish('in', 'birth', { qos })
+  await harness.settle()
+  expect(client.arrived()).toMatchObject(new Array(2 * qos).fill({ reasonCode: 0x10 }))
+  expect(counters.errors).toBe(1)
+})
+
+test.each([
+  ['a retained output waits', { publish: { topic: 'out', retain: true } }, false, false],
+  ['a message that is no longer retained does not', { set: { retain: false } }, true, true],
+])('a will waits for the rates of what is stored: %s', async (_name, action, retain, passes) => {
+  const settings = { retainSetsPerSecondMax: 1 }
+  const { harness, counters } = await start({ name: 'r', filter: 'in', ...action }, { settings })
+  const use = harness.quotas.of(TENANT)
+  use.charge(use.rates.retainSetsPerSecond, 100)
+  const done = vi.fn()
+  harness.router.admit('will', TENANT, messageOf({ topic: 'in', retain }), done)
+  expect(done).toHaveBeenCalledTimes(passes ? 1 : 0)
+  expect(counters.matched).toBe(0)
+})
+
+test('a burst of expensive messages is spread over turns, from a client and from the API', async () => {
+  // Each reading of this clock takes 3 ms, and so does each evaluation.
+  let nowMs = 0
+  const { harness, counters } = await start(COPY, {
+    router: { clock: { ...systemClock, monotonic: () => (nowMs += 3) } },
+  })
+  const subscriber = await harness.subscriber('out')
+  const client = await harness.connect()
+  const payloads = [...'abcdefgh']
+  client.send(...payloads.map((payload) => client.publishOf('in', payload)))
+  expect(counters.matched).toBe(2)
+  await harness.settle(20)
+  expect(subscriber.payloads()).toEqual(payloads)
+
+  const batch = payloads.map((payload) => harness.router.publish('api', TENANT, messageOf({ topic: 'in', payload })))
+  expect(counters.matched).toBe(payloads.length + 2)
+  await Promise.all(batch)
+  await harness.settle()
+  expect(subscriber.payloads()).toEqual(payloads)
+})
+
+test('a tenant that has used its time delays no other, and the waiting ones take turns', () => {
+  const turns: (() => void)[] = []
+  let nowMs = 0
+  const time = new RuleTime({ monotonic: () => nowMs }, (turn) => void turns.push(turn))
+  const ran: string[] = []
+  for (const tenant of 'aaabbbc') {
+    time.whenAvailable(tenant as TenantId, () => {
+      ran.push(tenant)
+      nowMs += 5
+      time.charge(tenant as TenantId, 5)
+    })
+  }
+  while (turns.length > 0) {
+    ran.push('|')
+    turns.shift()!()
+  }
+  expect(ran.join('')).toBe('abc|a|b|a|b|')
+  const counter = vi.fn()
+  time.collect({ counter } as never)
+  expect(counter).toHaveBeenCalledWith('flockmq_rule_seconds_total', expect.any(String), 0.015, { tenant: 'a' })
+})
