@@ -538,6 +538,9 @@ streams:
   #   # partition. The number cannot be changed later. (an integer from 1 to 64)
   #   partitions: 1
 
+# Rules that change, check or react to messages, in their running order. See docs/rules.md.
+#rules: []
+
 # Replication of subscriptions.
 dist:
   # Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. (an integer from

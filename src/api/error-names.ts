@@ -9,7 +9,8 @@ export function withNodeNamesInErrors(routes: readonly ApiRoute[], names: Pick<N
       return await handle()
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
-      throw new BrokerError(error.code, names.replaceIds(error.message), { cause: error })
+      const message = names.replaceIds(error.message)
+      throw message === error.message ? error : new BrokerError(error.code, message, { cause: error })
     }
   }
   return routes.map((route) => {

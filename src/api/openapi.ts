@@ -92,6 +92,18 @@ const PROBLEM_SCHEMA = {
     status: { type: 'integer' },
     detail: { type: 'string', description: 'What failed and how to fix it' },
     code: { enum: Object.keys(PROBLEMS) },
+    mistake: {
+      type: 'object',
+      description: 'Where the mistake is, if the request had an invalid rule',
+      properties: {
+        rule: { type: ['string', 'null'] },
+        index: { type: ['integer', 'null'], description: "The rule's position in the list, from 0" },
+        field: { type: 'string', description: 'The path within the rule, such as publish.topic' },
+        position: { type: ['integer', 'null'], description: "The character in the field's text, from 1" },
+        problem: { type: 'string' },
+        hint: { type: ['string', 'null'] },
+      },
+    },
   },
 }
 

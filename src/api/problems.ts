@@ -1,4 +1,5 @@
 import { BrokerError, type ErrorCode } from '../base/errors.ts'
+import { InvalidRule, type RuleProblem } from '../rules/contract.ts'
 
 /** Error codes that only the HTTP layer produces. */
 type HttpCode =
@@ -55,6 +56,8 @@ export interface Problem {
   detail: string
   /** The stable, machine-readable error code. */
   code: ProblemCode
+  /** Where the mistake is, if the request had an invalid rule. */
+  mistake?: RuleProblem
 }
 
 export function problemOf(code: ProblemCode, detail: string): Problem {
@@ -83,6 +86,7 @@ const HTTP_FAILURES: Readonly<Record<string, ProblemCode>> = {
  * the caller.
  */
 export function problemOfError(error: unknown): Problem | null {
+  if (error instanceof InvalidRule) return { ...problemOf(error.code, error.message), mistake: error.detail }
   if (error instanceof BrokerError || error instanceof HttpError) return problemOf(error.code, error.message)
   const { code = '', message, statusCode = 500 } = error as Error & { code?: string; statusCode?: number }
   if (statusCode < 400 || statusCode > 499) return null

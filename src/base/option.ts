@@ -46,7 +46,8 @@ interface Scalar extends Described {
 
 export interface BooleanOption extends Scalar {
   readonly type: 'boolean'
-  readonly default: boolean
+  /** Null only within a `verbatim` list. */
+  readonly default: boolean | null
 }
 
 /** An option with a unit also accepts text with a suffix, such as `10Mi`, `100k` and `1m30s`: see `quantity.ts`. */
@@ -153,6 +154,11 @@ export interface RecordsOption extends Described {
   readonly entryName: string
   /** Maximum number of entries. */
   readonly max: number
+  /**
+   * True if the entries are kept as the file has them, apart from `${NAME}` references, because their owner has its own
+   * validator. `entries` then only documents them, and no other source can set one.
+   */
+  readonly verbatim?: true
 }
 
 type OrNull<Spec> = Spec extends { readonly required: true }
@@ -167,7 +173,7 @@ type KeywordOf<Spec> = Spec extends { readonly keywords: readonly (infer Keyword
 export type OptionValue<Spec extends OptionSpec> = Spec extends GroupOption
   ? OptionValues<Spec['options']>
   : Spec extends RecordsOption
-    ? readonly OptionValues<Spec['entries']>[]
+    ? readonly (Spec extends { readonly verbatim: true } ? unknown : OptionValues<Spec['entries']>)[]
     : Spec extends MapOption
       ? {
           [name: string]: Spec extends { readonly sparse: true }

@@ -8,6 +8,7 @@ import { Layers, type Source } from './layers.ts'
 import type { LoadedConfig } from './loaded-config.ts'
 import type { Environment } from './references.ts'
 import { type Config, type ListenerConfig, WORKERS_MAX } from './schema.ts'
+import { checkRuleList } from './schema-rules.ts'
 import { findWarnings } from './warnings.ts'
 
 export { exampleFile } from './example.ts'
@@ -106,6 +107,7 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
   const knowsDataDirectory = !Array.isArray(file) && !problems.some((problem) => problem.startsWith('node.data '))
   const result = { config, origins, hidden, ambiguous, knowsDataDirectory }
   if (only !== undefined) return { ...result, warnings: [], problems }
+  problems.push(...checkRuleList(config.rules, (path) => layers.where(path)))
   const isIndependent = independentOf(problems)
   const warnings = [...layers.warnings, ...moved, ...findWarnings(config, changed).filter(isIndependent)]
   return { ...result, warnings, problems: [...problems, ...checkRules(config).filter(isIndependent)] }

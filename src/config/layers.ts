@@ -27,6 +27,7 @@ import {
 import type { Environment } from './references.ts'
 import { isSecretFile } from './secrets.ts'
 import { type ReadValue, readSecretValue, readValue } from './values.ts'
+import { expandVerbatim } from './verbatim.ts'
 
 /** The source of a configuration value, listed in increasing precedence. */
 export type Source = 'default' | 'file' | 'env' | '--set'
@@ -88,6 +89,8 @@ export class Layers {
   readonly #root: GroupOption
   readonly #environment: Environment
   readonly #given = new Map<string, Given>()
+  /** The `verbatim` lists, each with the file that it is from. */
+  readonly #verbatim = new Map<string, { list: unknown[]; file: ConfigFile }>()
   /**
    * For each configuration section with user-named entries, such as `mqtt.listeners`, the names that the user has
    * defined.
@@ -123,6 +126,13 @@ export class Layers {
   /** Returns a key's value from the source with the highest precedence, as it was written, before any expansion. */
   rawValue(key: string): unknown {
     return this.#given.get(key)?.raw
+  }
+
+  /** Returns where a part of a top-level `verbatim` list is written, or else the nearest part that contains it. */
+  where(path: Path): string {
+    const { file } = this.#verbatim.get(path[0]!)!
+    const places = path.map((_, depth) => file.where(path.slice(0, depth + 1)))
+    return places.findLast((place) => /:\d+$/.test(place)) ?? places[0]!
   }
 
   /** Adds the values of a YAML file. */
@@ -245,6 +255,7 @@ export class Layers {
       this.#problems.push(`${join(path)} (${file.where(path)}): must be ${allowed}`)
       return
     }
+    if (spec.verbatim) return void this.#verbatim.set(join(path), { list: value, file })
     for (const [index, entry] of value.entries()) {
       this.#entriesOf(path).add(String(index))
       this.#walkEntry(spec, entry, [...path, String(index)], file)
@@ -288,6 +299,12 @@ export class Layers {
     for (let depth = 1; depth < path.length; depth++) {
       const map = this.#mapAt(path.slice(0, depth))
       if (!map) continue
+      if (map.type === 'records' && map.verbatim) {
+        this.#problems.push(
+          `${written} (${origin.place}): a ${map.entryName} can be set only in the configuration file`,
+        )
+        return
+      }
       if (!this.#checkName(path[depth]!, path, origin.place)) return
       if (map.type === 'records' && !(/^(0|[1-9]\d*)$/.test(path[depth]!) && Number(path[depth]) < map.max)) {
         this.#problems.push(
@@ -384,6 +401,8 @@ export class Layers {
         result[name] = this.#buildTable(spec.options, own, isMapping(given) ? given : {}, built)
       } else if (spec.type === 'map') {
         result[name] = this.#buildMap(spec, own, built)
+      } else if (spec.type === 'records' && spec.verbatim) {
+        result[name] = this.#buildVerbatim(spec, own, built)
       } else if (spec.type === 'records') {
         const indexes = this.#names(spec, own).sort((a, b) => Number(a) - Number(b))
         result[name] = indexes.map((index) => this.#buildTable(spec.entries, [...own, index], {}, built))
@@ -396,6 +415,20 @@ export class Layers {
       }
     }
     return result
+  }
+
+  #buildVerbatim(spec: RecordsOption, path: Path, built: Built): unknown[] {
+    const given = this.#verbatim.get(join(path))
+    if (given === undefined) return []
+    built.origins.set(join(path), 'file')
+    if (given.file.isLiteral) return given.list
+    const { list, variables, problems } = expandVerbatim(spec, given.list, this.#environment)
+    for (const name of variables) this.#referenced.add(name)
+    for (const { at, problem } of problems) {
+      const own = [...path, ...at]
+      built.unresolved.set(join(own), `${join(own)} (${this.where(own)}): ${problem}`)
+    }
+    return problems.length > 0 ? [] : list
   }
 
   #buildMap(spec: MapOption, path: Path, built: Built): Record<string, unknown> {

@@ -36,6 +36,7 @@ function maskOption(spec: OptionSpec, value: unknown, path: Path, hidden: Readon
   }
   if (spec.type === 'group') return maskTable(spec.options, value as Record<string, unknown>, path, hidden)
   if (spec.type === 'records') {
+    if (spec.verbatim) return value
     const entries = value as Record<string, unknown>[]
     return entries.map((entry, index) => maskTable(spec.entries, entry, [...path, String(index)], hidden))
   }
@@ -67,6 +68,11 @@ function printTable(table: OptionTable, values: Record<string, unknown>, path: P
       const entries = value as Record<string, unknown>[]
       lines.push(`${indent(path)}${name}:${entries.length === 0 ? ' []' : ''}\n`)
       for (const [index, entry] of entries.entries()) {
+        if (spec.verbatim) {
+          const text = yaml().stringify([entry], { lineWidth: 0, singleQuote: true })
+          lines.push(text.replace(/^(?=.)/gm, indent(own)))
+          continue
+        }
         const [first, ...rest] = printTable(spec.entries, entry, [...own, String(index)], loaded)
         lines.push(`${indent(own)}- ${first!.trimStart()}`, ...rest)
       }

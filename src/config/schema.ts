@@ -14,6 +14,7 @@ import { METRICS_OPTIONS, SYS_OPTIONS } from './schema-metrics.ts'
 import { PLUGIN_OPTIONS } from './schema-plugins.ts'
 import { RANGE_OPTIONS } from './schema-ranges.ts'
 import { REBALANCE_OPTIONS } from './schema-rebalance.ts'
+import { RULES_OPTION } from './schema-rules.ts'
 import { STORE_OPTIONS } from './schema-store.ts'
 
 /** Maximum worker processes of one node. Each worker counts towards the cluster's limit of 256 members. */
@@ -141,6 +142,7 @@ export const SCHEMA = {
   },
   connectors: { ...CONNECTORS_OPTION, reload: 'always' },
   streams: { ...STREAMS_OPTION, reload: 'always' },
+  rules: RULES_OPTION,
   dist: { type: 'group', sentence: 'Replication of subscriptions.', options: RANGE_OPTIONS },
   inbox: { type: 'group', sentence: 'Replication of persistent sessions and their queues.', options: RANGE_OPTIONS },
   retain: { type: 'group', sentence: 'Replication of retained messages.', options: RANGE_OPTIONS },

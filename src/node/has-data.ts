@@ -20,7 +20,7 @@ export function hasStoredData(engine: Engine): boolean {
   return SERVICES.some(
     ({ keySpace, sections = [] }) =>
       (keySpace !== undefined && hasKey(engine, keySpace.name, { start: keySpace.userDataStart })) ||
-      sections.some(({ name }) => hasKey(engine, 'cluster', settingBounds(name, ''))),
+      sections.some(({ name, isDerived }) => !isDerived && hasKey(engine, 'cluster', settingBounds(name, ''))),
   )
 }
 

@@ -53,6 +53,8 @@ export interface StoredKeySpace {
 
 export interface StoredSection {
   name: string
+  /** True if the nodes rebuild the section from their configuration files, so that it does not count as user data. */
+  isDerived?: true
   /** Throws if a setting is damaged. `check` reports the message of the error. */
   verify?(setting: Setting): void
 }

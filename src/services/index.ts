@@ -3,11 +3,20 @@ import { distService } from '../dist/service/index.ts'
 import { inboxService } from '../inbox/service/index.ts'
 import { presenceService } from '../presence/service/index.ts'
 import { retainService } from '../retain/service/index.ts'
+import { rulesService } from '../rules/service/index.ts'
 import { streamService } from '../stream/service/index.ts'
 import type { ServiceDescriptor } from './descriptor.ts'
 
 /** To register a service, add its descriptor here. Services open, start and stop in this order. */
-const REGISTERED = [distService, inboxService, retainService, delayedService, streamService, presenceService] as const
+const REGISTERED = [
+  distService,
+  inboxService,
+  retainService,
+  delayedService,
+  streamService,
+  presenceService,
+  rulesService,
+] as const
 
 export const SERVICES: readonly ServiceDescriptor[] = REGISTERED
 

@@ -48,6 +48,9 @@ const STORED_TOKENS = ['', '/tenants/{tenant}'].flatMap((scope) => {
 const STREAMS = ['post streams', 'put streams/{name}', 'delete streams/{name}'].map((route) =>
   route.replace(' ', ' /tenants/{tenant}/'),
 )
+const RULES = ['put rules', 'put rules/{name}', 'delete rules/{name}'].map((route) =>
+  route.replace(' ', ' /tenants/{tenant}/'),
+)
 const AUDIT = ['get /audit', 'get /tenants/{tenant}/audit']
 const PAUSES = [`post ${CONNECTOR}/pause`, `post ${CONNECTOR}/resume`]
 
@@ -59,7 +62,17 @@ test('changing the cluster, connectors or tenant settings requires the role admi
     ...['get /config', 'post /config/reload', 'post /restore/{backup}'],
   ]
   expect(await operationsWith('x-role', 'admin')).toEqual(
-    [...cluster, ...SETTINGS, ...CONNECTORS, ...STREAMS, ...USERS, ...STORED_TOKENS, ...BACKUPS, ...AUDIT].sort(),
+    [
+      ...cluster,
+      ...SETTINGS,
+      ...CONNECTORS,
+      ...STREAMS,
+      ...RULES,
+      ...USERS,
+      ...STORED_TOKENS,
+      ...BACKUPS,
+      ...AUDIT,
+    ].sort(),
   )
   const statusOf = async (token: string) => {
     const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }

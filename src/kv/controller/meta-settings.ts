@@ -89,12 +89,17 @@ export class MetaSettings {
    * @param kind what the settings describe, for the error message
    */
   async write(kind: string, changes: readonly SettingChange[], limits: readonly CountLimit[] = []): Promise<boolean> {
+    return (await this.commit(kind, changes, limits)) !== null
+  }
+
+  /** Like {@link write}, but returns the revision, which is the new version of the settings, or null after a conflict. */
+  async commit(kind: string, changes: readonly SettingChange[], limits: readonly CountLimit[]): Promise<number | null> {
     const response = await setWithinLimits(this.#access.meta, this.#access.local.state, changes, limits)
     if (response.type === 'done') {
       await this.until(() => this.state.revision >= response.revision)
-      return true
+      return response.revision
     }
-    if (response.reason === 'conflict') return false
+    if (response.reason === 'conflict') return null
     const code = response.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
     throw new BrokerError(code, `Cannot store ${kind} "${changes[0]!.name}": ${response.detail}`)
   }

@@ -72,6 +72,8 @@ export class Router {
   readonly topics: Topics
   readonly retainer: Retainer
   readonly ruleTime: RuleTime
+  /** Checks a message that a rule made against the tenant's settings. */
+  readonly checkRuled: RuleRunner['check']
   readonly #parts: RouterParts
   readonly #rules: RuleRunner
   readonly #sessions: SessionReceiver
@@ -85,6 +87,7 @@ export class Router {
     this.topics = new Topics(parts)
     this.#rules = new RuleRunner(parts, this.topics)
     this.ruleTime = this.#rules.time
+    this.checkRuled = this.#rules.check
     this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
     this.#sessions = new SessionReceiver(parts, this.topics)
     this.#receivers = [this.#sessions, ...parts.receivers]

@@ -45,7 +45,7 @@ export class RuleRunner {
       return new BrokerError('UNAVAILABLE', 'Cannot publish: this node has not joined its cluster yet; retry later')
     }
     const startMs = clock.monotonic()
-    const ruling = rules!.apply(tenant, input, context, this.#check)
+    const ruling = rules!.apply(tenant, input, context, this.check)
     this.time.charge(tenant, clock.monotonic() - startMs)
     if (ruling.refusal !== null) {
       ruling.undo?.()
@@ -67,7 +67,7 @@ export class RuleRunner {
     return messages
   }
 
-  readonly #check: MessageCheck = (tenant, message, isBuiltIn) => {
+  readonly check: MessageCheck = (tenant, message, isBuiltIn) => {
     const why = this.#topics.writeProblem(tenant, message.topic, isBuiltIn)
     if (why !== null) return { field: 'topic', why }
     const settings = this.#parts.settings.of(tenant)

@@ -25,7 +25,10 @@ export interface RecordBlock {
   records: readonly Record[]
 }
 
-/** One item of a backup. A service may declare further field numbers in its backup stage. */
+/**
+ * One item of a backup. A service may declare further field numbers in its backup stage: 13 is a Definition with
+ * the rules of one tenant.
+ */
 export interface Record {
   setting: Setting | null
   row: Row | null

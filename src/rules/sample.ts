@@ -1,0 +1,174 @@
+/** Runs a sample message through compiled rules, and describes the result as JSON. The API and the CLI share it. */
+import { isUtf8 } from 'node:buffer'
+import { asBuffer } from '../base/binary.ts'
+import type { CivilMs } from '../base/civil-time.ts'
+import { BrokerError } from '../base/errors.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../base/message.ts'
+import { isValidTopicName } from '../base/topic.ts'
+import { decodeForwarded, encodeForwarded } from '../mqtt/codec/index.ts'
+import type { Problem } from '../mqtt/index.ts'
+import { FIELD_BYTES_MAX } from '../mqtt/validation.ts'
+import { ChangedState } from './changed-state.ts'
+import type { RuleResult, RuleSet, RuleStep, StepOutcome } from './contract.ts'
+
+export interface Sample {
+  topic: string
+  payload?: string
+  /** The payload of an earlier message on the same topic, for rules with `changed`. */
+  previousPayload?: string
+  /** How both payloads are written. Default: `text`. */
+  encoding?: 'text' | 'base64'
+  clientId?: string
+  user?: string
+  qos?: QoS
+  retain?: boolean
+  expirySeconds?: number
+  contentType?: string
+  responseTopic?: string
+  userProperties?: readonly { name: string; value: string }[]
+}
+
+export interface ShownMessage {
+  topic: string
+  payload: string
+  encoding: 'text' | 'base64'
+  retain: boolean
+  expirySeconds: number | null
+  userProperties: { name: string; value: string }[]
+  /** Set if the payload and the properties are left out, because the result would be too large. */
+  omitted?: boolean
+}
+
+export interface ShownStep {
+  rule: string
+  result: StepOutcome
+  values: { field: string; value: string }[]
+  error: { field: string; position: number | null; message: string } | null
+  message: ShownMessage | null
+  outputs: ShownMessage[]
+}
+
+export interface TestResult {
+  outcome: (typeof OUTCOMES)[keyof typeof OUTCOMES]
+  reason: string | null
+  message: ShownMessage | null
+  outputs: (ShownMessage & { rule: string })[]
+  steps: ShownStep[]
+}
+
+const OUTCOMES = { pass: 'passed', drop: 'dropped', 'set-aside': 'setAside', refuse: 'refused' } as const
+/** Maximum size of the payloads and properties in one result. Every step and output can repeat the sample's. */
+const SHOWN_BYTES_MAX = 2 * 1024 * 1024
+const VALUE_LENGTH_MAX = 1_024
+
+/** Returns why the tenant may not publish a message that a rule made, or null. */
+export type SampleCheck = (message: Message, isBuiltIn: boolean) => Problem | null
+
+/** Publishes nothing and counts nothing. Throws INVALID_ARGUMENT if no client could send the sample. */
+export function testRules(set: RuleSet, sample: Sample, time: CivilMs, check: SampleCheck = () => null): TestResult {
+  const context = { user: sample.user ?? '', time, nowMs: 0, changed: new ChangedState() }
+  if (sample.previousPayload !== undefined) set.trace(messageOf(sample, sample.previousPayload), context)
+  const { result: traced, steps } = set.trace(messageOf(sample, sample.payload ?? ''), context)
+  const result = { ...traced }
+  applyCheck(set, result, steps, check)
+  let leftBytes = SHOWN_BYTES_MAX
+  const show = (message: Message): ShownMessage => {
+    const bytes = message.payload.length + message.properties.length
+    if (bytes > leftBytes)
+      return { ...showMessage({ ...message, payload: NO_BYTES, properties: NO_BYTES }), omitted: true }
+    leftBytes -= bytes
+    return showMessage(message)
+  }
+  return {
+    outcome: OUTCOMES[result.verdict],
+    reason: result.reason,
+    message: result.verdict === 'pass' || result.verdict === 'set-aside' ? show(result.message) : null,
+    outputs: result.outputs.map(({ rule, message }) => ({ rule, ...show(message) })),
+    steps: steps.map(({ rule, outcome, values, failure, message, outputs }) => ({
+      rule,
+      result: outcome,
+      values: values.map(({ field, value }) => ({
+        field,
+        value: value.length > VALUE_LENGTH_MAX ? `${value.slice(0, VALUE_LENGTH_MAX)}...` : value,
+      })),
+      error: failure && { field: failure.field, position: failure.position, message: failure.message },
+      message: message && show(message),
+      outputs: outputs.map((output) => show(output.message)),
+    })),
+  }
+}
+
+/** Amends a trace as the publish stage would: it refuses a changed message that fails the check, and omits such an output. */
+function applyCheck(set: RuleSet, result: RuleResult, steps: RuleStep[], check: SampleCheck): void {
+  const fail = (step: RuleStep, action: string, { field, why }: Problem) => {
+    const place = { rule: step.rule, ruleIndex: steps.indexOf(step), field: `${action}.${field}`, position: null }
+    step.failure = { ...place, message: why, redacted: why }
+  }
+  const changes = steps.filter(({ message }) => message !== null)
+  const isRouted = result.verdict === 'pass' || result.verdict === 'set-aside'
+  const problem = isRouted && changes.length > 0 ? check(result.message, false) : null
+  if (problem !== null) {
+    const step = (problem.field === 'retain' && changes.find(({ message }) => message!.retain)) || changes.at(-1)!
+    fail(step, step.outcome === 'set-aside' ? 'otherwise' : 'set', problem)
+    step.outcome = 'refused'
+    Object.assign(result, {
+      verdict: 'refuse',
+      outputs: [],
+      reason: `Rule "${step.rule}" refused the message: ${problem.why}`,
+    })
+  }
+  result.outputs = result.outputs.filter(({ message, ruleIndex, item }) => {
+    const refusal = check(message, set.definitions[ruleIndex]!.builtIn === true)
+    if (refusal === null) return true
+    const step = steps[ruleIndex]!
+    fail(step, 'publish', refusal)
+    step.outcome = 'failed'
+    step.outputs = step.outputs.filter((output) => output.item !== item)
+    return false
+  })
+}
+
+function messageOf(sample: Sample, payload: string): Message {
+  const { topic, contentType, responseTopic, clientId = '', user = '', userProperties = [] } = sample
+  for (const [field, name] of Object.entries({ topic, responseTopic })) {
+    if (name !== undefined && !isValidTopicName(name)) throw invalid(`"${field}" must not be empty or contain + or #`)
+  }
+  const pairs = userProperties.map(({ name, value }): [string, string] => [name, value])
+  for (const text of [topic, clientId, user, contentType ?? '', responseTopic ?? '', ...pairs.flat()]) {
+    if (text.includes('\0') || Buffer.byteLength(text) > FIELD_BYTES_MAX)
+      throw invalid(`a name or property contains U+0000, or is over ${FIELD_BYTES_MAX} bytes`)
+  }
+  const isBase64 = sample.encoding === 'base64'
+  if (isBase64 && !/^[\w+/-]*={0,2}$/.test(payload)) throw invalid('the payload is not base64')
+  return {
+    topic,
+    payload: Buffer.from(payload, isBase64 ? 'base64' : 'utf8'),
+    qos: sample.qos ?? 0,
+    retain: sample.retain ?? false,
+    properties: encodeForwarded({
+      ...(contentType === undefined ? {} : { contentType }),
+      ...(responseTopic === undefined ? {} : { responseTopic }),
+      ...(pairs.length === 0 ? {} : { userProperties: pairs }),
+    }),
+    expirySeconds: sample.expirySeconds ?? NO_EXPIRY,
+    timestamp: 0,
+    publisher: clientId,
+  }
+}
+
+function showMessage({ topic, payload, retain, expirySeconds, properties }: Message): ShownMessage {
+  const isText = isUtf8(payload)
+  const pairs = properties.length === 0 ? [] : (decodeForwarded(properties).userProperties ?? [])
+  return {
+    topic,
+    payload: asBuffer(payload).toString(isText ? 'utf8' : 'base64'),
+    encoding: isText ? 'text' : 'base64',
+    retain,
+    expirySeconds: expirySeconds === NO_EXPIRY ? null : expirySeconds,
+    userProperties: pairs.map(([name, value]) => ({ name, value })),
+  }
+}
+
+function invalid(problem: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', `Cannot test the sample message: ${problem}`)
+}

@@ -1,0 +1,182 @@
+import { errorMessage } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import { isValidTopicFilter } from '../../base/topic.ts'
+import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
+import type { MetaChange } from '../../kv/meta/index.ts'
+import { compileRules } from '../compile.ts'
+import { InvalidRule, RULE_NAME_PATTERN, type RuleDefinition, type RuleHost, type RuleSet } from '../contract.ts'
+import { readDefinitions } from '../definition.ts'
+import {
+  CONFIGURED_SECTION,
+  DAMAGED,
+  decodeList,
+  keyOf,
+  languageProblem,
+  RULES_SECTION,
+  type StoredRule,
+  tenantOf,
+} from './records.ts'
+import type { RuleStatistics } from './statistics.ts'
+import type { RunningRules } from './step.ts'
+
+export type RuleSourceName = 'file' | 'api' | 'built-in'
+
+export interface ListedRule {
+  rule: StoredRule
+  source: RuleSourceName
+  /** Why the rule does not run as written, or null. */
+  broken: string | null
+}
+
+/** The compiled rules of one tenant. The object is replaced when they change. */
+export interface TenantRules extends RunningRules {
+  /** The rules in their running order. The index of each is its index in `set`. */
+  readonly listed: readonly ListedRule[]
+}
+
+export interface CatalogParts {
+  local: MetaAccess['local']
+  log: Logger
+  statistics: RuleStatistics
+  hostOf(tenant: TenantId): RuleHost
+  /** Called when the rules of any tenant change. */
+  changed(): void
+}
+
+const SECTIONS = { file: CONFIGURED_SECTION, api: RULES_SECTION } as const
+const SHADOWED = 'The rule does not run, because the configuration file has a rule of this name: delete or rename it'
+/** A broken rule with only these fields cannot change or stop a message. */
+const OBSERVING_FIELDS = ['name', 'filter', 'enabled', 'when', 'changed', 'orEvery', 'forEach', 'publish']
+
+/** This process's view of the stored rules. A tenant's rules are compiled on their first use after a change. */
+export class RuleCatalog {
+  readonly stop: () => void
+  readonly #parts: CatalogParts
+  readonly #compiled = new Map<string, TenantRules | null>()
+
+  constructor(parts: CatalogParts) {
+    this.#parts = parts
+    this.stop = parts.local.watch((change) => this.#apply(change))
+  }
+
+  /** Returns null if the tenant has no rules. */
+  of(tenant: TenantId): TenantRules | null {
+    const known = this.#compiled.get(tenant)
+    if (known !== undefined) return known
+    if (!this.#isStored(tenant)) return null
+    const compiled = this.#compile(tenant)
+    this.#compiled.set(tenant, compiled)
+    return compiled
+  }
+
+  /** Returns the tenants that have a stored list, sorted by name. */
+  tenants(): TenantId[] {
+    const { settings } = this.#parts.local.state
+    const keys = Object.values(SECTIONS).flatMap((section) => [...(settings.get(section)?.keys() ?? [])])
+    return [...new Set(keys.map(tenantOf))].sort() as TenantId[]
+  }
+
+  /** Returns the broken rules among those that this process has compiled. */
+  brokenCount(): number {
+    let count = 0
+    for (const rules of this.#compiled.values()) count += rules?.listed.filter(({ broken }) => broken).length ?? 0
+    return count
+  }
+
+  /** Returns the version of the tenant's API list, or 0 if it is empty. */
+  versionOf(tenant: TenantId): number {
+    return this.#parts.local.state.setting(RULES_SECTION, keyOf(tenant))?.version ?? 0
+  }
+
+  /** Returns the tenant's stored rules from one source, without compiling them. */
+  stored(tenant: TenantId, source: keyof typeof SECTIONS): ListedRule[] {
+    const setting = this.#parts.local.state.setting(SECTIONS[source], keyOf(tenant))
+    if (setting === null) return []
+    const list = decodeList(setting.value)
+    if (list === null) return [{ rule: { name: `damaged-${source}-list`, filter: '#' }, source, broken: DAMAGED }]
+    return list.rules.map((rule) => ({ rule, source, broken: languageProblem(list) }))
+  }
+
+  /** Compiles the tenant's rules with `api` as its API list. The result has its own counters. */
+  build(tenant: TenantId, api: readonly ListedRule[]): Omit<TenantRules, 'failed'> {
+    const host = this.#parts.hostOf(tenant)
+    const listed = [...this.stored(tenant, 'file'), ...api].map((entry) => ({ ...entry }))
+    try {
+      if (listed.every(({ broken }) => broken === null))
+        return { set: compileRules(readDefinitions(listed.map(({ rule }) => rule)), host), listed }
+    } catch (error) {
+      if (!(error instanceof InvalidRule)) throw error
+    }
+    return { set: compileAroundBroken(listed, host), listed }
+  }
+
+  #compile(tenant: TenantId): TenantRules | null {
+    const { statistics, log } = this.#parts
+    const { set, listed } = this.build(tenant, this.stored(tenant, 'api'))
+    for (const { rule, broken: reason } of listed) {
+      if (reason !== null) log.error({ tenant, rule: rule.name, reason }, 'Cannot run a stored rule')
+    }
+    const failed = statistics.attach(tenant, set)
+    return listed.length === 0 ? null : { set, listed, failed }
+  }
+
+  #isStored(tenant: string): boolean {
+    const { state } = this.#parts.local
+    if (!state.settings.has(RULES_SECTION) && !state.settings.has(CONFIGURED_SECTION)) return false
+    return Object.values(SECTIONS).some((section) => state.setting(section, keyOf(tenant)) !== null)
+  }
+
+  #apply(change: MetaChange): void {
+    const { statistics, changed } = this.#parts
+    if (change.type !== 'setting' && change.type !== 'setting-removed') return
+    const { section, name } = change.type === 'setting' ? change.setting : change
+    if (section !== RULES_SECTION && section !== CONFIGURED_SECTION) return
+    const tenant = tenantOf(name)
+    this.#compiled.delete(tenant)
+    if (!this.#isStored(tenant)) statistics.detach(tenant)
+    changed()
+  }
+}
+
+/** Compiles each rule that can run, and a stand-in for each other one, whose `broken` it sets. */
+function compileAroundBroken(listed: readonly ListedRule[], host: RuleHost): RuleSet {
+  const names = new Set<string>()
+  const definitions = listed.map((entry, index): RuleDefinition => {
+    if (names.has(entry.rule.name)) {
+      entry.broken = SHADOWED
+      return { name: `shadowed-${index}`, filter: '#', enabled: false }
+    }
+    names.add(entry.rule.name)
+    if (entry.broken !== null) return standIn(entry.rule, true)
+    try {
+      return compileRules(readDefinitions([entry.rule]), host).definitions[0]!
+    } catch (error) {
+      entry.broken = errorMessage(error)
+      return standIn(entry.rule, !Object.keys(entry.rule).every((field) => OBSERVING_FIELDS.includes(field)))
+    }
+  })
+  try {
+    return compileRules(definitions, host)
+  } catch (error) {
+    // Each rule is valid on its own, but together they exceed a limit.
+    for (const entry of listed) entry.broken ??= errorMessage(error)
+    return compileRules(
+      definitions.map((rule) => standIn(rule, true)),
+      host,
+    )
+  }
+}
+
+/**
+ * Returns what runs in place of a broken rule. If the rule may guard or change messages, the stand-in refuses what its
+ * filter matches, because skipping a check or a stamp would let wrong data through.
+ */
+function standIn(rule: StoredRule, isGuard: boolean): RuleDefinition {
+  return {
+    name: new RegExp(RULE_NAME_PATTERN).test(rule.name) ? rule.name : 'broken',
+    filter: isValidTopicFilter(rule.filter) ? rule.filter : '#',
+    enabled: isGuard && (rule as Partial<RuleDefinition>).enabled !== false,
+    require: 'false',
+  }
+}

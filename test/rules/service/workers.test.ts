@@ -1,0 +1,59 @@
+/** Runs a real node with two workers and a configuration file. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { ANY_PORTS, runCli, spawnCli } from '../../cli/run-cli.ts'
+import { apiOf, connect, dropRule, EXAMPLE, EXAMPLE_NAMES, namesOf } from './helpers.ts'
+
+const WAIT = { timeout: 60_000, interval: 100 }
+const RULES = '/tenants/default/rules'
+
+test('workers follow the file and the API, and their counters are added up', { timeout: 180_000 }, async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'flockmq-rules-'))
+  const [file, data] = [join(folder, 'flockmq.yml'), join(folder, 'data')]
+  const write = (rules: string) => writeFileSync(file, `node: { data: ${data}, workers: 2 }\n${rules}`)
+  write(EXAMPLE)
+  const node = await spawnCli(['start', '--config', file, ...ANY_PORTS])
+  onTestFinished(async () => {
+    node.kill('SIGTERM')
+    await node.finished
+    rmSync(folder, { recursive: true })
+  })
+  await vi.waitFor(() => expect(node.stdout + node.stderr).toMatch(/^ready /m), WAIT)
+  const address = (listener: string) => new RegExp(`^listening {2}${listener} \\S+ (\\S+)$`, 'm').exec(node.stdout)![1]!
+  const call = apiOf(address('api'))
+  const clients = await Promise.all(Array.from({ length: 6 }, () => connect(Number(address('tcp').split(':').at(-1)))))
+  const publish = (topic: string) =>
+    Promise.allSettled(clients.map((client) => client.publishAsync(topic, '{"temp":31}', { qos: 1 })))
+
+  await publish('old/a/b/data')
+  const listed = (await call('GET', RULES)).body
+  expect(listed).toMatchObject({
+    unreachable: [],
+    rules: EXAMPLE_NAMES.map(() => ({ source: 'file', counters: { matched: 6 } })),
+  })
+  const saved = await call('PUT', `${RULES}/never`, { filter: 'x', require: 'false' })
+  expect(saved.body).toMatchObject({ names: [...EXAMPLE_NAMES, 'never'], unreachable: [] })
+  expect(await publish('x')).toMatchObject(clients.map(() => ({ reason: { code: 0x99 } })))
+
+  const edits = [
+    call('PUT', `${RULES}/hot`, dropRule('hot')),
+    call('DELETE', `${RULES}/hot`),
+    call('PUT', RULES, { rules: [dropRule('hot')] }),
+  ]
+  for (const { status, body } of await Promise.all(edits))
+    expect([status, body.detail]).toEqual([409, expect.stringContaining('configuration file')])
+  write('rules: [{ name: never, filter: x, drop: true }]')
+  expect((await call('POST', '/config/reload')).body.detail).toContain(
+    'both in a configuration file and through the API',
+  )
+  write(EXAMPLE.slice(0, EXAMPLE.indexOf('  - name: stamp')))
+  expect((await call('POST', '/config/reload')).body).toMatchObject({ applied: ['rules'], warnings: [] })
+  await vi.waitFor(async () => expect(namesOf((await call('GET', RULES)).body)).toEqual(['legacy', 'never']), WAIT)
+  expect((await call('GET', `${RULES}/legacy`)).body.counters.changed).toBe(6)
+
+  node.kill('SIGTERM')
+  await node.finished
+  expect(JSON.parse((await runCli(['check', data, '--json'])).stdout)).toMatchObject({ ok: true })
+})
