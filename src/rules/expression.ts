@@ -7,7 +7,7 @@ import { Fault, Mistake, suggest } from './errors.ts'
 import { FUNCTIONS, METHODS, OPERATORS, type Overload } from './functions.ts'
 import { compilePattern, parseSyntax, type SyntaxNode } from './libraries.ts'
 import { PROPERTY_NAMES, type Scope, VARIABLES } from './scope.ts'
-import { asKey, fieldOf, KINDS, type Kind, kindOf, newMap, type Type, type Value, type ValueMap } from './values.ts'
+import { asKey, fieldOf, KINDS, type Kind, kindOf, newMap, readable, setField, type Type, type Value, type ValueMap } from './values.ts'
 import { COST, OUT_OF_WORK } from './work.ts'
 
 export type Expression<Result = Value> = (scope: Scope) => Result
@@ -177,7 +177,6 @@ class Compiler {
   }
 
   #map(nodes: readonly (readonly [SyntaxNode, SyntaxNode])[]): Term {
-    this.nodes += nodes.length
     const entries = nodes.map(([key, value]) => {
       const at = this.#at(key)
       return { at, key: expecting(this.term(key), ['string', 'number'], at).run, value: this.term(value).run }
@@ -186,7 +185,7 @@ class Compiler {
       type: 'map',
       run(scope) {
         const map = newMap()
-        for (const { at, key, value } of entries) map[asKey(key(scope), scope, at)] = value(scope)
+        for (const { at, key, value } of entries) setField(map, asKey(key(scope), scope, at), value(scope), scope)
         return map
       },
     }
@@ -225,8 +224,8 @@ class Compiler {
         let value: Value | undefined
         if (kind === 'map') value = fieldOf(container as ValueMap, asKey(index, scope, at))
         else if (kind === 'list' && typeof index !== 'string') value = (container as Value[])[Number(index)]
-        if (typeof value === 'number' && !Number.isFinite(value)) throw new Fault('the number is too large', at)
-        if (value !== undefined || isOptional) return value
+        if (value !== undefined) return readable(value, at)
+        if (isOptional) return undefined
         const problem = kind === 'map' ? missing : `${missing} (in a value of type ${kind})`
         throw new Fault(problem, at, name === undefined ? String(index) : null)
       },

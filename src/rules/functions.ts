@@ -16,6 +16,7 @@ import {
   kindOf,
   type Numeric,
   newMap,
+  setField,
   type Type,
   type Value,
   type ValueMap,
@@ -226,11 +227,7 @@ export const FUNCTIONS: Table = {
   merge: [
     overload(['map', 'map'], 'map', (work, _, base, fields) => {
       const merged = newMap()
-      for (const map of [base, fields]) {
-        const keys = keysOf(map, work)
-        work.spend(keys.length * COST.step)
-        for (const key of keys) merged[key] = map[key]!
-      }
+      for (const map of [base, fields]) for (const key of keysOf(map, work)) setField(merged, key, map[key]!, work)
       return merged
     }),
   ],
@@ -251,7 +248,7 @@ function affix(test: (text: string, part: string) => boolean): Overload {
 /** Changes the case of the ASCII letters from `first` on. Their bytes occur in no other UTF-8 sequence. */
 function recase(first: number): Overload {
   return overload(['string'], 'string', (work, _, text) => {
-    work.spend(COST.key + 3 * text.length)
+    work.spend(COST.key + 5 * text.length)
     const bytes = Buffer.from(text)
     for (let at = 0; at < bytes.length; at++) if (bytes[at]! >= first && bytes[at]! < first + 26) bytes[at]! ^= 0x20
     return bytes.toString()
@@ -259,7 +256,7 @@ function recase(first: number): Overload {
 }
 
 function substring(work: Work, at: number, text: string, from: Numeric, to?: Numeric): string {
-  work.spend(3 * text.length)
+  work.spend(5 * text.length)
   const chars = Array.from(text)
   const start = whole(from, 0, chars.length, 'the start', at)
   return chars.slice(start, whole(to ?? chars.length, start, chars.length, 'the end', at)).join('')

@@ -58,7 +58,7 @@ function survey(text: string): { cost: number; hasLongDigits: boolean } {
     else if (char === ':') cost += COST.key
     else if (char === '}' || char === ']') depth--
     else if (char === '{' || char === '[') {
-      cost += COST.step
+      cost += char === '{' ? COST.key : COST.step
       if (++depth > RULE_LIMITS.payloadDepth)
         throw new Fault(`the payload is nested more than ${RULE_LIMITS.payloadDepth} levels deep`)
     }

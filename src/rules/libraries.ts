@@ -52,9 +52,13 @@ export interface Pattern {
 export function compilePattern(source: string, offset: number): Pattern {
   const { patternLength, patternInstructions } = RULE_LIMITS
   if (source.length > patternLength) throw new Mistake(`the pattern is longer than ${patternLength} characters`, offset)
-  // RE2 folds the case of a range one character at a time, which takes long for a large one.
-  if (/\(\?[a-zA-Z-]*i/.test(source) && /[^\0-\x7f]|\\[pP]|\\x\{/.test(source))
+  // RE2 has no limit on its compile time, so the three constructs that make it slow are refused beforehand.
+  const escapes: string[] = source.match(/\\x\{|\\./gs) ?? []
+  if (escapes.includes('\\p') || escapes.includes('\\P'))
+    throw new Mistake('Unicode classes are not available', offset, 'list the characters, as in [a-zà-ÿ]')
+  if (/\(\?[a-zA-Z-]*i/.test(source) && (Buffer.byteLength(source) > source.length || escapes.includes('\\x{')))
     throw new Mistake('a pattern that ignores case must be ASCII', offset, 'list both cases, as in [äÄ]')
+  if (expandedLength(source) > 20 * patternInstructions) throw patternTooLarge(offset)
   const { RE2JS }: typeof Re2 = require('re2js')
   let compiled: Re2.RE2JS
   try {
@@ -63,9 +67,24 @@ export function compilePattern(source: string, offset: number): Pattern {
     throw new Mistake(errorMessage(error), offset, 'patterns have RE2 syntax, without lookaround or backreferences')
   }
   const instructions = compiled.programSize()
-  if (instructions > patternInstructions) {
-    const problem = `the pattern compiles to more than ${patternInstructions} instructions`
-    throw new Mistake(problem, offset, 'use smaller repeat counts')
-  }
+  if (instructions > patternInstructions) throw patternTooLarge(offset)
+  // `find` uses the engines with constant memory. `test` would build an automaton of up to 8 MiB for each pattern.
   return { instructions, test: (text) => compiled.matcher(text).find() }
+}
+
+/** Overestimates the length of a pattern with its counted repeats written out. */
+function expandedLength(source: string): number {
+  let length = source.length
+  let factor = 1
+  for (const [, group, min, max] of source.matchAll(/(\)|\\E)?\{(\d+)(?:,(\d*))?\}/g)) {
+    const count = Math.max(1, Number(max || min))
+    if (group === undefined) length += count
+    else factor *= count
+  }
+  return length * factor
+}
+
+function patternTooLarge(offset: number): Mistake {
+  const hint = `use smaller repeat counts; the limit is ${RULE_LIMITS.patternInstructions} instructions`
+  return new Mistake('the pattern is too large', offset, hint)
 }

@@ -7,7 +7,7 @@ import { decodeForwarded } from '../mqtt/codec/index.ts'
 import { RULE_LIMITS, type RuleContext, type RuleHost } from './contract.ts'
 import { Fault, NO_PAYLOAD } from './errors.ts'
 import { parseJson } from './json.ts'
-import { newMap, type Type, type Value, type ValueMap } from './values.ts'
+import { newMap, readable, type Type, type Value, type ValueMap } from './values.ts'
 import { COST, Work } from './work.ts'
 
 export class Scope extends Work {
@@ -131,9 +131,9 @@ export const VARIABLES: Readonly<Record<string, Variable>> = {
   qos: { type: 'number', read: (scope) => BigInt(scope.message.qos) },
   retain: { type: 'bool', read: (scope) => scope.message.retain },
   properties: { type: 'map', read: (scope) => scope.properties() },
-  payload: { type: 'dyn', read: (scope) => scope.json() },
+  payload: { type: 'dyn', read: (scope) => readable(scope.json(), null) },
   text: { type: 'string', read: (scope) => scope.text() },
   bytes: { type: 'bytes', read: (scope) => scope.bytes() },
-  item: { type: 'dyn', read: (scope) => scope.item, needsForEach: true },
+  item: { type: 'dyn', read: (scope) => readable(scope.item, null), needsForEach: true },
   index: { type: 'number', read: (scope) => BigInt(scope.index), needsForEach: true },
 }

@@ -76,7 +76,7 @@ function placeholder(read: Expression, at: number, isTopic: boolean): Expression
     scope.spend(value.length)
     if (isTopic && /[/+#\0]/.test(value)) throw new Fault('a value in a topic cannot have /, +, # or U+0000', at, value)
     if (!NOT_PLAIN.test(value)) return value
-    scope.spend(value.length * 2 * COST.step)
+    scope.spend(value.length * 4 * COST.step)
     if (LONE_SURROGATE.test(value)) throw new Fault('the value is not valid Unicode', at)
     return encodeDisallowed(value)
   }

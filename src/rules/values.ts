@@ -30,10 +30,17 @@ export function fieldOf(map: ValueMap, key: string): Value | undefined {
   return Object.hasOwn(map, key) ? map[key] : undefined
 }
 
+export function setField(map: Record<string, Value>, key: string, value: Value, work: Work): void {
+  // V8 keeps a key such as `1000` in an array of that length.
+  const first = key.charCodeAt(0)
+  work.spend(first >= 0x30 && first <= 0x39 ? COST.numericKey : COST.step)
+  map[key] = value
+}
+
 export function keysOf(map: ValueMap, work: Work): string[] {
   // The number of keys is unknown until they are listed. The limit on the payload bounds this one step.
   const keys = Object.keys(map)
-  work.spend(keys.length * COST.key)
+  work.spend(COST.step + keys.length * COST.key)
   return keys
 }
 
@@ -51,6 +58,12 @@ export function asKey(value: Value, work: Work, offset: number): string {
 export function finite(value: number, offset: number | null): number {
   if (Number.isFinite(value)) return value
   throw new Fault('the result is not a finite number', offset)
+}
+
+/** Refuses a JSON number such as `1e999`, which was parsed as Infinity. */
+export function readable(value: Value, offset: number | null): Value {
+  if (typeof value === 'number' && !Number.isFinite(value)) throw new Fault('the number is too large', offset)
+  return value
 }
 
 export function int64(value: bigint, offset: number): bigint {

@@ -7,12 +7,14 @@ export const COST = {
   step: 10,
   /** One key of a map that is parsed, listed, copied or written. */
   key: 30,
+  /** One key that begins with a digit and is added to a map. */
+  numericKey: 400,
   /** One fault that is thrown and caught. */
   fault: 1_000,
   /** One output, without its routing. */
   output: 200,
   /** One byte of MQTT properties that is decoded or encoded. */
-  propertyByte: 6,
+  propertyByte: 10,
   /** One instruction of a pattern, for one character of its input. */
   patternStep: 4,
   /** What `otherwise` may spend beyond the limit. */
