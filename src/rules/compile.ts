@@ -22,7 +22,7 @@ export function parseRules(raw: unknown): RuleDefinition[] {
 
 /** Compiles the result of {@link parseRules}. Throws {@link InvalidRule}, also for a literal topic that the host refuses. */
 export function compileRules(definitions: readonly RuleDefinition[], host: RuleHost): RuleSet {
-  const patterns = { count: 0 }
+  const patterns = { count: 0, instructions: 0 }
   const rules = definitions.map((definition, index) => compileRule(definition, index, host, patterns))
   return new Evaluator(definitions, rules, host)
 }

@@ -21,6 +21,7 @@ export const RULE_LIMITS = {
   patternInstructions: 500,
   /** The patterns in all rules of one tenant. */
   patternsPerTenant: 64,
+  patternInstructionsPerTenant: 4_000,
   /** The user properties that one action sets. */
   userProperties: 16,
   /** The largest payload that a rule can read. Rules that do not read the payload accept any size. */

@@ -2,12 +2,25 @@
  * Checks an expression and compiles it to closures. Only the syntax below and the tables of functions.ts can run. There
  * is no loop, so each node runs at most once in an evaluation.
  */
+import { nearest } from '../base/nearest.ts'
 import { RULE_LIMITS } from './contract.ts'
 import { Fault, Mistake, suggest } from './errors.ts'
 import { FUNCTIONS, METHODS, OPERATORS, type Overload } from './functions.ts'
 import { compilePattern, parseSyntax, type SyntaxNode } from './libraries.ts'
 import { PROPERTY_NAMES, type Scope, VARIABLES } from './scope.ts'
-import { asKey, fieldOf, KINDS, type Kind, kindOf, newMap, readable, setField, type Type, type Value, type ValueMap } from './values.ts'
+import {
+  asKey,
+  fieldOf,
+  KINDS,
+  type Kind,
+  kindOf,
+  newMap,
+  readable,
+  setField,
+  type Type,
+  type Value,
+  type ValueMap,
+} from './values.ts'
 import { COST, OUT_OF_WORK } from './work.ts'
 
 export type Expression<Result = Value> = (scope: Scope) => Result
@@ -18,7 +31,7 @@ export interface Place {
   /** The number of levels of the topic, if the filter fixes it. */
   levels: number | null
   /** Counts the patterns of all of the tenant's rules. */
-  patterns: { count: number }
+  patterns: { count: number; instructions: number }
 }
 
 interface Term<Result = Value> {
@@ -105,9 +118,10 @@ class Compiler {
 
   variable(name: string, at: number): Term {
     if (!Object.hasOwn(VARIABLES, name)) {
-      const hint = suggest(name, Object.keys(VARIABLES))
-      const rest = hint.startsWith('use') ? `write payload.${name} for a field or '${name}' for text, or ` : ''
-      throw new Mistake(`unknown variable ${name}`, at, rest + hint)
+      const hint = `write payload.${name} for a field or '${name}' for text, or ${suggest(name, Object.keys(VARIABLES))}`
+      const meant = Object.keys(VARIABLES).find((known) => known.length > 5 && nearest(name, [known]) !== null)
+      // Short names resemble each other too easily: `temp` is a field, and no misspelling of `time`.
+      throw new Mistake(`unknown variable ${name}`, at, meant === undefined ? hint : `did you mean ${meant}?`)
     }
     const { type, read, needsForEach } = VARIABLES[name]!
     if (needsForEach && !this.#place.hasItem)
@@ -274,6 +288,9 @@ class Compiler {
     if (++this.#place.patterns.count > RULE_LIMITS.patternsPerTenant)
       throw new Mistake(`a tenant's rules may have at most ${RULE_LIMITS.patternsPerTenant} patterns`, at)
     const pattern = compilePattern(source.args, this.#at(source))
+    this.#place.patterns.instructions += pattern.instructions
+    if (this.#place.patterns.instructions > RULE_LIMITS.patternInstructionsPerTenant)
+      throw new Mistake(`a tenant's patterns may have ${RULE_LIMITS.patternInstructionsPerTenant} instructions in all`, at)
     return {
       type: 'bool',
       run(scope) {
@@ -290,7 +307,7 @@ const CONVERT = 'convert with int(), double() or string()'
 function literal(value: unknown, at: number): Term {
   if (typeof value === 'object' && value !== null && !(value instanceof Uint8Array))
     throw new Mistake('unsigned integers are not available', at, 'omit the u')
-  if (typeof value === 'number' ? !Number.isFinite(value) : typeof value === 'bigint' && value >= 2n ** 64n)
+  if (typeof value === 'bigint' && value >= 2n ** 64n)
     throw new Mistake('the number is too large', at)
   return { type: kindOf(value as Value), run: () => value as Value }
 }

@@ -42,7 +42,8 @@ test.each([
   ["properties.contenttype == ''", 12, 'did you mean contentType'],
   ["type(payload) == 'int'", 18, "'number'"],
   ['1u == 1u', 1, 'unsigned'],
-  ['1e999 > 1', 1, 'too large'],
+  ['1e999 > 1', 1, 'Invalid number'],
+  ['99999999999999999999 > 1', 1, 'too large'],
   ['constructor', 1, 'unknown variable'],
   ['text.constructor()', 6, 'unknown function'],
   ['payload.round() > 1', 9, 'write round(x)'],
@@ -119,4 +120,5 @@ test('the list has limits, and its names are distinct', () => {
   expect(many(RULE_LIMITS.rulesPerTenant + 1, { drop: true })).toContain('at most 64')
   expect(many(40, { when: 'true'.padEnd(2_000), drop: true })).toContain('at most 65536 bytes')
   expect(many(33, { when: "text.test('a') || text.test('b')", drop: true })).toContain('at most 64 patterns')
+  expect(many(9, { when: "text.test('a{490}')", drop: true })).toContain('4000 instructions')
 })

@@ -27,8 +27,14 @@ test.each([
   ['[clientId, user, tenant, qos, retain]', '["dev-1","alice","acme",1,false]'],
   ['[time, isoTime]', '[1800000000000,"2027-01-15T08:00:00.000Z"]'],
   ['[properties.contentType, properties.correlationData]', '["application/json","aWQ="]'],
-  ['[properties.userProperties.k, properties.messageExpiryInterval, has(properties.responseTopic)]', '["first",9,false]'],
-  ['[payload.temp * 2, 2 * payload.temp, payload.n % 2, 7 / 2, 7 / 2.0, payload.n / 2, -payload.n]', '[43,43,1,3,3.5,1.5,-3]'],
+  [
+    '[properties.userProperties.k, properties.messageExpiryInterval, has(properties.responseTopic)]',
+    '["first",9,false]',
+  ],
+  [
+    '[payload.temp * 2, 2 * payload.temp, payload.n % 2, 7 / 2, 7 / 2.0, payload.n / 2, -payload.n]',
+    '[43,43,1,3,3.5,1.5,-3]',
+  ],
   ['[payload.n == 3, 3.0 == 3, payload.n in [1, 3], payload.n < 3.5, payload.s == 1]', '[true,true,true,true,false]'],
   ["[payload.list == [1, 'a', {'b': 2}], payload.list[2] != {'b': 3}, 'n' in payload]", '[true,true,true]'],
   ['9223372036854775807 + 1', '!the result does not fit in a 64-bit integer'],
@@ -49,13 +55,22 @@ test.each([
   ['payload.x > 1 || false', '!no such field: x'],
   ['payload.n ? 1 : 2', '!expected bool, found number'],
   ["{1: 'one', 3: 'three'}[payload.n]", 'three'],
-  ['[round(2.5), round(-2.5), round(21.456, 2), floor(-1.5), ceil(1.2), abs(-3), min(1, 0.5), max(1, 0.5)]', '[3,-3,21.46,-2,2,3,0.5,1]'],
+  [
+    '[round(2.5), round(-2.5), round(21.456, 2), floor(-1.5), ceil(1.2), abs(-3), min(1, 0.5), max(1, 0.5)]',
+    '[3,-3,21.46,-2,2,3,0.5,1]',
+  ],
   ["[int('-12'), int(2.9), double('1.5e1'), string(1.5), string(b'a'), json('a')]", '[-12,2,15,"1.5","a","\\"a\\""]'],
-  ['[size(payload.s), payload.s.substring(6), payload.s.upperAscii(), payload.s.substring(0, 2)]', '[7,"😀","GRüßE 😀","Gr"]'],
+  [
+    '[size(payload.s), payload.s.substring(6), payload.s.upperAscii(), payload.s.substring(0, 2)]',
+    '[7,"😀","GRüßE 😀","Gr"]',
+  ],
   ["[' A '.trim().lowerAscii(), payload.s.contains('ü'), payload.s.endsWith('x')]", '["a",true,false]'],
   ["[type(payload.n), type(payload.none), type(payload) == 'map']", '["number","null",true]'],
   ["[clientId.test('^dev-[0-9]+$'), clientId.test('(?i)V-'), clientId.test('^v')]", '[true,true,false]'],
-  ['[has(payload.constructor), has(payload.toString), has(properties.userProperties.__proto__)]', '[false,false,false]'],
+  [
+    '[has(payload.constructor), has(payload.toString), has(properties.userProperties.__proto__)]',
+    '[false,false,false]',
+  ],
 ])('%s gives %s', (expression, expected) => {
   expect(resultOf(expression)).toBe(expected)
 })

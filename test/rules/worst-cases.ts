@@ -15,10 +15,10 @@ function filled(brackets: string, item: (index: number) => string, bytes: number
 }
 
 /** Evaluates `term` for each item in each rule. The last item fails, so the limit on outputs never ends the work. */
-function repeated(term: string, value: unknown, copies = 8): [object[], Message] {
+function repeated(term: string, value: unknown, copies = 8, rulesMax: number = RULE_LIMITS.rulesPerTenant): [object[], Message] {
   const payload = `size([${Array(copies).fill(term).join()}]) / (${outputsPerMessage - 1} - index)`
   const rule = { forEach: 'payload.items', publish: { topic: 'o', payload } }
-  const count = Math.min(RULE_LIMITS.rulesPerTenant, Math.floor(60_000 / (payload.length + 150)))
+  const count = Math.min(rulesMax, Math.floor(60_000 / (payload.length + 150)))
   const json = typeof value === 'function' ? value() : JSON.stringify(value)
   return [Array(count).fill(rule), messageOf('t', `{"items":[${ITEMS}],"v":${json}}`)]
 }
@@ -61,7 +61,7 @@ export const WORST_CASES: Readonly<Record<string, () => [rules: object[], messag
   encoding: () => repeated('string(bytes(payload.v))', '€'.repeat(5_000)),
   'small buffers': () => repeated("bytes('a').hex()", 0, 40),
   dates: () => repeated('isoTime', 0, 100),
-  'large patterns': () => repeated("payload.v.test('[ab]{0,150}[ab]{150}[0-9]')", noise, 1),
+  'large patterns': () => repeated("payload.v.test('[ab]{0,150}[ab]{150}[0-9]')", noise, 1, 8),
   'small patterns': () => repeated("payload.v.test('[^0]*[0-9]')", 'ā'.repeat(40_000), 1),
   templates: () => [
     Array(20).fill({ forEach: 'payload.items', publish: { topic: 'o/{payload.v}/{1 / (255 - index)}' } }),
