@@ -28,7 +28,7 @@ import { toJson } from './json.ts'
 import { type CompiledFields, rewrite, topicOf, unlessDeleted } from './rewrite.ts'
 import { Scope } from './scope.ts'
 import type { Value } from './values.ts'
-import { COST, Work } from './work.ts'
+import { COST, OUT_OF_WORK, Work } from './work.ts'
 
 export interface CompiledRule {
   name: string
@@ -149,7 +149,10 @@ class Pass extends Scope {
         }
       }
     } catch (fault) {
-      return this.#fail(rule, counters, fault)
+      this.#fail(rule, counters, fault)
+      // A publisher must not get past a check, stamp or drop by using up the budget before its condition is evaluated.
+      const guards = rule.require !== null || rule.set !== null || rule.drop
+      return guards && fault === OUT_OF_WORK ? this.#refuseUnevaluated(rule, counters) : 'failed'
     }
 
     try {
@@ -160,7 +163,7 @@ class Pass extends Scope {
       }
     } catch (fault) {
       this.#fail(rule, counters, fault)
-      return this.#refuse(counters, `Rule "${rule.name}" cannot be evaluated for this message (${this.field})`)
+      return this.#refuseUnevaluated(rule, counters)
     }
 
     if (rule.publish !== null) {
@@ -236,6 +239,10 @@ class Pass extends Scope {
     counters.setAside++
     this.#verdict = 'set-aside'
     return 'set-aside'
+  }
+
+  #refuseUnevaluated(rule: CompiledRule, counters: RuleCounters): StepOutcome {
+    return this.#refuse(counters, `Rule "${rule.name}" cannot be evaluated for this message (${this.field})`)
   }
 
   #refuse(counters: RuleCounters, reason: string): StepOutcome {

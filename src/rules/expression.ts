@@ -290,7 +290,10 @@ class Compiler {
     const pattern = compilePattern(source.args, this.#at(source))
     this.#place.patterns.instructions += pattern.instructions
     if (this.#place.patterns.instructions > RULE_LIMITS.patternInstructionsPerTenant)
-      throw new Mistake(`a tenant's patterns may have ${RULE_LIMITS.patternInstructionsPerTenant} instructions in all`, at)
+      throw new Mistake(
+        `a tenant's patterns may have ${RULE_LIMITS.patternInstructionsPerTenant} instructions in all`,
+        at,
+      )
     return {
       type: 'bool',
       run(scope) {
@@ -307,8 +310,7 @@ const CONVERT = 'convert with int(), double() or string()'
 function literal(value: unknown, at: number): Term {
   if (typeof value === 'object' && value !== null && !(value instanceof Uint8Array))
     throw new Mistake('unsigned integers are not available', at, 'omit the u')
-  if (typeof value === 'bigint' && value >= 2n ** 64n)
-    throw new Mistake('the number is too large', at)
+  if (typeof value === 'bigint' && value >= 2n ** 64n) throw new Mistake('the number is too large', at)
   return { type: kindOf(value as Value), run: () => value as Value }
 }
 

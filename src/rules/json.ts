@@ -85,7 +85,10 @@ export function toJson(value: Value, work: Work): string {
   work.spend(2 * COST.step)
   if (typeof value === 'number') return String(finite(value, null))
   if (typeof value !== 'object' || value === null) return String(value)
-  if (value instanceof Uint8Array) return toJson(asBuffer(value).toString('base64'), work)
+  if (value instanceof Uint8Array) {
+    work.build(value.length, null)
+    return toJson(asBuffer(value).toString('base64'), work)
+  }
   const keys = Array.isArray(value) ? null : keysOf(value as ValueMap, work)
   const count = (keys ?? (value as Value[])).length
   let text = ''

@@ -38,9 +38,10 @@ export function setField(map: Record<string, Value>, key: string, value: Value, 
 }
 
 export function keysOf(map: ValueMap, work: Work): string[] {
-  // The number of keys is unknown until they are listed. The limit on the payload bounds this one step.
+  // The number of keys is unknown until they are listed, so this one step may overdraw the budget.
   const keys = Object.keys(map)
-  work.spend(COST.step + keys.length * COST.key)
+  work.spent += keys.length * COST.key
+  work.spend(COST.step)
   return keys
 }
 

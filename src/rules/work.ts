@@ -28,10 +28,7 @@ export class Work {
   spent = 0
 
   spend(units: number): void {
-    if (this.spent + units > RULE_LIMITS.workPerMessage) {
-      this.spent = Math.max(this.spent, RULE_LIMITS.workPerMessage)
-      throw OUT_OF_WORK
-    }
+    if (this.spent + units > RULE_LIMITS.workPerMessage) throw OUT_OF_WORK
     this.spent += units
   }
 

@@ -251,15 +251,27 @@ describe('an empty retained message', () => {
 })
 
 describe('the budget', () => {
-  const hog = { when: Array(40).fill('payload == payload').join(' && '), drop: true }
-  const large = messageOf('t', JSON.stringify(Array(50_000).fill(1)))
+  const hog = { when: Array(40).fill('size(payload) > 0').join(' && '), publish: { topic: 'o' } }
+  const large = messageOf(
+    't',
+    JSON.stringify(Object.fromEntries(Array.from({ length: 9_000 }, (_, n) => [`k${n}`, 1]))),
+  )
 
-  test('ends the work, and lets no later check or stamp be skipped', () => {
-    const result = run([hog, { set: { userProperties: { by: '{clientId}' } } }], large)
-    expect(result).toMatchObject({ verdict: 'refuse', rule: 'r1' })
-    expect(result.failures[0]!.message).toContain('more work')
-    expect(result.work).toBeLessThan(RULE_LIMITS.workPerMessage * 1.1)
-    expect(run([hog, { require: 'true', otherwise: { topic: 'bad/{topic}' } }], large).verdict).toBe('set-aside')
+  test.each([
+    [{ set: { userProperties: { by: '{clientId}' } } }, 'refuse'],
+    [{ when: "user == 'alice'", drop: true }, 'refuse'],
+    [{ when: "user == 'alice'", require: 'false' }, 'refuse'],
+    [{ when: "user == 'alice'", publish: { topic: 'o' } }, 'pass'],
+    [{ require: 'true', otherwise: { topic: 'bad/{topic}' } }, 'set-aside'],
+  ])('once it is used up, %j gives %s', (rule, verdict) => {
+    const result = run([hog, rule], large)
+    expect(result).toMatchObject({ verdict, failures: [{ rule: 'r0' }, { rule: 'r1' }] })
+    expect(result.failures[1]!.message).toContain('more work')
+  })
+
+  test('a payload that is too expensive to parse leaves the rest for other rules', () => {
+    const dense = messageOf('t', JSON.stringify(Array(80_000).fill({})))
+    expect(run([hog, { set: { topic: 'u' } }], dense)).toMatchObject({ message: { topic: 'u' }, failures: [{}] })
   })
 
   test('does not apply to a built-in rule', () => {

@@ -9,8 +9,8 @@ describe.each(Object.entries(WORST_CASES))('%s', (_name, build) => {
   const rules = rulesOf(...definitions)
   test('pays for its work, and stops at the limit', () => {
     const { work } = rules.evaluate(message, CONTEXT)
-    expect(work).toBeGreaterThan(RULE_LIMITS.workPerMessage / 2)
-    expect(work).toBeLessThan(RULE_LIMITS.workPerMessage * 1.1)
+    expect(work).toBeGreaterThan(RULE_LIMITS.workPerMessage / 4)
+    expect(work).toBeLessThan(RULE_LIMITS.workPerMessage * 1.5)
   })
 })
 

@@ -15,7 +15,12 @@ function filled(brackets: string, item: (index: number) => string, bytes: number
 }
 
 /** Evaluates `term` for each item in each rule. The last item fails, so the limit on outputs never ends the work. */
-function repeated(term: string, value: unknown, copies = 8, rulesMax: number = RULE_LIMITS.rulesPerTenant): [object[], Message] {
+function repeated(
+  term: string,
+  value: unknown,
+  copies = 8,
+  rulesMax: number = RULE_LIMITS.rulesPerTenant,
+): [object[], Message] {
   const payload = `size([${Array(copies).fill(term).join()}]) / (${outputsPerMessage - 1} - index)`
   const rule = { forEach: 'payload.items', publish: { topic: 'o', payload } }
   const count = Math.min(rulesMax, Math.floor(60_000 / (payload.length + 150)))
