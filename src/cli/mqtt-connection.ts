@@ -185,3 +185,10 @@ export function checkTopic(topic: string): void {
   if (isValidTopicName(topic)) return
   throw new CommandError(EXIT.usage, `Invalid topic name "${topic}": it must not be empty or contain + or #`)
 }
+
+/** Parses the value of `--property`. */
+export function toUserProperty(text: string): [string, string] {
+  const equals = text.indexOf('=')
+  if (equals > 0) return [text.slice(0, equals), text.slice(equals + 1)]
+  throw new CommandError(EXIT.usage, `Invalid user property "${text}": write --property NAME=VALUE`)
+}

@@ -30,6 +30,7 @@ import { addInit } from './init/command.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
 import type { ShowFlags } from './output.ts'
+import { addRules } from './rules/command.ts'
 import { addStreams } from './streams/command.ts'
 import { checkTypedNames, EXACT } from './typed-names.ts'
 import { addRoles } from './users/roles.ts'
@@ -49,7 +50,7 @@ Exit codes:
 /** The headings of `flockmq --help` with their commands, in display order. */
 const COMMAND_GROUPS = {
   'Node:': ['init', 'start', 'stop', 'status', 'log-level', 'drain', 'safe-to-stop'],
-  'Messages:': ['pub', 'sub', 'retained', 'delayed', 'streams', 'connectors', 'bench'],
+  'Messages:': ['pub', 'sub', 'retained', 'delayed', 'rules', 'streams', 'connectors', 'bench'],
   'Clients:': ['sessions', 'presence', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': [
     'tenants',
@@ -87,6 +88,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addClients(program, finish)
   addPresence(program, finish)
   addMessages(program, finish)
+  addRules(program, finish)
   addStreams(program, finish)
   addConnectors(program, finish)
   addBench(program, finish)

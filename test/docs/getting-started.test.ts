@@ -1,90 +1,17 @@
-/**
- * Runs the `sh` blocks of docs/getting-started.md in order against a real broker. Each line of a `text` block must appear
- * in the output of the commands since the previous `text` block. In those lines, `...` matches any text.
- */
-import { spawn } from 'node:child_process'
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { delimiter, dirname, join } from 'node:path'
-import { expect, onTestFinished, test, vi } from 'vitest'
-import { builtMain } from '../build.ts'
-import { CliProcess } from '../cli/run-cli.ts'
-import { freePorts } from '../support/free-ports.ts'
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { runPage } from './run-page.ts'
 
-/** The default ports, by the environment variable that overrides each. */
-const DEFAULT_PORTS = Object.entries({
-  FLOCKMQ_MQTT_LISTENERS_TCP_PORT: 1883,
-  FLOCKMQ_MQTT_LISTENERS_WS_PORT: 8083,
-  FLOCKMQ_API_PORT: 8091,
-  FLOCKMQ_CLUSTER_PORT: 7946,
-  FLOCKMQ_RPC_PORT: 7947,
-})
 /** The only block that is not run. The test links the built command into a temporary directory instead. */
 const INSTALL = 'npm ci\nsudo ln -s "$PWD/build/main.js" /usr/local/bin/flockmq\n'
-/** Marks the subscriber that the reader leaves running in a second terminal. */
-const SECOND_TERMINAL = '# runs until Ctrl-C'
-const WAIT = { timeout: 30_000, interval: 100 }
 
 test('the README installs the command in the same way', () => {
   expect(/^```sh\n([\s\S]*?)^```$/m.exec(readFileSync('README.md', 'utf8'))![1]).toBe(INSTALL)
 })
 
 test('the commands of the getting-started page succeed and print what it shows', { timeout: 180_000 }, async () => {
-  const ports = await freePorts(DEFAULT_PORTS.length)
-  const run = await createShell(Object.fromEntries(DEFAULT_PORTS.map(([name], i) => [name, String(ports[i])])))
-  const page = readFileSync('docs/getting-started.md', 'utf8').replaceAll(/\b\d{4}\b/g, (number) => {
-    return String(ports[DEFAULT_PORTS.findIndex(([, port]) => port === Number(number))] ?? number)
-  })
-  const [install, ...blocks] = [...page.matchAll(/^```(\w*)\n([\s\S]*?)^```$/gm)]
-  expect(install![2]).toBe(INSTALL)
-  expect(new Set(blocks.map(([, language]) => language))).toEqual(new Set(['sh', 'text']))
-
-  let commands: CliProcess[] = []
-  for (const [, language, content = ''] of blocks) {
-    if (language === 'text') {
-      for (const line of content.trimEnd().split('\n')) {
-        await vi.waitFor(() => expect(commands.map(({ stdout }) => stdout).join('')).toMatch(linePattern(line)), WAIT)
-      }
-      // Press Ctrl-C in the second terminal.
-      for (const command of commands) command.kill('SIGINT')
-      commands = []
-    } else if (content.includes(SECOND_TERMINAL)) {
-      commands.push(run(`exec ${content}`))
-      const [, filter] = /-t '(.+?)'/.exec(content)!
-      const explain = `flockmq explain '${filter!.replace('#', 'probe')}' --json`
-      await vi.waitFor(async () => expect((await run(explain).finished).stdout).toContain(filter), WAIT)
-    } else {
-      const command = run(content)
-      commands.push(command)
-      const { code, stderr } = await command.finished
-      expect(code, `${content}\n${stderr}`).toBe(0)
-    }
-  }
+  const page = readFileSync('docs/getting-started.md', 'utf8')
+  const install = /^```\w*\n([\s\S]*?)^```$/m.exec(page)!
+  expect(install[1]).toBe(INSTALL)
+  await runPage(page.slice(install.index + install[0].length))
 })
-
-/** Returns a function that runs a script in an empty temporary directory, with `flockmq` on the PATH. */
-async function createShell(variables: Record<string, string>): Promise<(script: string) => CliProcess> {
-  const root = mkdtempSync(join(tmpdir(), 'flockmq-getting-started-'))
-  const cwd = join(root, 'work')
-  mkdirSync(cwd)
-  symlinkSync(await builtMain(), join(root, 'flockmq'))
-  const env = { ...variables, PATH: [root, dirname(process.execPath), process.env.PATH].join(delimiter) }
-  const started: CliProcess[] = []
-  const run = (script: string) => {
-    const shell = new CliProcess(spawn('sh', ['-ec', script], { cwd, env, stdio: ['ignore', 'pipe', 'pipe'] }))
-    started.push(shell)
-    return shell
-  }
-  onTestFinished(async () => {
-    for (const shell of started) shell.kill('SIGKILL')
-    // The broker is a daemon, so it is still running if a command failed.
-    await run('flockmq stop --data data').finished
-    rmSync(root, { recursive: true, force: true })
-  })
-  return run
-}
-
-function linePattern(line: string): RegExp {
-  const literals = line.split('...').map((text) => text.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&'))
-  return new RegExp(`^${literals.join('.*')}$`, 'm')
-}

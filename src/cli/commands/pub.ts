@@ -7,7 +7,7 @@ import type { QoS } from '../../base/message.ts'
 import { type PublishProperties, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
 import { CommandError, EXIT } from '../exit.ts'
-import { type ClientFlags, checkTopic, connectClient, readFile, unlessLost } from '../mqtt-connection.ts'
+import { type ClientFlags, checkTopic, connectClient, readFile, toUserProperty, unlessLost } from '../mqtt-connection.ts'
 import { publishOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
 import { printFailure } from '../report-error.ts'
 import { likelyRefusal, subscriptionPrefixWarning } from '../reserved-topics.ts'
@@ -165,14 +165,8 @@ function propertiesOf({ expiry, contentType, responseTopic, correlation, propert
     ...(contentType === undefined ? {} : { contentType }),
     ...(responseTopic === undefined ? {} : { responseTopic }),
     ...(correlation === undefined ? {} : { correlationData: Buffer.from(correlation) }),
-    ...(property.length === 0 ? {} : { userProperties: property.map(toPair) }),
+    ...(property.length === 0 ? {} : { userProperties: property.map(toUserProperty) }),
   }
-}
-
-function toPair(text: string): [string, string] {
-  const equals = text.indexOf('=')
-  if (equals > 0) return [text.slice(0, equals), text.slice(equals + 1)]
-  throw new CommandError(EXIT.usage, `Invalid user property "${text}": write --property NAME=VALUE`)
 }
 
 function summaryOf({ topic, qos }: PubFlags, reasons: Reasons): object {
