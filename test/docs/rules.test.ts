@@ -1,0 +1,74 @@
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { TEMPLATE_LENGTH_MAX } from '../../src/base/template.ts'
+import { parseRules } from '../../src/rules/compile.ts'
+import { RULE_LIMITS } from '../../src/rules/contract.ts'
+import { FUNCTIONS, METHODS } from '../../src/rules/functions.ts'
+import { VARIABLES } from '../../src/rules/scope.ts'
+import { runPage } from './run-page.ts'
+
+const PAGE = readFileSync('docs/rules.md', 'utf8')
+
+/** Returns the rows of the table whose first column has this title. */
+function rowsOf(title: string): string[][] {
+  const [, body] = new RegExp(`^\\| ${title} \\|.*\\n.*\\n((?:\\|.*\\n)+)`, 'm').exec(PAGE)!
+  return body!.trimEnd().split('\n').map((row) => row.slice(2, -2).split(' | '))
+}
+
+function codesOf(title: string): string[] {
+  return rowsOf(title).flatMap(([first]) => [...first!.matchAll(/`(.+?)`/g)].map(([, code]) => code!))
+}
+
+function check(fields: object): void {
+  parseRules([{ name: 'a', filter: '#', ...fields }])
+}
+
+test('the commands of the page succeed and print what it shows', { timeout: 180_000 }, async () => {
+  await runPage(`\`\`\`sh\nflockmq start --daemon\n\`\`\`\n${PAGE}`)
+})
+
+test('the page lists every field and variable', () => {
+  // The hint for an unknown key lists the known ones.
+  const knownIn = (fields: object) => {
+    try {
+      return check(fields)
+    } catch (error) {
+      return (error as Error).message.split('use one of ')[1]!.split(', ').sort()
+    }
+  }
+  expect(codesOf('field').sort()).toEqual(knownIn({ xxxxxxxx: 1 }))
+  expect(codesOf('key').sort()).toEqual(knownIn({ set: { xxxxxxxx: 1 } }))
+  expect(codesOf('variable').sort()).toEqual(Object.keys(VARIABLES).sort())
+})
+
+test('the page lists every function, in a form that is accepted', () => {
+  const calls = codesOf('function')
+  const listed = new Set(calls.map((call) => /\.?\w+(?=\()/.exec(call)![0]))
+  const methods = [...Object.keys(METHODS), 'test', 'orValue', 'hasValue'].map((name) => `.${name}`)
+  expect(listed).toEqual(new Set([...Object.keys(FUNCTIONS), 'has', ...methods]))
+  const values: Record<string, string> = { x: 'payload', n: '1.5', s: 'text' }
+  for (const call of calls) check({ set: { payload: call.replace(/\b[xns]\b/, (name) => values[name]!) } })
+})
+
+test('the page states every limit', () => {
+  const limits = { ...RULE_LIMITS, templateLength: TEMPLATE_LENGTH_MAX }
+  const rows: (keyof typeof limits)[][] = [
+    ['rulesPerTenant', 'definitionBytes'],
+    ['filterLength', 'templateLength'],
+    ['expressionLength', 'expressionNodes', 'expressionDepth'],
+    ['patternsPerTenant', 'patternLength', 'patternInstructions'],
+    ['userProperties'],
+    ['payloadBytes', 'payloadDepth'],
+    ['valueBytes'],
+    ['outputsPerMessage', 'outputBytes', 'outputCopies'],
+    ['workPerMessage'],
+    ['changedEntries', 'changedBytes'],
+  ]
+  expect(rows.flat().sort()).toEqual(Object.keys(limits).sort())
+  const stated = rowsOf('what').map(([, text]) =>
+    [...text!.matchAll(/\b(\d[\d,]*)(?: ([KM])iB)?/g)].map(([, digits, unit]) => {
+      return Number(digits!.replaceAll(',', '')) * (unit === 'M' ? 2 ** 20 : unit === 'K' ? 1024 : 1)
+    }),
+  )
+  expect(stated).toEqual(rows.map((names) => names.map((name) => limits[name])))
+})
