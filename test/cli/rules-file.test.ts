@@ -25,12 +25,17 @@ test.each([
 
 test('a number keeps its digits', () => {
   const { rules } = read('- { name: 007, filter: 1.10, set: { expirySeconds: 60, userProperties: { v: 2.0 } } }')
-  expect(rules).toMatchObject([{ name: '007', filter: '1.10', set: { expirySeconds: 60, userProperties: { v: '2.0' } } }])
+  expect(rules).toMatchObject([
+    { name: '007', filter: '1.10', set: { expirySeconds: 60, userProperties: { v: '2.0' } } },
+  ])
 })
 
-test.each(['', '# nothing', 'rules:', 'rule:\n- name: a', 'hello'])('%j is not an empty list, which would prune all', (text) => {
-  expect(() => read(text)).toThrow(/^f\.yml:1:1: expected a list of rules/)
-})
+test.each(['', '# nothing', 'rules:', 'rule:\n- name: a', 'hello'])(
+  '%j is not an empty list, which would prune all',
+  (text) => {
+    expect(() => read(text)).toThrow(/^f\.yml:1:1: expected a list of rules/)
+  },
+)
 
 test.each([
   ['plain', 'when: qos > 0 && oops'],
@@ -48,8 +53,12 @@ test.each([
 
 test('other mistakes point at their key, or at their rule', () => {
   expect(() => read('- name: a\n  filter: x\n  publish: { topik: y }')).toThrow(/^f\.yml:3:14: .*did you mean topic/)
-  expect(() => read('- { name: a, filter: x, drop: true }\n- name: b\n  drop: true')).toThrow(/^f\.yml:2:3: .*filter: is missing/)
-  expect(() => read('- name: a\n  filter: x\n  set: { topic: y/{topic} }')).toThrow(/^f\.yml:3: not valid YAML.*in quotes/s)
+  expect(() => read('- { name: a, filter: x, drop: true }\n- name: b\n  drop: true')).toThrow(
+    /^f\.yml:2:3: .*filter: is missing/,
+  )
+  expect(() => read('- name: a\n  filter: x\n  set: { topic: y/{topic} }')).toThrow(
+    /^f\.yml:3: not valid YAML.*in quotes/s,
+  )
 })
 
 test('the caret allows for escapes and long lines', () => {
@@ -59,7 +68,8 @@ test('the caret allows for escapes and long lines', () => {
 })
 
 test('a file may name one tenant, and never stores its rules in another', () => {
-  const of = (...tenants: (string | undefined)[]) => JSON.stringify(tenants.map((tenant, i) => ({ ...RULE, name: `r${i}`, tenant })))
+  const of = (...tenants: (string | undefined)[]) =>
+    JSON.stringify(tenants.map((tenant, i) => ({ ...RULE, name: `r${i}`, tenant })))
   expect(read(of('acme', 'acme')).tenant).toBe('acme')
   expect(read(of(undefined), 'acme').tenant).toBe('acme')
   expect(() => read(of('acme'), 'other')).toThrow('tenant: is "acme", but --tenant is "other"')
@@ -67,7 +77,7 @@ test('a file may name one tenant, and never stores its rules in another', () => 
 })
 
 test('an export reads back unchanged, and has no control characters', () => {
-  const texts = ['\x1b[2J', '\u009b\u202e', '\u{e0001}', '“a', '\ufffd', ' a ', '#', '${HOME}', ': ', '\t']
+  const texts = ['\x1b[2J', '\u009b\u202e', '\u{e0001}', '“a', '\ufffd', ' a ', '#', `\${HOME}`, ': ', '\t']
   const rules = parseRules([
     ...texts.map((text, i) => ({ name: `${i}`, filter: '#', when: `text ==\n'${text}'\n`, drop: true })),
     { name: '1e3', filter: '1.0', enabled: false, changed: 'payload', orEvery: '1h', publish: { topic: 'null' } },

@@ -41,7 +41,10 @@ test('apply changes only what it shows, and deleting needs a confirmation', { ti
   expect((await rules('disable hot')).stdout).toBe('disabled rule hot of tenant default\n')
   const exported = await rules('export --json')
   expect(exported.stderr).toContain('left out: fixed')
-  expect(JSON.parse(exported.stdout).rules).toMatchObject([{ when: 'payload.t > 30', enabled: false }, { name: 'valid' }])
+  expect(JSON.parse(exported.stdout).rules).toMatchObject([
+    { when: 'payload.t > 30', enabled: false },
+    { name: 'valid' },
+  ])
   expect((await rules('delete valid --yes')).code).toBe(0)
   expect((await rules('enable hot')).code).toBe(0)
   expect((await rules('list')).stdout).toMatch(/\nfixed +enabled +file .*\nhot +enabled +api .* a\/\+\n$/)
@@ -49,7 +52,10 @@ test('apply changes only what it shows, and deleting needs a confirmation', { ti
 
 test('a mistake that only the node can find has its place in the file', { timeout: 60_000 }, async () => {
   const reserved = await rules('apply --dry-run --tenant acme', `\n${HOT.replace('hot/{topic[1]}', '$SYS/x')}`)
-  expect(reserved).toMatchObject({ code: 2, stderr: expect.stringMatching(/standard input:2:\d+: Rule "hot", publish.topic/) })
+  expect(reserved).toMatchObject({
+    code: 2,
+    stderr: expect.stringMatching(/standard input:2:\d+: Rule "hot", publish.topic/),
+  })
   expect((await rules('apply', HOT.replace('hot', 'fixed'))).stderr).toContain('belongs to the configuration file')
 })
 

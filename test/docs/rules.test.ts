@@ -12,7 +12,10 @@ const PAGE = readFileSync('docs/rules.md', 'utf8')
 /** Returns the rows of the table whose first column has this title. */
 function rowsOf(title: string): string[][] {
   const [, body] = new RegExp(`^\\| ${title} \\|.*\\n.*\\n((?:\\|.*\\n)+)`, 'm').exec(PAGE)!
-  return body!.trimEnd().split('\n').map((row) => row.slice(2, -2).split(' | '))
+  return body!
+    .trimEnd()
+    .split('\n')
+    .map((row) => row.slice(2, -2).split(' | '))
 }
 
 function codesOf(title: string): string[] {

@@ -36,7 +36,10 @@ export async function runPage(markdown: string): Promise<void> {
   for (const [, language, content = ''] of page.matchAll(BLOCK)) {
     if (language === 'text') {
       for (const line of content.trimEnd().split('\n')) {
-        await vi.waitFor(() => expect(commands.map(({ stdout, stderr }) => stdout + stderr).join('')).toMatch(linePattern(line)), WAIT)
+        await vi.waitFor(
+          () => expect(commands.map(({ stdout, stderr }) => stdout + stderr).join('')).toMatch(linePattern(line)),
+          WAIT,
+        )
       }
       // Press Ctrl-C in the second terminal.
       for (const command of commands) command.kill('SIGINT')
@@ -61,7 +64,9 @@ export async function runPage(markdown: string): Promise<void> {
 }
 
 /** Returns a function that runs a script in an empty temporary directory, with `flockmq` on the PATH. */
-async function createShell(variables: Record<string, string>): Promise<{ run: (script: string) => CliProcess; cwd: string }> {
+async function createShell(
+  variables: Record<string, string>,
+): Promise<{ run: (script: string) => CliProcess; cwd: string }> {
   const root = mkdtempSync(join(tmpdir(), 'flockmq-docs-'))
   const cwd = join(root, 'work')
   mkdirSync(cwd)

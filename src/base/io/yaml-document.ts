@@ -74,7 +74,7 @@ export function parseYaml(text: string, options: SchemaOptions = {}, tokensMax =
     },
     Scalar: (_key, node) => {
       if (node.anchor) anchors.add(node.anchor)
-      const message = describeMisread(node)
+      const message = describeMisread(node, text)
       if (message !== null) misread.push({ line: lineAt(node.range![0]), message })
     },
   })
@@ -127,9 +127,11 @@ function describeError({ code, message }: YAMLError): string {
   return MESSAGES[code] ?? message.replace(/(?<=\w): [\s\S]*|\n[\s\S]*/, '')
 }
 
-function describeMisread({ type, value, source = '', anchor }: Scalar): string | null {
+function describeMisread({ type, value, source = '', anchor, range }: Scalar, text: string): string | null {
   if (anchor && value === null && source === '') return `& starts an anchor, which leaves the value empty; ${QUOTE_IT}`
-  if (source.includes('\uFFFD')) return 'the text is not valid UTF-8; save the file as UTF-8'
+  // The escape \uFFFD is written on purpose, so only the character itself is a sign of another encoding.
+  if (range && text.slice(range[0], range[1]).includes('\uFFFD'))
+    return 'the text is not valid UTF-8; save the file as UTF-8'
   if (type !== 'PLAIN') return null
   if (/^[“”„‘’‚«»]/.test(source)) return 'typographic quotes do not quote a value; use straight quotes (" or \')'
   const invisible = /^[\p{Zs}\p{Cf}]|[\p{Zs}\p{Cf}]$|(?<=:)\u00A0/u.exec(source)?.[0]

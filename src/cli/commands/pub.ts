@@ -7,7 +7,14 @@ import type { QoS } from '../../base/message.ts'
 import { type PublishProperties, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
 import { CommandError, EXIT } from '../exit.ts'
-import { type ClientFlags, checkTopic, connectClient, readFile, toUserProperty, unlessLost } from '../mqtt-connection.ts'
+import {
+  type ClientFlags,
+  checkTopic,
+  connectClient,
+  readFile,
+  toUserProperty,
+  unlessLost,
+} from '../mqtt-connection.ts'
 import { publishOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
 import { printFailure } from '../report-error.ts'
 import { likelyRefusal, subscriptionPrefixWarning } from '../reserved-topics.ts'

@@ -35,8 +35,14 @@ export async function applyRules(path: string, flags: ApplyFlags): Promise<numbe
     const request = { to: 'check rules', params: { tenant }, body }
     await file.locating(apiRequest(flags, 'POST /tenants/{tenant}/rule-tests', request))
   } else if (changed) {
-    if (deleted.length > 0 && !flags.yes) await confirmLoss(`This deletes rules of tenant ${tenant} (${deleted.join(', ')})`)
-    const request = { to: 'store rules', params: { tenant }, body: { rules, version: list.version }, msMax: CHANGE_MS_MAX }
+    if (deleted.length > 0 && !flags.yes)
+      await confirmLoss(`This deletes rules of tenant ${tenant} (${deleted.join(', ')})`)
+    const request = {
+      to: 'store rules',
+      params: { tenant },
+      body: { rules, version: list.version },
+      msMax: CHANGE_MS_MAX,
+    }
     warnOfUnreachable(await file.locating(apiRequest(flags, 'PUT /tenants/{tenant}/rules', request)))
   }
   const summary = !changed

@@ -1,12 +1,21 @@
 import { type Command, Option } from 'commander'
 import { apiRequest } from '../api-client.ts'
-import { collect, examples, integerBetween, integerFrom, type TenantFlags, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
+import {
+  collect,
+  examples,
+  integerBetween,
+  integerFrom,
+  type TenantFlags,
+  WATCH,
+  withTenant,
+  withTenantTitle,
+} from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
 import { formatLine } from '../table.ts'
 import { exportRules } from './export.ts'
-import { CHANGE_MS_MAX, fetchRule, fetchRules, warnOfUnreachable } from './stored.ts'
+import { CHANGE_MS_MAX, fetchRule, fetchRules, storedRules, warnOfUnreachable } from './stored.ts'
 import { formatRule, formatRules } from './tables.ts'
 
 const YES = ['--yes', 'do not ask for confirmation'] as const
@@ -26,7 +35,12 @@ export function addRules(program: Command, finish: (exitCode: number) => void): 
       .addHelpText('after', examples(...usage.map((line) => `flockmq rules ${verb} ${line}`)))
   const addNamed = (...parts: Parameters<typeof add>) => add(...parts).argument('<name>', 'rule name')
 
-  add('list', 'List rules in the order in which they run, with their counters and last errors.', '--tenant acme', '--watch')
+  add(
+    'list',
+    'List rules in the order in which they run, with their counters and last errors.',
+    '--tenant acme',
+    '--watch',
+  )
     .option(...WATCH)
     .action(async (flags) => finish(await list(flags)))
   addNamed('show', 'Show a rule: its definition, counters and last error.', 'hot', 'hot --json')
@@ -123,8 +137,8 @@ async function setEnabled(name: string, enabled: boolean, flags: TenantFlags): P
 
 async function deleteRule(name: string, flags: TenantFlags & { yes?: boolean }): Promise<number> {
   const { tenant } = flags
-  // The node refuses to delete a rule from another source, so there is nothing to confirm.
-  if (!flags.yes && (await fetchRule(name, flags)).source === 'api')
+  // The node refuses to delete any other rule, so there is nothing to confirm.
+  if (!flags.yes && storedRules(await fetchRules(flags)).some((rule) => rule.name === name))
     await confirmLoss(`Deleting rule ${name} discards its definition, which \`flockmq rules disable\` would keep`)
   const saved = await apiRequest(flags, 'DELETE /tenants/{tenant}/rules/{name}', {
     to: 'delete a rule',

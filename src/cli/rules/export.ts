@@ -9,7 +9,8 @@ import { fetchRules, storedRules } from './stored.ts'
 export async function exportRules(flags: TenantFlags): Promise<number> {
   const list = await fetchRules(flags)
   const configured = list.rules.filter(({ source }) => source === 'file').map(({ rule }) => rule.name)
-  if (configured.length > 0) printFailure(`warning: the configuration file's rules are left out: ${configured.join(', ')}`)
+  if (configured.length > 0)
+    printFailure(`warning: the configuration file's rules are left out: ${configured.join(', ')}`)
   return show(flags, { rules: storedRules(list) }, ({ rules }) => formatYaml(rules))
 }
 
@@ -30,5 +31,5 @@ export function formatYaml(rules: readonly RuleDefinition[]): string {
       if (typeof value === 'string' && (escapeText(value) !== value || /[^ -~]/.test(value))) node.type = 'QUOTE_DOUBLE'
     },
   })
-  return escapeJson(document.toString({ lineWidth: 0, doubleQuotedAsJSON: true }))
+  return escapeJson(document.toString({ lineWidth: 0, doubleQuotedAsJSON: true })).replaceAll('\uFFFD', '\\ufffd')
 }

@@ -31,5 +31,6 @@ export function storedRules({ rules }: RuleList): RuleDefinition[] {
 }
 
 export function warnOfUnreachable({ unreachable }: { unreachable: readonly string[] }): void {
-  for (const node of unreachable) printFailure(`warning: node ${node} has not confirmed the change, and may still use the old rules`)
+  for (const node of unreachable)
+    printFailure(`warning: node ${node} has not confirmed the change, and may still use the old rules`)
 }

@@ -41,14 +41,16 @@ export function formatRule(entry: RuleDetail): string {
     const lines = (field === 'orEvery' ? `${value}s` : String(value)).trimEnd().split('\n')
     return lines.map((line, index) => [index === 0 ? field : '', line])
   })
-  const table = formatTable([
-    ...definition,
-    [''],
-    ['state', broken === null ? stateOf(entry) : `broken: ${broken}`],
-    ['source', source],
-    ...COUNTERS.map(([key, label]) => [label, String(counters[key])]),
-    ['last error', lastError === null ? '-' : describeError(lastError)],
-  ].map(([label = '', value = '']) => [label, value]))
+  const table = formatTable(
+    [
+      ...definition,
+      [''],
+      ['state', broken === null ? stateOf(entry) : `broken: ${broken}`],
+      ['source', source],
+      ...COUNTERS.map(([key, label]) => [label, String(counters[key])]),
+      ['last error', lastError === null ? '-' : describeError(lastError)],
+    ].map(([label = '', value = '']) => [label, value]),
+  )
   return table + formatUnreachable(unreachable)
 }
 

@@ -6,7 +6,7 @@ import type { QoS } from '../../base/message.ts'
 import { isDelayedTopic } from '../../delayed/index.ts'
 import { compileRules } from '../../rules/compile.ts'
 import { InvalidRule, RULE_LIMITS } from '../../rules/contract.ts'
-import { type Sample, type TestResult, testRules as runSample } from '../../rules/sample.ts'
+import { testRules as runSample, type Sample, type TestResult } from '../../rules/sample.ts'
 import { apiRequestTo } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'
@@ -60,11 +60,19 @@ function findTarget(flags: TestFlags): Target | null {
   }
 }
 
-async function testOnNode(target: Target, file: RuleFile | null, message: Sample, flags: TestFlags): Promise<TestResult> {
+async function testOnNode(
+  target: Target,
+  file: RuleFile | null,
+  message: Sample,
+  flags: TestFlags,
+): Promise<TestResult> {
   const request = apiRequestTo(target, 'POST /tenants/{tenant}/rule-tests', {
     to: 'test rules',
     params: { tenant: file?.tenant ?? flags.tenant },
-    body: { message: { ...message, userProperties: [...(message.userProperties ?? [])] }, rules: file === null ? undefined : [...file.rules] },
+    body: {
+      message: { ...message, userProperties: [...(message.userProperties ?? [])] },
+      rules: file === null ? undefined : [...file.rules],
+    },
   })
   return await (file === null ? request : file.locating(request))
 }
@@ -85,7 +93,8 @@ async function sampleOf(flags: TestFlags): Promise<Sample> {
   for (const name of [topic, responseTopic]) if (name !== undefined) checkTopic(name)
   const refusal = likelyRefusal(topic)
   if (refusal !== null) printFailure(`warning: a real message would not reach the rules. ${refusal}`)
-  else if (isDelayedTopic(topic)) printFailure('warning: a delayed message meets the rules on its inner topic: test that')
+  else if (isDelayedTopic(topic))
+    printFailure('warning: a delayed message meets the rules on its inner topic: test that')
   const payload = await payloadOf(flags)
   const encoding = isUtf8(payload) ? 'utf8' : 'base64'
   return {
