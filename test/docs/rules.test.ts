@@ -59,7 +59,7 @@ test('the page states every limit', () => {
     ['rulesPerTenant', 'definitionBytes'],
     ['filterLength', 'templateLength'],
     ['expressionLength', 'expressionNodes', 'expressionDepth'],
-    ['patternsPerTenant', 'patternLength', 'patternInstructions'],
+    ['patternsPerTenant', 'patternLength', 'patternInstructions', 'patternInstructionsPerTenant'],
     ['userProperties'],
     ['payloadBytes', 'payloadDepth'],
     ['valueBytes'],

@@ -1,4 +1,4 @@
-import { escapeJson, escapeText } from '../../base/escape.ts'
+import { escapeJson } from '../../base/escape.ts'
 import { yaml } from '../../base/io/libraries.ts'
 import type { RuleDefinition } from '../../rules/contract.ts'
 import type { TenantFlags } from '../common-options.ts'
@@ -26,9 +26,8 @@ export function formatYaml(rules: readonly RuleDefinition[]): string {
   const document = new (yaml().Document)({ rules: written })
   yaml().visit(document, {
     Scalar: (_key, node) => {
-      // Only double quotes have escapes. They also protect the characters that `parseYaml` refuses in a plain value.
-      const { value } = node
-      if (typeof value === 'string' && (escapeText(value) !== value || /[^ -~]/.test(value))) node.type = 'QUOTE_DOUBLE'
+      // Only double quotes have escapes. They also keep `<<` from being read as a merge key.
+      if (typeof node.value === 'string' && /[^ -~]|^<<$/.test(node.value)) node.type = 'QUOTE_DOUBLE'
     },
   })
   return escapeJson(document.toString({ lineWidth: 0, doubleQuotedAsJSON: true })).replaceAll('\uFFFD', '\\ufffd')
