@@ -173,7 +173,7 @@ export interface RuleResult {
    * the next message in flight compares with them. If the publish fails, pass these to {@link ChangedMemory.forget}.
    */
   changedKeys: readonly string[] | null
-  /** The work done, in the unit of {@link RULE_LIMITS.workPerMessage}. A unit takes about 10 ns at worst. */
+  /** The work done, in the unit of {@link RULE_LIMITS.workPerMessage}. A unit takes at most about 20 ns. */
   work: number
 }
 

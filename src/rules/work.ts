@@ -1,7 +1,7 @@
 import { RULE_LIMITS } from './contract.ts'
 import { Fault } from './errors.ts'
 
-/** The prices of operations in units of work. A unit takes about 10 ns with the worst input that is known. */
+/** The prices of operations in units of work. A unit takes 10 to 20 ns with the worst known inputs. */
 export const COST = {
   /** One node of an expression, one part of a template, or one element that is compared or copied. */
   step: 10,
