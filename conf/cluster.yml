@@ -718,6 +718,9 @@ tenants:
     # How long the presence state of an offline client is kept. A change applies to a client from its next
     # CONNECT. (an integer from 60 to 315360000 seconds)
     #presenceRetentionSeconds: 604800
+    # Keeps the latest Sparkplug B NBIRTH and DBIRTH messages as retained copies under
+    # $sparkplug/certificates/, and reserves $sparkplug/ for the broker.
+    #sparkplugAware: false
     # Maximum memory that the connections of the tenant use for unsent output and unprocessed input; 0 = no
     # limit. (bytes from 0 to 1048576GiB)
     #sessionMemoryBytesMax: 0

@@ -12,4 +12,5 @@ export {
   userNameReader,
 } from './identity.ts'
 export { hashPassword } from './password.ts'
+export { withSparkplugPermissions } from './sparkplug-permissions.ts'
 export { deleteUser, setPassword, type UserName } from './users-edit.ts'

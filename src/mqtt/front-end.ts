@@ -132,7 +132,11 @@ export class MqttServer implements MetricSource {
     })
     this.#services.exclusions.useListeners(this.#listeners)
     this.#listenerMetrics = new ListenerMetrics(this.#listeners)
-    this.#endWatch = this.#parts.settings.onChange((tenant) => this.#changed.add(tenant))
+    this.#endWatch = this.#parts.settings.onChange((tenant, { sparkplugAware }) => {
+      this.#changed.add(tenant)
+      // This setting restricts what open connections may read, so it cannot wait for the next tick.
+      if (sparkplugAware) this.#services.defer(() => this.#renewSettings())
+    })
     this.#tick()
     return this.#listeners
   }
@@ -229,7 +233,7 @@ export class MqttServer implements MetricSource {
     const { clock } = this.#parts
     this.#limitConnections()
     const nextMs = nextMultiple(clock.monotonic(), TICK_MS)
-    if (this.#changed.size > 0) this.#renewSettings()
+    this.#renewSettings()
     this.#aclRevocation.check()
     if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.retryDeferred()
     new ConnectionSweep(this.#connections, this.#services, this.#round).run((heldBytes) => {
@@ -258,6 +262,7 @@ export class MqttServer implements MetricSource {
    * shared one settings object also share its replacement.
    */
   #renewSettings(): void {
+    if (this.#changed.size === 0) return
     const last = new Map<TenantSettings, { before: TenantSettings; settings: TenantSettings }>()
     for (const connection of this.#connections) {
       const before = connection.session.settings

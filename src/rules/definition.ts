@@ -5,6 +5,7 @@ import { ambiguityOf, parseOption } from '../base/option-value.ts'
 import { isShared, isValidTopicFilter } from '../base/topic.ts'
 import { InvalidRule, RULE_LIMITS, RULE_NAME_PATTERN, type RuleDefinition } from './contract.ts'
 import { suggest } from './errors.ts'
+import { isBuiltInName } from './sparkplug.ts'
 import { isSendable } from './templates.ts'
 
 type Refuse = (field: string, problem: string, hint?: string) => never
@@ -101,6 +102,7 @@ function readDefinition(raw: unknown, index: number, names: Set<string>): RuleDe
   if (name === null)
     refuse('name', 'must have 1 to 64 letters, digits, "_", "." or "-", and begin with a letter or digit')
   if (names.has(name)) refuse('name', 'another rule has this name')
+  if (isBuiltInName(name)) refuse('name', 'a built-in rule has this name', 'see the tenant setting "sparkplugAware"')
   names.add(name)
   if (filter === undefined) refuse('filter', 'is missing', 'give a topic filter, such as site/#')
   if (filter.length > RULE_LIMITS.filterLength)

@@ -2,7 +2,12 @@
  * The first topic levels that were ordinary in an earlier release, by the tenant setting that gives them a meaning. Such a
  * setting counts as false until its feature gate is open.
  */
-export const PREFIX_LEVELS = { delayedPublish: '$delayed', streamReplay: '$stream', presence: '$presence' } as const
+export const PREFIX_LEVELS = {
+  delayedPublish: '$delayed',
+  streamReplay: '$stream',
+  presence: '$presence',
+  sparkplugAware: '$sparkplug',
+} as const
 export type PrefixSetting = keyof typeof PREFIX_LEVELS
 
 /** The settings among them that are on by default. They are turned off for a tenant that already uses the prefix. */

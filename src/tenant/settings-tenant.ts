@@ -177,4 +177,12 @@ export const TENANT_SETTINGS = {
     sentence:
       'How long the presence state of an offline client is kept. A change applies to a client from its next CONNECT.',
   },
+  sparkplugAware: {
+    type: 'boolean',
+    default: false,
+    live: true,
+    gate: 'rules',
+    sentence:
+      'Keeps the latest Sparkplug B NBIRTH and DBIRTH messages as retained copies under $sparkplug/certificates/, and reserves $sparkplug/ for the broker.',
+  },
 } as const satisfies SettingTable

@@ -68,6 +68,8 @@ export interface ClusterClients {
    * could publish messages that overtake them.
    */
   release(connection: ClaimedConnection): void
+  /** Resolves when the publishes that this node has forwarded so far have arrived. Absent without other nodes. */
+  flushed?(): Promise<void>
 }
 
 /** The interval of the ticks while the registry has nothing to wait for. */
@@ -171,6 +173,10 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
       if (this.#leaving.get(token.key) === token) this.#leaving.delete(token.key)
       this.#withdraw(token)
     })
+  }
+
+  flushed(): Promise<void> {
+    return new Promise((resolve) => this.#options.whenFlushed(resolve))
   }
 
   stop(): void {

@@ -1,5 +1,5 @@
-import { NO_ENHANCED_AUTH } from '../../auth/index.ts'
-import { wallClock } from '../../base/clock.ts'
+import { NO_ENHANCED_AUTH, withSparkplugPermissions } from '../../auth/index.ts'
+import { wallClock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
@@ -378,10 +378,13 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   /** Applies changed tenant settings to this client. */
   renewSettings(settings: TenantSettings): void {
+    const before = this.#session.identity!
     this.#session.settings = settings
+    this.#session.identity = withSparkplugPermissions(before, settings.sparkplugAware)
     if (this.#session.state !== 'open') return
     this.#connection.applyRateLimits()
     this.#subscriptionHandler!.subscriptions.settingsChanged?.()
+    if (this.#session.identity !== before) this.#subscriptionHandler!.permissionsReplaced()
   }
 
   /** Closes the connection because a newer one has the same client id [MQTT-3.1.4-3]. */
@@ -512,7 +515,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const { expiresAtMs = null } = result.identity
     const untilMs =
       expiresAtMs === null ? Number.POSITIVE_INFINITY : clock.monotonic() + expiresAtMs - wallClock(clock).now()
-    this.step({ type: 'authenticated', result, settings, assignedClientId, untilMs })
+    const identity = withSparkplugPermissions(result.identity, settings.sparkplugAware)
+    this.step({ type: 'authenticated', result: { ...result, identity }, settings, assignedClientId, untilMs })
   }
 
   /** From here on, the client's traffic counts towards the metrics and quotas of the tenant that it authenticated for. */
@@ -632,6 +636,9 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     // then release the session to the client's next connection.
     const settled = this.#inbound?.settled(SETTLE_MS) ?? null
     if (settled !== null) await settled
+    // Another node may publish the will. Sparkplug needs order across topics, so an NDEATH must not overtake the data.
+    const isOrdered = this.#willDelaySeconds !== null && this.#session.settings!.sparkplugAware && this.hasForwarded
+    if (isOrdered && clients.flushed) await within(this.#services.clock, SETTLE_MS, clients.flushed())
     if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect)
     if (this.#discardsWill(effect)) this.#connection.end()
     if (this.#session.agreement !== null) localClients.release(this.#tenant, this.#clientId, this)

@@ -327,7 +327,7 @@ export class Router {
   /** Routes the output of a built-in rule. The acknowledgement waits for it, but does not depend on its outcome. */
   #routeBuiltIn(origin: Origin, tenant: TenantId, message: Message, output: Output, outer: PublishCompletion): void {
     const report = (field: Problem['field'], settle: (error: null) => void) => (error: Error | null) => {
-      if (error !== null) output.failed({ field, why: `the output failed: ${eventFailureReason(error)}` })
+      if (error !== null) reportFailure(output, field, error)
       settle(null)
     }
     if (message.retain) {
@@ -438,9 +438,15 @@ export class Router {
     if (!this.#rules.applies(tenant, message.topic)) return this.retainer.set(tenant, this.#asOrdinary(tenant, message))
     const ruling = this.#rules.run(tenant, message, {})
     if (ruling instanceof Error) throw ruling
-    const retained = this.#messagesOf(tenant, ruling).filter(({ retain }) => retain)
-    const [first] = await Promise.all(retained.map((each) => this.retainer.set(tenant, each)))
-    return ruling.message?.retain ? first! : 'unchanged'
+    const messages = this.#messagesOf(tenant, ruling)
+    const writes = messages.map((each, i) => {
+      if (!each.retain) return null
+      const output = ruling.outputs[i - messages.length + ruling.outputs.length]
+      const write = this.retainer.set(tenant, each)
+      return output?.isBuiltIn ? write.catch((error: Error) => reportFailure(output, 'retain', error)) : write
+    })
+    const [first] = await Promise.all(writes)
+    return ruling.message?.retain ? (first as RetainResult) : 'unchanged'
   }
 
   /**
@@ -571,6 +577,10 @@ export class Router {
 }
 
 const NO_RECEIVERS: readonly Receiver[] = []
+
+function reportFailure(output: Output, field: Problem['field'], error: Error): void {
+  output.failed({ field, why: `the output failed: ${eventFailureReason(error)}` })
+}
 
 function mayUse(name: OriginName, { owner, builtInRules }: ReservedPrefix): boolean {
   if (builtInRules) return false

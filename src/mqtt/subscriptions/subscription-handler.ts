@@ -223,7 +223,7 @@ export class SubscriptionHandler {
     if (generation !== this.#services.auth.generation) this.enforceAcl()
   }
 
-  /** Applies the permissions that the client got by re-authenticating. */
+  /** Applies the permissions that the client got by re-authenticating, or from a changed tenant setting. */
   permissionsReplaced(): void {
     if (this.#sender.filtersDeliveries) this.#subscriptions.aclChanged?.(null)
     this.enforceAcl()

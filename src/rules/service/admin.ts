@@ -117,7 +117,7 @@ export class RuleAdmin {
     if (anchor === name) throw invalid(`Cannot place rule "${name}" before or after itself`)
     let created = false
     const saved = await this.#edit(tenant, version, (read) => {
-      this.#refuseConfigured(tenant, name)
+      this.#refuseReadOnly(tenant, name)
       const stored = read()
       const rules = stored.filter((other) => other.name !== name)
       created = rules.length === stored.length
@@ -141,7 +141,7 @@ export class RuleAdmin {
     return this.#edit(tenant, version, (read) => {
       const stored = read()
       if (stored.some((rule) => rule.name === name)) return stored.filter((rule) => rule.name !== name)
-      this.#refuseConfigured(tenant, name)
+      this.#refuseReadOnly(tenant, name)
       throw notFound(tenant, name)
     })
   }
@@ -181,7 +181,9 @@ export class RuleAdmin {
     return rules
   }
 
-  #refuseConfigured(tenant: TenantId, name: string): void {
+  #refuseReadOnly(tenant: TenantId, name: string): void {
+    if (this.#parts.catalog.builtIn(tenant).some((rule) => rule.name === name))
+      throw new BrokerError('CONFLICT', `Rule "${name}" is built in: turn off the tenant setting "sparkplugAware"`)
     if (!this.#parts.catalog.stored(tenant, 'file').some(({ rule }) => rule.name === name)) return
     throw new BrokerError('CONFLICT', `Rule "${name}" is defined in a configuration file: change it there, and reload`)
   }
@@ -207,7 +209,11 @@ export class RuleAdmin {
       const revision = await writeList(meta, { section: RULES_SECTION, tenant, expected }, list)
       if (revision === null) continue
       const { silent } = await nodes.all((stub) => stub.awaitRules({ revision }), { deadlineMs: NODES_MS_MAX })
-      const names = [...catalog.stored(tenant, 'file').map(({ rule }) => rule), ...rules].map(({ name }) => name)
+      const names = [
+        ...catalog.stored(tenant, 'file').map(({ rule }) => rule),
+        ...rules,
+        ...catalog.builtIn(tenant),
+      ].map(({ name }) => name)
       return { version: list === null ? 0 : revision, names, unreachable: namesOf(silent) }
     }
     throw new BrokerError('UNAVAILABLE', 'Cannot store the rules while other requests keep changing them: retry')

@@ -7,6 +7,7 @@ import type { MetaChange } from '../../kv/meta/index.ts'
 import { compileRules } from '../compile.ts'
 import { InvalidRule, RULE_NAME_PATTERN, type RuleDefinition, type RuleHost, type RuleSet } from '../contract.ts'
 import { readDefinitions } from '../definition.ts'
+import { SPARKPLUG_RULES } from '../sparkplug.ts'
 import {
   CONFIGURED_SECTION,
   DAMAGED,
@@ -40,6 +41,7 @@ export interface CatalogParts {
   log: Logger
   statistics: RuleStatistics
   hostOf(tenant: TenantId): RuleHost
+  isSparkplugAware(tenant: TenantId): boolean
   /** Called when the rules of any tenant change. */
   changed(): void
 }
@@ -63,8 +65,12 @@ export class RuleCatalog {
   /** Returns null if the tenant has no rules. */
   of(tenant: TenantId): TenantRules | null {
     const known = this.#compiled.get(tenant)
-    if (known !== undefined) return known
-    if (!this.#isStored(tenant)) return null
+    const isAware = this.#parts.isSparkplugAware(tenant)
+    if (known !== undefined && (known?.listed.at(-1)?.source === 'built-in') === isAware) return known
+    if (!isAware && !this.#isStored(tenant)) {
+      if (this.#compiled.delete(tenant)) this.#parts.statistics.detach(tenant)
+      return null
+    }
     const compiled = this.#compile(tenant)
     this.#compiled.set(tenant, compiled)
     return compiled
@@ -98,17 +104,20 @@ export class RuleCatalog {
     return list.rules.map((rule) => ({ rule, source, broken: languageProblem(list) }))
   }
 
+  /** Returns the rules that the tenant's settings add. They run last, and no limit on rules counts them. */
+  builtIn(tenant: TenantId): readonly RuleDefinition[] {
+    return this.#parts.isSparkplugAware(tenant) ? SPARKPLUG_RULES : []
+  }
+
   /** Compiles the tenant's rules with `api` as its API list. The result has its own counters. */
   build(tenant: TenantId, api: readonly ListedRule[]): Omit<TenantRules, 'failed'> {
     const host = this.#parts.hostOf(tenant)
     const listed = [...this.stored(tenant, 'file'), ...api].map((entry) => ({ ...entry }))
-    try {
-      if (listed.every(({ broken }) => broken === null))
-        return { set: compileRules(readDefinitions(listed.map(({ rule }) => rule)), host), listed }
-    } catch (error) {
-      if (!(error instanceof InvalidRule)) throw error
-    }
-    return { set: compileAroundBroken(listed, host), listed }
+    const builtIn = this.builtIn(tenant)
+    const flagged = builtIn.map((rule): RuleDefinition => ({ ...rule, builtIn: true }))
+    const set = compileListed(listed, (own) => compileRules([...own, ...flagged], host))
+    for (const rule of builtIn) listed.push({ rule, source: 'built-in', broken: null })
+    return { set, listed }
   }
 
   #compile(tenant: TenantId): TenantRules | null {
@@ -134,13 +143,24 @@ export class RuleCatalog {
     if (section !== RULES_SECTION && section !== CONFIGURED_SECTION) return
     const tenant = tenantOf(name)
     this.#compiled.delete(tenant)
-    if (!this.#isStored(tenant)) statistics.detach(tenant)
+    if (!this.#isStored(tenant) && this.builtIn(tenant as TenantId).length === 0) statistics.detach(tenant)
     changed()
   }
 }
 
+type Compile = (definitions: readonly RuleDefinition[]) => RuleSet
+
+function compileListed(listed: readonly ListedRule[], compile: Compile): RuleSet {
+  try {
+    if (listed.every(({ broken }) => broken === null)) return compile(readDefinitions(listed.map(({ rule }) => rule)))
+  } catch (error) {
+    if (!(error instanceof InvalidRule)) throw error
+  }
+  return compileAroundBroken(listed, compile)
+}
+
 /** Compiles each rule that can run, and a stand-in for each other one, whose `broken` it sets. */
-function compileAroundBroken(listed: readonly ListedRule[], host: RuleHost): RuleSet {
+function compileAroundBroken(listed: readonly ListedRule[], compile: Compile): RuleSet {
   const names = new Set<string>()
   const definitions = listed.map((entry, index): RuleDefinition => {
     if (names.has(entry.rule.name)) {
@@ -150,21 +170,18 @@ function compileAroundBroken(listed: readonly ListedRule[], host: RuleHost): Rul
     names.add(entry.rule.name)
     if (entry.broken !== null) return standIn(entry.rule, true)
     try {
-      return compileRules(readDefinitions([entry.rule]), host).definitions[0]!
+      return compile(readDefinitions([entry.rule])).definitions[0]!
     } catch (error) {
       entry.broken = errorMessage(error)
       return standIn(entry.rule, !Object.keys(entry.rule).every((field) => OBSERVING_FIELDS.includes(field)))
     }
   })
   try {
-    return compileRules(definitions, host)
+    return compile(definitions)
   } catch (error) {
     // Each rule is valid on its own, but together they exceed a limit.
     for (const entry of listed) entry.broken ??= errorMessage(error)
-    return compileRules(
-      definitions.map((rule) => standIn(rule, true)),
-      host,
-    )
+    return compile(definitions.map((rule) => standIn(rule, true)))
   }
 }
 

@@ -1,4 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
+import { SPARKPLUG_PREFIX } from '../../base/sparkplug.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Router } from '../../mqtt/index.ts'
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../../services/descriptor.ts'
@@ -19,16 +20,27 @@ export const rulesService = {
     { name: CONFIGURED_SECTION, verify: checkList, isDerived: true },
   ],
   backup: RULES_BACKUP,
-  open({ ranges, node, clock, log }) {
+  open({ ranges, node, settings, clock, log }) {
     let router: Router | null = null
     const local = ranges.meta
     const meta = new MetaSettings({ meta: ranges.metaRanges, local }, clock)
     const hostOf = (tenant: TenantId) => ruleHost(router!, tenant)
     const statistics = new RuleStatistics(clock)
-    const catalog = new RuleCatalog({ local, log, statistics, hostOf, changed: () => router?.topics.invalidate() })
+    const isSparkplugAware = (tenant: TenantId) => settings.of(tenant).sparkplugAware
+    const changed = () => router?.topics.invalidate()
+    const catalog = new RuleCatalog({ local, log, statistics, hostOf, isSparkplugAware, changed })
     const configured = new ConfiguredRules({ meta, local, catalog, node, clock, log, hostOf })
     return {
       rules: new RulesStep((tenant) => catalog.of(tenant), clock),
+      prefixes: [
+        {
+          kind: 'reserved',
+          reason: 'only the broker publishes there while "sparkplugAware" is on',
+          matches: (_tenant, topic) => topic.startsWith(SPARKPLUG_PREFIX),
+          isOn: isSparkplugAware,
+          builtInRules: true,
+        },
+      ],
       start: (started) => {
         router = started
       },

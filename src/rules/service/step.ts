@@ -6,6 +6,7 @@ import type { Message } from '../../base/message.ts'
 import type { MessageCheck, Output, Problem, PublishContext, Router, RulesRow, Ruling } from '../../mqtt/index.ts'
 import { ChangedState } from '../changed-state.ts'
 import type { RuleContext, RuleFailure, RuleHost, RuleOutput, RuleResult, RuleSet } from '../contract.ts'
+import { isBuiltInName } from '../sparkplug.ts'
 
 const NO_OUTPUTS: readonly Output[] = []
 
@@ -17,7 +18,7 @@ export interface RunningRules {
 }
 
 export function ruleHost(router: Pick<Router, 'topics'>, tenant: TenantId): RuleHost {
-  return { tenant, topicProblem: (topic) => router.topics.writeProblem(tenant, topic) }
+  return { tenant, topicProblem: (topic, rule) => router.topics.writeProblem(tenant, topic, isBuiltInName(rule)) }
 }
 
 /** The circumstances of the message that is being evaluated. Each is computed only if a rule reads it. */

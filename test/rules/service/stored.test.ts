@@ -56,7 +56,12 @@ function cluster() {
   const log = { ...silentLogger, warn: vi.fn(), error: vi.fn() }
   const hostOf = vi.fn((tenant: string) => ({ tenant, topicProblem: () => null }))
   const shared = { local: access.local, log, hostOf }
-  const catalog = new RuleCatalog({ ...shared, statistics: new RuleStatistics(systemClock), changed: () => {} })
+  const catalog = new RuleCatalog({
+    ...shared,
+    statistics: new RuleStatistics(systemClock),
+    isSparkplugAware: () => false,
+    changed: () => {},
+  })
   return {
     ...{ state, apply, meta, catalog, log, hostOf },
     store: (text: string) => set({ section: 'rules', name: 'default/list', value: Buffer.from(text) }),
