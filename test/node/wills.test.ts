@@ -2,6 +2,7 @@ import { renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connectAsync, type IClientOptions } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
+import { BrokerError, MessageRefused } from '../../src/base/errors.ts'
 import { HybridClock } from '../../src/base/hlc.ts'
 import type { InboxId } from '../../src/base/ids.ts'
 import { ReservedTopics } from '../../src/events/index.ts'
@@ -145,4 +146,19 @@ test('wills of offline clients are authorized against the current ACL', async ()
   writeFileSync(draft, users('{ deny: publish, topics: denied }, { allow: both, topics: "#" }'))
   renameSync(draft, path)
   await expect.poll(() => seen, { timeout: 20_000 }).toEqual(['allowed'])
+})
+
+test('the retry of a failed will keeps its user, and a will that a rule refuses is not retried', async () => {
+  const errors = [new BrokerError('NO_QUORUM', 'no quorum'), new MessageRefused('refused')]
+  const users: unknown[] = []
+  const publish: Router['publish'] = async (_origin, _tenant, _message, context) => {
+    users.push(context?.user)
+    throw errors.shift()
+  }
+  const parts = { router: { authorize: () => true, publish }, hlc: new HybridClock(), nodes: null } as never
+  const wills = new Wills(parts, { events: { report() {} } } as never, { now: () => START_MS } as never)
+  const attempt = (sender: string) => wills.publishWill({ ...OWNER, sender }, message('c/state', ''), DEDUP)
+  await expect(attempt('alice')).rejects.toThrow('no quorum')
+  await attempt('')
+  expect(users).toEqual(['alice', 'alice'])
 })

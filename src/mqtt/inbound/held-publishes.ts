@@ -146,7 +146,9 @@ export class HeldPublishes {
     const client = this.#client
     const { user } = client.session.identity!
     const context = { dedup, source, sender: () => this.#sender(), user, connection: client }
-    this.#services.router.pass('client', client.tenant, message, context, done)
+    const { router } = this.#services
+    router.pass('client', client.tenant, message, context, done)
+    router.ruleTime.throttle(client.tenant, this.#link)
   }
 
   #sender(): Sender {

@@ -197,12 +197,7 @@ export class Inbound implements PublishHandler {
     const context = { source: link, user: client.session.identity!.user, connection: client }
     router.pass('client', client.tenant, publication, context, done, slot)
     link.yieldIfExhausted()
-    if (router.ruleTime.isSpent(client.tenant)) this.#awaitRuleTime()
-  }
-
-  #awaitRuleTime(): void {
-    this.#link.pause()
-    this.#services.router.ruleTime.whenAvailable(this.#client.tenant, () => this.#link.resume())
+    router.ruleTime.throttle(client.tenant, link)
   }
 
   /** Returns true if the current QoS 1 or 2 publish can be routed now. Otherwise holds it, or acknowledges a duplicate. */

@@ -1,5 +1,5 @@
 import { type UserNameReader, userNameReader } from '../../auth/index.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, MessageRefused } from '../../base/errors.ts'
 import { type EventDetail, eventFailureReason } from '../../events/index.ts'
 import { REASON, reasonName } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
@@ -132,6 +132,8 @@ export class ClientEvents {
   published(client: ClientInfo, { topic, qos, bytes }: PublishedMessage, error: Error | null, receivers: number): void {
     const { events } = this.#services
     const { tenant, clientId, session } = client
+    // A rule's refusal is no failure of the broker, and the router has reported it as a drop.
+    if (error instanceof MessageRefused) return
     if (error !== null) {
       const reasonCode = error instanceof BrokerError ? error.reasonCode : REASON.UNSPECIFIED_ERROR
       const detail = { reason: eventFailureReason(error), topic, qos, message: error.message }

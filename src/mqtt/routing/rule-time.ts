@@ -2,6 +2,7 @@ import type { Clock } from '../../base/clock.ts'
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import type { ReadControl } from '../connection/read-control.ts'
 
 /** The rule time that one tenant may use in an event loop turn. The waiting work of all tenants shares as much. */
 const SLICE_MS = 4
@@ -42,16 +43,22 @@ export class RuleTime {
     if (ms > 0) this.#schedule()
   }
 
-  /** Whether the tenant has used its slice of the current turn. */
-  isSpent(tenant: TenantId): boolean {
+  /** Pauses a connection's reads until a later turn, if its tenant has used its slice of this one. */
+  throttle(tenant: TenantId, reads: ReadControl): void {
     const account = this.#accounts.get(tenant)
-    return account !== undefined && account.turn === this.#turn && account.turnMs >= SLICE_MS
+    if (account === undefined || !this.#isSpent(account)) return
+    reads.pause()
+    this.whenAvailable(tenant, reads.resume.bind(reads))
+  }
+
+  #isSpent({ turn, turnMs }: Account): boolean {
+    return turn === this.#turn && turnMs >= SLICE_MS
   }
 
   /** Calls `run` when the tenant has time, after its earlier callbacks. The call is synchronous if it has time now. */
   whenAvailable(tenant: TenantId, run: () => void): void {
     const account = this.#accounts.get(tenant)
-    if (account === undefined || (account.waiting === 0 && !this.isSpent(tenant))) return run()
+    if (account === undefined || (account.waiting === 0 && !this.#isSpent(account))) return run()
     account.waiting++
     this.#waiting.push({ tenant, account, run })
     this.#schedule()

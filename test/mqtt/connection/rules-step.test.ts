@@ -45,6 +45,7 @@ test('a refused QoS 2 publish is released before its PUBREC, and does not fail t
   expect(client.lines()).toEqual([])
   harness.inbox.releases.open()
   expect([(await client.expect('pubrec')).reasonCode, (await client.expect('pubrec')).reasonCode]).toEqual([0x99, 0x10])
+  expect(harness.eventsOf('publish.failed')).toEqual([])
   expect(harness.inbox.calls.filter((call) => /^re(lease|fuse)/.test(call))).toEqual(['release p'])
 })
 
@@ -116,6 +117,20 @@ test('a burst of expensive messages is spread over turns, from a client and from
   await Promise.all(batch)
   await harness.settle()
   expect(subscriber.payloads()).toEqual(payloads)
+})
+
+test('a burst behind an asynchronous authorizer is spread over turns too', async () => {
+  let nowMs = 0
+  const permissions = { all: false, publish: async () => true, subscribe: () => true, receive: () => true }
+  const { harness, counters } = await start(COPY, {
+    auth: { authenticate: () => ({ result: 'accepted', identity: { ...identityOf(), permissions } }) },
+    router: { clock: { ...systemClock, monotonic: () => (nowMs += 3) } },
+  })
+  const client = await harness.connect()
+  client.send(...Array.from({ length: 20 }, () => client.publishOf('in', 'x')))
+  await harness.settle(2)
+  expect(counters.matched).toBeLessThan(10)
+  await harness.until(() => counters.matched === 20)
 })
 
 test('a tenant that has used its time delays no other, and the waiting ones take turns', () => {

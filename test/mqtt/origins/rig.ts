@@ -137,6 +137,10 @@ export class Tenant {
     await this.api('PUT', '/settings', { settings })
   }
 
+  async setRules(...rules: object[]): Promise<void> {
+    await this.api('PUT', '/rules', { rules })
+  }
+
   /** The events about a topic, each as its type followed by its reason. */
   eventsAbout(topic: string): string[] {
     return this.rig.events

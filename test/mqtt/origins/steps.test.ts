@@ -6,6 +6,7 @@ import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { Readable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { MqttClient } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { ORIGINS as STAGE_ORIGINS } from '../../../src/mqtt/routing/origins.ts'
 import { BROKER_ORIGINS, type Kind, type Message, ORIGINS, type Origin, type Outcome } from './origins.ts'
@@ -142,6 +143,70 @@ describe.concurrent('reserved topics', () => {
   )
 })
 
+describe.concurrent('rules', () => {
+  // Only a client has a user name, and its will and its delayed message keep it.
+  const USERS: Record<Kind, string> = { ...forAll('device'), api: '', connector: '' }
+  step('a rewrite, which sees the user', USERS, async (tenant, origin, user) => {
+    await tenant.setRules({ name: 'move', filter: 'old/+', set: { topic: 'new/{topic[1]}', payload: 'text + user' } })
+    expect(await origin.send(tenant, { topic: 'old/a', payload: 'by ' })).toBe(DELIVERED[origin.kind].outcome)
+    await tenant.untilReceived('new/a')
+    const name = origin.name.includes('asynchronous') ? 'async' : user
+    expect(tenant.received).toEqual([{ topic: 'new/a', payload: `by ${name}` }])
+  })
+
+  const BY_RULE = 'message.dropped rule-refused'
+  step(
+    'a refusal, which discards the outputs and blocks no later message',
+    {
+      qos0: refused('sent', BY_RULE),
+      client: refused('0x99', BY_RULE),
+      will: refused('accepted', BY_RULE),
+      api: refused('INVALID_ARGUMENT', BY_RULE),
+      connector: deadLetter(refused('sent', BY_RULE), /"valid"/),
+      delayed: refused('accepted', BY_RULE),
+    },
+    async (tenant, origin, expected) => {
+      await tenant.setRules(
+        { name: 'copy', filter: 'in/a', publish: { topic: 'copy' } },
+        { name: 'valid', filter: 'in/a', require: "text == 'good'" },
+      )
+      await expectFate(tenant, origin, { topic: 'in/a', payload: 'bad' }, expected)
+      await origin.send(tenant, { topic: 'in/a', payload: 'good' })
+      await tenant.untilReceived('copy')
+      expect(tenant.received.filter(({ payload }) => payload !== '')).toEqual([
+        { topic: 'in/a', payload: 'good' },
+        { topic: 'copy', payload: 'good' },
+      ])
+    },
+  )
+
+  step('outputs, which meet no rule and all reach one queue', DELIVERED, async (tenant, origin, { outcome }) => {
+    const queued: string[] = []
+    const reader = await subscribePersistently(tenant, 'one')
+    reader.on('message', (topic) => queued.push(topic))
+    await tenant.setRules({ name: 'each', filter: 'queued/#', forEach: 'payload', publish: { topic: 'queued/{item}' } })
+    expect(await origin.send(tenant, { topic: 'queued/in', payload: '["a","b"]' })).toBe(outcome)
+    const topics = ['queued/in', 'queued/a', 'queued/b']
+    await vi.waitFor(() => expect(queued).toEqual(topics), WAIT)
+    await tenant.flush()
+    expect(tenant.received.slice(0, -1).map(({ topic }) => topic)).toEqual(topics)
+  })
+
+  step(
+    'an output over queueFanoutMax refuses the message before any delivery',
+    { ...forAll(0), qos0: 1 },
+    async (tenant, origin, expected) => {
+      await Promise.all([subscribePersistently(tenant, 'one'), subscribePersistently(tenant, 'two')])
+      await tenant.setRules({ name: 'copy', filter: 'in/a', publish: { topic: 'queued/a' } })
+      await origin.send(tenant, { topic: 'in/a', payload: 'x' })
+      await vi.waitFor(() => expect(tenant.eventsAbout('queued/a')).toEqual(['message.dropped quota']), WAIT)
+      await tenant.flush()
+      expect([tenant.countOf('in/a'), tenant.countOf('queued/a')]).toEqual([expected, expected])
+    },
+    { queueFanoutMax: 1 },
+  )
+})
+
 describe.concurrent('quotas', () => {
   const NOT_RETAINED = ['retain.failed quota', 'message.dropped quota']
   step(
@@ -231,13 +296,14 @@ step(
   },
 )
 
-describe.concurrent("the broker's own message needs no permission, ignores the rates and is sampled", () => {
+describe.concurrent("the broker's own message needs no permission, ignores rates and rules, and is sampled", () => {
   for (const { name, topic, tenant: tenantName, settings, cause } of BROKER_ORIGINS) {
     test(name, { timeout: 60_000 }, async ({ onTestFinished }) => {
       const rates = { inboundBytesPerSecondMax: RATE, persistentFanoutBytesPerSecondMax: RATE }
       const tenant = await rig.tenant({ ...settings, ...rates }, tenantName)
       onTestFinished(() => tenant.close())
       await subscribePersistently(tenant, 'one', ['queued/#', topic])
+      await tenant.setRules({ name: 'none', filter: topic, drop: true })
       const sampled = await sample(tenant, topic)
       const publish = (to: string) => rig.broker.publish(to, 'x'.repeat(600 * RATE), { tenant: tenant.name, qos: 1 })
       await expect(publish(topic)).rejects.toThrow(/reserved/)
@@ -255,9 +321,10 @@ describe.concurrent("the broker's own message needs no permission, ignores the r
   }
 })
 
-async function subscribePersistently(tenant: Tenant, clientId: string, filters = ['queued/#']): Promise<void> {
+async function subscribePersistently(tenant: Tenant, clientId: string, filters = ['queued/#']): Promise<MqttClient> {
   const client = await tenant.connect('reader', { clientId, clean: false, properties: { sessionExpiryInterval: 600 } })
   await client.subscribeAsync(filters, { qos: 1 })
+  return client
 }
 
 /** What happens to a message while its tenant is over a rate. */

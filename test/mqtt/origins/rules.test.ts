@@ -1,0 +1,229 @@
+/** What users see of rules in the publish stage, on a real broker. steps.test.ts has the cases for every origin. */
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import type { RawClient } from '../../conformance/client.ts'
+import type { ConnectFields, Received } from '../../conformance/wire.ts'
+import { rawConnect } from '../../support/raw-connect.ts'
+import { Rig, type Tenant, WAIT } from './rig.ts'
+
+vi.setConfig({ testTimeout: 60_000 })
+
+let rig: Rig
+beforeAll(async () => {
+  rig = await Rig.start()
+}, 60_000)
+afterAll(() => rig.stop())
+
+const PERSISTENT = { clientId: 'p', clean: false, properties: { sessionExpiry: 600 } }
+const COPY = { name: 'copy', filter: 'in/#', publish: { topic: 'out/{topic}' } }
+const VALID = { name: 'valid', filter: 'in/#', require: 'payload.temp > 0' }
+
+async function tenantWith(rules: object[], settings?: object): Promise<Tenant> {
+  const tenant = await rig.tenant(settings)
+  onTestFinished(() => tenant.close())
+  await tenant.setRules(...rules)
+  return tenant
+}
+
+async function connect(tenant: Tenant, fields: ConnectFields = {}): Promise<RawClient> {
+  const port = Number(new URL(rig.broker.url).port)
+  const client = await rawConnect(port, { clientId: 'c', username: `${tenant.name}/device`, ...fields })
+  tenant.onClose(() => client.drop())
+  return client
+}
+
+/** Returns each message that the tenant's subscriber has received, as its topic and payload. */
+async function seen(tenant: Tenant): Promise<string[]> {
+  await tenant.flush()
+  return tenant.received.filter(({ topic }) => !topic.startsWith('flush/')).map((it) => `${it.topic} ${it.payload}`)
+}
+
+async function retained(tenant: Tenant): Promise<string[]> {
+  const { messages } = await tenant.api<{ messages: Tenant['received'] }>('GET', '/retained?payload=true')
+  return messages.map(({ topic, payload }) => `${topic} ${payload}`)
+}
+
+async function errorsOf(tenant: Tenant, rule: string): Promise<number> {
+  return (await tenant.api<{ counters: { errors: number } }>('GET', `/rules/${rule}`)).counters.errors
+}
+
+test('an output that matches its own rule does not trigger it', async () => {
+  const tenant = await tenantWith([{ name: 'again', filter: 'a/#', publish: { topic: 'a/{topic}' } }])
+  await (await connect(tenant)).publish('a/b', 'x', { qos: 1 })
+  expect(await seen(tenant)).toEqual(['a/b x', 'a/a/b x'])
+})
+
+test('the permission applies to the topic that the client sent', async () => {
+  const tenant = await tenantWith([
+    { name: 'in', filter: 'open', set: { topic: 'denied/in' } },
+    { name: 'out', filter: 'denied/out', set: { topic: 'open' } },
+  ])
+  const client = await connect(tenant)
+  expect(await client.publish('open', 'x', { qos: 1 })).toBe(0)
+  expect(await client.publish('denied/out', 'x', { qos: 1 })).toBe(0x87)
+  expect(await seen(tenant)).toEqual(['denied/in x'])
+})
+
+test('a rewrite leaves subscriptions and a binary payload alone, and No Local covers outputs', async () => {
+  const tenant = await tenantWith([{ name: 'move', filter: 'old', set: { topic: 'in/new' } }, COPY])
+  const [subscriber, publisher] = [await tenant.connect('reader'), await connect(tenant)]
+  const received: [string, Buffer][] = []
+  subscriber.on('message', (topic, bytes) => received.push([topic, bytes]))
+  await subscriber.subscribeAsync(['old', 'in/new'])
+  await publisher.subscribe('#', 4)
+  const payload = Buffer.from([0xff, 0, 0xfe, 0x7b])
+  await publisher.publish('old', '', { qos: 1, payload })
+  await vi.waitFor(() => expect(received).toEqual([['in/new', payload]]), WAIT)
+  await publisher.expectSilence()
+})
+
+test('a change of rules applies to a cached topic, a topic alias and a run of QoS 0 messages', async () => {
+  const tenant = await tenantWith([])
+  const client = await connect(tenant)
+  const send = async (payload: string) => {
+    await client.publish('in/a', payload)
+    await client.publish('', payload, { properties: { topicAlias: 1 } })
+    await client.expectSilence()
+  }
+  await client.publish('in/a', '0', { properties: { topicAlias: 1 } })
+  await send('1')
+  await tenant.setRules({ name: 'move', filter: 'in/a', set: { topic: 'b' } })
+  await send('2')
+  await tenant.setRules()
+  await send('3')
+  expect(await seen(tenant)).toEqual(['in/a 0', 'in/a 1', 'in/a 1', 'b 2', 'b 2', 'in/a 3', 'in/a 3'])
+})
+
+describe('a refusal', () => {
+  test.each([1, 2] as const)(
+    'at QoS %i names the rule, and frees the packet id of a persistent session',
+    async (qos) => {
+      const tenant = await tenantWith([VALID])
+      const client = await connect(tenant, PERSISTENT)
+      client.sendPublish({ topic: 'in/a', payload: 'secret', qos, packetId: 7 })
+      const { reasonCode, properties } = await client.next()
+      expect([reasonCode, properties.reasonString]).toEqual([0x99, 'The message does not meet rule "valid"'])
+      expect(await client.publish('in/a', '{"temp":1}', { qos, packetId: 7 })).toBe(0)
+      expect(await seen(tenant)).toEqual(['in/a {"temp":1}'])
+    },
+  )
+
+  test.each([1, 2] as const)('at QoS %i is a normal acknowledgement for MQTT 3.1.1', async (qos) => {
+    const tenant = await tenantWith([VALID])
+    const client = await connect(tenant, { version: 4, clean: false })
+    await client.publish('in/a', 'bad', { qos })
+    await client.publish('in/a', '{"temp":1}', { qos })
+    expect(await seen(tenant)).toEqual(['in/a {"temp":1}'])
+    expect(tenant.eventsAbout('in/a')).toEqual(['message.dropped rule-refused'])
+  })
+
+  test('is status 400 with the rule over HTTP', async () => {
+    const response = await (await tenantWith([VALID])).fetch('POST', '/publish', { topic: 'in/a', payload: 'bad' })
+    expect([response.status, await response.text()]).toEqual([400, expect.stringContaining('valid')])
+  })
+})
+
+test('a drop is acknowledged and counted, and keeps the outputs', async () => {
+  const tenant = await tenantWith([{ ...COPY, drop: true }])
+  expect(await (await connect(tenant)).publish('in/a', 'x', { qos: 1 })).toBe(0)
+  expect(await seen(tenant)).toEqual(['out/in/a x'])
+  expect(tenant.eventsAbout('in/a')).toEqual(['message.dropped rule-dropped'])
+})
+
+test('a repeated QoS 2 message adds no output to a queue or stream, even after the rules have moved', async () => {
+  const each = { name: 'each', filter: 'in/a', forEach: 'payload', publish: { topic: 'out/{item}' } }
+  const changes = { name: 'changes', filter: 'in/a', changed: 'text', publish: { topic: 'out/changed' } }
+  const tenant = await tenantWith([changes, each])
+  await tenant.api('POST', '/streams', { name: 's', filters: ['in/#', 'out/#'], partitions: 1 })
+  const reader = await connect(tenant, { ...PERSISTENT, clientId: 'reader' })
+  await reader.subscribe('#', 1)
+  const publish = { topic: 'in/a', payload: '[1,2]', qos: 2, packetId: 9 } as const
+  const first = await connect(tenant, PERSISTENT)
+  first.sendPublish(publish)
+  await first.expect('pubrec')
+  first.drop()
+  await tenant.setRules({ name: 'added', filter: 'in/a', publish: { topic: 'out/added' } }, each, changes)
+  const second = await connect(tenant, PERSISTENT)
+  await second.publish('in/a', '', { ...publish, dup: true })
+  await second.publish('out/end', '', { qos: 1 })
+
+  const topics = ['in/a', 'out/changed', 'out/1', 'out/2', 'out/added', 'out/end']
+  const queued: Received[] = []
+  while (queued.at(-1)?.topic !== 'out/end') queued.push(await reader.receive())
+  expect(queued.map(({ topic }) => topic)).toEqual(topics)
+  const { messages } = await tenant.api<{ messages: Tenant['received'] }>('GET', '/streams/s/messages')
+  expect(messages.map(({ topic }) => topic).sort()).toEqual(topics.toSorted())
+})
+
+test('`changed` remembers per connection', async () => {
+  const tenant = await tenantWith([{ ...COPY, changed: 'text' }])
+  const first = await connect(tenant, PERSISTENT)
+  await first.publish('in/a', '1', { qos: 1 })
+  await first.publish('in/a', '1', { qos: 2 })
+  await (await connect(tenant)).publish('in/a', '1', { qos: 1 })
+  expect(await seen(tenant)).toEqual(['in/a 1', 'out/in/a 1', 'in/a 1', 'in/a 1', 'out/in/a 1'])
+})
+
+describe('retained messages', () => {
+  test('an empty one passes `require`, follows a rewrite and deletes the copies', async () => {
+    const tenant = await tenantWith([{ name: 'move', filter: 'old', set: { topic: 'in/a' } }, VALID, COPY])
+    const client = await connect(tenant)
+    await client.publish('old', '{"temp":1}', { qos: 1, retain: true })
+    expect(await retained(tenant)).toEqual(['in/a {"temp":1}', 'out/in/a {"temp":1}'])
+    await client.publish('old', '', { qos: 1, retain: true })
+    expect(await retained(tenant)).toEqual([])
+  })
+
+  test('the last output of the last input wins', async () => {
+    const publish = { topic: 'last', payload: 'item', retain: true }
+    const tenant = await tenantWith([{ name: 'each', filter: 'in', forEach: 'payload', publish }])
+    const client = await connect(tenant)
+    client.sendPublish({ topic: 'in', payload: '[1,2,3,4]' })
+    await client.publish('in', '[5,6]', { qos: 1 })
+    expect(await retained(tenant)).toEqual(['last 6'])
+  })
+
+  test('one that the API sets meets the rules without a delivery, and a deletion by the API meets none', async () => {
+    const tenant = await tenantWith([VALID, COPY])
+    expect((await tenant.fetch('PUT', '/retained/message', { topic: 'in/a', payload: 'bad' })).status).toBe(400)
+    await tenant.api('PUT', '/retained/message', { topic: 'in/a', payload: '{"temp":1}' })
+    await tenant.api('DELETE', '/retained/message?topic=in/a')
+    expect(await retained(tenant)).toEqual(['out/in/a {"temp":1}'])
+    expect(await seen(tenant)).toEqual([])
+  })
+})
+
+describe("what a rule makes obeys the tenant's settings", () => {
+  const CASES = [
+    ['retainEnabled', { retainEnabled: false }, { topic: 'out', retain: true }],
+    ['packetBytesMax', { packetBytesMax: 1_024 }, { topic: 'out', payload: 'text + text + text' }],
+    ['topicLevelBytesMax', { topicLevelBytesMax: 100 }, { topic: 'out/{payload.a}' }],
+  ] as const
+  const payload = JSON.stringify({ a: 'x'.repeat(400) })
+
+  test.each(CASES)('%s skips an output', async (_name, settings, publish) => {
+    const tenant = await tenantWith([{ name: 'r', filter: 'in', publish }], settings)
+    expect(await (await connect(tenant)).publish('in', payload, { qos: 1 })).toBe(0)
+    expect([await seen(tenant), await errorsOf(tenant, 'r')]).toEqual([[`in ${payload}`], 1])
+  })
+
+  test.each(CASES)('%s refuses a changed message', async (_name, settings, set) => {
+    const tenant = await tenantWith([{ name: 'r', filter: 'in', set }], settings)
+    expect(await (await connect(tenant)).publish('in', payload, { qos: 1 })).toBe(0x99)
+    expect([await seen(tenant), await errorsOf(tenant, 'r')]).toEqual([[], 1])
+  })
+
+  test('a message is not dropped in favour of an output that is too large', async () => {
+    const [, settings, publish] = CASES[1]
+    const tenant = await tenantWith([{ name: 'r', filter: 'in', publish, drop: true }], settings)
+    expect(await (await connect(tenant)).publish('in', payload, { qos: 1 })).toBe(0x99)
+  })
+
+  test('outputs count against the inbound rate', async () => {
+    const rule = { name: 'each', filter: 'in', forEach: 'payload', publish: { topic: 'out' } }
+    const tenant = await tenantWith([rule], { inboundMessagesPerSecondMax: 4 })
+    const publish = (topic: string, body: string) => rig.broker.publish(topic, body, { tenant: tenant.name })
+    await publish('in', JSON.stringify(new Array(200).fill(0)))
+    await vi.waitFor(() => expect(tenant.countOf('out')).toBe(200), WAIT)
+    await expect(publish('other', '')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
+  })
+})
