@@ -1,4 +1,4 @@
-/** `$delayed/`, `$stream/` and `$presence/` stay ordinary prefixes for the programs that used them before an upgrade. */
+/** `$delayed/`, `$stream/`, `$presence/` and `$sparkplug/` stay ordinary for the programs that used them before an upgrade. */
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { FeatureGateAdmin } from '../../src/admin/ranges/feature-gates.ts'
 import { PrefixCheck } from '../../src/admin/tenants/prefix-check.ts'
@@ -32,13 +32,13 @@ function startCheck(machine: Machine, warn = silentLogger.warn): void {
   new PrefixCheck({ ...accessOf(machine), dist, retain: retain.exporter, settings, log }).start()
 }
 
-/** A cluster that was founded without the three features, and whose nodes all have them now. */
+/** A cluster that was founded without these features, and whose nodes all have them now. */
 async function upgraded(seed: number, nodes: number, beforeUpgrade: (it: BrokerWorld) => Promise<unknown>) {
   const features = FEATURES as string[]
   const all = [...features]
   const restore = () => void features.splice(0, features.length, ...all)
   onTestFinished(restore)
-  features.splice(0, all.length, ...all.filter((gate) => !['delayed', 'streams', 'presence'].includes(gate)))
+  features.splice(0, all.length, ...all.filter((gate) => !['delayed', 'streams', 'presence', 'rules'].includes(gate)))
   const it = new BrokerWorld({ seed, nodes })
   // The nodes stand for a release that records no checks.
   const setting = vi.spyOn(await import('../../src/admin/tenants/prefix-gates.ts'), 'recordChecks').mockResolvedValue()
@@ -60,8 +60,10 @@ const hold = (it: BrokerWorld) => it.world.resolve(gatesOf(it.machines[0]!).hold
 test('with the gates held, the prefixes are ordinary whatever the settings say', async () => {
   const it = await upgraded(1, 1, hold)
   const { world, machines } = it
-  machines[0]!.node!.settings.configure({ [TENANT]: { presence: true, delayedPublish: true, streamReplay: true } })
-  for (const topic of ['$delayed/orders', '$delayed/60/orders', '$stream/cam1', '$presence/door']) {
+  machines[0]!.node!.settings.configure({
+    [TENANT]: { presence: true, delayedPublish: true, streamReplay: true, sparkplugAware: true },
+  })
+  for (const topic of ['$delayed/orders', '$delayed/60/orders', '$stream/cam1', '$presence/door', '$sparkplug/a']) {
     const reader = await connected(it, machines[0]!, { id: 'reader', filters: [topic] })
     const writer = new ScriptedClient(it, machines[0]!, 4)
     await world.resolve(writer.connect('writer', { will: { topic, payload: Buffer.from('will'), qos: 1 } }))
