@@ -1,6 +1,7 @@
 /** What `pub` can tell about a topic without the broker. The tenant's settings decide, so nothing is refused here. */
 import { asCivil } from '../base/civil-time.ts'
 import { isPresenceTopic } from '../base/presence.ts'
+import { SPARKPLUG_PREFIX } from '../base/sparkplug.ts'
 import { innerTopic, isDelayedTopic, parseDelayedTopic } from '../delayed/index.ts'
 
 /** Returns the reason why the broker would refuse a publish from any client, or null if none is known. */
@@ -17,5 +18,5 @@ export function subscriptionPrefixWarning(topic: string): string | null {
 }
 
 function isReserved(topic: string): boolean {
-  return /^\$(?:SYS|events)(?:\/|$)/.test(topic) || isPresenceTopic(topic)
+  return /^\$(?:SYS|events)(?:\/|$)/.test(topic) || isPresenceTopic(topic) || topic.startsWith(SPARKPLUG_PREFIX)
 }

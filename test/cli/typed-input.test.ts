@@ -11,7 +11,9 @@ import { runCli } from './run-cli.ts'
 let broker: TestBroker
 
 beforeAll(async () => {
-  broker = await startBroker({ set: ['tenants.plain.delayedPublish=false', 'tenants.default.presence=true'] })
+  broker = await startBroker({
+    set: ['tenants.plain.delayedPublish=false', 'tenants.default.presence=true', 'tenants.default.sparkplugAware=true'],
+  })
 })
 
 afterAll(() => broker.stop())
@@ -92,6 +94,7 @@ test.each([
   ['$delayed/10s/x', '2', 'must be a whole number'],
   ['$delayed/10/$SYS/x', '0', 'reserved for the broker'],
   ['$presence/x', '0', 'reserved for the broker'],
+  ['$sparkplug/x', '0', 'reserved for the broker'],
 ])('pub to %s at QoS %s fails with the cause', async (topic, qos, cause) => {
   expect(await pub('-t', topic, '-q', qos)).toMatchObject(refused(1, cause))
 })
