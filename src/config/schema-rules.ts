@@ -1,12 +1,21 @@
-/** The `rules` list of the configuration file. `parseRules` validates it, as it does the rules of the API. */
+/** The `rules` list of the configuration file. It has the same validator as the rules of the API. */
 import { isTenantName } from '../auth/identity.ts'
+import type { TenantId } from '../base/ids.ts'
 import { isMapping } from '../base/mapping.ts'
 import type { GroupOption, OptionTable, RecordsOption, StringOption } from '../base/option.ts'
-import { parseRules } from '../rules/compile.ts'
-import { InvalidRule, RULE_NAME_PATTERN } from '../rules/contract.ts'
+import { ReservedTopics } from '../events/index.ts'
+import { compileRules } from '../rules/compile.ts'
+import { InvalidRule, RULE_NAME_PATTERN, type RuleHost } from '../rules/contract.ts'
+import { readDefinitions } from '../rules/definition.ts'
 import { join, type Path } from './keys.ts'
 
 const DEFAULT_TENANT = 'default'
+/** Knows the topics that are always reserved. Only a node knows those that depend on a tenant's settings. */
+const OFFLINE_HOST: RuleHost = {
+  tenant: DEFAULT_TENANT,
+  topicProblem: (topic) =>
+    new ReservedTopics().has(DEFAULT_TENANT as TenantId, topic) ? 'the topic is reserved for the broker' : null,
+}
 
 function text(sentence: string): StringOption {
   return { type: 'string', default: null, sentence }
@@ -89,7 +98,7 @@ export function checkRuleList(list: readonly unknown[], where: (path: Path) => s
   const line = (path: Path, problem: string) => `${join(path)} (${where(path)}): ${problem}`
   const check = (entries: readonly { index: number; rule: unknown }[]): string[] => {
     try {
-      parseRules(entries.map(({ rule }) => rule))
+      compileRules(readDefinitions(entries.map(({ rule }) => rule)), OFFLINE_HOST)
       return []
     } catch (error) {
       if (!(error instanceof InvalidRule)) throw error

@@ -40,6 +40,7 @@ test('every rule with a mistake is reported with its line and position', () => {
 test.each([
   ['rules:\n  - { name: a, drop: true }', /^rules\.0\.filter \(f\.yml:2\)/],
   ['rules:\n  a: { filter: a }', /^rules \(f\.yml:2\): must be a list/],
+  ['rules:\n  - { name: a, filter: a, set: { topic: $SYS/x } }', /^rules\.0\.set\.topic \(f\.yml:2\): .*reserved/],
   ['rules:\n  - text', /^rules\.0 \(f\.yml:2\): .*must be a mapping/],
   ['rules:\n  - { name: a, filter: a, drop: true, tenant: a/b }', /^rules\.0\.tenant \(f\.yml:2\)/],
   ['rules:\n  - &a { name: a, filter: a, drop: true }\n  - *a', /^rules\.1\.name .*another rule has this name/],

@@ -16,6 +16,7 @@ import { rulesService } from '../../../src/rules/service/index.ts'
 import { writeList } from '../../../src/rules/service/lists.ts'
 import { decodeList, digestOf, encodeList, listOf } from '../../../src/rules/service/records.ts'
 import { RuleStatistics } from '../../../src/rules/service/statistics.ts'
+import { expectFrozen } from '../../formats.ts'
 import { dropRule } from './helpers.ts'
 
 const TENANT = 'default' as TenantId
@@ -89,10 +90,13 @@ test('the stored bytes are frozen', () => {
   const frozen =
     '{"language":1,"rules":[{"name":"a","filter":"a/#","enabled":true,"when":"true","drop":true},' +
     '{"name":"b","filter":"b","enabled":false,"changed":"text","orEvery":60,"publish":{"topic":"c","retain":false}}]'
-  expect(Buffer.from(encodeList(listOf(rules))).toString()).toBe(`${frozen}}`)
-  const declared = { ...listOf(rules), declaredBy: { n1: digestOf([]) } }
-  expect(Buffer.from(encodeList(declared)).toString()).toBe(`${frozen},"declaredBy":{"n1":"T1PNoYwrqgwD"}}`)
-  expect(decodeList(encodeList(declared))).toEqual(declared)
+  const format = { encode: encodeList, decode: decodeList }
+  expectFrozen(listOf(rules), `${frozen}}`, format)
+  expectFrozen(
+    { ...listOf(rules), declaredBy: { n1: digestOf([]) } },
+    `${frozen},"declaredBy":{"n1":"T1PNoYwrqgwD"}}`,
+    format,
+  )
   expect(rulesService.sections.map(({ name }) => name)).toEqual(['rules', 'configured-rules'])
   expect(rulesService.backup).toMatchObject({ types: [{ field: 13 }], export: { code: 11, gate: 'rules' } })
 })
