@@ -9,6 +9,7 @@ import { delayedTests } from './screens/delayed.ts'
 import { eventsTests } from './screens/events.ts'
 import { formsTests } from './screens/forms.ts'
 import { overviewTests } from './screens/overview.ts'
+import { rulesTests } from './screens/rules.ts'
 import { shellTests } from './screens/shell.ts'
 import { streamsTests } from './screens/streams.ts'
 import { tenantsTests } from './screens/tenants.ts'
@@ -26,6 +27,7 @@ describe('overview', () => overviewTests(harness))
 describe('clients', () => clientsTests(harness))
 describe('topics', () => topicsTests(harness))
 describe('delayed', () => delayedTests(harness))
+describe('rules', () => rulesTests(harness))
 describe('streams', () => streamsTests(harness))
 describe('tenants', () => tenantsTests(harness))
 describe('users', () => usersTests(harness))

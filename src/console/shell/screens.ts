@@ -6,6 +6,7 @@ import { ClusterScreen } from '../screens/cluster/index.tsx'
 import { ConnectorsScreen } from '../screens/connectors/index.tsx'
 import { EventsScreen } from '../screens/events/index.tsx'
 import { OverviewScreen } from '../screens/overview/index.tsx'
+import { RulesScreen } from '../screens/rules/index.tsx'
 import { StreamsScreen } from '../screens/streams/index.tsx'
 import { TenantsScreen } from '../screens/tenants/index.tsx'
 import { TopicsScreen } from '../screens/topics/index.tsx'
@@ -68,6 +69,14 @@ export const SCREENS: readonly Screen[] = [
     needs: 'GET /tenants/{tenant}/topics',
     perTenant: true,
     View: TopicsScreen,
+  },
+  {
+    id: 'rules',
+    title: 'Rules',
+    group: 'Messaging',
+    needs: 'GET /tenants/{tenant}/rules',
+    perTenant: true,
+    View: RulesScreen,
   },
   {
     id: 'streams',

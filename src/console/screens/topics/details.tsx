@@ -2,7 +2,8 @@ import type { VNode } from 'preact'
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import { call, can, usePoll, useTenant } from '../../api/index.ts'
 import { formatRate, plural } from '../../format.ts'
-import { Badge, Button, Card, CopyButton, confirmAction, Loaded, Text, toast } from '../../ui/index.ts'
+import { href } from '../../router.ts'
+import { Badge, Button, Card, CopyButton, confirmAction, Icon, Loaded, Text, toast } from '../../ui/index.ts'
 import { TopicHistory } from '../streams/history.tsx'
 import type { Message } from './message.ts'
 import { MessageView } from './payload.tsx'
@@ -66,7 +67,7 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
   )
   return (
     <>
-      <Card title={title} actions={level && <Actions level={level} />}>
+      <Card title={title} actions={level && <Actions level={level} isBranch={isBranch} />}>
         {shown.current ? (
           <MessageView message={shown.current} />
         ) : (
@@ -122,7 +123,8 @@ function Plot({ first, messages }: { first: Message | undefined; messages: reado
   )
 }
 
-function Actions({ level: { topic, retained, hasChildren } }: { level: Level }): VNode {
+function Actions({ level, isBranch }: { level: Level; isBranch: boolean }): VNode {
+  const { topic, retained, hasChildren } = level
   const params = { tenant: useTenant() }
   const canClear = can('DELETE /tenants/{tenant}/retained')
   const clearOne = () =>
@@ -153,6 +155,12 @@ function Actions({ level: { topic, retained, hasChildren } }: { level: Level }):
   return (
     <>
       {retained && <Badge tone="info">Retained</Badge>}
+      {can('PUT /tenants/{tenant}/rules/{name}') && !topic.startsWith('$') && (
+        <a class="button small" href={href(['rules'], { new: 'rule', filter: isBranch ? `${topic}/#` : topic })}>
+          <Icon name="plus" />
+          Add a rule
+        </a>
+      )}
       {canClear && retained && (
         <Button small variant="danger" icon="trash" onClick={clearOne}>
           Clear

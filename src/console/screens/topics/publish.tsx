@@ -89,13 +89,16 @@ export function PublishDialog(props: { topic: string; onClose(): void }): VNode 
   )
 }
 
-function UserProperties({
-  properties,
-  onChange,
-}: {
+interface PropertiesProps {
   properties: readonly Property[]
+  /** The patterns of the form's errors that are about the names, and about the value of one name. */
+  nameErrors?: RegExp
+  valueErrors?(name: string): RegExp
   onChange(next: readonly Property[]): void
-}): VNode {
+}
+
+export function UserProperties(props: PropertiesProps): VNode {
+  const { properties, nameErrors = naming('userProperties'), valueErrors, onChange } = props
   const change = (index: number, fields: Partial<Property>) =>
     onChange(properties.with(index, { ...properties[index]!, ...fields }))
   return (
@@ -107,7 +110,7 @@ function UserProperties({
             hideLabel={index > 0}
             mono
             required
-            errors={naming('userProperties')}
+            errors={nameErrors}
             value={name}
             onChange={(next) => change(index, { name: next })}
           />
@@ -115,6 +118,7 @@ function UserProperties({
             label="Property value"
             hideLabel={index > 0}
             mono
+            {...(valueErrors && { errors: valueErrors(name) })}
             value={value}
             onChange={(next) => change(index, { value: next })}
           />
