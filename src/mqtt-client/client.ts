@@ -184,8 +184,9 @@ export class MqttClient {
   /**
    * Publishes a message, and resolves with the reason code of the broker's acknowledgement. At QoS 0 it resolves
    * immediately.
+   * @param onRefusal receives the reason code of a refusal with its reason string, if the broker sent one
    */
-  async publish(message: OutgoingMessage): Promise<number> {
+  async publish(message: OutgoingMessage, onRefusal?: (reasonCode: number, reasonString?: string) => void): Promise<number> {
     const packet: Publish = { ...message, type: 'publish', dup: false, packetId: 0 }
     if (packet.qos === 0) {
       this.#write(packet)
@@ -195,6 +196,7 @@ export class MqttClient {
     const { packetId } = packet
     const response = await this.#request(packetId, packet)
     const reasonCode = 'reasonCode' in response ? response.reasonCode : REASON.PROTOCOL_ERROR
+    if (reasonCode >= 0x80 && 'properties' in response) onRefusal?.(reasonCode, response.properties.reasonString)
     if (response.type === 'pubrec' && reasonCode < 0x80) {
       await this.#request(packetId, { type: 'pubrel', packetId, reasonCode: REASON.SUCCESS, properties: {} })
     }

@@ -76,3 +76,11 @@ test("show has the counters and the last error, with a publisher's text escaped"
   expect(stdout).toMatch(/^matched +1$.*^errors +1\nlast error +when: the payload is not JSON.*on a\/\\u\{202e\}/ms)
   expect(stdout).not.toMatch(/[\u009b\u202e]/)
 })
+
+test('pub names the rule that refuses its message', { timeout: 60_000 }, async () => {
+  await rules('apply', VALID)
+  expect(await runCli(['pub', '-t', 'a/1', '-m', '{}', '-q', '1'], { cwd })).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('(0x99): The message does not meet rule "valid"'),
+  })
+})

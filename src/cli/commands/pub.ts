@@ -51,14 +51,16 @@ export async function pub(flags: PubFlags): Promise<number> {
   const payloads = payloadsOf(flags)
   const properties = propertiesOf(flags)
   const place = await tenantEndpointOf(flags)
-  const options = { ...flags, properties }
+  const explanations = new Map<number, string | undefined>()
+  const onRefusal = (reason: number, text?: string) => void explanations.set(reason, explanations.get(reason) ?? text)
+  const options = { ...flags, properties, onRefusal }
   const reasons = await (place === null ? asClient(payloads, options) : throughApi(place, payloads, options))
   const refused = [...reasons.keys()].filter((reason) => reason >= 0x80)
   if (flags.json) process.stdout.write(`${JSON.stringify(summaryOf(flags, reasons))}\n`)
   else if (refused.length === 0) process.stdout.write(`${formatSummary(flags, reasons)}\n`)
   if (refused.length === 0) return EXIT.ok
-  const why = refused.map((reason) => describeReasonCode(reason)).join(', ')
   const cause = likelyRefusal(flags.topic)
+  const why = refused.map((reason) => describeReasonCode(reason, cause === null ? explanations.get(reason) : undefined)).join(', ')
   throw new CommandError(
     EXIT.failed,
     `The broker rejected messages for "${flags.topic}": ${why}${cause === null ? '' : `. ${cause}`}`,
@@ -69,7 +71,7 @@ export async function pub(flags: PubFlags): Promise<number> {
 type Reasons = Map<number, number>
 
 type Payloads = Iterable<Buffer> | AsyncIterable<Buffer>
-type PublishOptions = PubFlags & { properties: PublishProperties }
+type PublishOptions = PubFlags & { properties: PublishProperties; onRefusal(reason: number, text?: string): void }
 
 async function asClient(payloads: Payloads, options: PublishOptions): Promise<Reasons> {
   const client = await connectClient(options)
@@ -110,13 +112,13 @@ async function throughApi(place: TenantEndpoint, payloads: Payloads, options: Pu
 async function publishAll(
   client: MqttClient,
   payloads: Payloads,
-  { topic, qos, retain = false, properties }: PublishOptions,
+  { topic, qos, retain = false, properties, onRefusal }: PublishOptions,
 ): Promise<Reasons> {
   const reasons = new Map<number, number>()
   const open = new Set<Promise<void>>()
   for await (const payload of payloads) {
     await client.ready()
-    const acknowledged = client.publish({ topic, payload, qos, retain, properties }).then((reason) => {
+    const acknowledged = client.publish({ topic, payload, qos, retain, properties }, onRefusal).then((reason) => {
       reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
       open.delete(acknowledged)
     })

@@ -20,7 +20,7 @@ import { formatRule, formatRules } from './tables.ts'
 
 const YES = ['--yes', 'do not ask for confirmation'] as const
 
-/** Adds the commands for rules. `apply` and `test` are imported lazily, so that no other command loads the evaluator. */
+/** Adds the commands for rules. `apply` and `test` are imported lazily, so that other commands start faster. */
 export function addRules(program: Command, finish: (exitCode: number) => void): void {
   const parent = program
     .command('rules')
