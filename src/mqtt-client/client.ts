@@ -186,7 +186,10 @@ export class MqttClient {
    * immediately.
    * @param onRefusal receives the reason code of a refusal with its reason string, if the broker sent one
    */
-  async publish(message: OutgoingMessage, onRefusal?: (reasonCode: number, reasonString?: string) => void): Promise<number> {
+  async publish(
+    message: OutgoingMessage,
+    onRefusal?: (reasonCode: number, reasonString?: string) => void,
+  ): Promise<number> {
     const packet: Publish = { ...message, type: 'publish', dup: false, packetId: 0 }
     if (packet.qos === 0) {
       this.#write(packet)

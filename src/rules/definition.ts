@@ -104,6 +104,9 @@ function readDefinition(raw: unknown, index: number, names: Set<string>): RuleDe
   if (names.has(name)) refuse('name', 'another rule has this name')
   if (isBuiltInName(name)) refuse('name', 'a built-in rule has this name', 'see the tenant setting "sparkplugAware"')
   names.add(name)
+  // In YAML, a key without a value is null. Ignoring an unfinished condition would apply the rule to every message.
+  for (const key of ['when', 'require'])
+    if (isMapping(raw) && raw[key] === null) refuse(key, 'must not be empty', 'give a condition, or remove the key')
   if (filter === undefined) refuse('filter', 'is missing', 'give a topic filter, such as site/#')
   if (filter.length > RULE_LIMITS.filterLength)
     refuse('filter', `is longer than ${RULE_LIMITS.filterLength} characters`)

@@ -33,14 +33,18 @@ export function parseSyntax(text: string, offset: number): SyntaxNode {
       throw new Mistake('the expression is too large', offset + at, limits)
     }
     if (at >= text.trimEnd().length) throw new Mistake('the expression is incomplete', offset + at)
-    throw new Mistake(`syntax error: ${error.summary}`, offset + at, syntaxHint(text, at))
+    // For a misplaced word, the library names the word's last character.
+    const word = error.summary.startsWith('Unexpected character') ? /^\w+/.exec(text.slice(at))?.[0] : undefined
+    const summary = word === undefined ? error.summary : `unexpected ${word}`
+    throw new Mistake(`syntax error: ${summary}`, offset + at, syntaxHint(text, at))
   }
 }
 
 function syntaxHint(text: string, at: number): string | null {
   const rest = text.slice(at)
   if (rest.startsWith('=')) return 'compare with =='
-  if (/^(and|or|&|\|)/i.test(rest)) return 'combine conditions with && and ||'
+  if (/^(and\b|or\b|&|\|)/i.test(rest)) return 'combine conditions with && and ||'
+  if (/^[\w“”‘’]/.test(rest)) return "put text in straight quotes, as in 'too hot: ' + string(payload.temp)"
   return rest.startsWith('$') ? 'write a variable without $, as in payload.temp' : null
 }
 

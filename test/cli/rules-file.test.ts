@@ -61,6 +61,15 @@ test('other mistakes point at their key, or at their rule', () => {
   )
 })
 
+test.each([
+  ['when:', 'when: must not be empty'],
+  ['require: # later', 'require: must not be empty'],
+  ['when: ! has(payload.a)', 'YAML reads a leading ! as a tag'],
+  ['publish: { topic: y, payload: too hot }', 'unexpected hot; put text in straight quotes'],
+])('the slip %j is refused with its cause', (line, cause) => {
+  expect(() => read(`- name: a\n  filter: x\n  drop: true\n  ${line}`)).toThrow(cause)
+})
+
 test('the caret allows for escapes and long lines', () => {
   expect(formatCaret('a\x1bb', 2)).toBe('  a\\u{1b}b\n         ^')
   const [line, caret] = formatCaret(`${'a'.repeat(500)}X${'b'.repeat(500)}`, 500).split('\n')

@@ -14,7 +14,7 @@ function refusal(compile: () => unknown): InvalidRule {
 }
 
 test('the stored form has seconds and `enabled`, and reads as itself', () => {
-  const stored = parseRules([...EXAMPLE, { name: 'x', filter: '#', when: null, drop: false, set: { payload: 0 } }])
+  const stored = parseRules([...EXAMPLE, { name: 'x', filter: '#', forEach: null, drop: false, set: { payload: 0 } }])
   expect(stored[4]).toEqual({ ...EXAMPLE[4], enabled: true, orEvery: 60 })
   expect(stored[5]).toEqual({ name: 'x', filter: '#', enabled: true, set: { payload: '0' } })
   expect(parseRules(JSON.parse(JSON.stringify(stored)))).toEqual(stored)

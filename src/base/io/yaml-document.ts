@@ -127,12 +127,13 @@ function describeError({ code, message }: YAMLError): string {
   return MESSAGES[code] ?? message.replace(/(?<=\w): [\s\S]*|\n[\s\S]*/, '')
 }
 
-function describeMisread({ type, value, source = '', anchor, range }: Scalar, text: string): string | null {
+function describeMisread({ type, value, source = '', anchor, range, tag }: Scalar, text: string): string | null {
   if (anchor && value === null && source === '') return `& starts an anchor, which leaves the value empty; ${QUOTE_IT}`
   // The escape \uFFFD is written on purpose, so only the character itself is a sign of another encoding.
   if (range && text.slice(range[0], range[1]).includes('\uFFFD'))
     return 'the text is not valid UTF-8; save the file as UTF-8'
   if (type !== 'PLAIN') return null
+  if (tag === '!') return `YAML reads a leading ! as a tag, and removes it; ${QUOTE_IT}`
   if (/^[“”„‘’‚«»]/.test(source)) return 'typographic quotes do not quote a value; use straight quotes (" or \')'
   const invisible = /^[\p{Zs}\p{Cf}]|[\p{Zs}\p{Cf}]$|(?<=:)\u00A0/u.exec(source)?.[0]
   if (invisible === undefined) return null

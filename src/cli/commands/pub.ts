@@ -60,7 +60,9 @@ export async function pub(flags: PubFlags): Promise<number> {
   else if (refused.length === 0) process.stdout.write(`${formatSummary(flags, reasons)}\n`)
   if (refused.length === 0) return EXIT.ok
   const cause = likelyRefusal(flags.topic)
-  const why = refused.map((reason) => describeReasonCode(reason, cause === null ? explanations.get(reason) : undefined)).join(', ')
+  const why = refused
+    .map((reason) => describeReasonCode(reason, cause === null ? explanations.get(reason) : undefined))
+    .join(', ')
   throw new CommandError(
     EXIT.failed,
     `The broker rejected messages for "${flags.topic}": ${why}${cause === null ? '' : `. ${cause}`}`,

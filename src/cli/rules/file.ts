@@ -58,8 +58,9 @@ export class RuleFile {
     const { document, problems } = parseYaml(text, { merge: true })
     if (problems.length > 0) {
       const lines = problems.map(({ line, message }) => `${source}:${line}: not valid YAML: ${message}`)
-      const needsQuotes = problems.some(({ line }) =>
-        /:\s+[^\s"'].*(\{|: )|:\s+[{!"']/.test(text.split('\n')[line - 1] ?? ''),
+      const needsQuotes = problems.some(
+        ({ line, message }) =>
+          !message.includes('quotes') && /:\s+[^\s"'].*(\{|: )|:\s+[{!"']/.test(text.split('\n')[line - 1] ?? ''),
       )
       throw usageError([...lines, ...(needsQuotes ? [QUOTE_HINT] : [])].join('\n'))
     }
