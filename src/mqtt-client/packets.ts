@@ -145,7 +145,11 @@ export class Decoder {
       // Decode the PUBACK without mqtt-packet. The library rejects reason code 0x95 in a PUBACK, but Mosquitto sends it
       // for an oversized message.
       const reasonCode = end - body > 2 ? buffer[body + 2]! : REASON.SUCCESS
-      return { type: 'puback', packetId: buffer.readUInt16BE(body), reasonCode, properties: {} }
+      // Only a refusal has a reason string worth reading. A bridge does not read it, because it may quote the payload.
+      const isExplained = reasonCode >= 0x80 && !this.#isForwarding && !frame.isOversized
+      const whole = isExplained ? decodePacket(buffer, first, body, end, this.#version, 'from-server') : null
+      const properties = whole?.type === 'puback' ? whole.properties : {}
+      return { type: 'puback', packetId: buffer.readUInt16BE(body), reasonCode, properties }
     }
     this.#parsed = null
     this.#parser.parse(buffer)
