@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { escapeLines } from '../../src/base/escape.ts'
+import { parseYaml } from '../../src/base/io/yaml-document.ts'
 import { formatCaret } from '../../src/cli/rules/caret.ts'
 import { formatYaml } from '../../src/cli/rules/export.ts'
 import { RuleFile } from '../../src/cli/rules/file.ts'
@@ -109,4 +110,9 @@ test.each([
   const rulesOf = (names: string) => [...names].map((name) => ({ ...RULE, name }))
   const plan = planApply(rulesOf(stored), rulesOf(given), prune)
   expect([plan.rules, plan.reordered]).toEqual([rulesOf(order), reordered])
+})
+
+test('outside a condition, a leading ! still marks a value as text', () => {
+  const { document, problems } = parseYaml('name: ! 123')
+  expect([document.toJS(), problems]).toEqual([{ name: '123' }, []])
 })

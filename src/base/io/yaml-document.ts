@@ -24,6 +24,8 @@ export interface YamlDocument {
 const PROBLEMS_MAX = 100
 const TABS = 'tabs are not allowed as indentation; use spaces'
 const QUOTE_IT = 'put the value in straight quotes'
+/** A rule's condition would be negated by the loss of its `!`. For other keys, `! 123` is valid YAML for a text. */
+const CONDITION_KEYS: readonly unknown[] = ['when', 'require', 'changed']
 
 /**
  * Replacements for some error messages of the YAML parser. The originals either quote the file, which may hold secrets,
@@ -71,6 +73,12 @@ export function parseYaml(text: string, options: SchemaOptions = {}, tokensMax =
       if (node.anchor) anchors.add(node.anchor)
       const repeated = yaml().isMap(node) ? findRepeatedKey(node) : null
       if (repeated !== null) misread.push({ line: lineAt(repeated.range![0]), message: 'Map keys must be unique' })
+    },
+    Pair: (_key, { key, value }) => {
+      if (!yaml().isScalar(key) || !yaml().isScalar(value) || !CONDITION_KEYS.includes(key.value)) return
+      if (value.tag !== '!' || value.type !== 'PLAIN') return
+      const message = `YAML reads a leading ! as a tag, and removes it; ${QUOTE_IT}`
+      misread.push({ line: lineAt(value.range![0]), message })
     },
     Scalar: (_key, node) => {
       if (node.anchor) anchors.add(node.anchor)
@@ -127,13 +135,12 @@ function describeError({ code, message }: YAMLError): string {
   return MESSAGES[code] ?? message.replace(/(?<=\w): [\s\S]*|\n[\s\S]*/, '')
 }
 
-function describeMisread({ type, value, source = '', anchor, range, tag }: Scalar, text: string): string | null {
+function describeMisread({ type, value, source = '', anchor, range }: Scalar, text: string): string | null {
   if (anchor && value === null && source === '') return `& starts an anchor, which leaves the value empty; ${QUOTE_IT}`
   // The escape \uFFFD is written on purpose, so only the character itself is a sign of another encoding.
   if (range && text.slice(range[0], range[1]).includes('\uFFFD'))
     return 'the text is not valid UTF-8; save the file as UTF-8'
   if (type !== 'PLAIN') return null
-  if (tag === '!') return `YAML reads a leading ! as a tag, and removes it; ${QUOTE_IT}`
   if (/^[“”„‘’‚«»]/.test(source)) return 'typographic quotes do not quote a value; use straight quotes (" or \')'
   const invisible = /^[\p{Zs}\p{Cf}]|[\p{Zs}\p{Cf}]$|(?<=:)\u00A0/u.exec(source)?.[0]
   if (invisible === undefined) return null
