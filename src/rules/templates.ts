@@ -13,6 +13,8 @@ type Part = string | Expression<string>
 const LEVEL = /^topic\[(\d{1,3})\]$/
 const LONE_SURROGATE = /\p{Surrogate}/u
 const NOT_PLAIN = /[^ -~]/
+/** V8 copies a shorter substring by itself. */
+const SUBSTRING_LENGTH_MIN = 13
 
 /** Whether a text that is written in a rule can be sent in an MQTT string. */
 export function isSendable(text: string): boolean {
@@ -70,16 +72,22 @@ const SCALARS = ['string', 'number', 'bool'] as const
 
 function placeholder(read: Expression, at: number, isTopic: boolean): Expression<string> {
   return (scope) => {
-    const value = read(scope)
-    if (typeof value !== 'string') return toJson(value, scope)
+    const given = read(scope)
+    // A number is checked too, because 1e21 is written as `1e+21`.
+    const value = typeof given === 'string' ? given : toJson(given, scope)
     if (value.length > TOPIC_BYTES_MAX) throw tooLong()
     scope.spend(value.length)
     if (isTopic && /[/+#\0]/.test(value)) throw new Fault('a value in a topic cannot have /, +, # or U+0000', at, value)
-    if (!NOT_PLAIN.test(value)) return value
+    if (!NOT_PLAIN.test(value)) return isTopic ? detached(value) : value
     scope.spend(value.length * 4 * COST.step)
     if (LONE_SURROGATE.test(value)) throw new Fault('the value is not valid Unicode', at)
-    return encodeDisallowed(value)
+    return detached(encodeDisallowed(value))
   }
+}
+
+/** Copies a text. In V8, a substring keeps the whole payload's text alive for as long as its topic is cached or queued. */
+function detached(text: string): string {
+  return text.length < SUBSTRING_LENGTH_MIN ? text : Buffer.from(text).toString()
 }
 
 function joined(parts: readonly Part[]): Expression<string> {
