@@ -47,6 +47,8 @@ export interface CatalogParts {
 }
 
 const SECTIONS = { file: CONFIGURED_SECTION, api: RULES_SECTION } as const
+/** Maximum compiled lists that have only built-in rules. A default setting gives one to every tenant name. */
+export const BUILT_IN_LISTS_MAX = 10_000
 const SHADOWED = 'The rule does not run, because the configuration file has a rule of this name: delete or rename it'
 /** A broken rule with only these fields cannot change or stop a message. */
 const OBSERVING_FIELDS = ['name', 'filter', 'enabled', 'when', 'changed', 'orEvery', 'forEach', 'publish']
@@ -56,6 +58,8 @@ export class RuleCatalog {
   readonly stop: () => void
   readonly #parts: CatalogParts
   readonly #compiled = new Map<string, TenantRules | null>()
+  /** The tenants that had no stored list when they were compiled, oldest first. */
+  readonly #onlyBuiltIn = new Set<string>()
 
   constructor(parts: CatalogParts) {
     this.#parts = parts
@@ -73,6 +77,8 @@ export class RuleCatalog {
     }
     const compiled = this.#compile(tenant)
     this.#compiled.set(tenant, compiled)
+    if (!this.#isStored(tenant)) this.#onlyBuiltIn.add(tenant)
+    if (this.#onlyBuiltIn.size > BUILT_IN_LISTS_MAX) this.#forgetOldestBuiltIn()
     return compiled
   }
 
@@ -128,6 +134,14 @@ export class RuleCatalog {
     }
     const failed = statistics.attach(tenant, set)
     return listed.length === 0 ? null : { set, listed, failed }
+  }
+
+  #forgetOldestBuiltIn(): void {
+    const oldest = this.#onlyBuiltIn.values().next().value!
+    this.#onlyBuiltIn.delete(oldest)
+    if (this.#isStored(oldest)) return
+    this.#compiled.delete(oldest)
+    this.#parts.statistics.detach(oldest)
   }
 
   #isStored(tenant: string): boolean {

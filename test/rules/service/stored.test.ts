@@ -10,7 +10,7 @@ import type { MetaChange, SettingChange } from '../../../src/kv/meta/index.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
 import { parseRules } from '../../../src/rules/compile.ts'
 import { testRules } from '../../../src/rules/sample.ts'
-import { RuleCatalog } from '../../../src/rules/service/catalog.ts'
+import { BUILT_IN_LISTS_MAX, RuleCatalog } from '../../../src/rules/service/catalog.ts'
 import { ConfiguredRules } from '../../../src/rules/service/configured.ts'
 import { rulesService } from '../../../src/rules/service/index.ts'
 import { writeList } from '../../../src/rules/service/lists.ts'
@@ -21,7 +21,7 @@ import { dropRule } from './helpers.ts'
 
 const TENANT = 'default' as TenantId
 
-function cluster() {
+function cluster(isSparkplugAware = false) {
   const state = new MetaState()
   const listeners = new Set<(change: MetaChange) => void>()
   const apply = (change: MetaChange) => {
@@ -57,14 +57,15 @@ function cluster() {
   const log = { ...silentLogger, warn: vi.fn(), error: vi.fn() }
   const hostOf = vi.fn((tenant: string) => ({ tenant, topicProblem: () => null }))
   const shared = { local: access.local, log, hostOf }
+  const statistics = new RuleStatistics(systemClock)
   const catalog = new RuleCatalog({
     ...shared,
-    statistics: new RuleStatistics(systemClock),
-    isSparkplugAware: () => false,
+    statistics,
+    isSparkplugAware: () => isSparkplugAware,
     changed: () => {},
   })
   return {
-    ...{ state, apply, meta, catalog, log, hostOf },
+    ...{ state, apply, meta, catalog, statistics, log, hostOf },
     store: (text: string) => set({ section: 'rules', name: 'default/list', value: Buffer.from(text) }),
     names: () => catalog.of(TENANT)?.listed.map(({ rule }) => rule.name) ?? [],
     outcome: (topic: string) => testRules(catalog.of(TENANT)!.set, { topic }, asCivil(0)).outcome,
@@ -108,6 +109,17 @@ test('rules are compiled on first use, and once per change', () => {
   expect(hostOf).not.toHaveBeenCalled()
   expect(catalog.of(TENANT)).toBe(catalog.of(TENANT))
   expect(hostOf).toHaveBeenCalledOnce()
+})
+
+test('the built-in rules of ever new tenant names are not all kept', () => {
+  const { store, catalog, statistics } = cluster(true)
+  catalog.of(TENANT)
+  store(JSON.stringify(listOf([dropRule('a')])))
+  const stored = catalog.of(TENANT)
+  for (let tenant = 0; tenant <= BUILT_IN_LISTS_MAX; tenant++) catalog.of(`t${tenant}` as TenantId)
+  expect(['t0', 't1'].map((tenant) => statistics.has(tenant))).toEqual([false, true])
+  expect(catalog.of(TENANT)).toBe(stored)
+  expect(catalog.of('t0' as TenantId)!.listed).toHaveLength(2)
 })
 
 test('a broken rule is shown and logged, and refuses its messages unless it only publishes', () => {
