@@ -1,7 +1,7 @@
 import { sectionStage } from '../../admin/backup/stages/section.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { parseRules } from '../compile.ts'
-import { checkSize } from './lists.ts'
+import { checkSize, clusterLimit } from './lists.ts'
 import { LIST_NAME, RULES_GATE, RULES_SECTION, readableRules } from './records.ts'
 
 /** Throws if a stored list is damaged, too large, or has a rule that this version cannot compile. */
@@ -18,6 +18,7 @@ export const RULES_BACKUP = sectionStage({
   field: 13,
   code: 11,
   gate: RULES_GATE,
+  limits: [clusterLimit(RULES_SECTION)],
   check: (record) => {
     if (record.name !== LIST_NAME) throw new BrokerError('INVALID_ARGUMENT', `its name must be "${LIST_NAME}"`)
     checkList(record)

@@ -1,7 +1,7 @@
 /** The checks and the write that the API and the configuration file share. */
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import type { CountLimit, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { META_LIMITS } from '../../kv/meta/limits.ts'
 import { parseRules } from '../compile.ts'
 import { InvalidRule } from '../contract.ts'
@@ -39,9 +39,13 @@ export function writeList(
 ): Promise<number | null> {
   const value = list && encodeList(list)
   if (value !== null) checkSize(value)
+  return meta.commit('rules', [{ section, name: keyOf(tenant), value, expected }], [clusterLimit(section)])
+}
+
+/** Returns the limit on the lists of all tenants in a section. */
+export function clusterLimit(section: string): CountLimit {
   const refusal = `Cannot store the rules: the cluster holds at most ${SECTION_BYTES_MAX} bytes of rules, for at most ${TENANTS_MAX} tenants`
-  const limit = { section, prefix: '', countMax: TENANTS_MAX, bytesMax: SECTION_BYTES_MAX, refusal }
-  return meta.commit('rules', [{ section, name: keyOf(tenant), value, expected }], [limit])
+  return { section, prefix: '', countMax: TENANTS_MAX, bytesMax: SECTION_BYTES_MAX, refusal }
 }
 
 export function checkSize({ length }: Uint8Array): void {

@@ -15,6 +15,8 @@ import { type SectionBackup, sectionStage } from '../../../src/admin/backup/stag
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import type { MetaCommand, MetaQuery } from '../../../src/kv/meta/index.ts'
+import { RULES_BACKUP } from '../../../src/rules/service/backup.ts'
+import { encodeList, listOf } from '../../../src/rules/service/records.ts'
 import { frozen } from '../../formats.ts'
 import { TestClock } from '../../inbox/harness.ts'
 import { host, LocalMeta } from '../../kv/meta/harness.ts'
@@ -35,7 +37,7 @@ const MEMOS: SectionBackup = {
   toBackup: (value) => value.subarray(1),
   toStored: ({ value }, replaced) => Buffer.of((replaced?.[0] ?? 0) + 1, ...value),
 }
-const format = formatWith([sectionStage(MEMOS)])
+const format = formatWith([sectionStage(MEMOS), RULES_BACKUP])
 const memo = (tenant: string, name: string, text: string) =>
   ({ type: 'memo', tenant, name, value: Buffer.from(text) }) as unknown as BackupRecord
 
@@ -121,3 +123,15 @@ test.each([{ field: 9 }, { code: 8 }, { code: 256 }, { type: 'row' }, { section:
     expect(() => formatWith([sectionStage({ ...MEMOS, ...change })])).toThrow(/the same|its own/)
   },
 )
+
+test("a restore obeys the cluster's limit on rules", async () => {
+  const { restore, backUp } = cluster(['backup', 'rules'])
+  const rules = Array.from({ length: 60 }, (_, index) => ({ name: `r${index}`, filter: 'x'.repeat(1_024), drop: true }))
+  const value = encodeList(listOf(rules))
+  const listFor = (tenant: number) =>
+    ({ type: 'rules', tenant: `t${tenant}`, name: 'list', value }) as unknown as BackupRecord
+  const fitting = Math.floor((4 * 2 ** 20) / value.length)
+  for (let tenant = 0; tenant < fitting; tenant++) await restore([listFor(tenant)])
+  await expect(restore([listFor(fitting)])).rejects.toThrow('the cluster holds at most 4194304 bytes of rules')
+  expect(await backUp(`t${fitting}`)).toEqual([])
+})

@@ -2,6 +2,7 @@
 import { asBuffer } from '../../../base/binary.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import type { ExportPosition } from '../../../inbox/index.ts'
+import type { CountLimit } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 import { type BackupRecord, backupMessage, named, ownTenant, type RecordType, type Typed } from '../format/index.ts'
@@ -20,6 +21,8 @@ export interface SectionBackup extends Pick<RecordType, 'field' | 'label'> {
   code: number
   /** The section is exported and restored only while this feature gate is open. */
   gate: string
+  /** The limits that the section's other writes obey. A restore fails at the first record that would exceed one. */
+  limits?: readonly CountLimit[]
   /** Throws if the record must not be stored. Only the message of a BrokerError is shown, as others may quote the value. */
   check(record: SectionRecord): void
   /** Removes the cluster-specific fields from a stored value. A restore compares values in this form. */
@@ -58,7 +61,7 @@ export function sectionStage(declared: SectionBackup): BackupStage {
     const outcome = outcomeOf(stored && { value: toBackup(stored.value) }, record.value, options)
     if (isWritten(outcome, options)) {
       const value = declared.toStored?.(record, stored?.value ?? null) ?? record.value
-      if (!(await meta.write(type.name, [{ section, name, value, expected: stored?.version ?? 0 }]))) {
+      if (!(await meta.write(type.name, [{ section, name, value, expected: stored?.version ?? 0 }], declared.limits))) {
         const reason = 'while another request is changing it: retry'
         throw new BrokerError('UNAVAILABLE', `Cannot restore ${type.describe(record)} ${reason}`)
       }
