@@ -168,7 +168,12 @@ export class Layers {
       // the whole value is one `${...}` reference.
       const isLiteral = isSecret(found.spec) && !/^\$\{[A-Za-z_]\w*(:?[-?].*|:.+)?\}$/.test(text)
       const raw = isLiteral ? escapeReferences(text) : text
+      const known = this.#problems.length
       this.#assign(found.path, found.spec, raw, { source: 'env', place })
+      // No variable can set a part of a `verbatim` list, so such a name is free for references, like an unknown one.
+      const top = this.#root.options[found.path[0]!]
+      if (top?.type === 'records' && top.verbatim)
+        for (const problem of this.#problems.slice(known)) this.#unknownVariables.set(problem, prefix + name)
     } else {
       const dotted = words.map((word) => word.toLowerCase())
       const problem = `${join(dotted)} (${place}): ${describeUnknown(this.#root, dotted, this.#known)}`

@@ -70,3 +70,11 @@ test('--set and the environment cannot set a part of a rule', () => {
   expect(inspect(EXAMPLE, {}, ['rules.0.filter=a']).problems).toEqual(refusal)
   expect(inspect(EXAMPLE, { FLOCKMQ_RULES_0_FILTER: 'a' }).problems).toEqual(refusal)
 })
+
+test.each(['RULES', 'RULES_FILE', 'RULES_DB_NAME', 'RULES_0_ENABLED'])(
+  'a file may still refer to FLOCKMQ_%s',
+  (name) => {
+    const { problems, config } = inspect(`node: { data: "/data/\${FLOCKMQ_${name}}" }`, { [`FLOCKMQ_${name}`]: 'x' })
+    expect([problems, config.node.data]).toEqual([[], '/data/x'])
+  },
+)
