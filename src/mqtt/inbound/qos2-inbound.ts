@@ -161,7 +161,7 @@ export class Qos2Inbound {
       else refuse(reason)
     }
     this.#waiting.add(end)
-    this.#services.router.awaitMatchLease(this.#client.tenant, publish.message, end)
+    this.#services.router.awaitTurn(this.#client.tenant, publish.message, end)
   }
 }
 

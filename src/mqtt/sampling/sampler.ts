@@ -1,8 +1,8 @@
 import type { Clock, Random } from '../../base/clock.ts'
 import { FairPool, remoteHolder, type Share } from '../../base/fair-pool.ts'
 import type { TenantId } from '../../base/ids.ts'
+import type { MessageTap } from '../routing/dispatcher.ts'
 import type { PublicationSource } from '../routing/publication.ts'
-import type { MessageTap } from '../routing/router.ts'
 import { LiveTree } from './live-tree.ts'
 import { Reservoir } from './reservoir.ts'
 

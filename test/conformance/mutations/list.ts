@@ -303,7 +303,7 @@ const RETAINED: readonly Mutation[] = [
     caughtBy: 'an empty retained message is passed on, clears its topic, and is not kept',
   },
   {
-    file: 'mqtt/routing/router.ts',
+    file: 'mqtt/routing/dispatcher.ts',
     before: 'if (publication.retain && mayRetain) this.#retain(tenant, publication, completion)',
     after: 'if (publication.retain && publication.qos > 0) this.#retain(tenant, publication, completion)',
     caughtBy: 'a retained message of QoS 0 replaces the one before',

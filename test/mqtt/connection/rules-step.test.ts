@@ -154,3 +154,23 @@ test('a tenant that has used its time delays no other, and the waiting ones take
   time.collect({ counter } as never)
   expect(counter).toHaveBeenCalledWith('flockmq_rule_seconds_total', expect.any(String), 0.015, { tenant: 'a' })
 })
+
+test('a publish that has waited for its authorization is not overtaken while its tenant has no rule time', async () => {
+  let allow = (_isAllowed: boolean): void => {}
+  const decisions = [new Promise<boolean>((resolve) => (allow = resolve))]
+  const permissions = { all: false, publish: () => decisions.pop() ?? true, subscribe: () => true, receive: () => true }
+  const turns: (() => void)[] = []
+  const { harness } = await start(COPY, {
+    auth: { authenticate: () => ({ result: 'accepted', identity: { ...identityOf(), permissions } }) },
+    router: { defer: (turn) => void turns.push(turn) },
+  })
+  const subscriber = await harness.subscriber('other')
+  const client = await harness.connect()
+  client.send(client.publishOf('other', 'first', { qos: 1 }), client.publishOf('other', 'second', { qos: 1 }))
+  harness.router.ruleTime.charge(TENANT, 100)
+  allow(true)
+  await harness.settle()
+  while (turns.length > 0) turns.shift()!()
+  await harness.settle()
+  expect(subscriber.payloads()).toEqual(['first', 'second'])
+})

@@ -227,3 +227,44 @@ describe("what a rule makes obeys the tenant's settings", () => {
     await expect(publish('other', '')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
   })
 })
+
+describe('connectors', () => {
+  /** Bridges `in/#` from another tenant of the same broker, and `out/#` to it. Returns that tenant. */
+  async function bridge(tenant: Tenant, name: string): Promise<Tenant> {
+    const remote = await tenantWith([])
+    const definition = {
+      type: 'mqtt',
+      url: rig.broker.url,
+      username: `${remote.name}/bridge`,
+      in: [{ filter: 'in/#' }],
+      out: [{ filter: 'out/#' }],
+    }
+    await tenant.api('POST', '/connectors', { name, definition })
+    tenant.onClose(() => tenant.api('DELETE', `/connectors/${name}?force=true`))
+    const isSubscribed = () =>
+      rig.events.some(
+        (it) =>
+          it.tenant === remote.name &&
+          it.type === 'subscribe.acknowledged' &&
+          JSON.stringify(it.detail).includes('in/#'),
+      )
+    await vi.waitUntil(isSubscribed, WAIT)
+    return remote
+  }
+
+  test('an output enters the queue of every connector but that of its input, and each has its own `changed`', async () => {
+    const tenant = await tenantWith([{ ...COPY, changed: 'text' }])
+    const [a, b] = [await bridge(tenant, 'a'), await bridge(tenant, 'b')]
+    const send = (to: Tenant, topic: string) => rig.broker.publish(topic, 'same', { tenant: to.name, qos: 1 })
+    for (const [i, remote] of [a, a, a, b].entries()) {
+      await send(remote, 'in/x')
+      await vi.waitFor(() => expect(tenant.countOf('in/x')).toBe(i + 1), WAIT)
+    }
+    // A connector keeps the order of one topic, so this message arrives after the outputs.
+    await rig.broker.publish('out/in/x', 'end', { tenant: tenant.name, qos: 1 })
+    for (const remote of [a, b]) {
+      const outputs = () => remote.received.filter(({ topic }) => topic === 'out/in/x').map(({ payload }) => payload)
+      await vi.waitFor(() => expect(outputs()).toEqual(['same', 'end']), WAIT)
+    }
+  })
+})

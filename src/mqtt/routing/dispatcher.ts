@@ -1,0 +1,222 @@
+/** The last steps of the publish stage: quotas and receivers. Hot path (benchmarks: `pairs`, `shared`). */
+import type { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { Message } from '../../base/message.ts'
+import type { MatchedGroup, MatchedPlugin, TopicEntry } from '../../dist/index.ts'
+import type { SubBrokerDispatcher } from '../../plugin/index.ts'
+import { deliverLocal } from './deliver.ts'
+import type { Fanout } from './fanout.ts'
+import { fanoutExcess } from './fanout-limits.ts'
+import type { Origin } from './origins.ts'
+import { Publication, type PublicationSource } from './publication.ts'
+import { PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
+import type { Retainer } from './retainer.ts'
+import type { Receiver } from './rows.ts'
+import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
+import { TenantBackpressure } from './tenant-backpressure.ts'
+import type { Topics } from './topics.ts'
+
+const NO_RECEIVERS: readonly Receiver[] = []
+
+export interface DispatcherParts extends SessionReceiverParts {
+  /** The services' kinds of receivers, besides sessions. */
+  receivers: readonly Receiver[]
+  /** The plugins that receive routed messages like subscribers (sub-brokers), by name. */
+  brokers: ReadonlyMap<string, Pick<SubBrokerDispatcher, 'deliver'>>
+}
+
+/** Observes each message once, on the node where it is published. `source` is valid only during the call. */
+export interface MessageTap {
+  observe(tenant: TenantId, topic: string, source: PublicationSource): void
+}
+
+interface Stage {
+  readonly tap: MessageTap | null
+  readonly topics: Topics
+  readonly retainer: Retainer
+}
+
+interface Redelivery {
+  entry: TopicEntry
+  group: MatchedGroup
+  expirySeconds: number
+  redirected: boolean
+}
+
+export class Dispatcher {
+  readonly backlog = new TenantBackpressure()
+  readonly #parts: DispatcherParts
+  readonly #stage: Stage
+  readonly #topics: Topics
+  readonly #sessions: SessionReceiver
+  readonly #receivers: readonly Receiver[]
+  /** The reused publication. It is null while in use, because a delivery can publish an event before it returns. */
+  #spare: Publication | null = null
+
+  constructor(parts: DispatcherParts, stage: Stage) {
+    this.#parts = parts
+    this.#stage = stage
+    this.#topics = stage.topics
+    this.#sessions = new SessionReceiver(parts, stage.topics)
+    this.#receivers = [this.#sessions, ...parts.receivers]
+  }
+
+  /** Returns the completion of a publish, with the durability of its origin. */
+  begin(
+    origin: Origin,
+    tenant: TenantId,
+    { qos }: Message | Publication,
+    context: PublishContext,
+    done: Published,
+  ): PublishCompletion {
+    const chosen = qos > 0 ? this.#parts.settings.of(tenant).durability : 'none'
+    const durability = origin.durability === 'commit' ? 'quorum-sync' : chosen
+    return new PublishCompletion(this.backlog, durability, done, context, origin.isRefusable)
+  }
+
+  /** Checks one matched message against the quotas, and hands it to its receivers. */
+  route(
+    tenant: TenantId,
+    message: Message | Publication,
+    entry: TopicEntry,
+    completion: PublishCompletion,
+    mayRetain: boolean,
+  ): void {
+    const publication = message instanceof Publication ? message : this.#load(message)
+    // A refusal must precede every delivery, or subscribers would get a duplicate when the publisher resends.
+    const excess = this.#fanoutExcess(tenant, publication, entry)
+    const refusal = excess ?? this.#refusal(tenant, publication, entry, completion)
+    if (refusal !== null && completion.waits) completion.expect()(refusal)
+    else this.#deliver(tenant, publication, entry, completion, mayRetain, excess !== null)
+    if (publication !== message) this.#spare = publication
+  }
+
+  /**
+   * The first half of {@link route}, for messages that are delivered together or not at all. Returns the refusal if the
+   * publisher waits for one, and otherwise the `skipsQueues` argument for {@link deliverChecked}.
+   */
+  check(tenant: TenantId, message: Message, completion: PublishCompletion): BrokerError | boolean {
+    const publication = this.#load(message)
+    const entry = this.#topics.match(tenant, message.topic)
+    const excess = this.#fanoutExcess(tenant, publication, entry)
+    const refusal = excess ?? this.#refusal(tenant, publication, entry, completion)
+    this.#spare = publication
+    return refusal !== null && completion.waits ? refusal : excess !== null
+  }
+
+  /** Hands a message that has passed {@link check} to its receivers. */
+  deliverChecked(tenant: TenantId, message: Message, completion: PublishCompletion, skipsQueues: boolean): void {
+    const publication = this.#load(message)
+    this.#deliver(tenant, publication, this.#topics.match(tenant, message.topic), completion, true, skipsQueues)
+    this.#spare = publication
+  }
+
+  /** Delivers a message to one shared subscription, and to no other receiver. */
+  toGroup(
+    tenant: TenantId,
+    message: Message,
+    { entry, group, expirySeconds, redirected }: Redelivery,
+    done: Published,
+  ): void {
+    const publication = this.#load(message, expirySeconds)
+    publication.redirected = redirected
+    const completion = new PublishCompletion(this.backlog, 'quorum-sync', done)
+    this.#sessions.deliverToGroup(tenant, publication, entry, group, completion)
+    this.#spare = publication
+    completion.close()
+  }
+
+  /** Returns the error of the first receiver that refuses the message, or null. */
+  #refusal(
+    tenant: TenantId,
+    publication: Publication,
+    entry: TopicEntry,
+    completion: PublishCompletion,
+  ): BrokerError | null {
+    const receivers = this.#topics.fanout(entry).transientOnly ? NO_RECEIVERS : this.#receivers
+    let refusal: BrokerError | null = null
+    for (let i = 0; i < receivers.length; i++) refusal ??= receivers[i]!.refusal(tenant, publication, entry, completion)
+    return refusal
+  }
+
+  /** @param skipsQueues true if the message exceeds a fan-out limit, and its publisher cannot be refused */
+  #deliver(
+    tenant: TenantId,
+    publication: Publication,
+    entry: TopicEntry,
+    completion: PublishCompletion,
+    mayRetain: boolean,
+    skipsQueues: boolean,
+  ): void {
+    const fanout = this.#topics.fanout(entry)
+    if (!completion.dedup?.repeated) {
+      this.#stage.tap?.observe(tenant, publication.topic, publication)
+      deliverLocal(publication, fanout)
+      this.#sendToNodes(publication, fanout, completion)
+      for (const route of entry.plugins) this.#toSubBroker(tenant, publication.message(), route, completion)
+    }
+    completion.matched += fanout.targets.length + fanout.remotes.length
+    if (publication.retain && mayRetain) this.#retain(tenant, publication, completion)
+    const receivers = fanout.transientOnly ? NO_RECEIVERS : this.#receivers
+    for (let i = 0; i < receivers.length; i++) {
+      if (!skipsQueues || !receivers[i]!.isQueue) receivers[i]!.deliver(tenant, publication, entry, completion)
+    }
+  }
+
+  #load(message: Message, expirySeconds?: number): Publication {
+    const publication = this.#spare ?? new Publication()
+    this.#spare = null
+    publication.fromMessage(message, expirySeconds)
+    return publication
+  }
+
+  /**
+   * Returns an error if the message would go to more persistent sessions or shared subscriptions than the tenant's
+   * fan-out limits allow, and reports the message as dropped. Otherwise returns null.
+   */
+  #fanoutExcess(tenant: TenantId, publication: Publication, entry: TopicEntry): BrokerError | null {
+    if (this.#topics.fanout(entry).transientOnly) return null
+    const excess = fanoutExcess(this.#parts.settings.of(tenant), entry, publication.payloadBytes)
+    if (excess !== null) {
+      this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
+    }
+    return excess
+  }
+
+  /**
+   * Forwards a message to the other nodes that have subscribers. The publisher's acknowledgement waits until each node
+   * confirms receipt. For a node that has recently been too slow, it waits only until the message is buffered for
+   * sending.
+   */
+  #sendToNodes(publication: Publication, fanout: Fanout, completion: PublishCompletion): void {
+    const { remotes } = fanout
+    for (let i = 0; i < remotes.length; i++) {
+      const route = remotes[i]!
+      const sent = route.send(publication)
+      if (sent === 'full') route.wait(publication.message(), completion.expect())
+      else if (sent === 'accepted' && completion.waits)
+        this.#parts.receipts.wait(fanout.remoteNodes[i]!, completion.expect())
+    }
+  }
+
+  #toSubBroker(tenant: TenantId, message: Message, route: MatchedPlugin, completion: PublishCompletion): void {
+    const broker = this.#parts.brokers.get(route.broker)
+    if (broker === undefined) {
+      // Report the message as dropped, because its route leads to a plugin that is not installed on this node.
+      return this.#parts.events.drop('unroutable', tenant, message.publisher, message.topic, message.qos)
+    }
+    completion.matched++
+    const { filter, receiver, incarnation } = route
+    broker.deliver({ tenant, filter, receiver, incarnation, message }, completion.waits ? completion.expect() : null)
+  }
+
+  #retain(tenant: TenantId, publication: Publication, completion: PublishCompletion): void {
+    const settle = completion.expect()
+    const received = completion.early ? () => void settle(null) : undefined
+    const stored = completion.storing(tenant, 1, publication.payloadBytes)
+    void this.#stage.retainer
+      .set(tenant, publication.message(), received)
+      .then(() => settle(null), settle)
+      .then(stored)
+  }
+}
