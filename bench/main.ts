@@ -29,6 +29,7 @@ import { isolationCommand } from './isolation.ts'
 import { rangesCommands } from './kv/commands.ts'
 import { overheadCommand } from './overhead.ts'
 import { describeSpec, progressLine, resultText } from './report.ts'
+import { rulesCommand } from './rules/command.ts'
 import { runOnce } from './run.ts'
 import { scaleModelCommand } from './scale-model/command.ts'
 import { streamsCommands } from './streams/commands.ts'
@@ -163,6 +164,7 @@ connectorCommands(program)
 backupCommand(program)
 delayedCommand(program)
 streamsCommands(program)
+rulesCommand(program)
 consoleCommand(program)
 
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130))

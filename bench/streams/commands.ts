@@ -69,7 +69,7 @@ function loadOptions(command: Command, payload = 64): Command {
     .option('--payload <bytes>', 'payload size', positive, payload)
 }
 
-function positive(text: string): number {
+export function positive(text: string): number {
   const value = Number(text)
   if (Number.isInteger(value) && value > 0) return value
   throw new InvalidArgumentError('Must be a positive integer.')
