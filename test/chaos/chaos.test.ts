@@ -67,7 +67,7 @@ beforeAll(async () => {
 }, 60_000)
 
 function run(
-  scenario: Pick<ChaosOptions, 'set' | 'connectors' | 'delayed' | 'streams' | 'plan' | 'script'>,
+  scenario: Pick<ChaosOptions, 'set' | 'connectors' | 'delayed' | 'streams' | 'rules' | 'plan' | 'script'>,
 ): Promise<ChaosReport> {
   const options = { seed: SEED, ms: 1, roundMs: 5_000, rate: 100, nodes: 3, network: false, silenceMs: 12_000 }
   return chaos({ ...options, without: [], ...scenario }, () => {})
@@ -84,6 +84,7 @@ test(`a node that is isolated and then killed loses no acknowledged message, see
     connectors,
     delayed: true,
     streams: true,
+    rules: true,
     plan: [ALONE],
   })
   expect(findings).toEqual([])
@@ -91,6 +92,7 @@ test(`a node that is isolated and then killed loses no acknowledged message, see
   expect(counts.acknowledged).toBeGreaterThan(20)
   expect(counts.delayedAcknowledged).toBeGreaterThan(0)
   expect(counts.streamDeliveries).toBeGreaterThan(0)
+  expect(counts.rulesDeliveries).toBeGreaterThan(0)
   expect(faults).toMatchObject({ 'stop targets': 1, 'restart targets': 1, 'hang targets': 1 })
   for (const type of connectors) expect(counts[`${type}Delivered`]).toBeGreaterThanOrEqual(counts.acknowledged!)
 })

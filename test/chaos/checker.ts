@@ -25,6 +25,7 @@ export const checkNames = [
   'presence',
   'delayed',
   'streams',
+  'rules',
   'suback',
   'stuck',
   'unhealed',
@@ -42,6 +43,7 @@ export type CheckName = (typeof checkNames)[number]
  * - `presence`: a presence version went down, or the last state was not the true one.
  * - `delayed`: a delayed message was missing, duplicated or early.
  * - `streams`: a stream or one of its readers lost, repeated or reordered a message.
+ * - `rules`: a message or an output of a rule was lost, repeated, reordered or wrong, or a refused one was delivered.
  * - `suback`: a publish accepted after a SUBACK was not delivered.
  * - `stuck`: a client got no response although no fault was active.
  * - `unhealed`: the cluster did not recover.

@@ -134,6 +134,11 @@ export class Cluster {
     return { url: this.nodes[0]!.api, token: TOKEN }
   }
 
+  /** The address of each node's gRPC services. */
+  get rpcAddresses(): string[] {
+    return this.#addresses.map((address) => `${address}:${PORTS['rpc.port']}`)
+  }
+
   /** The address at which the nodes reach servers that this process starts. */
   get outsideHost(): string {
     return this.#network?.outsideAddress ?? '127.0.0.1'

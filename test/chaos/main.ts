@@ -13,7 +13,7 @@ import { ENGINE_CHOICES, type EngineChoice } from './cluster.ts'
 import { describeOutage, planOutages } from './connectors/outages.ts'
 import { type TargetType, targetTypes } from './connectors/target.ts'
 import { describeFault, planRound } from './plan.ts'
-import { markdown, verdict } from './report.ts'
+import { markdown, saveFindings, verdict } from './report.ts'
 import { chaos } from './run.ts'
 
 interface Given {
@@ -30,6 +30,7 @@ interface Given {
   presence: boolean
   delayed: boolean
   streams: boolean
+  rules: boolean
   set: string[]
   without: CheckName[]
   connectors?: TargetType[] | false
@@ -70,6 +71,7 @@ const given = new Command('chaos')
   .option('--no-presence', 'leave presence off, so that clean sessions without a will are not stored')
   .option('--no-delayed', 'publish no delayed messages')
   .option('--no-streams', 'write and read no streams')
+  .option('--no-rules', 'send no messages through rules')
   .option(
     '--set <key=value>',
     'set a configuration option on all nodes (repeatable)',
@@ -119,5 +121,7 @@ if (given.plan) {
   if (given.report === undefined) process.stdout.write(text)
   else writeFileSync(given.report, text)
   log(verdict(report))
+  const saved = saveFindings(report)
+  if (saved !== null) log(`The full report is in ${saved}`)
   process.exitCode = report.findings.length > 0 ? 1 : 0
 }

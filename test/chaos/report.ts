@@ -1,3 +1,6 @@
+import { mkdtempSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import type { ChaosReport } from './run.ts'
 
 /** Maximum findings listed per kind. */
@@ -55,6 +58,17 @@ export function markdown(report: ChaosReport): string {
 
 export function verdict({ findings, rounds }: ChaosReport): string {
   return findings.length === 0 ? `Clean after ${rounds.length} rounds.` : `${findings.length} findings.`
+}
+
+/**
+ * Writes a report that has findings to a new temporary file, because they may be hard to reproduce. The file is JSON,
+ * which unlike the Markdown omits nothing. Returns its path, or null if the run was clean.
+ */
+export function saveFindings(report: ChaosReport): string | null {
+  if (report.findings.length === 0) return null
+  const path = join(mkdtempSync(join(tmpdir(), 'flockmq-chaos-')), 'report.json')
+  writeFileSync(path, `${JSON.stringify(report, null, 2)}\n`)
+  return path
 }
 
 function row(...cells: (string | number)[]): string {

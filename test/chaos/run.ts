@@ -8,6 +8,7 @@ import { DelayedWorkload } from './delayed/workload.ts'
 import { describeFault, planRound, type Round } from './plan.ts'
 import { PRESENCE_ON, PresenceWorkload } from './presence/workload.ts'
 import { Probes } from './probes.ts'
+import { RuleDriver } from './rules/driver.ts'
 import { StreamDriver } from './streams/driver.ts'
 import { ChaosWorkload } from './workload.ts'
 
@@ -27,6 +28,8 @@ export interface ChaosOptions extends ClusterOptions {
   delayed?: boolean
   /** Whether to write and read streams, and check them. Default false. */
   streams?: boolean
+  /** Whether to send messages through rules, and check their outputs. Default false. */
+  rules?: boolean
   /** The connectors to run. Default: none. */
   connectors?: readonly TargetType[]
   /**
@@ -87,6 +90,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
   const presence = options.presence ? new PresenceWorkload(crowd) : null
   const delayed = options.delayed ? new DelayedWorkload(cluster, crowd.checker, seed) : null
   const streams = options.streams ? new StreamDriver(cluster, crowd.checker, options) : null
+  const rules = options.rules ? new RuleDriver(cluster, crowd.checker, seed) : null
   const rssMibMax = cluster.nodes.map(() => 0)
   const sampler = setInterval(() => {
     cluster.rssMib().forEach((mib, i) => {
@@ -101,13 +105,18 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
     await crowd.start()
     await delayed?.start()
     await streams?.start()
+    await rules?.start()
     const beganMs = performance.now()
     const roundsMax = options.plan?.length ?? Number.POSITIVE_INFINITY
     for (let round = 1; round <= roundsMax && performance.now() - beganMs < options.ms; round++) {
       const at = { round, atMs: performance.now() - beganMs }
       rounds.push({
         ...at,
-        ...(await playRound(round, { options, cluster, crowd, probes, delayed, streams, connectors, presence }, log)),
+        ...(await playRound(
+          round,
+          { options, cluster, crowd, probes, delayed, streams, rules, connectors, presence },
+          log,
+        )),
       })
       if (crowd.checker.findings.length > FINDINGS_MAX) break
     }
@@ -115,6 +124,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
     presence?.end()
     delayed?.end()
     streams?.end()
+    rules?.end()
     for (const line of await cluster.check()) crowd.checker.report('damage', '-', line)
     return {
       options,
@@ -130,6 +140,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
         ...connectors.counts,
         ...delayed?.counts,
         ...streams?.counts,
+        ...rules?.counts,
         ...presence?.checker.counts,
       },
       findings: crowd.checker.findings,
@@ -141,6 +152,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
     presence?.end()
     delayed?.end()
     streams?.end()
+    rules?.end()
     await cluster.end()
     await connectors.end()
   }
@@ -153,13 +165,14 @@ interface Stage {
   probes: Probes
   delayed: DelayedWorkload | null
   streams: StreamDriver | null
+  rules: RuleDriver | null
   connectors: ConnectorWorkload
   presence: PresenceWorkload | null
 }
 
 async function playRound(
   round: number,
-  { options, cluster, crowd, probes, delayed, streams, connectors, presence }: Stage,
+  { options, cluster, crowd, probes, delayed, streams, rules, connectors, presence }: Stage,
   log: (line: string) => void,
 ): Promise<Omit<RoundReport, 'round' | 'atMs'>> {
   const { checker } = crowd
@@ -174,11 +187,13 @@ async function playRound(
   probes.begin()
   delayed?.begin()
   streams?.begin()
+  rules?.begin()
   presence?.begin()
   await Promise.all([cluster.perform(plan, log), connectors.perform(outages), options.script?.(cluster, crowd.history)])
   crowd.calm()
   delayed?.calm()
   streams?.calm()
+  rules?.calm()
   const endedMs = performance.now()
   const healMs = await cluster.whole().catch((error: unknown) => {
     checker.report('unhealed', '-', `round ${round}: ${(error as Error).message}`)
@@ -189,9 +204,10 @@ async function playRound(
   await connectors.drain(options.silenceMs ?? SILENCE_MS)
   await delayed?.drain(options.silenceMs ?? SILENCE_MS)
   await streams?.verify(options.silenceMs ?? SILENCE_MS)
+  await rules?.verify(options.silenceMs ?? SILENCE_MS)
   const drainMs = performance.now() - endedMs
   await probes.ghosts()
-  await presence?.verify([...(delayed?.clients ?? []), ...(streams?.clients ?? [])])
+  await presence?.verify([delayed, streams, rules].flatMap((workload) => workload?.clients ?? []))
   delayed?.verify()
   for (const crash of cluster.crashes.splice(0)) checker.report('crash', '-', crash)
   crowd.verify()

@@ -1,7 +1,7 @@
 import { queryStream } from '../../src/stream/query.ts'
 import type { Listed } from '../chaos/streams/checker.ts'
 import { type StreamCluster, StreamWorkload, TENANT } from '../chaos/streams/workload.ts'
-import { type Dial, idOf } from '../durability/peer.ts'
+import type { Dial } from '../durability/peer.ts'
 import { checkDisk } from './disks.ts'
 import { Faults } from './faults.ts'
 import { Violation } from './history.ts'
@@ -81,7 +81,7 @@ export async function runStreams(seed: number, options: StreamRunOptions = {}): 
   return { ...it.counts, ...workload.counts, streamRanges }
 }
 
-function clusterOf(it: BrokerWorld, failed: StreamCluster['failed']): StreamCluster {
+export function clusterOf(it: BrokerWorld, failed: StreamCluster['failed']): StreamCluster {
   const { world } = it
   const streams = () => oneOf(world.random, it.up).node!.services.parts.streams
   return {
@@ -91,7 +91,7 @@ function clusterOf(it: BrokerWorld, failed: StreamCluster['failed']): StreamClus
     now: () => world.elapsedMs,
     later: (ms, callback) => void world.clock.after(ms, callback),
     create: async (definition) => (await streams().catalog.create({ ...definition, tenant: TENANT })).id,
-    list: async (name) => {
+    list: async (name, identify) => {
       const { catalog, store } = streams()
       const stream = (await catalog.find(TENANT, name))!
       const query = { filter: null, fromMs: null, toMs: null, reverse: false, limit: 100 + world.random.below(400) }
@@ -100,7 +100,8 @@ function clusterOf(it: BrokerWorld, failed: StreamCluster['failed']): StreamClus
       do {
         const page = await queryStream(store, stream, { ...query, cursor })
         for (const { message, ...place } of page.records) {
-          listed.push({ ...place, topic: message.topic, id: idOf({ payload: Buffer.from(message.payload) }) })
+          const { topic, payload } = message
+          listed.push({ ...place, topic, id: identify({ topic, payload: Buffer.from(payload).toString() }) })
         }
         cursor = page.next
       } while (cursor !== null)

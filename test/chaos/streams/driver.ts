@@ -1,17 +1,15 @@
 /** Runs the stream workload against real nodes, through their MQTT listeners and the HTTP API. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { Ranges } from '../../../bench/cluster/ranges.ts'
-import { until } from '../../../bench/cluster/until.ts'
 import { seededRandom } from '../../../src/base/clock.ts'
-import { idOf, type Peer } from '../../durability/peer.ts'
+import type { Peer } from '../../durability/peer.ts'
 import { untilReal } from '../../durability/process-node.ts'
 import type { ChaosChecker } from '../checker.ts'
 import type { Cluster } from '../cluster.ts'
 import { isOverload } from '../plan.ts'
-import type { Listed } from './checker.ts'
+import { createStream, listRecords, request } from './api.ts'
 import { StreamWorkload } from './workload.ts'
 
-const PATH = 'tenants/default/streams'
 /** A run can outlast its duration by one round and the recovery from it. */
 const OVERTIME_MS = 120_000
 /** Elections and reconnecting links follow a fault for this long. */
@@ -20,11 +18,6 @@ const SPLIT_EVERY_MS = 3_000
 const RANGES_MAX = 24
 const ANSWER_MS_MAX = 60_000
 const POLL_MS = 2_000
-
-interface Page {
-  messages: (Omit<Listed, 'id' | 'timeMs'> & { payload: string; time: string })[]
-  next: string | null
-}
 
 export class StreamDriver {
   readonly #cluster: Cluster
@@ -43,8 +36,8 @@ export class StreamDriver {
         dial: (handlers) => cluster.dial(random.below(cluster.size))(handlers),
         now: () => performance.now(),
         later: (delayMs, callback) => void setTimeout(callback, delayMs),
-        create: (definition) => this.#create(definition),
-        list: (name) => this.#list(name),
+        create: (definition) => createStream(cluster.api, definition),
+        list: (name, identify) => listRecords(cluster.api, name, identify),
         failed: (fromMs, untilMs) =>
           cluster.faultLog.between(fromMs - AFTER_FAULT_MS, untilMs).some(({ deed }) => !isOverload(deed)),
       },
@@ -99,32 +92,6 @@ export class StreamDriver {
     this.#workload.end()
   }
 
-  /** Retries while the cluster is unavailable, as it is until the feature gate has opened. */
-  async #create(definition: object): Promise<string> {
-    let text = ''
-    await until('the cluster accepts a stream', async () => {
-      const response = await this.#request(PATH, definition)
-      text = await response.text()
-      if (response.ok || response.status === 503) return response.ok
-      throw new Error(`Cannot create a stream: ${response.status} ${text}`)
-    })
-    return (JSON.parse(text) as { id: string }).id
-  }
-
-  async #list(name: string): Promise<Listed[]> {
-    const listed: Listed[] = []
-    for (let after = ''; ; ) {
-      const response = await this.#request(`${PATH}/${name}/messages?limit=1000${after}`)
-      if (!response.ok) throw new Error(`Cannot query ${name}: ${response.status} ${await response.text()}`)
-      const { messages, next } = (await response.json()) as Page
-      for (const { topic, partition, offset, payload, time } of messages) {
-        listed.push({ id: idOf({ payload }), topic, partition, offset, timeMs: Date.parse(time) })
-      }
-      if (next === null) return listed
-      after = `&after=${encodeURIComponent(next)}`
-    }
-  }
-
   async #split(): Promise<void> {
     const { url, token } = this.#cluster.api
     const ranges = (await new Ranges(url, token).list()).filter(({ service }) => service === 'stream')
@@ -132,14 +99,8 @@ export class StreamDriver {
     const at = Buffer.from(this.#workload.splitKey()).toString('hex')
     const range = ranges.find(({ start, end }) => (start ?? '') < at && (!end || at < end))
     if (range === undefined) return
-    const response = await this.#request(`ranges/${range.id}/split`, { at })
+    const response = await request(this.#cluster.api, `ranges/${range.id}/split`, { at })
     await response.body?.cancel()
     if (response.ok) this.#splits++
-  }
-
-  #request(path: string, body?: object): Promise<Response> {
-    const { url, token } = this.#cluster.api
-    const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
-    return fetch(`${url}/api/v1/${path}`, { headers, ...(body && { method: 'POST', body: JSON.stringify(body) }) })
   }
 }

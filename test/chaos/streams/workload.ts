@@ -5,7 +5,7 @@ import type { TenantId } from '../../../src/base/ids.ts'
 import type { StreamDefinition } from '../../../src/stream/contract.ts'
 import { partitionName, segmentKey } from '../../../src/stream/store/schema.ts'
 import { newHistory, type Publish } from '../../durability/checker.ts'
-import { type ClientEnvironment, Peer, type PeerOptions, payloadOf } from '../../durability/peer.ts'
+import { type ClientEnvironment, idOf, Peer, type PeerOptions, payloadOf } from '../../durability/peer.ts'
 import { Publisher } from '../../durability/publisher.ts'
 import { WillClient } from '../clients.ts'
 import { CLOCK_SKEW_MS, type Excuses, type Listed, StreamChecker } from './checker.ts'
@@ -35,12 +35,15 @@ const KEPT_SHARE = 0.8
 /** A reader's position is stored within this time after an acknowledgement, unless something fails. */
 const POSITION_MS = 2_000
 
+/** Returns the id under which a history knows a message. */
+export type Identify = (message: { topic: string; payload: string }) => string
+
 /** What the workload needs from a cluster. Its clients belong to the default tenant. */
 export interface StreamCluster extends Omit<ClientEnvironment, 'history'> {
   /** Returns the stream's id. */
   create(definition: Definition): Promise<string>
   /** Queries all records of a stream, oldest first. */
-  list(name: string): Promise<Listed[]>
+  list(name: string, identify: Identify): Promise<Listed[]>
   /** Whether a node was down, stalled or cut off in this interval, or was still recovering from that. */
   failed(fromMs: number, untilMs: number): boolean
 }
@@ -195,7 +198,7 @@ export class StreamWorkload {
           clientId,
           readings: readings.map((each) => ({ ...each, receipts: [...each.receipts] })),
         }))
-      const records = await this.#cluster.list(name)
+      const records = await this.#cluster.list(name, idOf)
       const checker = new StreamChecker(publishes, this.#excuses(definition), this.#cluster.now())
       checker.checkRecords(records)
       if (name !== KEPT.name) checker.expectPublishOrder()

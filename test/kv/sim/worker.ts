@@ -2,8 +2,8 @@
 import type { Counts } from './run.ts'
 
 export interface Task {
-  /** Whether to simulate only stores, or whole brokers with the general workload or that of streams. */
-  world: 'stores' | 'broker' | 'streams'
+  /** Whether to simulate only stores, or whole brokers with the general workload or that of streams or rules. */
+  world: 'stores' | 'broker' | 'streams' | 'rules'
   seed: number
   /** The options for the run. */
   options: object
@@ -33,5 +33,6 @@ process.on('message', async ({ world, seed, options }: Task) => {
 async function runIn(world: Task['world'], seed: number, options: object): Promise<Counts> {
   if (world === 'broker') return (await (await import('../../world/run.ts')).run(seed, options)).counts
   if (world === 'streams') return (await import('../../world/stream-check.ts')).runStreams(seed, options)
+  if (world === 'rules') return (await import('../../world/rule-check.ts')).runRules(seed, options)
   return (await import('./run.ts')).run(seed, options)
 }
