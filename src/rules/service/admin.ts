@@ -12,6 +12,7 @@ import type { RuleDefinition, RuleHost } from '../contract.ts'
 import { readDefinitions } from '../definition.ts'
 import { type Sample, type TestResult, testRules } from '../sample.ts'
 import type { ListedRule, RuleCatalog, TenantRules } from './catalog.ts'
+import { CompileTime } from './compile-time.ts'
 import { checkTogether, writeList } from './lists.ts'
 import { keyOf, listOf, RULES_GATE, RULES_SECTION, readableRules, type StoredRule } from './records.ts'
 import { NODES_MS_MAX } from './rpc.ts'
@@ -50,9 +51,11 @@ export interface Placement {
 /** Lists and edits a tenant's rules. Only those that were written through the API can be edited. */
 export class RuleAdmin {
   readonly #parts: AdminParts
+  readonly #compileTime: CompileTime
 
   constructor(parts: AdminParts) {
     this.#parts = parts
+    this.#compileTime = new CompileTime(parts.clock)
   }
 
   async tenants(checkpoint: () => Promise<void>): Promise<{ tenant: string; rules: number; broken: number }[]> {
@@ -99,7 +102,7 @@ export class RuleAdmin {
   }
 
   async replace(tenant: TenantId, given: unknown, version: number | undefined): Promise<Saved> {
-    const rules = this.#parse(tenant, given)
+    const rules = await this.#parse(tenant, given)
     return await this.#edit(tenant, version, () => this.#checked(tenant, rules))
   }
 
@@ -112,7 +115,7 @@ export class RuleAdmin {
     const { before, after, version } = place
     if ((given.name ?? name) !== name) throw invalid(`The name in the body must be "${name}", as in the path`)
     if (before !== undefined && after !== undefined) throw invalid('Give either "before" or "after", not both')
-    const rule = this.#parse(tenant, [{ ...given, name }])[0]!
+    const rule = (await this.#parse(tenant, [{ ...given, name }]))[0]!
     const anchor = before ?? after
     if (anchor === name) throw invalid(`Cannot place rule "${name}" before or after itself`)
     let created = false
@@ -154,22 +157,25 @@ export class RuleAdmin {
     let compiled: Pick<TenantRules, 'set'> | null
     if (draft === undefined) compiled = catalog.of(tenant)
     else {
-      const rules = this.#checked(tenant, this.#parse(tenant, draft))
-      await checkpoint()
-      compiled = catalog.build(
-        tenant,
-        rules.map((rule) => ({ rule, source: 'api', broken: null })),
-      )
+      const rules = await this.#parse(tenant, draft)
+      compiled = await this.#compileTime.run(tenant, () => this.#build(tenant, this.#checked(tenant, rules)))
     }
     await checkpoint()
     const { set } = compiled ?? catalog.build(tenant, [])
     return testRules(set, sample, civilNow(clock), (message, isBuiltIn) => check(tenant, message, isBuiltIn))
   }
 
-  #parse(tenant: TenantId, given: unknown): RuleDefinition[] {
-    const rules = readDefinitions(given)
-    compileRules(rules, this.#parts.hostOf(tenant))
-    return rules
+  #parse(tenant: TenantId, given: unknown): Promise<RuleDefinition[]> {
+    return this.#compileTime.run(tenant, () => {
+      const rules = readDefinitions(given)
+      compileRules(rules, this.#parts.hostOf(tenant))
+      return rules
+    })
+  }
+
+  #build(tenant: TenantId, rules: readonly StoredRule[]): Pick<TenantRules, 'set'> {
+    const listed = rules.map((rule): ListedRule => ({ rule, source: 'api', broken: null }))
+    return this.#parts.catalog.build(tenant, listed)
   }
 
   #checked(tenant: TenantId, rules: readonly StoredRule[]): readonly StoredRule[] {
@@ -204,7 +210,11 @@ export class RuleAdmin {
         const problem = `The rules have changed since they were read: their version is ${expected}, not ${version}`
         throw new BrokerError('CONFLICT', `${problem}. Read them again, and repeat the change`)
       }
-      const rules = change(() => (stored === null ? [] : readableRules(stored.value)))
+      const rules = await this.#compileTime.run(tenant, () =>
+        change(() => (stored === null ? [] : readableRules(stored.value))),
+      )
+      // Every process will compile the new list, also after a deletion. Compiling it here charges that cost.
+      await this.#compileTime.run(tenant, () => this.#build(tenant, rules))
       const list = rules.length === 0 ? null : listOf(rules)
       const revision = await writeList(meta, { section: RULES_SECTION, tenant, expected }, list)
       if (revision === null) continue
