@@ -34,6 +34,7 @@ export type { PublishCompletion, PublishContext } from './routing/publish-comple
 export { Router, type RouterParts } from './routing/router.ts'
 export type {
   MessageCheck,
+  Move,
   Output,
   Problem,
   Receiver,

@@ -5,7 +5,7 @@ import { Mistake } from './errors.ts'
 import { type CompiledRule, Evaluator } from './evaluator.ts'
 import { compileExpression, type Place } from './expression.ts'
 import type { CompiledFields } from './rewrite.ts'
-import { compileText, compileTopic } from './templates.ts'
+import { compileText, compileTopic, readsOnlyTopic } from './templates.ts'
 import { KINDS, type Kind } from './values.ts'
 
 const ANY_TOPIC: RuleHost = { tenant: '', topicProblem: () => null }
@@ -89,5 +89,11 @@ function compileRule(
     publish: action('publish', definition.publish, { ...afterSet, hasItem: forEach !== undefined }),
     drop: definition.drop === true,
     builtIn: definition.builtIn === true,
+    onlyMoves: onlyMoves(definition),
   }
+}
+
+function onlyMoves({ name, filter, enabled, set, ...others }: RuleDefinition): boolean {
+  if (set?.topic === undefined || Object.keys(set).length > 1 || Object.keys(others).length > 0) return false
+  return readsOnlyTopic(set.topic)
 }

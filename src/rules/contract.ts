@@ -230,6 +230,11 @@ export interface RuleSet {
   readonly counters: RuleCounters[]
   /** Whether the filter of any enabled rule matches. If not, {@link evaluate} would return the message as it is. */
   matches(topic: string): boolean
+  /**
+   * If the rules do nothing but give every message on this topic the same new topic, returns it with the indexes of the
+   * rules that apply. Otherwise returns null. It counts nothing.
+   */
+  move(topic: string, context: RuleContext): { topic: string; ruleIndexes: number[] } | null
   /** Runs the rules on a message, and counts. It never throws for any message. */
   evaluate(message: Message, context: RuleContext): RuleResult
   /** Runs the same code as {@link evaluate}, records each step, and counts nothing. */

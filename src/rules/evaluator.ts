@@ -5,7 +5,7 @@
  * payload nor the properties. Benchmark: `rules`.
  */
 import { errorMessage } from '../base/errors.ts'
-import type { Message } from '../base/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../base/message.ts'
 import { topicMatches } from '../base/topic.ts'
 import {
   newRuleCounters,
@@ -47,9 +47,21 @@ export interface CompiledRule {
   publish: CompiledFields | null
   drop: boolean
   builtIn: boolean
+  /** True if the rule only sets the topic, and reads nothing but the topic. */
+  onlyMoves: boolean
 }
 
 const NONE: readonly never[] = Object.freeze([])
+const EMPTY: Message = {
+  topic: '',
+  payload: NO_BYTES,
+  qos: 0,
+  retain: false,
+  properties: NO_BYTES,
+  expirySeconds: NO_EXPIRY,
+  timestamp: 0,
+  publisher: '',
+}
 const QUOTED_LENGTH_MAX = 120
 const TRACED_LENGTH_MAX = 1_000
 
@@ -69,6 +81,23 @@ export class Evaluator implements RuleSet {
   matches(topic: string): boolean {
     for (const { enabled, filter } of this.#rules) if (enabled && topicMatches(filter, topic)) return true
     return false
+  }
+
+  move(topic: string, context: RuleContext): ReturnType<RuleSet['move']> {
+    const scope = new Scope(this.#host, context, { ...EMPTY, topic })
+    const ruleIndexes: number[] = []
+    for (const { enabled, filter, onlyMoves, set, index } of this.#rules) {
+      if (!enabled || !topicMatches(filter, scope.message.topic)) continue
+      if (!onlyMoves) return null
+      try {
+        scope.message.topic = topicOf(scope, set!)
+      } catch {
+        // `evaluate` meets the same fault, and reports it.
+        return null
+      }
+      ruleIndexes.push(index)
+    }
+    return ruleIndexes.length === 0 ? null : { topic: scope.message.topic, ruleIndexes }
   }
 
   evaluate(message: Message, context: RuleContext): RuleResult {

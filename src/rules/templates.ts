@@ -21,6 +21,11 @@ export function isSendable(text: string): boolean {
   return !hasControlCharacters(text) && !LONE_SURROGATE.test(text)
 }
 
+/** Whether a valid template has no placeholder but `{topic}` and `{topic[N]}`. */
+export function readsOnlyTopic(template: string): boolean {
+  return templateTokens(template).every(({ kind, text }) => kind === 'literal' || text === 'topic' || LEVEL.test(text))
+}
+
 export function compileText(text: string, place: Place): Expression<string> {
   return joined(compileParts(text, place, false))
 }

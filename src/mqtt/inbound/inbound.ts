@@ -180,12 +180,18 @@ export class Inbound implements PublishHandler {
     if (qos > 0 && !this.#mayPassNow(slot)) return
     const publication = this.#loader.load(slot)
     const bytes = publication.payloadBytes
-    const fanout = router.topics.fanout(slot.entry)
+    const isFirst = slot.move === undefined
+    const moved = isPlain ? null : router.move(slot, publication)
+    // Finding a move takes rule time, and a new topic has to be matched.
+    if (moved !== null && (isFirst || moved.derived === null)) this.#link.yieldIfExhausted()
+    const fanout = router.topics.fanout(moved ?? slot.entry)
     if (fanout.wide) this.#link.yieldIfExhausted()
-    if (isPlain && fanout.localOnly && !view.retain) {
+    if ((isPlain || moved !== null) && fanout.localOnly && !view.retain) {
       router.shortcut(client.tenant, publication, fanout)
-      client.traffic.publishLatency.observe(0)
-      this.#acks.ready(qos, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
+      if (qos > 0) {
+        client.traffic.publishLatency.observe(0)
+        this.#acks.ready(qos, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
+      }
       return reportOnly(this.#services, client, topic, bytes, qos)(null, fanout.targets.length)
     }
     // A rule may send the message, or an output, to another topic.
@@ -194,6 +200,7 @@ export class Inbound implements PublishHandler {
       qos === 0 ? reportOnly(this.#services, client, topic, bytes) : this.#acks.expect(qos, packetId, topic, bytes)
     const link = this.#link
     if (isPlain) return router.pass('client', client.tenant, publication, { source: link }, done, slot)
+    if (moved !== null) return router.passMoved(client.tenant, publication, moved, { source: link }, done)
     const context = { source: link, user: client.session.identity!.user, connection: client }
     router.pass('client', client.tenant, publication, context, done, slot)
     link.yieldIfExhausted()

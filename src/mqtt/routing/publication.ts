@@ -96,6 +96,12 @@ export class Publication implements PublicationSource {
     template.valid = true
   }
 
+  /** Gives a packet that was just read another topic. */
+  moveTo(topic: string, bytes: Uint8Array): void {
+    this.#reset(topic, this.publisher, this.timestamp)
+    this.setTopicBytes(bytes)
+  }
+
   /** Sets the topic's bytes, for a packet that carried only a topic alias. */
   setTopicBytes(bytes: Uint8Array): void {
     this.topicBuffer = bytes

@@ -16,7 +16,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { shiftTimestamp } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import { countStored } from '../../dist/index.ts'
+import { countStored, type TopicEntry } from '../../dist/index.ts'
 import type { PublishDecision } from '../../plugin/index.ts'
 import type { Retain, RetainResult } from '../../retain/index.ts'
 import { publishRates, storageRates } from '../../tenant/index.ts'
@@ -257,6 +257,20 @@ export class Router {
     const message = owner === undefined || isOwn ? input : asOrdinary(prefix, messageOf(input))
     const completion = this.#dispatcher.begin(origin, tenant, message, context, done)
     this.#dispatcher.route(tenant, message, slot?.entry ?? this.topics.match(tenant, message.topic), completion, !isOwn)
+    completion.close()
+  }
+
+  /**
+   * Applies the rules to an authorized packet if they only move it to another topic, and returns that topic's routes. The
+   * caller then continues with {@link shortcut} or {@link passMoved}. Returns null if the packet needs {@link pass}.
+   */
+  move(slot: TopicSlot, packet: Publication): TopicEntry | null {
+    return slot.prefix === null && this.#rules.move(slot, packet) ? this.topics.match(slot.tenant, packet.topic) : null
+  }
+
+  passMoved(tenant: TenantId, packet: Publication, entry: TopicEntry, context: PublishContext, done: Published): void {
+    const completion = this.#dispatcher.begin(ORIGINS.client, tenant, packet, context, done)
+    this.#dispatcher.route(tenant, packet, entry, completion, true)
     completion.close()
   }
 

@@ -61,6 +61,15 @@ export interface RulesRow {
   apply(tenant: TenantId, message: Message, context: PublishContext, check: MessageCheck): Ruling
   /** Returns the messages that {@link apply} would have routed, without counting or remembering anything. */
   preview(tenant: TenantId, message: Message, user: string): Message[]
+  /** Returns the effect of the rules on a topic that {@link matches}, if it is a move, and otherwise null. */
+  move(tenant: TenantId, topic: string): Move | null
+}
+
+/** The effect of rules that change nothing but the topic, and in the same way for every message on it. */
+export interface Move {
+  topic: string
+  /** Counts one message for each of those rules. */
+  count(): void
 }
 
 /** Returns why the tenant may not publish a message that a rule has made, or null if it may. */

@@ -3,11 +3,15 @@ import { BrokerError, MessageRefused } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import type { EventBus } from '../../events/index.ts'
-import { packetBytes } from './publication.ts'
+import { type Publication, packetBytes } from './publication.ts'
 import type { PublishContext } from './publish-completion.ts'
 import type { MessageCheck, Ruling } from './rows.ts'
 import { RuleTime } from './rule-time.ts'
+import { type CachedMove, TOPIC_BYTES_MAX, type TopicSlot } from './topic-cache.ts'
 import type { Topics, TopicsParts } from './topics.ts'
+
+/** An upper bound on the bytes of a PUBLISH packet besides its topic, forwarded properties and payload. */
+const HEADER_BYTES_MAX = 32
 
 export interface RuleRunnerParts extends Pick<TopicsParts, 'rules' | 'metadata' | 'settings' | 'table'> {
   events: Pick<EventBus, 'drop'>
@@ -33,6 +37,38 @@ export class RuleRunner {
   /** Whether a message on this topic must go through {@link run}. */
   applies(tenant: TenantId, topic: string): boolean {
     return this.#parts.metadata?.missing === true || this.#topics.hasRules(tenant, topic)
+  }
+
+  /**
+   * Replaces {@link run} if the rules only move the packet to another topic. That topic is computed once, and the packet
+   * is not copied. Returns false if the packet needs {@link run}. `Topics.isPlain` must have refreshed the slot.
+   */
+  move(slot: TopicSlot, packet: Publication): boolean {
+    if (this.#parts.metadata?.missing) return false
+    if (slot.move === undefined) slot.move = this.#findMove(slot)
+    const { move, tenant } = slot
+    if (move === null) return false
+    const bytes = HEADER_BYTES_MAX + move.bytes.length + packet.properties.length + packet.payloadBytes
+    if (bytes > this.#packetBytesMax(tenant)) return false
+    move.count()
+    packet.moveTo(move.topic, move.bytes)
+    return true
+  }
+
+  #findMove({ tenant, entry }: TopicSlot): CachedMove | null {
+    const { rules, clock } = this.#parts
+    const startMs = clock.monotonic()
+    const move = rules?.move(tenant, entry.topic) ?? null
+    if (move === null || this.#topics.prefixOf(tenant, move.topic) !== null) return null
+    this.time.charge(tenant, clock.monotonic() - startMs)
+    // A pooled buffer would keep its whole pool alive in the cache.
+    const bytes = new Uint8Array(Buffer.from(move.topic))
+    return bytes.length > TOPIC_BYTES_MAX ? null : { topic: move.topic, count: move.count, bytes }
+  }
+
+  #packetBytesMax(tenant: TenantId): number {
+    const { settings, packetBytesMax = Number.POSITIVE_INFINITY } = this.#parts
+    return Math.min(settings.of(tenant).packetBytesMax, packetBytesMax)
   }
 
   /** Returns what the rules made of a message, or the error for its publisher. */
@@ -73,7 +109,7 @@ export class RuleRunner {
     const settings = this.#parts.settings.of(tenant)
     if (message.retain && !settings.retainEnabled) return { field: 'retain', why: 'the tenant has "retainEnabled" off' }
     const bytes = packetBytes(message)
-    const bytesMax = Math.min(settings.packetBytesMax, this.#parts.packetBytesMax ?? Number.POSITIVE_INFINITY)
+    const bytesMax = this.#packetBytesMax(tenant)
     if (bytes <= bytesMax) return null
     return { field: 'payload', why: `the packet would be ${bytes} bytes, but the limit is ${bytesMax}` }
   }

@@ -9,14 +9,18 @@ import { hashBytes } from '../../base/hash.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import { hasControlCharacters } from '../codec/index.ts'
-import type { TopicPrefix } from './rows.ts'
+import type { Move, TopicPrefix } from './rows.ts'
 
 /** Capacity of the topic cache in entries, a power of two. With topics of 256 bytes the cache takes about 20 MB. */
 const SLOTS = 1 << 15
 const WAYS = 4
 const SET_MASK = (SLOTS - 1) & ~(WAYS - 1)
 /** Maximum length in bytes of a cached topic. Longer topics are not cached. */
-const TOPIC_BYTES_MAX = 256
+export const TOPIC_BYTES_MAX = 256
+
+export interface CachedMove extends Move {
+  bytes: Uint8Array
+}
 
 /** A topic cache entry: a validated topic, with its bytes and the subscription routes that match it. */
 export interface TopicSlot {
@@ -28,6 +32,8 @@ export interface TopicSlot {
   /** The cached result of `Topics.isPlain`, and the revision for which it holds. */
   isPlain: boolean
   revision: number
+  /** The cached result of `RulesRow.move` for the same revision, or undefined until a message needs it. */
+  move: CachedMove | null | undefined
   /**
    * Whether the topic contains control characters. Remembered so that cached topics and topic aliases are rejected too
    * if an operator enables `rejectControlCharacters` later.
@@ -81,6 +87,7 @@ export class TopicCache {
       prefix,
       isPlain: false,
       revision: -1,
+      move: undefined,
       hasControlCharacters: hasControlCharacters(entry.topic),
     }
     if (end - start > TOPIC_BYTES_MAX) return slot

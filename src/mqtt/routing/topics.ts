@@ -67,6 +67,7 @@ export class Topics {
     if (slot.revision !== revision) {
       if (this.#parts.metadata?.missing) return false
       slot.revision = revision
+      slot.move = undefined
       slot.isPlain = !slot.prefix?.isOn(slot.tenant) && !this.hasRules(slot.tenant, slot.entry.topic)
     }
     return slot.isPlain

@@ -3,7 +3,7 @@ import { type CivilMs, civilNow } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import type { MessageCheck, Output, Problem, PublishContext, Router, RulesRow, Ruling } from '../../mqtt/index.ts'
+import type { MessageCheck, Move, Output, Problem, PublishContext, Router, RulesRow, Ruling } from '../../mqtt/index.ts'
 import { ChangedState } from '../changed-state.ts'
 import type { RuleContext, RuleFailure, RuleHost, RuleOutput, RuleResult, RuleSet } from '../contract.ts'
 import { isBuiltInName } from '../sparkplug.ts'
@@ -108,6 +108,12 @@ export class RulesStep implements RulesRow {
     return verdict === 'pass' || verdict === 'set-aside' ? [message, ...made] : made
   }
 
+  move(tenant: TenantId, topic: string): Move | null {
+    const set = this.#rulesOf(tenant)?.set
+    const move = set?.move(topic, this.#current) ?? null
+    return move && { topic: move.topic, count: countMoved.bind(null, set!.counters, move.ruleIndexes) }
+  }
+
   #trace(rules: RuleSet, input: Message, user: string): ReturnType<RuleSet['trace']> {
     const clock = this.#clock
     return rules.trace(input, { user, time: civilNow(clock), nowMs: clock.monotonic(), changed: null })
@@ -159,6 +165,13 @@ class CountedOutput implements Output {
 
   failed({ field, why }: Problem): void {
     countError(this.#rules, this.#index, `publish.${field}`, why, this.#sentTopic)
+  }
+}
+
+function countMoved(counters: RuleSet['counters'], ruleIndexes: readonly number[]): void {
+  for (const index of ruleIndexes) {
+    counters[index]!.matched++
+    counters[index]!.modified++
   }
 }
 

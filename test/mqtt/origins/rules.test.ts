@@ -268,3 +268,18 @@ describe('connectors', () => {
     }
   })
 })
+
+test('a rewrite that is cached with its topic is counted, meets no earlier rule, and follows a change', async () => {
+  const early = { name: 'early', filter: 'new/#', drop: true }
+  const moves = (to: string) => [early, { name: 'move', filter: 'old/+', set: { topic: to } }]
+  const tenant = await tenantWith(moves('new/{topic[1]}'))
+  const client = await connect(tenant)
+  for (const qos of [0, 1, 2] as const) await client.publish('old/a', `${qos}`, { qos })
+  await client.publish('old/a', 'kept', { qos: 1, retain: true })
+  expect(await retained(tenant)).toEqual(['new/a kept'])
+  expect(await tenant.api('GET', '/rules/move')).toMatchObject({ counters: { matched: 4, changed: 4 } })
+  await tenant.setRules(...moves('by/{clientId}'))
+  await client.publish('old/a', 'first', { qos: 1 })
+  await (await connect(tenant, { clientId: 'd' })).publish('old/a', 'second', { qos: 1 })
+  expect(await seen(tenant)).toEqual(['new/a 0', 'new/a 1', 'new/a 2', 'new/a kept', 'by/c first', 'by/d second'])
+})
