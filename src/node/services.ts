@@ -200,8 +200,23 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
   const { settings, events, reservedTopics } = plugins
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
   const context: ServiceContext = {
-    ...{ node, clock, random, log, defer, delay, ranges, serve, dist, inbox, retain },
-    ...{ settings, events, reservedTopics, quotas: table.quotas, bans: options.bans, peers },
+    node,
+    clock,
+    random,
+    log,
+    defer,
+    delay,
+    ranges,
+    serve,
+    dist,
+    inbox,
+    retain,
+    settings,
+    events,
+    reservedTopics,
+    quotas: table.quotas,
+    bans: options.bans,
+    peers,
     ledIds: (keySpace) => idsOf(ranges, keySpace),
   }
   const running = SERVICES.map((service) => service.open(context))

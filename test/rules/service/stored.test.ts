@@ -65,7 +65,13 @@ function cluster(isSparkplugAware = false) {
     changed: () => {},
   })
   return {
-    ...{ state, apply, meta, catalog, statistics, log, hostOf },
+    state,
+    apply,
+    meta,
+    catalog,
+    statistics,
+    log,
+    hostOf,
     store: (text: string) => set({ section: 'rules', name: 'default/list', value: Buffer.from(text) }),
     names: () => catalog.of(TENANT)?.listed.map(({ rule }) => rule.name) ?? [],
     outcome: (topic: string) => testRules(catalog.of(TENANT)!.set, { topic }, asCivil(0)).outcome,

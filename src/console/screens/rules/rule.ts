@@ -23,7 +23,12 @@ export type Draft = Record<TextKey, string> & Record<ActionKey, ActionDraft> & {
 export function draftOf(rule: Partial<Rule>): Draft {
   const { name = '', filter = '', when = '', changed = '', orEvery = '', require = '', forEach = '' } = rule
   return {
-    ...{ name, filter, when, changed, require, forEach },
+    name,
+    filter,
+    when,
+    changed,
+    require,
+    forEach,
     orEvery: typeof orEvery === 'number' ? `${orEvery}s` : orEvery,
     enabled: rule.enabled !== false,
     drop: rule.drop === true,
