@@ -2,6 +2,7 @@ import { asBuffer } from '../../base/binary.ts'
 import { readTopic, topicStartsWith } from '../../base/message.ts'
 import { hasWildcard, topicMatches } from '../../base/topic.ts'
 import type { Cursor } from '../../kv/engine/engine.ts'
+import { getMany } from '../../kv/range/boundary.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import {
   INDEXED_LENGTH_MAX,
@@ -25,6 +26,8 @@ const SEGMENT_ROWS = 16
 const TOPICS_MAX = 128
 /** Maximum index entries read per segment, for all topics together. */
 const ENTRIES_MAX = 256
+/** Maximum blocks that are loaded together. A call into RocksDB costs as much as the lookup in it. */
+const BATCH_BLOCKS_MAX = 16
 /** A span of at most this many offsets is cheaper to scan than to look up. */
 const SHORT_SPAN = 8
 
@@ -108,10 +111,19 @@ export class BlockScan {
     return end
   }
 
+  /** Loads blocks in batches, which start small and shrink with the budget, because their sizes are unknown. */
   #load(blocks: Uint8Array, { ends, horizon }: Candidates, visit: BlockVisitor): number {
+    let batch: (Uint8Array | undefined)[] = []
+    let largestBytes = 1
     for (const [at, end] of ends.entries()) {
       if (this.#reverse && at > 0 && this.isExhausted) return end
-      const value = this.#reader.get(withNumber(blocks, end))
+      if (batch.length === 0) {
+        const count = Math.max(1, Math.min(at, BATCH_BLOCKS_MAX, Math.floor(this.#bytes / largestBytes)))
+        const keys = ends.slice(at, at + count).map((each) => withNumber(blocks, each))
+        batch = getMany(this.#reader, keys)
+      }
+      const value = batch.shift()
+      largestBytes = Math.max(largestBytes, value?.length ?? 0)
       const stopped = value === undefined ? null : this.#visit(visit, end, value)
       if (stopped !== null) return stopped
       if (!this.#reverse && this.isExhausted) return end

@@ -72,6 +72,9 @@ export class SlotFinder {
       this.#probes++
       const blocks = segmentPartKey(this.#name, this.#segment, SEGMENT_PART.block)
       const key = withNumber(blocks, offset + 1)
+      // The first probe is for the offset before a block, at which another one ends. Reading that needs no cursor.
+      const ending = this.#reader.get(key)
+      if (ending !== undefined) return firstOfBlock(ending)
       const block = this.#read(blocks, segmentPartKey(this.#name, this.#segment, SEGMENT_PART.block + 1), (cursor) => {
         const next = cursor.seek(key) ? firstOfBlock(cursor.value) : null
         if (next !== null && next.offset <= offset) return next

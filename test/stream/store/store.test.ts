@@ -50,6 +50,18 @@ describe('bounded work', () => {
     },
   )
 
+  test('a page from the index loads no large block beyond its budget', async () => {
+    const it = await configured()
+    for (let at = 0; at < 20; at++) await it.append(messageOf('camera', 'x'.repeat(220_000)))
+    const get = vi.spyOn(it.engine, 'get')
+    for (const reverse of [false, true]) {
+      get.mockClear()
+      const { records } = await it.store.read(STREAM, 0, { ...EVERYTHING, filter: 'camera', reverse })
+      expect(records).toHaveLength(5)
+      expect(get.mock.results.filter(({ value }) => value?.length > 220_000)).toHaveLength(5)
+    }
+  })
+
   test('topics with more index entries than one query reads are merged in order', async () => {
     const it = await configured()
     for (let at = 0; at < 2_400; at++) await it.append(messageOf(at % 7 === 0 ? 'a/rare' : `${'ab'[at % 2]}/busy`))
