@@ -5,6 +5,8 @@ import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
 import { systemCas } from '../base/io/system-cas.ts'
 
+const UNTRUSTED_CODES = ['DEPTH_ZERO_SELF_SIGNED_CERT', 'SELF_SIGNED_CERT_IN_CHAIN', 'UNABLE_TO_VERIFY_LEAF_SIGNATURE']
+
 export interface HttpRequest {
   method: string
   headers: Record<string, string>
@@ -25,7 +27,7 @@ export function openHttp(url: string, { cert, body, ...options }: HttpRequest): 
     const sent: ClientRequest = url.startsWith('https:')
       ? requestOverTls(url, { ...given, ...trustIn(cert) })
       : request(url, given)
-    sent.on('error', reject)
+    sent.on('error', (error) => reject(withTrustAdvice(error)))
     sent.on('response', resolve)
     sent.end(body)
   })
@@ -40,6 +42,13 @@ function rawPath(url: string): string {
   return path.replace(/^[^?]*/, (segments) =>
     segments.replace(/(?<=\/)\.\.?(?=\/|$)/g, (dots) => '%2E'.repeat(dots.length)),
   )
+}
+
+/** Adds the flags that make the command trust a node to an error about an untrusted certificate. */
+function withTrustAdvice(error: NodeJS.ErrnoException): Error {
+  if (!UNTRUSTED_CODES.includes(error.code ?? '')) return error
+  const advice = "pass the node's configuration with -c or FLOCKMQ_CONFIG, or its certificate or CA with --api and --ca"
+  return new Error(`${error.message}; ${advice}`, { cause: error })
 }
 
 function trustIn(path: string | null): ConnectionOptions {

@@ -439,7 +439,11 @@ export class MqttClient {
 
   #closed(): BrokerError | null {
     clearTimeout(this.#timer)
-    if (!this.#disconnecting) this.#failure ??= failure('The broker closed the connection without a DISCONNECT')
+    if (!this.#disconnecting) {
+      const detail =
+        this.#connack === null ? 'CONNACK; check that this is an MQTT port, and whether it requires TLS' : 'DISCONNECT'
+      this.#failure ??= failure(`The broker closed the connection without a ${detail}`)
+    }
     const error = this.#failure ?? failure('The connection is closed')
     for (const waiting of this.#pending.values()) waiting.reject(error)
     this.#pending.clear()
@@ -450,11 +454,11 @@ export class MqttClient {
 }
 
 /**
- * Formats a reason code with its name from the specification, followed by the broker's Reason String if there is one.
+ * Formats a reason code with its name from the specification, followed by the broker's Reason String if that says more.
  */
 export function describeReasonCode(reasonCode: number, reasonString?: string): string {
   const name = `${reasonName(reasonCode)} (0x${reasonCode.toString(16).padStart(2, '0')})`
-  return reasonString === undefined ? name : `${name}: ${reasonString}`
+  return reasonString === undefined || reasonString === reasonName(reasonCode) ? name : `${name}: ${reasonString}`
 }
 
 function limitsOf(properties: Connack['properties'], connect: Connect): PeerLimits {

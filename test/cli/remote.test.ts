@@ -67,7 +67,7 @@ test('errors about the URL or the token do not print the token', async () => {
     /^1 flockmq: Cannot list the members: request to the node .*REFUSED/,
   )
   printed = ''
-  expect([await run(['members']), printed]).toEqual([1, expect.stringMatching(/certificate/)])
+  expect([await run(['members']), printed]).toEqual([1, expect.stringMatching(/certificate.*; pass .* -c .* --ca\n/)])
   // A token from the configuration is not sent to a node selected by URL.
   vi.stubEnv('FLOCKMQ_API_TOKEN', '')
   expect(await flockmq('members', '--set', `api.token=${TOKEN}`)).toMatch(

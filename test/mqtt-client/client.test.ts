@@ -56,7 +56,7 @@ function script(overrides: Partial<Connect> = {}) {
     await connected
     return sent.shift()
   }
-  return { client, sent, received, reply, accept }
+  return { client, socket, sent, received, reply, accept }
 }
 
 function publish(packetId: number, more: Partial<Publish> = {}): Publish {
@@ -219,4 +219,25 @@ test('a silent broker is noticed although it has set the keep alive to 0', async
   await accept({ serverKeepAlive: 0 })
   vi.advanceTimersByTime(10_000)
   expect((await client.ended)?.message).toMatch('Keep-alive timeout')
+})
+
+test.each([
+  ['bad user name or password', 'bad user name or password (0x86)'],
+  ['the password has expired', 'bad user name or password (0x86): the password has expired'],
+])('a refusal shows the Reason String "%s" only once', async (reasonString, shown) => {
+  const { client, reply } = script()
+  const refused = client.connect().catch((error) => error.message)
+  await reply({ type: 'connack', sessionPresent: false, reasonCode: 0x86, properties: { reasonString } })
+  expect(await refused).toBe(`The broker refused the connection: ${shown}`)
+})
+
+test('a close suggests TLS only before the CONNACK', async () => {
+  const early = script()
+  const connected = early.client.connect()
+  early.socket.destroy()
+  await expect(connected).rejects.toThrow(/without a CONNACK; .* requires TLS$/)
+  const late = script()
+  await late.accept()
+  late.socket.destroy()
+  expect((await late.client.ended)?.message).toBe('The broker closed the connection without a DISCONNECT')
 })
