@@ -31,16 +31,19 @@ export class Downloads {
    * Streams a download to the HTTP client. An error before the first chunk is thrown, and becomes an HTTP error
    * response. A later error closes the connection without the final chunk, so that the client cannot mistake the
    * download for a complete one.
+   * @param holder is charged a download slot. Null if the route has a limit of its own.
    */
   async serve(
     reply: FastifyReply,
-    holder: Holder,
+    holder: Holder | null,
     checkpoint: () => Promise<void>,
     start: () => Download | Promise<Download>,
   ): Promise<FastifyReply> {
     if (reply.raw.destroyed) throw new BrokerError('CANCELLED', 'Download cancelled: the client disconnected')
-    reply.raw.once('close', this.#pool.take(holder, 1, () => reply.raw.destroy()).release)
-    const { body, filename, type = 'application/octet-stream' } = await start()
+    if (holder !== null) reply.raw.once('close', this.#pool.take(holder, 1, () => reply.raw.destroy()).release)
+    const { body, filename, type = 'application/octet-stream', close } = await start()
+    if (reply.raw.closed) close?.()
+    else if (close !== undefined) reply.raw.once('close', close)
     const payload =
       body instanceof Uint8Array ? body : Readable.from(await this.#begin(body, checkpoint), { objectMode: false })
     reply.raw.setTimeout(IDLE_MS_MAX, () => reply.raw.destroy())

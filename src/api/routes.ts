@@ -34,7 +34,8 @@ export interface RouteOptions {
   audited?: boolean
   /**
    * Set if a tenant may run any number of these requests at a time, within its share of requests and body bytes. The
-   * response must be small, and the handler must charge what it holds to a `FairPool`.
+   * response must be small, and the handler must charge what it holds to a `FairPool`. Such a download may be large,
+   * and takes none of the slots that backups need.
    */
   concurrent?: true
   /** The section of the API documentation that lists the route, such as `ranges`. */
@@ -102,6 +103,8 @@ export interface Download {
   type?: string
   /** The name under which a browser saves the response. */
   filename?: string
+  /** Called once when the response has closed, even if the body was never read. */
+  close?: () => void
 }
 
 /** An API route that responds with a binary download. Its `result` field is only documentation. */

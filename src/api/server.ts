@@ -138,7 +138,9 @@ function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads
         const apiRequest = await validation.check(toApiRequest(request, admitted))
         if ('handle' in route) return await route.handle(apiRequest)
         if ('download' in route)
-          return await downloads.serve(reply, holder, checkpoint, () => route.download(apiRequest))
+          return await downloads.serve(reply, route.concurrent ? null : holder, checkpoint, () =>
+            route.download(apiRequest),
+          )
         await streams.serve(reply.raw, holder, (sink) => route.stream(apiRequest, sink))
         return reply.hijack()
       })

@@ -13,6 +13,11 @@ export {
   STREAMS_OPTION,
   STREAMS_PER_TENANT_MAX,
 } from './definition.ts'
+export { fieldsCsvHeader, fieldsCsvRows, formatCsv, guardCell } from './fields/csv.ts'
+export { parseEvery } from './fields/intervals.ts'
+export { parseFields } from './fields/names.ts'
+export type { FieldRow, IntervalRow, ValueRow } from './fields/rows.ts'
+export { loadTimeZone, type TimeZone, UTC } from './fields/time-zone.ts'
 export type { StreamService } from './node.ts'
 export { QUERY_LIMIT_MAX, queryStream } from './query.ts'
 export type { StreamReaders } from './read/readers.ts'

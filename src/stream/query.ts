@@ -106,8 +106,9 @@ async function seekSpans(store: Source, stream: StreamRef, query: StreamQuery): 
   return spans
 }
 
-async function inGroups(spans: readonly Span[], work: (span: Span) => Promise<void>): Promise<void> {
-  for (let at = 0; at < spans.length; at += CONCURRENCY) await Promise.all(spans.slice(at, at + CONCURRENCY).map(work))
+/** Works on all items, with a bounded number at a time. */
+export async function inGroups<Item>(items: readonly Item[], work: (item: Item) => Promise<void>): Promise<void> {
+  for (let at = 0; at < items.length; at += CONCURRENCY) await Promise.all(items.slice(at, at + CONCURRENCY).map(work))
 }
 
 /** A cursor is `STREAM_ID.CHECKSUM.OFFSETS` in base64url. The offsets are each span's start and length, in base 36. */

@@ -3,6 +3,7 @@ import { asCivil, type CivilMs, civilNow, fromCivilMicros, type TimeSource, toCl
 import { BrokerError } from '../base/errors.ts'
 import { findAmbiguity, parseQuantity } from '../base/quantity.ts'
 import type { StreamStart } from './contract.ts'
+import { type TimeZone, UTC } from './fields/time-zone.ts'
 
 export const STREAM_PREFIX = '$stream/'
 
@@ -25,7 +26,7 @@ interface GivenTime {
 }
 
 const ISO_TIME =
-  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:\.(\d{1,9}))?)?(?:Z|([+-])([01]\d|2[0-3])(?::?([0-5]\d))?)?)?$/i
+  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:\.(\d{1,9}))?)?(?:(Z)|([+-])([01]\d|2[0-3])(?::?([0-5]\d))?)?)?$/i
 const TIME_FORMS = 'a duration such as -15m, an ISO date or time such as 2026-12-01T08:00:00Z, or Unix time'
 const START_FORMS = `earliest, latest, ${TIME_FORMS}`
 /** By the number of digits of a Unix time, how many more it has in microseconds. This holds from 2001 to 2286. */
@@ -63,7 +64,7 @@ export function topicPrefixOf(subscription: string): string {
 export function parseStreamStart(text: string, clock: TimeSource, what = 'start'): StreamStart {
   const word = text.trim().toLowerCase()
   if (word === 'earliest' || word === 'latest') return word
-  const { time, unixMicros } = parseTime(text, clock, what, START_FORMS)
+  const { time, unixMicros } = parseTime(text, clock, what, START_FORMS, UTC)
   return unixMicros === undefined ? { timeMs: toCluster(clock, time) } : fromCivilMicros(clock, unixMicros)
 }
 
@@ -74,28 +75,33 @@ export function parseStreamOffset(text: string, clock: TimeSource): StreamStart 
 }
 
 /** Returns the time that a start names. Returns null for a word, a duration and an invalid start. */
-export function fixedTimeOf(start: string, clock: TimeSource): CivilMs | null {
-  const given = readTime(start.trim(), clock)
+export function fixedTimeOf(start: string, clock: TimeSource, zone = UTC): CivilMs | null {
+  const given = readTime(start.trim(), clock, zone)
   return given === null || typeof given === 'string' || given.isRelative ? null : given.time
 }
 
 /**
  * Converts a duration back from now, such as `-15m`, an ISO date or time, or Unix time to cluster time, which records
- * have. A time without a zone is UTC. Throws INVALID_ARGUMENT.
+ * have. A time without an offset is in `zone`. Throws INVALID_ARGUMENT.
  * @param what names the value in the error message
  */
-export function parseStreamTime(text: string, clock: TimeSource, what = 'time'): number {
-  return toCluster(clock, parseTime(text, clock, what, TIME_FORMS).time)
+export function parseStreamTime(text: string, clock: TimeSource, what = 'time', zone = UTC): number {
+  return toCluster(clock, parseCivilTime(text, clock, what, zone))
 }
 
-function parseTime(text: string, clock: TimeSource, what: string, forms: string): GivenTime {
-  const given = readTime(text.trim(), clock) ?? `use ${forms}`
+/** Like {@link parseStreamTime}, but returns civil time. */
+export function parseCivilTime(text: string, clock: TimeSource, what: string, zone: TimeZone): CivilMs {
+  return parseTime(text, clock, what, TIME_FORMS, zone).time
+}
+
+function parseTime(text: string, clock: TimeSource, what: string, forms: string, zone: TimeZone): GivenTime {
+  const given = readTime(text.trim(), clock, zone) ?? `use ${forms}`
   if (typeof given !== 'string') return given
   throw new BrokerError('INVALID_ARGUMENT', `Invalid ${what} "${text.slice(0, QUOTED_MAX)}": ${given}`)
 }
 
 /** Returns the time, or advice on a time that is nearly right, or null. */
-function readTime(text: string, clock: TimeSource): GivenTime | string | null {
+function readTime(text: string, clock: TimeSource, zone: TimeZone): GivenTime | string | null {
   const nowMs = civilNow(clock)
   const [, whole, fraction = ''] = /^(\d+)(?:\.(\d{1,9}))?$/.exec(text) ?? []
   if (whole !== undefined) return readUnixTime(whole, fraction, nowMs)
@@ -105,7 +111,7 @@ function readTime(text: string, clock: TimeSource): GivenTime | string | null {
     if (sign !== '-') return `a duration counts back from now, so write -${duration}`
     return findAmbiguity(duration!, 'ms') ?? { time: asCivil(Math.floor(nowMs - agoMs)), isRelative: true }
   }
-  const isoMs = parseIsoMs(text)
+  const isoMs = parseIsoMs(text, zone)
   return isoMs === null ? null : { time: asCivil(isoMs) }
 }
 
@@ -123,13 +129,14 @@ function readUnixTime(whole: string, fraction: string, nowMs: number): GivenTime
   return missing <= 0 || unixMicros % 1_000 > 0 ? { time, unixMicros } : { time }
 }
 
-function parseIsoMs(text: string): number | null {
+function parseIsoMs(text: string, zone: TimeZone): number | null {
   const match = ISO_TIME.exec(text)
   if (match === null) return null
-  const [, date, time = '00:00', seconds = '00', fraction = '', sign, hours = '0', minutes = '0'] = match
+  const [, date, time = '00:00', seconds = '00', fraction = '', zulu, sign, hours = '0', minutes = '0'] = match
   const utc = `${date}T${time}:${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}Z`
   const ms = Date.parse(utc)
   // Date.parse moves a day that does not exist, such as 30 February, into the next month.
   if (Number.isNaN(ms) || new Date(ms).toISOString() !== utc) return null
+  if (zulu === undefined && sign === undefined) return zone.instantOf(ms)
   return ms - (sign === '-' ? -1 : 1) * (Number(hours) * 60 + Number(minutes)) * 60_000
 }

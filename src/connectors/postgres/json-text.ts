@@ -1,5 +1,5 @@
 /** JSON that stays text. `JSON.parse` only validates it, because parsing would round numbers to 53 bits. */
-import { isUtf8 } from 'node:buffer'
+import { decodeText, depthChange, tokenEnd, tryParseJson } from '../../base/json-tokens.ts'
 
 /** PostgreSQL parses JSON recursively. Its default stack holds about ten times this depth. */
 const DEPTH_MAX = 1_000
@@ -9,7 +9,6 @@ const FRACTION_DIGITS_MAX = 16_383
 /** Text without an escape or a long exponent fits `jsonb` if it is too short to nest deeply. */
 const MAY_NOT_FIT = /\\u|\d[eE][+-]?\d{4}/
 const NUMBER = /^-?(\d+)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/
-const SCALAR = /[\w+.-]+/y
 
 /** One valid JSON value. */
 export class JsonText {
@@ -19,16 +18,8 @@ export class JsonText {
 
   /** Returns null unless the bytes are valid JSON in UTF-8, after an optional byte order mark. */
   static parse(bytes: Buffer): JsonText | null {
-    if (!isUtf8(bytes)) return null
-    const text = withoutByteOrderMark(bytes).toString()
-    // Most payloads that are not JSON fail here, which is much cheaper than an exception.
-    if (!/^\s*(?:[[{"\d-]|true|false|null)/.test(text)) return null
-    try {
-      JSON.parse(text)
-    } catch {
-      return null
-    }
-    return new JsonText(text.trim())
+    const text = decodeText(bytes)
+    return text === null || tryParseJson(text) === undefined ? null : new JsonText(text.trim())
   }
 
   static of(value: unknown): JsonText {
@@ -84,26 +75,6 @@ export class JsonText {
     }
     return true
   }
-}
-
-export function withoutByteOrderMark(bytes: Buffer): Buffer {
-  return bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? bytes.subarray(3) : bytes
-}
-
-function depthChange(character: string): number {
-  if (character === '{' || character === '[') return 1
-  return character === '}' || character === ']' ? -1 : 0
-}
-
-/** Returns the end of the string, number, literal or single other character that starts at `at` in valid JSON. */
-function tokenEnd(text: string, at: number): number {
-  if (text[at] !== '"') {
-    SCALAR.lastIndex = at
-    return SCALAR.test(text) ? SCALAR.lastIndex : at + 1
-  }
-  let end = at + 1
-  while (text[end] !== '"') end += text[end] === '\\' ? 2 : 1
-  return end + 1
 }
 
 function scalarFitsJsonb(token: string): boolean {

@@ -1,8 +1,9 @@
 /** Converts values to the input that a column's type accepts, and a column's values to one bound array. */
 import { isUtf8 } from 'node:buffer'
+import { withoutByteOrderMark } from '../../base/json-tokens.ts'
 import { utf8Length, writeUtf8 } from '../../base/utf8.ts'
 import { type TimeType, timeOfIso, timeOfNumber, timeOfText } from './device-time.ts'
-import { JsonText, withoutByteOrderMark } from './json-text.ts'
+import { JsonText } from './json-text.ts'
 import type { Value } from './sources.ts'
 import type { Zone } from './time-zones.ts'
 

@@ -3,6 +3,7 @@
  * never a clock or the node's state, so that a resent message gives the same row on any node.
  */
 import { asBuffer } from '../../base/binary.ts'
+import { parseFieldPath, parseTopicLevel, parseUserProperty } from '../../base/field-path.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
 import type { OutboundMessage } from '../contract.ts'
 import { type EventEnvelope, eventEnvelope } from '../envelope.ts'
@@ -74,17 +75,14 @@ const SOURCES: Record<OutboundMessage['kind'], Readonly<Record<string, Source>>>
   },
 }
 
-/** One step of a path into JSON: `.name`, `[0]` or `["any name"]`. */
-const STEP = /\.([^.[\]\s]+)|\[(0|[1-9]\d*)\]|\["([^"]*)"\]/gy
-
 /** Returns null if the text names no source. */
 export function parseSource(kind: OutboundMessage['kind'], text: string): Source | null {
   if (Object.hasOwn(SOURCES[kind], text)) return SOURCES[kind][text]!
   if (kind === 'event') return fieldSource(text, 'detail', ({ event }) => JsonText.of(event.detail))
-  const level = Number(/^topic\[(\d{1,3})\]$/.exec(text)?.[1] ?? -1)
-  if (level >= 0) return ({ outbound }) => outbound.message.topic.split('/', level + 1)[level] ?? null
-  const wanted = /^userProperty\[(.+)\]$/.exec(text)?.[1]
-  if (wanted !== undefined)
+  const level = parseTopicLevel(text)
+  if (level !== null) return ({ outbound }) => outbound.message.topic.split('/', level + 1)[level] ?? null
+  const wanted = parseUserProperty(text)
+  if (wanted !== null)
     return ({ properties }) => properties.userProperties?.find(([name]) => name === wanted)?.[1] ?? null
   return fieldSource(text, 'payload', ({ json }) => json)
 }
@@ -99,9 +97,8 @@ export function sourceNames(kind: OutboundMessage['kind']): string {
 }
 
 function fieldSource(text: string, root: string, readRoot: (input: SourceInput) => JsonText | null): Source | null {
-  const steps = [...text.slice(root.length).matchAll(STEP)]
-  if (root + steps.map(([step]) => step).join('') !== text) return null
-  const path = steps.map(([, name, index, quoted]) => (name ?? index ?? quoted)!)
+  const path = parseFieldPath(text, root)
+  if (path === null) return null
   return (input) => {
     let value = readRoot(input)
     for (const key of path) value = value?.children.get(key) ?? null

@@ -1,31 +1,20 @@
-import { type MessageOutput, quote, showMessage } from '../../admin/messages/dto.ts'
-import { formatEventTime, requireCivilSettled } from '../../base/civil-time.ts'
+import { type MessageOutput, showMessage } from '../../admin/messages/dto.ts'
+import { toCivil } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
-import { isShared, isValidTopicFilter } from '../../base/topic.ts'
 import {
-  parseStreamTime,
   QUERY_LIMIT_MAX,
   queryStream,
-  STREAM_PREFIX,
   type Stream,
-  type StreamPurge,
   type StreamRecord,
   type StreamStore,
+  type TimeZone,
 } from '../index.ts'
+import { parseSelection, type Selection } from './selection.ts'
 
 /** A request to purge or count returns its cursor once it has worked for this long. */
 const PURGE_MS_MAX = 2_000
 /** The number of records that are converted to JSON between two checkpoints. */
 const SHOW_BATCH = 100
-
-/** Selects messages as the HTTP API does. `after` is the cursor, and may be empty. */
-export interface Selection {
-  filter?: string
-  from?: string
-  to?: string
-  after?: string
-}
 
 export interface RecordOutput extends MessageOutput {
   partition: number
@@ -47,11 +36,11 @@ export class StreamHistory {
     { reverse, limit, ...selection }: Selection & { reverse: boolean; limit: number },
     checkpoint: () => Promise<void>,
   ): Promise<{ messages: RecordOutput[]; next: string | null }> {
-    await requireCivilSettled(this.#clock)
-    const query = { ...this.#parse(selection), reverse, limit, cursor: selection.after || null }
+    const { records: selected, zone } = await parseSelection(selection, this.#clock)
+    const query = { ...selected, reverse, limit, cursor: selection.after || null }
     const { records, next } = await queryStream(this.#store, stream, query)
     const messages: RecordOutput[] = []
-    for (const record of records) if (messages.push(this.#show(record)) % SHOW_BATCH === 0) await checkpoint()
+    for (const record of records) if (messages.push(this.#show(record, zone)) % SHOW_BATCH === 0) await checkpoint()
     return { messages, next }
   }
 
@@ -60,8 +49,8 @@ export class StreamHistory {
     selection: Selection,
     checkpoint: () => Promise<void>,
   ): Promise<{ messages: number; next: string | null }> {
-    await requireCivilSettled(this.#clock)
-    const query = { ...this.#parse(selection), reverse: false, limit: QUERY_LIMIT_MAX }
+    const { records: selected } = await parseSelection(selection, this.#clock)
+    const query = { ...selected, reverse: false, limit: QUERY_LIMIT_MAX }
     const deadlineMs = this.#clock.monotonic() + PURGE_MS_MAX
     let messages = 0
     let next = selection.after || null
@@ -79,8 +68,7 @@ export class StreamHistory {
     selection: Selection,
     checkpoint: () => Promise<void>,
   ): Promise<{ purged: number; next: string | null }> {
-    await requireCivilSettled(this.#clock)
-    const purge = this.#parse(selection)
+    const { records: purge } = await parseSelection(selection, this.#clock)
     const deadlineMs = this.#clock.monotonic() + PURGE_MS_MAX
     let purged = 0
     let next = selection.after || null
@@ -93,22 +81,8 @@ export class StreamHistory {
     return { purged, next }
   }
 
-  #parse({ filter = '#', from, to, after }: Selection): StreamPurge {
-    if (!isValidTopicFilter(filter) || isShared(filter) || filter.startsWith(STREAM_PREFIX)) {
-      const advice = 'give a topic, or a filter such as a/+/b or a/#, without $stream or $share'
-      throw new BrokerError('INVALID_ARGUMENT', `Invalid filter ${quote(filter)}: ${advice}`)
-    }
-    const fromMs = from === undefined ? null : parseStreamTime(from, this.#clock, '"from" time')
-    const toMs = to === undefined ? null : parseStreamTime(to, this.#clock, '"to" time')
-    // On later pages, a relative `from` may have moved past a fixed `to`.
-    if (!after && fromMs !== null && toMs !== null && fromMs > toMs) {
-      throw new BrokerError('INVALID_ARGUMENT', `The "from" time ${from} is after the "to" time ${to}`)
-    }
-    return { filter: filter === '#' ? null : filter, fromMs: fromMs && Math.min(fromMs, toMs ?? fromMs), toMs }
-  }
-
-  #show({ message, timeMs, partition, offset }: StreamRecord): RecordOutput {
-    const time = formatEventTime(this.#clock, timeMs)
+  #show({ message, timeMs, partition, offset }: StreamRecord, zone: TimeZone): RecordOutput {
+    const time = zone.format(toCivil(this.#clock, timeMs))
     return { ...showMessage(message, this.#clock, true), time, partition, offset }
   }
 }

@@ -4,6 +4,7 @@ import { StreamService } from '../node.ts'
 import { verifyStreams } from '../store/verify.ts'
 import { StreamAdmin } from './admin.ts'
 import { STREAM_BACKUP } from './backup.ts'
+import { FieldQueries } from './field-queries.ts'
 import { StreamHistory } from './history.ts'
 import { ReaderSearch } from './reader-search.ts'
 import { STREAM_READERS_SERVICE, streamReadersServer } from './readers-rpc.ts'
@@ -16,7 +17,7 @@ export const streamService = {
   sections: [{ name: STREAMS_SECTION }],
   backup: STREAM_BACKUP,
   open(context) {
-    const { ranges, ledIds, inbox, clock } = context
+    const { ranges, ledIds, inbox, clock, log } = context
     const streams = new StreamService({
       ...context,
       space: ranges.keySpace('stream'),
@@ -39,6 +40,9 @@ export const streamService = {
         return streamRoutes({
           admin: new StreamAdmin({ streams, names, clock }),
           history: new StreamHistory(store, clock),
+          fields: new FieldQueries(store, clock),
+          clock,
+          log,
           readers: new ReaderSearch({ nodes: rpc.client(STREAM_READERS_SERVICE), inbox, store, clock }),
         })
       },

@@ -1,13 +1,19 @@
 import { Type } from '@sinclair/typebox'
-import { route } from '../../api/define-route.ts'
-import { choice, field, object, optional } from '../../api/schema.ts'
+import { downloadRoute, route, streamRoute } from '../../api/define-route.ts'
+import { choice, field, list, object, optional } from '../../api/schema.ts'
+import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Logger } from '../../base/logging.ts'
 import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
+import { FIELDS_MAX } from '../fields/names.ts'
 import type { StreamAdmin } from './admin.ts'
+import { type FieldQueries, TOPICS_MAX } from './field-queries.ts'
+import { csvChunks, sendEvents } from './field-responses.ts'
 import type { StreamHistory } from './history.ts'
 import type { ReaderSearch } from './reader-search.ts'
 import {
   COUNTED,
+  FIELD_EVENTS,
   FILTERS,
   NAME,
   PURGED,
@@ -20,23 +26,42 @@ import {
   UPDATED,
 } from './schemas.ts'
 
-const TIME = 'an ISO 8601 date or time (UTC unless it has an offset), or a duration before now such as -15m'
+const tag = 'streams'
+const TIME = 'an ISO 8601 date or time (in `timeZone` unless it has an offset), or a duration before now such as -15m'
 const AFTER = field('string', 'Cursor: the `next` value of the previous response. Keep the other parameters unchanged.')
 const PAGE = { after: AFTER, limit: Type.Integer({ minimum: 1, maximum: PAGE_MAX, default: PAGE_DEFAULT }) }
 const SELECTION = {
   filter: field('string', 'Topic or topic filter. # also matches topics that start with $.'),
   from: field('string', `Selects messages recorded at or after this time: ${TIME}.`),
   to: field('string', `Selects messages recorded before this time: ${TIME}.`),
+  timeZone: field('string', 'An IANA name or an offset, for the times in the query and the response. Default: UTC.'),
+}
+const ORDER = choice(['oldest', 'newest'], { type: 'string', default: 'oldest', description: 'Which come first.' })
+const FIELD_SELECTION = {
+  ...SELECTION,
+  topic: Type.Union([field('string'), list(field('string'))], {
+    description: `Narrows the filter to this topic. May be given up to ${TOPICS_MAX} times.`,
+  }),
+  fields: field(
+    'string',
+    `Up to ${FIELDS_MAX} names, as in temp,payload.a[0],topic[1]. With \`every\`, the default is payload.`,
+  ),
+  every: field('string', 'The length of an interval, from 1s to 366d. Without it, each message is a row.'),
+  order: ORDER,
+  limit: Type.Integer({ minimum: 1, description: 'Maximum rows. Not with `every`.' }),
 }
 
 export interface StreamServices {
   admin: StreamAdmin
   history: StreamHistory
+  fields: FieldQueries
   readers: ReaderSearch
+  clock: Clock
+  log: Logger
 }
 
-export function streamRoutes({ admin, history, readers }: StreamServices) {
-  const tag = 'streams'
+export function streamRoutes(services: StreamServices) {
+  const { admin, history, readers } = services
   return [
     route('GET /streams', {
       role: 'read',
@@ -91,13 +116,14 @@ export function streamRoutes({ admin, history, readers }: StreamServices) {
       summary: "Read a page of a stream's messages, by topic filter and time.",
       query: {
         ...SELECTION,
-        order: choice(['oldest', 'newest'], { type: 'string', default: 'oldest', description: 'Which come first.' }),
+        order: ORDER,
         ...PAGE,
       },
       result: RECORDS,
       handle: async ({ params, query: { order, limit = PAGE_DEFAULT, ...selection }, checkpoint }) =>
         history.read(await admin.find(params), { ...selection, reverse: order === 'newest', limit }, checkpoint),
     }),
+    ...fieldRoutes(services),
     route('GET /tenants/{tenant}/streams/{name}/count', {
       role: 'publish',
       tag,
@@ -127,6 +153,36 @@ export function streamRoutes({ admin, history, readers }: StreamServices) {
       result: READERS,
       handle: async ({ params, query: { after = '', limit = PAGE_DEFAULT }, checkpoint }) =>
         readers.list(await admin.find(params), { after, limit }, checkpoint),
+    }),
+  ]
+}
+
+function fieldRoutes({ admin, fields, clock, log }: StreamServices) {
+  return [
+    streamRoute('GET /tenants/{tenant}/streams/{name}/fields', {
+      role: 'publish',
+      tag,
+      summary: "Read fields of a stream's messages, or their statistics per topic and interval, as server-sent events.",
+      query: FIELD_SELECTION,
+      result: FIELD_EVENTS,
+      stream: async (request, sink) => {
+        const query = await fields.open(await admin.find(request.params), request.query, request)
+        void sendEvents(query, sink, clock, log)
+        return query.close
+      },
+    }),
+    downloadRoute('GET /tenants/{tenant}/streams/{name}/fields.csv', {
+      role: 'publish',
+      tag,
+      summary: "Download fields of a stream's messages, or their statistics per topic and interval, as CSV.",
+      concurrent: true,
+      query: FIELD_SELECTION,
+      result: { description: 'CSV in UTF-8, with a header. If the query fails midway, the connection is broken.' },
+      download: async (request) => {
+        const query = await fields.open(await admin.find(request.params), request.query, request)
+        const filename = `${request.params.name}.csv`
+        return { body: csvChunks(query, clock), type: 'text/csv; charset=utf-8', filename, close: query.close }
+      },
     }),
   ]
 }

@@ -76,6 +76,69 @@ export const RECORDS = object({
   next: NEXT,
 })
 
+const ROW = {
+  time: Type.String({ format: 'date-time', description: 'When the message was recorded, or the interval begins.' }),
+  topic: TEXT,
+}
+
+const VALUE_ROW = object({
+  ...ROW,
+  values: list(
+    field(['number', 'string', 'boolean', 'null']),
+    'One per field, and null if it is missing. Objects, arrays and integers beyond 2^53 are given as their JSON text.',
+  ),
+})
+
+const INTERVAL_ROW = object({
+  ...ROW,
+  messages: field('integer'),
+  fields: list(
+    object({
+      count: field('integer', 'Messages in which the field is a number. If it is 0, the next four are null.'),
+      min: orNull('number'),
+      mean: orNull('number'),
+      max: orNull('number'),
+      last: orNull('number'),
+      missing: field('integer', 'Messages in which the field is absent or null.'),
+      invalid: field('integer', 'Messages in which the field is not a number.'),
+    }),
+  ),
+})
+
+export const FIELD_EVENTS = {
+  start: object({
+    from: orNull('string', 'Null if the query has no `from`.'),
+    to: field('string', 'The current time if the query has no `to`.'),
+    fields: list(TEXT),
+    everyMs: orNull('integer'),
+    timeZone: TEXT,
+  }),
+  rows: object({
+    rows: list(Type.Union([VALUE_ROW, INTERVAL_ROW]), 'One per message or, with `every`, per interval and topic.'),
+  }),
+  progress: object({
+    fraction: field('number', 'The part of the work that is done, from 0 to 1. It never falls.'),
+    messages: field('integer', 'Matching messages so far.'),
+  }),
+  end: object(
+    {
+      messages: field('integer'),
+      rows: field('integer'),
+      passes: field('integer', 'Above 1 if an interval had more topics than fit in memory, and was read repeatedly.'),
+      fields: list(
+        object({
+          name: TEXT,
+          missing: field('integer'),
+          invalid: field('integer', 'Without `every`, only payloads that were too large to parse.'),
+          truncated: field('integer', 'Values that were cut because of their length.'),
+        }),
+      ),
+    },
+    { description: 'A response without this event is incomplete.' },
+  ),
+  error: object({ code: TEXT, message: TEXT }),
+}
+
 const REPEAT = orNull('string', 'Unless it is null, repeat the request with this value as `after`.')
 
 export const COUNTED = object({

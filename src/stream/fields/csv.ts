@@ -1,0 +1,47 @@
+/** Formats CSV for spreadsheets. The node's download and the CLI both use it. */
+import { stringify } from 'csv-stringify/sync'
+import type { FieldRow, FieldValue } from './rows.ts'
+
+/**
+ * The places where a spreadsheet could start a formula: the start of a cell, and after a character that it may take for
+ * a delimiter. A comma is not among them, because the cell is then quoted. JSON such as `[1,-2]` thus stays intact.
+ */
+const FORMULA = /(?<=^|[;|\t\r\n])(?=(?:[^\S\t\r\n]|")*[=+\-@＝＋－＠])/g
+const NUMBER = /^[+-]?\d+(\.\d+)?(e[+-]?\d+)?$/i
+const STATISTICS = ['count', 'min', 'mean', 'max', 'last', 'missing', 'invalid'] as const
+
+type Cell = string | number | null
+
+/** Inserts an apostrophe before each formula. A signed number is left alone, so that it can be plotted. */
+export function guardCell(cell: string): string {
+  return NUMBER.test(cell) ? cell : cell.replaceAll(FORMULA, "'")
+}
+
+/** Formats rows, each with a final newline. Users' text must have passed {@link guardCell}. Null is an empty cell. */
+export function formatCsv(rows: Cell[][]): string {
+  return stringify(rows, { quoted_match: /^\s|\s$|[;|\t\r]/ })
+}
+
+export function fieldsCsvHeader(names: readonly string[], hasIntervals: boolean): string {
+  const columns = hasIntervals
+    ? ['messages', ...names.flatMap((name) => STATISTICS.map((statistic) => `${name}_${statistic}`))]
+    : names
+  return formatCsv([['time', 'topic', ...columns.map(guardCell)]])
+}
+
+export function fieldsCsvRows(rows: readonly FieldRow[]): string {
+  return formatCsv(rows.map(cellsOf))
+}
+
+function cellsOf(row: FieldRow): Cell[] {
+  const cells: Cell[] = [row.time, guardCell(row.topic)]
+  if ('values' in row) return cells.concat(row.values.map(cellOf))
+  cells.push(row.messages)
+  for (const field of row.fields) for (const statistic of STATISTICS) cells.push(field[statistic])
+  return cells
+}
+
+function cellOf(value: FieldValue): Cell {
+  if (typeof value === 'string') return guardCell(value)
+  return typeof value === 'boolean' ? String(value) : value
+}

@@ -1,0 +1,75 @@
+/** Divides civil time into intervals that align to the clock of a time zone. */
+import { findAmbiguity, parseQuantity } from '../../base/quantity.ts'
+import { invalidInput } from './invalid-input.ts'
+import { DAY_MS, type TimeZone } from './time-zone.ts'
+
+const EVERY_MS_MIN = 1_000
+const EVERY_MS_MAX = 366 * DAY_MS
+/** Intervals of whole days count from Monday, 5 January 1970, so that weeks begin on Monday. */
+const FIRST_MONDAY_MS = 4 * DAY_MS
+const MONTHS_OR_YEARS = /^\d+\s*(?:M|[Mm]o(?:n|nths?)?|[Yy](?:ears?)?)$/
+
+/** `endMs` is exclusive, and is the start of the next interval. */
+export interface Interval {
+  startMs: number
+  endMs: number
+}
+
+/** Parses the length of an interval, and returns it in ms. Throws INVALID_ARGUMENT. */
+export function parseEvery(text: string): number {
+  const invalid = (advice: string) => invalidInput('interval', text, advice)
+  if (MONTHS_OR_YEARS.test(text.trim()))
+    throw invalid('months and years are not supported; write 1m for a minute, or days such as 30d')
+  const everyMs = /[a-z]/i.test(text) ? parseQuantity(text, 'ms') : undefined
+  if (everyMs === undefined) throw invalid('use a duration with a unit, such as 30s, 5m, 1h, 1d or 1w')
+  const ambiguity = findAmbiguity(text, 'ms')
+  if (ambiguity !== null) throw invalid(ambiguity)
+  if (everyMs < EVERY_MS_MIN || everyMs > EVERY_MS_MAX) throw invalid('it must be from 1s to 366d')
+  if (everyMs % 1_000 !== 0) throw invalid('it must be a whole number of seconds')
+  if (everyMs > DAY_MS && everyMs % DAY_MS !== 0) throw invalid('above 24h, it must be a whole number of days')
+  return everyMs
+}
+
+/** Returns the interval that contains an instant. */
+export function intervalAt(instantMs: number, everyMs: number, zone: TimeZone): Interval {
+  if (everyMs < DAY_MS) return { startMs: startOf(instantMs, everyMs, zone), endMs: endOf(instantMs, everyMs, zone) }
+  const wallMs = floorTo(instantMs + zone.offsetAt(instantMs) - FIRST_MONDAY_MS, everyMs) + FIRST_MONDAY_MS
+  const endMs = zone.instantOf(wallMs + everyMs)
+  if (instantMs < endMs) return { startMs: zone.instantOf(wallMs), endMs }
+  // The clock was set back across midnight, and the new day had already begun.
+  return { startMs: endMs, endMs: zone.instantOf(wallMs + 2 * everyMs) }
+}
+
+function startOf(instantMs: number, everyMs: number, zone: TimeZone): number {
+  const offsetMs = zone.offsetAt(instantMs)
+  const startMs = markBefore(instantMs + offsetMs, everyMs) - offsetMs
+  const changeMs = zone.changeBetween(startMs, instantMs)
+  if (changeMs === null) return startMs
+  return beginsInterval(changeMs, everyMs, zone) ? changeMs : startOf(changeMs - 1, everyMs, zone)
+}
+
+function endOf(instantMs: number, everyMs: number, zone: TimeZone): number {
+  const offsetMs = zone.offsetAt(instantMs)
+  const wallMs = instantMs + offsetMs
+  const endMs = Math.min(markBefore(wallMs, everyMs) + everyMs, floorTo(wallMs, DAY_MS) + DAY_MS) - offsetMs
+  const changeMs = zone.changeBetween(instantMs, endMs)
+  if (changeMs === null) return endMs
+  return beginsInterval(changeMs, everyMs, zone) ? changeMs : endOf(changeMs, everyMs, zone)
+}
+
+/** Whether a change of the offset sets the clock onto a mark, or across one. */
+function beginsInterval(changeMs: number, everyMs: number, zone: TimeZone): boolean {
+  const wallMs = changeMs + zone.offsetAt(changeMs)
+  const markMs = markBefore(wallMs, everyMs)
+  return markMs === wallMs || markMs !== markBefore(changeMs - 1 + zone.offsetAt(changeMs - 1), everyMs)
+}
+
+/** Returns the last mark at or before a wall time. Marks are the multiples of `everyMs` after each midnight. */
+function markBefore(wallMs: number, everyMs: number): number {
+  const midnightMs = floorTo(wallMs, DAY_MS)
+  return midnightMs + floorTo(wallMs - midnightMs, everyMs)
+}
+
+function floorTo(value: number, step: number): number {
+  return Math.floor(value / step) * step
+}

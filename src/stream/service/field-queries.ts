@@ -1,0 +1,140 @@
+/** Validates queries of fields, and divides the node's slots and memory between them. */
+import { getHeapStatistics } from 'node:v8'
+import { quote } from '../../admin/messages/dto.ts'
+import type { ApiRequest } from '../../api/routes.ts'
+import { civilNow } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { FairPool, type Share } from '../../base/fair-pool.ts'
+import { isValidTopicName, topicMatches } from '../../base/topic.ts'
+import { decodeForwarded } from '../../mqtt/codec/index.ts'
+import type { Stream } from '../contract.ts'
+import { FieldReader } from '../fields/field-reader.ts'
+import { parseEvery } from '../fields/intervals.ts'
+import { parseFields } from '../fields/names.ts'
+import { RecordMerge, type RecordSource } from '../fields/record-merge.ts'
+import type { FieldRow } from '../fields/rows.ts'
+import { FieldScan } from '../fields/scan.ts'
+import { parseSelection, type Selection } from './selection.ts'
+
+export const TOPICS_MAX = 32
+const QUERIES_MAX = 32
+const MIB = 1024 * 1024
+/** Every query has this much memory for the topics of an interval. It borrows more in units of the same size. */
+const OWN_BYTES = 8 * MIB
+/** The memory that all queries together can borrow, unless a quarter of the heap limit is less. One can borrow half. */
+const SHARED_BYTES_MAX = 512 * MIB
+
+export interface FieldSelection extends Omit<Selection, 'after'> {
+  topic?: string | string[]
+  fields?: string
+  every?: string
+  order?: 'oldest' | 'newest'
+  limit?: number
+}
+
+/** A running query. It holds its slot and its memory until it is closed. */
+export interface FieldQuery {
+  start: { from: string | null; to: string; fields: string[]; everyMs: number | null; timeZone: string }
+  scan: Pick<FieldScan, 'progress' | 'totals'>
+  /** Waits for the query's turn, and does one step. Returns its rows, which may be none, or null after the last. */
+  next(): Promise<FieldRow[] | null>
+  close(): void
+}
+
+export class FieldQueries {
+  readonly #store: RecordSource
+  readonly #clock: Clock
+  readonly #slots = new FairPool({
+    capacity: QUERIES_MAX,
+    reserve: QUERIES_MAX / 8,
+    refusal: `This node's ${QUERIES_MAX} slots for queries of fields are in use or reserved: retry later`,
+  })
+  readonly #memory: FairPool
+  readonly #loansMax: number
+
+  constructor(store: RecordSource, clock: Clock) {
+    this.#store = store
+    this.#clock = clock
+    const capacity = Math.floor(Math.min(SHARED_BYTES_MAX, getHeapStatistics().heap_size_limit / 4) / OWN_BYTES)
+    this.#memory = new FairPool({ capacity, reserve: 0, refusal: 'The memory for queries of fields is in use' })
+    this.#loansMax = Math.floor(capacity / 2)
+  }
+
+  async open(
+    stream: Stream,
+    selection: FieldSelection,
+    { holder, checkpoint }: Pick<ApiRequest, 'holder' | 'checkpoint'>,
+  ): Promise<FieldQuery> {
+    const clock = this.#clock
+    const { fields, everyMs, limit, reverse } = parseShape(selection)
+    const { records, zone, from, to } = await parseSelection(selection, clock)
+    const filters = narrow(records.filter, selection.topic)
+
+    let failure: BrokerError | null = null
+    const slot = this.#slots.take(holder, 1, (error) => {
+      failure = error
+    })
+    const loans: Share[] = []
+    const fits = (bytes: number) => {
+      while (bytes > (1 + loans.length) * OWN_BYTES) {
+        const loan = failure === null && loans.length < this.#loansMax ? this.#memory.tryTake(holder) : null
+        if (loan === null) return false
+        loans.push(loan)
+      }
+      return true
+    }
+    const close = () => {
+      failure ??= new BrokerError('CANCELLED', 'Query cancelled: its response was closed')
+      for (const share of [slot, ...loans]) share.release()
+    }
+    try {
+      const merge = await RecordMerge.open(this.#store, stream, { ...records, filters, reverse }, clock.now())
+      const reader = new FieldReader(fields, stream.tenant, decodeForwarded)
+      const scan = new FieldScan(merge, reader, clock, { fields, everyMs, limit, zone }, fits)
+      const start = {
+        from: from === null ? null : zone.format(from),
+        to: zone.format(to ?? civilNow(clock)),
+        fields: fields.map(({ name }) => name),
+        everyMs,
+        timeZone: zone.name,
+      }
+      const next = async () => {
+        await checkpoint()
+        if (failure !== null) throw failure
+        return scan.step()
+      }
+      return { start, scan, next, close }
+    } catch (error) {
+      close()
+      throw error
+    }
+  }
+}
+
+function parseShape({ fields, every, order, limit }: FieldSelection) {
+  if (fields === undefined && every === undefined)
+    throw invalid('Give "fields", such as temp,hum, or an interval in "every", such as 1h')
+  if (every !== undefined && (limit !== undefined || order === 'newest'))
+    throw invalid('"limit" and "order" do not apply to intervals: select them with "from" and "to"')
+  return {
+    fields: parseFields(fields ?? 'payload'),
+    everyMs: every === undefined ? null : parseEvery(every),
+    limit: limit ?? Number.POSITIVE_INFINITY,
+    reverse: order === 'newest',
+  }
+}
+
+/** Returns the filter, or those of the given topics that match it. */
+function narrow(filter: string | null, given: FieldSelection['topic']): (string | null)[] {
+  if (given === undefined) return [filter]
+  const topics = [...new Set([given].flat())]
+  if (topics.length > TOPICS_MAX) throw invalid(`Too many topics: give at most ${TOPICS_MAX}, or use a filter`)
+  const wrong = topics.find((topic) => !isValidTopicName(topic))
+  if (wrong !== undefined) throw invalid(`Invalid topic ${quote(wrong)}: give a topic name, and wildcards in "filter"`)
+  return topics.filter((topic) => filter === null || topicMatches(filter, topic))
+}
+
+function invalid(message: string): BrokerError {
+  return new BrokerError('INVALID_ARGUMENT', message)
+}
