@@ -21,7 +21,12 @@ function send(method: string, path: string, body?: object, token: string = ADMIN
 async function record(name: string, messages: readonly (readonly [string, string])[]): Promise<void> {
   await send('POST', '/tenants/acme/streams', { name, filters: [`${name}/#`], partitions: 3 })
   const url = `mqtt://127.0.0.1:${new URL(broker.url).port}`
-  const client = await connectAsync(url, { username: 'acme/a', clientId: 'pub', protocolVersion: 5, reconnectPeriod: 0 })
+  const client = await connectAsync(url, {
+    username: 'acme/a',
+    clientId: 'pub',
+    protocolVersion: 5,
+    reconnectPeriod: 0,
+  })
   const options = { qos: 1, properties: { userProperties: { unit: 'C' } } } as const
   await Promise.all(messages.map(([topic, payload]) => client.publishAsync(`${name}/${topic}`, payload, options)))
   await client.endAsync()
