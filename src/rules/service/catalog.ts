@@ -41,7 +41,8 @@ export interface CatalogParts {
   log: Logger
   statistics: RuleStatistics
   hostOf(tenant: TenantId): RuleHost
-  isSparkplugAware(tenant: TenantId): boolean
+  /** Returns the same object until one of the tenant's settings changes. The host's answers depend on them too. */
+  settingsOf(tenant: TenantId): { readonly sparkplugAware: boolean }
   /** Called when the rules of any tenant change. */
   changed(): void
 }
@@ -53,11 +54,11 @@ const SHADOWED = 'The rule does not run, because the configuration file has a ru
 /** A broken rule with only these fields cannot change or stop a message. */
 const OBSERVING_FIELDS = ['name', 'filter', 'enabled', 'when', 'changed', 'orEvery', 'forEach', 'publish']
 
-/** This process's view of the stored rules. A tenant's rules are compiled on their first use after a change. */
+/** This process's view of the stored rules. A tenant's rules are compiled on their first use after a change of them or of its settings. */
 export class RuleCatalog {
   readonly stop: () => void
   readonly #parts: CatalogParts
-  readonly #compiled = new Map<string, TenantRules | null>()
+  readonly #compiled = new Map<string, { rules: TenantRules | null; settings: object }>()
   /** The tenants that had no stored list when they were compiled, oldest first. */
   readonly #onlyBuiltIn = new Set<string>()
 
@@ -69,14 +70,14 @@ export class RuleCatalog {
   /** Returns null if the tenant has no rules. */
   of(tenant: TenantId): TenantRules | null {
     const known = this.#compiled.get(tenant)
-    const isAware = this.#parts.isSparkplugAware(tenant)
-    if (known !== undefined && (known?.listed.at(-1)?.source === 'built-in') === isAware) return known
-    if (!isAware && !this.#isStored(tenant)) {
+    const settings = this.#parts.settingsOf(tenant)
+    if (known?.settings === settings) return known.rules
+    if (!settings.sparkplugAware && !this.#isStored(tenant)) {
       if (this.#compiled.delete(tenant)) this.#parts.statistics.detach(tenant)
       return null
     }
     const compiled = this.#compile(tenant)
-    this.#compiled.set(tenant, compiled)
+    this.#compiled.set(tenant, { rules: compiled, settings })
     if (!this.#isStored(tenant)) this.#onlyBuiltIn.add(tenant)
     if (this.#onlyBuiltIn.size > BUILT_IN_LISTS_MAX) this.#forgetOldestBuiltIn()
     return compiled
@@ -92,7 +93,7 @@ export class RuleCatalog {
   /** Returns the broken rules among those that this process has compiled. */
   brokenCount(): number {
     let count = 0
-    for (const rules of this.#compiled.values()) count += rules?.listed.filter(({ broken }) => broken).length ?? 0
+    for (const { rules } of this.#compiled.values()) count += rules?.listed.filter(({ broken }) => broken).length ?? 0
     return count
   }
 
@@ -112,7 +113,7 @@ export class RuleCatalog {
 
   /** Returns the rules that the tenant's settings add. They run last, and no limit on rules counts them. */
   builtIn(tenant: TenantId): readonly RuleDefinition[] {
-    return this.#parts.isSparkplugAware(tenant) ? SPARKPLUG_RULES : []
+    return this.#parts.settingsOf(tenant).sparkplugAware ? SPARKPLUG_RULES : []
   }
 
   /** Compiles the tenant's rules with `api` as its API list. The result has its own counters. */

@@ -26,9 +26,9 @@ export const rulesService = {
     const meta = new MetaSettings({ meta: ranges.metaRanges, local }, clock)
     const hostOf = (tenant: TenantId) => ruleHost(router!, tenant)
     const statistics = new RuleStatistics(clock)
-    const isSparkplugAware = (tenant: TenantId) => settings.of(tenant).sparkplugAware
+    const settingsOf = (tenant: TenantId) => settings.of(tenant)
     const changed = () => router?.topics.invalidate()
-    const catalog = new RuleCatalog({ local, log, statistics, hostOf, isSparkplugAware, changed })
+    const catalog = new RuleCatalog({ local, log, statistics, hostOf, settingsOf, changed })
     const configured = new ConfiguredRules({ meta, local, catalog, node, clock, log, hostOf })
     return {
       rules: new RulesStep((tenant) => catalog.of(tenant), clock),
@@ -37,7 +37,7 @@ export const rulesService = {
           kind: 'reserved',
           reason: 'only the broker publishes there while "sparkplugAware" is on',
           matches: (_tenant, topic) => topic.startsWith(SPARKPLUG_PREFIX),
-          isOn: isSparkplugAware,
+          isOn: (tenant) => settings.of(tenant).sparkplugAware,
           builtInRules: true,
         },
       ],

@@ -198,3 +198,18 @@ test('a backup restores the rules in their order, for one tenant or all', async 
   await flockmq(target, 'restore', join(folder, 'all'))
   expect(await restored()).toEqual([EXAMPLE_NAMES, EXAMPLE_NAMES])
 })
+
+test("whether a rule is broken follows the tenant's topic limits", async () => {
+  const rule = { name: 'deep', filter: 'in', set: { topic: 'a/b/c/d' } }
+  expect((await call('PUT', '/tenants/limited/rules/deep', rule)).status).toBe(200)
+  const withLevels = async (topicLevelsMax: number) => {
+    expect((await call('PUT', '/tenants/limited/settings', { settings: { topicLevelsMax } })).status).toBe(200)
+    return (await call('GET', '/tenants/limited/rules')).body.rules[0].broken
+  }
+  const whenLowered = await withLevels(3)
+  // A change of the list compiles it again, as a restart does.
+  await call('PUT', '/tenants/limited/rules/other', dropRule('other'))
+  expect(await withLevels(2)).toContain('topic limits')
+  expect(await withLevels(4)).toBeNull()
+  expect(whenLowered).toContain('topic limits')
+})

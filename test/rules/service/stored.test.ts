@@ -21,7 +21,8 @@ import { dropRule } from './helpers.ts'
 
 const TENANT = 'default' as TenantId
 
-function cluster(isSparkplugAware = false) {
+function cluster(sparkplugAware = false) {
+  const settings = { sparkplugAware }
   const state = new MetaState()
   const listeners = new Set<(change: MetaChange) => void>()
   const apply = (change: MetaChange) => {
@@ -61,7 +62,7 @@ function cluster(isSparkplugAware = false) {
   const catalog = new RuleCatalog({
     ...shared,
     statistics,
-    isSparkplugAware: () => isSparkplugAware,
+    settingsOf: () => settings,
     changed: () => {},
   })
   return {
