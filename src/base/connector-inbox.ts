@@ -50,3 +50,6 @@ export function queuesTopic(inbox: string, topic: string): boolean {
 export function connectorClientId(name: string): string {
   return `$connector/${name}`
 }
+
+/** The user property that names the connector which published a dead letter. It ends loops, so no rule may set it. */
+export const DEAD_LETTER_CONNECTOR = 'dead-letter-connector'

@@ -1,4 +1,5 @@
 /** Checks the shape of definitions from the configuration file, the API and the CLI. compile.ts checks their texts. */
+import { DEAD_LETTER_CONNECTOR } from '../base/connector-inbox.ts'
 import { isMapping } from '../base/mapping.ts'
 import type { BooleanOption, IntegerOption } from '../base/option.ts'
 import { ambiguityOf, parseOption } from '../base/option-value.ts'
@@ -58,6 +59,8 @@ const userProperties: Reader = (raw, field, refuse) => {
     refuse(field, `must map 1 to ${RULE_LIMITS.userProperties} names to templates`, 'write { sender: "{clientId}" }')
   if (entries.some(([name]) => name === '' || name.length > PROPERTY_NAME_LENGTH_MAX || !isSendable(name)))
     refuse(field, `a name must have 1 to ${PROPERTY_NAME_LENGTH_MAX} characters, and no control character`)
+  if (entries.some(([name]) => name === DEAD_LETTER_CONNECTOR))
+    refuse(field, `the name ${DEAD_LETTER_CONNECTOR} is reserved for connectors`)
   return Object.fromEntries(entries.map(([name, value]) => [name, text(value, `${field}.${name}`, refuse)]))
 }
 

@@ -92,6 +92,7 @@ test.each([
   [{ set: { payload: { a: 1 } } }, 'set.payload', 'put quotes'],
   [{ set: { expirySeconds: 0 } }, 'set.expirySeconds', 'must be an integer'],
   [{ set: { userProperties: { 'a\0': 'b' } } }, 'set.userProperties', 'control character'],
+  [{ set: { userProperties: { 'dead-letter-connector': 'b' } } }, 'set.userProperties', 'reserved'],
   [{ name: 'a b', drop: true }, 'name', 'letters'],
   [{ filter: 'a/#/b', drop: true }, 'filter', 'not a valid'],
   [{ filter: '$share/g/a', drop: true }, 'filter', 'shared'],

@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { backoffMs } from '../../base/backoff.ts'
 import { type Clock, type Random, within } from '../../base/clock.ts'
+import { connectorClientId, DEAD_LETTER_CONNECTOR } from '../../base/connector-inbox.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import { cutToFit, encodeDisallowed } from '../../base/topic.ts'
@@ -115,19 +116,21 @@ function dropReasonOf(error: unknown, elapsedMs: number): DropReason | null {
 /**
  * Builds the dead letter that reports an undeliverable message. Returns null if the message is already a dead letter,
  * so that two connectors cannot pass it back and forth. A dead letter that was republished to its original topic counts
- * as a new message.
+ * as a new message, unless a rule did that. Rules keep the publisher, which is the connector that made the dead letter.
  */
 function deadLetterOf(connector: Connector, message: Message, reason: string): InboundMessage | null {
   const properties = decodeForwarded(message.properties)
   const existing = properties.userProperties ?? []
   const topic = cutToFit(encodeDisallowed(message.topic))
-  if (existing.some(([name, value]) => name === ORIGINAL_TOPIC && value !== topic && value !== message.topic))
-    return null
+  for (const [name, value] of existing) {
+    if (name === ORIGINAL_TOPIC && value !== topic && value !== message.topic) return null
+    if (name === DEAD_LETTER_CONNECTOR && connectorClientId(value) === message.publisher) return null
+  }
   // A false Payload Format Indicator would get the dead letter refused too.
   if (properties.payloadFormatIndicator === 1 && !isUtf8(message.payload)) delete properties.payloadFormatIndicator
   const userProperties: [string, string][] = [
     ...existing.filter(([name]) => !name.startsWith(PREFIX)),
-    [`${PREFIX}connector`, connector.name],
+    [DEAD_LETTER_CONNECTOR, connector.name],
     [ORIGINAL_TOPIC, topic],
     [`${PREFIX}client-id`, cutToFit(encodeDisallowed(message.publisher))],
     [`${PREFIX}reason`, reason.slice(0, REASON_LENGTH_MAX).replace(/[\p{Cc}\p{Cs}\p{Noncharacter_Code_Point}]/gu, ' ')],

@@ -40,3 +40,22 @@ test('a broker posts messages and client events after an outage, and sets a reje
   ])
   expect(requests.flatMap(({ messages }) => messages).filter(({ topic }) => topic === '$dead-letter/hook')).toEqual([])
 })
+
+test.each(['publish', 'set'])(
+  'a rule that returns dead letters to their topic with %s causes no loop',
+  async (action) => {
+    const { url } = await startEndpoint(() => [422])
+    const hook = { type: 'http', url, out: [{ filter: 'alarms' }] } as const
+    const rules = [{ name: 'again', filter: '$dead-letter/#', [action]: { topic: 'alarms' } }]
+    const sinks = { drops: { type: 'topic', types: ['message.dropped'] } } as const
+    const broker = await startBroker({ connectors: { a: hook, b: hook }, rules, plugins: { sinks } })
+    onTestFinished(() => broker.stop())
+    const seen: string[] = []
+    await broker.subscribe('alarms', () => seen.push('alarm'))
+    await broker.subscribe('$events/#', ({ payload }) => seen.push(JSON.parse(String(payload)).detail.reason))
+    await broker.publish('alarms', 'bad', { qos: 1 })
+    // Each connector rejects the original, and then the other's dead letter.
+    await until(() => expect(seen.length).toBeGreaterThanOrEqual(5))
+    expect(seen.toSorted()).toEqual(['alarm', 'alarm', 'alarm', 'undeliverable', 'undeliverable'])
+  },
+)

@@ -165,6 +165,19 @@ test('a rejected dead letter is dropped, unless it was published to its original
   expect(queues.dropped).toEqual(['undeliverable'])
 })
 
+test('a dead letter that returns through another connector or a client counts as a new message', async () => {
+  const { queues, after, answer } = rig()
+  const userProperties = Object.entries({ 'dead-letter-connector': 'first', 'dead-letter-topic': 'a' })
+  const properties = encodeForwarded({ userProperties })
+  for (const publishers of [['$connector/first', '$connector/kafka'], ['operator']]) {
+    queues.add(...publishers.map((publisher) => messageOf('a', publisher, { properties, publisher })))
+    await after()
+    await answer(0, Array(publishers.length).fill({ rejected: 'no' }))
+  }
+  expect(queues.published.map(({ payload }) => String(payload))).toEqual(['$connector/kafka', 'operator'])
+  expect(queues.dropped).toEqual(['undeliverable'])
+})
+
 test('a dead letter that can never be published is dropped with an error', async () => {
   const { queues, runner, after, answer, add } = rig()
   add(1)
