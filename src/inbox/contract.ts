@@ -335,6 +335,8 @@ export interface Will {
   delaySeconds: number
   /** The client's listener, if it has an auth provider of its own. That provider authorizes the will when it is due. */
   listener?: string
+  /** The user of the connection that set the will. The session store adds it, because a retry can outlast the session. */
+  sender?: string
 }
 
 export interface InboxLimits {
@@ -664,7 +666,7 @@ export interface WillOwner extends InboxKey {
    * it was just made when the client disconnected, or because this is a retry of publishing the will.
    */
   user: string | null
-  /** The user name that rules see. A retry lacks it if the session has ended or has been resumed since. */
+  /** The user name that rules see. A retry may lack it if the will was stored without {@link Will.sender}. */
   sender?: string
   /** See {@link Will.listener}. */
   listener?: string | undefined

@@ -25,6 +25,9 @@ export const RECENT_PUBLISHERS = 'recent-publishers'
 /** Feature gate that stores the name of a listener with a will. It extends the command `attach` and the will's record. */
 export const WILL_LISTENER = 'will-listener'
 
+/** Feature gate that stores the user name with a will. It adds a flag to the command `attach`, and extends the will's record. */
+export const WILL_SENDER = 'will-sender'
+
 /**
  * Feature gate that lets a leader name the sessions of a fenced node, so that no replica scans for them. It adds the
  * commands `sweep-inbox` and `swept`.
@@ -50,4 +53,5 @@ export const INBOX_FEATURES: readonly string[] = [
   SESSION_LOOKUPS,
   INDEXED_SWEEP,
   SUBSCRIPTION_SETTINGS,
+  WILL_SENDER,
 ]

@@ -47,6 +47,7 @@ import {
   SUBSCRIPTION_SETTINGS,
   TRANSIENT_MEMBERS,
   WILL_LISTENER,
+  WILL_SENDER,
 } from './features.ts'
 import { GroupFeed, type GroupMemberOptions } from './feed/group-feed.ts'
 import { PacketIdBarrier } from './feed/packet-id-barrier.ts'
@@ -273,6 +274,7 @@ export class InboxStoreClient implements Inbox {
     const will = request.will === null ? null : copyWill(request.will)
     const listener = request.will?.listener
     if (listener !== undefined && this.#isOpen(WILL_LISTENER)) will!.listener = listener
+    if (will !== null && client.user !== '' && this.#isOpen(WILL_SENDER)) will.sender = client.user
     const { presenceRetentionSeconds } = request
     const presence = presenceRetentionSeconds === undefined ? null : { presenceRetentionSeconds }
     const response = await this.#ownership.attach(

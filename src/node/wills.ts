@@ -26,7 +26,7 @@ export class Wills implements WillPublisher {
   readonly #clock: Clock
   /** Tracks the in-flight removals of subscription routes that belonged to ended sessions. */
   readonly #removals = new TaskTracker()
-  /** The user names of failed wills, for rules. The stored will has none, and its session may be gone. */
+  /** The user names of failed wills, for rules. A will from before the feature gate `will-sender` has none stored. */
   readonly #senders = new Map<string, string>()
   readonly nodeGone: WillPublisher['nodeGone']
   readonly renewed: WillPublisher['renewed']

@@ -126,6 +126,23 @@ const commands: EachType<Command> = {
     },
     '01012101054318bcfe568000000000012c00030002000000020000612f627031010168690105057400633100027831026e310301ffffffff0f02003c0277730175033a3a3105ac02a01f0309',
   ],
+  "attach with the will's sender": [
+    {
+      type: 'attach',
+      key,
+      connection: 'x1',
+      node: 'n1',
+      nodeIncarnation: 3,
+      cleanStart: true,
+      expirySeconds: 0xffffffff,
+      will: { message, delaySeconds: 60, sender: 'u' },
+      user: 'u',
+      address: '::1',
+      protocol: 5,
+      limits,
+    },
+    '01012101054318bcfe568000000000012c00030002000000020000612f627031010168690105057400633100027831026e310303ffffffff0f01003c0175033a3a3105ac02a01f0309',
+  ],
   'attach with presence': [
     {
       type: 'attach',
@@ -357,6 +374,14 @@ frozen<records.StoredWill>(
     'with its listener': [
       { listener: 'ws', delaySeconds: 60, dueMs: MS, message },
       '020277733c80d095ffbc312101054318bcfe568000000000012c00030002000000020000612f62703101016869',
+    ],
+    'with its sender': [
+      { sender: 'u', delaySeconds: 60, dueMs: MS, message },
+      '030175003c80d095ffbc312101054318bcfe568000000000012c00030002000000020000612f62703101016869',
+    ],
+    'with its sender and listener': [
+      { sender: 'u', listener: 'ws', delaySeconds: 60, dueMs: MS, message },
+      '0301750277733c80d095ffbc312101054318bcfe568000000000012c00030002000000020000612f62703101016869',
     ],
   },
 )

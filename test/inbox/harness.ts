@@ -155,6 +155,9 @@ export class World implements WillPublisher {
   readonly wills: { client: string; user: string | null; payload: string; dedup: Dedup; message: Message }[] = []
   readonly ended: { inbox: string; incarnation: number; filters: string[]; groups: GroupKey[] }[] = []
   readonly drops: string[] = []
+  /** The user name that rules would see, for each of `wills`. */
+  readonly willSenders: (string | undefined)[] = []
+  readonly openGates = new Set<string>()
   leads = true
   /** While true, publishing a will fails. */
   failWills = false
@@ -190,7 +193,7 @@ export class World implements WillPublisher {
       },
       others: { peers: peers ?? new ClusterOfOne('n1', clock).peers, led: () => this.led },
       leases: LEASE_PORTS,
-      isOpen: () => false,
+      isOpen: (gate) => this.openGates.has(gate),
       clock,
       defer,
       log: silentLogger,
@@ -209,7 +212,8 @@ export class World implements WillPublisher {
     return this
   }
 
-  publishWill({ inbox: client, user }: WillOwner, message: Message, dedup: Dedup): Promise<void> {
+  publishWill({ inbox: client, user, sender }: WillOwner, message: Message, dedup: Dedup): Promise<void> {
+    this.willSenders.push(sender)
     this.wills.push({ client, user, payload: text(message), dedup, message })
     return this.failWills ? Promise.reject(new Error('no quorum')) : this.holdWills
   }

@@ -176,6 +176,25 @@ describe('a will', () => {
     expect(world.keys).toBe(0)
   })
 
+  test.each([
+    ['ended', 0, 0],
+    ['been resumed by another user', 3_600, 0],
+    ['been resumed by another user after the will delay', 3_600, 5],
+  ])('keeps its user in retries when its session has %s, once the gate is open', async (_, expirySeconds, delay) => {
+    const sendersWith = async (gate: string) => {
+      const world = new World().start()
+      world.openGates.add(gate)
+      world.failWills = true
+      await world.detach(await world.owner('c', { expirySeconds, will: will('w', delay) }))
+      await world.advance(delay * 1_000)
+      if (expirySeconds > 0) await world.owner('c', { client: { user: 'other', address: '::1', protocol: 5 } })
+      for (let retry = 0; retry < 2; retry++) await world.advance(30_000)
+      return world.willSenders
+    }
+    expect(await sendersWith('will-sender')).toEqual(['u', 'u', 'u'])
+    expect(await sendersWith('another')).toEqual(['u', '', ''])
+  })
+
   test('is not retried while its publication is in flight', async () => {
     const world = new World().start()
     let release = () => {}

@@ -261,7 +261,8 @@ function writeAttach(writer: BinaryWriter, command: Extract<Command, { type: 'at
   writer.text(command.connection)
   writer.text(command.node)
   writer.varint(command.nodeIncarnation)
-  writer.u8((command.cleanStart ? 1 : 0) | (command.presenceRetentionSeconds === undefined ? 0 : PRESENCE))
+  const flags = (command.cleanStart ? 1 : 0) | (command.will?.sender === undefined ? 0 : WILL_HAS_SENDER)
+  writer.u8(flags | (command.presenceRetentionSeconds === undefined ? 0 : PRESENCE))
   writer.varint(command.expirySeconds)
   writer.u8(command.will === null ? 0 : command.will.listener === undefined ? 1 : WILL_WITH_LISTENER)
   if (command.will !== null) {
@@ -512,6 +513,7 @@ function readAttach(reader: RecordReader, key: Uint8Array, messages: readonly Me
     form === 0 ? null : { message: readMessageAt(reader, messages), delaySeconds: reader.varint() }
   if (form === WILL_WITH_LISTENER) will!.listener = reader.text()
   const client = { user: reader.text(), address: reader.text(), protocol: reader.u8() as 3 | 4 | 5 }
+  if (will !== null && (flags & WILL_HAS_SENDER) !== 0) will.sender = client.user
   const limits = readLimits(reader)
   const command: AttachCommand = { type: 'attach', key, ...at, cleanStart, expirySeconds, will, ...client, limits }
   if ((flags & PRESENCE) !== 0) command.presenceRetentionSeconds = reader.varint()
@@ -591,6 +593,9 @@ const DETACH_ABANDONED = 2
  * and used only once the feature gate `will-listener` is enabled.
  */
 const WILL_WITH_LISTENER = 2
+
+/** A flag of `attach`: the command's user is stored with its will (feature gate `will-sender`). */
+const WILL_HAS_SENDER = 2
 
 function readDetach(reader: RecordReader, key: Uint8Array): DetachCommand {
   const fence = readFence(reader)

@@ -325,11 +325,19 @@ export interface StoredWill extends Will {
 
 /** The version of a will's record that begins with the name of its listener (feature gate `will-listener`). */
 const WILL_LISTENER_VERSION = 2
+/** The version that begins with its user, and its listener or an empty text (feature gate `will-sender`). */
+const WILL_SENDER_VERSION = 3
 
 export function encodeWill(will: StoredWill): Buffer {
   const writer = new BinaryWriter()
-  writer.u8(will.listener === undefined ? VERSION : WILL_LISTENER_VERSION)
-  if (will.listener !== undefined) writer.text(will.listener)
+  if (will.sender !== undefined) {
+    writer.u8(WILL_SENDER_VERSION)
+    writer.text(will.sender)
+    writer.text(will.listener ?? '')
+  } else if (will.listener !== undefined) {
+    writer.u8(WILL_LISTENER_VERSION)
+    writer.text(will.listener)
+  } else writer.u8(VERSION)
   writer.varint(will.delaySeconds)
   writer.varint(will.dueMs)
   writer.message(will.message)
@@ -337,9 +345,11 @@ export function encodeWill(will: StoredWill): Buffer {
 }
 
 export function decodeWill(bytes: Uint8Array): StoredWill {
-  if (bytes[0] !== WILL_LISTENER_VERSION) return readWill(open(bytes))
+  if (bytes[0] !== WILL_LISTENER_VERSION && bytes[0] !== WILL_SENDER_VERSION) return readWill(open(bytes))
   const reader = createRecordReader(bytes, 1)
-  return { listener: reader.text(), ...readWill(reader) }
+  if (bytes[0] === WILL_LISTENER_VERSION) return { listener: reader.text(), ...readWill(reader) }
+  const [sender, listener] = [reader.text(), reader.text()]
+  return { sender, ...(listener !== '' && { listener }), ...readWill(reader) }
 }
 
 function readWill(reader: RecordReader): StoredWill {

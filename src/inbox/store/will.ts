@@ -103,7 +103,7 @@ export function settleWill(
   // A null `user` skips the permission check before the will is published. After a lost connection, the node that
   // served the client has already made that check.
   const sender = inbox.session.get()!.user
-  fire(txn, inbox, incarnation, { user: given.moment === 'lost' ? null : sender, sender, ...will })
+  fire(txn, inbox, incarnation, will, { user: given.moment === 'lost' ? null : sender, sender })
 }
 
 /**
@@ -120,7 +120,8 @@ function fire(
   txn: InboxTxn,
   inbox: InboxState,
   incarnation: number,
-  will: StoredWill & Pick<WillEffect, 'user' | 'sender'>,
+  will: StoredWill,
+  { user, sender }: Pick<WillEffect, 'user' | 'sender'>,
 ): void {
   const numbers = numbersOf(inbox, incarnation)
   const number = numbers.next++
@@ -129,15 +130,23 @@ function fire(
   // Give the will a new timestamp, because its message expiry interval starts at publication. The value is a hybrid
   // logical timestamp (`hlc.ts`) derived from the log entry's time, so every replica computes the same one.
   const message: Message = { ...will.message, timestamp: Math.max(will.message.timestamp + 1, txn.nowMs * 1_024) }
-  const { user, sender, listener } = will
-  announce(txn, inbox, { number, message, user, sender, ...(listener !== undefined && { listener }) })
+  const { listener } = will
+  announce(txn, inbox, will, { number, message, user, sender, ...(listener !== undefined && { listener }) })
   txn.count.wills++
 }
 
-function announce(txn: InboxTxn, inbox: InboxState, will: Omit<WillEffect, 'type' | 'key'>): void {
+function announce(
+  txn: InboxTxn,
+  inbox: InboxState,
+  { sender }: StoredWill,
+  will: Omit<WillEffect, 'type' | 'key'>,
+): void {
   const { number, message } = will
   const dueMs = txn.nowMs + FIRING_MS
-  txn.put(firingKey(inbox.key, number), encodeWill({ message, delaySeconds: 0, dueMs }))
+  txn.put(
+    firingKey(inbox.key, number),
+    encodeWill({ message, delaySeconds: 0, dueMs, ...(sender !== undefined && { sender }) }),
+  )
   arm(txn, { dueMs, kind: 'firing', number, start: inbox.key })
   txn.effects.push({ type: 'will', key: inbox.key, ...will })
 }
@@ -148,10 +157,12 @@ export function fireAgain(txn: InboxTxn, inbox: InboxState, number: number, dueM
   if (stored === undefined) return
   const will = decodeWill(stored)
   if (will.dueMs !== dueMs) return
-  // The stored will has no user name. The session's is the sender's only if no client has connected since.
+  // A will from before the feature gate `will-sender` has no user name. The session's is the sender's only if no client
+  // has connected since.
   const session = inbox.session.get()
   const isSame = session !== null && !session.attached && session.detachedAtMs <= hlcToMs(will.message.timestamp)
-  announce(txn, inbox, { number, message: will.message, user: null, sender: isSame ? session.user : '' })
+  const sender = will.sender ?? (isSame ? session.user : '')
+  announce(txn, inbox, will, { number, message: will.message, user: null, sender })
 }
 
 /** Deletes a will whose publication is confirmed. */
