@@ -33,7 +33,7 @@ import { StoreReports } from '../kv/controller/store-reports.ts'
 import { BACKGROUND_DELETION, type Engine } from '../kv/engine/engine.ts'
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 import { MatchLeases } from '../kv/lease-driver/match-leases.ts'
-import { type MetaChange, MetaObserver, metaCommandBytes, metaCoprocessor } from '../kv/meta/index.ts'
+import { checkCommand, type MetaChange, MetaObserver, metaCommandBytes, metaCoprocessor } from '../kv/meta/index.ts'
 import { cutFor } from '../kv/range/boundary.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
 import { COUNT_LIMITS_GATE, USERS_GATE } from '../kv/records/index.ts'
@@ -437,6 +437,7 @@ export class RangeNode implements MetricSource {
   /** Opens the range that stores the cluster's metadata. */
   #serveMeta(): MetaRanges {
     return this.serve(metaCoprocessor, this.meta as RangeObserver<MetaChange>, {
+      checkCommand,
       commandBytes: metaCommandBytes,
       clientLimits: { deadlineMs: META_DEADLINE_MS },
     })

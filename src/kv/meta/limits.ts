@@ -7,7 +7,13 @@ import type { MetaCommand } from './contract.ts'
 export const META_LIMITS = {
   /** Maximum UTF-8 length of a node id or of the name of a service, feature, section or setting. */
   nameBytesMax: 512,
+  /** The size within which a service should keep its values. */
   valueBytesMax: 64 * 1024,
+  /**
+   * A larger value is refused, because no backup could restore it. This is above `valueBytesMax`, which earlier releases
+   * did not enforce, and which the tombstone of a connector can exceed because its masked secrets may be longer.
+   */
+  valueBytesHardMax: 2 ** 20,
   /** Maximum total bytes of all settings in the cluster metadata, including their names. */
   settingsBytesMax: 16 * 2 ** 20,
   settingsMax: 100_000,
@@ -47,8 +53,8 @@ export function checkCommand(command: MetaCommand): void {
     refuse(`a command must make 1 to ${META_LIMITS.changesMax} changes, not ${changes.length}`)
   }
   for (const { name, value, expected } of changes) {
-    if (value !== null && value.length > META_LIMITS.valueBytesMax) {
-      refuse(`the value of "${name}" has ${value.length} bytes, more than ${META_LIMITS.valueBytesMax}`)
+    if (value !== null && value.length > META_LIMITS.valueBytesHardMax) {
+      refuse(`the value of "${name}" has ${value.length} bytes, more than ${META_LIMITS.valueBytesHardMax}`)
     }
     if (expected !== null && !(Number.isSafeInteger(expected) && expected >= 0))
       refuse(`"${expected}" is not a valid version`)

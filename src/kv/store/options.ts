@@ -73,6 +73,8 @@ export interface ServeOptions<Command> {
    * Estimates a command's size in bytes, which counts against the size limit of the proposal queue. Default 64 bytes.
    */
   commandBytes?: (command: Command) => number
+  /** Validates a command before it is proposed. The call fails with the `BrokerError` that this throws. */
+  checkCommand?: (command: Command) => void
   clientLimits?: Partial<ClientLimits>
   /** Receives the latency of each batch of commands that a range has applied. */
   delay?: QueueingDelay

@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { randomName } from '../../base/clock.ts'
+import type { BrokerError } from '../../base/errors.ts'
 import type { HealthReason } from '../../base/health.ts'
 import { isKeySpace } from '../../base/key-spaces.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
@@ -72,7 +73,14 @@ export class Store implements MetricSource {
       },
       commandBytes: options.commandBytes,
       grows,
-      refuses: (command) => (grows(command) ? freeSpace.lastingRefusal : null),
+      refuses: (command) => {
+        try {
+          options.checkCommand?.(command)
+        } catch (error) {
+          return error as BrokerError
+        }
+        return grows(command) ? freeSpace.lastingRefusal : null
+      },
       limits: options.clientLimits ?? {},
       delay: options.delay,
       isBackground: coprocessor.isBackground,

@@ -100,7 +100,7 @@ describe('commands that must not be proposed', () => {
     ['no change', set()],
     ['too many changes', set(...many(META_LIMITS.changesMax + 1).map((name) => put(name, '')))],
     ['a setting twice', set(put('x', '1'), put('x', '2'))],
-    ['a large value', set(put('x', 'y'.repeat(META_LIMITS.valueBytesMax + 1)))],
+    ['a large value', set(put('x', 'y'.repeat(META_LIMITS.valueBytesHardMax + 1)))],
     ['a bad version', set(put('x', 'y', -1))],
     ['a bad section', set(put('x', 'y', 0, ''))],
   ]
@@ -110,7 +110,7 @@ describe('commands that must not be proposed', () => {
 
   test('valid commands are accepted', () => {
     for (const command of EVERY) if (command.type !== 'set') expect(() => checkCommand(command)).not.toThrow()
-    expect(() => checkCommand(set(put('x', 'y'.repeat(META_LIMITS.valueBytesMax), 3)))).not.toThrow()
+    expect(() => checkCommand(set(put('x', 'y'.repeat(META_LIMITS.valueBytesHardMax), 3)))).not.toThrow()
   })
 })
 
