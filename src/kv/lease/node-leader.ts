@@ -124,14 +124,6 @@ export class NodeLeader {
     return { type: 'granted', holder, incarnation, sequence: request.sequence, index: 0, forMs }
   }
 
-  /**
-   * True if the node currently has the time-limited right (lease) to serve this range's sessions. The leader checks
-   * this before it lets a client on that node take over a session.
-   */
-  mayAttach(host: string, incarnation: number, nowMs: number): boolean {
-    return !this.#isFenced(host, incarnation) && this.#grants.endMs(key(host, incarnation), nowMs) !== null
-  }
-
   /** Whether this is the node's latest incarnation that the leader knows, so that its requests replace no other. */
   tracks(host: string, incarnation: number): boolean {
     return this.#nodes.get(host)?.incarnation === incarnation
@@ -143,7 +135,10 @@ export class NodeLeader {
     if (node?.incarnation === incarnation) node.untilMs = Math.max(node.untilMs, endMs)
   }
 
-  /** Records that a node now serves at least one of the sessions stored in this range. */
+  /**
+   * Records that a node now serves at least one of the sessions stored in this range. An attach needs no lease: the
+   * node serves the session only while it has one, and is fenced otherwise.
+   */
   attached(host: string, incarnation: number): void {
     if (incarnation <= (this.#fenced.get(host) ?? -1)) return
     const node = this.#nodes.get(host)

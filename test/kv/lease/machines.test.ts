@@ -232,14 +232,12 @@ describe('the node lease leader', () => {
     const first = leader.handleRequest(leaseRequest(1, 'n1'), 100_000)
     expect(first).toMatchObject({ type: 'granted', forMs: 10_000 })
     leader.attached('n1', 1)
-    expect(leader.mayAttach('n1', 1, 109_999)).toBe(true)
     expect(leader.toFence(109_999)).toEqual([])
     expect(leader.nextMs(109_999)).toBe(110_000)
     expect(leader.held(109_999)).toBe(true)
     expect(leader.toFence(110_000)).toEqual([{ host: 'n1', incarnation: 1 }])
     leader.confirmed(110_000)
     expect(leader.handleRequest(leaseRequest(2, 'n1'), 110_000)).toMatchObject({ type: 'refused', reason: 'fenced' })
-    expect(leader.mayAttach('n1', 1, 110_000)).toBe(false)
     expect(leader.toFence(110_500)).toEqual([{ host: 'n1', incarnation: 1 }])
     leader.detached('n1', 1)
     expect(leader.toFence(110_500)).toHaveLength(1)
@@ -248,6 +246,12 @@ describe('the node lease leader', () => {
     expect(leader.held(110_500)).toBe(false)
     expect(leader.handleRequest(leaseRequest(3, 'n1'), 110_500)).toMatchObject({ type: 'refused', reason: 'fenced' })
     expect(leader.handleRequest(leaseRequest(1, 'n1', 0, 2), 110_500)).toMatchObject({ type: 'granted' })
+  })
+
+  test('fences a node that attaches a session without a lease', () => {
+    const leader = readyNodes()
+    leader.attached('n1', 1)
+    expect(leader.toFence(100_000)).toEqual([{ host: 'n1', incarnation: 1 }])
   })
 
   test('a new incarnation of a node fences the old one immediately', () => {
@@ -259,7 +263,7 @@ describe('the node lease leader', () => {
     expect(leader.handleRequest(leaseRequest(2, 'n1'), 100_200)).toMatchObject({ type: 'refused', reason: 'fenced' })
     leader.fenced('n1', 1)
     expect(leader.toFence(100_300)).toEqual([])
-    expect(leader.mayAttach('n1', 2, 100_300)).toBe(true)
+    expect(leader.handleRequest(leaseRequest(2, 'n1', 0, 2), 100_300)).toMatchObject({ type: 'granted' })
     // An attach of the old incarnation was in flight, and its entry has no effect now.
     leader.attached('n1', 1)
     expect(leader.toFence(100_300)).toEqual([])

@@ -213,7 +213,7 @@ export class NodeWorld implements MemberHooks {
     if ('request' in message) {
       this.group.send(member, from, { answer: leader.handleRequest(message.request, nowMs) } satisfies Message)
     } else if ('attach' in message) {
-      if (!leader.mayAttach(from, message.incarnation, nowMs)) return
+      // As in the session store, only applying the entry rejects a fenced node.
       const now = sessions.attached.get(message.attach)
       if (now === undefined) {
         this.group.propose(member, `attach ${message.attach} ${from} ${message.incarnation} ${message.connection}`)
