@@ -235,8 +235,6 @@ export interface Peers extends MetricSource {
   join(peer: PeerAddress): void
   /** Removes a peer, and discards and reports everything queued for it. It can be registered again with `join`. */
   forget(node: NodeId): void
-  /** Removes a decommissioned peer and refuses all future links with its id. */
-  ban(node: NodeId): void
   /**
    * Tells the RPC layer that a peer has restarted. The messages that are still queued for the peer's old process are
    * dropped.

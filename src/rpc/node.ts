@@ -95,7 +95,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
   })
   const { host, port, cluster, node, tokens = [], requestBytesMax = REQUEST_BYTES_MAX } = options
   const identity = { cluster, node, authenticator }
-  const callers = new grpc.CallAuthenticator({ ...options, identity, tokens, admits: (peer) => peers.admits(peer) })
+  const callers = new grpc.CallAuthenticator({ ...options, identity, tokens })
   const gateway = new grpc.ServiceGateway({ callers, clock, requestBytesMax, validateTenant: options.validateTenant })
   const connections = new grpc.ServiceConnections(identity, tls, clock)
   const served = new Map(BASE_SERVICES)

@@ -9,7 +9,7 @@ import { led, until, votersOf } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
 /** Starts the node's decommission service, which the simulated node leaves out. */
-function departureOf(it: BrokerWorld, machine: Machine): Decommissioner {
+function departureOf(it: BrokerWorld, machine: Machine, depart = () => {}): Decommissioner {
   const { ranges } = machine.node!
   const members = it.machines.map(({ name, hostId }) => ({ name, id: hostId, state: 'alive' }) as Member)
   const departure = new Decommissioner({
@@ -22,7 +22,8 @@ function departureOf(it: BrokerWorld, machine: Machine): Decommissioner {
     rules: () => ranges.rules(),
     held: () => ranges.store.ranges().length,
     leadsMeta: () => ranges.led('cluster').length > 0,
-    depart: () => {},
+    isRegistered: () => ranges.registered,
+    depart,
     clock: machine.process.clock(),
     log: silentLogger,
   })
@@ -107,6 +108,35 @@ test.each(['is down', 'restarts'])(
     await until(it, () => other.meta.state.gone.has(host))
   },
 )
+
+test.each(['voter', 'learner'])(
+  'a %s of the metadata that was removed while cut off stops when it is back',
+  async (role) => {
+    const it = await settledCluster(1, 4)
+    const descriptor = it.up.flatMap(({ node }) => node!.ranges.led('cluster'))[0]!
+    const removed = it.machines.findLast(({ hostId }) => votersOf(descriptor).includes(hostId) === (role === 'voter'))!
+    const others = it.machines.filter((machine) => machine !== removed)
+    let departures = 0
+    departureOf(it, removed, () => departures++)
+    const [departure] = others.map((machine) => departureOf(it, machine))
+    it.isolate(removed)
+    await it.world.run(20_000)
+    expect(await it.world.resolve(attempt(departure!, removed, true))).toBe('leaving')
+    await until(it, () => others[0]!.node!.ranges.meta.state.gone.has(removed.hostId))
+    expect(departures).toBe(0)
+    it.heal()
+    await until(it, () => departures > 0)
+    await it.world.run(3_000)
+    expect(departures).toBe(1)
+  },
+)
+
+test('a node does not propose a command that would damage the metadata', async () => {
+  const it = await settledCluster(1, 4)
+  const changes = [{ section: 'a\0b', name: 'c', value: new Uint8Array(1), expected: null }]
+  const written = it.up[0]!.node!.ranges.metaRanges.mutate(new Uint8Array(1), { type: 'set', changes })
+  expect(await it.world.resolve(written.catch((error) => error))).toMatchObject({ code: 'INVALID_ARGUMENT' })
+})
 
 test('no dead node is decommissioned while a range has no reachable replica', async () => {
   const it = await settledCluster(1, 7)

@@ -25,6 +25,8 @@ export interface DecommissionerOptions {
    * updated.
    */
   hasMetaReplica(): boolean
+  /** Whether the cluster has accepted this incarnation. A node that was removed before it started is refused instead. */
+  isRegistered(): boolean
   self: NodeId
   names: NodeNames
   clusterState(): ClusterState
@@ -104,11 +106,7 @@ export class Decommissioner {
   /** While this node has no replica of the cluster metadata, it polls for that metadata. This holds the polled copy. */
   #watch: MetaWatch | null = null
   #polling = false
-  /**
-   * True if it is unknown whether this node has been removed from the cluster. The write that removes it returned an
-   * error, but may still have been committed.
-   */
-  #removalUnknown = false
+  #hasDeparted = false
   #stopTimer: (() => void) | null = null
   #stopped = false
 
@@ -226,11 +224,9 @@ export class Decommissioner {
   }
 
   #checkLeavingNodes(): void {
-    const { self } = this.#options
-    if (this.#removalUnknown && this.#state().gone.has(self)) {
-      this.#removalUnknown = false
-      void this.#finish(self)
-    }
+    const { self, isRegistered } = this.#options
+    // The leader may have removed this node while it was cut off, or the response to its own write was lost.
+    if (this.#state().gone.has(self) && isRegistered()) this.#removed(self)
     for (const { host, leaving } of this.#state().members.values()) {
       const empty =
         leaving && this.#isResponsibleFor(host) && this.#plan(host).done && (host !== self || this.#isEmpty())
@@ -302,17 +298,23 @@ export class Decommissioner {
   }
 
   async #finish(host: NodeId): Promise<void> {
-    const { names, log, self, depart } = this.#options
+    const { names, log } = this.#options
     try {
       await this.#write({ type: 'gone', host }, names.of(host))
     } catch (error) {
-      this.#removalUnknown ||= host === self
       log.warn(
         { err: error, node: names.of(host), host },
         'Failed to record the removal of a decommissioned node: will retry',
       )
       return
     }
+    this.#removed(host)
+  }
+
+  #removed(host: NodeId): void {
+    if (this.#hasDeparted) return
+    const { names, log, self, depart } = this.#options
+    this.#hasDeparted = host === self
     const fields = { node: names.of(host), host }
     if (this.#options.isWorker?.(host)) log.info(fields, 'Removed an unused worker process from the cluster')
     else log.info(fields, 'Node decommissioned: removed from the cluster permanently')

@@ -67,6 +67,7 @@ export function createRangeAdminServices(
     retiredWorkers,
     isWorker,
     state: () => ranges.meta.state,
+    isRegistered: () => ranges.registered,
     hasMetaReplica: () => ranges.meta.records.loaded,
     clusterState: () => ranges.balanceController.clusterState(null),
     rules: () => ranges.rules(),

@@ -9,7 +9,6 @@ import {
   storedTokenOf,
 } from '../../base/api-access.ts'
 import type { Clock } from '../../base/clock.ts'
-import type { NodeId } from '../../base/ids.ts'
 import { AuthThrottle } from '../../base/io/auth-throttle.ts'
 import { isLoopback } from '../../base/io/loopback.ts'
 import { TokenTable } from '../../base/io/token-table.ts'
@@ -26,8 +25,6 @@ export interface CallAuthenticatorOptions {
   secrets: readonly string[]
   tokens: readonly ApiToken[]
   tls: TlsOptions | null
-  /** Returns false for a node that was removed from the cluster. */
-  admits: (node: NodeId) => boolean
   clock: Clock
   log: Logger
 }
@@ -149,7 +146,7 @@ export class CallAuthenticator {
    * both steps of that handshake, this throws a {@link Refusal} that carries the data for the caller's next step.
    */
   #checkNode(session: Http2Session, headers: IncomingHttpHeaders): void {
-    const { identity, admits } = this.#options
+    const { identity } = this.#options
     const read = (key: string) => String(headers[key] ?? '')
     const challenge = this.#challenges.get(session) ?? newNonce(identity)
     this.#challenges.set(session, challenge)
@@ -164,9 +161,6 @@ export class CallAuthenticator {
         status.UNAUTHENTICATED,
         'cluster.secret or cluster.name differs, or another node has taken its address',
       )
-    }
-    if (!admits(claim.caller as NodeId)) {
-      throw new Refusal(status.PERMISSION_DENIED, 'the calling node was removed from the cluster')
     }
     const nonce = read(NODE_AUTH.nonce)
     if (nonce === '') return

@@ -60,6 +60,4 @@ export interface PeersContext extends PeersOptions {
   unknown: () => void
   unanswered: () => void
   draining: () => boolean
-  /** Tests whether a node may connect. Returns false for nodes that were removed from the cluster. */
-  admits: (node: NodeId) => boolean
 }

@@ -56,8 +56,8 @@ export class LinkLog {
       this.#warnedRefused = true
       log.warn(
         fields,
-        `Node ${this.#host} refused the RPC handshake: check that cluster.secret and cluster.name match, that this node ` +
-          "was not removed, and that no other node has taken that node's address",
+        `Node ${this.#host} refused the RPC handshake: check that cluster.secret and cluster.name match, ` +
+          "and that no other node has taken that node's address",
       )
     }
   }

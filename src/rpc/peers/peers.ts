@@ -59,7 +59,6 @@ export class LinkedPeers implements Peers {
   readonly #local: InProcessCalls
   readonly #probe: PortProbe
   readonly #peers = new Map<NodeId, Peer>()
-  readonly #banned = new Set<NodeId>()
   readonly #watchers = new Set<LinkWatcher>()
   readonly #counts = { unreadable: 0, unknown: 0, unanswered: 0 }
   #flushing: FrameSender[] = []
@@ -90,7 +89,6 @@ export class LinkedPeers implements Peers {
       unknown: () => counts.unknown++,
       unanswered: () => counts.unanswered++,
       draining: () => this.#draining,
-      admits: (node) => this.admits(node),
     }
     this.#incoming = new IncomingLinks(this.#context)
     const { node, clock, defer } = options
@@ -100,7 +98,7 @@ export class LinkedPeers implements Peers {
   }
 
   join({ node, address }: PeerAddress): void {
-    if (node === this.node || this.#closed || this.#banned.has(node)) return
+    if (node === this.node || this.#closed) return
     const peer = this.#peers.get(node)
     if (peer === undefined) this.#peers.set(node, { address, links: new Map() })
     else if (peer.address !== address) {
@@ -115,16 +113,6 @@ export class LinkedPeers implements Peers {
     this.clocks.forget(node)
     for (const link of peer?.links.values() ?? []) link.close('incarnation-gone')
     this.#incoming.forget(node)
-  }
-
-  ban(node: NodeId): void {
-    this.#banned.add(node)
-    this.forget(node)
-  }
-
-  /** Tests whether a node may connect, which it may unless it was removed from the cluster. */
-  admits(node: NodeId): boolean {
-    return !this.#banned.has(node)
   }
 
   restarted(node: NodeId, lastIncarnation: number): void {

@@ -38,6 +38,7 @@ function world(leadsMeta = false) {
     led: true,
     isWorker: false,
     lostResponses: 0,
+    isRegistered: true,
   }
   const clusterState = (): ClusterState => ({
     self: null,
@@ -85,6 +86,7 @@ function world(leadsMeta = false) {
   const departure = new Decommissioner({
     meta: { mutate } as unknown as MetaRanges,
     state: () => state,
+    isRegistered: () => view.isRegistered,
     hasMetaReplica: () => true,
     isWorker: () => view.isWorker,
     self: HOSTS[0]!,
@@ -143,6 +145,14 @@ test('a leaving node stops even if the response to its removal is lost', async (
   await departure.begin('nA', true)
   await time.run(10_000)
   expect(departed()).toBe(true)
+})
+
+test.each([true, false])('a node that another has removed stops if it was registered: %s', async (isRegistered) => {
+  const { view, state, time, departed } = world()
+  view.isRegistered = isRegistered
+  state.apply({ type: 'gone', gone: { host: HOSTS[0]!, goneMs: 0 } })
+  await time.run(2_000)
+  expect(departed()).toBe(isRegistered)
 })
 
 test('a running worker that is decommissioned stops, so that its node can replace it', async () => {

@@ -348,13 +348,6 @@ describe('authentication of nodes', () => {
     await expect(a.client.on(addMember('c', b.member.rpc!).id).match({})).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   })
 
-  test('a removed node is refused, even on an open connection', async () => {
-    const [a, b] = [await start('a', null), await start('b', {})]
-    await a.client.on(b.id).match({})
-    b.rpc.peers.ban(a.id)
-    await expect(a.client.on(b.id).match({})).rejects.toThrow('removed from the cluster')
-  })
-
   test('a challenge is valid only on its own connection', async () => {
     const { rpc } = await start('b', {}, { secrets: [] })
     const challenge = String(
@@ -431,7 +424,6 @@ describe('calls by operators', () => {
       secrets: [],
       tokens: [],
       tls: null,
-      admits: () => true,
       clock: systemClock,
       log: silentLogger,
     }

@@ -39,7 +39,6 @@ function acceptor(authenticator: Authenticator = honest, incarnation = 1): Accep
     node: 'b' as NodeId,
     incarnation,
     authenticator,
-    admits: () => true,
     unauthenticatedMax: 10,
     sessionsMax: 10,
   })

@@ -80,7 +80,6 @@ export class SimNode {
       node: name,
       incarnation,
       authenticator: this.#secret,
-      admits: () => true,
       unauthenticatedMax: 64,
       sessionsMax: 64,
     })

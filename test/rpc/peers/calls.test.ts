@@ -246,11 +246,6 @@ describe('a node', () => {
     a.peers.forget(b.id)
     expect(code).toBe('UNAVAILABLE')
     expect(a.peers.send(b.id, messages(), Buffer.from('x'))).toBe('unknown-peer')
-    b.peers.ban(a.id)
-    introduce(a, b)
-    a.peers.send(b.id, messages(), Buffer.from('x'))
-    await until(() => a.peers.linkState(b.id, 'deliveries') === 'refused', 'the ban')
-    expect(b.peers.send(a.id, messages(), Buffer.from('x'))).toBe('unknown-peer')
   })
 
   test('limits its calls and streams', async () => {

@@ -31,8 +31,6 @@ export interface AcceptorOptions {
   incarnation: number
   authenticator: Authenticator
   codec: PacketCodec
-  /** Tests whether a node may connect. Returns false for nodes that were removed from the cluster. */
-  admits: (node: NodeId) => boolean
   /** Maximum number of connections that have not authenticated yet. Above it, the oldest of them is closed. */
   unauthenticatedMax: number
   /**
@@ -300,7 +298,6 @@ export class Acceptor {
    */
   #sessionFor(connection: number, hello: HelloPacket, offer: Terms): Session | 'unknown' | null {
     const peer = hello.node as NodeId
-    if (!this.#options.admits(peer)) return this.#refuse(connection, 'stale')
     const sessions = this.#sessions.get(peer)
     const existing = sessions?.values().next().value
     if (existing !== undefined && hello.incarnation < existing.incarnation) return this.#refuse(connection, 'stale')
