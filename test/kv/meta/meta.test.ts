@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
+import { parseDefinition, redactDefinition } from '../../../src/connectors/definition.ts'
 import {
   checkCommand,
   META_LIMITS,
@@ -106,6 +107,14 @@ describe('commands that must not be proposed', () => {
   ]
   test.each(cases)('%s', (_, command) => {
     expect(() => checkCommand(command)).toThrow(/Cannot change the cluster metadata/)
+  })
+
+  test('the tombstone of a connector is accepted, although its masked secrets make it larger', () => {
+    // Any text that looks like a URL is masked.
+    const out = many(32).map((name) => ({ filter: `http://${name}/?a${'&a'.repeat(400)}` }))
+    const value = JSON.stringify(redactDefinition(parseDefinition({ type: 'http', url: 'http://127.0.0.1/', out })))
+    expect(value.length).toBeGreaterThan(META_LIMITS.valueBytesMax)
+    expect(() => checkCommand(set(put('x', value)))).not.toThrow()
   })
 
   test('valid commands are accepted', () => {
