@@ -31,6 +31,9 @@ const BATCH_BLOCKS_MAX = 16
 /** A span of at most this many offsets is cheaper to scan than to look up. */
 const SHORT_SPAN = 8
 
+/** Scanning is cheaper than the index if at least this many blocks are wanted, and this share of the offsets. */
+const DENSE = { blocks: 64, share: 1 / 3 }
+
 export interface Span {
   start: number
   end: number
@@ -45,6 +48,8 @@ export class BlockScan {
   readonly selects: ((source: Buffer, at: number) => boolean) | undefined
   /** False once the filter has proved too broad for the index. */
   usesIndex: boolean
+  /** Also scans where many blocks match. Only for a forward query: every release must end a purge at the same offset. */
+  scansIfDense = false
   readonly #reader: Reader
   readonly #name: PartitionName
   readonly #filter: string
@@ -61,11 +66,16 @@ export class BlockScan {
     this.#literal = this.#filter.split(/[+#]/, 1)[0]!
     this.#reverse = reverse
     this.#bytes = bytesMax
-    this.usesIndex = this.#literal !== ''
+    this.usesIndex = this.hasPrefix
     if (filter === null) return
     // `a/#` also matches `a`.
     const prefix = Buffer.from(this.#literal.replace(/\/$/, ''))
     this.selects = (source, at) => topicStartsWith(source, at, prefix) && topicMatches(filter, readTopic(source, at))
+  }
+
+  /** Whether the filter has a literal prefix, without which the index is of no use. */
+  get hasPrefix(): boolean {
+    return this.#literal !== ''
   }
 
   get isExhausted(): boolean {
@@ -137,7 +147,7 @@ export class BlockScan {
     return visit(end, value)
   }
 
-  /** Merges the index entries of the matching topics. Returns null if there are too many topics. */
+  /** Merges the index entries of the matching topics. Returns null if the filter is too broad for that. */
   #lookUp(segment: number, span: Span, blockCursor: Cursor): Candidates | null {
     const index = segmentPartKey(this.#name, segment, SEGMENT_PART.index)
     const end = segmentPartKey(this.#name, segment, SEGMENT_PART.index + 1)
@@ -161,6 +171,9 @@ export class BlockScan {
         for (const blockEnd of ends) all.add(blockEnd)
       }
       const ends = [...all].filter((blockEnd) => (this.#reverse ? blockEnd > horizon : blockEnd <= horizon))
+      const covered = horizon - span.start
+      this.usesIndex = !this.scansIfDense || ends.length < Math.max(DENSE.blocks, covered * DENSE.share)
+      if (!this.usesIndex) return null
       return { ends: ends.sort((a, b) => (this.#reverse ? b - a : a - b)), horizon }
     } finally {
       cursor.close()

@@ -39,7 +39,7 @@ export interface PackedPage extends Pick<PartitionPage, 'next' | 'examinedMs'> {
   records: Uint8Array
   /** The offset below which records are gone, or too old to be read. */
   firstOffset: number
-  /** The number of the segment in which the page ended, if it was scanned without the index. */
+  /** The number of the segment in which the page ended, if the next page should scan it without the index. */
   scanned: number | null
   /** See {@link SlotFinder.found}. A leader of an older release leaves it out. */
   slots?: number[]
@@ -147,12 +147,15 @@ class PageBuilder {
   #examinedMs: number | null = null
   #firstOffset = 0
   #scanned: number | null = null
+  #triesIndexNext = false
 
   constructor(reader: Reader, name: PartitionName, read: SentRead, fromMs: number, isScan: boolean) {
     this.#reader = reader
     this.#name = name
     this.#reverse = read.reverse === true
     this.#scan = new BlockScan(reader, name, read.filter, this.#reverse)
+    // Only a forward read remembers that it scans, and a scan in reverse costs more per block than the index.
+    this.#scan.scansIfDense = !this.#reverse
     // Finding out again that the filter is too broad would cost more than the page itself.
     if (isScan) this.#scan.usesIndex = false
     this.#slots = read.slotsPerMs === undefined ? null : new SlotFinder(reader, name, read.slotsPerMs)
@@ -194,7 +197,9 @@ class PageBuilder {
     this.#advance(reached)
     const isPassed = reached === (this.#reverse ? segment.start : segment.end)
     if (isPassed) this.#examinedMs = this.#reverse ? segment.oldestMs : segment.newestMs
-    this.#scanned = this.#scan.usesIndex ? null : segment.number + (isPassed ? 1 : 0)
+    // The filter may be selective in a later segment, so a page that leaves one makes the next page try the index.
+    this.#triesIndexNext ||= isPassed && this.#scan.hasPrefix
+    this.#scanned = this.#scan.usesIndex || this.#triesIndexNext ? null : segment.number + (isPassed ? 1 : 0)
   }
 
   finish(): PackedPage {

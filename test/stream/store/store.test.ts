@@ -62,6 +62,23 @@ describe('bounded work', () => {
     }
   })
 
+  test('a read scans where its filter matches most blocks, and returns to the index in a later segment', async () => {
+    const it = await configured()
+    for (let at = 0; at < 3_000; at++) await it.append(messageOf(`a/${at % 100}`))
+    for (let at = 0; at < 6_000; at++) {
+      if (at % 2_000 === 0) it.nowMs += STREAM.retentionMs / 16
+      await it.append(messageOf(at % 1_000 === 999 ? 'a/0' : 'b'))
+    }
+    const get = vi.spyOn(it.engine, 'get')
+    it.work.total = 0
+    expect(offsetsOf(await it.readAll({ filter: 'a/+', end: 3_000 }))).toEqual(times(3_000, (at) => at))
+    expect(get.mock.calls.length).toBeLessThan(10)
+    const denseWork = it.work.total
+    it.work.total = 0
+    expect(await it.readAll({ filter: 'a/+' })).toHaveLength(3_006)
+    expect(it.work.total).toBeLessThan(denseWork + 1_500)
+  })
+
   test('topics with more index entries than one query reads are merged in order', async () => {
     const it = await configured()
     for (let at = 0; at < 2_400; at++) await it.append(messageOf(at % 7 === 0 ? 'a/rare' : `${'ab'[at % 2]}/busy`))
