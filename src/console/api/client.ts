@@ -1,6 +1,7 @@
 /** Calls the public HTTP API. The token is kept for the browser tab only, and is sent only in a header. */
 
 import { type AnyInput, httpCallOf, type Input, type Operation, type Result } from '../../api-client/client.ts'
+import { formatBytes } from '../format.ts'
 import { Store } from '../store.ts'
 
 /**
@@ -110,25 +111,32 @@ interface DownloadOptions {
    * in a Blob.
    */
   file?: FileSystemFileHandle | undefined
+  /** A larger download fails, and nothing is saved. */
+  bytesMax?: number
+  /** Replaces the name that the node proposes. */
+  filename?: string
 }
 
 /** Saves a download as a file, and resolves with its name and size. */
 export async function download<Name extends Operation>(
   name: Name,
   input: Input<Name>,
-  { signal, onProgress, file }: DownloadOptions = {},
+  { signal, onProgress, file, bytesMax = Number.POSITIVE_INFINITY, filename: chosenName }: DownloadOptions = {},
 ): Promise<{ filename: string; bytes: number }> {
   const response = await send(name, input, signal)
   let bytes = 0
+  const tooLarge = new Error(`The file would exceed ${formatBytes(bytesMax)}, so nothing was saved.`)
   const counter = new TransformStream<Uint8Array, Uint8Array>({
     transform(chunk, output) {
       bytes += chunk.length
+      if (bytes > bytesMax) throw tooLarge
       onProgress?.(bytes)
       output.enqueue(chunk)
     },
   })
   const body = response.body!.pipeThrough(counter)
   const fail = (cause: Error): never => {
+    if (bytes > bytesMax) throw tooLarge
     // `fetch` reports a network failure as a TypeError. Any other error comes from writing the downloaded file, for
     // example to a full disk.
     if (signal?.aborted || !(cause instanceof TypeError)) throw cause
@@ -144,7 +152,8 @@ export async function download<Name extends Operation>(
     return { filename: file.name, bytes }
   }
   const blob = await new Response(body).blob().catch(fail)
-  const filename = /filename="([^"]+)"/.exec(response.headers.get('content-disposition') ?? '')?.[1] ?? 'flockmq'
+  const filename =
+    chosenName ?? /filename="([^"]+)"/.exec(response.headers.get('content-disposition') ?? '')?.[1] ?? 'flockmq'
   const url = URL.createObjectURL(blob)
   Object.assign(document.createElement('a'), { href: url, download: filename }).click()
   // Revoke the URL only after a delay, because the browser starts the download asynchronously after the click.

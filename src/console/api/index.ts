@@ -2,4 +2,4 @@ export type { Input, Operation, Result, StreamEvent } from '../../api-client/cli
 export { ApiError, call, download } from './client.ts'
 export { type Resource, refreshAll, useLoad, usePoll } from './poll.ts'
 export { caller, can, useTenant } from './session.ts'
-export { type StreamStatus, useStream } from './stream.ts'
+export { readStream, type StreamStatus, useStream } from './stream.ts'

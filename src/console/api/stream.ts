@@ -5,6 +5,8 @@ import { type Input, type Operation, parseEvent, type StreamEvent } from '../../
 import { ApiError, send } from './client.ts'
 
 const RECONNECT_MS = 2000
+/** A node sends a heartbeat every 15 s, so a longer silence means that the connection is lost. */
+const SILENCE_MS_MAX = 40_000
 
 export interface StreamStatus {
   /**
@@ -60,10 +62,48 @@ export function useStream<Name extends Operation>(
   return status
 }
 
-async function readEvents(response: Response, onEvents: (events: unknown[]) => void): Promise<void> {
+/** Reads a query that is answered with events. Rejects with an ApiError unless the event `end` completes it. */
+export async function readStream<Name extends Operation>(
+  name: Name,
+  input: Input<Name>,
+  signal: AbortSignal,
+  onEvent: (event: StreamEvent<Name>) => void,
+): Promise<void> {
+  const silence = new AbortController()
+  let timer: ReturnType<typeof setTimeout> | undefined
+  const watch = () => {
+    clearTimeout(timer)
+    timer = setTimeout(() => silence.abort(), SILENCE_MS_MAX)
+  }
+  let isComplete = false
+  const receive = (events: unknown[]) => {
+    for (const each of events as { event: string; data: { code: string; message: string } }[]) {
+      if (each.event === 'error') throw new ApiError(each.data.code, 500, each.data.message)
+      if (each.event === 'end') isComplete = true
+      onEvent(each as StreamEvent<Name>)
+    }
+  }
+  try {
+    watch()
+    await readEvents(await send(name, input, AbortSignal.any([signal, silence.signal])), receive, watch)
+  } catch (cause) {
+    if (cause instanceof ApiError) throw cause
+  } finally {
+    clearTimeout(timer)
+  }
+  signal.throwIfAborted()
+  if (!isComplete) throw new ApiError('UNREACHABLE', 0, 'The response was cut off. Check the connection to the node.')
+}
+
+async function readEvents(
+  response: Response,
+  onEvents: (events: unknown[]) => void,
+  onRead?: () => void,
+): Promise<void> {
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader()
   let rest = ''
   for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    onRead?.()
     const blocks = (rest + chunk.value).split('\n\n')
     rest = blocks.pop()!
     const events = blocks.flatMap(parseEvent)

@@ -21,8 +21,6 @@ interface ChartProps {
   /** Formats a value for the legend and the axis. */
   format?: (value: number | null | undefined) => string
   height?: number
-  /** Fits the axis to the values. By default it starts at zero, as suits counts and rates. */
-  fit?: boolean
   /** Charts with the same group name move their cursors together. */
   group?: string
   /** The text that is shown while the chart has no data. */
@@ -41,13 +39,13 @@ const dashOf = (index: number) => DASHES[index % DASHES.length]!
 
 /** A line chart over time. Its legend shows the latest values, or those under the pointer. */
 export function Chart(props: ChartProps): VNode {
-  const { label, times, series, format = formatCompact, height = 170, fit, group, empty = 'No data yet' } = props
+  const { label, times, series, format = formatCompact, height = 170, group, empty = 'No data yet' } = props
   const box = useRef<HTMLDivElement>(null)
   const plot = useRef<UPlot | null>(null)
   const latest = useRef(props)
   latest.current = props
   const [cursor, setCursor] = useState<number | null>(null)
-  const shape = [useStore(theme), series.length, height, fit, group]
+  const shape = [useStore(theme), series.length, height, group]
 
   useLayoutEffect(() => {
     const element = box.current!
@@ -107,7 +105,7 @@ function optionsOf(
   props: () => ChartProps,
   onCursor: (index: number | null) => void,
 ): UPlot.Options {
-  const { series, fit = false, group } = props()
+  const { series, group } = props()
   // A canvas cannot use colours that are CSS variables. To get the actual colour, set it on the DOM element and read
   // the computed style.
   const resolve = (colour: string) => {
@@ -118,7 +116,7 @@ function optionsOf(
   const grid = { stroke: resolve('var(--border)'), width: 1 }
   const line = (_: ChartSeries, i: number): UPlot.Series => {
     const stroke = resolve(colourOf(i))
-    const fill = i === 0 && !fit ? { fill: stroke.replace('rgb(', 'rgba(').replace(')', ', 0.1)') } : {}
+    const fill = i === 0 ? { fill: stroke.replace('rgb(', 'rgba(').replace(')', ', 0.1)') } : {}
     const points = { show: false, size: 4, fill: stroke, filter: isolatedPoints }
     return { stroke, width: 1.5, dash: dashOf(i).map((length) => length * devicePixelRatio), points, ...fill }
   }
@@ -128,7 +126,7 @@ function optionsOf(
   }
   const range: UPlot.Range.Function = (_, min: number | null, max: number | null) => {
     if (min === null || max === null) return [0, 1]
-    return fit ? UPlot.rangeNum(min, max, 0.1, true) : [Math.min(0, min), max > 0 ? max * 1.1 : 1]
+    return [Math.min(0, min), max > 0 ? max * 1.1 : 1]
   }
   return {
     width: element.clientWidth,

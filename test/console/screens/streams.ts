@@ -4,7 +4,7 @@ import { errorOf, type Harness, MARKUP } from '../harness.ts'
 export function streamsTests(harness: Harness): void {
   const { cluster } = harness
 
-  test('creates a stream from a topic, and plots and lists the history', async () => {
+  test('creates a stream from a topic, and charts and lists the history', async () => {
     const tenant = 'streams-history'
     const page = await harness.open(`/topics?tenant=${tenant}&topic=room/air`)
     const button = (name: string) => page.getByRole('button', { name, exact: true })
@@ -18,21 +18,16 @@ export function streamsTests(harness: Harness): void {
     const publish = (some: string[]) =>
       Promise.all(some.map((each) => client.publishAsync('room/air', each, { qos: 1 })))
     for (let at = 0; at < payloads.length; at += 100) await publish(payloads.slice(at, at + 100))
-    await button('Reload the history').click()
-    await page.getByText('the newest 5,000 messages').waitFor()
+    await page.locator('.history[data-messages="5020"]').waitFor()
+    expect(await page.locator('.history-last').allTextContents()).toEqual(['5,019', '40'])
+    await page.getByLabel('Time range').selectOption('1h')
     const history = page.locator('.card', { has: page.getByRole('heading', { name: 'History' }) })
-    const legend = history.locator('.chart-legend')
-    expect(await legend.innerText()).toMatch(/co2\s+5,019/)
-    await page.getByLabel('Plotted field').selectOption('rh')
-    await legend.getByText('40').waitFor()
     await history.getByText(payloads[5_019]!).waitFor()
     await button('Next').click()
     await history.getByText(payloads[5_009]!).waitFor()
     await page.setViewportSize({ width: 390, height: 844 })
-    await button('Show earlier').click()
+    await page.getByLabel('Time range').selectOption('custom')
     await page.getByLabel('To', { exact: true }).waitFor()
-    await legend.waitFor()
-    expect(await history.innerText()).not.toContain('only part')
     await harness.checkAccessibility(page)
 
     await page.getByLabel('From', { exact: true }).fill('2001-01-02T00:00')

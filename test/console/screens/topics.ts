@@ -38,9 +38,9 @@ export function topicsTests(harness: Harness): void {
     await sensor.publishAsync('plant/level', '41.5', { qos: 1 })
     await rowOf(page, 'level').click()
     await page.getByRole('table', { name: 'Receivers' }).getByText(MARKUP).waitFor()
-    await page.getByText('Live', { exact: true }).waitFor()
+    await page.locator('.badge').getByText('Live', { exact: true }).waitFor()
     await sensor.publishAsync('plant/level', '43.25')
-    await page.locator('.chart-legend').getByText('43.25').waitFor()
+    await page.locator('.history-last').getByText('43.25').waitFor()
     await harness.checkAccessibility(page)
 
     await rowOf(page, 'plant').click()

@@ -55,15 +55,16 @@ function optionsOf({ filters, age, size }: Draft): Options {
 }
 
 interface CreateDialogProps {
-  /** The filter that the form starts with. */
+  /** The name and filter that the form starts with. */
+  name?: string
   filter?: string
   onCreated?(name: string): void
   onClose(): void
 }
 
-export function CreateDialog({ filter = '', onCreated, onClose }: CreateDialogProps): VNode {
+export function CreateDialog({ name: proposed = '', filter = '', onCreated, onClose }: CreateDialogProps): VNode {
   const tenant = useTenant()
-  const [name, setName] = useState('')
+  const [name, setName] = useState(proposed)
   const [partitions, setPartitions] = useState('1')
   const [draft, setDraft] = useState(draftOf({ ...DEFAULTS, filters: [filter] }))
   const create = async () => {

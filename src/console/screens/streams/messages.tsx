@@ -4,7 +4,7 @@ import { useRoute } from '../../router.ts'
 import { Empty, Loaded, Pager } from '../../ui/index.ts'
 import { MessageTable } from '../topics/samples.tsx'
 import type { Stream } from './common.tsx'
-import type { TimeRange } from './time-range.tsx'
+import type { TimeRange } from './range.ts'
 
 type MessagePage = Result<'GET /tenants/{tenant}/streams/{name}/messages'>
 
@@ -21,7 +21,7 @@ const API_PAGE_MAX = 1000
 const REQUESTS_MAX = 20
 const PAYLOAD_BYTES_MAX = 8 * 2 ** 20
 
-export function keyOf({ stream, filter, bounds }: Selection): string {
+function keyOf({ stream, filter, bounds }: Selection): string {
   return JSON.stringify([stream.tenant, stream.id, filter, bounds])
 }
 
@@ -52,13 +52,14 @@ export async function loadNewest(
 
 interface StoredMessagesProps {
   selection: Selection
+  zone: string
   pageSize: number
   withTopic: boolean
 }
 
 /** A paged list of a stream's messages, newest first. */
-export function StoredMessages({ selection, pageSize, withTopic }: StoredMessagesProps): VNode {
-  const { after = null } = useRoute().query
+export function StoredMessages({ selection, zone, pageSize, withTopic }: StoredMessagesProps): VNode {
+  const { after = null, range, from, to, tz } = useRoute().query
   const load = (signal: AbortSignal) => loadNewest(selection, pageSize, after, signal)
   const page = useLoad(keyOf(selection) + after, load, { everyMs: LIST_EVERY_MS, keep: true })
   const { partitions } = selection.stream
@@ -74,6 +75,8 @@ export function StoredMessages({ selection, pageSize, withTopic }: StoredMessage
             rowsMax={pageSize}
             withTopic={withTopic}
             withDate
+            zone={zone}
+            linkQuery={{ stream: selection.stream.name, range, from, to, tz }}
             empty={
               next === null ? (
                 <Empty icon="streams" title={after === null ? 'No messages in this time range' : 'No older messages'} />

@@ -3,14 +3,17 @@ import { useState } from 'preact/hooks'
 import { call, type Input, usePoll } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { filterProblem } from '../../name-problems.ts'
+import { useRoute } from '../../router.ts'
 import { FormDialog, naming, TextField, toast } from '../../ui/index.ts'
 import type { Stream } from './common.tsx'
-import { problemOf, TimeFields, type TimeRange } from './time-range.tsx'
+import { parseRange, problemOf, type TimeRange } from './range.ts'
+import { TimeFields } from './time-range.tsx'
 
 export function PurgeDialog({ stream: { tenant, name }, onClose }: { stream: Stream; onClose(): void }): VNode {
   const [filter, setFilter] = useState('')
   const [bounds, setBounds] = useState<TimeRange['bounds']>({ from: null, to: null })
   const [typed, setTyped] = useState('')
+  const { zone } = parseRange(useRoute().query, 'all')
   const problem = problemOf(bounds)
   const purge = async () => {
     let total = 0
@@ -46,7 +49,7 @@ export function PurgeDialog({ stream: { tenant, name }, onClose }: { stream: Str
         value={filter}
         onChange={setFilter}
       />
-      <TimeFields bounds={bounds} problem={problem} onChange={setBounds} />
+      <TimeFields bounds={bounds} problem={problem} zone={zone} onChange={setBounds} />
       {filter !== '' && filterProblem(filter) === null && problem === null && (
         <SelectedCount params={{ tenant, name }} query={{ filter, ...bounds }} />
       )}

@@ -2,13 +2,14 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, can, type Result, usePoll, useTenant } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration, plural, UNKNOWN } from '../../format.ts'
-import { filterProblem } from '../../name-problems.ts'
+import { filterProblem, topicProblem } from '../../name-problems.ts'
 import { href, navigate, setQuery, useRoute } from '../../router.ts'
 import {
   Button,
   Card,
   type Column,
   confirmAction,
+  Icon,
   Loaded,
   Notice,
   Page,
@@ -23,8 +24,9 @@ import { Filters, State, type Stream } from './common.tsx'
 import { EditDialog } from './editor.tsx'
 import { StoredMessages } from './messages.tsx'
 import { PurgeDialog } from './purge.tsx'
+import { parseRange } from './range.ts'
 import { Readers } from './readers.tsx'
-import { TimePicker, useTimeRange } from './time-range.tsx'
+import { CustomRange, IgnoredParts, RangeSelect, ZoneButton } from './time-range.tsx'
 
 type Details = Result<'GET /tenants/{tenant}/streams/{name}'>
 type Partition = Details['partitionStatus'][number]
@@ -155,8 +157,9 @@ function Overview({ stream }: { stream: Details }): VNode {
 }
 
 function Messages({ stream }: { stream: Stream }): VNode {
-  const { filter = '' } = useRoute().query
-  const range = useTimeRange('all')
+  const { query } = useRoute()
+  const { filter = '', from, to, tz } = query
+  const range = parseRange(query, 'all')
   const problem = filterProblem(filter)
   return (
     <Card flush>
@@ -167,12 +170,25 @@ function Messages({ stream }: { stream: Stream }): VNode {
           value={filter}
           onChange={(text) => setQuery({ filter: text, after: null })}
         />
-        <TimePicker range={range} />
+        <RangeSelect range={range} />
+        <ZoneButton zone={range.zone} />
+        {filter !== '' && topicProblem(filter) === null && (
+          <a
+            class="button"
+            href={href(['topics'], { topic: filter, stream: stream.name, range: query.range, from, to, tz })}
+          >
+            <Icon name="overview" />
+            Chart this topic
+          </a>
+        )}
+        <CustomRange range={range} />
       </div>
+      <IgnoredParts ignored={range.ignored} />
       {problem !== null && <Notice tone="bad">{problem}</Notice>}
       {problem === null && range.problem === null && (
         <StoredMessages
           selection={{ stream, filter: filter || null, bounds: range.bounds }}
+          zone={range.zone}
           pageSize={PAGE_SIZE}
           withTopic
         />

@@ -1,75 +1,58 @@
-/** The time range of a view of stored messages. It is part of the route. */
+/** The controls for the time range and time zone of a view of stored messages. */
 import type { VNode } from 'preact'
-import { formatDateTime } from '../../format.ts'
-import { setQuery, useRoute } from '../../router.ts'
-import { Select, TextField } from '../../ui/index.ts'
+import { useState } from 'preact/hooks'
+import { setQuery } from '../../router.ts'
+import { BROWSER_ZONE, formatOffset, formatWall, formatZoned, isZone, listZones } from '../../time-zone.ts'
+import { Button, Notice, Picker, Select, Text, TextField } from '../../ui/index.ts'
+import { isoOf, PRESETS, presetMs, type TimeRange } from './range.ts'
 
-const PRESETS = {
-  '15m': ['Last 15 minutes', 900_000],
-  '1h': ['Last hour', 3_600_000],
-  '24h': ['Last 24 hours', 86_400_000],
-  '7d': ['Last 7 days', 604_800_000],
-} as const
+const ZONES_SHOWN = 40
 
-type Preset = keyof typeof PRESETS
-
-export interface TimeRange {
-  choice: Preset | 'all' | 'custom'
-  /** The bounds as the API takes them. A preset is sent as a duration, so the browser's clock does not matter. */
-  bounds: { from: string | null; to: string | null }
-  problem: string | null
-}
-
-export function useTimeRange(fallback: Preset | 'all'): TimeRange {
-  const { range = fallback, from, to } = useRoute().query
-  if (Object.hasOwn(PRESETS, range)) {
-    return { choice: range as Preset, bounds: { from: `-${range}`, to: null }, problem: null }
-  }
-  if (range !== 'custom') return { choice: 'all', bounds: { from: null, to: null }, problem: null }
-  const bounds = { from: isoOf(from), to: isoOf(to) }
-  return { choice: 'custom', bounds, problem: problemOf(bounds) }
-}
-
-export function TimePicker({ range: { choice, bounds, problem } }: { range: TimeRange }): VNode {
-  const choose = (range: string) => {
+export function RangeSelect({ range }: { range: TimeRange }): VNode {
+  const choose = (choice: string) => {
+    if (choice === 'custom' && range.isZoomed) return setQuery({ unzoomed: null })
     // A custom range starts as the preset that was shown.
-    const spanMs = range === 'custom' && choice in PRESETS ? PRESETS[choice as Preset][1] : null
+    const spanMs = choice === 'custom' ? presetMs(range) : null
     const from = spanMs === null ? null : new Date(Math.floor((Date.now() - spanMs) / 1000) * 1000).toISOString()
-    setQuery({ range, from, to: null, after: null })
+    setQuery({ range: choice, from, to: null, after: null, unzoomed: null })
   }
   const presets = Object.entries(PRESETS).map(([value, [label]]) => [value, label] as const)
+  const zoomed = range.isZoomed ? [['zoomed', 'Zoomed'] as const] : []
   return (
-    <>
-      <Select<string>
-        label="Time range"
-        hideLabel
-        value={choice}
-        onChange={choose}
-        options={[...presets, ['all', 'All time'], ['custom', 'Custom range']]}
-      />
-      {choice === 'custom' && (
-        <TimeFields bounds={bounds} problem={problem} onChange={(next) => setQuery({ ...next, after: null })} />
-      )}
-    </>
+    <Select<string>
+      label="Time range"
+      hideLabel
+      value={range.isZoomed ? 'zoomed' : range.choice}
+      onChange={choose}
+      options={[...presets, ['all', 'All time'], ['custom', 'Custom range'], ...zoomed]}
+    />
   )
 }
 
-interface TimeFieldsProps extends Pick<TimeRange, 'bounds' | 'problem'> {
+export function CustomRange({ range }: { range: TimeRange }): VNode | null {
+  if (range.choice !== 'custom' || range.isZoomed) return null
+  return <TimeFields {...range} onChange={(next) => setQuery({ range: 'custom', ...next, after: null })} />
+}
+
+interface TimeFieldsProps extends Pick<TimeRange, 'bounds' | 'problem' | 'zone'> {
   onChange(bounds: TimeRange['bounds']): void
 }
 
-/** The start and end of a range, in the browser's time zone. An empty field means no bound. */
-export function TimeFields({ bounds, problem, onChange }: TimeFieldsProps): VNode {
-  const field = (key: 'from' | 'to', label: string) => (
-    <TextField
-      label={label}
-      type="datetime-local"
-      hint={hintOf(bounds[key])}
-      error={key === 'to' ? problem : null}
-      value={localOf(bounds[key])}
-      onChange={(text) => onChange({ ...bounds, [key]: isoOf(text) })}
-    />
-  )
+/** The start and end of a range. An empty field means no bound. */
+export function TimeFields({ bounds, problem, zone, onChange }: TimeFieldsProps): VNode {
+  const field = (key: 'from' | 'to', label: string) => {
+    const ms = bounds[key] === null ? null : Date.parse(bounds[key])
+    return (
+      <TextField
+        label={label}
+        type="datetime-local"
+        hint={`Time zone: ${zone}.${ms === null ? '' : ` That is ${formatZoned(ms, 'UTC')} UTC.`}`}
+        error={key === 'to' ? problem : null}
+        value={ms === null ? '' : formatWall(ms, zone).slice(0, 19).replace(/:00$/, '')}
+        onChange={(text) => onChange({ ...bounds, [key]: isoOf(text, zone) })}
+      />
+    )
+  }
   return (
     <div class="streams-times">
       {field('from', 'From')}
@@ -78,23 +61,53 @@ export function TimeFields({ bounds, problem, onChange }: TimeFieldsProps): VNod
   )
 }
 
-export function problemOf({ from, to }: TimeRange['bounds']): string | null {
-  return from !== null && to !== null && Date.parse(to) <= Date.parse(from) ? 'The end must be after the start.' : null
+export function ZoneButton({ zone }: { zone: string }): VNode {
+  const [isOpen, setOpen] = useState(false)
+  return (
+    <>
+      <Button icon="globe" label={`Time zone: ${zone}`} onClick={() => setOpen(true)}>
+        {zone}
+      </Button>
+      {isOpen && <ZonePicker zone={zone} onClose={() => setOpen(false)} />}
+    </>
+  )
 }
 
-function hintOf(iso: string | null): string {
-  const zone = `Time zone: ${new Intl.DateTimeFormat().resolvedOptions().timeZone}.`
-  return iso === null ? zone : `${zone} That is ${new Date(iso).toLocaleString('sv-SE', { timeZone: 'UTC' })} UTC.`
+function ZonePicker({ zone, onClose }: { zone: string; onClose(): void }): VNode {
+  const [text, setText] = useState('')
+  const typed = text.trim()
+  const wanted = typed.toLowerCase().replaceAll(' ', '_')
+  const found = [...new Set([zone, ...listZones()])].filter((each) => each.toLowerCase().includes(wanted))
+  if (found.length === 0 && isZone(typed)) found.push(typed)
+  const choose = (tz: string) => {
+    setQuery({ tz })
+    onClose()
+  }
+  const options = found.slice(0, ZONES_SHOWN).map((each) => ({
+    value: each,
+    label: each,
+    note: `${each === BROWSER_ZONE ? 'This browser, ' : ''}UTC${formatOffset(Date.now(), each)}`,
+    isChosen: each === zone,
+  }))
+  return (
+    <Picker
+      title="Time zone"
+      search="Search by city"
+      {...{ text, options, onClose }}
+      onSearch={setText}
+      onPick={choose}
+    >
+      {found.length === 0 && 'No time zone has this name. Try a large city nearby.'}
+      {found.length > ZONES_SHOWN && `Type to search all ${found.length} zones.`}
+    </Picker>
+  )
 }
 
-function isoOf(text: string | undefined): string | null {
-  const ms = Date.parse(text ?? '')
-  return Number.isNaN(ms) ? null : new Date(ms).toISOString()
-}
-
-/** A year is typed digit by digit, so it must be padded to remain a valid value of the input. */
-function localOf(iso: string | null): string {
-  if (iso === null) return ''
-  const local = formatDateTime(iso).replace(' ', 'T').padStart(19, '0')
-  return local.replace(/:00$/, '')
+export function IgnoredParts({ ignored }: { ignored: readonly string[] }): VNode | null {
+  if (ignored.length === 0) return null
+  return (
+    <Notice tone="warn" title="A part of this link was ignored.">
+      <Text value={ignored.join(' ')} max={1000} />
+    </Notice>
+  )
 }

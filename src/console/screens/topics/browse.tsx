@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { setQuery, useQueryParam } from '../../router.ts'
+import { setQuery, useQueryParam, useRoute } from '../../router.ts'
 import { Card, Empty, SearchField, Segmented } from '../../ui/index.ts'
 import { TopicDetails } from './details.tsx'
 import { FoundTopics } from './search.tsx'
@@ -21,11 +21,13 @@ export function Browse(): VNode {
     choose(by)
     setQuery({ search: null, prefix: null, [by]: value || null })
   }
-  const [topic] = useQueryParam('topic')
-  // `after` is the page of the previous topic's history.
-  const select = (next: string) => setQuery({ topic: next, after: null })
+  const { topic = '', wide } = useRoute().query
+  // The time range and zone stay. The other parameters are about the previous topic.
+  const select = (next: string) =>
+    next !== topic && setQuery({ topic: next, after: null, fields: null, field: null, compare: null, stream: null })
+  const layout = topic === '' ? '' : wide === undefined ? 'topics-selected' : 'topics-wide'
   return (
-    <div class="topics-browse">
+    <div class={`topics-browse ${layout}`}>
       <Card flush>
         <div class="toolbar">
           <SearchField label="Search topics" value={text} onChange={(value) => find(mode, value)} />
@@ -42,7 +44,7 @@ export function Browse(): VNode {
       {topic === '' ? (
         <Card>
           <Empty icon="topics" title="Select a topic">
-            See its payload, a plot of its values, its history, and who receives it.
+            See a chart of its values, its payload, its history, and who receives it.
           </Empty>
         </Card>
       ) : (

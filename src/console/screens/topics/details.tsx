@@ -4,13 +4,14 @@ import { call, can, usePoll, useTenant } from '../../api/index.ts'
 import { formatRate, plural } from '../../format.ts'
 import { href } from '../../router.ts'
 import { Badge, Button, Card, CopyButton, confirmAction, Icon, Loaded, Text, toast } from '../../ui/index.ts'
-import { TopicHistory } from '../streams/history.tsx'
+import { TopicChart } from './chart/index.tsx'
+import { useHistory } from './chart/use-history.ts'
 import type { Message } from './message.ts'
 import { MessageView } from './payload.tsx'
 import { Receivers } from './receivers.tsx'
 import { MessageTable, StreamBadge, StreamProblems, useSamples } from './samples.tsx'
+import { Stored } from './stored.tsx'
 import { type Level, useLevels } from './tree.tsx'
-import { FieldSelect, useValues, ValuesChart } from './values.tsx'
 
 const ROWS_MAX = 8
 const CLEAR_PAGE_SIZE = 500
@@ -22,8 +23,9 @@ export function TopicDetails({ topic }: { topic: string }): VNode {
   const isBranch = level?.hasChildren === true && level.latest === null
   // On a narrow screen, the topic's details appear below the topic tree, so scroll them into view.
   useEffect(() => {
-    if (level?.latest && box.current!.getBoundingClientRect().top > innerHeight / 2) box.current!.scrollIntoView()
-  }, [level === undefined])
+    if (page.data && !isBranch && box.current!.getBoundingClientRect().top > innerHeight / 2)
+      box.current!.scrollIntoView()
+  }, [page.data === undefined])
   return (
     <div class="stack topics-details" ref={box}>
       <Loaded resource={page}>{() => <Topic key={isBranch} topic={topic} level={level} isBranch={isBranch} />}</Loaded>
@@ -46,9 +48,16 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
   const newest = isBranch ? undefined : newestOf([samples.messages.at(-1), retained, level?.latest])
   const shown = useRef(newest)
   if (!isPaused) shown.current = newest
-  // The plot's first point is the latest message that was known before live messages started to arrive.
+  // The chart's first point is the latest message that was known before live messages started to arrive.
   const first = useRef(newest)
   if (samples.messages.length === 0) first.current = shown.current
+  const live = useMemo(
+    () => (isBranch ? [] : withFirst(first.current, samples.messages)),
+    [first.current, samples.messages],
+  )
+  const history = useHistory(topic, isBranch)
+  // A topic with subtopics looks like a branch while it is silent, but it can have a history of its own.
+  const hasChart = !isBranch || Boolean(history.sample?.length)
   const title = (
     <span class="topics-title">
       <Text mono value={topic} />
@@ -67,16 +76,21 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
   )
   return (
     <>
-      <Card title={title} actions={level && <Actions level={level} isBranch={isBranch} />}>
+      {hasChart && <TopicChart {...{ topic, title, history, live }} isSampled={samples.isSampled} />}
+      <Card
+        title={hasChart ? 'Latest message' : title}
+        actions={level && <Actions level={level} isBranch={isBranch} />}
+      >
         {shown.current ? (
           <MessageView message={shown.current} />
         ) : (
           <p class="muted">
-            {isBranch ? 'There are topics below this one. It has no message of its own.' : 'No message is known yet.'}
+            {isBranch
+              ? 'There are topics below this one. It has no message of its own.'
+              : 'No message is retained, and none was published since this page was opened.'}
           </p>
         )}
       </Card>
-      {!isBranch && <Plot first={first.current} messages={samples.messages} />}
       {canRead && (
         <Card flush title={isBranch ? 'Messages in this subtree' : 'Recent messages'} actions={pause}>
           <StreamProblems samples={samples} />
@@ -84,11 +98,12 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
             messages={samples.messages}
             rowsMax={isBranch ? 2 * ROWS_MAX : ROWS_MAX}
             withTopic={isBranch}
+            zone={history.range.zone}
             empty={<p class="topics-waiting muted">New messages appear here as they are published.</p>}
           />
         </Card>
       )}
-      <TopicHistory topic={topic} isBranch={isBranch} />
+      <Stored {...{ topic, history, isBranch, hasChart }} />
       {!isBranch && (
         <Card flush title="Who receives this topic?">
           <Receivers topic={topic} />
@@ -107,20 +122,10 @@ function newestOf(messages: readonly (Message | null | undefined)[]): Message | 
   return known.find((message) => known.every((other) => other.time <= message.time))
 }
 
-function Plot({ first, messages }: { first: Message | undefined; messages: readonly Message[] }): VNode | null {
-  const all = useMemo(() => {
-    // Plot `first`, the topic's last message from before the live ones, only if it is recent. An old retained message
-    // would stretch the time axis and squeeze the new values into a corner.
-    const isRecent = first && Date.parse(messages[0]?.time ?? first.time) - Date.parse(first.time) < 60_000
-    return (isRecent ? [first, ...messages] : [...messages]).sort((a, b) => a.time.localeCompare(b.time))
-  }, [first, messages])
-  const values = useValues(all)
-  if (values === null) return null
-  return (
-    <Card title="Values" actions={<FieldSelect label="Field" values={values} />}>
-      <ValuesChart label="Values of this topic over time" values={values} />
-    </Card>
-  )
+/** Puts the last message from before the live ones in front of them. */
+function withFirst(first: Message | undefined, messages: readonly Message[]): readonly Message[] {
+  const isRepeated = messages.some(({ time, payload }) => time === first?.time && payload === first.payload)
+  return first === undefined || isRepeated ? messages : [first, ...messages]
 }
 
 function Actions({ level, isBranch }: { level: Level; isBranch: boolean }): VNode {

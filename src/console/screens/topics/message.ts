@@ -4,16 +4,12 @@ import type { Result } from '../../api/index.ts'
 export type Message = Result<'GET /tenants/{tenant}/retained/message'>
 
 const HEX_ROW_BYTES = 16
-/** Limits of the search for numbers in a JSON payload. */
-const FIELDS_MAX = 32
-const FIELD_DEPTH_MAX = 4
 /**
  * Maximum indentation depth when a JSON payload is formatted. Without a limit, the text could grow quadratically with
  * the nesting depth.
  */
 const INDENT_MAX = 16
 const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g
-const NUMBER = /^\s*[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?\s*$/i
 
 export function bytesOf({ payload = '', payloadBase64 }: Message): Uint8Array {
   if (payloadBase64 === undefined) return new TextEncoder().encode(payload)
@@ -58,26 +54,4 @@ export function indentJson(text: string | undefined): string | null {
     return token === ',' ? token + newline(0) : token === ':' ? ': ' : token
   })
   return tokens.join('')
-}
-
-const numbers = new WeakMap<Message, ReadonlyMap<string, number>>()
-
-/**
- * Extracts the numeric fields of a message's JSON payload, keyed by their dotted path. If the whole payload is a single
- * number, its key is `value`.
- */
-export function numbersOf(message: Message): ReadonlyMap<string, number> {
-  const known = numbers.get(message)
-  if (known !== undefined) return known
-  const found = new Map<string, number>()
-  const visit = (value: unknown, path: readonly string[]) => {
-    if (found.size >= FIELDS_MAX) return
-    if (Number.isFinite(value)) found.set(path.join('.') || 'value', value as number)
-    if (typeof value !== 'object' || value === null || path.length >= FIELD_DEPTH_MAX) return
-    for (const [name, child] of Object.entries(value)) visit(child, [...path, name])
-  }
-  const { payload = '' } = message
-  visit(NUMBER.test(payload) ? Number(payload) : parseJson(payload), [])
-  numbers.set(message, found)
-  return found
 }

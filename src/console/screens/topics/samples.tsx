@@ -1,8 +1,9 @@
 import type { VNode } from 'preact'
 import { useRef, useState } from 'preact/hooks'
 import { type Result, type StreamStatus, useStream, useTenant } from '../../api/index.ts'
-import { formatBytes, formatClock, formatDateTime } from '../../format.ts'
+import { formatBytes } from '../../format.ts'
 import { href } from '../../router.ts'
+import { BROWSER_ZONE, formatZoned } from '../../time-zone.ts'
 import { Badge, Dialog, Notice, SilentNodes, Table, Text } from '../../ui/index.ts'
 import type { Message } from './message.ts'
 import { MessageView, Preview } from './payload.tsx'
@@ -80,9 +81,9 @@ export function StreamProblems({ samples: { status, silent } }: { samples: Sampl
   )
 }
 
-function topicLink({ topic }: Message): VNode {
+function topicLink({ topic }: Message, query: MessageTableProps['linkQuery']): VNode {
   return (
-    <a class="topics-link" href={href(['topics'], { topic })}>
+    <a class="topics-link" href={href(['topics'], { topic, ...query })}>
       <Text mono value={topic} max={120} />
     </a>
   )
@@ -94,6 +95,9 @@ interface MessageTableProps {
   rowsMax: number
   withTopic: boolean
   withDate?: boolean
+  zone?: string
+  /** Further parameters for the links to topics. */
+  linkQuery?: Record<string, string | undefined>
   empty: VNode
 }
 
@@ -102,7 +106,7 @@ interface MessageTableProps {
  * arrive.
  */
 export function MessageTable(props: MessageTableProps): VNode {
-  const { label = 'Messages', messages, rowsMax, withTopic, withDate, empty } = props
+  const { label = 'Messages', messages, rowsMax, withTopic, withDate, zone = BROWSER_ZONE, linkQuery, empty } = props
   const [opened, setOpened] = useState<Message | null>(null)
   return (
     <div class={withDate ? 'topics-messages topics-dated' : 'topics-messages'}>
@@ -116,20 +120,20 @@ export function MessageTable(props: MessageTableProps): VNode {
             header: 'Time',
             cell: (row) => (
               <button type="button" class="topics-link" title="Show this message" onClick={() => setOpened(row)}>
-                {withDate ? formatDateTime(row.time) : formatClock(row.time)}
+                {formatZoned(Date.parse(row.time), zone).slice(withDate ? 0 : 11)}
               </button>
             ),
           },
           withTopic && {
             header: 'Topic',
             wide: true,
-            cell: topicLink,
+            cell: (row) => topicLink(row, linkQuery),
           },
           {
             header: 'Payload',
             cell: (row) => (
               <>
-                {withTopic && <div class="topics-message-topic">{topicLink(row)}</div>}
+                {withTopic && <div class="topics-message-topic">{topicLink(row, linkQuery)}</div>}
                 <Preview message={row} />
               </>
             ),

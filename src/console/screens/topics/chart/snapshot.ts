@@ -1,0 +1,99 @@
+/** The rows that a chart shows, and how they continue live without counting a message twice. */
+import { parsePayload, readField } from './fields.ts'
+import type { Interval, Span } from './intervals.ts'
+
+export interface Statistics {
+  count: number
+  min: number | null
+  mean: number | null
+  max: number | null
+  last: number | null
+  missing: number
+  invalid: number
+}
+
+/** One topic in one interval, which begins at `timeMs`. */
+export interface Row {
+  timeMs: number
+  topic: string
+  messages: number
+  fields: readonly Statistics[]
+}
+
+/** The complete result for a span of time. The rows are ordered by time. */
+export interface Snapshot extends Span {
+  /** The rows count every message from this time on. It is before `fromMs` once the range has slid into an interval. */
+  countedFromMs: number
+  topics: readonly string[]
+  fields: readonly string[]
+  interval: Interval
+  rows: readonly Row[]
+}
+
+export const NO_VALUES: Statistics = { count: 0, min: null, mean: null, max: null, last: null, missing: 0, invalid: 0 }
+
+/** A message can become readable after its time, as during a change of leader. So this much is always read again. */
+export const SETTLE_MS = 30_000
+
+/**
+ * Returns the time from which a snapshot must be queried again. It never splits an interval that has rows. Only the node
+ * aligns intervals, so the result is the start of a known row, or a time whose interval had no message.
+ * @param queriedMs the time of the last query, or the end of the range if that is earlier
+ */
+export function tailStart({ countedFromMs, interval, rows }: Snapshot, queriedMs: number): number {
+  const settledMs = queriedMs - SETTLE_MS
+  const lastMs = rows.findLast(({ timeMs }) => timeMs <= settledMs)?.timeMs ?? Number.NEGATIVE_INFINITY
+  // A change of the zone's offset can make an interval up to twice as long.
+  return Math.max(countedFromMs, settledMs - lastMs < 2 * interval.ms ? lastMs : settledMs)
+}
+
+/**
+ * Replaces the end of a snapshot with the result of a query from {@link tailStart}. If the range has a fixed length,
+ * `lengthMs`, the intervals that have left it are dropped.
+ */
+export function withTail(old: Snapshot, tail: Span & Pick<Snapshot, 'rows'>, lengthMs: number | null): Snapshot {
+  // The first interval can begin before the snapshot does, so a tail that covers everything also replaces that row.
+  const kept = tail.fromMs <= old.countedFromMs ? [] : old.rows.filter(({ timeMs }) => timeMs < tail.fromMs)
+  const fromMs = lengthMs === null ? old.fromMs : Math.max(old.fromMs, tail.toMs - lengthMs)
+  const all = [...kept, ...tail.rows]
+  const rows = lengthMs === null ? all : all.filter(({ timeMs }) => timeMs + old.interval.ms > fromMs)
+  const countedFromMs = Math.max(old.countedFromMs, Math.min(rows[0]?.timeMs ?? fromMs, fromMs))
+  return { ...old, fromMs, countedFromMs, toMs: tail.toMs, rows }
+}
+
+export function messagesIn({ rows }: Snapshot): number {
+  return rows.reduce((total, { messages }) => total + messages, 0)
+}
+
+/** Returns the statistics of two sets of messages together. `b` is the later one. */
+export function combine(a: Statistics, b: Statistics): Statistics {
+  const counts = { count: a.count + b.count, missing: a.missing + b.missing, invalid: a.invalid + b.invalid }
+  if (a.count === 0 || b.count === 0) return { ...(a.count === 0 ? b : a), ...counts }
+  const mean = a.mean! * (a.count / counts.count) + b.mean! * (b.count / counts.count)
+  return { ...counts, min: Math.min(a.min!, b.min!), mean, max: Math.max(a.max!, b.max!), last: b.last }
+}
+
+/** Computes the rows of live messages in the browser, for a topic that no stream records. */
+export function aggregate(
+  messages: readonly { time: string; topic: string; payload?: string }[],
+  fields: readonly string[],
+  intervalMs: number,
+): Row[] {
+  const rows = new Map<number, Row>()
+  for (const { time, topic, payload = '' } of messages.toSorted((a, b) => a.time.localeCompare(b.time))) {
+    const timeMs = Math.floor(Date.parse(time) / intervalMs) * intervalMs
+    const old = rows.get(timeMs)
+    const parsed = parsePayload(payload)
+    const next = fields.map((field, at) =>
+      combine(old?.fields[at] ?? NO_VALUES, statisticsOf(readField(parsed, field))),
+    )
+    rows.set(timeMs, { timeMs, topic, messages: (old?.messages ?? 0) + 1, fields: next })
+  }
+  return [...rows.values()]
+}
+
+function statisticsOf(value: unknown): Statistics {
+  if (value === undefined || value === null) return { ...NO_VALUES, missing: 1 }
+  if (typeof value !== 'number' || !Number.isFinite(value)) return { ...NO_VALUES, invalid: 1 }
+  return { ...NO_VALUES, count: 1, min: value, mean: value, max: value, last: value }
+}
