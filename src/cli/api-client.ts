@@ -6,7 +6,9 @@ import {
   httpCallOf,
   type Input,
   type Operation,
+  parseEvent,
   type Result,
+  type StreamEvent,
 } from '../api-client/client.ts'
 import { readBounded } from '../base/io/bounded-read.ts'
 import { jsonSizeProblem } from '../base/io/heap-limits.ts'
@@ -22,7 +24,7 @@ const HTTP_MS_MAX = 5_000
  */
 const RESPONSE_MS_MAX = 15_000
 /** Maximum size of a response that is read as a whole, and of one event of a stream. */
-export const RESPONSE_BYTES_MAX = 64 * 1024 * 1024
+const RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 
 /** Fetches a JSON document from the node. Status 503 is accepted, because /readyz returns it with a body. */
 export async function getJson(target: Target, path: string): Promise<unknown> {
@@ -95,6 +97,23 @@ export async function openApiStream<Name extends Operation>(
   }
   if (detail === undefined) failed(target, request, new Error(`HTTP ${statusCode}`))
   throw new CommandError(EXIT.failed, detail, { cause: problem })
+}
+
+/** Parses the server-sent events that a node writes: an event name and one line of JSON each. */
+export async function* eventsOf<Name extends Operation>(
+  chunks: AsyncIterable<string>,
+): AsyncGenerator<StreamEvent<Name>> {
+  let rest = ''
+  for await (const chunk of chunks) {
+    if (rest.length > RESPONSE_BYTES_MAX) {
+      throw new CommandError(EXIT.failed, `The node sent an event of more than ${RESPONSE_BYTES_MAX} bytes`)
+    }
+    rest += chunk
+    if (!chunk.includes('\n')) continue
+    const blocks = rest.split('\n\n')
+    rest = blocks.pop()!
+    yield* blocks.flatMap(parseEvent<Name>)
+  }
 }
 
 function failed({ pid, api }: Target, { to }: CallOptions, cause: Error): never {

@@ -39,6 +39,9 @@ export const TOKEN_FILE = ['--token-file <file>', 'read the API token from a fil
 /** The `--watch` option of commands that can refresh their output. */
 export const WATCH = ['--watch', 'refresh the output every second until Ctrl-C'] as const
 
+/** The `--yes` option of commands that delete data. */
+export const YES = ['--yes', 'do not ask for confirmation'] as const
+
 export function collect(value: string, previous: string[] = []): string[] {
   return [...previous, value]
 }
@@ -77,6 +80,27 @@ export interface TenantFlags extends ShowFlags {
  */
 export function withTenant(command: Command, description: string): Command {
   return withNode(command).option('--tenant <tenant>', description, DEFAULT_TENANT).option('--json', 'print JSON')
+}
+
+/** Adds a subcommand. Each `usage` is an example, without the words that select the subcommand. */
+type AddVerb = (verb: string, description: string, ...usage: string[]) => Command
+
+/**
+ * Returns the functions that add subcommands to a command for a tenant's objects, such as `flockmq streams`. `addNamed`
+ * also adds the argument that names the object.
+ * @param help the help texts of `--tenant` and of that argument
+ * @param defaultVerb the subcommand that runs if none is given
+ */
+export function tenantVerbsOf(
+  parent: Command,
+  help: { tenant: string; name: string },
+  defaultVerb?: string,
+): { add: AddVerb; addNamed: AddVerb } {
+  const add: AddVerb = (verb, description, ...usage) =>
+    withTenant(parent.command(verb, { isDefault: verb === defaultVerb }), help.tenant)
+      .description(description)
+      .addHelpText('after', examples(...usage.map((line) => `flockmq ${parent.name()} ${verb} ${line}`)))
+  return { add, addNamed: (...parts) => add(...parts).argument('<name>', help.name) }
 }
 
 /** Prefixes formatted output with the tenant's name, because an empty result often means the wrong tenant. */

@@ -1,10 +1,8 @@
 /** `pub` and `sub` over the HTTP API, for users who have an API token instead of MQTT credentials. */
 
-import type { Readable } from 'node:stream'
 import type { Body, Result } from '../api-client/client.ts'
-import { parseEvent } from '../api-client/client.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
-import { apiRequestTo, openApiStream, RESPONSE_BYTES_MAX } from './api-client.ts'
+import { apiRequestTo, eventsOf, openApiStream } from './api-client.ts'
 import { findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
 import type { ClientFlags } from './mqtt-connection.ts'
@@ -58,7 +56,7 @@ export async function* readOverApi(
       { to: 'show messages', params: { tenant }, query: { retained, filter: filters } },
       signal,
     )
-    for await (const { event, data } of eventsOf(input)) {
+    for await (const { event, data } of eventsOf<'GET /tenants/{tenant}/messages'>(input.setEncoding('utf8'))) {
       if (event === 'message' || event === 'retained') yield data
       else if (event === 'dropped')
         process.stderr.write(`${data.count} messages were dropped: they arrived faster than they were read\n`)
@@ -68,19 +66,4 @@ export async function* readOverApi(
     if (error instanceof CommandError && !signal.aborted) throw error
   }
   if (!signal.aborted) throw new CommandError(EXIT.failed, `The node at ${target.api} closed the message stream`)
-}
-
-/** Parses the server-sent events that a node writes: an event name and one line of JSON each. */
-async function* eventsOf(input: Readable) {
-  let rest = ''
-  for await (const chunk of input.setEncoding('utf8')) {
-    if (rest.length > RESPONSE_BYTES_MAX) {
-      throw new CommandError(EXIT.failed, `The node sent an event of more than ${RESPONSE_BYTES_MAX} bytes`)
-    }
-    rest += chunk
-    if (!chunk.includes('\n')) continue
-    const blocks = rest.split('\n\n')
-    rest = blocks.pop()!
-    yield* blocks.flatMap(parseEvent<'GET /tenants/{tenant}/messages'>)
-  }
 }

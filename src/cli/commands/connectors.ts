@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { KIND_LABELS } from '../../connectors/kinds.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, type TenantFlags, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
+import { examples, type TenantFlags, WATCH, tenantVerbsOf, withTenant, withTenantTitle } from '../common-options.ts'
 import { readDefinition } from '../connector-file.ts'
 import { type ConnectorDetail, type ConnectorList, formatConnector, formatConnectors } from '../connector-tables.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -43,11 +43,7 @@ export function addConnectors(program: Command, finish: (exitCode: number) => vo
     ...own.optsWithGlobals<Flags>(),
     hasTenant: parent.getOptionValueSource('tenant') === 'cli',
   })
-  const add = (verb: string, description: string, ...usage: string[]) =>
-    withTenant(parent.command(verb), TENANT_HELP)
-      .description(description)
-      .addHelpText('after', examples(...usage.map((line) => `flockmq connectors ${verb} ${line}`)))
-  const addNamed = (...parts: Parameters<typeof add>) => add(...parts).argument('<name>', 'connector name')
+  const { add, addNamed } = tenantVerbsOf(parent, { tenant: TENANT_HELP, name: 'connector name' })
 
   add('list', 'List connectors with their state, backlog and last error.', '--tenant acme', '--all-tenants --watch')
     .option(...ALL_TENANTS)

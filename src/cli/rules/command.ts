@@ -7,7 +7,8 @@ import {
   integerFrom,
   type TenantFlags,
   WATCH,
-  withTenant,
+  tenantVerbsOf,
+  YES,
   withTenantTitle,
 } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
@@ -18,7 +19,6 @@ import { exportRules } from './export.ts'
 import { CHANGE_MS_MAX, fetchRule, fetchRules, storedRules, warnOfUnreachable } from './stored.ts'
 import { formatRule, formatRules } from './tables.ts'
 
-const YES = ['--yes', 'do not ask for confirmation'] as const
 
 /** Adds the commands for rules. `apply` and `test` are imported lazily, so that other commands start faster. */
 export function addRules(program: Command, finish: (exitCode: number) => void): void {
@@ -29,11 +29,7 @@ export function addRules(program: Command, finish: (exitCode: number) => void): 
       'after',
       examples('flockmq rules apply rules.yml', `flockmq rules test -t site/a/state -m '{"temp":31}'`, 'flockmq rules'),
     )
-  const add = (verb: string, description: string, ...usage: string[]) =>
-    withTenant(parent.command(verb, { isDefault: verb === 'list' }), 'tenant of the rules')
-      .description(description)
-      .addHelpText('after', examples(...usage.map((line) => `flockmq rules ${verb} ${line}`)))
-  const addNamed = (...parts: Parameters<typeof add>) => add(...parts).argument('<name>', 'rule name')
+  const { add, addNamed } = tenantVerbsOf(parent, { tenant: 'tenant of the rules', name: 'rule name' }, 'list')
 
   add(
     'list',

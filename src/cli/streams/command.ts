@@ -7,7 +7,8 @@ import {
   integerFrom,
   type TenantFlags,
   WATCH,
-  withTenant,
+  tenantVerbsOf,
+  YES,
   withTenantTitle,
 } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -42,7 +43,6 @@ interface DefinitionFlags extends TenantFlags {
 const CHANGE_MS_MAX = 60_000
 const PAGE_READERS = 1_000
 const TIME_HELP = 'an ISO date or time (UTC unless it has an offset), or a duration ago such as -15m'
-const YES = ['--yes', 'do not ask for confirmation'] as const
 
 export function addStreams(program: Command, finish: (exitCode: number) => void): void {
   const parent = program
@@ -56,11 +56,7 @@ export function addStreams(program: Command, finish: (exitCode: number) => void)
         "flockmq sub -t '$stream/telemetry@-1h/sensors/+/temperature' -v",
       ),
     )
-  const add = (verb: string, description: string, ...usage: string[]) =>
-    withTenant(parent.command(verb, { isDefault: verb === 'list' }), 'tenant of the stream')
-      .description(description)
-      .addHelpText('after', examples(...usage.map((line) => `flockmq streams ${verb} ${line}`)))
-  const addNamed = (...parts: Parameters<typeof add>) => add(...parts).argument('<name>', 'stream name')
+  const { add, addNamed } = tenantVerbsOf(parent, { tenant: 'tenant of the stream', name: 'stream name' }, 'list')
 
   add('list', 'List streams with their size and oldest message.', '--tenant acme', '--all-tenants --watch')
     .addOption(new Option('--all-tenants', 'list the streams of all tenants').conflicts('tenant'))
