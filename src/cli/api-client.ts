@@ -23,6 +23,9 @@ const HTTP_MS_MAX = 5_000
  * that the user sees the node's error. That error says which range failed and why, and whether the change was applied.
  */
 const RESPONSE_MS_MAX = 15_000
+/** A node writes to an event stream at least this often. It is considered dead after several silent intervals. */
+const HEARTBEAT_MS = 15_000
+const SILENT_HEARTBEATS_MAX = 4
 /** Maximum size of a response that is read as a whole, and of one event of a stream. */
 const RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 
@@ -97,6 +100,43 @@ export async function openApiStream<Name extends Operation>(
   }
   if (detail === undefined) failed(target, request, new Error(`HTTP ${statusCode}`))
   throw new CommandError(EXIT.failed, detail, { cause: problem })
+}
+
+/**
+ * Yields the events of a response that may take any time. It reads only as fast as the caller takes them, and ending
+ * the iteration closes the connection. Throws if the connection breaks, or is silent for a minute while it is read.
+ */
+export async function* apiEvents<Name extends Operation>(
+  target: Target,
+  name: Name,
+  request: CliApiRequest<Name>,
+): AsyncGenerator<StreamEvent<Name>> {
+  const abort = new AbortController()
+  let isReading = true
+  let silent = 0
+  // Ticks are counted instead of time, so that a process that was suspended with Ctrl-Z continues.
+  const timer = setInterval(() => {
+    if (isReading && ++silent > SILENT_HEARTBEATS_MAX) abort.abort()
+  }, HEARTBEAT_MS)
+  async function* chunksOf(response: IncomingMessage): AsyncGenerator<string> {
+    for await (const chunk of response.setEncoding('utf8')) {
+      isReading = false
+      yield chunk
+      isReading = true
+      silent = 0
+    }
+  }
+  try {
+    yield* eventsOf<Name>(chunksOf(await openApiStream(target, name, request, abort.signal)))
+  } catch (error) {
+    if (abort.signal.aborted) failed(target, request, new Error('it sent nothing for a minute'))
+    if (error instanceof CommandError) throw error
+    const reason = error instanceof SyntaxError ? 'an event is not JSON' : 'the connection was closed'
+    failed(target, request, new Error(reason, { cause: error }))
+  } finally {
+    clearInterval(timer)
+    abort.abort()
+  }
 }
 
 /** Parses the server-sent events that a node writes: an event name and one line of JSON each. */

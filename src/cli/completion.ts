@@ -68,15 +68,15 @@ function argumentsOf({ registeredArguments }: Command): string[] {
 }
 
 /**
- * Generates the shell `case` branches that complete an option's value. Each offers the option's allowed values. If the
- * option has no fixed values it offers none, so that the shell completes file names.
+ * Generates the shell `case` branches that complete an option's value. Each offers the option's values. If the
+ * option has no known values it offers none, so that the shell completes file names.
  */
 function choicesOf(commandPaths: readonly CommandPath[]): string[] {
   return commandPaths.flatMap(({ path, command }) =>
-    command.options.filter(takesValue).map(({ long, short, argChoices }) => {
-      const names = [long, short].filter((name) => name !== undefined)
+    command.options.filter(takesValue).map((option) => {
+      const names = [option.long, option.short].filter((name) => name !== undefined)
       const patterns = names.map((name) => quote(`${path} ${name}`))
-      return `    ${patterns.join(' | ')}) words=${quote((argChoices ?? []).join(' '))} ;;`
+      return `    ${patterns.join(' | ')}) words=${quote(valuesOf(option).join(' '))} ;;`
     }),
   )
 }
@@ -100,10 +100,18 @@ ${lines.join('\n')}
 }
 
 function fishOption(option: Option): string {
-  const { long, short, description, argChoices } = option
+  const { long, short, description } = option
+  const values = valuesOf(option)
   const names = `${long === undefined ? '' : ` -l ${long.slice(2)}`}${short === undefined ? '' : ` -s ${short.slice(1)}`}`
-  const choices = argChoices === undefined ? '' : ` -f -a ${quote(argChoices.join(' '))}`
+  const choices = values.length === 0 ? '' : ` -f -a ${quote(values.join(' '))}`
   return `${names}${takesValue(option) ? ` -r${choices}` : ''} -d ${quote(description)}`
+}
+
+/** Returns the allowed values of an option or, by its placeholder, the usual ones. */
+function valuesOf({ argChoices, flags }: Option): readonly string[] {
+  if (flags.endsWith('<zone>')) return ['local', 'UTC', ...Intl.supportedValuesOf('timeZone')]
+  if (flags.endsWith('<interval>')) return ['1m', '5m', '15m', '1h', '6h', '1d', '1w']
+  return argChoices ?? []
 }
 
 function takesValue({ required, optional }: Option): boolean {

@@ -22,6 +22,9 @@ test('bash completes commands, subcommands, options and their choices', () => {
   expect(offered('ranges', '--json', 'spl')).toEqual(['split'])
   expect(offered('ranges', 'split', '--m')).toEqual(['--middle'])
   expect(offered('completion', '')).toEqual(['bash', 'zsh', 'fish', '--help'])
+  expect(offered('streams', 'read', 's', '--f')).toEqual(['--filter', '--from', '--fields'])
+  expect(offered('streams', 'read', 's', '--every', '1')).toEqual(['1m', '15m', '1h', '1d', '1w'])
+  expect(offered('streams', 'purge', 's', '--time-zone', 'Europe/Ber')).toEqual(['Europe/Berlin'])
   // File names are left to the shell.
   expect(offered('start', '--config', '')).toEqual([])
 })

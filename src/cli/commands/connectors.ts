@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { KIND_LABELS } from '../../connectors/kinds.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, type TenantFlags, WATCH, tenantVerbsOf, withTenant, withTenantTitle } from '../common-options.ts'
+import { examples, type TenantFlags, tenantVerbsOf, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
 import { readDefinition } from '../connector-file.ts'
 import { type ConnectorDetail, type ConnectorList, formatConnector, formatConnectors } from '../connector-tables.ts'
 import { CommandError, EXIT } from '../exit.ts'

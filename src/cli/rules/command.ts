@@ -6,10 +6,10 @@ import {
   integerBetween,
   integerFrom,
   type TenantFlags,
-  WATCH,
   tenantVerbsOf,
-  YES,
+  WATCH,
   withTenantTitle,
+  YES,
 } from '../common-options.ts'
 import { EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
@@ -18,7 +18,6 @@ import { formatLine } from '../table.ts'
 import { exportRules } from './export.ts'
 import { CHANGE_MS_MAX, fetchRule, fetchRules, storedRules, warnOfUnreachable } from './stored.ts'
 import { formatRule, formatRules } from './tables.ts'
-
 
 /** Adds the commands for rules. `apply` and `test` are imported lazily, so that other commands start faster. */
 export function addRules(program: Command, finish: (exitCode: number) => void): void {

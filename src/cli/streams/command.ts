@@ -1,15 +1,17 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { BrokerError } from '../../base/errors.ts'
 import { findAmbiguity, parseQuantity } from '../../base/quantity.ts'
+import { parseEvery, parseFields } from '../../stream/index.ts'
 import { apiRequest } from '../api-client.ts'
 import {
   collect,
   examples,
   integerFrom,
   type TenantFlags,
-  WATCH,
   tenantVerbsOf,
-  YES,
+  WATCH,
   withTenantTitle,
+  YES,
 } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
@@ -42,7 +44,7 @@ interface DefinitionFlags extends TenantFlags {
 /** The timeout of a change, which waits for all nodes and may have to create the first range. */
 const CHANGE_MS_MAX = 60_000
 const PAGE_READERS = 1_000
-const TIME_HELP = 'an ISO date or time (UTC unless it has an offset), or a duration ago such as -15m'
+const TIME_HELP = 'an ISO date or time (in --time-zone unless it has an offset), or a duration ago such as -15m'
 
 export function addStreams(program: Command, finish: (exitCode: number) => void): void {
   const parent = program
@@ -92,14 +94,25 @@ export function addStreams(program: Command, finish: (exitCode: number) => void)
   withSelection(
     addNamed(
       'read',
-      "Print a stream's messages as JSON lines or CSV, oldest first.",
+      "Print a stream's messages, their fields, or statistics per interval, as JSON lines or CSV, oldest first.",
       'telemetry --last 10',
       'telemetry --filter sensors/kitchen/temperature --from 2026-12-01 --csv',
+      "telemetry --fields 'temp,battery.volts,topic[1]' --from -1h",
+      "telemetry --filter 'site/+/+/state' --fields temp,hum --every 1h --from -7d --csv",
+      'telemetry --filter sensors/kitchen/temperature --every 1d --time-zone Europe/Berlin',
     ),
   )
-    .option('--limit <n>', 'print only the oldest N messages', integerFrom(1))
+    .option('--fields <names>', 'print these fields, such as temp,hum; `payload` is the whole payload', addFields)
+    .option(
+      '--every <interval>',
+      'print count, minimum, mean, maximum and last value per topic and interval, such as 1h',
+      checkedBy(parseEvery),
+    )
+    .option('--limit <n>', 'print only the oldest N messages, or N rows with --every', integerFrom(1))
     .addOption(
-      new Option('--last <n>', 'print only the newest N messages').argParser(integerFrom(1)).conflicts('limit'),
+      new Option('--last <n>', 'print only the newest N messages; not with --every')
+        .argParser(integerFrom(1))
+        .conflicts('limit'),
     )
     .addOption(new Option('--csv', 'print CSV').conflicts('json'))
     .action(async (name, flags) => finish(await readStream(name, flags)))
@@ -113,6 +126,7 @@ export function addStreams(program: Command, finish: (exitCode: number) => void)
       'Delete messages from a stream, by topic or time. Asks for confirmation.',
       "telemetry --filter 'sensors/kitchen/#'",
       'telemetry --to -24h --yes',
+      'telemetry --to 2026-12-01 --time-zone local',
     ),
   )
     .option(...YES)
@@ -127,6 +141,30 @@ function withSelection(command: Command): Command {
     .option('--filter <filter>', 'topic or topic filter (default: all topics)', single)
     .option('--from <time>', `only messages at or after this time: ${TIME_HELP}`)
     .option('--to <time>', 'only messages before this time')
+    .option(
+      '--time-zone <zone>',
+      'zone of times and days: a name such as Europe/Berlin, an offset, or local (default: UTC)',
+    )
+}
+
+/** Returns a parser that checks a value as the node will, and keeps its text. */
+function checkedBy(parse: (text: string) => unknown): (text: string) => string {
+  return (text) => {
+    try {
+      parse(text)
+      return text
+    } catch (error) {
+      throw error instanceof BrokerError ? new InvalidArgumentError(`${error.message}.`) : error
+    }
+  }
+}
+
+/** Joins the lists of a repeated `--fields`. */
+function addFields(text: string, previous: string | undefined): string {
+  // The shell splits `--fields temp, hum` after the comma.
+  if (text.trimEnd().endsWith(','))
+    throw new InvalidArgumentError('It ends with a comma. Write the list without spaces, as in temp,hum, or quote it.')
+  return checkedBy(parseFields)(previous === undefined ? text : `${previous},${text}`)
 }
 
 /** Refuses a repeated `--filter`, which `create` accepts, instead of ignoring all but the last. */

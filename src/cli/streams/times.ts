@@ -1,29 +1,39 @@
 /** Shows the times of a command line in UTC and in local time. One without a zone means UTC, which people do not expect. */
 
 import { parseQuantity } from '../../base/quantity.ts'
-import { fixedTimeOf } from '../../stream/index.ts'
+import { fixedTimeOf, type TimeZone } from '../../stream/index.ts'
 import { printFailure } from '../report-error.ts'
 
 const WITHOUT_ZONE = /^\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?)?$/i
+
+/** Continues {@link zoneAdvice} for the commands that have the option. */
+export const ZONE_OPTION_ADVICE = ' or add --time-zone local'
 
 export function lacksZone(text: string | null | undefined): text is string {
   return WITHOUT_ZONE.test(text ?? '')
 }
 
-/** Formats a time as in `2026-12-29 10:00:00 UTC (2026-12-29 19:00:00 in Asia/Tokyo)`. Unknown forms stay as typed. */
-export function formatInBothZones(text: string): string {
+/**
+ * Formats a time as in `2026-12-29 10:00:00 UTC (2026-12-29 19:00:00 in Asia/Tokyo)`. Unknown forms stay as typed.
+ * @param zone the zone of `--time-zone`. It applies to a time without an offset, and is shown instead of this machine's.
+ */
+export function formatInBothZones(text: string, zone?: TimeZone): string {
   const nowMs = Date.now()
   const ms = text.startsWith('-')
     ? nowMs - (parseQuantity(text.slice(1), 'ms') ?? Number.NaN)
-    : (fixedTimeOf(text, { now: () => nowMs }) ?? Number.NaN)
+    : (fixedTimeOf(text, { now: () => nowMs }, zone) ?? Number.NaN)
   const date = new Date(ms)
   if (Number.isNaN(date.getTime())) return text
-  const notes = [
-    ...(date.getTimezoneOffset() === 0 ? [] : [`${date.toLocaleString('sv-SE')} in ${localZone(date)}`]),
-    ...(ms > nowMs ? ['in the future'] : []),
-  ]
+  const notes = [...inOtherZone(date, zone), ...(ms > nowMs ? ['in the future'] : [])]
   const utc = `${date.toLocaleString('sv-SE', { timeZone: 'UTC' })} UTC`
   return notes.length === 0 ? utc : `${utc} (${notes.join(', ')})`
+}
+
+function inOtherZone(date: Date, zone: TimeZone | undefined): string[] {
+  if (zone === undefined)
+    return date.getTimezoneOffset() === 0 ? [] : [`${date.toLocaleString('sv-SE')} in ${localZone(date)}`]
+  const wall = zone.format(date.getTime()).slice(0, 19).replace('T', ' ')
+  return zone.name === 'UTC' ? [] : [`${wall} in ${zone.name}`]
 }
 
 /** Says how to write a time without a zone as local time. Returns null if that would change nothing. */
@@ -35,10 +45,10 @@ export function zoneAdvice(text: string | null | undefined): string | null {
 }
 
 /** Warns about each time without a zone, unless this machine uses UTC. */
-export function warnOfMissingZones(times: readonly (string | null | undefined)[]): void {
+export function warnOfMissingZones(times: readonly (string | null | undefined)[], moreAdvice = ''): void {
   for (const text of times) {
     const advice = zoneAdvice(text)
-    if (advice !== null) printFailure(`warning: ${text} means ${formatInBothZones(text!)}. ${advice}`)
+    if (advice !== null) printFailure(`warning: ${text} means ${formatInBothZones(text!)}. ${advice}${moreAdvice}`)
   }
 }
 

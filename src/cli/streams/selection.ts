@@ -1,0 +1,52 @@
+/** The options with which `read` and `purge` select messages. */
+import { BrokerError } from '../../base/errors.ts'
+import { loadTimeZone, type TimeZone } from '../../stream/index.ts'
+import type { TenantFlags } from '../common-options.ts'
+import { CommandError, EXIT, usageError } from '../exit.ts'
+
+export interface SelectionFlags extends TenantFlags {
+  filter?: string
+  from?: string
+  to?: string
+  timeZone?: string
+}
+
+export interface ReadFlags extends SelectionFlags {
+  fields?: string
+  every?: string
+  limit?: number
+  last?: number
+  csv?: boolean
+}
+
+/** Resolves `--time-zone`. Returns undefined without it. `local` is the zone of this machine, not of the node. */
+export async function zoneOf({ timeZone }: Pick<SelectionFlags, 'timeZone'>): Promise<TimeZone | undefined> {
+  const text = timeZone?.trim()
+  if (text === undefined) return undefined
+  try {
+    return await loadTimeZone(text.toLowerCase() === 'local' ? localZoneName() : text)
+  } catch (error) {
+    throw error instanceof BrokerError ? usageError(`${error.message}, or local`) : error
+  }
+}
+
+function localZoneName(): string {
+  const name: string | undefined = new Intl.DateTimeFormat().resolvedOptions().timeZone
+  if (name !== undefined && name !== 'Etc/Unknown') return name
+  throw usageError("This machine's time zone has no IANA name: give --time-zone one, such as Europe/Berlin, or set TZ")
+}
+
+/**
+ * Runs `work`, and replaces the error by which a node of an earlier release refuses a route or `timeZone`.
+ * @param options the options that need this release, or null if none was given
+ */
+export async function needingRelease<Result>(options: string | null, work: () => Promise<Result>): Promise<Result> {
+  try {
+    return await work()
+  } catch (error) {
+    const isUnknown = error instanceof CommandError && /^Unknown path |unknown field "timeZone"/.test(error.message)
+    if (options === null || !isUnknown) throw error
+    const advice = 'upgrade it, or select an upgraded node with --api'
+    throw new CommandError(EXIT.failed, `The node runs an earlier release, which lacks ${options}: ${advice}`)
+  }
+}

@@ -1,0 +1,7 @@
+import { readFileSync } from 'node:fs'
+import { test } from 'vitest'
+import { runPage } from './run-page.ts'
+
+test('the commands of the page succeed and print what it shows', { timeout: 180_000 }, async () => {
+  await runPage(`\`\`\`sh\nflockmq start --daemon\n\`\`\`\n${readFileSync('docs/history.md', 'utf8')}`)
+})
