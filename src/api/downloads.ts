@@ -45,7 +45,9 @@ export class Downloads {
     if (reply.raw.closed) close?.()
     else if (close !== undefined) reply.raw.once('close', close)
     const payload =
-      body instanceof Uint8Array ? body : Readable.from(await this.#begin(body, checkpoint), { objectMode: false })
+      body instanceof Uint8Array
+        ? body
+        : Readable.from(await this.#begin(body, reply, checkpoint), { objectMode: false })
     reply.raw.setTimeout(IDLE_MS_MAX, () => reply.raw.destroy())
     reply.type(type).header('cache-control', 'no-store')
     if (filename !== undefined) {
@@ -58,7 +60,11 @@ export class Downloads {
    * Waits for the first chunk of a response body, so that an early failure is thrown before the response starts.
    * Returns an iterable over the whole body, including that chunk.
    */
-  async #begin(body: AsyncIterable<Uint8Array>, checkpoint: () => Promise<void>): Promise<AsyncIterable<Uint8Array>> {
+  async #begin(
+    body: AsyncIterable<Uint8Array>,
+    reply: FastifyReply,
+    checkpoint: () => Promise<void>,
+  ): Promise<AsyncIterable<Uint8Array>> {
     const log = this.#log
     const chunks = body[Symbol.asyncIterator]()
     const first = await chunks.next()
@@ -74,7 +80,8 @@ export class Downloads {
     })()
 
     function logFailure(error: unknown): never {
-      log.warn({ err: error }, 'HTTP API download failed: closing the connection')
+      // A body fails at its next checkpoint when its client has left, which is no fault of the node.
+      if (!reply.raw.destroyed) log.warn({ err: error }, 'HTTP API download failed: closing the connection')
       throw error
     }
   }

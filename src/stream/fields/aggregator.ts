@@ -49,6 +49,11 @@ export class Aggregator {
     return Math.ceil(this.#deferredMessages / Math.max(1, this.#keptMessages))
   }
 
+  /** The calls of {@link sortNext} and {@link takeRow} that the topics so far need. */
+  get piecesLeft(): number {
+    return this.#heapSize + this.#order.length - this.#taken
+  }
+
   /** Returns the slot for a message of this topic, or -1 if the topic belongs to another pass. */
   slotFor(topic: string): number {
     if (this.#floor !== null && topic < this.#floor) return -1

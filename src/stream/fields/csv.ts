@@ -8,6 +8,8 @@ import type { FieldRow, FieldValue } from './rows.ts'
  */
 const FORMULA = /(?<=^|[;|\t\r\n])(?=(?:[^\S\t\r\n]|")*[=+\-@＝＋－＠])/g
 const NUMBER = /^[+-]?\d+(\.\d+)?(e[+-]?\d+)?$/i
+/** These would end a cell early in some programs, or command a terminal. */
+const CONTROL = /[^\P{Cc}\t\r\n]/gu
 const STATISTICS = ['count', 'min', 'mean', 'max', 'last', 'missing', 'invalid'] as const
 
 type Cell = string | number | null
@@ -26,7 +28,7 @@ export function fieldsCsvHeader(names: readonly string[], hasIntervals: boolean)
   const columns = hasIntervals
     ? ['messages', ...names.flatMap((name) => STATISTICS.map((statistic) => `${name}_${statistic}`))]
     : names
-  return formatCsv([['time', 'topic', ...columns.map(guardCell)]])
+  return formatCsv([['time', 'topic', ...columns.map(textCell)]])
 }
 
 export function fieldsCsvRows(rows: readonly FieldRow[]): string {
@@ -34,14 +36,19 @@ export function fieldsCsvRows(rows: readonly FieldRow[]): string {
 }
 
 function cellsOf(row: FieldRow): Cell[] {
-  const cells: Cell[] = [row.time, guardCell(row.topic)]
+  const cells: Cell[] = [row.time, textCell(row.topic)]
   if ('values' in row) return cells.concat(row.values.map(cellOf))
   cells.push(row.messages)
   for (const field of row.fields) for (const statistic of STATISTICS) cells.push(field[statistic])
   return cells
 }
 
+/** Writes control characters as JSON does. */
+function textCell(text: string): string {
+  return guardCell(text.replace(CONTROL, (each) => `\\u${each.charCodeAt(0).toString(16).padStart(4, '0')}`))
+}
+
 function cellOf(value: FieldValue): Cell {
-  if (typeof value === 'string') return guardCell(value)
+  if (typeof value === 'string') return textCell(value)
   return typeof value === 'boolean' ? String(value) : value
 }

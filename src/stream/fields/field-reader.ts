@@ -13,6 +13,8 @@ export const VALUE_LENGTH_MAX = 32_000
 
 /** Also covers numbers that JSON does not allow, such as `+21.5`, `007` and `.5`. */
 const DECIMAL = /^[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i
+/** Binary formats such as Protocol Buffers are often valid UTF-8, but have control characters. */
+const BINARY = /[^\P{Cc}\t\r\n]/u
 const INDEX = /^\d/
 /** Stands for any field of a payload that is too large to parse. */
 const UNREAD = Symbol('unread')
@@ -111,7 +113,7 @@ export class FieldReader {
 
   #wholePayload({ payload }: Message): unknown {
     if (this.#json !== undefined) return this.#json
-    if (this.#text === null) return payload
+    if (this.#text === null || BINARY.test(this.#text)) return payload
     if (this.#text === '') return null
     const trimmed = this.#text.trim()
     return DECIMAL.test(trimmed) ? Number(trimmed) : this.#text

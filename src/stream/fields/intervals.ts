@@ -3,7 +3,7 @@ import { findAmbiguity, parseQuantity } from '../../base/quantity.ts'
 import { invalidInput } from './invalid-input.ts'
 import { DAY_MS, type TimeZone } from './time-zone.ts'
 
-const EVERY_MS_MIN = 1_000
+const EVERY_MS_MIN = 10
 const EVERY_MS_MAX = 366 * DAY_MS
 /** Intervals of whole days count from Monday, 5 January 1970, so that weeks begin on Monday. */
 const FIRST_MONDAY_MS = 4 * DAY_MS
@@ -24,8 +24,8 @@ export function parseEvery(text: string): number {
   if (everyMs === undefined) throw invalid('use a duration with a unit, such as 30s, 5m, 1h, 1d or 1w')
   const ambiguity = findAmbiguity(text, 'ms')
   if (ambiguity !== null) throw invalid(ambiguity)
-  if (everyMs < EVERY_MS_MIN || everyMs > EVERY_MS_MAX) throw invalid('it must be from 1s to 366d')
-  if (everyMs % 1_000 !== 0) throw invalid('it must be a whole number of seconds')
+  if (everyMs < EVERY_MS_MIN || everyMs > EVERY_MS_MAX) throw invalid('it must be from 10ms to 366d')
+  if (!Number.isInteger(everyMs)) throw invalid('it must be a whole number of milliseconds')
   if (everyMs > DAY_MS && everyMs % DAY_MS !== 0) throw invalid('above 24h, it must be a whole number of days')
   return everyMs
 }

@@ -12,8 +12,8 @@ const ROUND_BYTES = 8 * READ_BYTES_MAX
 /** Only very large records fill this. Other inputs then drop their pages, and read them again when they are due. */
 const BUFFERED_BYTES_MAX = 8 * 1024 * 1024
 /**
- * Records in this last part of their retention may expire unread. Otherwise a query from the start of a busy stream
- * would always fail, because a record expires there at every moment.
+ * Records in this last part of their retention may expire unread. Otherwise a long query from the start of a
+ * stream would often fail, because the retention is always at work there.
  */
 const EXPIRING_PART = 0.01
 

@@ -1,4 +1,5 @@
 /** Turns a stream's records into rows, in steps of bounded work. No promise or closure is made per message. */
+import { assert } from '../../base/assert.ts'
 import { asCivil, type TimeSource, toCivil, toCluster } from '../../base/civil-time.ts'
 import type { StreamRecord } from '../contract.ts'
 import { recordBytes } from '../span.ts'
@@ -59,6 +60,8 @@ export class FieldScan {
   #fraction = 0
   /** The offsets that were left at the last {@link progress}, plus those that a later pass added since. */
   #offsetsDue: number
+  /** The topics that were sorted and the rows that were taken since then. Each weighs as much as an offset. */
+  #piecesDone = 0
 
   constructor(merge: RecordMerge, reader: FieldReader, clock: TimeSource, options: ScanOptions, fits: MemoryBudget) {
     this.#merge = merge
@@ -91,9 +94,11 @@ export class FieldScan {
    */
   progress(): { fraction: number; messages: number } {
     const { offsetsLeft } = this.#merge
-    const done = this.#offsetsDue - offsetsLeft
+    const done = this.#offsetsDue - offsetsLeft + this.#piecesDone
     const toRepeat = this.#aggregator.passesLeft * ((this.#interval?.offsetsLeft ?? offsetsLeft) - offsetsLeft)
-    if (done > 0) this.#fraction += ((1 - this.#fraction) * done) / (done + offsetsLeft + toRepeat)
+    const left = offsetsLeft + toRepeat + this.#aggregator.piecesLeft * (1 + this.#aggregator.passesLeft)
+    if (done > 0) this.#fraction += ((1 - this.#fraction) * done) / (done + left)
+    this.#piecesDone = 0
     this.#offsetsDue = offsetsLeft
     const fraction = Math.min(1, Math.max(this.#fraction, this.totals.rows / this.#options.limit))
     return { fraction, messages: this.#messagesRead }
@@ -136,9 +141,11 @@ export class FieldScan {
   #openInterval({ timeMs }: StreamRecord, everyMs: number): OpenInterval {
     const { zone } = this.#options
     const { startMs, endMs } = intervalAt(toCivil(this.#clock, timeMs), everyMs, zone)
+    const clusterEndMs = toCluster(this.#clock, asCivil(endMs))
+    assert(clusterEndMs > timeMs, 'An interval must contain the record that opens it')
     return {
       time: zone.format(startMs),
-      endMs: toCluster(this.#clock, asCivil(endMs)),
+      endMs: clusterEndMs,
       mark: this.#merge.mark(),
       offsetsLeft: this.#merge.offsetsLeft,
       pass: 1,
@@ -157,6 +164,7 @@ export class FieldScan {
 
   /** Does the next piece of work after a pass has read its messages: sorting, a row, or the start of what follows. */
   #finishPass(interval: OpenInterval, rows: FieldRow[]): void {
+    this.#piecesDone++
     const sorted = this.#aggregator.sortNext()
     if (sorted !== null) {
       this.#bytesLeft -= SORT_BYTES + sorted.length

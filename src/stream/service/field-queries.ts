@@ -92,9 +92,10 @@ export class FieldQueries {
       const merge = await RecordMerge.open(this.#store, stream, { ...records, filters, reverse }, clock.now())
       const reader = new FieldReader(fields, stream.tenant, decodeForwarded)
       const scan = new FieldScan(merge, reader, clock, { fields, everyMs, limit, zone }, fits)
+      // A long duration back from now can lie before any date that can be formatted.
       const start = {
-        from: from === null ? null : zone.format(from),
-        to: zone.format(to ?? civilNow(clock)),
+        from: from === null ? null : zone.format(Math.max(0, from)),
+        to: zone.format(Math.max(0, to ?? civilNow(clock))),
         fields: fields.map(({ name }) => name),
         everyMs,
         timeZone: zone.name,

@@ -60,5 +60,5 @@ export async function* csvChunks(query: FieldQuery, clock: Clock): AsyncGenerato
     held = held.subarray(length)
     keepaliveDueMs = clock.monotonic() + KEEPALIVE_MS
   }
-  yield held
+  if (held.length > 0) yield held
 }

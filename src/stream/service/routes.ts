@@ -46,7 +46,7 @@ const FIELD_SELECTION = {
     'string',
     `Up to ${FIELDS_MAX} names, as in temp,payload.a[0],topic[1]. With \`every\`, the default is payload.`,
   ),
-  every: field('string', 'The length of an interval, from 1s to 366d. Without it, each message is a row.'),
+  every: field('string', 'The length of an interval, from 10ms to 366d. Without it, each message is a row.'),
   order: ORDER,
   limit: Type.Integer({ minimum: 1, description: 'Maximum rows. Not with `every`.' }),
 }

@@ -1,0 +1,133 @@
+/** Field names, the values that they select, and their CSV. */
+import { parse } from 'csv-parse/sync'
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
+import { fieldsCsvHeader, fieldsCsvRows } from '../../../src/stream/fields/csv.ts'
+import { ExactJson } from '../../../src/stream/fields/exact-json.ts'
+import { FieldReader, PARSED_BYTES_MAX, VALUE_LENGTH_MAX } from '../../../src/stream/fields/field-reader.ts'
+import { parseFields } from '../../../src/stream/fields/names.ts'
+import { messageOf } from '../store/harness.ts'
+
+const INVALID = Number.NaN
+
+function read(list: string, payload: string | Buffer) {
+  const fields = parseFields(list)
+  const reader = new FieldReader(fields, 'acme', decodeForwarded)
+  const properties = encodeForwarded({ contentType: 'text/plain', userProperties: [['a,b', 'v']] })
+  const message = { ...messageOf('site/7'), payload: Buffer.from(payload), properties }
+  const totals = fields.map(({ name }) => ({ name, missing: 0, invalid: 0, truncated: 0 }))
+  const numbers: (number | null)[] = []
+  reader.readNumbers(message, 5, numbers)
+  return { numbers, values: reader.readValues(message, 5, totals), totals }
+}
+
+test('a list is split at commas outside brackets, and other names are short for payload.NAME', () => {
+  const list = ` a.b[0] ,payload["x],y"],['q"'],[1],payloadSize,payload.topic,id,payload`
+  expect(parseFields(list).map((field) => [field.name, 'path' in field && field.path])).toEqual([
+    ['a.b[0]', ['a', 'b', '0']],
+    ['payload["x],y"]', ['x],y']],
+    [`['q"']`, ['q"']],
+    ['[1]', ['1']],
+    ['payloadSize', ['payloadSize']],
+    ['payload.topic', ['topic']],
+    ['id', ['id']],
+    ['payload', []],
+  ])
+})
+
+test.each([
+  ['', 'a name is empty'],
+  ['a,', 'a name is empty'],
+  ['a,a', 'listed twice'],
+  ['any name', 'payload["any name"]'],
+  ['a[', 'use a name such as'],
+  ['topic[-1]', 'use a name such as'],
+  ['a'.repeat(257), 'at most 256 characters'],
+  [Array.from({ length: 33 }, (_, i) => `f${i}`).join(), 'at most 32'],
+  ['['.repeat(100_000), 'at most 32 names'],
+])('a bad list is refused: %#', (list, advice) => {
+  expect(() => parseFields(list)).toThrow(advice)
+})
+
+test('the parts of a message outside its payload are fields', () => {
+  const list = 'topic,topic[1],topic[2],clientId,tenant,time,qos,retain,contentType,responseTopic,userProperty[a,b]'
+  expect(read(list, '').values).toEqual(['site/7', '7', null, 'p', 'acme', 5, 1, false, 'text/plain', null, 'v'])
+})
+
+test.each<[string, string | Buffer, number | null, unknown]>([
+  ['payload', '21.5', 21.5, 21.5],
+  ['payload', ' +021.50\r\n', 21.5, 21.5],
+  ['payload', '\ufeff7', 7, 7],
+  ['payload', '-0', 0, 0],
+  ['payload', '', null, null],
+  ['payload', 'null', null, null],
+  ['payload', ' ', INVALID, ' '],
+  ['payload', '0x10', INVALID, '0x10'],
+  ['payload', 'Infinity', INVALID, 'Infinity'],
+  ['payload', '21,5', INVALID, '21,5'],
+  ['payload', '+18446744073709551615', 2 ** 64, '+18446744073709551615'],
+  ['payload', Buffer.from([0x08, 0xff, 0x31]), INVALID, 'base64:CP8x'],
+  ['payload', Buffer.from([0x0c, 0x31]), INVALID, 'base64:DDE='],
+  ['t', Buffer.from([0x08, 0xff]), null, null],
+  ['t', '\ufeff{"t":1}', 1, 1],
+  ['t', '{"t":1', null, null],
+  ['t', '{"t":null}', null, null],
+  ['t', '{"t":"1"}', INVALID, '1'],
+  ['t', '{"t":false}', INVALID, false],
+  ['t', '{"t":1e308}', 1e308, 1e308],
+  ['t', '{"t":1e999}', INVALID, '1e999'],
+  ['t', '{"t":1,"t":-9007199254740993}', -(2 ** 53), '-9007199254740993'],
+  ['t', '{"t": [9007199254740993, "]"] }', INVALID, '[9007199254740993, "]"]'],
+  ['t.length', '{"t":[1]}', null, null],
+  ['t[0]', '{"t":"ab"}', null, null],
+  ['constructor', '{}', null, null],
+  ['__proto__', '{}', null, null],
+  ['__proto__.t', '{"__proto__":{"t":3}}', 3, 3],
+])('%s of %j', (name, payload, number, value) => {
+  expect(read(name, payload)).toMatchObject({ numbers: [number], values: [value] })
+})
+
+test('a deeply nested value is truncated, and a payload above the limit is not parsed', () => {
+  const deep = read('[0][0]', '['.repeat(200_000) + ']'.repeat(200_000))
+  expect(deep.values).toEqual([`${'['.repeat(VALUE_LENGTH_MAX - 1)}…`])
+  expect(deep.totals).toMatchObject([{ truncated: 1 }])
+  expect(read('t,qos', `{"t":1}${' '.repeat(PARSED_BYTES_MAX)}`)).toMatchObject({
+    numbers: [INVALID, 1],
+    values: [null, 1],
+    totals: [{ invalid: 1, missing: 0 }, { invalid: 0 }],
+  })
+})
+
+test('truncation does not split a surrogate pair', () => {
+  expect(read('payload', '😀'.repeat(VALUE_LENGTH_MAX)).values).toEqual([`${'😀'.repeat(VALUE_LENGTH_MAX / 2 - 1)}…`])
+})
+
+test('the exact text of every path parses to the value at that path', () => {
+  const pathsOf = (value: unknown, path: string[]): [string[], unknown][] => [
+    [path, value],
+    ...Object.entries(typeof value === 'object' ? (value ?? {}) : {}).flatMap(([key, child]) =>
+      pathsOf(child, [...path, key]),
+    ),
+  ]
+  fc.assert(
+    fc.property(fc.jsonValue(), fc.constantFrom(0, 2), fc.integer({ min: 1, max: 3 }), (value, indent, stride) => {
+      const wanted = pathsOf(value, []).filter((_, at) => at % stride === 0)
+      const exact = new ExactJson(wanted.map(([path]) => path))
+      const text = ` ${JSON.stringify(value, null, indent)} `
+      for (const [index, [, expected]] of wanted.entries())
+        expect(JSON.stringify(JSON.parse(exact.textAt(text, index)))).toBe(JSON.stringify(expected))
+    }),
+  )
+})
+
+test("in CSV, users' text stays text, and an absent value is an empty cell", () => {
+  const values = ['=A1', 'a;@b', 'x,"y"\nz', '\u001b[2J', -1, '-9007199254740993', false, null]
+  expect(parse(fieldsCsvRows([{ time: 'T', topic: '+cmd', values }]))).toEqual([
+    ['T', "'+cmd", "'=A1", "a;'@b", 'x,"y"\nz', '\\u001b[2J', '-1', '-9007199254740993', 'false', ''],
+  ])
+  const fields = [{ count: 0, min: null, mean: null, max: null, last: null, missing: 2, invalid: 1 }]
+  expect(fieldsCsvRows([{ time: 'T', topic: 't', messages: 3, fields }])).toBe('T,t,3,0,,,,,2,1\n')
+  expect(parse(fieldsCsvHeader(['-x', '["a,b"]'], false))).toEqual([['time', 'topic', "'-x", '["a,b"]']])
+  expect(fieldsCsvHeader(['=x'], true)).toMatch(/^time,topic,messages,'=x_count,'=x_min,/)
+})
