@@ -8,6 +8,8 @@ import type { FieldTotals, FieldValue } from './rows.ts'
 
 /** A larger payload is not parsed, because parsing cannot be interrupted. Its fields are invalid. */
 export const PARSED_BYTES_MAX = 1024 * 1024
+/** Nor is one with more of the characters `[`, `{` and `:`. Objects, arrays and keys are what makes parsing slow. */
+export const PARSED_NODES_MAX = 32_768
 /** Longer text is truncated. A cell of a spreadsheet holds 32,767 characters. */
 export const VALUE_LENGTH_MAX = 32_000
 
@@ -35,6 +37,7 @@ export class FieldReader {
   readonly #decodeProperties: DecodeProperties
   readonly #readsPayload: boolean
   readonly #exact: ExactJson
+  #isUnread = false
   /** The current payload as text, or null if it is binary, and as JSON, or undefined if it is not JSON. */
   #text: string | null = null
   #json: unknown
@@ -80,7 +83,9 @@ export class FieldReader {
 
   #load({ payload }: Message): void {
     this.#properties = null
-    if (!this.#readsPayload || payload.length > PARSED_BYTES_MAX) return
+    if (!this.#readsPayload) return
+    this.#isUnread = payload.length > PARSED_NODES_MAX && isTooCostly(payload)
+    if (this.#isUnread) return
     this.#text = decodeText(asBuffer(payload))
     this.#json = this.#text === null ? undefined : tryParseJson(this.#text)
   }
@@ -89,7 +94,7 @@ export class FieldReader {
   #read(field: Field, message: Message, civilMs: number): unknown {
     switch (field.source) {
       case 'payload':
-        if (message.payload.length > PARSED_BYTES_MAX) return UNREAD
+        if (this.#isUnread) return UNREAD
         return field.path.length === 0 ? this.#wholePayload(message) : valueAt(this.#json, field.path)
       case 'level':
         return message.topic.split('/', field.level + 1)[field.level] ?? null
@@ -127,6 +132,16 @@ export class FieldReader {
     // A number such as 1e308 was written as a float, and loses nothing as one.
     return Number.isFinite(value) && /[.e]/i.test(text) ? (value as number) : text
   }
+}
+
+function isTooCostly(payload: Uint8Array): boolean {
+  if (payload.length > PARSED_BYTES_MAX) return true
+  let nodes = 0
+  for (let at = 0; at < payload.length; at++) {
+    const byte = payload[at]
+    if (byte === 0x5b || byte === 0x7b || byte === 0x3a) nodes++
+  }
+  return nodes > PARSED_NODES_MAX
 }
 
 function valueAt(json: unknown, path: readonly string[]): unknown {

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { fieldsCsvHeader, fieldsCsvRows } from '../../../src/stream/fields/csv.ts'
 import { ExactJson } from '../../../src/stream/fields/exact-json.ts'
-import { FieldReader, PARSED_BYTES_MAX, VALUE_LENGTH_MAX } from '../../../src/stream/fields/field-reader.ts'
+import { FieldReader, PARSED_BYTES_MAX, PARSED_NODES_MAX, VALUE_LENGTH_MAX } from '../../../src/stream/fields/field-reader.ts'
 import { parseFields } from '../../../src/stream/fields/names.ts'
 import { messageOf } from '../store/harness.ts'
 
@@ -88,8 +88,10 @@ test.each<[string, string | Buffer, number | null, unknown]>([
   expect(read(name, payload)).toMatchObject({ numbers: [number], values: [value] })
 })
 
-test('a deeply nested value is truncated, and a payload above the limit is not parsed', () => {
-  const deep = read('[0][0]', '['.repeat(200_000) + ']'.repeat(200_000))
+test('a deeply nested value is truncated, and a payload above a limit is not parsed', () => {
+  const nested = (depth: number) => read('[0][0]', '['.repeat(depth) + ']'.repeat(depth))
+  expect(nested(PARSED_NODES_MAX + 1)).toMatchObject({ numbers: [INVALID], values: [null] })
+  const deep = nested(PARSED_NODES_MAX)
   expect(deep.values).toEqual([`${'['.repeat(VALUE_LENGTH_MAX - 1)}…`])
   expect(deep.totals).toMatchObject([{ truncated: 1 }])
   expect(read('t,qos', `{"t":1}${' '.repeat(PARSED_BYTES_MAX)}`)).toMatchObject({
