@@ -17,7 +17,6 @@ export { fieldsCsvHeader, fieldsCsvRows, formatCsv, guardCell } from './fields/c
 export { parseEvery } from './fields/intervals.ts'
 export { type Field, parseFields } from './fields/names.ts'
 export type { FieldRow, FieldTotals, IntervalRow, ValueRow } from './fields/rows.ts'
-export { loadTimeZone, type TimeZone, UTC } from './fields/time-zone.ts'
 export type { StreamService } from './node.ts'
 export { QUERY_LIMIT_MAX, queryStream } from './query.ts'
 export type { StreamReaders } from './read/readers.ts'

@@ -2,8 +2,8 @@
 import { asCivil, type CivilMs, civilNow, fromCivilMicros, type TimeSource, toCluster } from '../base/civil-time.ts'
 import { BrokerError } from '../base/errors.ts'
 import { findAmbiguity, parseQuantity } from '../base/quantity.ts'
+import { type TimeZone, UTC } from '../base/time-zone.ts'
 import type { StreamStart } from './contract.ts'
-import { type TimeZone, UTC } from './fields/time-zone.ts'
 
 export const STREAM_PREFIX = '$stream/'
 

@@ -95,7 +95,7 @@ test('fields are keys of JSON lines, or columns, and missing values are reported
   ])
   expect(json).toMatchObject({ code: 0, stderr: 'flockmq: warning: field hum was missing in 1 of 4 messages\n' })
   expect(parse(csv.stdout, { columns: true })).toMatchObject([
-    { time: '2025-10-26T00:10:00.000Z', topic: HALL, temp: '20', hum: '40' },
+    { time: '2025-10-26 00:10:00', time_iso: '2025-10-26T00:10:00.000Z', topic: HALL, temp: '20', hum: '40' },
     { temp: '23', hum: '' },
     { temp: 'error', hum: '50' },
     { temp: '-1.5', hum: '42' },
@@ -113,9 +113,21 @@ test('intervals have statistics, and CSV keeps the hour that repeats in autumn',
     cli('read s --filter none --fields temp --every 1h --csv'),
   ])
   expect(parse(csv.stdout, { columns: true })).toMatchObject([
-    { time: '2025-10-26T02:00:00.000+02:00', topic: HALL, temp_mean: '21.5', hum_missing: '1' },
-    { time: '2025-10-26T02:00:00.000+02:00', topic: LAB, temp_mean: '', temp_invalid: '1' },
-    { time: '2025-10-26T02:00:00.000+01:00', topic: HALL, temp_min: '-1.5' },
+    {
+      time: '2025-10-26 02:00:00',
+      time_iso: '2025-10-26T02:00:00.000+02:00',
+      topic: HALL,
+      temp_mean: '21.5',
+      hum_missing: '1',
+    },
+    {
+      time: '2025-10-26 02:00:00',
+      time_iso: '2025-10-26T02:00:00.000+02:00',
+      topic: LAB,
+      temp_mean: '',
+      temp_invalid: '1',
+    },
+    { time: '2025-10-26 02:00:00', time_iso: '2025-10-26T02:00:00.000+01:00', topic: HALL, temp_min: '-1.5' },
   ])
   expect(csv.stderr.split('\n')).toEqual([
     'flockmq: warning: field temp was not a number in 1 of 4 messages',

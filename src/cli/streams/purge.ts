@@ -1,5 +1,5 @@
 import type { Result } from '../../api-client/client.ts'
-import type { TimeZone } from '../../stream/index.ts'
+import type { TimeZone } from '../../base/time-zone.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError } from '../exit.ts'
 import { show } from '../output.ts'
@@ -20,7 +20,7 @@ const COUNT_STEPS_MAX = 5
 
 /** Deletes the selected messages. It first shows what they are, unless `--yes` is given and every time has a zone. */
 export async function purgeStream(name: string, flags: PurgeFlags): Promise<number> {
-  const zone = await zoneOf(flags)
+  const zone = zoneOf(flags)
   return needingRelease(zone === undefined ? null : '--time-zone', () => purge(name, flags, zone))
 }
 

@@ -15,7 +15,7 @@ const PAGE_MESSAGES = 1_000
 
 /** Prints a stream's messages, their fields or their statistics, oldest first. */
 export async function readStream(name: string, given: ReadFlags): Promise<number> {
-  const zone = await zoneOf(given)
+  const zone = zoneOf(given)
   if (zone === undefined) warnOfMissingZones([given.from, given.to], ZONE_OPTION_ADVICE)
   const flags = zone === undefined ? given : { ...given, timeZone: zone.name }
   if ((flags.fields ?? flags.every) !== undefined) {

@@ -1,6 +1,6 @@
 /** The options with which `read` and `purge` select messages. */
 import { BrokerError } from '../../base/errors.ts'
-import { loadTimeZone, type TimeZone } from '../../stream/index.ts'
+import { parseTimeZone, type TimeZone } from '../../base/time-zone.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'
 
@@ -20,11 +20,11 @@ export interface ReadFlags extends SelectionFlags {
 }
 
 /** Resolves `--time-zone`. Returns undefined without it. `local` is the zone of this machine, not of the node. */
-export async function zoneOf({ timeZone }: Pick<SelectionFlags, 'timeZone'>): Promise<TimeZone | undefined> {
+export function zoneOf({ timeZone }: Pick<SelectionFlags, 'timeZone'>): TimeZone | undefined {
   const text = timeZone?.trim()
   if (text === undefined) return undefined
   try {
-    return await loadTimeZone(text.toLowerCase() === 'local' ? localZoneName() : text)
+    return parseTimeZone(text.toLowerCase() === 'local' ? localZoneName() : text)
   } catch (error) {
     throw error instanceof BrokerError ? usageError(`${error.message}, or local`) : error
   }

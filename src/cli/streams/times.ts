@@ -1,7 +1,8 @@
 /** Shows the times of a command line in UTC and in local time. One without a zone means UTC, which people do not expect. */
 
 import { parseQuantity } from '../../base/quantity.ts'
-import { fixedTimeOf, type TimeZone } from '../../stream/index.ts'
+import type { TimeZone } from '../../base/time-zone.ts'
+import { fixedTimeOf } from '../../stream/index.ts'
 import { printFailure } from '../report-error.ts'
 
 const WITHOUT_ZONE = /^\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?)?$/i

@@ -1,10 +1,10 @@
 /** The time zones in devices' times. Errors continue a sentence about the value, and never quote it. */
+import { TimeZone } from '../../base/time-zone.ts'
 
 /** A fixed offset from UTC in ms, or the rules of a named zone such as `Europe/Berlin`. */
-export type Zone = number | Intl.DateTimeFormat
+export type Zone = number | TimeZone
 
 const HOUR_MS = 3_600_000
-const DAY_MS = 24 * HOUR_MS
 /** The abbreviations with one meaning in practice, in hours. CST, IST and BST, for example, have several. */
 const ABBREVIATIONS = new Map(
   Object.entries({
@@ -17,8 +17,6 @@ const ABBREVIATIONS = new Map(
 /** JavaScript, Java and Go print the zone's name after the offset. */
 const OFFSET =
   /^(?:Z(?=\[)|(?:UTC|GMT)?\s*([+-])(\d\d?)(?::?([0-5]\d))?(?::00)?)(?:\s*\(.*\)|\[.*\]|\s+[A-Z]+|\s+[+-]\d+)?$/i
-/** The tz database bounds this cache. Creating a formatter takes about a millisecond. */
-const namedZones = new Map<string, Intl.DateTimeFormat>()
 
 /** Returns null for an empty text, and throws for one that names no single zone. */
 export function readZone(text: string): Zone | null {
@@ -35,26 +33,13 @@ export function readZone(text: string): Zone | null {
 
 /** Returns the zone for a name of the form `Area/Location`, or null if the tz database lacks it. */
 export function namedZone(name: string): Zone | null {
-  const timeZone = name.toUpperCase()
-  if (timeZone === 'UTC') return 0
-  if (!timeZone.includes('/')) return null
-  try {
-    if (!namedZones.has(timeZone))
-      namedZones.set(timeZone, new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' }))
-    return namedZones.get(timeZone)!
-  } catch {
-    return null
-  }
+  if (name.toUpperCase() === 'UTC') return 0
+  return name.includes('/') ? TimeZone.named(name) : null
 }
 
 /** Returns the zone's offset in ms at a local time, or null if that time occurs twice or never. */
 export function offsetOf(zone: Zone, localMs: number): number | null {
   if (typeof zone === 'number') return zone
-  const offsetAt = (utcMs: number): number => {
-    const [, sign, hours = 0, minutes = 0, seconds = 0] = /GMT(?:(.)(\d+):(\d+)(?::(\d+))?)?/.exec(zone.format(utcMs))!
-    return (sign === '+' ? 1 : -1) * (Number(hours) * HOUR_MS + Number(minutes) * 60_000 + Number(seconds) * 1_000)
-  }
-  const nearby = new Set([offsetAt(localMs - DAY_MS), offsetAt(localMs + DAY_MS)])
-  const offsets = [...nearby].filter((offset) => nearby.size === 1 || offsetAt(localMs - offset) === offset)
-  return offsets.length === 1 ? offsets[0]! : null
+  const instants = zone.instantsOf(localMs)
+  return instants.length === 1 ? localMs - instants[0]! : null
 }

@@ -28,15 +28,20 @@ export function fieldsCsvHeader(names: readonly string[], hasIntervals: boolean)
   const columns = hasIntervals
     ? ['messages', ...names.flatMap((name) => STATISTICS.map((statistic) => `${name}_${statistic}`))]
     : names
-  return formatCsv([['time', 'topic', ...columns.map(textCell)]])
+  return formatCsv([['time', 'topic', ...columns.map(textCell), 'time_iso']])
 }
 
 export function fieldsCsvRows(rows: readonly FieldRow[]): string {
-  return formatCsv(rows.map(cellsOf))
+  return formatCsv(rows.map((row) => [clockTime(row.time), ...cellsOf(row), row.time]))
+}
+
+/** Spreadsheets read a time as a date only without the `T`, the milliseconds and the offset. */
+function clockTime(iso: string): string {
+  return `${iso.slice(0, 10)} ${iso.slice(11, 19)}`
 }
 
 function cellsOf(row: FieldRow): Cell[] {
-  const cells: Cell[] = [row.time, textCell(row.topic)]
+  const cells: Cell[] = [textCell(row.topic)]
   if ('values' in row) return cells.concat(row.values.map(cellOf))
   cells.push(row.messages)
   for (const field of row.fields) for (const statistic of STATISTICS) cells.push(field[statistic])

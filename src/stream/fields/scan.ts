@@ -1,6 +1,7 @@
 /** Turns a stream's records into rows, in steps of bounded work. No promise or closure is made per message. */
 import { assert } from '../../base/assert.ts'
 import { asCivil, type TimeSource, toCivil, toCluster } from '../../base/civil-time.ts'
+import type { TimeZone } from '../../base/time-zone.ts'
 import type { StreamRecord } from '../contract.ts'
 import { recordBytes } from '../span.ts'
 import { Aggregator, type MemoryBudget } from './aggregator.ts'
@@ -9,7 +10,6 @@ import { intervalAt } from './intervals.ts'
 import type { Field } from './names.ts'
 import type { RecordMerge } from './record-merge.ts'
 import type { FieldRow, FieldTotals, IntervalRow } from './rows.ts'
-import type { TimeZone } from './time-zone.ts'
 
 /** A step ends once it has handled this many bytes of records and rows, which takes about a millisecond. */
 export const STEP_BYTES = 128 * 1024

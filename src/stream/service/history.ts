@@ -1,14 +1,8 @@
 import { type MessageOutput, showMessage } from '../../admin/messages/dto.ts'
 import { toCivil } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
-import {
-  QUERY_LIMIT_MAX,
-  queryStream,
-  type Stream,
-  type StreamRecord,
-  type StreamStore,
-  type TimeZone,
-} from '../index.ts'
+import type { TimeZone } from '../../base/time-zone.ts'
+import { QUERY_LIMIT_MAX, queryStream, type Stream, type StreamRecord, type StreamStore } from '../index.ts'
 import { parseSelection, type Selection } from './selection.ts'
 
 /** A request to purge or count returns its cursor once it has worked for this long. */

@@ -2,9 +2,9 @@ import { quote } from '../../admin/messages/dto.ts'
 import { type CivilMs, requireCivilSettled, toCluster } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { parseTimeZone, type TimeZone } from '../../base/time-zone.ts'
 import { isShared, isValidTopicFilter } from '../../base/topic.ts'
 import type { StreamPurge } from '../contract.ts'
-import { loadTimeZone, type TimeZone } from '../fields/time-zone.ts'
 import { parseCivilTime, STREAM_PREFIX } from '../start.ts'
 
 /** Selects messages as the HTTP API does. `after` is the cursor, and may be empty. */
@@ -31,7 +31,7 @@ export async function parseSelection(selection: Selection, clock: Clock): Promis
     const advice = 'give a topic, or a filter such as a/+/b or a/#, without $stream or $share'
     throw new BrokerError('INVALID_ARGUMENT', `Invalid filter ${quote(filter)}: ${advice}`)
   }
-  const zone = await loadTimeZone(selection.timeZone)
+  const zone = parseTimeZone(selection.timeZone)
   await requireCivilSettled(clock)
   const from = selection.from === undefined ? null : parseCivilTime(selection.from, clock, '"from" time', zone)
   const to = selection.to === undefined ? null : parseCivilTime(selection.to, clock, '"to" time', zone)

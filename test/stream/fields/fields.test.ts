@@ -5,10 +5,16 @@ import { expect, test } from 'vitest'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { fieldsCsvHeader, fieldsCsvRows } from '../../../src/stream/fields/csv.ts'
 import { ExactJson } from '../../../src/stream/fields/exact-json.ts'
-import { FieldReader, PARSED_BYTES_MAX, PARSED_NODES_MAX, VALUE_LENGTH_MAX } from '../../../src/stream/fields/field-reader.ts'
+import {
+  FieldReader,
+  PARSED_BYTES_MAX,
+  PARSED_NODES_MAX,
+  VALUE_LENGTH_MAX,
+} from '../../../src/stream/fields/field-reader.ts'
 import { parseFields } from '../../../src/stream/fields/names.ts'
 import { messageOf } from '../store/harness.ts'
 
+const TIME = '2026-10-25T02:00:00.250+01:00'
 const INVALID = Number.NaN
 
 function read(list: string, payload: string | Buffer) {
@@ -125,11 +131,25 @@ test('the exact text of every path parses to the value at that path', () => {
 
 test("in CSV, users' text stays text, and an absent value is an empty cell", () => {
   const values = ['=A1', 'a;@b', 'x,"y"\nz', '\u001b[2J', -1, '-9007199254740993', false, null]
-  expect(parse(fieldsCsvRows([{ time: 'T', topic: '+cmd', values }]))).toEqual([
-    ['T', "'+cmd", "'=A1", "a;'@b", 'x,"y"\nz', '\\u001b[2J', '-1', '-9007199254740993', 'false', ''],
+  expect(parse(fieldsCsvRows([{ time: TIME, topic: '+cmd', values }]))).toEqual([
+    [
+      '2026-10-25 02:00:00',
+      "'+cmd",
+      "'=A1",
+      "a;'@b",
+      'x,"y"\nz',
+      '\\u001b[2J',
+      '-1',
+      '-9007199254740993',
+      'false',
+      '',
+      TIME,
+    ],
   ])
   const fields = [{ count: 0, min: null, mean: null, max: null, last: null, missing: 2, invalid: 1 }]
-  expect(fieldsCsvRows([{ time: 'T', topic: 't', messages: 3, fields }])).toBe('T,t,3,0,,,,,2,1\n')
-  expect(parse(fieldsCsvHeader(['-x', '["a,b"]'], false))).toEqual([['time', 'topic', "'-x", '["a,b"]']])
+  expect(fieldsCsvRows([{ time: TIME, topic: 't', messages: 3, fields }])).toBe(
+    `2026-10-25 02:00:00,t,3,0,,,,,2,1,${TIME}\n`,
+  )
+  expect(parse(fieldsCsvHeader(['-x', '["a,b"]'], false))).toEqual([['time', 'topic', "'-x", '["a,b"]', 'time_iso']])
   expect(fieldsCsvHeader(['=x'], true)).toMatch(/^time,topic,messages,'=x_count,'=x_min,/)
 })

@@ -1,14 +1,14 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
+import { parseTimeZone } from '../../../src/base/time-zone.ts'
 import { intervalAt, parseEvery } from '../../../src/stream/fields/intervals.ts'
-import { loadTimeZone } from '../../../src/stream/fields/time-zone.ts'
 import { fixedTimeOf } from '../../../src/stream/start.ts'
 
 const HOUR_MS = 3_600_000
 
 /** Lists consecutive intervals as `START HOURS`. */
-async function walk(name: string, every: string, from: string, count: number): Promise<string[]> {
-  const zone = await loadTimeZone(name)
+function walk(name: string, every: string, from: string, count: number): string[] {
+  const zone = parseTimeZone(name)
   let atMs = Date.parse(from)
   return Array.from({ length: count }, () => {
     const { startMs, endMs } = intervalAt(atMs, parseEvery(every), zone)
@@ -38,8 +38,8 @@ test.each([
   ['Australia/Lord_Howe', '1d', '2026-10-04T00:00Z', ['10-04T00:00+10:30 23.5']],
   ['UTC', '5h', '2026-01-01T21:00Z', ['01-01T20:00Z 4', '01-02T00:00Z 5']],
   ['-0330', '1d', '2026-01-01T00:00Z', ['12-31T00:00-03:30 24']],
-])('%s, every %s, from %s', async (zone, every, from, expected) => {
-  expect(await walk(zone, every, from, expected.length)).toEqual(expected)
+])('%s, every %s, from %s', (zone, every, from, expected) => {
+  expect(walk(zone, every, from, expected.length)).toEqual(expected)
 })
 
 test.each([
@@ -52,8 +52,8 @@ test.each([
   ['Australia/Lord_Howe', '2026-04-04T15:00Z'],
   ['Antarctica/Troll', '2026-10-25T01:00Z'],
   ['Pacific/Apia', '2011-12-30T10:00Z'],
-])('intervals tile the time around the change in %s at %s', async (name, change) => {
-  const zone = await loadTimeZone(name)
+])('intervals tile the time around the change in %s at %s', (name, change) => {
+  const zone = parseTimeZone(name)
   const changeMs = Date.parse(change)
   expect(zone.offsetAt(changeMs - 1)).not.toBe(zone.offsetAt(changeMs))
   const every = fc.constantFrom('10ms', '7s', '7m', '20m', '1h', '90m', '2h', '5h', '23h', '1d', '3d').map(parseEvery)
@@ -78,12 +78,12 @@ test.each([
   ['2026-10-25 02:30', '2026-10-25T00:30Z'],
   ['2026-07-01T08:00Z', '2026-07-01T08:00Z'],
   ['2026-07-01T08:00-01:00', '2026-07-01T09:00Z'],
-])('in Berlin, the time %s is %s', async (text, utc) => {
-  expect(fixedTimeOf(text, { now: () => 2e12 }, await loadTimeZone('Europe/Berlin'))).toBe(Date.parse(utc))
+])('in Berlin, the time %s is %s', (text, utc) => {
+  expect(fixedTimeOf(text, { now: () => 2e12 }, parseTimeZone('Europe/Berlin'))).toBe(Date.parse(utc))
 })
 
-test.each(['', 'Berlin', '+25:00', '2026-01-01T00:00[Europe/Berlin]', '__proto__'])('%j is no zone', async (name) => {
-  await expect(loadTimeZone(name)).rejects.toThrow(/^Invalid time zone .*such as Europe\/Berlin/)
+test.each(['', 'Berlin', 'BST', '+25:00', '2026-01-01T00:00[Europe/Berlin]', '__proto__'])('%j is no zone', (name) => {
+  expect(() => parseTimeZone(name)).toThrow(/^Invalid time zone .*such as Europe\/Berlin/)
 })
 
 test('1m is a minute', () => {

@@ -114,7 +114,7 @@ describe.each(['fields', 'fields.csv'])('%s', (route) => {
     await untilIdle()
     expect(store.reads).toBeLessThan(store.records / 2)
     const body = await text(response)
-    expect(body.match(/1970-01-01T00:00:00\.\d+Z(,|","topic)/g)).toHaveLength(store.records)
+    expect(body.match(/1970-01-01T00:00:00\.\d+Z(\n|","topic)/g)).toHaveLength(store.records)
     await vi.waitFor(() => expect(open).toBe(0), WAIT)
   })
 })
@@ -143,7 +143,7 @@ test('progress is reported twice a second, also while nothing matches', async ()
 
 test.each([
   [12, ''],
-  [17, '\n\n\n'],
+  [26, '\n\n'],
 ])('a download that finds nothing in %i keepalive periods sends a byte in each', async (records, emptyLines) => {
   store.records = records
   let received = ''
@@ -155,7 +155,9 @@ test.each([
   }
   const response = await request('fields.csv?fields=v&filter=last')
   for await (const chunk of response) received += chunk
-  expect(received).toBe(`time,topic,v\n${emptyLines.slice(1)}1970-01-01T00:00:00.0${records - 1}Z,t,\n`)
+  expect(received).toBe(
+    `time,topic,v,time_iso\n${emptyLines}1970-01-01 00:00:00,t,,1970-01-01T00:00:00.0${records - 1}Z\n`,
+  )
 })
 
 test('tenants share the slots for queries, and downloads of CSV leave those of backups free', async () => {

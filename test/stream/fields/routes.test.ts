@@ -62,7 +62,7 @@ afterAll(async () => {
 })
 
 test('intervals arrive between a start and an end event, ordered by topic', async () => {
-  const { start, rows, end } = await query('fields=temp&every=366d&timeZone=asia/kolkata&from=2020-01-01')
+  const { start, rows, end } = await query('fields=temp&every=366d&timeZone=Asia/Kolkata&from=2020-01-01')
   expect(start).toMatchObject({
     event: 'start',
     data: { from: '2020-01-01T00:00:00.000+05:30', fields: ['temp'], timeZone: 'Asia/Kolkata' },
@@ -98,11 +98,11 @@ test('the download is CSV in which formulas are text', async () => {
   expect(response.headers.get('content-type')).toBe('text/csv; charset=utf-8')
   expect(response.headers.get('content-disposition')).toBe('attachment; filename="s.csv"')
   expect(parse(await response.text())).toEqual([
-    ['time', 'topic', 'temp', 'note', "'=x"],
-    [expect.stringMatching(/\+01:00$/), 's/b', '-4', "'=1+1", ''],
+    ['time', 'topic', 'temp', 'note', "'=x", 'time_iso'],
+    [expect.stringMatching(/^[\d-]{10} [\d:]{8}$/), 's/b', '-4', "'=1+1", '', expect.stringMatching(/\+01:00$/)],
   ])
   expect(await (await get('s/fields.csv?every=1h&filter=none')).text()).toBe(
-    'time,topic,messages,payload_count,payload_min,payload_mean,payload_max,payload_last,payload_missing,payload_invalid\n',
+    'time,topic,messages,payload_count,payload_min,payload_mean,payload_max,payload_last,payload_missing,payload_invalid,time_iso\n',
   )
 })
 

@@ -1,4 +1,4 @@
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError } from './errors.ts'
 
 /** Maximum characters of the input that an error message repeats. */
 const QUOTED_MAX = 64
