@@ -1,5 +1,6 @@
 /** The command line of the `streams` benchmarks. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { CHART_PARTS, measureChart } from './chart.ts'
 import { measureCopy } from './copy.ts'
 import { measureDisk } from './disk.ts'
 import { measureFollowers } from './followers.ts'
@@ -44,6 +45,13 @@ export function streamsCommands(program: Command): void {
     .option('--topics <n>', 'topics', positive, 5_000)
     .option('--bytes <n>', 'payload bytes to record', positive, 2e9)
     .addOption(new Option('--phases <names...>', 'phases after recording').choices(PHASES).default(PHASES))
+  command('chart', 'compare the chart of a week with a replay, and query all topics beside live traffic', measureChart)
+    .option('--topics <n>', 'topics, each with one message a minute', positive, 200)
+    .option('--rounds <n>', 'measurements of the chart and the replay; the median is reported', positive, 7)
+    .option('--rate <n>', 'live messages per second', positive, 1_000)
+    .option('--seconds <n>', 'duration of each measurement of live traffic', positive, 6)
+    .option('--data <directory>', 'keep the data here, and reuse it in later runs')
+    .addOption(new Option('--parts <names...>', 'what to measure').choices(CHART_PARTS).default(CHART_PARTS))
   command('unmatched', 'compare publishes that match no stream with another build', measureUnmatched)
     .requiredOption('--baseline <directory>', 'a checkout with a built FlockMQ')
     .option('--rounds <n>', 'runs per build and QoS; the median is reported', positive, 3)
