@@ -12,6 +12,8 @@ const READ_MESSAGES_MAX = 1_024
 const READ_BYTES_MAX = 256 * 1024
 /** A call reads each partition once, and then makes at most this many further reads. */
 const READS_MAX = 32
+/** This many returned records allow one more read, because a read through the index returns fewer than 100. */
+const RECORDS_PER_READ = 64
 /** Maximum concurrent requests of one call. */
 const CONCURRENCY = 8
 /** The end of a span until its first read reports the end of the partition. */
@@ -71,7 +73,7 @@ export async function queryStream(store: Source, stream: StreamRef, query: Strea
     if (span === null) break
     const record = span.first
     if (record === null) {
-      if (reads++ === READS_MAX) break
+      if (reads++ >= READS_MAX + Math.floor(records.length / RECORDS_PER_READ)) break
       await read(span, limit - records.length, PAGE_BYTES_MAX - bytes)
       continue
     }

@@ -26,6 +26,8 @@ const SEGMENT_ROWS = 16
 const TOPICS_MAX = 128
 /** Maximum index entries read per segment, for all topics together. */
 const ENTRIES_MAX = 256
+/** A forward query ends once it has loaded this many blocks by key. Each costs about ten rows, mostly to decompress. */
+const LOADED_MAX = 96
 /** Maximum blocks that are loaded together. A call into RocksDB costs as much as the lookup in it. */
 const BATCH_BLOCKS_MAX = 16
 /** A span of at most this many offsets is cheaper to scan than to look up. */
@@ -48,8 +50,8 @@ export class BlockScan {
   readonly selects: ((source: Buffer, at: number) => boolean) | undefined
   /** False once the filter has proved too broad for the index. */
   usesIndex: boolean
-  /** Also scans where many blocks match. Only for a forward query: every release must end a purge at the same offset. */
-  scansIfDense = false
+  /** Enables `LOADED_MAX` and `DENSE`. A purge cannot use them, because every release must end it at the same offset. */
+  isForwardQuery = false
   readonly #reader: Reader
   readonly #name: PartitionName
   readonly #filter: string
@@ -57,6 +59,7 @@ export class BlockScan {
   readonly #literal: string
   readonly #reverse: boolean
   #rows = ROWS_MAX
+  #loaded = 0
   #bytes: number
 
   constructor(reader: Reader, name: PartitionName, filter: string | null, reverse: boolean, bytesMax = BYTES_MAX) {
@@ -79,7 +82,7 @@ export class BlockScan {
   }
 
   get isExhausted(): boolean {
-    return this.#rows <= 0 || this.#bytes <= 0
+    return this.#rows <= 0 || this.#bytes <= 0 || this.#loaded >= LOADED_MAX
   }
 
   /** Visits a segment's blocks in a span that is not empty. Returns the offset up to which it has examined the span. */
@@ -93,6 +96,7 @@ export class BlockScan {
     try {
       const found = this.usesIndex && span.end - span.start > SHORT_SPAN ? this.#lookUp(segment, span, cursor) : null
       const reached = found === null ? this.#scan(cursor, blocks, span, visit) : this.#load(blocks, found, visit)
+      if (found !== null && this.isForwardQuery) this.#loaded += found.ends.length
       return Math.min(Math.max(reached, span.start), span.end)
     } finally {
       cursor.close()
@@ -159,7 +163,7 @@ export class BlockScan {
       const blocks = segmentPartKey(this.#name, segment, SEGMENT_PART.block)
       // The span may end inside a block, whose index entries have a later end.
       const lastEnd = blockCursor.seek(withNumber(blocks, span.end)) ? numberOf(blockCursor.key) : span.end
-      const each = Math.ceil(ENTRIES_MAX / topics.length)
+      const each = Math.ceil((this.isForwardQuery ? LOADED_MAX : ENTRIES_MAX) / topics.length)
       const all = new Set<number>()
       let horizon = this.#reverse ? span.start : lastEnd
       for (const topic of topics) {
@@ -172,7 +176,7 @@ export class BlockScan {
       }
       const ends = [...all].filter((blockEnd) => (this.#reverse ? blockEnd > horizon : blockEnd <= horizon))
       const covered = horizon - span.start
-      this.usesIndex = !this.scansIfDense || ends.length < Math.max(DENSE.blocks, covered * DENSE.share)
+      this.usesIndex = !this.isForwardQuery || ends.length < Math.max(DENSE.blocks, covered * DENSE.share)
       if (!this.usesIndex) return null
       return { ends: ends.sort((a, b) => (this.#reverse ? b - a : a - b)), horizon }
     } finally {

@@ -154,8 +154,7 @@ class PageBuilder {
     this.#name = name
     this.#reverse = read.reverse === true
     this.#scan = new BlockScan(reader, name, read.filter, this.#reverse)
-    // Only a forward read remembers that it scans, and a scan in reverse costs more per block than the index.
-    this.#scan.scansIfDense = !this.#reverse
+    this.#scan.isForwardQuery = !this.#reverse
     // Finding out again that the filter is too broad would cost more than the page itself.
     if (isScan) this.#scan.usesIndex = false
     this.#slots = read.slotsPerMs === undefined ? null : new SlotFinder(reader, name, read.slotsPerMs)

@@ -1,5 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { StreamRecord } from '../../../src/stream/contract.ts'
+import { queryStream } from '../../../src/stream/query.ts'
 import { LagMeter } from '../../../src/stream/service/lag.ts'
 import { offsetsBetween } from '../../../src/stream/span.ts'
 import { headKey, OFFSET_MAX, partitionName, segmentKey } from '../../../src/stream/store/schema.ts'
@@ -49,6 +50,15 @@ describe('bounded work', () => {
       }
     },
   )
+
+  test('a page of one topic among many loads fewer than 100 blocks, and a query still fills its page', async () => {
+    const it = await configured()
+    for (let at = 0; at < 14_000; at++) await it.append(messageOf(`a/${at % 4}`))
+    const { records, done } = await it.store.read(STREAM, 0, { ...EVERYTHING, filter: 'a/0' })
+    expect([records.length, done]).toEqual([97, false])
+    const query = { filter: 'a/0', ...ALL_TIMES, reverse: false, limit: 5_000, cursor: null }
+    expect(offsetsOf((await queryStream(it.store, STREAM, query)).records)).toEqual(times(3_500, (at) => 4 * at))
+  })
 
   test('a page from the index loads no large block beyond its budget', async () => {
     const it = await configured()
