@@ -1,27 +1,20 @@
 /**
  * True if `text` matches `pattern`, in which `*` matches zero or more characters.
  *
- * It backtracks only to the last star, so it takes at most `pattern.length * text.length` steps for any input.
+ * It never backtracks: the earliest occurrence of each part between two stars leaves the most text for the others.
  */
 export function globMatches(pattern: string, text: string): boolean {
-  let p = 0
-  let t = 0
-  let star = -1
-  let resume = 0
-  while (t < text.length) {
-    if (pattern[p] === '*') {
-      star = p++
-      resume = t
-    } else if (p < pattern.length && pattern[p] === text[t]) {
-      p++
-      t++
-    } else if (star >= 0) {
-      p = star + 1
-      t = ++resume
-    } else {
-      return false
-    }
+  let star = pattern.indexOf('*')
+  if (star < 0) return pattern === text
+  if (!text.startsWith(pattern.slice(0, star))) return false
+  let at = star
+  for (let next = pattern.indexOf('*', star + 1); next >= 0; next = pattern.indexOf('*', star + 1)) {
+    const part = pattern.slice(star + 1, next)
+    const found = text.indexOf(part, at)
+    if (found < 0) return false
+    at = found + part.length
+    star = next
   }
-  while (pattern[p] === '*') p++
-  return p === pattern.length
+  const suffix = pattern.slice(star + 1)
+  return at + suffix.length <= text.length && text.endsWith(suffix)
 }

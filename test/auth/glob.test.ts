@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { globMatches } from '../../src/auth/glob.ts'
 
 test('a star matches any run of characters, like the equivalent regular expression', () => {
@@ -20,14 +20,10 @@ test('a star matches the empty name of anonymous clients, and names with line br
   expect(globMatches('', 'a')).toBe(false)
 })
 
-test('many stars against a long text that does not match take at most pattern length times text length steps', () => {
-  const [pattern, length] = ['*a*a*a*a*a*a*a*b', 65_535]
-  let reads = 0
-  const read = (_target: object, key: string | symbol) => {
-    if (key === 'length') return length
-    if (++reads > pattern.length * length) throw new Error('Too many characters were read')
-    return 'a'
-  }
-  expect(globMatches(pattern, new Proxy({}, { get: read }) as string)).toBe(false)
-  expect(reads).toBeGreaterThanOrEqual(length)
+test('many stars against a long text that does not match search it once, from left to right', () => {
+  const text = new String('a'.repeat(65_535))
+  const indexOf = vi.fn((part: string, from?: number) => String(text).indexOf(part, from))
+  text.indexOf = indexOf
+  expect(globMatches('*a*aa*a*aab*', text as string)).toBe(false)
+  expect(indexOf.mock.calls.map(([, from]) => from)).toEqual([0, 1, 3, 4])
 })
