@@ -1,6 +1,7 @@
 /**
- * Moves retained presence states to their current topics. Release fa4c17ad wrote the control characters of a client id
- * into the topic, and such a state stays there for as long as its client is connected.
+ * Repairs retained presence states in the background. It deletes those of clients that `presenceClientIds` excludes,
+ * because they are no longer updated. It also moves states to their current topics: release fa4c17ad wrote the control
+ * characters of a client id into the topic, and such a state stays there for as long as its client is connected.
  */
 import type { Clock } from '../base/clock.ts'
 import type { TenantId } from '../base/ids.ts'
@@ -9,79 +10,152 @@ import { type Message, NO_BYTES } from '../base/message.ts'
 import { PRESENCE_PREFIX, presenceStateOf, presenceTopic, withCurrentTopic } from '../base/presence.ts'
 import { isValidTopicName } from '../base/topic.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
+import type { TenantSettings } from '../plugin/index.ts'
 import { PAGE_MESSAGES_MAX, type Retain, topicKey } from '../retain/index.ts'
+import { isPresenceClient, type SettingsSource, sameSetting } from '../tenant/index.ts'
+import { READ_BYTES_MAX } from './state-keys.ts'
 
 /** The repair checks for unscanned ranges at an interval that doubles, because leaders change mostly after a start. */
 const CHECK_MS_MIN = 1_000
 const CHECK_MS_MAX = 300_000
 /** The pause after each read. It keeps the scan below a tenth of a core. */
 const PAUSE_MS = 50
-const PAGE_BYTES_MAX = 256 * 1024
+/** Maximum deletions in flight. Each batch is followed by a pause. */
+const DELETES_MAX = 125
+/**
+ * A node that learns a pattern late still writes states that it excludes. A tenant with patterns is therefore scanned
+ * again after this time, and then at intervals that grow by this factor.
+ */
+const RESCAN_MS_MIN = 30_000
+const RESCAN_FACTOR = 4
 const NO_LIMITS = { topicsMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY }
+
+type Range = Pick<RangeDescriptor, 'id' | 'start' | 'end'>
 
 export interface PresenceRepairParts {
   retain: Pick<Retain, 'match' | 'set' | 'stats' | 'tenants'>
-  settings: { of(tenant: TenantId): { presence: boolean } }
+  settings: Pick<SettingsSource, 'of' | 'onChange'>
   /** The `retain` ranges that this node leads. */
-  led: () => readonly Pick<RangeDescriptor, 'id' | 'start' | 'end'>[]
-  /** Whether every node encodes control characters, so that no further state needs a repair. */
+  led: () => readonly Range[]
+  /** Whether every node encodes control characters and knows `presenceClientIds`. */
   isUpgraded: () => boolean
   clock: Clock
   log: Logger
 }
 
+/** The scans of one tenant under unchanged conditions. */
+interface Schedule {
+  patterns: readonly string[]
+  isUpgraded: boolean
+  /** The next scan of each range that has had one, by range id. */
+  ranges: Map<string, { dueMs: number; intervalMs: number }>
+}
+
 /**
- * Scans the states of each tenant that has presence on: once in each range that this node leads, and once more when all
- * nodes are upgraded.
+ * Scans the states of each tenant that has presence on: once in each range that this node leads, and again when all
+ * nodes are upgraded or the tenant's patterns change.
  */
 export class PresenceRepair {
   readonly #parts: PresenceRepairParts
-  /** The value of `isUpgraded` at the start of the last complete scan, by range id and tenant. */
-  readonly #scanned = new Map<string, boolean>()
+  readonly #schedules = new Map<TenantId, Schedule>()
+  readonly #unsubscribe: () => void
   #cancel: () => void
   #checkMs = CHECK_MS_MIN
+  #isChecking = false
   #isStopped = false
 
   constructor(parts: PresenceRepairParts) {
     this.#parts = parts
-    this.#cancel = parts.clock.after(this.#checkMs, () => void this.#check())
+    this.#cancel = this.#checkLater()
+    this.#unsubscribe = parts.settings.onChange((tenant, settings) => this.#settingsChanged(tenant, settings))
   }
 
   stop(): void {
     this.#isStopped = true
+    this.#schedules.clear()
+    this.#unsubscribe()
     this.#cancel()
   }
 
+  #settingsChanged(tenant: TenantId, { presence, presenceClientIds }: TenantSettings): void {
+    if (presence && sameSetting(this.#schedules.get(tenant)?.patterns, presenceClientIds)) return
+    this.#schedules.delete(tenant)
+    if (!presence || presenceClientIds.length === 0 || this.#checkMs === CHECK_MS_MIN) return
+    this.#checkMs = CHECK_MS_MIN
+    if (this.#isChecking) return
+    this.#cancel()
+    this.#cancel = this.#checkLater()
+  }
+
+  #checkLater(): () => void {
+    return this.#parts.clock.after(this.#checkMs, () => void this.#check())
+  }
+
   async #check(): Promise<void> {
-    const { retain, settings, led, isUpgraded, clock, log } = this.#parts
+    const { retain, led, clock, log } = this.#parts
+    this.#isChecking = true
+    this.#checkMs = Math.min(2 * this.#checkMs, CHECK_MS_MAX)
     try {
-      const upgraded = isUpgraded()
-      for (const { id, start, end } of retain.stats().topics === 0 ? [] : led()) {
-        for (const tenant of retain.tenants(new Set([id])).keys()) {
-          const name = `${id}\0${tenant}`
-          if (!settings.of(tenant).presence || this.#scanned.get(name) === upgraded) continue
-          await this.#scan(tenant, start, end)
-          this.#scanned.set(name, upgraded)
+      for (const range of retain.stats().topics === 0 ? [] : led()) {
+        for (const tenant of retain.tenants(new Set([range.id])).keys()) {
+          const schedule = this.#scheduleOf(tenant)
+          const last = schedule?.ranges.get(range.id)
+          if (schedule === null || (last !== undefined && clock.monotonic() < last.dueMs)) continue
+          await this.#scan(tenant, range, schedule)
+          const intervalMs = last === undefined ? RESCAN_MS_MIN : RESCAN_FACTOR * last.intervalMs
+          const dueMs = schedule.patterns.length === 0 ? Number.POSITIVE_INFINITY : clock.monotonic() + intervalMs
+          schedule.ranges.set(range.id, { dueMs, intervalMs })
         }
       }
     } catch (error) {
-      log.debug({ err: error }, 'Cannot check the topics of presence states: retrying later')
+      log.debug({ err: error }, 'Cannot repair presence states: retrying later')
     }
-    this.#checkMs = Math.min(2 * this.#checkMs, CHECK_MS_MAX)
-    if (!this.#isStopped) this.#cancel = clock.after(this.#checkMs, () => void this.#check())
+    this.#isChecking = false
+    if (!this.#isStopped) this.#cancel = this.#checkLater()
   }
 
-  async #scan(tenant: TenantId, start: Uint8Array | undefined, end: Uint8Array | undefined): Promise<void> {
-    const { retain, clock } = this.#parts
+  /** Returns null if the tenant needs no scan. */
+  #scheduleOf(tenant: TenantId): Schedule | null {
+    const { presence, presenceClientIds: patterns } = this.#parts.settings.of(tenant)
+    if (!presence || this.#isStopped) return null
+    const isUpgraded = this.#parts.isUpgraded()
+    let schedule = this.#schedules.get(tenant)
+    if (schedule?.isUpgraded !== isUpgraded || !sameSetting(schedule.patterns, patterns)) {
+      schedule = { patterns, isUpgraded, ranges: new Map() }
+      this.#schedules.set(tenant, schedule)
+    }
+    return schedule
+  }
+
+  /** The scan ends early if the tenant's patterns change, so that correcting a wrong one saves the remaining states. */
+  async #scan(tenant: TenantId, { start, end }: Range, schedule: Schedule): Promise<void> {
+    const { retain, log } = this.#parts
+    const isCurrent = () => this.#schedules.get(tenant) === schedule
     const first = topicKey(tenant, PRESENCE_PREFIX)
     let after: Uint8Array | null = start !== undefined && Buffer.compare(start, first) > 0 ? start : first
-    while (after !== null && !this.#isStopped && (end === undefined || Buffer.compare(after, end) < 0)) {
-      const request = { after, messagesMax: PAGE_MESSAGES_MAX, bytesMax: PAGE_BYTES_MAX }
+    let count = 0
+    while (after !== null && isCurrent() && (end === undefined || Buffer.compare(after, end) < 0)) {
+      const request = { after, messagesMax: PAGE_MESSAGES_MAX, bytesMax: READ_BYTES_MAX }
       const page = await retain.match(tenant, `${PRESENCE_PREFIX}+`, request)
-      for (const message of page.messages) if (withCurrentTopic(message) !== message) await this.#move(tenant, message)
+      const excluded: Message[] = []
+      for (const message of page.messages) {
+        if (isExcluded(message, schedule.patterns)) excluded.push(message)
+        else if (withCurrentTopic(message) !== message) await this.#move(tenant, message)
+      }
+      do {
+        const batch = isCurrent() ? excluded.splice(0, DELETES_MAX) : []
+        await Promise.all(batch.map((message) => this.#delete(tenant, message)))
+        count += batch.length
+        await this.#pause()
+      } while (excluded.length > 0 && isCurrent())
       after = page.next
-      if (!this.#isStopped) await new Promise<void>((resolve) => (this.#cancel = clock.after(PAUSE_MS, resolve)))
     }
+    if (count > 0) log.info({ tenant, count }, 'Deleted the presence states of clients that presenceClientIds excludes')
+  }
+
+  async #pause(): Promise<void> {
+    if (this.#isStopped) return
+    await new Promise<void>((resolve) => (this.#cancel = this.#parts.clock.after(PAUSE_MS, resolve)))
   }
 
   /**
@@ -93,7 +167,17 @@ export class PresenceRepair {
     const { clientId } = presenceStateOf(message)!
     const topic = presenceTopic(clientId)
     if (isValidTopicName(topic)) await retain.set(tenant, { ...message, topic }, NO_LIMITS)
-    await retain.set(tenant, { ...message, payload: NO_BYTES }, NO_LIMITS)
+    await this.#delete(tenant, message)
     log.info({ tenant, clientId }, 'Moved a presence state to a topic without control characters')
   }
+
+  /** The deletion has the state's version, so a newer state survives it. */
+  #delete(tenant: TenantId, message: Message): Promise<unknown> {
+    return this.#parts.retain.set(tenant, { ...message, payload: NO_BYTES }, NO_LIMITS)
+  }
+}
+
+function isExcluded(message: Message, patterns: readonly string[]): boolean {
+  const state = patterns.length === 0 ? null : presenceStateOf(message)
+  return state !== null && !isPresenceClient(patterns, state.clientId)
 }

@@ -1,5 +1,5 @@
 import { KEY_SPACES } from '../base/key-spaces.ts'
-import { PRESENCE_GATE } from '../base/presence.ts'
+import { PRESENCE_CLIENT_IDS_GATE, PRESENCE_GATE } from '../base/presence.ts'
 import type { SettingTable } from './settings-table.ts'
 
 const GIB = 1024 ** 3
@@ -164,6 +164,17 @@ export const TENANT_SETTINGS = {
     gate: PRESENCE_GATE,
     sentence:
       "Keeps each client's online state in a retained message at $presence/CLIENT_ID. A change applies to a client from its next CONNECT.",
+  },
+  presenceClientIds: {
+    type: 'list',
+    default: [],
+    pattern: '^.{1,128}$',
+    itemsMax: 32,
+    allowed: 'a list of up to 32 client id patterns, such as meter-*, each of up to 128 characters',
+    live: true,
+    gate: PRESENCE_CLIENT_IDS_GATE,
+    sentence:
+      'Limits presence to the client ids that match one of these patterns, in which * matches any text; empty = all clients. The states of other clients are deleted. A client that is added gets a state at its next CONNECT.',
   },
   presenceRetentionSeconds: {
     type: 'integer',

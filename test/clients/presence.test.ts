@@ -24,7 +24,7 @@ const WAIT = { timeout: 30_000, interval: 20 }
 const TOKEN = 'presence-test-token'
 const PASSWORD = 'right'
 const DAY_MS = 86_400_000
-const TENANTS = ['default', 'shared', 'list', 'source', 'target']
+const TENANTS = ['default', 'shared', 'list', 'fleet', 'source', 'target']
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-presence-'))
 let broker: TestBroker
 
@@ -237,6 +237,47 @@ test('the API and the command line list states by page, state and prefix', async
   expect(list.stdout).toMatch(/^m\/2 +offline +\w+ +device +by-client\nMore clients may follow.* --after [\w-]+\n$/m)
   expect(JSON.parse(one.stdout)).toEqual(await stateOf('list', 'm/1'))
   expect(off).toMatchObject({ code: 1, stderr: expect.stringContaining('Presence is off for tenant "other"') })
+})
+
+test('the API and the command line count and sort a fleet, and a pattern removes the other clients', async () => {
+  const order = ['meter-2', 'counts', 'meter-3', 'meter-1']
+  await connect('fleet/device', 'meter-4')
+  for (const id of order) {
+    await (await connect('fleet/device', id)).endAsync()
+    await stateBecomes('fleet', id, { online: false })
+  }
+  const run = async (...args: string[]) => (await cli('presence', ...args, '--tenant', 'fleet')).stdout
+  const idsOf = ({ clients }: Page) => clients.map(({ clientId }) => clientId)
+  const [counts, prefixed, longest, recent] = await Promise.all([
+    run('count'),
+    run('count', '--prefix', 'meter-', '--json'),
+    run('--sort', 'longest-offline', '--json'),
+    run('--sort', 'recently-offline', '--prefix', 'meter-', '--limit', '2'),
+  ])
+  expect(counts).toMatch(/^ONLINE +OFFLINE\n1 +4\n/m)
+  expect(JSON.parse(prefixed)).toMatchObject({ online: 1, offline: 3, scan: { quotaReached: false } })
+  expect(idsOf(JSON.parse(longest))).toEqual(order)
+  expect(recent).toMatch(/^meter-1 +offline +\w+ +device +by-client\nmeter-3 /m)
+  const after = /--after (\S+)/.exec(recent)![1]
+  const path = '/tenants/fleet/presence'
+  expect(idsOf(await api('GET', `${path}?sort=recently-offline&after=${after}`))).toEqual(['counts', 'meter-2'])
+  expect(Object.keys(await api('GET', path))).toEqual(['clients', 'next'])
+  for (const query of [
+    `longest-offline&after=${after}`,
+    'longest-offline&after=x',
+    'longest-offline&state=online',
+    'x',
+  ])
+    expect((await request('GET', `${path}?sort=${query}`)).status, query).toBe(400)
+
+  for (const presenceClientIds of [[''], ['x'.repeat(129)], Array(33).fill('x')])
+    expect((await request('PUT', '/tenants/fleet/settings', { settings: { presenceClientIds } })).status).toBe(400)
+  await api('PUT', '/tenants/fleet/settings', { settings: { presenceClientIds: 'pump,meter-*', retainTopicsMax: 4 } })
+  expect(idsOf(await api('GET', path))).toEqual(['meter-1', 'meter-2', 'meter-3', 'meter-4'])
+  expect(await run('count')).toMatch(/^1 +3\n(As of.*\n)?Clients may be missing/m)
+  expect(await (await request('GET', `${path}/counts`)).text()).toContain('presenceClientIds')
+  const retained = () => request('GET', '/tenants/fleet/retained/message?topic=$presence/counts')
+  await expect.poll(async () => (await retained()).status, WAIT).toBe(404)
 })
 
 const restore = (records: BackupRecord[], query = '') =>

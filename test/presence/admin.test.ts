@@ -6,7 +6,7 @@ import { type RetainPageRequest, topicKey } from '../../src/retain/index.ts'
 import { MESSAGE } from '../admin/backup/sample.ts'
 
 const tenant = 'acme' as TenantId
-const settings = { of: () => ({ presence: true }) }
+const settings = { of: () => ({ presence: true, presenceClientIds: [] }) }
 const ALL = { online: null, prefix: '', after: '', limit: 100 }
 
 test('names the feature gate while it is closed', async () => {

@@ -38,7 +38,11 @@ test('stored states move to their encoded topics, and replace no newer state and
   for (const each of [...former, stored(presenceTopic, 'b\x7f', VERSION + 1), ordinary])
     await ranges.client.set(TENANT, each, NO_LIMITS)
   let isUpgraded = false
-  const settings = { of: () => ({ presence: true }) }
+  const settings = new SettingsSource({
+    configured: { default: { presence: true } },
+    plugin: null,
+    logger: silentLogger,
+  })
   const parts = { retain: ranges.client, settings, isUpgraded: () => isUpgraded, clock, log: silentLogger }
   const repair = new PresenceRepair({ ...parts, led: () => [ranges.locate(topicKey(TENANT, '$presence/'))] })
   onTestFinished(() => repair.stop())

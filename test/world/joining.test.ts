@@ -22,7 +22,13 @@ async function beforeJoin(seed: number) {
     limits: { packetBytesMax: 2 ** 20 },
     log: silentLogger,
   })
-  await it.world.resolve(admin.change(TENANT as TenantId, { settings: { presence: true }, version: null, by: 'test' }))
+  await it.world.resolve(
+    admin.change(TENANT as TenantId, {
+      settings: { presence: true, presenceClientIds: ['watche*', 'device-*'] },
+      version: null,
+      by: 'test',
+    }),
+  )
   return { it, world: it.world, founder: founder!, joiner: joiner! }
 }
 
@@ -49,6 +55,7 @@ test('a node that reaches no seed admits clients, and later disconnects only tho
   it.start(joiner)
   const watched = await connected(it, joiner, { id: 'watched' })
   const other = await connected(it, joiner, { id: 'other', username: 'other/u' })
+  const excluded = await connected(it, joiner, { id: 'script' })
   const codes: unknown[] = []
   watched.onPacket = (packet) => codes.push(packet.cmd === 'disconnect' && packet.reasonCode)
   expect(joiner.node!.ready).toBe(false)
@@ -57,7 +64,7 @@ test('a node that reaches no seed admits clients, and later disconnects only tho
   await it.untilReady()
   await world.run(2_000)
   expect(codes).toEqual([REASON.SERVER_BUSY])
-  expect(other.closed).toBe(false)
+  expect([other.closed, excluded.closed]).toEqual([false, false])
 })
 
 test('a restarted node has the metadata without any other node', async () => {

@@ -221,7 +221,12 @@ test('the prefix is ordinary while presence is off, and turning it on also stops
 test('an ordinary retained message is never listed as a state, and a state replaces it even if it is newer', async () => {
   const { it, world, machine, watcher } = await single()
   const { retain, router } = machine.node!.services.parts
-  const admin = new PresenceAdmin({ retain, settings: machine.node!.settings, isOpen: () => true })
+  const admin = new PresenceAdmin({
+    retain,
+    settings: machine.node!.settings,
+    isOpen: () => true,
+    clock: machine.node!.clock,
+  })
   const listed = async () => {
     const page = admin.list(tenant, { online: null, prefix: 'd', after: '', limit: 10 }, async () => {})
     return (await world.resolve(page)).clients.map(({ user, online }) => (user === 'forged' ? user : online))
@@ -274,4 +279,81 @@ test('a client that was online when presence was turned off still goes offline, 
   await connected(it, machine, { id: 'later', ...PERSISTENT_SESSION })
   device.leave('cut')
   expect([(await retained('d'))?.online, await retained('later')]).toEqual([false, null])
+})
+
+test('a narrower pattern deletes the states of other clients, and their later changes publish nothing', async () => {
+  const { it, world, machine, watcher, retained } = await single()
+  const will = { topic: 'gone', payload: Buffer.from('will'), qos: 1, retain: false } as const
+  const wills = await connected(it, machine, { id: 'meter-wills', filters: ['gone'] })
+  const leaving = await connected(it, machine, { id: 'leaving', will })
+  await connected(it, machine, { id: 'taken' })
+  await connected(it, machine, { id: 'staying' })
+  ;(await connected(it, machine, { id: 'script' })).leave('disconnect')
+  // By now the repair checks only every few minutes.
+  await world.run(600_000)
+  const others = ['leaving', 'taken', 'staying', 'script']
+  const before = others.map((id) => seen(watcher, id))
+
+  configure(it, { presence: true, presenceClientIds: ['meter-*'] })
+  leaving.leave('cut')
+  await connected(it, machine, { id: 'taken' })
+  await connected(it, machine, { id: 'script' })
+  await world.run(2_000)
+  for (const id of others) expect(await retained(id), id).toBeNull()
+  await world.run(60_000)
+  expect(others.map((id) => seen(watcher, id))).toEqual(before)
+  expect([(await retained('meter-wills'))?.online, wills.got]).toEqual([true, ['will']])
+  expect(checkDisk(machine)).toBeNull()
+})
+
+test('after a wider pattern, a connected client has no state until it connects again', async () => {
+  const { it, world, machine, watcher, retained } = await single({ presenceClientIds: ['meter-*'] })
+  await connected(it, machine, { id: 'pump' })
+  configure(it, { presence: true, presenceClientIds: ['meter-*', 'pump'] })
+  await world.run(60_000)
+  expect(await retained('pump')).toBeNull()
+  await connected(it, machine, { id: 'pump' })
+  await world.run(5_000)
+  expect(seen(watcher, 'pump')).toEqual(['online'])
+})
+
+test('an excluded clean client writes nothing, and connects without a quorum', async () => {
+  const it = await settledCluster(1, 3)
+  configure(it, { presence: true, presenceClientIds: ['meter-*'] })
+  const machine = it.machines[0]!
+  const attach = vi.spyOn(machine.node!.services.parts.inbox, 'attach')
+  await connected(it, machine, { id: 'script' })
+  expect(attach).not.toHaveBeenCalled()
+  await connected(it, machine, { id: 'meter-1' })
+  expect(attach).toHaveBeenCalledOnce()
+  it.isolate(machine)
+  await it.world.run(30_000)
+  const codeOf = async (id: string) => (await it.world.resolve(new ScriptedClient(it, machine).connect(id))).code
+  expect([await codeOf('script-2'), await codeOf('meter-2')]).toEqual([0, REASON.SERVER_UNAVAILABLE])
+})
+
+test('a state is published late if its leader learns a wider pattern late, and deleted if a narrower one', async () => {
+  const it = await settledCluster(1, 3)
+  const leader = it.machines.find(({ node }) => node!.ranges.led('inbox').length > 0)!
+  const other = it.machines.find((machine) => machine !== leader)!
+  const narrow = { presence: true, presenceClientIds: ['meter-*'] }
+  const stored = () => it.world.resolve(other.node!.services.parts.retain.get(tenant, '$presence/pump'))
+  configure(it, { presence: true })
+  leader.node!.settings.configure({ [TENANT]: narrow })
+  await connected(it, other, { id: 'pump' })
+  await it.world.run(3_000)
+  configure(it, { presence: true })
+  await it.world.run(20_000)
+  const online = (await stored())!
+  expect(isPresenceState(online)).toBe(true)
+
+  await connected(it, other, { id: 'meter-1' })
+  configure(it, narrow)
+  await it.world.run(5_000)
+  expect(await stored()).toBeNull()
+  const unlimited = { topicsMax: Infinity, bytesMax: Infinity }
+  await it.world.resolve(other.node!.services.parts.retain.set(tenant, online, unlimited))
+  expect(await stored()).not.toBeNull()
+  await it.world.run(70_000)
+  expect(await stored()).toBeNull()
 })

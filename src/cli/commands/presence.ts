@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises'
 import { type Command, Option } from 'commander'
 import type { Result } from '../../api-client/client.ts'
 import { apiRequest } from '../api-client.ts'
@@ -6,16 +7,24 @@ import { show } from '../output.ts'
 import { formatAge, formatTable } from '../table.ts'
 
 type Page = Result<'GET /tenants/{tenant}/presence'>
+type Counts = Result<'GET /tenants/{tenant}/presence-counts'>
+type Scan = Counts['scan']
 
 interface ListFlags extends TenantFlags {
   online?: boolean
   offline?: boolean
   prefix?: string
+  sort?: (typeof ORDERS)[number]
   after?: string
   limit: number
 }
 
 const PAGE = 1_000
+const ORDERS = ['longest-offline', 'recently-offline'] as const
+/** The pause before a request is repeated while the node scans. */
+const POLL_MS = 200
+/** The age of a result is printed from this age on. */
+const AGE_SHOWN_MS = 5_000
 const TENANT_HELP = 'tenant of the clients'
 
 /** Adds the `presence` command. */
@@ -25,6 +34,11 @@ export function addPresence(program: Command, finish: (exitCode: number) => void
     .addOption(new Option('--online', 'only connected clients').conflicts('offline'))
     .option('--offline', 'only disconnected clients')
     .option('--prefix <text>', 'only client ids with this prefix')
+    .addOption(
+      new Option('--sort <order>', 'only disconnected clients, by their time offline')
+        .choices(ORDERS)
+        .conflicts('online'),
+    )
     .option('--after <cursor>', 'continue an earlier listing')
     .option('--limit <n>', 'maximum number of clients', integerFrom(1), 100)
     .addHelpText(
@@ -32,12 +46,29 @@ export function addPresence(program: Command, finish: (exitCode: number) => void
       examples(
         'flockmq presence',
         'flockmq presence --offline --prefix meter- --json',
+        'flockmq presence --sort longest-offline --limit 20',
+        'flockmq presence count',
         'flockmq presence show meter-17',
       ),
     )
     .action(async (flags: ListFlags) =>
       finish(show(flags, await fetchStates(flags), withTenantTitle(flags, formatPage))),
     )
+  withTenant(command.command('count'), TENANT_HELP)
+    .description('Count the online and offline clients.')
+    .option('--prefix <text>', 'only client ids with this prefix')
+    .addHelpText('after', examples('flockmq presence count', 'flockmq presence count --prefix meter- --json'))
+    .action(async (_flags, own: Command) => {
+      const flags = own.optsWithGlobals<ListFlags>()
+      const counts = await whenScanned(() =>
+        apiRequest(flags, 'GET /tenants/{tenant}/presence-counts', {
+          to: 'count the online and offline clients',
+          params: { tenant: flags.tenant },
+          query: { prefix: flags.prefix },
+        }),
+      )
+      finish(show(flags, counts, withTenantTitle(flags, formatCounts)))
+    })
   withTenant(command.command('show'), TENANT_HELP)
     .description('Show whether a client is online, and since when.')
     .argument('<client>', 'client id')
@@ -52,27 +83,68 @@ export function addPresence(program: Command, finish: (exitCode: number) => void
     })
 }
 
-/** Fetches pages of states until `--limit` is reached. */
+/** Fetches pages of states until `--limit` is reached. A sorted list reports the oldest scan among its pages. */
 async function fetchStates(flags: ListFlags): Promise<Page> {
-  const { online, offline, prefix, after = '', limit } = flags
+  const { online, offline, prefix, sort, after = '', limit } = flags
   const state = online ? 'online' : offline ? 'offline' : undefined
-  const clients: Page['clients'] = []
-  let next: string | null = after
-  while (next !== null && clients.length < limit) {
-    const page: Page = await apiRequest(flags, 'GET /tenants/{tenant}/presence', {
-      to: 'list the presence of clients',
-      params: { tenant: flags.tenant },
-      query: { state, prefix, after: next, limit: Math.min(PAGE, limit - clients.length) },
-    })
-    clients.push(...page.clients)
-    next = page.next
+  const found: Page = { clients: [], next: after }
+  while (found.next !== null && found.clients.length < limit) {
+    const query = {
+      state,
+      prefix,
+      sort,
+      after: found.next,
+      limit: Math.min(PAGE, limit - found.clients.length),
+    } as const
+    const { clients, next, scan, nowMs } = await whenScanned(() =>
+      apiRequest(flags, 'GET /tenants/{tenant}/presence', {
+        to: 'list the presence of clients',
+        params: { tenant: flags.tenant },
+        query,
+      }),
+    )
+    found.clients.push(...clients)
+    found.next = next
+    if (nowMs !== undefined) found.nowMs = nowMs
+    if (scan !== undefined && scan.ageMs! >= (found.scan?.ageMs ?? 0)) found.scan = scan
   }
-  return { clients, next }
+  return found
 }
 
-function formatPage({ clients, next }: Page): string {
-  if (clients.length === 0) return 'No clients found.\n'
-  const nowMs = Date.now()
+/**
+ * Repeats a request while the node scans, so that the result is not an outdated one. A terminal shows the progress.
+ */
+async function whenScanned<Found extends { scan?: Scan }>(request: () => Promise<Found>): Promise<Found> {
+  const status = (text: string) => process.stderr.isTTY && process.stderr.write(`\r\x1b[K${text}`)
+  let found = await request()
+  if (!isPending(found)) return found
+  try {
+    while (isPending(found)) {
+      status(`Scanning: ${found.scan!.scanned ?? 0} states read`)
+      await delay(POLL_MS)
+      found = await request()
+    }
+    return found
+  } finally {
+    status('')
+  }
+}
+
+function isPending({ scan }: { scan?: Scan }): boolean {
+  return scan !== undefined && (scan.ageMs === null || scan.scanned !== null)
+}
+
+function formatCounts({ online, offline, scan }: Counts): string {
+  return (
+    formatTable([
+      ['ONLINE', 'OFFLINE'],
+      [String(online), String(offline)],
+    ]) + formatScan(scan)
+  )
+}
+
+function formatPage({ clients, next, scan, nowMs = Date.now() }: Page): string {
+  if (clients.length === 0) return `No clients found.\n${formatScan(scan)}`
   const rows = clients.map(({ clientId, online, timeMs, user, reason = '-' }) => [
     clientId,
     online ? 'online' : 'offline',
@@ -80,6 +152,13 @@ function formatPage({ clients, next }: Page): string {
     user || '-',
     reason,
   ])
-  const table = formatTable([['CLIENT', 'STATE', 'FOR', 'USER', 'REASON'], ...rows])
+  const table = formatTable([['CLIENT', 'STATE', 'FOR', 'USER', 'REASON'], ...rows]) + formatScan(scan)
   return next === null ? table : `${table}More clients may follow: raise --limit, or continue with --after ${next}\n`
+}
+
+function formatScan(scan: Scan | undefined): string {
+  const ageMs = scan?.ageMs ?? 0
+  const age = ageMs >= AGE_SHOWN_MS ? `As of ${formatAge(ageMs)} ago.\n` : ''
+  if (!scan?.quotaReached) return age
+  return `${age}Clients may be missing: the tenant has reached retainTopicsMax or retainBytesMax.\n`
 }

@@ -3,6 +3,8 @@ import { BrokerError } from '../../base/errors.ts'
 import type { InboxId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import type { Attached, AttachRequest, InboxKey, InboxSubscription, Will } from '../../inbox/index.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
+import { isPresenceClient } from '../../tenant/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -134,7 +136,7 @@ export async function attach(
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
     // First wait until the range that stores the session is reachable. A node that is cut off from the cluster then
     // refuses the client after one timeout, instead of one per step.
-    const hasPresence = client.session.settings!.presence && services.inbox.recordsPresence
+    const hasPresence = needsPresence(services, client.session.settings!, agreement.clientId)
     if (hasPresence || needsStoredSession(agreement, connect)) await services.inbox.ready(key, READY_MS)
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot
@@ -315,6 +317,11 @@ async function keepAllowed(
   await services.inbox.unsubscribe(owner, filters)
   void services.routes.remove(owner, owner.incarnation, denied)
   return subscriptions.filter(({ filter }) => !filters.includes(filter))
+}
+
+/** Whether a connection of this client must be recorded as online. */
+export function needsPresence({ inbox }: Services<'inbox'>, settings: TenantSettings, clientId: string): boolean {
+  return settings.presence && inbox.recordsPresence && isPresenceClient(settings.presenceClientIds, clientId)
 }
 
 /** Whether the session must be kept in the replicated session store, because it has an expiry interval or a will. */

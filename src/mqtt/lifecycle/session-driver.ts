@@ -32,7 +32,7 @@ import { Session } from '../session/session.ts'
 import { closeForLostSession } from '../subscriptions/persistent-subscriptions.ts'
 import { SubscriptionHandler, type SubscriptionServices } from '../subscriptions/subscription-handler.ts'
 import { Arrival, type ArrivalServices, type Arriving } from './arrival.ts'
-import { type AttachingClient, type AttachServices, attach } from './attach.ts'
+import { type AttachingClient, type AttachServices, attach, needsPresence } from './attach.ts'
 import { checkCertificateTenant, toAuthRequest } from './auth-request.ts'
 import { offlineReason } from './offline-reason.ts'
 
@@ -370,9 +370,9 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   /** Presence is recorded only at CONNECT, so a client that connected before this node knew of it must connect again. */
   #checkPresence(tenant: TenantId): Refusal | null {
-    const { exclusions, settings, inbox } = this.#services
+    const { exclusions, settings } = this.#services
     if (!exclusions.wasAdmittedEarly(this) || this.#hasPresence) return null
-    if (!settings.of(tenant).presence || !inbox.recordsPresence) return null
+    if (!needsPresence(this.#services, settings.of(tenant), this.clientId)) return null
     return { reasonCode: REASON.SERVER_BUSY, reason: 'This node has joined a cluster that records presence: reconnect' }
   }
 

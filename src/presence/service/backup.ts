@@ -14,6 +14,7 @@ import {
   presenceTopic,
   withCurrentTopic,
 } from '../../base/presence.ts'
+import { isPresenceClient } from '../../tenant/index.ts'
 
 const EXPIRY_SECONDS_MAX = 0xffff_ffff
 
@@ -59,12 +60,11 @@ async function restorePresence({ parts, records, options, report }: RestoreStep)
     if (record.type === 'queued' && record.message !== null && stateOf(withCurrentTopic(record.message)) !== null) {
       report.leaveOut(record, 'presence states in queues are out of date; subscribe again to get the current ones')
     } else if (record.type === 'retained' && belongsToPresence(record)) {
-      const message = forRestore(
-        withCurrentTopic(record.message),
-        settings.of(record.tenant).presenceRetentionSeconds,
-        clock,
-      )
+      const { presenceRetentionSeconds, presenceClientIds } = settings.of(record.tenant)
+      const message = forRestore(withCurrentTopic(record.message), presenceRetentionSeconds, clock)
       if (message === null) report.leaveOut(record, 'the topic is reserved for presence states')
+      else if (!isPresenceClient(presenceClientIds, stateOf(message)!.clientId))
+        report.leaveOut(record, 'the setting presenceClientIds excludes its client')
       else if (hlcToMs(message.timestamp) + message.expirySeconds * 1000 <= nowMs) report.add(record, 'expired')
       // Versions follow the cluster's clock, so the client's next state would have a lower one.
       else if (hlcToMs(message.timestamp) > nowMs) report.leaveOut(record, "it is newer than this cluster's clock")

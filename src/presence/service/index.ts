@@ -1,5 +1,4 @@
-import { isPresenceState, isPresenceTopic, PRESENCE_GATE } from '../../base/presence.ts'
-import { SUBSCRIPTION_SETTINGS } from '../../inbox/index.ts'
+import { isPresenceState, isPresenceTopic, PRESENCE_CLIENT_IDS_GATE, PRESENCE_GATE } from '../../base/presence.ts'
 import type { RunningService, ServiceDescriptor } from '../../services/descriptor.ts'
 import { Presence } from '../publisher.ts'
 import { PresenceRepair } from '../repair.ts'
@@ -9,10 +8,11 @@ import { presenceRoutes } from './routes.ts'
 
 /** Presence has no key space. `inbox` records each change with its session, and `retain` keeps the published states. */
 export const presenceService = {
-  gates: [PRESENCE_GATE],
+  gates: [PRESENCE_GATE, PRESENCE_CLIENT_IDS_GATE],
   backup: PRESENCE_BACKUP,
   open({ ranges, inbox, retain, settings, clock, log }) {
     const isOpen = (gate: string) => ranges.isOpen(gate)
+    const admin = new PresenceAdmin({ retain, settings, isOpen, clock })
     let publisher: Presence | undefined
     let repair: PresenceRepair | undefined
     return {
@@ -29,14 +29,15 @@ export const presenceService = {
         publisher = new Presence({ router, retain, settings, clock, log })
         inbox.announcePresenceTo(publisher)
         const led = () => ranges.led('retain')
-        // The release that encodes control characters in topics also added this gate.
-        const isUpgraded = () => isOpen(SUBSCRIPTION_SETTINGS)
+        // Every node that has this gate also encodes control characters in topics.
+        const isUpgraded = () => isOpen(PRESENCE_CLIENT_IDS_GATE)
         repair = new PresenceRepair({ retain, settings, led, isUpgraded, clock, log })
       },
-      routes: () => presenceRoutes(new PresenceAdmin({ retain, settings, isOpen })),
+      routes: () => presenceRoutes(admin),
       collect: (sink) => publisher?.collect(sink),
       // `inbox` waits for the pending states when it leaves.
       drain: async () => repair?.stop(),
+      stop: () => admin.stop(),
     } satisfies RunningService
   },
 } satisfies ServiceDescriptor

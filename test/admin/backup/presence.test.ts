@@ -21,15 +21,19 @@ test('a backup stores a state with a control character in its topic on the encod
   expect([stored.topic, presenceStateOf(stored)?.online]).toEqual(['$presence/a%0A', false])
 })
 
-test('a restore moves such a state from an older backup to the encoded topic', async () => {
+test.each([
+  ['moves such a state from an older backup to the encoded topic', [], ['$presence/a%0A']],
+  ['keeps the state of a client that presenceClientIds includes', ['a*'], ['$presence/a%0A']],
+  ['skips the state of a client that presenceClientIds excludes', ['b*'], []],
+])('a restore %s', async (_name, presenceClientIds: readonly string[], expected) => {
   const topics: string[] = []
   const restore: RetainRestorer['restore'] = async (states) => {
     topics.push(...states.map((state) => state.message.topic))
     return states.map(() => 'restored')
   }
-  const settings = { presence: true, presenceRetentionSeconds: 60 } as TenantSettings
+  const settings = { presence: true, presenceRetentionSeconds: 60, presenceClientIds } as TenantSettings
   const parts = { retain: { restore } as RetainRestorer, settings: { of: () => settings }, clock }
   const step = { parts, records: [record], options: { dryRun: false }, report: new RestoreReport(FORMAT) }
   expect(await PRESENCE_BACKUP.passOn!(step as unknown as RestoreStep, {})).toEqual([])
-  expect(topics).toEqual(['$presence/a%0A'])
+  expect(topics).toEqual(expected)
 })

@@ -41,6 +41,13 @@ test('settings with a closed gate or of a newer version are skipped by name, and
   expect((await restore(json)).report.counts.present.setting).toBe(1)
 })
 
+test('presenceClientIds needs its own gate, and is stored as a list of texts', async () => {
+  const json = '{"presence":true,"presenceClientIds":["meter-*","pump"]}'
+  const { stored, report } = await cluster('presence')(json)
+  expect([stored, report.warnings]).toEqual(['{"presence":true}', [expect.stringContaining('"presence-client-ids"')]])
+  expect((await cluster('presence', 'presence-client-ids')(json)).stored).toBe(json)
+})
+
 test('a record without any storable setting is skipped', async () => {
   const { stored, report } = await cluster()('{"presence":true}')
   expect([stored, report.counts.skipped.setting, report.conflicts]).toEqual([null, 1, 0])

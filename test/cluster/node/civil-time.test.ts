@@ -127,6 +127,11 @@ test.skipIf(skipsPostgres())(
       }
       expect(await db.query('SELECT name FROM rows')).toHaveLength(3)
 
+      // The time offline includes the outages.
+      const path = `${TENANT}/presence?sort=longest-offline&prefix=before`
+      const { clients, nowMs } = await main.call<{ clients: { timeMs: number }[]; nowMs: number }>('GET', path)
+      expect((nowMs - clients[0]!.timeMs) / HOUR_MS).toBeCloseTo(24, 0)
+
       // The two outages do not count towards the expiry.
       const { expiresAt } = await main.call<{ expiresAt: string }>('GET', `${TENANT}/sessions/before`)
       expect((Date.parse(expiresAt) - stored.before!.session!) / HOUR_MS).toBeCloseTo(48 + 24, 0)
