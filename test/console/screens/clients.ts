@@ -76,7 +76,7 @@ export function clientsTests(harness: Harness): void {
     await page.getByRole('columnheader', { name: 'Last seen' }).waitFor()
     await page.getByRole('row', { name: /pump-1.*Now/ }).waitFor()
     await lists.getByRole('link', { name: 'Presence' }).click()
-    await page.getByRole('row', { name: /Offline.*(ago|just now).*The client sent DISCONNECT/ }).waitFor()
+    await page.getByRole('row', { name: /Offline \d+ (s|min) The client sent DISCONNECT/ }).waitFor()
     await harness.checkAccessibility(page)
     const listed = () => expect.poll(() => page.locator('tbody td:first-child').allTextContents(), WAIT)
     await listed().toEqual([SHOWN, 'pump-1'])
@@ -84,6 +84,45 @@ export function clientsTests(harness: Harness): void {
     await listed().toEqual([SHOWN])
     await page.getByRole('link', { name: SHOWN }).click()
     await page.getByText(/Last seen .*The client sent DISCONNECT/).waitFor()
+  })
+
+  test('sorts offline clients by their time, whatever the clock of the browser, and points to the pattern', async () => {
+    const tenant = 'client-fleet'
+    const path = `/tenants/${tenant}/presence`
+    await cluster.api('PUT', `/tenants/${tenant}/settings`, { settings: { presence: true } })
+    await expect.poll(() => cluster.api('GET', path), WAIT).toMatchObject({ clients: [] })
+    await cluster.connect('meter-3', { tenant })
+    for (const id of ['meter-2', 'script', 'meter-1']) {
+      await (await cluster.connect(id, { tenant })).endAsync()
+      await expect.poll(() => cluster.api('GET', `${path}/${id}`), WAIT).toMatchObject({ online: false })
+    }
+    const token = await cluster.createToken('fleet-reader', 'read', tenant)
+    const page = await harness.open('/overview', { token, width: 390, colorScheme: 'dark' })
+    await page.clock.setFixedTime(Date.now() + 400 * 86_400_000)
+    await page.getByRole('link', { name: 'Online 1' }).waitFor()
+    await harness.checkAccessibility(page)
+    await page.getByRole('link', { name: 'Offline 3' }).click()
+    const listed = () => expect.poll(() => page.locator('tbody td:first-child').allTextContents(), WAIT)
+    await listed().toEqual(['meter-2', 'script', 'meter-1'])
+    await page.getByRole('row', { name: /^script \d+ (s|min) The client sent DISCONNECT$/ }).waitFor()
+    await page.getByText('one-off clients fill the list').waitFor()
+    await harness.checkAccessibility(page)
+    await button(page, 'Offline for').click()
+    await listed().toEqual(['meter-1', 'script', 'meter-2'])
+    await page.getByLabel('Start of the client id').fill('meter')
+    await listed().toEqual(['meter-1', 'meter-2'])
+
+    await cluster.api('PUT', `/tenants/${tenant}/settings`, { settings: { presenceClientIds: ['meter-*'] } })
+    const operator = await harness.open('/overview')
+    const fleet = operator.getByRole('region', { name: 'Presence' })
+    await operator.getByLabel('Traffic of').selectOption(tenant)
+    await fleet.getByRole('link', { name: 'Offline 2' }).waitFor()
+    await harness.checkAccessibility(operator)
+    await fleet.getByRole('link', { name: 'Online 1' }).click()
+    await operator.getByRole('row', { name: /^meter-3 Online \d+ (s|min)/ }).waitFor()
+    await operator.getByText('limits presence to meter-*').waitFor()
+    await operator.getByRole('link', { name: 'presenceClientIds' }).click()
+    await expect.poll(() => operator.getByLabel('presenceClientIds').first().inputValue(), WAIT).toBe('meter-*')
   })
 
   test("shows a client's message counts and will, and the will's payload only to roles that may read it", async () => {

@@ -1,6 +1,8 @@
 import { expect, test } from 'vitest'
 import { type Harness, MARKUP } from '../harness.ts'
 
+const WAIT = { timeout: 30_000, interval: 25 }
+
 export function overviewTests(harness: Harness): void {
   const { cluster } = harness
 
@@ -40,6 +42,7 @@ export function overviewTests(harness: Harness): void {
     await own.locator('.chart-legend', { hasText: 'Connected 2' }).waitFor()
     await own.getByText('Not counted: 1 QoS 0 message for offline sessions').waitFor()
     await own.getByText('1 in this span').waitFor()
+    await own.getByText('Presence is off. To count offline and online clients').waitFor()
     expect(await own.getByRole('region', { name: 'Cluster health' }).count()).toBe(0)
     await harness.checkAccessibility(own)
     for (const path of ['/overview', '/history', '/tenants/default/history']) {
@@ -47,10 +50,31 @@ export function overviewTests(harness: Harness): void {
       expect((await fetch(`${cluster.nodes[0]!.api}/api/v1${path}`, { headers })).status, path).toBe(403)
     }
 
-    harness.allowFailedRequest(/400.*\/history/)
+    harness.allowFailedRequest(/400.*\/(history|settings)/)
     await page.goto(page.url().replace(/#.*/, `#/overview?of=${encodeURIComponent(`${MARKUP}\u202e`)}`))
     await page.getByRole('alert').getByText('Could not load this.').waitFor()
     expect(await page.locator('option:checked').textContent()).toBe(`${MARKUP}\\u202E`)
     await Promise.all([publisher.endAsync(), subscriber.endAsync()])
+  })
+
+  test('counts the clients of the largest tenants that have presence on, each on its own', async () => {
+    const tenants = ['fleet-1', 'fleet-2', 'fleet-3', 'fleet-4']
+    for (const [at, tenant] of tenants.entries()) {
+      const counts = () => expect.poll(() => cluster.api('GET', `/tenants/${tenant}/presence-counts`), WAIT)
+      await cluster.api('PUT', `/tenants/${tenant}/settings`, { settings: { presence: true } })
+      await counts().toMatchObject({ offline: 0 })
+      for (let i = 0; i < at; i++) await (await cluster.connect(`meter-${i}`, { tenant })).endAsync()
+    }
+    const retainedOf = async () => JSON.stringify(await cluster.api('GET', '/tenants'))
+    await expect.poll(retainedOf, WAIT).toMatch(/"fleet-4"[^}]*"retained":3/)
+    const page = await harness.open('/overview')
+    const fleets = page.getByRole('region', { name: 'Presence' })
+    await fleets.getByText('Select a tenant above').waitFor()
+    expect(await fleets.getByRole('heading').allTextContents()).toEqual(
+      tenants.slice(1).map((name) => `Clients of ${name}`),
+    )
+    await fleets.getByRole('link', { name: 'Offline 2' }).click()
+    await page.getByRole('row', { name: /^meter-1 Offline/ }).waitFor()
+    expect(page.url()).toContain('tenant=fleet-3')
   })
 }

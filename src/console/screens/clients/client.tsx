@@ -19,7 +19,7 @@ import {
 } from '../../ui/index.ts'
 import { causeOf, eventColumns } from '../events/event-table.tsx'
 import { ClientActions } from './actions.tsx'
-import { useLastSeen } from './presence.tsx'
+import { Elapsed, useLastSeen } from './presence.tsx'
 import { Queue } from './queue.tsx'
 import { type ClientKey, formatTraffic, type Rate, type Session, StateBadge, useRates } from './session.tsx'
 import { Subscriptions } from './subscriptions.tsx'
@@ -99,7 +99,8 @@ function Absence({ of: { tenant, client }, hasSession }: { of: ClientKey; hasSes
     >
       {lastSeen && (
         <>
-          Last seen <Time at={lastSeen.timeMs} />: <Text value={detail ?? lastSeen.cause} max={500} />.{' '}
+          Last seen <Elapsed sinceMs={lastSeen.timeMs} nowMs={lastSeen.nowMs} /> ago:{' '}
+          <Text value={detail ?? lastSeen.cause} max={500} />.{' '}
         </>
       )}
       {last && (lastSeen === null || last.type === 'client.refused') && (

@@ -25,9 +25,14 @@ export interface Rate {
 const INTERVAL_MS_MIN = 500
 
 export function StateBadge({ state, connectedAt }: Session): VNode {
-  if (state === 'offline') return <Badge>Offline</Badge>
   // Show "Unknown" if the stored session says that the client is connected, but its node did not report the connection.
-  return connectedAt === null ? <Badge tone="warn">Unknown</Badge> : <Badge tone="ok">Online</Badge>
+  if (state === 'online' && connectedAt === null) return <Badge tone="warn">Unknown</Badge>
+  return <OnlineBadge online={state === 'online'} />
+}
+
+/** Offline is the state that needs attention, so only it has a colour. */
+export function OnlineBadge({ online }: { online: boolean }): VNode {
+  return online ? <Badge>Online</Badge> : <Badge tone="warn">Offline</Badge>
 }
 
 /** Shows when a client was last connected. `since` is the time at which it came online or went offline. */

@@ -5,6 +5,7 @@ import { href, useQueryParam } from '../../router.ts'
 import { Chart } from '../../ui/chart.tsx'
 import { Card, Loaded, Page, Segmented, Select, SilentNodes, Stat, Text } from '../../ui/index.ts'
 import { HealthBanner, type Overview } from '../cluster/health.tsx'
+import { Fleets, largestFirst } from './fleets.tsx'
 import { type History, HOUR_SECONDS, lastSeconds, useHistory } from './history.ts'
 
 const SPANS: Readonly<Record<string, number>> = { '5m': 300, '15m': 900, '1h': HOUR_SECONDS }
@@ -13,22 +14,26 @@ const SPANS: Readonly<Record<string, number>> = { '5m': 300, '15m': 900, '1h': H
  * charts.
  */
 const START_SECONDS = 60
+const TENANTS_MAX = 1_000
 const SPAN_OPTIONS = [
   ['5m', '5 min'],
   ['15m', '15 min'],
   ['1h', '1 hour'],
 ] as const
 
-/** The cluster's health and traffic. A token that is restricted to a tenant sees only that tenant's traffic. */
+/** The cluster's health and traffic. A token that is restricted to a tenant sees only that tenant's clients and traffic. */
 export function OverviewScreen(): VNode {
   const ownTenant = caller.value?.tenant ?? null
   const [chosen, setChosen] = useQueryParam('of')
   const [span, setSpan] = useQueryParam('span', '1h')
   const tenant = ownTenant ?? (chosen || null)
   const overview = usePoll('GET /overview', ownTenant === null ? {} : null, { everyMs: 2000 })
-  const tenants = usePoll('GET /tenants', ownTenant === null ? {} : null, { everyMs: 30_000 })
+  const tenants = usePoll('GET /tenants', ownTenant === null ? { query: { limit: TENANTS_MAX } } : null, {
+    everyMs: 30_000,
+  })
   const history = useHistory(tenant)
   const names = new Set([...(tenants.data?.tenants ?? []).map((each) => each.tenant), ...(chosen ? [chosen] : [])])
+  const fleets = tenant === null ? tenants.data && largestFirst(tenants.data) : [tenant]
   const actions = (
     <>
       {ownTenant === null && (
@@ -56,6 +61,7 @@ export function OverviewScreen(): VNode {
           {(data) => <HealthBanner overview={data} isStale={overview.error !== null} withNodes />}
         </Loaded>
       )}
+      {fleets && <Fleets key={tenant} tenants={fleets} />}
       <Loaded resource={overview.error !== null && history.data ? { ...history, error: null } : history}>
         {(data) => <Traffic history={lastSeconds(data, SPANS[span] ?? HOUR_SECONDS)} tenant={tenant} />}
       </Loaded>
