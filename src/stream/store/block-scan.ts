@@ -33,8 +33,8 @@ const BATCH_BLOCKS_MAX = 16
 /** A span of at most this many offsets is cheaper to scan than to look up. */
 const SHORT_SPAN = 8
 
-/** Scanning is cheaper than the index if at least this many blocks are wanted, and this share of the offsets. */
-const DENSE = { blocks: 64, share: 1 / 3 }
+/** The least that the index costs, in scanned rows: two seeks for each topic, and an entry and a load for each block. */
+const INDEX_ROWS = { topic: 10, block: 3 }
 
 export interface Span {
   start: number
@@ -50,7 +50,7 @@ export class BlockScan {
   readonly selects: ((source: Buffer, at: number) => boolean) | undefined
   /** False once the filter has proved too broad for the index. */
   usesIndex: boolean
-  /** Enables `LOADED_MAX` and `DENSE`. A purge cannot use them, because every release must end it at the same offset. */
+  /** Enables `LOADED_MAX` and `INDEX_ROWS`. A purge cannot use them, because every release must end it at the same offset. */
   isForwardQuery = false
   readonly #reader: Reader
   readonly #name: PartitionName
@@ -163,7 +163,7 @@ export class BlockScan {
       const blocks = segmentPartKey(this.#name, segment, SEGMENT_PART.block)
       // The span may end inside a block, whose index entries have a later end.
       const lastEnd = blockCursor.seek(withNumber(blocks, span.end)) ? numberOf(blockCursor.key) : span.end
-      const each = Math.ceil((this.isForwardQuery ? LOADED_MAX : ENTRIES_MAX) / topics.length)
+      const each = Math.min(Math.ceil(ENTRIES_MAX / topics.length), this.isForwardQuery ? LOADED_MAX : ENTRIES_MAX)
       const all = new Set<number>()
       let horizon = this.#reverse ? span.start : lastEnd
       for (const topic of topics) {
@@ -175,8 +175,9 @@ export class BlockScan {
         for (const blockEnd of ends) all.add(blockEnd)
       }
       const ends = [...all].filter((blockEnd) => (this.#reverse ? blockEnd > horizon : blockEnd <= horizon))
-      const covered = horizon - span.start
-      this.usesIndex = !this.isForwardQuery || ends.length < Math.max(DENSE.blocks, covered * DENSE.share)
+      // If more entries follow, and a scan would have come this far at less cost, the rest of the segment is scanned.
+      const indexRows = topics.length * INDEX_ROWS.topic + ends.length * INDEX_ROWS.block
+      this.usesIndex = !this.isForwardQuery || horizon === lastEnd || horizon - span.start > indexRows
       if (!this.usesIndex) return null
       return { ends: ends.sort((a, b) => (this.#reverse ? b - a : a - b)), horizon }
     } finally {

@@ -72,9 +72,12 @@ describe('bounded work', () => {
     }
   })
 
-  test('a read scans where its filter matches most blocks, and returns to the index in a later segment', async () => {
+  test.each([
+    ['take turns', (at: number) => at % 100],
+    ['differ in rate', (at: number) => (at % 10 === 9 ? Math.floor(at / 10) % 100 : 0)],
+  ])('a read scans 100 topics that %s, and returns to the index in a later segment', async (_, topicAt) => {
     const it = await configured()
-    for (let at = 0; at < 3_000; at++) await it.append(messageOf(`a/${at % 100}`))
+    for (let at = 0; at < 3_000; at++) await it.append(messageOf(`a/${topicAt(at)}`))
     for (let at = 0; at < 6_000; at++) {
       if (at % 2_000 === 0) it.nowMs += STREAM.retentionMs / 16
       await it.append(messageOf(at % 1_000 === 999 ? 'a/0' : 'b'))
