@@ -184,6 +184,7 @@ test.each([
   ['--every 5', 'with a unit'],
   ['--fields temp, hum', 'without spaces'],
   ['--time-zone Berlin', 'such as Europe/Berlin'],
+  ['--time-zone BST', 'such as Europe/Berlin'],
 ])('%s is refused with advice', async (options, advice) => {
   expect(await cli(`read s ${options} --csv`)).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining(advice) })
 })
