@@ -28,7 +28,6 @@ export {
   parseStreamFilter,
   parseStreamOffset,
   parseStreamStart,
-  parseStreamTime,
   STREAM_PREFIX,
   topicPrefixOf,
 } from './start.ts'

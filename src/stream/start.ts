@@ -60,7 +60,7 @@ export function topicPrefixOf(subscription: string): string {
   return `${subscription.split('/', 2).join('/')}/`
 }
 
-/** Parses `earliest`, `latest` or a time as in {@link parseStreamTime}. Throws INVALID_ARGUMENT. */
+/** Parses `earliest`, `latest` or a time as in {@link parseCivilTime}. Throws INVALID_ARGUMENT. */
 export function parseStreamStart(text: string, clock: TimeSource, what = 'start'): StreamStart {
   const word = text.trim().toLowerCase()
   if (word === 'earliest' || word === 'latest') return word
@@ -81,16 +81,11 @@ export function fixedTimeOf(start: string, clock: TimeSource, zone = UTC): Civil
 }
 
 /**
- * Converts a duration back from now, such as `-15m`, an ISO date or time, or Unix time to cluster time, which records
- * have. A time without an offset is in `zone`. Throws INVALID_ARGUMENT.
+ * Parses a duration back from now, such as `-15m`, an ISO date or time, or Unix time.
+ * A time without an offset is in `zone`. Throws INVALID_ARGUMENT.
  * @param what names the value in the error message
  */
-export function parseStreamTime(text: string, clock: TimeSource, what = 'time', zone = UTC): number {
-  return toCluster(clock, parseCivilTime(text, clock, what, zone))
-}
-
-/** Like {@link parseStreamTime}, but returns civil time. */
-export function parseCivilTime(text: string, clock: TimeSource, what: string, zone: TimeZone): CivilMs {
+export function parseCivilTime(text: string, clock: TimeSource, what = 'time', zone = UTC): CivilMs {
   return parseTime(text, clock, what, TIME_FORMS, zone).time
 }
 

@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
+import { toCluster } from '../../src/base/civil-time.ts'
 import {
   fixedTimeOf,
+  parseCivilTime,
   parseStreamFilter,
   parseStreamOffset,
   parseStreamStart,
-  parseStreamTime,
 } from '../../src/stream/start.ts'
 
 const NOW_MS = Date.parse('2026-12-10T12:00:00Z')
@@ -48,7 +49,7 @@ test.each(['', 'now', '-15', '-15x', '2026-02-30', '2026-12-01T25:00', '2026-12'
 )
 
 test('does not guess whether M means minutes or months', () => {
-  expect(() => parseStreamTime('-1M', clock, 'from')).toThrow('Invalid from "-1M": 1M is ambiguous')
+  expect(() => parseCivilTime('-1M', clock, 'from')).toThrow('Invalid from "-1M": 1M is ambiguous')
 })
 
 test.each([
@@ -62,7 +63,7 @@ test.each([
   ['2026120108', 'more than a year ahead'],
   ['17961120002500001', '10, 13, 16 or 19 digits'],
 ])('explains what is wrong with "%s"', (text, advice) => {
-  for (const parse of [parseStreamStart, parseStreamOffset, parseStreamTime]) {
+  for (const parse of [parseStreamStart, parseStreamOffset, parseCivilTime]) {
     expect(() => parse(text, clock)).toThrow(advice)
   }
 })
@@ -94,9 +95,9 @@ test('times and durations are civil, and one inside an outage means its end', ()
     { fromMs: outageMs, civilMs: outageMs + hourMs, rate: 1_000, rank: 1 },
   ]
   const shifted = { ...clock, civil: { timeline, settling: null } }
-  expect(parseStreamTime('2026-12-01', shifted)).toBe(Date.parse('2026-12-01'))
-  expect(parseStreamTime('2026-12-10T12:30', shifted)).toBe(outageMs)
-  expect(parseStreamTime('-1s', shifted)).toBe(NOW_MS - 1_000)
-  expect(parseStreamTime('-2h', shifted)).toBe(NOW_MS - hourMs)
+  expect(toCluster(shifted, parseCivilTime('2026-12-01', shifted))).toBe(Date.parse('2026-12-01'))
+  expect(toCluster(shifted, parseCivilTime('2026-12-10T12:30', shifted))).toBe(outageMs)
+  expect(toCluster(shifted, parseCivilTime('-1s', shifted))).toBe(NOW_MS - 1_000)
+  expect(toCluster(shifted, parseCivilTime('-2h', shifted))).toBe(NOW_MS - hourMs)
   expect(parseStreamOffset(`${NOW_MS + hourMs}007`, shifted)).toEqual({ timeMs: NOW_MS, micros: 7 })
 })
