@@ -44,9 +44,10 @@ export class DemoCluster {
     this.#reconnectMs = reconnectMs
   }
 
-  /** Resolves when every range has three voters. */
-  async start(): Promise<void> {
+  /** Resolves when every range has three voters. With `isSingle`, only n1 is started. */
+  async start(isSingle = false): Promise<void> {
     this.nodes.push(await this.#spawn('n1', []))
+    if (isSingle) return
     const seeds = [`cluster.seeds=[${this.nodes[0]!.seed}]`]
     this.nodes.push(...(await Promise.all([this.#spawn('n2', seeds), this.#spawn('n3', seeds)])))
     await retry(async () => {

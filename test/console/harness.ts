@@ -1,5 +1,5 @@
 import axe from 'axe-core'
-import type { Browser, Page } from 'playwright-core'
+import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
 import { expect } from 'vitest'
 import { fetchOperations, ResponseSchemas } from '../api/response-schemas.ts'
 import { launchBrowser, newTab } from './browser.ts'
@@ -21,6 +21,8 @@ interface OpenOptions {
   base?: string
   width?: number
   colorScheme?: 'light' | 'dark'
+  /** Further settings of the tab, such as its time zone. */
+  context?: BrowserContextOptions
 }
 
 /** The cluster and the browser that all console tests share. Each test has its own tabs, and its own tenant. */
@@ -32,9 +34,10 @@ export class Harness {
   #errors: string[] = []
   #allowed: RegExp[] = []
 
-  async start(): Promise<void> {
+  /** @param isSingle starts one node instead of three */
+  async start(isSingle = false): Promise<void> {
     this.#browser = await launchBrowser()
-    await this.cluster.start()
+    await this.cluster.start(isSingle)
     this.#schemas = new ResponseSchemas(await fetchOperations(this.cluster.nodes[0]!.api))
   }
 
@@ -45,7 +48,11 @@ export class Harness {
   /** Opens a route, such as `/clients?tenant=acme`, in a new tab. */
   async open(route: string, options: OpenOptions = {}): Promise<Page> {
     const { token = TOKEN, base = this.cluster.nodes[0]!.api, width = 1440, colorScheme = 'light' } = options
-    const page = await newTab(this.#browser!, token, { viewport: { width, height: 900 }, colorScheme })
+    const page = await newTab(this.#browser!, token, {
+      viewport: { width, height: 900 },
+      colorScheme,
+      ...options.context,
+    })
     this.#pages.push(page)
     page.setDefaultTimeout(30_000)
     page.on('pageerror', (error) => this.#errors.push(error.stack ?? error.message))

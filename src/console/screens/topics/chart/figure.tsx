@@ -34,7 +34,8 @@ export function Figure({ empty, ...props }: FigureProps): VNode {
       </Plot>
       <p class="history-caption">
         <span>
-          {formatZoned(countedFromMs, zone, unit)} to {formatZoned(toMs, zone, unit)} · {plural(messages, 'message')}
+          {formatZoned(countedFromMs, zone, unit)} to {formatZoned(toMs, zone, unit)} ·{' '}
+          <span class="nowrap">{plural(messages, 'message')}</span>
         </span>
         <span>
           Mean per <strong>{interval.label}</strong>, with a band from min to max

@@ -1,6 +1,6 @@
 /** The chart on a topic's page. Its whole state is in the route. */
 import type { VNode } from 'preact'
-import { useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { can, useTenant } from '../../../api/index.ts'
 import { formatCount } from '../../../format.ts'
 import { href, setQuery, useRoute } from '../../../router.ts'
@@ -71,7 +71,9 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
   const { stream, range, sample } = history
   const { zone } = range
   const isValid = range.problem === null
-  const inRange = useStoredSample(stream, topic, isValid && range.choice !== 'all' ? range.bounds : null)
+  // The search for further fields waits for the first rows, so that it does not delay them.
+  const [hasRows, setHasRows] = useState(false)
+  const inRange = useStoredSample(stream, topic, hasRows && isValid && range.choice !== 'all' ? range.bounds : null)
   const known = useKnownFields(sample, live, inRange.data)
   const { topics, ignored, ...choice } = parseChoice(query, topic, known)
   const defaults = useRef<string[]>([])
@@ -84,10 +86,9 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
   const seen = useLive(topic, stream ? null : live, fields, range, width)
   const snapshot = stream ? stored.data : seen
   const { progress, error } = stored
+  useEffect(() => setHasRows(stored.data !== undefined), [stored.data === undefined])
   const hasOnlyText =
-    chosen.length === 0 &&
-    (stream ? sample! : live).length > 0 &&
-    !snapshot?.rows.some((row) => row.fields[0]!.count > 0)
+    chosen.length === 0 && (sample ?? live).length > 0 && !snapshot?.rows.some((row) => row.fields[0]!.count > 0)
   const unrecorded = topics.filter((each) => (stream ? !records(stream, each) : each !== topic))
   const view = {
     ...query,

@@ -22,6 +22,7 @@ const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', '
 const MONDAY_MS = 4 * DAY_MS
 
 const UNITS = [
+  ['ms', 'ms', 1, [10, 20, 50, 100, 200, 500]],
   ['s', 's', 1000, [1, 2, 5, 10, 15, 30]],
   ['m', 'min', 60_000, [1, 2, 5, 10, 15, 30]],
   ['h', 'h', HOUR_MS, [1, 2, 3, 6, 12]],
@@ -36,6 +37,11 @@ const INTERVALS: readonly Interval[] = UNITS.flatMap(([unit, word, unitMs, count
 /** Returns the shortest interval that leaves each point its pixels. */
 export function chooseInterval(lengthMs: number, width: number): Interval {
   return INTERVALS.find(({ ms }) => lengthMs / ms <= width / PIXELS_PER_POINT) ?? INTERVALS.at(-1)!
+}
+
+/** Returns the smallest unit that a time needs to name an interval. */
+export function unitOf({ ms }: Interval): 'ms' | 'second' | 'minute' {
+  return ms < 1000 ? 'ms' : ms < 60_000 ? 'second' : 'minute'
 }
 
 /** Multiplies the length of a span, and centres it on a time. */
@@ -85,5 +91,5 @@ function labelOf(wall: string, stepMs: number | undefined): string {
   const month = MONTHS[Number(wall.slice(5, 7)) - 1]!
   if (stepMs === undefined) return month === 'Jan' ? wall.slice(0, 4) : month
   if (stepMs >= DAY_MS || wall.endsWith('T00:00:00.000')) return `${month} ${Number(wall.slice(8, 10))}`
-  return wall.slice(11, stepMs < 60_000 ? 19 : 16)
+  return wall.slice(11, stepMs < 1000 ? 22 : stepMs < 60_000 ? 19 : 16)
 }

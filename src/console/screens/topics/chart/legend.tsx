@@ -6,6 +6,17 @@ import { formatValue } from './lanes.ts'
 import type { Series } from './series.ts'
 import { shortNames } from './siblings.ts'
 
+/** Each header with the class by which a narrow legend hides its column. */
+const HEADERS = [
+  ['Last', ''],
+  ['Min', ''],
+  ['Mean', ''],
+  ['Max', ''],
+  ['Values', 'history-count'],
+  ['Missing', 'history-count'],
+  ['Not numeric', 'history-count'],
+] as const
+
 export function Swatch({ style, hasMarker }: { style: number; hasMarker: boolean }): VNode {
   return (
     <svg class="history-swatch" viewBox="-10 -6 20 12" aria-hidden="true" style={{ color: colourOf(style) }}>
@@ -25,7 +36,9 @@ interface LegendProps {
 export function Legend({ series, topics, onFocus }: LegendProps): VNode {
   const names = shortNames(topics)
   const problems = (count: number) => (
-    <td class={count > 0 ? 'number history-problem' : 'number muted'}>{formatCount(count)}</td>
+    <td class={count > 0 ? 'number history-count history-problem' : 'number history-count muted'}>
+      {formatCount(count)}
+    </td>
   )
   return (
     <Scrollable label="Legend" class="history-legend">
@@ -33,8 +46,8 @@ export function Legend({ series, topics, onFocus }: LegendProps): VNode {
         <thead>
           <tr>
             <th scope="col">Field</th>
-            {['Last', 'Min', 'Mean', 'Max', 'Values', 'Missing', 'Not numeric'].map((header) => (
-              <th key={header} scope="col" class="number">
+            {HEADERS.map(([header, kind]) => (
+              <th key={header} scope="col" class={`number ${kind}`}>
                 {header}
               </th>
             ))}
@@ -51,12 +64,18 @@ export function Legend({ series, topics, onFocus }: LegendProps): VNode {
                     <Text value={names[topics.indexOf(topic)]!} max={60} />
                   </span>
                 )}
+                {total.missing + total.invalid > 0 && (
+                  <small class="history-problem">
+                    {formatCount(total.missing)} missing,{' '}
+                    <span class="nowrap">{formatCount(total.invalid)} not numeric</span>
+                  </small>
+                )}
               </th>
               <td class="number history-last">{formatValue(total.last)}</td>
               <td class="number">{formatValue(total.min)}</td>
               <td class="number">{formatValue(total.mean, total.min !== total.max)}</td>
               <td class="number">{formatValue(total.max)}</td>
-              <td class="number">{formatCount(total.count)}</td>
+              <td class="number history-count">{formatCount(total.count)}</td>
               {problems(total.missing)}
               {problems(total.invalid)}
             </tr>

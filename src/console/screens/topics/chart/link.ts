@@ -7,7 +7,7 @@ import type { Span } from './intervals.ts'
 export const FIELDS_MAX = 4
 /** Includes the page's own topic. Each topic has a colour and a marker of its own. */
 export const TOPICS_MAX = 6
-export const ZOOM_MS_MIN = 10_000
+export const ZOOM_MS_MIN = 1000
 
 /** A topic cannot contain `#`, so in a list of topics it stands for a comma. */
 const COMMA = '#'

@@ -3,7 +3,7 @@ import { formatDuration } from '../../../format.ts'
 import { formatOffset, formatZoned } from '../../../time-zone.ts'
 import { Text } from '../../../ui/index.ts'
 import { colourOf, type Scene, xOf } from './canvas.ts'
-import type { Span } from './intervals.ts'
+import { type Span, unitOf } from './intervals.ts'
 import { formatValue } from './lanes.ts'
 import { Swatch } from './legend.tsx'
 import { pointNear } from './series.ts'
@@ -23,7 +23,7 @@ interface ReadoutProps {
 /** The cursor of a plot, and the values at it. */
 export function Readout({ scene, snapshot: { topics, interval }, cursorMs, selection }: ReadoutProps): VNode {
   const { span, area, zone, lanes } = scene
-  const unit = interval.ms < 60_000 ? 'second' : 'minute'
+  const unit = unitOf(interval)
   const slackMs = ((span.toMs - span.fromMs) / area.width) * SNAP_PIXELS
   const found = scene.series.map((series) => ({ series, point: pointNear(series, cursorMs, slackMs) }))
   const times = found.flatMap(({ point }) => point?.timeMs ?? [])

@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import { useEffect, useState } from 'preact/hooks'
+import { useEffect, useRef, useState } from 'preact/hooks'
 import { topicProblem } from '../../../name-problems.ts'
 import { setQuery } from '../../../router.ts'
 import { Button, Icon, Picker, Text, visible } from '../../../ui/index.ts'
@@ -7,7 +7,7 @@ import { records, type Stream } from '../../streams/common.tsx'
 import { Swatch } from './legend.tsx'
 import { TOPICS_MAX, toggled, topicsQuery } from './link.ts'
 import { searchSiblings } from './sibling-search.ts'
-import { differingLevel, shortNames } from './siblings.ts'
+import { differingLevel, isWanted, shortNames } from './siblings.ts'
 
 const TYPING_DELAY_MS = 250
 
@@ -53,15 +53,23 @@ function SiblingPicker({ stream, topics, onClose }: TopicChoiceProps & { onClose
   const [found, setFound] = useState<readonly string[]>([])
   const [outcome, setOutcome] = useState<'searching' | 'done' | Error>('searching')
   const [chosenBefore] = useState(topics.slice(1))
+  // The search without a text also finds siblings that rarely publish, so its results are kept for the later ones.
+  const suggested = useRef<readonly string[]>([])
   const problem = topicProblem(text)
   useEffect(() => {
-    setFound([])
+    const known = suggested.current.filter((each) => isWanted(topic, each, text))
+    const show = (next: readonly string[]) => {
+      const all = [...new Set([...known, ...next])]
+      if (text === '') suggested.current = all
+      setFound(all)
+    }
+    show([])
     setOutcome('searching')
     if (problem !== null) return
     const controller = new AbortController()
     const { signal } = controller
     const search = () =>
-      searchSiblings(stream, topic, text, signal, (next) => signal.aborted || setFound(next)).then(
+      searchSiblings(stream, topic, text, signal, (next) => signal.aborted || show(next)).then(
         () => signal.aborted || setOutcome('done'),
         (error: Error) => signal.aborted || setOutcome(error),
       )

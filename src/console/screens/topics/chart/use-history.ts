@@ -46,6 +46,8 @@ export function useHistory(topic: string, isBranch: boolean): History {
   if (list.data && query.stream !== undefined && query.stream !== stream?.name) {
     range.ignored.push(`There is no stream “${query.stream.slice(0, 64)}”.`)
   }
-  const awaited = list.data === undefined ? list : readable && sample.data === undefined ? sample : null
+  // The sample decides only the defaults, so a link that names its fields and range does not wait for it.
+  const needsSample = readable !== undefined && sample.data === undefined && !(query.fields && query.range)
+  const awaited = list.data === undefined ? list : needsSample ? sample : null
   return { streams, stream, range, sample: sample.data, awaited }
 }

@@ -4,13 +4,13 @@ import { type Resource, readStream, useLoad } from '../../../api/index.ts'
 import type { Stream } from '../../streams/common.tsx'
 import { presetMs, type TimeRange } from '../../streams/range.ts'
 import { chooseInterval } from './intervals.ts'
-import { ZOOM_MS_MIN } from './link.ts'
 import { type Row, SETTLE_MS, type Snapshot, tailStart, withTail } from './snapshot.ts'
 
 const TAIL_EVERY_MS = 2000
 /** After a slow query of the tail, the next one waits this many times as long, which bounds a chart's load on the node. */
 const REST_FACTOR = 4
 const REST_MS_MAX = 30_000
+const LENGTH_MS_MIN = 10_000
 
 export interface Progress {
   fraction: number
@@ -85,7 +85,7 @@ function planOf({ stream, topics, fields, range, width }: Source) {
   const lengthMs = presetMs(range)
   const endMs = bounds.to === null ? Date.now() : Date.parse(bounds.to)
   // A range without a start begins with the stream's oldest message. An empty stream gets the last minute.
-  const oldestMs = Math.min(stream.oldestAt ? Date.parse(stream.oldestAt) : endMs - 60_000, endMs - ZOOM_MS_MIN)
+  const oldestMs = Math.min(stream.oldestAt ? Date.parse(stream.oldestAt) : endMs - 60_000, endMs - LENGTH_MS_MIN)
   const from = bounds.from ?? (stream.oldestAt || bounds.to ? new Date(oldestMs).toISOString() : '-1m')
   const interval = chooseInterval(lengthMs ?? endMs - (bounds.from ? Date.parse(bounds.from) : oldestMs), width)
   const key = JSON.stringify([stream.tenant, stream.id, topics, fields, bounds, zone, interval.ms])
