@@ -1,9 +1,12 @@
-/** Fills a demo cluster with three tenants, their clients, retained messages, backlogs, a stream and a connector. */
+/** Fills a demo cluster with three tenants, their clients, retained messages, backlogs, streams and a connector. */
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { connectAsync, type MqttClient } from 'mqtt'
-import type { DemoCluster } from './demo-cluster.ts'
+import { builtMain } from '../build.ts'
+import { loadHistory, MINUTE_MS } from '../support/history.ts'
+import { SENSOR_TOPICS, sensorPayload, sensorWeek } from '../support/sensor-week.ts'
+import { type DemoCluster, TOKEN } from './demo-cluster.ts'
 
 const TICK_MS = 50
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 86_400 } }
@@ -21,6 +24,7 @@ export async function populate(cluster: DemoCluster): Promise<() => void> {
   const definition = { type: 'http', url, out: [{ filter: 'factory/+/+/power' }] }
   await cluster.api('POST', '/tenants/default/connectors', { name: 'energy-webhook', definition })
   await cluster.api('POST', '/tenants/default/streams', { name: 'factory', filters: ['factory/#'], partitions: 3 })
+  await cluster.api('PUT', '/tenants/default/settings', { settings: { presence: true } })
   await cluster.api('PUT', '/tenants/acme/settings', { settings: { connectionsMax: 10, persistentSessionsMax: 50 } })
   await cluster.api('PUT', '/tenants/globex/settings', { settings: { connectionsMax: 500, maximumQos: 1 } })
   await cluster.createToken('grafana', 'read')
@@ -28,6 +32,7 @@ export async function populate(cluster: DemoCluster): Promise<() => void> {
   await addConsumers(cluster)
   await addAccessRules(cluster)
   await addIncidents(cluster)
+  const sensorTimer = await addSensors(cluster)
   const sources = (
     await Promise.all([addFactory(cluster), addFleet(cluster, 'acme', 8), addFleet(cluster, 'globex', 3)])
   ).flat()
@@ -38,6 +43,7 @@ export async function populate(cluster: DemoCluster): Promise<() => void> {
   }, TICK_MS)
   return () => {
     clearInterval(timer)
+    clearInterval(sensorTimer)
     webhook.close().closeAllConnections()
   }
 }
@@ -81,6 +87,18 @@ async function addIncidents(cluster: DemoCluster): Promise<void> {
     reconnectPeriod: 0,
   }
   await connectAsync(cluster.nodes[1]!.mqtt, login, false).catch(() => {})
+}
+
+/** Loads a week of temperature and humidity, and continues it with one message a minute. */
+async function addSensors(cluster: DemoCluster): Promise<NodeJS.Timeout> {
+  await loadHistory({ program: await builtMain(), api: cluster.nodes[0]!.api, token: TOKEN }, sensorWeek())
+  const clients = await Promise.all(SENSOR_TOPICS.map((_, i) => cluster.connect(`sensor-${i + 1}`, { node: i % 3 })))
+  const report = () => {
+    for (const [i, client] of clients.entries())
+      publish(client, SENSOR_TOPICS[i]!, sensorPayload(i, Date.now()), 1, true)
+  }
+  report()
+  return setInterval(report, MINUTE_MS)
 }
 
 async function addFactory(cluster: DemoCluster): Promise<Source[]> {

@@ -2,7 +2,9 @@
 import { DAY_MS, type History, MINUTE_MS, type PastMessage, WEEK_MS } from './history.ts'
 
 const HOUR_MS = 60 * MINUTE_MS
-const SENSOR_TOPICS = ['berlin/hall', 'berlin/lab', 'berlin/office', 'lyon/hall'].map((room) => `site/${room}/state`)
+export const SENSOR_TOPICS = ['berlin/hall', 'berlin/lab', 'berlin/office', 'lyon/hall'].map(
+  (room) => `site/${room}/state`,
+)
 const BAD_PAYLOADS = ['{"temp":"error","hum":40}', '{"hum":40}', '{"temp":null,"hum":40}', 'sensor fault']
 
 /** Returns the payload of a sensor at a time: a daily cycle with its peak at 14:00 UTC, slow drift, and noise. */
