@@ -1,17 +1,26 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { runPage } from './run-page.ts'
+import { blocksOf, runPage } from './run-page.ts'
 
-/** The only block that is not run. The test links the built command into a temporary directory instead. */
-const INSTALL = 'npm ci\nsudo ln -s "$PWD/build/main.js" /usr/local/bin/flockmq\n'
+const read = (path: string): string => readFileSync(path, 'utf8')
 
-test('the README installs the command in the same way', () => {
-  expect(/^```sh\n([\s\S]*?)^```$/m.exec(readFileSync('README.md', 'utf8'))![1]).toBe(INSTALL)
+test('the README and the tutorial install the command as the installation page does', () => {
+  const [install, ...others] = ['docs/installation.md', 'README.md', 'docs/tutorial.md'].map(
+    (path) => blocksOf(read(path))[0]!.content,
+  )
+  for (const other of others) expect(`${other}flockmq --version\n`).toBe(install)
 })
 
+// An interactive zsh passes a comment to the command as arguments.
+test.each(['README.md', 'docs/tutorial.md', 'docs/getting-started.md', 'docs/installation.md'])(
+  'the commands of %s have no comments, so that they can be pasted into zsh',
+  (path) => {
+    const commands = blocksOf(read(path)).filter(({ language }) => language === 'sh')
+    expect(commands).not.toEqual([])
+    for (const { content } of commands) expect(content).not.toMatch(/(^|\s)#/)
+  },
+)
+
 test('the commands of the getting-started page succeed and print what it shows', { timeout: 180_000 }, async () => {
-  const page = readFileSync('docs/getting-started.md', 'utf8')
-  const install = /^```\w*\n([\s\S]*?)^```$/m.exec(page)!
-  expect(install[1]).toBe(INSTALL)
-  await runPage(page.slice(install.index + install[0].length))
+  await runPage(read('docs/getting-started.md'))
 })

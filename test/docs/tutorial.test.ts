@@ -1,0 +1,149 @@
+/** Follows the tutorial step by step in each shell that it names, and checks what each step promises. */
+import { spawnSync } from 'node:child_process'
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { parse } from 'csv-parse/sync'
+import { connectAsync } from 'mqtt'
+import { expect, onTestFinished, test } from 'vitest'
+import { launchBrowser, newTab } from '../console/browser.ts'
+import { PostgresServer, skipsPostgres } from '../support/postgres.ts'
+import { blocksOf, Terminal } from './run-page.ts'
+
+const PAGE = readFileSync('docs/tutorial.md', 'utf8')
+const STEPS = PAGE.split(/^(?=## )/m).slice(1, -1)
+const DEVICES = ['sensor-1', 'sensor-2', 'sensor-3']
+const WAIT = { timeout: 30_000, interval: 200 }
+/** `flockmq init --tls` listens on every address. */
+const LOOPBACK = { FLOCKMQ_API_HOST: '127.0.0.1', FLOCKMQ_MQTT_LISTENERS_TLS_HOST: '127.0.0.1' }
+
+function skipsShell(shell: string): boolean {
+  if (process.env.CI || spawnSync(shell, ['-c', 'true']).status === 0) return false
+  console.warn(`The tutorial is not tested in ${shell}, which is not installed`)
+  return true
+}
+
+/** A process that has exited but was not reaped has an empty command line. */
+function isRunning(pid: string): boolean {
+  try {
+    return readFileSync(`/proc/${pid}/cmdline`).length > 0
+  } catch {
+    return false
+  }
+}
+
+test('only the installation and the choice of a database are not run', () => {
+  const skipped = blocksOf(PAGE).filter(({ mode }) => mode === 'not-run')
+  expect(skipped.map(({ content }) => /^[^=\n]+/.exec(content)![0])).toEqual([
+    'npm ci',
+    'export DATABASE_URL',
+    'export POSTGRES_PASSWORD',
+  ])
+})
+
+for (const shell of ['bash', 'zsh']) {
+  test.skipIf(skipsPostgres() || skipsShell(shell))(
+    `the tutorial works in ${shell}`,
+    { timeout: 300_000 },
+    async () => {
+      const postgres = await PostgresServer.start()
+      onTestFinished(() => postgres.close())
+      const env = { ...LOOPBACK, DATABASE_URL: postgres.url }
+      const terminal = await Terminal.open({ shell, env, ports: { FLOCKMQ_MQTT_LISTENERS_TLS_PORT: 8883 } })
+      const read = (file: string) => readFileSync(join(terminal.home, 'flockmq-tutorial', file), 'utf8')
+      const steps = [...STEPS]
+      const follow = (title: string) => {
+        expect(steps[0]!.split('\n')[0]).toContain(title)
+        return terminal.runPage(steps.shift()!)
+      }
+
+      const [, password] = /^password +(\w+)/m.exec(await follow('Start'))!
+      const curl =
+        'curl -sS --cacert tls-cert.pem -o /dev/null -w "%{http_code}" https://127.0.0.1:8091/api/v1/overview'
+      expect((await terminal.run(terminal.withPorts(curl))).stdout).toBe('401')
+      const login = { username: 'admin', password: password!, ca: read('tls-cert.pem'), reconnectPeriod: 0 }
+      const observer = await connectAsync(terminal.withPorts('mqtts://127.0.0.1:8883'), login)
+      onTestFinished(() => void observer.end(true))
+      const received: { topic: string; payload: string }[] = []
+      observer.on('message', (topic, payload) => received.push({ topic, payload: String(payload) }))
+      await observer.subscribeAsync('#', { qos: 1 })
+      const payloadsOf = (topic: string) =>
+        received.filter((message) => message.topic === topic).map(({ payload }) => JSON.parse(payload))
+
+      await follow('password')
+      expect(new Set(DEVICES.map((id) => read(`${id}.password`))).size).toBe(DEVICES.length)
+      const spy = `flockmq sub --url mqtts://127.0.0.1:8883 --ca tls-cert.pem -t 'devices/sensor-2/#' --timeout 5 \
+      -i sensor-1 -u sensor-1 --password-file sensor-1.password`
+      expect((await terminal.run(terminal.withPorts(spy), 1)).stderr).toMatch(
+        /rejected the subscription .* not authorized/,
+      )
+      expect(received).toEqual([])
+
+      await follow('Record')
+      for (const id of DEVICES)
+        await expect.poll(() => payloadsOf(`devices/${id}/climate`).length, WAIT).toBeGreaterThan(1)
+
+      const token = read('api-token').trim()
+      expect(await follow('chart')).toContain(token)
+      const csv: Record<string, string>[] = parse(read('climate.csv'), { columns: true })
+      for (const id of DEVICES) {
+        const topic = `devices/${id}/climate`
+        const row = csv.find((each) => each.topic === topic)!
+        const readings = payloadsOf(topic).slice(0, Number(row.messages))
+        expect(Number(row.temp_max)).toBe(Math.max(...readings.map(({ temp }) => temp)))
+        expect(Number(row.hum_last)).toBe(readings.at(-1).hum)
+      }
+
+      await follow('alert')
+      const alarmsOf = (id: string) => payloadsOf(`alerts/${id}`).map(({ alarm }) => alarm)
+      await expect.poll(() => DEVICES.map(alarmsOf), WAIT).toEqual([[false, true, false], [false], [false]])
+      expect(payloadsOf('devices/sensor-1/climate').filter(({ temp }) => temp > 30).length).toBeGreaterThan(1)
+
+      await follow('failed device')
+      if (shell === 'bash') await checkConsole(terminal.withPorts(PAGE), token)
+
+      await follow('PostgreSQL')
+      const rows = await postgres.query<{ device: string; temp: number; hum: number }>(
+        'SELECT device, temp::float, hum::float FROM tutorial_readings ORDER BY time',
+      )
+      for (const id of DEVICES.slice(0, 2)) {
+        const stored = rows.filter(({ device }) => device === id).map(({ temp, hum }) => JSON.stringify({ temp, hum }))
+        expect(stored.length).toBeGreaterThan(1)
+        await expect.poll(() => JSON.stringify(payloadsOf(`devices/${id}/climate`)), WAIT).toContain(stored.join())
+      }
+
+      const pids = DEVICES.map((id) => read(`${id}.pid`).trim())
+      expect(pids.map(isRunning)).toEqual([true, true, false])
+      await follow('Clean up')
+      expect(steps).toEqual([])
+      expect(readdirSync(terminal.home)).toEqual([])
+      await expect.poll(() => pids.filter(isRunning), WAIT).toEqual([])
+    },
+  )
+}
+
+/** Opens the page's links to the console, and signs in as the reader does. */
+async function checkConsole(markdown: string, token: string): Promise<void> {
+  const [chart, overview] = [...markdown.matchAll(/\]\((https:\/\/127\.0\.0\.1:\S+?)\)/g)].map(([, url]) => url!)
+  const browser = await launchBrowser()
+  try {
+    const page = await newTab(browser, null, { ignoreHTTPSErrors: true })
+    page.setDefaultTimeout(60_000)
+    await page.goto(chart!)
+    await page.getByLabel('API token').fill(token)
+    await page.getByRole('button', { name: 'Sign in' }).click()
+    await page.locator('.history[aria-busy=false] canvas').first().waitFor()
+    const lines = page.getByRole('table', { name: 'Legend' }).locator('tbody tr')
+    expect(await lines.locator('th').allTextContents()).toEqual(
+      ['temp', 'hum'].flatMap((field) => DEVICES.map((id) => `${field} ${id}`)),
+    )
+    const [, , , max, values] = (await lines.first().locator('td').allTextContents()).map(Number)
+    expect(max).toBeGreaterThan(30)
+    expect(values).toBeGreaterThan(10)
+    const messages = async () => Number(await page.locator('.history').getAttribute('data-messages'))
+    await expect.poll(messages, WAIT).toBeGreaterThan(await messages())
+    await page.goto(overview!)
+    for (const name of ['Online 2', 'Offline 1']) await page.getByRole('link', { name }).waitFor()
+  } finally {
+    await browser.close()
+  }
+}
