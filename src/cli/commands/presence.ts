@@ -51,9 +51,17 @@ export function addPresence(program: Command, finish: (exitCode: number) => void
         'flockmq presence show meter-17',
       ),
     )
-    .action(async (flags: ListFlags) =>
-      finish(show(flags, await fetchStates(flags), withTenantTitle(flags, formatPage))),
-    )
+    .action(async (flags: ListFlags) => {
+      const page = await fetchStates(flags)
+      const nowMs = page.nowMs ?? (await fetchNowMs(flags))
+      finish(
+        show(
+          flags,
+          page,
+          withTenantTitle(flags, () => formatPage(page, nowMs)),
+        ),
+      )
+    })
   withTenant(command.command('count'), TENANT_HELP)
     .description('Count the online and offline clients.')
     .option('--prefix <text>', 'only client ids with this prefix')
@@ -79,7 +87,8 @@ export function addPresence(program: Command, finish: (exitCode: number) => void
         to: "show a client's presence",
         params: { tenant: flags.tenant, client },
       })
-      finish(show(flags, state, () => formatPage({ clients: [state], next: null })))
+      const nowMs = await fetchNowMs(flags)
+      finish(show(flags, state, () => formatPage({ clients: [state], next: null }, nowMs)))
     })
 }
 
@@ -109,6 +118,17 @@ async function fetchStates(flags: ListFlags): Promise<Page> {
     if (scan !== undefined && scan.ageMs! >= (found.scan?.ageMs ?? 0)) found.scan = scan
   }
   return found
+}
+
+/**
+ * Returns the cluster's time, from which the table computes durations. It falls back to the local clock, because a node
+ * of an earlier release refuses the parameter `now`. JSON output has no durations, so it needs no request.
+ */
+async function fetchNowMs(flags: TenantFlags): Promise<number> {
+  if (flags.json) return Date.now()
+  const request = { to: "read the cluster's time", params: { tenant: flags.tenant }, query: { limit: 1, now: true } }
+  const page = await apiRequest(flags, 'GET /tenants/{tenant}/presence', request).catch(() => null)
+  return page?.nowMs ?? Date.now()
 }
 
 /**
@@ -143,7 +163,7 @@ function formatCounts({ online, offline, scan }: Counts): string {
   )
 }
 
-function formatPage({ clients, next, scan, nowMs = Date.now() }: Page): string {
+function formatPage({ clients, next, scan }: Page, nowMs: number): string {
   if (clients.length === 0) return `No clients found.\n${formatScan(scan)}`
   const rows = clients.map(({ clientId, online, timeMs, user, reason = '-' }) => [
     clientId,
