@@ -1,6 +1,7 @@
 import { sslModeConflict } from '../base/io/postgres.ts'
 import { findStrayInFilter, strayWarnings } from '../base/stray-characters.ts'
 import { ruleFilterWarnings } from '../connectors/filter-warnings.ts'
+import { presencePatternWarnings } from '../tenant/presence-clients.ts'
 import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
 import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
 import { authProviders, usesAuth } from './auth-providers.ts'
@@ -209,6 +210,11 @@ function checkTenants({ tenants, mqtt, plugins }: Config): string[] {
       .filter(([name]) => own[name] !== undefined && !isUsedByOther(name))
       .map(([name, reason]) => `tenants.${tenant}.${name}: has no effect ${reason}`)
   })
+  for (const [tenant, { presenceClientIds = [] }] of Object.entries(tenants)) {
+    warnings.push(
+      ...presencePatternWarnings(presenceClientIds).map((text) => `tenants.${tenant}.presenceClientIds: ${text}`),
+    )
+  }
   const tenantBytesMax = all.reduce((most, own) => Math.max(most, effective(own).packetBytesMax), base.packetBytesMax)
   if (plugins.settings === null && mqtt.limits.packetBytesMax > tenantBytesMax) {
     warnings.push(

@@ -8,6 +8,7 @@ import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { nextMultiple } from '../base/next-multiple.ts'
 import { SlotList } from '../base/slot-list.ts'
 import type { TenantSettings } from '../plugin/index.ts'
+import { PresenceClients } from '../tenant/index.ts'
 import { AdmissionControl, type Ticket } from './admission/index.ts'
 import { REASON } from './codec/index.ts'
 import { FlushQueue } from './connection/flush-queue.ts'
@@ -132,10 +133,11 @@ export class MqttServer implements MetricSource {
     })
     this.#services.exclusions.useListeners(this.#listeners)
     this.#listenerMetrics = new ListenerMetrics(this.#listeners)
-    this.#endWatch = this.#parts.settings.onChange((tenant, { sparkplugAware }) => {
+    this.#endWatch = this.#parts.settings.onChange((tenant, settings, before) => {
+      this.#services.presenceClients.settingsChanged(tenant, settings, before)
       this.#changed.add(tenant)
       // This setting restricts what open connections may read, so it cannot wait for the next tick.
-      if (sparkplugAware) this.#services.defer(() => this.#renewSettings())
+      if (settings.sparkplugAware) this.#services.defer(() => this.#renewSettings())
     })
     this.#tick()
     return this.#listeners
@@ -364,6 +366,7 @@ export class MqttServer implements MetricSource {
       leavesWills: () => this.#leavesWills,
       flapping,
       exclusions: new Exclusions(parts.bans ?? null, parts.metadata),
+      presenceClients: new PresenceClients(parts.clock),
     }
     return {
       localClients: this.#localClients,

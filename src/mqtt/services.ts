@@ -9,7 +9,7 @@ import type { Inbox } from '../inbox/index.ts'
 import type { BalancerPlugin, UserPropertiesPlugin } from '../plugin/index.ts'
 import type { Retain } from '../retain/index.ts'
 import type { StreamCatalog, StreamReaders } from '../stream/index.ts'
-import type { SettingsSource } from '../tenant/index.ts'
+import type { PresenceClients, SettingsSource } from '../tenant/index.ts'
 import type { AdmissionControl } from './admission/index.ts'
 import type { ClusterClients } from './client-registry/index.ts'
 import type { FlushQueue } from './connection/flush-queue.ts'
@@ -50,6 +50,7 @@ export interface MqttServices {
   userProperties?: UserPropertiesPlugin | null
   flapping: FlapGuard
   exclusions: Exclusions
+  presenceClients: PresenceClients
   settings: SettingsSource
   events: EventBus
   counters: Counters

@@ -11,7 +11,6 @@ import { TaskTracker } from '../base/task-tracker.ts'
 import { isValidTopicName } from '../base/topic.ts'
 import { PRESENCE_RETRY_MS, type PresenceChange, type PresencePublisher } from '../inbox/index.ts'
 import type { Router } from '../mqtt/index.ts'
-import { isPresenceClient } from '../tenant/index.ts'
 import { type RetainStateParts, retainState } from './retain-state.ts'
 
 /** States are collected for this long, so that their commands share log entries and a superseded one is skipped. */
@@ -20,11 +19,6 @@ const BATCH_MS = 20
 const IN_FLIGHT_MAX = 256
 /** Maximum states that wait in memory. Further ones stay on disk until their ranges announce them again. */
 const WAITING_MAX = 100_000
-/**
- * An online state that `presenceClientIds` excludes stays unconfirmed for this long, because the client's node may have
- * learned a wider pattern before this one.
- */
-const EXCLUDED_RETRY_SECONDS = 60
 
 export interface PresenceParts extends RetainStateParts {
   router: Pick<Router, 'publish' | 'retainer'>
@@ -111,10 +105,10 @@ export class Presence implements PresencePublisher {
 
   /**
    * Retains the state and then routes it, so that a later subscription never finds an older state than a subscriber has
-   * seen. Returns false if the state must not be confirmed, as when a newer one is retained.
+   * seen. Returns false if a newer state is retained.
    */
   async #publish({ tenant, state, retentionSeconds }: PresenceChange): Promise<boolean> {
-    const { router, settings, clock } = this.#parts
+    const { router, clock } = this.#parts
     const { clientId, online, version } = state
     const settling = whenCivilSettled(clock)
     if (settling !== null) await settling
@@ -135,11 +129,6 @@ export class Presence implements PresencePublisher {
     // Only a client that an earlier release admitted can have such a long id.
     if (!isValidTopicName(message.topic)) return true
     const ageSeconds = Math.max(0, Math.floor((clock.now() - hlcToMs(version)) / 1_000))
-    // The next connection of an excluded client is not recorded, so an offline state would soon be wrong.
-    if (!isPresenceClient(settings.of(tenant).presenceClientIds, clientId)) {
-      await retainState(this.#parts, tenant, { ...message, payload: NO_BYTES })
-      return !online || ageSeconds >= EXCLUDED_RETRY_SECONDS
-    }
     // Only the retained copy expires. If a queued copy did, its subscriber could be left with an older `online`.
     const retained = online ? message : { ...message, expirySeconds: ageSeconds + retentionSeconds }
     if (!(await retainState(this.#parts, tenant, retained))) return false

@@ -1,7 +1,9 @@
 /**
- * Repairs retained presence states in the background. It deletes those of clients that `presenceClientIds` excludes,
- * because they are no longer updated. It also moves states to their current topics: release fa4c17ad wrote the control
- * characters of a client id into the topic, and such a state stays there for as long as its client is connected.
+ * Repairs retained presence states in the background. It deletes the offline states of clients that `presenceClientIds`
+ * excludes, because they are no longer updated. An online state is still true, and its disconnect is recorded.
+ *
+ * It also moves states to their current topics: release fa4c17ad wrote the control characters of a client id into the
+ * topic, and such a state stays there for as long as its client is connected.
  */
 import type { Clock } from '../base/clock.ts'
 import type { TenantId } from '../base/ids.ts'
@@ -12,7 +14,7 @@ import { isValidTopicName } from '../base/topic.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
 import type { TenantSettings } from '../plugin/index.ts'
 import { PAGE_MESSAGES_MAX, type Retain, topicKey } from '../retain/index.ts'
-import { isPresenceClient, type SettingsSource, sameSetting } from '../tenant/index.ts'
+import { isPresenceClient, PRESENCE_GRACE_MS, type SettingsSource, sameSetting } from '../tenant/index.ts'
 import { READ_BYTES_MAX } from './state-keys.ts'
 
 /** The repair checks for unscanned ranges at an interval that doubles, because leaders change mostly after a start. */
@@ -23,10 +25,10 @@ const PAUSE_MS = 50
 /** Maximum deletions in flight. Each batch is followed by a pause. */
 const DELETES_MAX = 125
 /**
- * A node that learns a pattern late still writes states that it excludes. A tenant with patterns is therefore scanned
- * again after this time, and then at intervals that grow by this factor.
+ * An excluded client that was recorded at CONNECT still gets an offline state. A tenant with patterns is therefore
+ * scanned again after this time, and then at intervals that grow by this factor.
  */
-const RESCAN_MS_MIN = 30_000
+const RESCAN_MS_MIN = 300_000
 const RESCAN_FACTOR = 4
 const NO_LIMITS = { topicsMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY }
 
@@ -47,6 +49,8 @@ export interface PresenceRepairParts {
 interface Schedule {
   patterns: readonly string[]
   isUpgraded: boolean
+  /** The earliest time of a range's first scan. With patterns it is late, so that a wrong one can be corrected. */
+  firstMs: number
   /** The next scan of each range that has had one, by range id. */
   ranges: Map<string, { dueMs: number; intervalMs: number }>
 }
@@ -61,7 +65,6 @@ export class PresenceRepair {
   readonly #unsubscribe: () => void
   #cancel: () => void
   #checkMs = CHECK_MS_MIN
-  #isChecking = false
   #isStopped = false
 
   constructor(parts: PresenceRepairParts) {
@@ -80,11 +83,6 @@ export class PresenceRepair {
   #settingsChanged(tenant: TenantId, { presence, presenceClientIds }: TenantSettings): void {
     if (presence && sameSetting(this.#schedules.get(tenant)?.patterns, presenceClientIds)) return
     this.#schedules.delete(tenant)
-    if (!presence || presenceClientIds.length === 0 || this.#checkMs === CHECK_MS_MIN) return
-    this.#checkMs = CHECK_MS_MIN
-    if (this.#isChecking) return
-    this.#cancel()
-    this.#cancel = this.#checkLater()
   }
 
   #checkLater(): () => void {
@@ -93,14 +91,13 @@ export class PresenceRepair {
 
   async #check(): Promise<void> {
     const { retain, led, clock, log } = this.#parts
-    this.#isChecking = true
     this.#checkMs = Math.min(2 * this.#checkMs, CHECK_MS_MAX)
     try {
       for (const range of retain.stats().topics === 0 ? [] : led()) {
         for (const tenant of retain.tenants(new Set([range.id])).keys()) {
           const schedule = this.#scheduleOf(tenant)
           const last = schedule?.ranges.get(range.id)
-          if (schedule === null || (last !== undefined && clock.monotonic() < last.dueMs)) continue
+          if (schedule === null || clock.monotonic() < (last?.dueMs ?? schedule.firstMs)) continue
           await this.#scan(tenant, range, schedule)
           const intervalMs = last === undefined ? RESCAN_MS_MIN : RESCAN_FACTOR * last.intervalMs
           const dueMs = schedule.patterns.length === 0 ? Number.POSITIVE_INFINITY : clock.monotonic() + intervalMs
@@ -110,7 +107,6 @@ export class PresenceRepair {
     } catch (error) {
       log.debug({ err: error }, 'Cannot repair presence states: retrying later')
     }
-    this.#isChecking = false
     if (!this.#isStopped) this.#cancel = this.#checkLater()
   }
 
@@ -121,7 +117,8 @@ export class PresenceRepair {
     const isUpgraded = this.#parts.isUpgraded()
     let schedule = this.#schedules.get(tenant)
     if (schedule?.isUpgraded !== isUpgraded || !sameSetting(schedule.patterns, patterns)) {
-      schedule = { patterns, isUpgraded, ranges: new Map() }
+      const firstMs = this.#parts.clock.monotonic() + (patterns.length === 0 ? 0 : PRESENCE_GRACE_MS)
+      schedule = { patterns, isUpgraded, firstMs, ranges: new Map() }
       this.#schedules.set(tenant, schedule)
     }
     return schedule
@@ -179,5 +176,5 @@ export class PresenceRepair {
 
 function isExcluded(message: Message, patterns: readonly string[]): boolean {
   const state = patterns.length === 0 ? null : presenceStateOf(message)
-  return state !== null && !isPresenceClient(patterns, state.clientId)
+  return state !== null && !state.online && !isPresenceClient(patterns, state.clientId)
 }

@@ -1,5 +1,5 @@
 export { DEFAULT_PREFIXES, type DefaultPrefix, PREFIX_LEVELS, type PrefixSetting } from './prefixes.ts'
-export { isPresenceClient } from './presence-clients.ts'
+export { isPresenceClient, PRESENCE_GRACE_MS, PresenceClients } from './presence-clients.ts'
 export type { Report as QuotaReport } from './quota/allocator.ts'
 export type { GaugeQuota } from './quota/gauge-quota.ts'
 export { Quotas } from './quota/quotas.ts'

@@ -33,7 +33,7 @@ export type SettingSource = (typeof SETTING_SOURCES)[number]
 export type SettingLayers = { readonly [Source in SettingSource]?: Partial<TenantSettings> }
 
 /** Called when the settings of a tenant change. */
-export type SettingsListener = (tenant: TenantId, settings: TenantSettings) => void
+export type SettingsListener = (tenant: TenantId, settings: TenantSettings, before: TenantSettings) => void
 
 const TENANTS_MAX = 100_000
 
@@ -207,9 +207,10 @@ export class SettingsSource {
   }
 
   #replace(tenant: TenantId, settings: TenantSettings): void {
+    const before = this.#byTenant.get(tenant)!
     this.#byTenant.set(tenant, settings)
     this.revision++
-    for (const listener of this.#listeners) listener(tenant, settings)
+    for (const listener of this.#listeners) listener(tenant, settings, before)
   }
 
   #load(tenant: TenantId): TenantSettings {

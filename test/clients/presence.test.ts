@@ -239,7 +239,7 @@ test('the API and the command line list states by page, state and prefix', async
   expect(off).toMatchObject({ code: 1, stderr: expect.stringContaining('Presence is off for tenant "other"') })
 })
 
-test('the API and the command line count and sort a fleet, and a pattern removes the other clients', async () => {
+test('the API and the command line count and sort a fleet, and a pattern hides the other clients', async () => {
   const order = ['meter-2', 'counts', 'meter-3', 'meter-1']
   await connect('fleet/device', 'meter-4')
   for (const id of order) {
@@ -276,8 +276,15 @@ test('the API and the command line count and sort a fleet, and a pattern removes
   expect(idsOf(await api('GET', path))).toEqual(['meter-1', 'meter-2', 'meter-3', 'meter-4'])
   expect(await run('count')).toMatch(/^1 +3\n(As of.*\n)?Clients may be missing/m)
   expect(await (await request('GET', `${path}/counts`)).text()).toContain('presenceClientIds')
-  const retained = () => request('GET', '/tenants/fleet/retained/message?topic=$presence/counts')
-  await expect.poll(async () => (await retained()).status, WAIT).toBe(404)
+
+  const mistyped = await cli('settings', 'set', 'fleet', 'presenceClientIds=meter-.*,pump/#,site.*')
+  expect(mistyped.stderr.match(/"." in "\S+" matches only itself/g)).toEqual([
+    '"." in "meter-.*" matches only itself',
+    '"#" in "pump/#" matches only itself',
+  ])
+  expect(await run('count')).toMatch(/^0 +0\n/m)
+  await api('PUT', '/tenants/fleet/settings', { settings: { presenceClientIds: 'meter-*' } })
+  expect(await run('count')).toMatch(/^1 +3\n/m)
 })
 
 const restore = (records: BackupRecord[], query = '') =>

@@ -7,6 +7,7 @@ import { Router } from '../../src/mqtt/routing/router.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { Presence } from '../../src/presence/publisher.ts'
 import { PresenceAdmin } from '../../src/presence/service/admin.ts'
+import { PRESENCE_GRACE_MS } from '../../src/tenant/index.ts'
 import { checkDisk } from './disks.ts'
 import { run } from './run.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
@@ -281,29 +282,43 @@ test('a client that was online when presence was turned off still goes offline, 
   expect([(await retained('d'))?.online, await retained('later')]).toEqual([false, null])
 })
 
-test('a narrower pattern deletes the states of other clients, and their later changes publish nothing', async () => {
+test('a narrower pattern deletes the offline states of other clients after the grace period', async () => {
   const { it, world, machine, watcher, retained } = await single()
-  const will = { topic: 'gone', payload: Buffer.from('will'), qos: 1, retain: false } as const
-  const wills = await connected(it, machine, { id: 'meter-wills', filters: ['gone'] })
-  const leaving = await connected(it, machine, { id: 'leaving', will })
-  await connected(it, machine, { id: 'taken' })
-  await connected(it, machine, { id: 'staying' })
-  ;(await connected(it, machine, { id: 'script' })).leave('disconnect')
-  // By now the repair checks only every few minutes.
-  await world.run(600_000)
-  const others = ['leaving', 'taken', 'staying', 'script']
-  const before = others.map((id) => seen(watcher, id))
-
+  const staying = await connected(it, machine, { id: 'staying' })
+  for (const id of ['script', 'meter-1']) (await connected(it, machine, { id })).leave('disconnect')
   configure(it, { presence: true, presenceClientIds: ['meter-*'] })
-  leaving.leave('cut')
-  await connected(it, machine, { id: 'taken' })
+  await world.run(PRESENCE_GRACE_MS + 600_000)
+  const before = seen(watcher, 'script')
   await connected(it, machine, { id: 'script' })
-  await world.run(2_000)
-  for (const id of others) expect(await retained(id), id).toBeNull()
-  await world.run(60_000)
-  expect(others.map((id) => seen(watcher, id))).toEqual(before)
-  expect([(await retained('meter-wills'))?.online, wills.got]).toEqual([true, ['will']])
+  expect(await retained('script')).toBeNull()
+  expect(seen(watcher, 'script')).toEqual(before)
+  expect([(await retained('meter-1'))?.online, (await retained('staying'))?.online]).toEqual([false, true])
+
+  staying.leave('cut')
+  await world.run(1_800_000)
+  expect([seen(watcher, 'staying'), await retained('staying')]).toEqual([['online', 'connection-lost'], null])
   expect(checkDisk(machine)).toBeNull()
+})
+
+test('wrong patterns that are corrected within the grace period lose nothing', async () => {
+  const { it, world, machine, retained } = await single({ presenceClientIds: ['meter-*'] })
+  const connect = (id: string) => connected(it, machine, { id })
+  await connect('meter-on')
+  const leaving = await connect('meter-leaving')
+  for (const id of ['meter-off', 'meter-back']) (await connect(id)).leave('disconnect')
+  const off = await retained('meter-off')
+  for (const pattern of ['metre-*', 'meter-.*']) {
+    configure(it, { presence: true, presenceClientIds: [pattern] })
+    await world.run(PRESENCE_GRACE_MS / 2 - 10_000)
+  }
+  leaving.leave('cut')
+  for (const id of ['meter-back', 'meter-new', 'script']) await connect(id)
+  await world.run(1_000)
+  configure(it, { presence: true, presenceClientIds: ['meter-*'] })
+  await world.run(PRESENCE_GRACE_MS + 600_000)
+  expect([off?.online, await retained('meter-off'), await retained('script')]).toEqual([false, off, null])
+  expect((await retained('meter-leaving'))?.reason).toBe('connection-lost')
+  for (const id of ['meter-on', 'meter-back', 'meter-new']) expect((await retained(id))?.online, id).toBe(true)
 })
 
 test('after a wider pattern, a connected client has no state until it connects again', async () => {
@@ -332,7 +347,7 @@ test('an excluded clean client writes nothing, and connects without a quorum', a
   expect([await codeOf('script-2'), await codeOf('meter-2')]).toEqual([0, REASON.SERVER_UNAVAILABLE])
 })
 
-test('a state is published late if its leader learns a wider pattern late, and deleted if a narrower one', async () => {
+test('a state is published even if its leader has not learned a wider pattern yet', async () => {
   const it = await settledCluster(1, 3)
   const leader = it.machines.find(({ node }) => node!.ranges.led('inbox').length > 0)!
   const other = it.machines.find((machine) => machine !== leader)!
@@ -342,18 +357,5 @@ test('a state is published late if its leader learns a wider pattern late, and d
   leader.node!.settings.configure({ [TENANT]: narrow })
   await connected(it, other, { id: 'pump' })
   await it.world.run(3_000)
-  configure(it, { presence: true })
-  await it.world.run(20_000)
-  const online = (await stored())!
-  expect(isPresenceState(online)).toBe(true)
-
-  await connected(it, other, { id: 'meter-1' })
-  configure(it, narrow)
-  await it.world.run(5_000)
-  expect(await stored()).toBeNull()
-  const unlimited = { topicsMax: Infinity, bytesMax: Infinity }
-  await it.world.resolve(other.node!.services.parts.retain.set(tenant, online, unlimited))
-  expect(await stored()).not.toBeNull()
-  await it.world.run(70_000)
-  expect(await stored()).toBeNull()
+  expect(isPresenceState((await stored())!)).toBe(true)
 })

@@ -16,6 +16,7 @@ import {
   type SettingSource,
   type SettingsSource,
 } from '../../tenant/index.ts'
+import { presencePatternWarnings } from '../../tenant/presence-clients.ts'
 import { ineffectiveSettings, type NodeLimits } from '../../tenant/settings-warnings.ts'
 import { ordinaryPrefixes } from './prefix-gates.ts'
 import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from './records.ts'
@@ -52,7 +53,7 @@ export interface SettingList {
    */
   version: number
   settings: SettingInfo[]
-  /** One warning for each setting that has no effect, giving the reason. */
+  /** One warning for each setting that has no effect or is probably a mistake, giving the reason. */
   warnings: string[]
 }
 
@@ -184,6 +185,7 @@ function listOf(
   })
   const values = Object.fromEntries(settings.map(({ name, value }) => [name, value])) as TenantSettings
   const warnings = [...ineffectiveSettings(values, limits)].map(([name, reason]) => `${name}: has no effect ${reason}`)
+  warnings.push(...presencePatternWarnings(values.presenceClientIds).map((text) => `presenceClientIds: ${text}`))
   for (const name of ordinaryPrefixes(state())) {
     const isSet = settings.some((each) => each.name === name && each.value && each.source !== 'default')
     if (isSet) warnings.push(`${name}: has no effect until the feature gate "${gateOfSetting(name)}" is open`)

@@ -1,10 +1,9 @@
 import { isUtf8 } from 'node:buffer'
 import { BrokerError } from '../../base/errors.ts'
-import type { InboxId } from '../../base/ids.ts'
+import type { InboxId, TenantId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
 import type { Attached, AttachRequest, InboxKey, InboxSubscription, Will } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
-import { isPresenceClient } from '../../tenant/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -45,6 +44,7 @@ export type AttachServices = Services<
   | 'log'
   | 'nextConnectionId'
   | 'node'
+  | 'presenceClients'
   | 'router'
   | 'routes'
 > & { deferredCleanStarts: DeferredCleanStarts; localClients: Pick<LocalClients, 'claim' | 'release'> }
@@ -136,7 +136,7 @@ export async function attach(
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
     // First wait until the range that stores the session is reachable. A node that is cut off from the cluster then
     // refuses the client after one timeout, instead of one per step.
-    const hasPresence = needsPresence(services, client.session.settings!, agreement.clientId)
+    const hasPresence = needsPresence(services, client.tenant, client.session.settings!, agreement.clientId)
     if (hasPresence || needsStoredSession(agreement, connect)) await services.inbox.ready(key, READY_MS)
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot
@@ -320,8 +320,13 @@ async function keepAllowed(
 }
 
 /** Whether a connection of this client must be recorded as online. */
-export function needsPresence({ inbox }: Services<'inbox'>, settings: TenantSettings, clientId: string): boolean {
-  return settings.presence && inbox.recordsPresence && isPresenceClient(settings.presenceClientIds, clientId)
+export function needsPresence(
+  { inbox, presenceClients }: Services<'inbox' | 'presenceClients'>,
+  tenant: TenantId,
+  settings: TenantSettings,
+  clientId: string,
+): boolean {
+  return presenceClients.records(tenant, settings, clientId) && inbox.recordsPresence
 }
 
 /** Whether the session must be kept in the replicated session store, because it has an expiry interval or a will. */

@@ -372,7 +372,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #checkPresence(tenant: TenantId): Refusal | null {
     const { exclusions, settings } = this.#services
     if (!exclusions.wasAdmittedEarly(this) || this.#hasPresence) return null
-    if (!needsPresence(this.#services, settings.of(tenant), this.clientId)) return null
+    if (!needsPresence(this.#services, tenant, settings.of(tenant), this.clientId)) return null
     return { reasonCode: REASON.SERVER_BUSY, reason: 'This node has joined a cluster that records presence: reconnect' }
   }
 
