@@ -69,7 +69,10 @@ for (const shell of ['bash', 'zsh']) {
       const payloadsOf = (topic: string) =>
         received.filter((message) => message.topic === topic).map(({ payload }) => JSON.parse(payload))
 
+      const [addUsers] = blocksOf(steps[0]!)
       await follow('password')
+      // Pasting the step again fails because the users exist, and must leave their passwords valid.
+      expect((await terminal.run(addUsers!.content, 1)).stderr).toContain('already exists')
       expect(new Set(DEVICES.map((id) => read(`${id}.password`))).size).toBe(DEVICES.length)
       const spy = `flockmq sub --url mqtts://127.0.0.1:8883 --ca tls-cert.pem -t 'devices/sensor-2/#' --timeout 5 \
       -i sensor-1 -u sensor-1 --password-file sensor-1.password`
@@ -113,6 +116,8 @@ for (const shell of ['bash', 'zsh']) {
 
       const pids = DEVICES.map((id) => read(`${id}.pid`).trim())
       expect(pids.map(isRunning)).toEqual([true, true, false])
+      // The reader comes back in a new terminal.
+      await terminal.run('cd ~; unset FLOCKMQ_CONFIG')
       await follow('Clean up')
       expect(steps).toEqual([])
       expect(readdirSync(terminal.home)).toEqual([])
