@@ -167,7 +167,10 @@ async function runCommand({ target: { pid }, api, topics, fromMs }: Week): Promi
     ['streams read --every 1h', 'rows', 'seconds', 'messages/s', 'node CPU s', 'node MiB before', 'peak'],
     [
       [
-        ...[`${messages} messages`, String(rows.length), formatNumber(seconds), count(messages / seconds)],
+        `${messages} messages`,
+        String(rows.length),
+        formatNumber(seconds),
+        count(messages / seconds),
         ...[cpuSeconds, before.mib, peakMib].map(formatNumber),
       ],
     ],

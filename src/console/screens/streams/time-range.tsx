@@ -93,7 +93,9 @@ function ZonePicker({ zone, onClose }: { zone: string; onClose(): void }): VNode
     <Picker
       title="Time zone"
       search="Search by city"
-      {...{ text, options, onClose }}
+      text={text}
+      options={options}
+      onClose={onClose}
       onSearch={setText}
       onPick={choose}
     >

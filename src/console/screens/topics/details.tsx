@@ -76,7 +76,9 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
   )
   return (
     <>
-      {hasChart && <TopicChart {...{ topic, title, history, live }} isSampled={samples.isSampled} />}
+      {hasChart && (
+        <TopicChart topic={topic} title={title} history={history} live={live} isSampled={samples.isSampled} />
+      )}
       <Card
         title={hasChart ? 'Latest message' : title}
         actions={level && <Actions level={level} isBranch={isBranch} />}
@@ -103,7 +105,7 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
           />
         </Card>
       )}
-      <Stored {...{ topic, history, isBranch, hasChart }} />
+      <Stored topic={topic} history={history} isBranch={isBranch} hasChart={hasChart} />
       {!isBranch && (
         <Card flush title="Who receives this topic?">
           <Receivers topic={topic} />

@@ -67,7 +67,9 @@ function FieldPicker({
       multiple
       title="Fields"
       search="Search, or type a name such as a.b[0]"
-      {...{ text, options, onClose }}
+      text={text}
+      options={options}
+      onClose={onClose}
       onSearch={setText}
       onPick={(name) => toggle(fields, name)}
     >

@@ -171,7 +171,10 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
             </p>
           ) : snapshot ? (
             <Figure
-              {...{ snapshot, zone, width, empty }}
+              snapshot={snapshot}
+              zone={zone}
+              width={width}
+              empty={empty}
               onZoom={(span) => zoomTo(range, span, snapshot)}
               onReset={resetZoom}
             />

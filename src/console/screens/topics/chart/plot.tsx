@@ -117,7 +117,9 @@ export function Plot({ snapshot, series, focused, zone, width, onZoom, onReset, 
           />
         )}
         <div aria-live="polite">
-          {isInside && !children && <Readout {...{ scene, snapshot, cursorMs, selection }} />}
+          {isInside && !children && (
+            <Readout scene={scene} snapshot={snapshot} cursorMs={cursorMs} selection={selection} />
+          )}
         </div>
       </div>
       {children && (

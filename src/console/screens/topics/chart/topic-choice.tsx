@@ -53,7 +53,7 @@ function SiblingPicker({ stream, topics, onClose }: TopicChoiceProps & { onClose
   const [found, setFound] = useState<readonly string[]>([])
   const [outcome, setOutcome] = useState<'searching' | 'done' | Error>('searching')
   const [chosenBefore] = useState(topics.slice(1))
-  // The search without a text also finds siblings that rarely publish, so its results are kept for the later ones.
+  // An empty search also finds siblings that rarely publish, so its results are kept for later searches.
   const suggested = useRef<readonly string[]>([])
   const problem = topicProblem(text)
   useEffect(() => {
@@ -101,7 +101,9 @@ function SiblingPicker({ stream, topics, onClose }: TopicChoiceProps & { onClose
       multiple
       title="Compare with other topics"
       search="Search siblings, or type a topic"
-      {...{ text, options, onClose }}
+      text={text}
+      options={options}
+      onClose={onClose}
       onSearch={setText}
       onPick={(each) => setQuery(topicsQuery(toggled(topics, each)))}
     >
