@@ -34,8 +34,8 @@ export interface RouteOptions {
   audited?: boolean
   /**
    * Set if a tenant may run any number of these requests at a time, within its share of requests and body bytes. The
-   * response must be small, and the handler must charge what it holds to a `FairPool`. Such a download may be large,
-   * and takes none of the slots that backups need.
+   * response must be small, and the handler must charge what it holds to a `FairPool`. If the route is a download, its
+   * response may be large, and it takes none of the download slots that backups need.
    */
   concurrent?: true
   /** The section of the API documentation that lists the route, such as `ranges`. */

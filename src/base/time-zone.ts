@@ -21,7 +21,7 @@ interface Day {
   changeMs: number | null
 }
 
-/** The offsets of a zone in the tz database. `Intl` takes microseconds per call, so it is asked once per day. */
+/** The offsets of a zone in the tz database. `Intl` takes microseconds per call, so the offsets are cached by day. */
 class Rules {
   readonly #format: Intl.DateTimeFormat
   readonly #days = new Map<number, Day>()

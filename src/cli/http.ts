@@ -44,7 +44,7 @@ function rawPath(url: string): string {
   )
 }
 
-/** Adds the flags that make the command trust a node to an error about an untrusted certificate. */
+/** If the error is about an untrusted certificate, adds the flags that make the command trust the node. */
 function withTrustAdvice(error: NodeJS.ErrnoException): Error {
   if (!UNTRUSTED_CODES.includes(error.code ?? '')) return error
   const advice = "pass the node's configuration with -c or FLOCKMQ_CONFIG, or its certificate or CA with --api and --ca"

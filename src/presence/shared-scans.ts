@@ -27,7 +27,7 @@ const SCANS_MAX = 16
 const KEEP_MS = 900_000
 const SWEEP_MS = 60_000
 const RESULTS_BYTES_MAX = 32 * 1024 * 1024
-/** The size that a result counts for without its states. It limits the number of results. */
+/** The bytes charged for each result in addition to its states, which limits the number of results. */
 const RESULT_BYTES = 32 * 1024
 
 export interface ScanStatus {
@@ -73,7 +73,7 @@ export class SharedScans {
     reserve: 0,
     refusal: 'Too many scans of presence states are in progress on this node: retry later',
   })
-  /** The time until which earlier steps have reserved this node. */
+  /** No scan takes its next step before this time. See `TURN_FACTOR`. */
   #reservedUntilMs = 0
   #cancelSweep: (() => void) | null = null
 

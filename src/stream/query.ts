@@ -12,7 +12,7 @@ const READ_MESSAGES_MAX = 1_024
 const READ_BYTES_MAX = 256 * 1024
 /** A call reads each partition once, and then makes at most this many further reads. */
 const READS_MAX = 32
-/** This many returned records allow one more read, because a read through the index returns fewer than 100. */
+/** A query may make one more read for this many records that it returns, because an index read yields fewer than 100. */
 const RECORDS_PER_READ = 64
 /** Maximum concurrent requests of one call. */
 const CONCURRENCY = 8

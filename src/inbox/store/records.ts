@@ -325,7 +325,7 @@ export interface StoredWill extends Will {
 
 /** The version of a will's record that begins with the name of its listener (feature gate `will-listener`). */
 const WILL_LISTENER_VERSION = 2
-/** The version that begins with its user, and its listener or an empty text (feature gate `will-sender`). */
+/** The version of a will's record that begins with its user and its listener, which may be empty (feature gate `will-sender`). */
 const WILL_SENDER_VERSION = 3
 
 export function encodeWill(will: StoredWill): Buffer {

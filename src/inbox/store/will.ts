@@ -157,7 +157,7 @@ export function fireAgain(txn: InboxTxn, inbox: InboxState, number: number, dueM
   if (stored === undefined) return
   const will = decodeWill(stored)
   if (will.dueMs !== dueMs) return
-  // A will from before the feature gate `will-sender` has no user name. The session's is the sender's only if no client
+  // A will from before the feature gate `will-sender` has no user name. The session's user is the sender only if no client
   // has connected since.
   const session = inbox.session.get()
   const isSame = session !== null && !session.attached && session.detachedAtMs <= hlcToMs(will.message.timestamp)

@@ -41,7 +41,7 @@ export interface CatalogParts {
   log: Logger
   statistics: RuleStatistics
   hostOf(tenant: TenantId): RuleHost
-  /** Returns the same object until one of the tenant's settings changes. The host's answers depend on them too. */
+  /** Returns the same object until one of the tenant's settings changes. The results of `hostOf` depend on the settings too. */
   settingsOf(tenant: TenantId): { readonly sparkplugAware: boolean }
   /** Called when the rules of any tenant change. */
   changed(): void
@@ -54,7 +54,10 @@ const SHADOWED = 'The rule does not run, because the configuration file has a ru
 /** A broken rule with only these fields cannot change or stop a message. */
 const OBSERVING_FIELDS = ['name', 'filter', 'enabled', 'when', 'changed', 'orEvery', 'forEach', 'publish']
 
-/** This process's view of the stored rules. A tenant's rules are compiled on their first use after a change of them or of its settings. */
+/**
+ * This process's view of the stored rules. A tenant's rules are compiled on their first use after they or the tenant's
+ * settings have changed.
+ */
 export class RuleCatalog {
   readonly stop: () => void
   readonly #parts: CatalogParts

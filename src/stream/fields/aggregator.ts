@@ -8,7 +8,7 @@ const TOPIC_OVERHEAD_BYTES = 80
 /** V8 hashes a longer string by its length alone, so a map of such topics would be searched linearly. */
 const HASHED_LENGTH_MAX = 16_383
 
-/** Says whether a query may use this much memory for its topics. */
+/** Returns whether a query may use this much memory for its topics. */
 export type MemoryBudget = (bytes: number) => boolean
 
 /**
@@ -28,7 +28,7 @@ export class Aggregator {
   #heapSize = 0
   #taken = 0
   #topicBytes = 0
-  /** This pass covers the topics from `#floor` up to, but without, `#ceiling`. Null is no bound. */
+  /** This pass covers the topics from `#floor` (inclusive) to `#ceiling` (exclusive). Null is no bound. */
   #floor: string | null = null
   #ceiling: string | null = null
   #keptMessages = 0

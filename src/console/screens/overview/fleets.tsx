@@ -3,7 +3,7 @@ import { call, type Result, useLoad } from '../../api/index.ts'
 import { Text } from '../../ui/index.ts'
 import { PresenceCounts, presenceSettingsOf, settingsHref } from '../clients/presence-counts.tsx'
 
-/** Each tenant costs a request for its settings, and each one that is shown a scan, so both are limited. */
+/** Checking a tenant costs a request for its settings, and showing it costs a scan, so both numbers are limited. */
 const CHECKED_MAX = 8
 const SHOWN_MAX = 3
 const SETTINGS_POLL_MS = 15_000

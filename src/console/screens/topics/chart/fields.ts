@@ -14,7 +14,7 @@ const PLAIN_KEY = /^[\p{L}_][\p{L}\p{N}_-]*$/u
 const RESERVED = /^(payload|topic|clientId|tenant|time|qos|retain|contentType|responseTopic|userProperty)$/
 const STEP = /\.([^.[\]\s]+)|\[(\d+)\]|\["([^"]*)"\]|\['([^']*)'\]/gy
 const LIST_ITEM = /(?:\["[^"]*"\]|\['[^']*'\]|\[[^[\]]*\]|[^,])+/g
-/** Fields that count or identify, and make a dull first chart. */
+/** Counters and identifiers, which a chart shows by default only if there is no other field. */
 const BOOKKEEPING = /(^|[._])(ts|t|time|timestamp|id|seq|serial|version)$/i
 
 type Path = readonly (string | number)[]

@@ -1,4 +1,4 @@
-/** Takes a chart away, as a link or as CSV. */
+/** The buttons that copy a chart's link and download its CSV. */
 import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { download } from '../../../api/index.ts'

@@ -8,7 +8,7 @@ import { isWanted, searchedLevels, withLevel } from './siblings.ts'
 
 /** Limits what one source adds, so that a level with many siblings does not hide those of the others. */
 const FOUND_MAX = 20
-/** How many of the stream's newest messages are read without a text, and with one. */
+/** How many of the stream's newest messages are read without a search text, and with one. */
 const RECENT_MESSAGES = 2000
 const SEARCHED_MESSAGES = 200_000
 /** A filter that matches few messages can read the whole stream, so its scan is stopped after this time. */

@@ -32,7 +32,7 @@ export interface Snapshot extends Span {
 
 export const NO_VALUES: Statistics = { count: 0, min: null, mean: null, max: null, last: null, missing: 0, invalid: 0 }
 
-/** A message can become readable after its time, as during a change of leader. So this much is always read again. */
+/** A message can become readable after its time, as during a change of leader. This much of the end is therefore always read again. */
 export const SETTLE_MS = 30_000
 
 /**
