@@ -258,6 +258,10 @@ test('the API and the command line count and sort a fleet, and a pattern hides t
   expect(JSON.parse(prefixed)).toMatchObject({ online: 1, offline: 3, scan: { quotaReached: false } })
   expect(idsOf(JSON.parse(longest))).toEqual(order)
   expect(recent).toMatch(/^meter-1 +offline +\w+ +device +by-client\nmeter-3 /m)
+  const skew = '--import=data:text/javascript,globalThis.now=Date.now;Date.now=()=>now()+1e9'
+  const env = { FLOCKMQ_API_TOKEN: TOKEN, NODE_OPTIONS: skew }
+  const skewed = await runCli(['presence', '--tenant', 'fleet', '--api', broker.api], { env })
+  expect(skewed.stdout).toMatch(/^meter-4 +online +\d+[ms]/m)
   const after = /--after (\S+)/.exec(recent)![1]
   const path = '/tenants/fleet/presence'
   expect(idsOf(await api('GET', `${path}?sort=recently-offline&after=${after}`))).toEqual(['counts', 'meter-2'])
