@@ -3,10 +3,14 @@
 /** One step of a path into JSON: `.name`, `[0]`, `["any name"]` or, as in rules, `['any name']`. */
 const STEP = /\.([^.[\]\s]+)|\[(0|[1-9]\d*)\]|\["([^"]*)"\]|\['([^']*)'\]/gy
 
-/** Returns the keys of a path that begins with `root`, or null if the text is no such path. An index is a key too. */
-export function parseFieldPath(text: string, root: string): string[] | null {
+/**
+ * Returns the keys of a path that begins with `root`, or null if the text is no such path. An index is a key too.
+ * @param allowsSingleQuotes false for a path that is stored, because earlier releases could not read it otherwise
+ */
+export function parseFieldPath(text: string, root: string, allowsSingleQuotes = false): string[] | null {
   const steps = [...text.slice(root.length).matchAll(STEP)]
   if (root + steps.map(([step]) => step).join('') !== text) return null
+  if (!allowsSingleQuotes && steps.some(([step]) => step.startsWith("['"))) return null
   return steps.map(([, name, index, quoted, singleQuoted]) => (name ?? index ?? quoted ?? singleQuoted)!)
 }
 

@@ -84,7 +84,7 @@ test('fields are keys of JSON lines, or columns, and missing values are reported
   const [json, csv, odd] = await Promise.all([
     cli(`read s ${SITE} --fields ~temp~,~hum --fields topic[2]`),
     cli(`read s ${SITE} --fields temp,hum --csv`),
-    cli('read s --filter odd --fields topic,time,messages,__proto__'),
+    cli('read s --filter odd --fields messages,__proto__'),
   ])
   expect(json.stdout.split('\n')).toEqual([
     `{"time":"2025-10-26T00:10:00.000Z","topic":"${HALL}","temp":20,"hum":40,"topic[2]":"hall"}`,
@@ -101,7 +101,6 @@ test('fields are keys of JSON lines, or columns, and missing values are reported
     { temp: '-1.5', hum: '42' },
   ])
   expect(odd.stdout).toBe('{"time":"2025-10-26T02:01:00.000Z","topic":"odd","messages":3,"__proto__":4}\n')
-  expect(odd.stderr).toContain('write payload.time')
 })
 
 test('intervals have statistics, and CSV keeps the hour that repeats in autumn', async () => {
@@ -134,7 +133,7 @@ test('intervals have statistics, and CSV keeps the hour that repeats in autumn',
     'flockmq: warning: field hum was missing in 1 of 4 messages',
     '',
   ])
-  const temp = { count: 3, min: -1.5, mean: 41.5 / 3, max: 23, last: -1.5, missing: 0, invalid: 0 }
+  const temp = { count: 3, min: -1.5, mean: 13.8333333333333, max: 23, last: -1.5, missing: 0, invalid: 0 }
   expect(linesOf(json.stdout)).toEqual([{ time: '2025-10-26T00:00:00.000+02:00', topic: HALL, messages: 3, temp }])
   expect(linesOf(bare.stdout)).toMatchObject([{ payload: { mean: 7.5 } }])
   expect(linesOf(odd.stdout)).toMatchObject([{ messages: 1, 'payload.messages': { last: 3 } }])
@@ -182,11 +181,20 @@ test('a purge shows and deletes the times of its zone', async () => {
 test.each([
   ['--every 1h --last 3', '--last cannot be used with --every'],
   ['--every 5', 'with a unit'],
+  ['--fields time,temp', 'write payload.time'],
   ['--fields temp, hum', 'without spaces'],
   ['--time-zone Berlin', 'such as Europe/Berlin'],
   ['--time-zone BST', 'such as Europe/Berlin'],
 ])('%s is refused with advice', async (options, advice) => {
   expect(await cli(`read s ${options} --csv`)).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining(advice) })
+})
+
+test('messages that a query left out are reported', async () => {
+  const api = await proxy((events, response) =>
+    response.end(events.toSpliced(1, 0, event('gap', { cause: 'lost' })).join('')),
+  )
+  const stderr = expect.stringContaining('warning: the stream has lost messages')
+  expect(await cli('read s --filter meter --every 1h --limit 1', { api })).toMatchObject({ code: 0, stderr })
 })
 
 test('a field that never had a value gets a hint from a payload', async () => {

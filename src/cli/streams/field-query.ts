@@ -69,6 +69,7 @@ export class FieldQuery {
     for await (const { event, data } of events) {
       if (event === 'start') this.#bounds ??= data
       else if (event === 'progress') this.#onProgress(data)
+      else if (event === 'gap') tally.gaps.add(data.cause)
       else if (event === 'error') throw this.#failure(data.message)
       else if (event === 'end') {
         if (toSkip > 0) throw this.#failure(CHANGED)

@@ -2,7 +2,7 @@
 
 import { tryParseJson } from '../../base/json-tokens.ts'
 import { nearest } from '../../base/nearest.ts'
-import { type Field, type FieldRow, type FieldTotals, parseFields } from '../../stream/index.ts'
+import { type Field, type FieldRow, type FieldTotals, type Gap, isReservedName } from '../../stream/index.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError } from '../exit.ts'
 import { printFailure } from '../report-error.ts'
@@ -17,6 +17,11 @@ const SEARCHED_MAX = 1_000
 const DEPTH_MAX = 4
 const KEY_LENGTH_MAX = 64
 
+const GAP_WARNINGS: Record<Gap, string> = {
+  expired: 'the stream deleted its oldest messages during the query, so the earliest rows may be incomplete',
+  lost: 'the stream has lost messages in this time range, as after flockmq recover. The rows cover the others',
+}
+
 /** A value in a payload that is no object or array, with a name that selects it. */
 interface Leaf {
   name: string
@@ -25,14 +30,13 @@ interface Leaf {
 }
 
 export async function warnOfFields(stream: string, flags: SelectionFlags, tally: RowTally): Promise<void> {
+  for (const gap of tally.gaps) printFailure(`warning: ${GAP_WARNINGS[gap]}`)
   const { last, messages } = tally
   if (last === null) return
   const hasIntervals = !('values' in last)
   let sample: Promise<string | null> | undefined
   for (const [index, totals] of tally.totals.entries()) {
     const field = tally.fields[index]!
-    if (field.source === 'time')
-      printFailure('warning: field time is the time of recording. For a member of the payload, write payload.time')
     const counts = describeCounts(totals, hasIntervals)
     if (counts === '') continue
     if (totals.missing + totals.invalid < messages) {
@@ -126,8 +130,7 @@ function nameOf(prefix: string, key: string, isIndex: boolean): string {
   if (isIndex) return `${prefix || 'payload'}[${key}]`
   if (!/^[\p{L}\p{N}_-]+$/u.test(key)) return `${prefix || 'payload'}${key.includes('"') ? `['${key}']` : `["${key}"]`}`
   if (prefix !== '') return `${prefix}.${key}`
-  const field = parseFields(key)[0]!
-  return field.source === 'payload' && field.path.length === 1 ? key : `payload.${key}`
+  return isReservedName(key) ? `payload.${key}` : key
 }
 
 function parseContainer(text: string): Record<string, unknown> | null {

@@ -58,8 +58,7 @@ function jsonLinesOf(names: readonly string[]): (rows: readonly FieldRow[]) => s
     const line: Record<string, unknown> = Object.assign(Object.create(null), { time: row.time, topic: row.topic })
     if (!hasValues) line.messages = row.messages
     for (const [index, name] of names.entries()) {
-      // The fields `time` and `topic` are the row's own. A payload's `messages` gives way to the count of an interval.
-      if (name === 'time' || name === 'topic') continue
+      // A payload's `messages` gives way to the count of an interval.
       if (hasValues) line[name] = row.values[index]
       else line[name === 'messages' ? 'payload.messages' : name] = row.fields[index]
     }

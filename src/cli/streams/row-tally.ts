@@ -1,10 +1,11 @@
-import type { Field, FieldRow, FieldTotals } from '../../stream/index.ts'
+import type { Field, FieldRow, FieldTotals, Gap } from '../../stream/index.ts'
 
 /** Counts the rows of a query that were printed, for the closing warnings and to continue after an interruption. */
 export class RowTally {
   readonly fields: readonly Field[]
   /** Counted from the rows, because the node reports no totals for a query that is cancelled or cut. */
   totals: readonly FieldTotals[]
+  readonly gaps = new Set<Gap>()
   rows = 0
   messages = 0
   last: FieldRow | null = null

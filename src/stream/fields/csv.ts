@@ -27,7 +27,7 @@ export function formatCsv(rows: Cell[][]): string {
 export function fieldsCsvHeader(names: readonly string[], hasIntervals: boolean): string {
   const columns = hasIntervals
     ? ['messages', ...names.flatMap((name) => STATISTICS.map((statistic) => `${name}_${statistic}`))]
-    : names
+    : names.map((name) => (name === 'time_iso' ? 'payload.time_iso' : name))
   return formatCsv([['time', 'topic', ...columns.map(textCell), 'time_iso']])
 }
 

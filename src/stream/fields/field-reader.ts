@@ -52,10 +52,10 @@ export class FieldReader {
   }
 
   /** Sets one item of `numbers` per field: a finite number, null if the field is missing, or NaN if it is invalid. */
-  readNumbers(message: Message, civilMs: number, numbers: (number | null)[]): void {
+  readNumbers(message: Message, numbers: (number | null)[]): void {
     this.#load(message)
     for (let index = 0; index < this.#fields.length; index++) {
-      const value = this.#read(this.#fields[index]!, message, civilMs)
+      const value = this.#read(this.#fields[index]!, message)
       // Adding 0 turns -0 into 0, as JSON does.
       if (typeof value === 'number' && Number.isFinite(value)) numbers[index] = value + 0
       else numbers[index] = value === null ? null : Number.NaN
@@ -63,11 +63,11 @@ export class FieldReader {
   }
 
   /** Returns one value per field, and counts those that are missing, unread or truncated in `totals`. */
-  readValues(message: Message, civilMs: number, totals: readonly FieldTotals[]): FieldValue[] {
+  readValues(message: Message, totals: readonly FieldTotals[]): FieldValue[] {
     this.#load(message)
     const values: FieldValue[] = []
     for (let index = 0; index < this.#fields.length; index++) {
-      const found = this.#read(this.#fields[index]!, message, civilMs)
+      const found = this.#read(this.#fields[index]!, message)
       const total = totals[index]!
       if (found === null) total.missing++
       if (found === UNREAD) total.invalid++
@@ -91,7 +91,7 @@ export class FieldReader {
   }
 
   /** Returns null if the field is missing. */
-  #read(field: Field, message: Message, civilMs: number): unknown {
+  #read(field: Field, message: Message): unknown {
     switch (field.source) {
       case 'payload':
         if (this.#isUnread) return UNREAD
@@ -102,9 +102,6 @@ export class FieldReader {
         return message.publisher === '' ? null : message.publisher
       case 'tenant':
         return this.#tenant
-      case 'time':
-        return civilMs
-      case 'topic':
       case 'qos':
       case 'retain':
         return message[field.source]

@@ -5,7 +5,9 @@ export const FIELDS_MAX = 32
 /** Maximum characters of one field's name. */
 const NAME_LENGTH_MAX = 256
 
-const ATTRIBUTES = ['topic', 'clientId', 'tenant', 'time', 'qos', 'retain', 'contentType', 'responseTopic'] as const
+/** Every row has these, so a field of that name would collide with them. */
+const COLUMNS = ['time', 'topic']
+const ATTRIBUTES = ['clientId', 'tenant', 'qos', 'retain', 'contentType', 'responseTopic'] as const
 /** One name of a list. Commas in brackets, and brackets in quotes, belong to the name. */
 const LIST_ITEM = /(?:\["[^"]*"\]|\['[^']*'\]|\[[^[\]]*\]|[^,])*/y
 
@@ -33,16 +35,24 @@ export function parseFields(list: string): Field[] {
   return fields
 }
 
+/** Whether a payload's member with this key needs the prefix `payload.`. */
+export function isReservedName(key: string): boolean {
+  return key === 'payload' || COLUMNS.includes(key) || ATTRIBUTES.some((each) => each === key)
+}
+
 function parseField(name: string): Field {
   if (name.length > NAME_LENGTH_MAX)
     throw invalidInput('field', name, `a name has at most ${NAME_LENGTH_MAX} characters`)
+  if (COLUMNS.includes(name))
+    throw invalidInput('field', name, `every row has it already; for a member of the payload, write payload.${name}`)
   const attribute = ATTRIBUTES.find((each) => each === name)
   if (attribute !== undefined) return { name, source: attribute }
   const level = parseTopicLevel(name)
   if (level !== null) return { name, source: 'level', level }
   const property = parseUserProperty(name)
   if (property !== null) return { name, source: 'userProperty', property }
-  const path = parseFieldPath(name, 'payload') ?? parseFieldPath(name.startsWith('[') ? name : `.${name}`, '')
+  const path =
+    parseFieldPath(name, 'payload', true) ?? parseFieldPath(name.startsWith('[') ? name : `.${name}`, '', true)
   if (path !== null) return { name, source: 'payload', path }
   const forms = 'temp, payload.a.b[0], payload["any name"], payload, topic[1], clientId or userProperty[NAME]'
   throw invalidInput('field', name, `use a name such as ${forms}`)

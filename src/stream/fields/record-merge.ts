@@ -2,6 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Jump, Stream, StreamRecord, StreamStore } from '../contract.ts'
 import { inGroups } from '../query.ts'
 import { BOUNDS_ONLY, nextSpan, offsetsBetween, partitionsFor, Span } from '../span.ts'
+import type { Gap } from './rows.ts'
 
 /** The bounds of one read of a partition. */
 const READ_MESSAGES_MAX = 1_024
@@ -16,6 +17,11 @@ const BUFFERED_BYTES_MAX = 8 * 1024 * 1024
  * stream would often fail, because the retention is always at work there.
  */
 const EXPIRING_PART = 0.01
+/**
+ * This oldest part of a partition's offsets may expire unread too, which is reported as a gap. A partition at its size
+ * limit can drop its oldest segment at any moment, and that holds up to an eighth of its records' bytes.
+ */
+const OLDEST_PART = 0.25
 
 export type RecordSource = Pick<StreamStore, 'seek' | 'read'>
 
@@ -34,6 +40,8 @@ interface Bounds {
   end: number
   /** The records below this offset may expire unread. */
   expiringEnd: number
+  /** The query fails if the retention deletes an unread record at or above this offset. */
+  oldestEnd: number
   jumps: readonly Jump[] | undefined
 }
 
@@ -54,6 +62,7 @@ class Input extends Span {
  * consuming, so that a record costs no promise.
  */
 export class RecordMerge {
+  readonly gaps = new Set<Gap>()
   readonly #store: RecordSource
   readonly #stream: Stream
   readonly #reverse: boolean
@@ -139,7 +148,10 @@ export class RecordMerge {
       toMs === null ? nextOffset : seek(toMs),
       (fromMs ?? 0) < expiringMs ? seek(expiringMs) : 0,
     ])
-    return { start, end: Math.min(end, nextOffset), expiringEnd, jumps }
+    let oldestEnd = firstOffset + Math.ceil(OLDEST_PART * offsetsBetween(firstOffset, nextOffset, jumps))
+    for (const jump of jumps ?? [])
+      if (jump.start < oldestEnd) oldestEnd += offsetsBetween(Math.max(firstOffset, jump.start), jump.end)
+    return { start, end: Math.min(end, nextOffset), expiringEnd, oldestEnd, jumps }
   }
 
   async #read(input: Input, isFirst: boolean): Promise<void> {
@@ -152,15 +164,32 @@ export class RecordMerge {
       messagesMax: Math.min(READ_MESSAGES_MAX, Math.ceil(ROUND_MESSAGES / this.#inputs.length)),
       bytesMax: Math.min(READ_BYTES_MAX, Math.ceil(ROUND_BYTES / this.#inputs.length)),
     })
+    if (page.nextOffset < end) throw incomplete(`partition ${partition} lost its newest messages. Repeat the query.`)
     // What expires before the first read, or ahead of a read in reverse, only makes the result begin later.
-    if (isFirst) bounds.expiringEnd = Math.max(bounds.expiringEnd, page.firstOffset)
-    const hasHole = !this.#reverse && Math.min(page.firstOffset, end) > Math.max(start, bounds.expiringEnd)
-    if (hasHole || page.nextOffset < end) {
-      const cause = `messages of partition ${partition} expired or were lost before the query had read them`
-      throw new BrokerError('CONFLICT', `The result is incomplete: ${cause}. Repeat it, or use a later "from" time.`)
-    }
+    if (isFirst) bounds.oldestEnd = Math.max(bounds.oldestEnd, page.firstOffset)
+    if (!this.#reverse) await this.#checkGap(input, page.firstOffset)
     input.add(page)
     if (this.#inputs.reduce((sum, { bytes }) => sum + bytes, 0) <= BUFFERED_BYTES_MAX) return
     for (const other of this.#inputs) if (other !== input) other.unread()
   }
+
+  /** Notes the gap if a page begins after the unread records, at `pageStart`. Throws if the retention overtook the query. */
+  async #checkGap({ partition, start, end, bounds }: Input, pageStart: number): Promise<void> {
+    const gapStart = Math.max(start, bounds.expiringEnd)
+    const gapEnd = Math.min(pageStart, end)
+    if (gapEnd <= gapStart) return
+    // A page also skips a lost segment, which the partition still lists.
+    const { firstOffset } = await this.#store.read(this.#stream, partition, BOUNDS_ONLY)
+    if (firstOffset < gapEnd) this.gaps.add('lost')
+    if (firstOffset <= gapStart) return
+    if (Math.min(firstOffset, gapEnd) > bounds.oldestEnd) {
+      const advice = 'Read the result faster, or use a later "from" time.'
+      throw incomplete(`messages of partition ${partition} were deleted before the query had read them. ${advice}`)
+    }
+    this.gaps.add('expired')
+  }
+}
+
+function incomplete(cause: string): BrokerError {
+  return new BrokerError('CONFLICT', `The result is incomplete: ${cause}`)
 }

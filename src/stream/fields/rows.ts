@@ -31,6 +31,9 @@ export interface FieldStatistics {
   invalid: number
 }
 
+/** Why a query left out messages: the retention deleted the oldest while it ran, or a recovery had lost them. */
+export type Gap = 'expired' | 'lost'
+
 /** A field's counts over all rows. */
 export interface FieldTotals {
   name: string

@@ -9,7 +9,7 @@ import type { FieldReader } from './field-reader.ts'
 import { intervalAt } from './intervals.ts'
 import type { Field } from './names.ts'
 import type { RecordMerge } from './record-merge.ts'
-import type { FieldRow, FieldTotals, IntervalRow } from './rows.ts'
+import type { FieldRow, FieldTotals, Gap, IntervalRow } from './rows.ts'
 
 /** A step ends once it has handled this many bytes of records and rows, which takes about a millisecond. */
 export const STEP_BYTES = 128 * 1024
@@ -75,7 +75,12 @@ export class FieldScan {
     this.totals = { messages: 0, rows: 0, passes: 1, fields }
   }
 
-  /** Does one step, with at most one read. Returns its rows, which may be none, or null after the last. */
+  /** The kinds of gaps that the reads so far have met. */
+  get gaps(): ReadonlySet<Gap> {
+    return this.#merge.gaps
+  }
+
+  /** Does one step, with at most one read of records. Returns its rows, which may be none, or null after the last. */
   async step(): Promise<FieldRow[] | null> {
     const { everyMs, limit } = this.#options
     if (this.totals.rows >= limit) return null
@@ -116,7 +121,7 @@ export class FieldScan {
       if (record === null) break
       this.#consume(record)
       const civilMs = toCivil(this.#clock, record.timeMs)
-      const values = this.#reader.readValues(record.message, civilMs, totals.fields)
+      const values = this.#reader.readValues(record.message, totals.fields)
       for (const value of values) if (typeof value === 'string') this.#bytesLeft -= value.length
       rows.push({ time: zone.format(civilMs), topic: record.message.topic, values })
       totals.rows++
@@ -158,7 +163,7 @@ export class FieldScan {
     if (pass === 1) this.#messagesRead++
     const slot = this.#aggregator.slotFor(record.message.topic)
     if (slot < 0) return
-    this.#reader.readNumbers(record.message, toCivil(this.#clock, record.timeMs), this.#numbers)
+    this.#reader.readNumbers(record.message, this.#numbers)
     this.#aggregator.add(slot, this.#numbers)
   }
 

@@ -36,7 +36,7 @@ export interface FieldSelection extends Omit<Selection, 'after'> {
 /** A running query. It holds its slot and its memory until it is closed. */
 export interface FieldQuery {
   start: { from: string | null; to: string; fields: string[]; everyMs: number | null; timeZone: string }
-  scan: Pick<FieldScan, 'progress' | 'totals'>
+  scan: Pick<FieldScan, 'progress' | 'totals' | 'gaps'>
   /** Waits for the query's turn, and does one step. Returns its rows, which may be none, or null after the last. */
   next(): Promise<FieldRow[] | null>
   close(): void

@@ -4,6 +4,7 @@ import { problemOfError } from '../../api/problems.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
 import { fieldsCsvHeader, fieldsCsvRows } from '../fields/csv.ts'
+import type { Gap } from '../fields/rows.ts'
 import type { FieldQuery } from './field-queries.ts'
 import type { FIELD_EVENTS } from './schemas.ts'
 
@@ -24,10 +25,19 @@ export async function sendEvents(
     if (!sink.send(event, data)) query.close()
     await sink.waitForDrain()
   }
+  const reported = new Set<Gap>()
+  const reportGaps = async () => {
+    for (const cause of query.scan.gaps) {
+      if (!reported.has(cause)) await send('gap', { cause })
+      reported.add(cause)
+    }
+  }
   try {
     await send('start', query.start)
+    await reportGaps()
     let progressDueMs = clock.monotonic() + PROGRESS_MS
     for (let rows = await query.next(); rows !== null; rows = await query.next()) {
+      await reportGaps()
       if (rows.length > 0) await send('rows', { rows })
       if (clock.monotonic() < progressDueMs) continue
       await send('progress', query.scan.progress())

@@ -116,6 +116,11 @@ export const FIELD_EVENTS = {
   rows: object({
     rows: list(Type.Union([VALUE_ROW, INTERVAL_ROW]), 'One per message or, with `every`, per interval and topic.'),
   }),
+  gap: object({
+    cause: choice(['expired', 'lost'], {
+      description: 'Messages are left out: the oldest were deleted during the query, or a recovery had lost some.',
+    }),
+  }),
   progress: object({
     fraction: field('number', 'The part of the work that is done, from 0 to 1. It never falls.'),
     messages: field('integer', 'Matching messages so far.'),

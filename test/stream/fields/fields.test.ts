@@ -2,6 +2,7 @@
 import { parse } from 'csv-parse/sync'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
+import { parseSource } from '../../../src/connectors/postgres/sources.ts'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { fieldsCsvHeader, fieldsCsvRows } from '../../../src/stream/fields/csv.ts'
 import { ExactJson } from '../../../src/stream/fields/exact-json.ts'
@@ -24,8 +25,8 @@ function read(list: string, payload: string | Buffer) {
   const message = { ...messageOf('site/7'), payload: Buffer.from(payload), properties }
   const totals = fields.map(({ name }) => ({ name, missing: 0, invalid: 0, truncated: 0 }))
   const numbers: (number | null)[] = []
-  reader.readNumbers(message, 5, numbers)
-  return { numbers, values: reader.readValues(message, 5, totals), totals }
+  reader.readNumbers(message, numbers)
+  return { numbers, values: reader.readValues(message, totals), totals }
 }
 
 test('a list is split at commas outside brackets, and other names are short for payload.NAME', () => {
@@ -46,6 +47,8 @@ test.each([
   ['', 'a name is empty'],
   ['a,', 'a name is empty'],
   ['a,a', 'listed twice'],
+  ['time', 'write payload.time'],
+  ['a,topic', 'write payload.topic'],
   ['any name', 'payload["any name"]'],
   ['a[', 'use a name such as'],
   ['topic[-1]', 'use a name such as'],
@@ -56,9 +59,14 @@ test.each([
   expect(() => parseFields(list)).toThrow(advice)
 })
 
+test('a PostgreSQL connector accepts no single quotes, which an earlier release could not read', () => {
+  expect(parseSource('message', 'payload["a b"]')).not.toBeNull()
+  expect(parseSource('message', "payload['a b']")).toBeNull()
+})
+
 test('the parts of a message outside its payload are fields', () => {
-  const list = 'topic,topic[1],topic[2],clientId,tenant,time,qos,retain,contentType,responseTopic,userProperty[a,b]'
-  expect(read(list, '').values).toEqual(['site/7', '7', null, 'p', 'acme', 5, 1, false, 'text/plain', null, 'v'])
+  const list = 'topic[1],topic[2],clientId,tenant,qos,retain,contentType,responseTopic,userProperty[a,b]'
+  expect(read(list, '').values).toEqual(['7', null, 'p', 'acme', 1, false, 'text/plain', null, 'v'])
 })
 
 test.each<[string, string | Buffer, number | null, unknown]>([
@@ -151,5 +159,6 @@ test("in CSV, users' text stays text, and an absent value is an empty cell", () 
     `2026-10-25 02:00:00,t,3,0,,,,,2,1,${TIME}\n`,
   )
   expect(parse(fieldsCsvHeader(['-x', '["a,b"]'], false))).toEqual([['time', 'topic', "'-x", '["a,b"]', 'time_iso']])
+  expect(fieldsCsvHeader(['time_iso'], false)).toBe('time,topic,payload.time_iso,time_iso\n')
   expect(fieldsCsvHeader(['=x'], true)).toMatch(/^time,topic,messages,'=x_count,'=x_min,/)
 })

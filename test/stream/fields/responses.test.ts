@@ -23,6 +23,8 @@ const MESSAGE = messageOf('t', 'x'.repeat(30_000))
 class GeneratedStore {
   records = 2 ** 40
   reads = 0
+  /** The offsets below it are in a lost segment. */
+  lostEnd = 0
   beforeRead: () => unknown = () => {}
   seek = async () => 0
 
@@ -35,7 +37,8 @@ class GeneratedStore {
     const next = start + 1
     const matches = end !== 0 && (filter === null || (filter === 'last' && next === this.records))
     const records = matches ? [{ partition, offset: start, timeMs: start, message: MESSAGE }] : []
-    return { records, next, examinedMs: start, done: next >= end!, firstOffset: 0, nextOffset: this.records }
+    const firstOffset = end === 0 ? 0 : this.lostEnd
+    return { records, next, examinedMs: start, done: next >= end!, firstOffset, nextOffset: this.records }
   }
 }
 
@@ -89,6 +92,13 @@ async function untilIdle(): Promise<void> {
     for (let turn = 0; turn < 200; turn++) await nextTurn()
   }
 }
+
+test('a gap is reported once, before the rows that follow it', async () => {
+  Object.assign(store, { records: 3, lostEnd: 2 })
+  const body = await text(await request('fields?every=1h'))
+  expect(body.match(/(?<=^event: )\w+/gm)).toEqual(['start', 'gap', 'rows', 'end'])
+  expect(body).toContain('{"cause":"lost"}')
+})
 
 describe.each(['fields', 'fields.csv'])('%s', (route) => {
   test.each<[string, (response: IncomingMessage) => unknown]>([

@@ -14,6 +14,7 @@ import { parseFields } from '../../../src/stream/fields/names.ts'
 import { RecordMerge, type RecordSelection } from '../../../src/stream/fields/record-merge.ts'
 import type { FieldRow, IntervalRow } from '../../../src/stream/fields/rows.ts'
 import { FieldScan, STEP_BYTES } from '../../../src/stream/fields/scan.ts'
+import { partitionName, segmentKey } from '../../../src/stream/store/schema.ts'
 import { messageOf, STREAM, StoreHarness } from '../store/harness.ts'
 
 const HOUR_MS = 3_600_000
@@ -72,7 +73,8 @@ function reference(samples: readonly Sample[]): IntervalRow[] {
     const numbers = values.filter((v) => typeof v === 'number')
     const count = numbers.length
     const missing = values.filter((v) => v === null || v === undefined).length
-    const mean = numbers.reduce((sum, v) => sum + v, 0) / count
+    const exact = numbers.reduce((sum, v) => sum + v, 0) / count
+    const mean = Number(exact.toFixed(15 - String(Math.max(0, ...numbers.map(Math.abs))).length))
     const found = { min: Math.min(...numbers), mean, max: Math.max(...numbers), last: numbers.at(-1)! }
     const statistics = count > 0 ? found : { min: null, mean: null, max: null, last: null }
     const fields = [{ count, ...statistics, missing, invalid: values.length - count - missing }]
@@ -120,6 +122,11 @@ test.each([
   [[1, Number.MAX_VALUE, Number.MAX_VALUE, -Number.MAX_VALUE, -Number.MAX_VALUE], 0.2],
   [[1e100, 3, -1e100], 1],
   [[0.1, 0.1, 0.1], 0.1],
+  [[52.1, 52.3], 52.2],
+  [[-20.1, 20.2], 0.05],
+  [[0.1, 0.2, -0.3], 0],
+  [[0.30000000000000004], 0.30000000000000004],
+  [[1_798_000_000_000_001, 1_798_000_000_000_005], 1_798_000_000_000_003],
   [[5e-324, 5e-324], 5e-324],
   [[-5e-324, 0, 0, 0], 0],
 ])('the mean of %j is %d', (values, mean) => {
@@ -223,6 +230,38 @@ test('a query fails if the retention overtakes it, unless the records were about
   expect(await drain(reverse)).toHaveLength(1_024)
   expect(await drain(late)).toMatchObject([{ topic: 'new', messages: 5 }, { topic: 't' }])
   expect(await drain(await open())).toMatchObject([{ topic: 'new', messages: 5 }])
+})
+
+test('at the size limit, the oldest messages may expire during a query, but not the others', async () => {
+  const { harness, fill, open } = await setUp({ retentionBytes: 2 ** 20 })
+  const write = async (batches: number, topic: string) => {
+    for (let batch = 0; batch < batches; batch++) await fill(200, () => topic)
+    await harness.expire()
+  }
+  await write(300, 'old')
+  const { messages: held, firstOffset } = harness.head()!
+  expect(firstOffset).toBeGreaterThan(0)
+  const [fast, slow] = [await open(), await open()]
+  while (harness.head()!.firstOffset === firstOffset) await write(1, 'new')
+  const deleted = harness.head()!.firstOffset - firstOffset
+  expect(await drain(fast)).toMatchObject([{ topic: 'old', messages: 1_024 + held - deleted }])
+  expect([...fast.gaps]).toEqual(['expired'])
+  await write(Math.ceil(held / 400), 'new')
+  await expect(drain(slow)).rejects.toMatchObject({ code: 'CONFLICT' })
+})
+
+test.each([
+  [0, []],
+  [1, ['lost']],
+])('a query skips the lost segment %i, and reports the gaps %j', async (lost, gaps) => {
+  const { harness, stream, fill, open } = await setUp()
+  for (let at = 0; at < 3; at++, harness.nowMs += 25 * HOUR_MS) await fill(10, () => `t/${at}`)
+  const [start, end] = [lost, lost + 1].map((number) => segmentKey(partitionName(stream, 0), number))
+  const write = { type: 'deleteRange', start: start!, end: end! } as const
+  await harness.engine.write({ writes: [{ family: 'stream', write }], sync: false })
+  const scan = await open()
+  expect(await drain(scan)).toMatchObject([1 - lost, 2].map((at) => ({ topic: `t/${at}`, messages: 10 })))
+  expect([...scan.gaps]).toEqual(gaps)
 })
 
 test('a query fails, without a partial row, if its stream is deleted or loses its leader', async () => {
