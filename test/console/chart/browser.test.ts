@@ -317,8 +317,52 @@ test('a silent topic with subtopics has its chart', async () => {
   await chart.loaded(10)
 })
 
+test('all time stays complete while the status of the stream cannot be read', async () => {
+  const chart = await open({ tenant: 'odd', topic: 'odd/slow', range: 'all' })
+  const { page } = chart
+  await chart.loaded(10)
+  await page.route(/\/streams$/, async (route) => {
+    const { streams } = await cluster.api<{ streams: object[] }>('GET', '/tenants/odd/streams')
+    const unread = { messages: null, bytes: null, oldestAt: null, newestAt: null, error: 'No quorum' }
+    await route.fulfill({ json: { streams: streams.map((stream) => ({ ...stream, ...unread })) } })
+  })
+  await page.reload()
+  await chart.loaded(10)
+  await page.unrouteAll({ behavior: 'ignoreErrors' })
+})
+
+test('an open chart of a past range loses purged messages', async () => {
+  const chart = await open({
+    tenant: 'odd',
+    topic: 'odd/room1999/state',
+    ...between(END_MS - WEEK_MS, END_MS - HOUR_MS),
+  })
+  await chart.loaded(1)
+  await cluster.api('DELETE', '/tenants/odd/streams/odd/messages?filter=odd/room1999/state')
+  await chart.page.clock.setFixedTime(Date.now() + HOUR_MS)
+  await chart.loaded(0)
+})
+
+test('hidden tabs leave connections for further tabs, and continue when they are shown', async () => {
+  const first = await open({ tenant: 'odd', topic: 'odd/air' })
+  const badge = (text: string) =>
+    first.page.locator('.card', { hasText: 'Recent messages' }).getByText(text, { exact: true })
+  await badge('Live').waitFor()
+  await first.setHidden(true)
+  // These are the announcements of three other tabs.
+  await first.page.evaluate("for (const id of [1, 2, 3]) new BroadcastChannel('flockmq.topic-tabs').postMessage(id)")
+  await badge('Paused').waitFor()
+  await first.page.evaluate(
+    "new BroadcastChannel('flockmq.topic-tabs').onmessage = () => { window.isAnnounced = true }; null",
+  )
+  await first.setHidden(false)
+  await badge('Live').waitFor()
+  await expect.poll(() => first.page.evaluate('window.isAnnounced'), SLOW).toBe(true)
+})
+
 // This test comes last, because it kills the node.
 test('shows live values, switches to a new stream, and stays exact through a hidden tab, an outage and a restart', async () => {
+  const startedAt = Date.now()
   const [tenant, topic] = ['live', 'plant/line1/level']
   const chart = await open({ tenant, topic })
   const { page } = chart
@@ -345,17 +389,14 @@ test('shows live values, switches to a new stream, and stays exact through a hid
   expect((await caption()).slice(0, 19) > startAtFirst).toBe(true)
 
   // A hidden tab sends no request, so time passes by the samples that the node pushes twice a second.
-  const setHidden = (value: boolean) =>
-    page.evaluate(`Object.defineProperty(document, 'hidden', { value: ${value}, configurable: true })
-    document.dispatchEvent(new Event('visibilitychange'))`)
-  await setHidden(true)
+  await chart.setHidden(true)
   const requestsBefore = froms.length
   for (let i = 0; i < 6; i++) {
     await send()
     await page.getByRole('table', { name: 'Messages', exact: true }).getByText(`{"level":${count}}`).waitFor()
   }
   expect(froms.length).toBe(requestsBefore)
-  await setHidden(false)
+  await chart.setHidden(false)
   await chart.loaded(count)
 
   // While one query hangs, no other is sent, although the page's other polls go on.
@@ -374,5 +415,7 @@ test('shows live values, switches to a new stream, and stays exact through a hid
   await send()
   await chart.loaded(9)
   expect(await chart.legend()).toEqual(['level | 9 | 1 | 5 | 9 | 9 | 0 | 0'])
-  expect(froms.filter((from) => from.startsWith('-'))).toEqual([])
+  // Only the reload that is due once a minute reads the whole range. It is repeated if the node is down then.
+  if (Date.now() - startedAt < MINUTE_MS) expect(froms.filter((from) => from.startsWith('-'))).toEqual([])
+  expect(froms[0]).not.toMatch(/^-/)
 })

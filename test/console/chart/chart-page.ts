@@ -26,6 +26,11 @@ export class ChartPage {
     return this.page.locator('.history[aria-busy=false] .history-caption').getByText(label, { exact: true }).waitFor()
   }
 
+  async setHidden(value: boolean): Promise<void> {
+    await this.page.evaluate(`Object.defineProperty(document, 'hidden', { value: ${value}, configurable: true })
+      document.dispatchEvent(new Event('visibilitychange'))`)
+  }
+
   /** Returns each row of the legend: the name, last, min, mean, max, values, missing and not numeric. */
   legend(): Promise<string[]> {
     return this.page.evaluate(`[...document.querySelectorAll('.history-legend tbody tr')].map((row) =>

@@ -12,6 +12,7 @@ import { Receivers } from './receivers.tsx'
 import { MessageTable, StreamBadge, StreamProblems, useSamples } from './samples.tsx'
 import { Stored } from './stored.tsx'
 import { type Level, useLevels } from './tree.tsx'
+import { useTabLimit } from './use-tab-limit.ts'
 
 const ROWS_MAX = 8
 const CLEAR_PAGE_SIZE = 500
@@ -41,7 +42,8 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
   const params = { tenant: useTenant() }
   const canRead = can('GET /tenants/{tenant}/messages/sample')
   const [isPaused, setPaused] = useState(false)
-  const samples = useSamples(isBranch ? `${topic}/#` : topic, canRead && !isPaused)
+  const mayStream = useTabLimit()
+  const samples = useSamples(isBranch ? `${topic}/#` : topic, canRead && !isPaused && mayStream)
   const query = { filter: topic, payload: true }
   const stored = usePoll('GET /tenants/{tenant}/retained', canRead && level?.retained ? { params, query } : null)
   const retained = stored.data?.messages[0]

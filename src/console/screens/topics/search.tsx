@@ -42,7 +42,8 @@ export function FoundTopics({ text, selected, onSelect }: SearchProps): VNode {
             </ul>
             {data.topics.length === 0 && (
               <Empty icon="topics" title="No matching topic was found">
-                The search covers retained topics, and those that are published to while this page is open.
+                The search covers retained topics, and those that are published to while this page is open. A topic that
+                has only stored messages is on its stream’s page.
               </Empty>
             )}
           </>

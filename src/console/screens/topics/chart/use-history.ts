@@ -31,8 +31,9 @@ export function useHistory(topic: string, isBranch: boolean): History {
   const all = list.data?.streams ?? []
   // A stream whose filters were changed can still have messages of the topic, so the link's stream always counts.
   const streams = all.filter((each) => each.name === query.stream || records(each, isBranch ? `${topic}/#` : topic))
-  const stream =
-    streams.find(({ name }) => name === query.stream) ?? streams.find((each) => records(each, topic)) ?? streams[0]
+  const stream = useKnownAge(
+    streams.find(({ name }) => name === query.stream) ?? streams.find((each) => records(each, topic)) ?? streams[0],
+  )
   const readable = can('GET /tenants/{tenant}/streams/{name}/messages') ? stream : undefined
   const sample = useStoredSample(readable, topic, { from: null, to: null })
 
@@ -50,4 +51,16 @@ export function useHistory(topic: string, isBranch: boolean): History {
   const needsSample = readable !== undefined && sample.data === undefined && !(query.fields && query.range)
   const awaited = list.data === undefined ? list : needsSample ? sample : null
   return { streams, stream, range, sample: sample.data, awaited }
+}
+
+/**
+ * A stream whose partitions could not be read is listed without `oldestAt`, as an empty one is. It then keeps its last
+ * known age, or gets that of its retention.
+ */
+function useKnownAge(stream: Stream | undefined): Stream | undefined {
+  const known = useRef<Stream | undefined>(undefined)
+  if (stream?.error === undefined) known.current = stream
+  else if (known.current?.id === stream.id) known.current = { ...stream, oldestAt: known.current.oldestAt }
+  else known.current = { ...stream, oldestAt: new Date(Math.max(0, Date.now() - stream.retentionMs)).toISOString() }
+  return known.current
 }

@@ -1,4 +1,4 @@
-/** Loads a chart's rows from a stream, and keeps them current by querying only the tail again. */
+/** Loads a chart's rows from a stream, and keeps them current by querying the tail often and the whole range rarely. */
 import { useRef, useState } from 'preact/hooks'
 import { type Resource, readStream, useLoad } from '../../../api/index.ts'
 import type { Stream } from '../../streams/common.tsx'
@@ -10,6 +10,10 @@ const TAIL_EVERY_MS = 2000
 /** After a slow query of the tail, the next one waits this many times as long, which bounds a chart's load on the node. */
 const REST_FACTOR = 4
 const REST_MS_MAX = 30_000
+/** The whole range is read again, because a purge, the retention or a restore can change any part of it. */
+const RELOAD_MS_MIN = 60_000
+/** A reload waits at least this many times as long as the last one took. */
+const RELOAD_FACTOR = 50
 const LENGTH_MS_MIN = 10_000
 
 export interface Progress {
@@ -35,11 +39,13 @@ interface Loaded {
   /** Times of the browser's clock. */
   loadedAt: number
   restUntil: number
+  reloadAt: number
 }
 
 /** With a null source, nothing is loaded. */
 export function useStored(source: Source | null): Stored {
   const plan = source && planOf(source)
+  const endMs = plan?.to ? Date.parse(plan.to) : Number.POSITIVE_INFINITY
   const loaded = useRef<Loaded | null>(null)
   const [reported, report] = useState<Progress & { key?: string }>({ fraction: 0, messages: 0 })
   const load = async (signal: AbortSignal): Promise<Loaded> => {
@@ -48,7 +54,11 @@ export function useStored(source: Source | null): Stored {
     const startedAt = Date.now()
     const old = loaded.current?.key === key ? loaded.current : null
     // After an absence that is longer than the range, the tail would be longer than the range too.
-    if (old === null || startedAt - old.loadedAt > (lengthMs ?? Number.POSITIVE_INFINITY)) {
+    if (
+      old === null ||
+      startedAt >= old.reloadAt ||
+      startedAt - old.loadedAt > (lengthMs ?? Number.POSITIVE_INFINITY)
+    ) {
       const result = await queryRows(source!, { from, to, every: interval.every }, signal, (now) =>
         report({ ...now, key }),
       )
@@ -57,24 +67,21 @@ export function useStored(source: Source | null): Stored {
         snapshot: { ...result, countedFromMs: result.fromMs, topics, fields, interval },
         loadedAt: startedAt,
         restUntil: 0,
+        reloadAt: Date.now() + Math.max(RELOAD_FACTOR * (Date.now() - startedAt), RELOAD_MS_MIN),
       }
       return loaded.current
     }
-    if (startedAt < old.restUntil) return old
+    if (startedAt < old.restUntil || old.loadedAt > endMs + SETTLE_MS) return old
     // A range that ends in the future has its tail at the time of the last query.
     const tailFrom = new Date(
       tailStart(old.snapshot, to === null ? old.snapshot.toMs : Math.min(old.snapshot.toMs, old.loadedAt)),
     ).toISOString()
     const tail = await queryRows(source!, { from: tailFrom, to, every: interval.every }, signal)
     const restUntil = Date.now() + Math.min(REST_FACTOR * (Date.now() - startedAt), REST_MS_MAX)
-    loaded.current = { key, snapshot: withTail(old.snapshot, tail, lengthMs), loadedAt: startedAt, restUntil }
+    loaded.current = { ...old, snapshot: withTail(old.snapshot, tail, lengthMs), loadedAt: startedAt, restUntil }
     return loaded.current
   }
-  const current = loaded.current?.key === plan?.key ? loaded.current : null
-  const endMs = plan?.to ? Date.parse(plan.to) : Number.POSITIVE_INFINITY
-  const isSettled = (current?.loadedAt ?? Date.now()) > endMs + SETTLE_MS
-  const everyMs = isSettled ? null : TAIL_EVERY_MS
-  const { data, error, refresh } = useLoad(plan?.key ?? null, load, { everyMs, keep: true })
+  const { data, error, refresh } = useLoad(plan?.key ?? null, load, { everyMs: TAIL_EVERY_MS, keep: true })
   const isPending = plan !== null && error === null && data?.key !== plan.key
   const progress = reported.key === plan?.key ? reported : { fraction: 0, messages: 0 }
   return { data: data?.snapshot, error, refresh, progress: isPending ? progress : null, isLive: endMs > Date.now() }
