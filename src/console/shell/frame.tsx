@@ -1,7 +1,7 @@
 import type { VNode } from 'preact'
 import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import { reachable } from '../api/client.ts'
-import { can, refreshAll, useTenant } from '../api/index.ts'
+import { can, useTenant } from '../api/index.ts'
 import type { Caller } from '../api/session.ts'
 import { href, useRoute } from '../router.ts'
 import { useStore } from '../store.ts'
@@ -32,7 +32,6 @@ export function Frame({ caller, onSignOut }: FrameProps): VNode {
     setMenuOpen(false)
     scrollTo(0, 0)
   }, [path.join('/')])
-  useEffect(() => reachable.subscribe(() => reachable.value && refreshAll()), [])
 
   return (
     <div class={isMenuOpen ? 'frame menu-open' : 'frame'}>
