@@ -1,6 +1,6 @@
 /**
  * Converts between instants and the wall clock of a named time zone. A wall time is a number of milliseconds whose UTC
- * reading is what the zone's clock shows.
+ * reading is what the zone's clock shows. The node's base/time-zone.ts needs Node.js modules, so a test keeps the two equal.
  */
 const DAY_MS = 86_400_000
 const ISO_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?)(Z|[+-]\d\d:\d\d)?)?$/
@@ -57,9 +57,17 @@ function instantsOf(wall: number, zone: string): number[] {
   return [...candidates].filter((ms) => toWall(ms, zone) === wall)
 }
 
-/** A repeated wall time means its first occurrence. A skipped one is moved forward by the length of the skip. */
+/** As on the node, a repeated wall time means its first occurrence, and a skipped one means the end of the gap. */
 export function fromWall(wall: number, zone: string): number {
-  return instantsOf(wall, zone)[0] ?? wall - offsetAt(wall - DAY_MS, zone)
+  const [first] = instantsOf(wall, zone)
+  if (first !== undefined) return first
+  let [low, high] = [wall - DAY_MS, wall + DAY_MS]
+  while (high - low > 1) {
+    const middle = Math.floor((low + high) / 2)
+    if (toWall(middle, zone) < wall) low = middle
+    else high = middle
+  }
+  return high
 }
 
 /** Formats an instant as the zone's clock shows it, such as `2026-03-01T14:05:09.250`. */

@@ -331,6 +331,23 @@ test('all time stays complete while the status of the stream cannot be read', as
   await page.unrouteAll({ behavior: 'ignoreErrors' })
 })
 
+test('the chart loads although the sample of fields fails, and reports messages that the node left out', async () => {
+  const chart = await open({ tenant: 'odd', topic: 'odd/air', range: 'all' })
+  const { page } = chart
+  await chart.loaded(2)
+  harness.allowFailedRequest(/\/messages\?/)
+  await page.route(/\/messages\?/, (route) => route.abort())
+  await page.route(/\/fields\?/, async (route) => {
+    const response = await route.fetch()
+    const body = (await response.text()).replace('event: end', 'event: gap\ndata: {"cause":"lost"}\n\nevent: end')
+    await route.fulfill({ response, body })
+  })
+  await page.reload()
+  await chart.loaded(2)
+  await page.getByText('The stream has lost messages in this time range').waitFor()
+  await page.unrouteAll({ behavior: 'ignoreErrors' })
+})
+
 test('an open chart of a past range loses purged messages', async () => {
   const chart = await open({
     tenant: 'odd',

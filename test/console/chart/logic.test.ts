@@ -1,5 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import { parseTimeZone } from '../../../src/base/time-zone.ts'
 import { parseRange } from '../../../src/console/screens/streams/range.ts'
 import {
   defaultFields,
@@ -20,7 +21,7 @@ import {
 import { splitAtGaps } from '../../../src/console/screens/topics/chart/series.ts'
 import { differingLevel, proposeStream, shortNames } from '../../../src/console/screens/topics/chart/siblings.ts'
 import { aggregate, type Snapshot, tailStart, withTail } from '../../../src/console/screens/topics/chart/snapshot.ts'
-import { formatZoned, parseZoned } from '../../../src/console/time-zone.ts'
+import { formatZoned, fromWall, parseZoned } from '../../../src/console/time-zone.ts'
 import { parseFields } from '../../../src/stream/fields/names.ts'
 
 const HOUR_MS = 3_600_000
@@ -30,11 +31,22 @@ describe('time zones', () => {
   test.each([
     ['2026-07-01T12:00', 'Europe/Berlin', '2026-07-01T10:00Z'],
     ['2026-07-01', 'Asia/Kolkata', '2026-06-30T18:30Z'],
-    ['2026-03-29T02:30', 'Europe/Berlin', '2026-03-29T01:30Z'],
+    ['2026-03-29T02:30', 'Europe/Berlin', '2026-03-29T01:00Z'],
     ['2026-10-25T02:30', 'Europe/Berlin', '2026-10-25T00:30Z'],
     ['2026-10-25T02:30+01:00', 'Asia/Tokyo', '2026-10-25T01:30Z'],
     ['2026-11-01T03:00', 'America/St_Johns', '2026-11-01T06:30Z'],
   ])('%s in %s is %s', (text, zone, utc) => expect(parseZoned(text, zone)).toBe(Date.parse(utc)))
+
+  test.each([
+    ['Europe/Berlin', '2026-03-29'],
+    ['Europe/Berlin', '2026-10-25'],
+    ['America/Santiago', '2026-09-06'],
+    ['Australia/Lord_Howe', '2026-10-04'],
+    ['Pacific/Apia', '2011-12-30'],
+  ])('the console reads the times in %s around %s as the node does', (zone, day) => {
+    const walls = Array.from({ length: 4 * 48 }, (_, at) => Date.parse(day) - DAY_MS / 2 + (at * HOUR_MS) / 4)
+    expect(walls.map((wall) => fromWall(wall, zone))).toEqual(walls.map((wall) => parseTimeZone(zone).instantOf(wall)))
+  })
 
   test.each(['', 'soon 1', '2026-02-30', '2026-13-01', '2026-01-01T25:00'])('"%s" is no time', (text) =>
     expect(parseZoned(text, 'UTC')).toBeNull(),

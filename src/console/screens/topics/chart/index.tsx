@@ -27,6 +27,11 @@ import { resetZoom, ZoomButtons, zoomTo } from './zoom.tsx'
 /** The horizontal padding of the plot in its card, on both sides together. */
 const PADDING_PIXELS = 24
 
+const GAP_NOTICES = {
+  expired: 'The stream deleted its oldest messages during the query, so the earliest intervals may be incomplete.',
+  lost: 'The stream has lost messages in this time range, as after a recovery. The chart shows the others.',
+}
+
 interface ChartProps {
   topic: string
   title: VNode
@@ -145,6 +150,7 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
             <Text mono value={unrecorded.join(', ')} />.
           </Notice>
         )}
+        {snapshot?.gap && <Notice tone="warn">{GAP_NOTICES[snapshot.gap]}</Notice>}
         {error && (
           <Notice
             tone={snapshot ? 'warn' : 'bad'}

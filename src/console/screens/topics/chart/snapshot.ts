@@ -1,16 +1,11 @@
 /** The rows that a chart shows, and how they continue live without counting a message twice. */
+import type { Result } from '../../../api/index.ts'
 import { parsePayload, readField } from './fields.ts'
 import type { Interval, Span } from './intervals.ts'
 
-export interface Statistics {
-  count: number
-  min: number | null
-  mean: number | null
-  max: number | null
-  last: number | null
-  missing: number
-  invalid: number
-}
+type FieldEvents = Result<'GET /tenants/{tenant}/streams/{name}/fields'>
+
+export type Statistics = Extract<FieldEvents['rows']['rows'][number], { fields: unknown }>['fields'][number]
 
 /** One topic in one interval, which begins at `timeMs`. */
 export interface Row {
@@ -28,6 +23,8 @@ export interface Snapshot extends Span {
   fields: readonly string[]
   interval: Interval
   rows: readonly Row[]
+  /** Why the node left messages out, if it did. */
+  gap?: FieldEvents['gap']['cause']
 }
 
 export const NO_VALUES: Statistics = { count: 0, min: null, mean: null, max: null, last: null, missing: 0, invalid: 0 }

@@ -43,12 +43,13 @@ export function useHistory(topic: string, isBranch: boolean): History {
     const ageOf = (time: string | null | undefined) => (time ? Date.now() - Date.parse(time) : 0)
     fallback.current ??= defaultRange(ageOf(stream.oldestAt), ageOf(sample.data[0]?.time))
   }
+  if (sample.error) fallback.current ??= '24h'
   const range = parseRange(query, fallback.current ?? '24h')
   if (list.data && query.stream !== undefined && query.stream !== stream?.name) {
     range.ignored.push(`There is no stream “${query.stream.slice(0, 64)}”.`)
   }
-  // The sample decides only the defaults, so a link that names its fields and range does not wait for it.
-  const needsSample = readable !== undefined && sample.data === undefined && !(query.fields && query.range)
+  // The sample decides only the defaults, so the chart does not wait for one that has failed, or if the link names them.
+  const needsSample = readable !== undefined && !sample.data && !sample.error && !(query.fields && query.range)
   const awaited = list.data === undefined ? list : needsSample ? sample : null
   return { streams, stream, range, sample: sample.data, awaited }
 }

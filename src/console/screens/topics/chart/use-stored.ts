@@ -104,7 +104,7 @@ async function queryRows(
   times: { from: string; to: string | null; every: string },
   signal: AbortSignal,
   onProgress?: (progress: Progress) => void,
-): Promise<Pick<Snapshot, 'fromMs' | 'toMs' | 'rows'>> {
+): Promise<Pick<Snapshot, 'fromMs' | 'toMs' | 'rows' | 'gap'>> {
   const query = { ...times, topic: topics, fields: fields.join(','), timeZone: range.zone }
   const result = { fromMs: 0, toMs: 0, rows: [] as Row[] }
   await readStream(
@@ -113,6 +113,7 @@ async function queryRows(
     signal,
     ({ event, data }) => {
       if (event === 'start') Object.assign(result, { fromMs: Date.parse(data.from!), toMs: Date.parse(data.to) })
+      if (event === 'gap') Object.assign(result, { gap: data.cause })
       if (event === 'progress') onProgress?.(data)
       if (event !== 'rows') return
       for (const row of data.rows) if ('fields' in row) result.rows.push({ ...row, timeMs: Date.parse(row.time) })
