@@ -714,8 +714,9 @@ tenants:
     # client from its next CONNECT.
     #presence: false
     # Limits presence to the client ids that match one of these patterns, in which * matches any text; empty =
-    # all clients. The offline states of other clients are deleted after 15 minutes. A client that is added
-    # gets a state at its next CONNECT.
+    # all clients. Other clients leave the lists and counts immediately. Subscribers still get their states
+    # for 15 minutes, so that a mistake can be corrected. A client that is added gets a state at its next
+    # CONNECT.
     #presenceClientIds: []
     # How long the presence state of an offline client is kept. A change applies to a client from its next
     # CONNECT. (an integer from 60 to 315360000 seconds)

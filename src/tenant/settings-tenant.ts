@@ -174,7 +174,7 @@ export const TENANT_SETTINGS = {
     live: true,
     gate: PRESENCE_CLIENT_IDS_GATE,
     sentence:
-      'Limits presence to the client ids that match one of these patterns, in which * matches any text; empty = all clients. The offline states of other clients are deleted after 15 minutes. A client that is added gets a state at its next CONNECT.',
+      'Limits presence to the client ids that match one of these patterns, in which * matches any text; empty = all clients. Other clients leave the lists and counts immediately. Subscribers still get their states for 15 minutes, so that a mistake can be corrected. A client that is added gets a state at its next CONNECT.',
   },
   presenceRetentionSeconds: {
     type: 'integer',
