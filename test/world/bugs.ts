@@ -156,7 +156,7 @@ export const BUGS: Record<string, Bug> = {
   'DISCONNECT does not discard the will': {
     plant: () => onCommand('detach', (command, done, send) => send({ ...command, discardWill: false }, done)),
     breaks: /M6/,
-    seed: 2,
+    seed: 6,
   },
   'a session is detached while its connection is still open': {
     plant: () =>
@@ -171,7 +171,7 @@ export const BUGS: Record<string, Bug> = {
         }),
       ),
     breaks: /M6/,
-    seed: 1,
+    seed: 3,
   },
   'sent messages count as acknowledged when the session resumes': {
     plant: () => {
@@ -237,7 +237,7 @@ export const BUGS: Record<string, Bug> = {
   'a SUBACK is sent before the lease barrier': {
     plant: MATCH_BUGS['responses do not wait for lease holders']!,
     breaks: /M1/,
-    seed: 3,
+    seed: 7,
     // Partitions shorter than a match lease, while the clients subscribe.
     where: { ...BROKEN, durationMs: 1_000, patience: 0.15, meanMs: { 'partial partition': 200 } },
   },
@@ -256,7 +256,7 @@ export const BUGS: Record<string, Bug> = {
   'a message that a member acknowledged returns to its group': {
     plant: () => onCommand('member-trim', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M7/,
-    seed: 6,
+    seed: 5,
   },
   'a retained message is acknowledged but not stored': {
     plant: () => {
