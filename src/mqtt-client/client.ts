@@ -454,7 +454,7 @@ export class MqttClient {
 }
 
 /**
- * Formats a reason code with its name from the specification, followed by the broker's Reason String if that says more.
+ * Formats a reason code with its name from the specification, followed by the broker's Reason String if that differs.
  */
 export function describeReasonCode(reasonCode: number, reasonString?: string): string {
   const name = `${reasonName(reasonCode)} (0x${reasonCode.toString(16).padStart(2, '0')})`

@@ -73,7 +73,7 @@ export class FieldQuery {
       else if (event === 'error') throw this.#failure(data.message)
       else if (event === 'end') {
         if (toSkip > 0) throw this.#failure(CHANGED)
-        // Only the node can tell truncated values and unparsed payloads from others.
+        // Only the node can distinguish truncated values and unparsed payloads from others.
         if (isFirst) tally.totals = data.fields
         return
       } else if (event === 'rows') {

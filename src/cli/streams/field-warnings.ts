@@ -75,7 +75,7 @@ async function fetchPayload(name: string, flags: SelectionFlags, { topic, time }
   }
 }
 
-/** Compares a field that never had a value with one payload, and says what to write instead. */
+/** Compares a field that never had a value with one payload, and suggests what to write instead. */
 export function hintFor(field: Field, payload: string): string | null {
   if (field.source !== 'payload' || payload.trim() === '') return null
   const isWhole = field.path.length === 0

@@ -4,7 +4,7 @@ import { can } from '../../../api/index.ts'
 import { Button, Notice } from '../../../ui/index.ts'
 import { CreateDialog } from '../../streams/editor.tsx'
 
-/** Says that no stream records a topic, and lets an administrator create one that starts with `proposal`. */
+/** Shows that no stream records a topic, and lets an administrator create one that starts with `proposal`. */
 export function StreamOffer({
   proposal,
   children,
