@@ -160,8 +160,9 @@ function fail(message) {
 /** Compiles the declarations of all sources, and deletes those that the public ones do not import. */
 function emitPublicTypes() {
   const compile = ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.json', '--declaration', '--emitDeclarationOnly']
-  // `npm run check` does the type check, which would slow down every install from git.
-  runNode([...compile, '--noCheck'], 'The type declarations could not be compiled')
+  // `npm run check` does the type check, which would slow down every install from git. Each thread of the compiler infers
+  // the same types again, so one thread halves the CPU time.
+  runNode([...compile, '--noCheck', '--singleThreaded'], 'The type declarations could not be compiled')
   const texts = new Map(PUBLIC_TYPES.map((path) => [join(path), readFileSync(path, 'utf8')]))
   for (const [path, text] of texts) {
     for (const [, module] of text.matchAll(/(?:from |import ?\(?)['"](\.[^'"]*)\.[jt]s['"]/g)) {
