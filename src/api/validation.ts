@@ -3,7 +3,14 @@ import { validateTenant } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { ApiRequest, ApiRoute, Schema } from './routes.ts'
 
-const SHARED = { verbose: true, strictTypes: false, strictRequired: false, validateFormats: false } as const
+const SHARED = {
+  verbose: true,
+  strictTypes: false,
+  strictRequired: false,
+  validateFormats: false,
+  // Compiling the meta-schema would stall the node on its first request. test/api/contract.test.ts checks the schemas.
+  validateSchema: false,
+} as const
 
 interface Compilers {
   ofJson: Ajv2020

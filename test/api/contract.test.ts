@@ -1,4 +1,5 @@
-/** Checks the routes of a running node against the role table. */
+/** Checks the routes of a running node against the role table, and their schemas. */
+import { Ajv2020 } from 'ajv/dist/2020.js'
 import { beforeAll, expect, test } from 'vitest'
 import { type Access, accessOf, ROLE_OF } from '../../src/base/api-roles.ts'
 import { startBroker } from '../support/broker.ts'
@@ -29,6 +30,15 @@ test('every operation that responds with JSON or events describes their fields',
   })
   expect(operations.size).toBeGreaterThan(80)
   expect(undescribed.map(([name]) => name)).toEqual([])
+})
+
+test('the schema of every parameter and request body is a valid JSON Schema', () => {
+  const ajv = new Ajv2020()
+  const schemas = [...operations].flatMap(([name, { parameters, requestBody }]) =>
+    [...parameters, ...Object.values(requestBody?.content ?? {})].map(({ schema = {} }) => ({ name, schema })),
+  )
+  expect(schemas.length).toBeGreaterThan(operations.size)
+  for (const { name, schema } of schemas) expect(ajv.validateSchema(schema) || ajv.errors, name).toBe(true)
 })
 
 test('a node serves every operation of the role table, and the console gets the role of every operation', () => {
