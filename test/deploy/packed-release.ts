@@ -5,7 +5,10 @@ import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { expect } from 'vitest'
 
-export const INSTALL_MS_MAX = 300_000
+/** Ends a command that hangs. The slowest one, a global install from git, needs up to two minutes of CPU time. */
+const COMMAND_MS_MAX = 600_000
+/** A test or a hook installs at most twice. */
+export const INSTALL_MS_MAX = 2 * COMMAND_MS_MAX
 const VERSION: string = JSON.parse(readFileSync('package.json', 'utf8')).version
 
 /** Dependencies of the Kafka client that declare Node.js 22, and work on 20: see docs/platforms.md. */
@@ -37,6 +40,8 @@ export class PackedRelease {
     await this.run(source, 'git', 'init', '--quiet')
     await this.run(source, 'git', 'add', '--all')
     await this.run(source, 'git', ...identity, 'commit', '--quiet', '--message=Copy')
+    // Without a pack file, every clone would compress all files again.
+    await this.run(source, 'git', 'repack', '--quiet', '-d')
     symlinkSync(resolve('node_modules'), join(source, 'node_modules'))
     await this.run(source, 'npm', 'pack', `--pack-destination=${this.scratch}`)
   }
@@ -56,8 +61,10 @@ export class PackedRelease {
       npm_config_fund: 'false',
       npm_config_update_notifier: 'false',
     }
-    const { stdout, stderr } = await promisify(execFile)(command, args, { cwd, env }).catch((error) => {
-      throw new Error(`${error.message}\n${error.stdout}`)
+    const options = { cwd, env, timeout: COMMAND_MS_MAX }
+    const { stdout, stderr } = await promisify(execFile)(command, args, options).catch((error) => {
+      const timedOut = error.killed ? `Stopped after ${COMMAND_MS_MAX} ms. ` : ''
+      throw new Error(`${timedOut}${error.message}\n${error.stdout}`)
     })
     const unsupported = [...stderr.matchAll(/EBADENGINE +package: '(.+)@/g)].map(([, name]) => name!)
     expect(unsupported.filter((name) => !DECLARE_NODE_22.includes(name))).toEqual([])
