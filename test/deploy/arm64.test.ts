@@ -122,7 +122,7 @@ async function untilVoters(...nodes: NodeProcess[]): Promise<void> {
     return [...new Set(voters.map((names) => names.sort().join()))]
   }
   const names = nodes.map(({ name }) => name).sort()
-  await expect.poll(votersByRange, { timeout: WAIT_MS_MAX, interval: 250 }).toEqual([names.join()])
+  await expect.poll(votersByRange, { timeout: WAIT_MS_MAX, interval: 1_000 }).toEqual([names.join()])
 }
 
 /** A new replica is always filled by a snapshot. The count shows that the ranges did not arrive in another way. */

@@ -6,6 +6,7 @@ import type { Member, MemberList } from '../../../src/cluster/member-list.ts'
 import { ANY_PORTS, type CliProcess, type Finished, runCli, spawnCli } from '../../cli/run-cli.ts'
 
 const POLL_MS = 50
+const POLL_MS_MAX = 250
 
 /** The nodes that were started and not killed since. */
 const started = new Set<NodeProcess>()
@@ -65,9 +66,8 @@ export class Fleet {
   async replicated(voters: number): Promise<void> {
     const up = this.nodes.filter((node) => node.up)
     await eventually(async () => {
-      const counts = await Promise.all(
-        up.flatMap((node) => RANGES.map((range) => node.metric('flockmq_range_voters', `"${range}"`))),
-      )
+      const texts = await Promise.all(up.map((node) => node.metrics()))
+      const counts = texts.flatMap((text) => RANGES.map((range) => sumOf(text, 'flockmq_range_voters', `"${range}"`)))
       return counts.every((count) => count === voters)
     }, `${voters} voters of each range`)
   }
@@ -189,9 +189,12 @@ export class NodeProcess {
 
   /** Returns a metric summed over the series whose labels contain `labels`. */
   async metric(name: string, labels = ''): Promise<number> {
-    const text = await (await this.#fetch('/metrics')).text()
-    const lines = text.split('\n').filter((line) => line.startsWith(`${name}{`) || line.startsWith(`${name} `))
-    return lines.filter((line) => line.includes(labels)).reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0)
+    return sumOf(await this.metrics(), name, labels)
+  }
+
+  /** Returns all metrics in the Prometheus text format. */
+  async metrics(): Promise<string> {
+    return await (await this.#fetch('/metrics')).text()
   }
 
   #spawn(program?: string): Promise<CliProcess> {
@@ -205,6 +208,11 @@ export class NodeProcess {
     const { token } = this.#options
     return fetch(this.api + path, token === null ? {} : { headers: { authorization: `Bearer ${token}` } })
   }
+}
+
+function sumOf(metrics: string, name: string, labels: string): number {
+  const lines = metrics.split('\n').filter((line) => line.startsWith(`${name}{`) || line.startsWith(`${name} `))
+  return lines.filter((line) => line.includes(labels)).reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0)
 }
 
 /** Returns the parts of a member list on which all nodes must agree. */
@@ -225,8 +233,10 @@ export async function eventually(condition: () => Promise<boolean>, what: string
   const begin = performance.now()
   try {
     while (!(await condition())) {
-      if (performance.now() - begin > maxMs) throw new Error(`Not within ${maxMs} ms: ${what}`)
-      await delay(POLL_MS)
+      const waitedMs = performance.now() - begin
+      if (waitedMs > maxMs) throw new Error(`Not within ${maxMs} ms: ${what}`)
+      // Each poll costs the nodes CPU time, so a long wait polls less often.
+      await delay(Math.min(POLL_MS + waitedMs / 10, POLL_MS_MAX))
     }
   } catch (cause) {
     // A request to a node can fail just before its exit is reported.
