@@ -10,7 +10,7 @@ import type { Round } from './plan.ts'
 import { type ChaosOptions, type ChaosReport, chaos } from './run.ts'
 
 const SEED = Number(process.env.SEED ?? 1)
-const RUN_MS_MAX = 240_000
+const RUN_MS_MAX = 400_000
 /** A node acknowledges alone only until its match lease ends, so a longer pause of the others would not help. */
 const PAUSE_MS_MAX = 1_500
 const PAUSES_MAX = 10

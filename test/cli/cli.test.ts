@@ -14,14 +14,13 @@ import { freePorts } from '../support/free-ports.ts'
 import { ANY_PORTS, CliProcess, endAll, runCli, spawnCli } from './run-cli.ts'
 
 // Each test starts several processes, on a machine that may be busy.
-vi.setConfig({ testTimeout: 30_000 })
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-cli-'))
 let count = 0
 
 beforeAll(async () => {
   await builtMain()
-}, 60_000)
+})
 
 afterEach(endAll)
 

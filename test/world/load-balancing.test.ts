@@ -16,7 +16,7 @@ const PREFIX = 'factory-7/line-3/'.repeat(5)
 
 for (const seed of seeds(1)) {
   const name = `a range that is short of CPU is split over two copysets, which merge when they are cold, seed=${seed}`
-  test(name, { timeout: 120_000 }, async () => {
+  test(name, async () => {
     const it = new BrokerWorld({ seed, nodes: 6, costs: slowedBy(0) })
     const { world, machines } = it
     for (const machine of machines.slice(0, 3)) it.start(machine)

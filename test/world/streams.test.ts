@@ -12,7 +12,7 @@ import { until } from './spread-cluster.ts'
 import { runStreams, type StreamRunOptions } from './stream-check.ts'
 import { BrokerWorld } from './world.ts'
 
-describe('under faults', { timeout: 120_000 }, () => {
+describe('under faults', () => {
   test('every record is read once and in order through splits, merges, moves and expiry', async () => {
     const counts = await runStreams(1, { nodes: 4, durationMs: 6_000 })
     expect(counts.streamRepeatedAfterFailure).toBe(0)
@@ -34,7 +34,7 @@ describe('under faults', { timeout: 120_000 }, () => {
   })
 })
 
-describe('a planted bug is caught', { timeout: 120_000 }, () => {
+describe('a planted bug is caught', () => {
   const SHORT: StreamRunOptions = { nodes: 3, meanMs: {}, settleMsMax: 3_000 }
   const { position, offer } = Reader.prototype
   const { sendRecord } = Outbound.prototype
@@ -128,7 +128,7 @@ describe('a planted bug is caught', { timeout: 120_000 }, () => {
   }
 })
 
-test('a stalled reader and a hundred replays do not hold up live traffic', { timeout: 120_000 }, async () => {
+test('a stalled reader and a hundred replays do not hold up live traffic', async () => {
   const RECORDS = 500
   const it = await settle(new BrokerWorld({ seed: 2, nodes: 3, costs: slowedBy(0) }))
   const { world, machines } = it

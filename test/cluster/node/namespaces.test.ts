@@ -1,9 +1,7 @@
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
 import { eventually, Fleet, type NodeProcess } from './fleet.ts'
 import { Network } from './network.ts'
-
-vi.setConfig({ testTimeout: 150_000 })
 
 const TOKEN = 'hush'
 const reason = Network.unavailableReason()
@@ -12,7 +10,7 @@ let network: Network
 
 beforeAll(async () => {
   if (reason === null) await builtMain()
-}, 60_000)
+})
 
 afterAll(async () => {
   await fleet.end()

@@ -1,14 +1,12 @@
-import { beforeAll, expect, test, vi } from 'vitest'
+import { beforeAll, expect, test } from 'vitest'
 import type { StoreList } from '../../../src/admin/ranges/stores.ts'
 import type { RangeInfo, RangeList } from '../../../src/admin/ranges/views.ts'
 import { builtMain } from '../../build.ts'
 import { eventually, using } from './fleet.ts'
 
-vi.setConfig({ testTimeout: 90_000 })
-
 beforeAll(async () => {
   await builtMain()
-}, 60_000)
+})
 
 test('ranges can be inspected and changed from any node, and a decommissioned node cannot restart', async () => {
   await using(async (fleet) => {

@@ -80,7 +80,7 @@ test('clients of a killed node return at their first attempt; without a quorum, 
     await eventually(async () => device.payloads.includes('clean online'), 'the retained message arrives')
     expect(new Set(granted)).toEqual(new Set([1]))
   })
-}, 120_000)
+})
 
 test('with almost full disks, a reader with a will resubscribes and drains its queue', async ({ skip }) => {
   const disk = smallDisk(200) ?? skip('This user may not mount a tmpfs')
@@ -119,4 +119,4 @@ test('with almost full disks, a reader with a will resubscribes and drains its q
     expect(reader.mqtt.connected).toBe(true)
     rmSync(filler)
   })
-}, 120_000)
+})

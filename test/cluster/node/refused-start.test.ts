@@ -1,15 +1,13 @@
 /** A node that must not run prints one error and exits, without "ready" and without harm to the cluster. */
 import { cpSync } from 'node:fs'
-import { beforeAll, expect, test, vi } from 'vitest'
+import { beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
 import { ANY_PORTS, type Finished, runCli } from '../../cli/run-cli.ts'
 import { eventually, type NodeProcess, using } from './fleet.ts'
 
-vi.setConfig({ testTimeout: 90_000 })
-
 beforeAll(async () => {
   await builtMain()
-}, 60_000)
+})
 
 function expectRefusal({ code, stdout, stderr }: Finished, cause: RegExp): void {
   expect(stderr).toMatch(/^flockmq: [^\n]+\n$/)

@@ -9,15 +9,11 @@ const FULL = process.env.SEEDS !== undefined || process.env.SEED !== undefined
 const report = (text: string) => process.stdout.write(`${text}\n`)
 
 describe('chaos', () => {
-  test.each(seeds(25))(
-    "all views converge on the owners' writes after the faults end, seed %i",
-    { timeout: 120_000 },
-    (seed) => {
-      const result = runOverlayChaos(seed, FULL ? 32 : 7, FULL ? 60_000 : 20_000)
-      if (FULL) report(`seed ${seed} ${JSON.stringify({ ...result, problems: result.problems.length })}`)
-      expect(result.problems).toEqual([])
-    },
-  )
+  test.each(seeds(25))("all views converge on the owners' writes after the faults end, seed %i", (seed) => {
+    const result = runOverlayChaos(seed, FULL ? 32 : 7, FULL ? 60_000 : 20_000)
+    if (FULL) report(`seed ${seed} ${JSON.stringify({ ...result, problems: result.problems.length })}`)
+    expect(result.problems).toEqual([])
+  })
 })
 
 describe('nodes that join and fail', () => {
@@ -101,7 +97,7 @@ describe('nodes that join and fail', () => {
 })
 
 describe('cost', () => {
-  test('32 nodes: idle traffic and the time for a change to spread', { timeout: 60_000 }, () => {
+  test('32 nodes: idle traffic and the time for a change to spread', () => {
     const cost = measureCost(1, 32, 0, FULL ? 20 : 4)
     if (FULL) report(JSON.stringify(cost))
     expect(cost.idleBytes).toBeLessThan(500)

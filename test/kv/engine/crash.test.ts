@@ -15,7 +15,7 @@ let build = ''
 
 beforeAll(async () => {
   build = dirname(await builtMain())
-}, 60_000)
+})
 
 type Kind = 'rocksdb' | 'lmdb'
 const open = (kind: Kind, path: string): Promise<Engine> =>
@@ -72,7 +72,7 @@ function checkWhole(engine: Engine, acknowledged: number): number {
 }
 
 describe.each(['rocksdb', 'rocksdb', 'lmdb', 'lmdb'] as const)('kill -9 of %s', (kind) => {
-  test('five crashes lose no acknowledged batch and leave no partial one', { timeout: 120_000 }, async () => {
+  test('five crashes lose no acknowledged batch and leave no partial one', async () => {
     const path = newDirectory()
     let last = 0
     for (let round = 0; round < 5; round++) {
@@ -97,19 +97,13 @@ test.each([
   // Limits files to 256 KiB. The write-ahead log reaches that first.
   ['rocksdb', 'ulimit -f 512; ', () => newDirectory()],
   ['lmdb', '', () => smallDisk(24)],
-] as const)(
-  'a refused write fails %s, and its acknowledged batches survive',
-  {
-    timeout: 60_000,
-  },
-  async (kind, limit, newPath) => {
-    const path = newPath()
-    if (path === null) return
-    const lines = await untilRefused(kind, path, limit)
-    expect(lines.slice(-3)).toEqual(['failed', 'then STORAGE_FAILED', 'closed'])
-    expect(lines.filter((line) => line === 'failed')).toHaveLength(1)
-    const engine = await open(kind, path)
-    checkWhole(engine, Number(lines.at(-4)))
-    await engine.close()
-  },
-)
+] as const)('a refused write fails %s, and its acknowledged batches survive', async (kind, limit, newPath) => {
+  const path = newPath()
+  if (path === null) return
+  const lines = await untilRefused(kind, path, limit)
+  expect(lines.slice(-3)).toEqual(['failed', 'then STORAGE_FAILED', 'closed'])
+  expect(lines.filter((line) => line === 'failed')).toHaveLength(1)
+  const engine = await open(kind, path)
+  checkWhole(engine, Number(lines.at(-4)))
+  await engine.close()
+})

@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import type { Cursor, Engine, Family, Write } from '../../../src/kv/engine/engine.ts'
 import { CHUNK_BYTES } from '../../../src/kv/engine/lmdb/layout.ts'
@@ -8,7 +8,6 @@ import { OpeningEngine } from './disk-engine.ts'
 import { oldCursors } from './old-cursors.ts'
 
 // Each engine starts a thread and creates files, which takes 40 to 100 ms.
-vi.setConfig({ testTimeout: 60_000 })
 
 engineContract('lmdb', () => new OpeningEngine('lmdb'))
 oldCursors('lmdb', () => new OpeningEngine('lmdb'))

@@ -1,10 +1,8 @@
-import { vi } from 'vitest'
 import { engineContract } from './contract.ts'
 import { OpeningEngine } from './disk-engine.ts'
 import { oldCursors } from './old-cursors.ts'
 
 // Each engine starts a thread and creates files, which takes 40 to 100 ms.
-vi.setConfig({ testTimeout: 60_000 })
 
 engineContract('rocksdb', () => new OpeningEngine())
 oldCursors('rocksdb', () => new OpeningEngine())

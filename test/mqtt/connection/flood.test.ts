@@ -127,7 +127,7 @@ test('twenty thousand bad clients leave nothing behind', async () => {
   publisher.publish('alive', 'still')
   await harness.settle()
   expect(survivor.payloads()).toEqual(['still'])
-}, 60_000)
+})
 
 /** Counts the routes of persistent sessions, which are the only ones that may remain. */
 function routesOfSessions(harness: Harness): number {
