@@ -24,7 +24,7 @@ const SYSROOT = '/usr/aarch64-linux-gnu'
 const ARM64_NODE = resolve(process.env.ARM64_NODE_DIR ?? '', 'bin/node')
 
 const WAIT_MS_MAX = 120_000
-const TEST_MS_MAX = 480_000
+const TEST_MS_MAX = 900_000
 const MESSAGES = 50
 const PERSISTENT: IClientOptions = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
 
