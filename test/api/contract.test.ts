@@ -1,4 +1,4 @@
-/** Checks the routes of a running node against the role table, and their schemas. */
+/** Checks the roles and the schemas of the routes of a running node. */
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { beforeAll, expect, test } from 'vitest'
 import { type Access, accessOf, ROLE_OF } from '../../src/base/api-roles.ts'

@@ -13,8 +13,6 @@ import { builtMain } from '../build.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { ANY_PORTS, CliProcess, endAll, runCli, spawnCli } from './run-cli.ts'
 
-// Each test starts several processes, on a machine that may be busy.
-
 const root = mkdtempSync(join(tmpdir(), 'flockmq-cli-'))
 let count = 0
 

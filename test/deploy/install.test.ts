@@ -178,7 +178,7 @@ describe('a CommonJS project with the tarball', () => {
   })
 })
 
-// These run one at a time, so that the timeout of one does not include the CPU time of the others.
+// These tests run one at a time, so that the timeout of one does not include the CPU time of the others.
 describe('the other ways to install', { timeout: INSTALL_MS_MAX }, () => {
   test('npx runs the tarball', async () => {
     expect(await run(directory('npx'), 'npx', '--yes', `file:${tarball}`, '--version')).toMatch(VERSION)

@@ -5,9 +5,9 @@ import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { expect } from 'vitest'
 
-/** Ends a command that hangs. The slowest one, a global install from git, needs up to two minutes of CPU time. */
+/** The timeout of one command. The slowest, a global install from git, needs up to two minutes of CPU time. */
 const COMMAND_MS_MAX = 600_000
-/** A test or a hook installs at most twice. */
+/** The timeout of a test or a hook, each of which installs at most twice. */
 export const INSTALL_MS_MAX = 2 * COMMAND_MS_MAX
 const VERSION: string = JSON.parse(readFileSync('package.json', 'utf8')).version
 

@@ -7,8 +7,6 @@ import { engineContract } from './contract.ts'
 import { OpeningEngine } from './disk-engine.ts'
 import { oldCursors } from './old-cursors.ts'
 
-// Each engine starts a thread and creates files, which takes 40 to 100 ms.
-
 engineContract('lmdb', () => new OpeningEngine('lmdb'))
 oldCursors('lmdb', () => new OpeningEngine('lmdb'))
 
