@@ -17,6 +17,8 @@ const SAMPLES = [
 const SECRET_FILE = 'test/compat/sample-secret.txt'
 /** A connector's keys depend on its type, so they are compared in the schema and not tried together. */
 const CONNECTOR = `connectors.${NAME}`
+/** Rules are a list of objects, which no sample value fits. The routes for rules declare the same fields. */
+const RULES = 'rules'
 /** A variable that no build knows. Its error proves that `config check` names the variables that it rejects. */
 const UNKNOWN = 'FLOCKMQ_NO_SUCH_KEY'
 
@@ -59,7 +61,7 @@ export async function recordConfigValues(release: Installation): Promise<Facts> 
   const candidates: Facts = new Map()
   const keys = await schemaKeys(release)
   for (const [key, schema] of keys) {
-    if (key === CONNECTOR) continue
+    if (key === CONNECTOR || key === RULES) continue
     if (key.endsWith('File') && keys.has(key.slice(0, -'File'.length))) {
       candidates.set(key, [SECRET_FILE])
       continue

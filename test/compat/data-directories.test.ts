@@ -31,7 +31,8 @@ import {
   UNRELEASED,
 } from './data-directory.ts'
 import { Installation, killAll, type RunningNode, until } from './installation.ts'
-import { hasStreams, isFirst, RELEASES } from './release.ts'
+import { LINE_MEMBERS, ORDERS, PLANT_SETTINGS, plantUser } from './plant.ts'
+import { hasRules, hasStreams, isFirst, RELEASES } from './release.ts'
 
 const text = ({ payload }: IPublishPacket) => payload.toString()
 
@@ -220,6 +221,38 @@ describe.each(FIXTURES)('the %s of release %s', (kind, release, engine) => {
     const { messages } = await node.call<{ messages: { id: string }[] }>('GET', '/tenants/default/delayed')
     expect(messages).toMatchObject([{ topic: 'later', qos: 1 }])
     expect(await node.call('GET', `/tenants/default/delayed/${messages[0]!.id}`)).toMatchObject({ payload: 'pending' })
+  })
+
+  describe.runIf(hasRules(release))('the tenant with rules', () => {
+    const worker = plantUser('worker')
+
+    test('a long backlog reaches its session, and one member of its ordered group', async () => {
+      const session = consume(await resume('billing', plantUser('billing')))
+      const group: IPublishPacket[] = []
+      for (const clientId of LINE_MEMBERS) consume(await resume(clientId, worker), group)
+      for (const messages of [session, group]) {
+        await received(messages, ORDERS.at(-1)!)
+        expect(messages.map(text)).toEqual(ORDERS)
+      }
+    })
+
+    test('its settings are kept, and so are the copies for overlapping subscriptions', async () => {
+      type Settings = { settings: { name: string; value: unknown }[] }
+      const { settings } = await node.call<Settings>('GET', '/tenants/plant/settings')
+      expect(Object.fromEntries(settings.map(({ name, value }) => [name, value]))).toMatchObject(PLANT_SETTINGS)
+      const copies = consume(await resume('overlapping', worker))
+      await until('both copies', () => copies.length >= 2)
+      expect(copies.map(({ properties }) => properties?.subscriptionIdentifier).sort()).toEqual([1, 2])
+    })
+
+    test('a rule sees the user of a new message, and of a stored will', async () => {
+      const watcher = await resume('signed-watcher', worker)
+      const messages = consume(watcher)
+      if (!isBackup) await received(messages, 'will')
+      await watcher.publish('signed', 'new')
+      await received(messages, 'new')
+      expect(messages.map(({ topic }) => topic)).toEqual(Array(isBackup ? 1 : 2).fill('signed/worker'))
+    })
   })
 
   describe.skipIf(isFirst(release))('administration', () => {

@@ -5,7 +5,8 @@ import { dirname, join } from 'node:path'
 import { type Command, writeAdministration } from './administration.ts'
 import { Client, type ConnectOptions, NEVER } from './client.ts'
 import { type Installation, type RunningNode, until } from './installation.ts'
-import { fixtureOf, hasStreams, isFirst, type Release } from './release.ts'
+import { connectPlant, writePlant } from './plant.ts'
+import { fixtureOf, hasRules, hasStreams, isFirst, type Release } from './release.ts'
 
 export const ENGINES = ['rocksdb', 'lmdb'] as const
 export const archiveOf = (release: Release, engine: string): string => fixtureOf(release, `${engine}.tar.gz`)
@@ -65,9 +66,11 @@ export async function recordDataDirectory(
   await writeSessions(first, flockmq)
   if (!isFirst(name)) writeFileSync(tokenFileOf(name, engine), `${await writeAdministration(first, flockmq)}\n`)
   if (hasStreams(name)) await writeStreamAndDelayed(first, flockmq)
+  if (hasRules(name)) await writePlant(first, flockmq)
   await first.process.stop('SIGTERM')
   const second = await start()
   await writeInFlightState(second)
+  if (hasRules(name)) await connectPlant(second)
   if (!isFirst(name) && engine === BACKUP_ENGINE) await flockmq(['backup', backupOf(name)])
   await second.process.stop('SIGKILL')
 

@@ -10,8 +10,9 @@ import { fixtureOf, RELEASES, type Release } from '../compat/release.ts'
 const NEW_GATES: Record<Release, string> = {
   a8d99db: 'short-logs',
   50485092: 'fast-takeover load-balancing qos0-order backup transient-members users connectors',
-  fa4c17ad: `cpu-balancing recent-publishers will-listener indexed-sweep session-lookups node-registry presence bridge-state
-    postgres-connector split-points delayed streams store-heartbeats`,
+  fa4c17ad: 'recent-publishers will-listener presence bridge-state postgres-connector split-points delayed streams',
+  68417114: `cpu-balancing indexed-sweep session-lookups node-registry civil-time stream-marks count-limits stream-prefix
+    subscription-settings background-deletion store-heartbeats rules presence-client-ids will-sender`,
 }
 const settings = Object.entries(SETTINGS as SettingTable)
 
