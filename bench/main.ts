@@ -22,6 +22,7 @@ import { idleNodesCommand } from './cluster/idle.ts'
 import { compare } from './compare.ts'
 import { connectorCommands } from './connectors/commands.ts'
 import { consoleCommand } from './console/command.ts'
+import { consumersCommand } from './consumers/command.ts'
 import { delayedCommand } from './delayed.ts'
 import { fleetCommands } from './fleet/commands.ts'
 import { durableTable, goals, goalTable } from './goals.ts'
@@ -151,6 +152,7 @@ brokerOptions(program.command('goals'))
 rangesCommands(program)
 clusterCommands(program)
 idleNodesCommand(program)
+consumersCommand(program)
 fleetCommands(program)
 apiCommands(program)
 scrapeCommand(program)

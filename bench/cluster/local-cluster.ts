@@ -22,15 +22,27 @@ export interface LocalClusterOptions {
   firstData?: string
   /** The longest wait for nodes to become ready. */
   msMax?: number
+  /** Where each node runs. By default all run on the loopback interface. */
+  hosts?: readonly NodeHost[]
+  /** The nodes' `api.token`, which they require beyond the loopback interface. */
+  token?: string
+}
+
+export interface NodeHost {
+  address: string
+  /** The command that wraps the node's process, for example to enter a network namespace. */
+  prefix: readonly string[]
 }
 
 export interface LocalClusterNode {
   name: string
   child: Child
   target: Target
-  /** The arguments of Node.js, with which the node is restarted. */
-  args: readonly string[]
+  /** The command line with which the node is restarted. */
+  command: readonly string[]
 }
+
+const LOOPBACK: NodeHost = { address: '127.0.0.1', prefix: [] }
 
 export class LocalCluster {
   readonly nodes: LocalClusterNode[] = []
@@ -82,7 +94,7 @@ export class LocalCluster {
 
   /** Starts a node that has exited, with its former ports and data. Does not wait until it is ready. */
   relaunch(node: LocalClusterNode): void {
-    node.child = startPinned(null, process.execPath, node.args)
+    node.child = startPinned(null, node.command[0]!, node.command.slice(1))
     node.target.pid = node.child.pid
   }
 
@@ -124,7 +136,7 @@ export class LocalCluster {
 
   get ranges(): Ranges {
     const { host, apiPort } = this.running[0]!.target
-    return new Ranges(`http://${host}:${apiPort}`)
+    return new Ranges(`http://${host}:${apiPort}`, this.#options.token)
   }
 
   /** Returns a metric summed over the nodes, counting only the series whose labels contain `labels`. */
@@ -172,29 +184,36 @@ export class LocalCluster {
   }
 
   async #text({ target }: LocalClusterNode, path: string): Promise<string> {
-    return await (await fetch(`http://${target.host}:${target.apiPort}${path}`)).text()
+    const { token } = this.#options
+    const headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
+    return await (await fetch(`http://${target.host}:${target.apiPort}${path}`, { headers })).text()
   }
 }
 
 async function launch(
   index: number,
   seed: number | null,
-  { port: own, set, nodeOptions, checkout, directory }: LocalClusterOptions & { port: number; directory: string },
+  options: LocalClusterOptions & { port: number; directory: string },
 ): Promise<LocalClusterNode> {
+  const { port: own, set, nodeOptions, checkout, directory, hosts, token } = options
+  const { address, prefix } = hosts?.[index] ?? LOOPBACK
   const name = `n${index + 1}`
   const [port, apiPort, rpcPort] = [await freePort(), await freePort(), await freePort()]
   const gossipPort = seed === null ? own : await freePort()
   const settings = [
     ...[`node.name=${name}`, `cluster.port=${gossipPort}`, `rpc.port=${rpcPort}`, `api.port=${apiPort}`],
     ...[`mqtt.listeners.tcp.port=${port}`, 'mqtt.listeners.ws.enabled=false', 'log.level=warn'],
+    ...(hosts === undefined ? [] : [`cluster.host=${address}`, `api.host=${address}`]),
+    ...(token === undefined ? [] : [`api.token=${token}`]),
     ...set,
   ]
-  const args = [
+  const command = [
+    ...[...prefix, process.execPath],
     ...[...NODE_FLAGS, ...nodeOptions, flockmqProgram(checkout), 'start', '--data', directory],
     ...settings.flatMap((setting) => ['--set', setting]),
-    ...(seed === null ? [] : ['--seed', `127.0.0.1:${seed}`]),
+    ...(seed === null ? [] : ['--seed', `${(hosts?.[0] ?? LOOPBACK).address}:${seed}`]),
   ]
   // Do not pin the nodes, so that all of them can use both cores.
-  const child = startPinned(null, process.execPath, args)
-  return { name, child, args, target: { host: '127.0.0.1', port, pid: child.pid, apiPort, directory } }
+  const child = startPinned(null, command[0]!, command.slice(1))
+  return { name, child, command, target: { host: address, port, pid: child.pid, apiPort, directory } }
 }

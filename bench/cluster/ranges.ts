@@ -57,6 +57,12 @@ export class Ranges {
     }
   }
 
+  /** Returns the range of `service` that contains `key`. */
+  async containing(service: string, key: Buffer): Promise<Range | undefined> {
+    const at = key.toString('hex')
+    return (await this.#of(service)).find(({ start, end }) => (start ?? '') <= at && (!end || at < end))
+  }
+
   async #of(service: string): Promise<Range[]> {
     return (await this.list()).filter((range) => range.service === service)
   }

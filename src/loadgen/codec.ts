@@ -30,6 +30,8 @@ export interface ConnectOptions {
   clean: boolean
   /** The Session Expiry Interval (MQTT 5 only). With 0, the session ends when the connection closes. */
   sessionExpirySeconds?: number
+  /** The client's Receive Maximum (MQTT 5 only). Default 0, which announces none. */
+  window?: number
   will?: { topic: string; payload: string; qos: Qos; retain?: boolean }
   username?: string
   password?: Buffer
@@ -39,12 +41,16 @@ export interface ConnectOptions {
 
 /** Encodes a CONNECT (MQTT 3.1.1 and 5.0, 3.1). */
 export function encodeConnect(options: ConnectOptions): Buffer {
-  const { version, clientId, clean, will, username, password, keepAliveSeconds = 0 } = options
+  const { version, clientId, clean, will, username, password, keepAliveSeconds = 0, window = 0 } = options
   const v5 = version === 5
   const login = (username === undefined ? 0 : 0x80) | (password === undefined ? 0 : 0x40)
   const flags = (clean ? 0x02 : 0) | (will ? 0x04 | (will.qos << 3) | (will.retain ? 0x20 : 0) : 0) | login
   const expiry = options.sessionExpirySeconds ?? 0
-  const properties = v5 ? (expiry > 0 ? [5, 0x11, ...u32(expiry)] : [0]) : []
+  const fields = [
+    ...(expiry > 0 ? [0x11, ...u32(expiry)] : []),
+    ...(window > 0 ? [0x21, window >> 8, window & 255] : []),
+  ]
+  const properties = v5 ? [fields.length, ...fields] : []
   const body = [
     text(version === 3 ? 'MQIsdp' : 'MQTT'),
     Buffer.from([version, flags, keepAliveSeconds >> 8, keepAliveSeconds & 255, ...properties]),

@@ -1,10 +1,12 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { resolve } from 'node:path'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
 
 const BRIDGE = 'fmqb'
 const SPACE = 'fmqn'
-const SLOW_WAYS = resolve('test/cluster/node/slow-ways.py')
+const FORWARDER_SOURCE = resolve('test/cluster/node/slow-network.c')
 
 /**
  * Network namespaces on a local bridge, each with one address that this process can also reach. A cut silently drops
@@ -13,7 +15,7 @@ const SLOW_WAYS = resolve('test/cluster/node/slow-ways.py')
 export class Network {
   readonly #run = process.pid % 60_000
   readonly #count: number
-  #slowWays: ChildProcess | null = null
+  #forwarder: ChildProcess | null = null
 
   /** Returns why namespaces are unavailable on this machine, or null if they work. */
   static unavailableReason(): string | null {
@@ -58,6 +60,16 @@ export class Network {
     return `${this.#subnet}.254`
   }
 
+  /** Moves a further address to the namespace, as the failover of a virtual IP address does. Returns that address. */
+  moveVirtualAddress(index: number): string {
+    const address = `${this.#subnet}.253`
+    for (let other = 0; other < this.#count; other++)
+      spawnSync('ip', ['-n', this.#space(other), 'addr', 'del', `${address}/32`, 'dev', 'eth0'])
+    ip('-n', this.#space(index), 'addr', 'add', `${address}/32`, 'dev', 'eth0')
+    ip('neigh', 'flush', 'to', address, 'dev', this.#bridge)
+    return address
+  }
+
   /** Drops all packets from `from` to `to`. The other direction is unaffected. */
   cut(from: number, to: number): void {
     ip('-n', this.#space(from), 'neigh', 'replace', this.address(to), 'lladdr', '02:00:00:00:00:01', 'dev', 'eth0')
@@ -65,26 +77,26 @@ export class Network {
 
   /** Starts the helper process that delays packets. Returns why it failed, or null. */
   async enableDelays(): Promise<string | null> {
-    const spaces = Array.from({ length: this.#count }, (_, i) => [this.#space(i), this.address(i)]).flat()
-    const child = spawn('python3', [SLOW_WAYS, ...spaces], { stdio: ['pipe', 'pipe', 'pipe'] })
-    let output = ''
-    child.stderr!.on('data', (chunk) => {
-      output += chunk
-    })
-    child.stdin!.on('error', () => {})
-    const opened = once(child.stdout!, 'data').then(() => true)
-    const failed = once(child, 'close').then(
-      () => false,
-      () => false,
-    )
-    if (!(await Promise.race([opened, failed]))) return output.trim().split('\n').at(-1) || 'python3 does not run'
-    this.#slowWays = child
-    return null
+    const device = `fmqs${this.#run}-`
+    try {
+      this.#forwarder = await startForwarder(device, this.#count)
+      for (let index = 0; index < this.#count; index++) {
+        const space = this.#space(index)
+        // The helper's file descriptor keeps working after the device has moved into the namespace.
+        ip('link', 'set', `${device}${index + 1}`, 'netns', space, 'name', 'slow0')
+        ip('-n', space, 'link', 'set', 'slow0', 'txqueuelen', '10000', 'up')
+        for (const key of ['all', 'slow0'])
+          ip('netns', 'exec', space, 'sysctl', '-qw', `net.ipv4.conf.${key}.rp_filter=0`)
+      }
+      return null
+    } catch (error) {
+      return (error as Error).message
+    }
   }
 
   /** Delays packets from `from` to `to` and drops some. The other direction is unaffected. */
   slow(from: number, to: number, delayMs: number, lossPercent: number): void {
-    this.#slowWays!.stdin!.write(`${from} ${to} ${delayMs} ${lossPercent}\n`)
+    this.#forwarder!.stdin!.write(`${from + 1} ${to + 1} ${delayMs} ${lossPercent}\n`)
     const way = [`${this.address(to)}/32`, 'dev', 'slow0', 'src', this.address(from)]
     ip('-n', this.#space(from), 'route', 'replace', ...way)
   }
@@ -102,7 +114,7 @@ export class Network {
   }
 
   end(): void {
-    this.#slowWays?.stdin?.end()
+    this.#forwarder?.stdin?.end()
     for (let index = 0; index < this.#count; index++) {
       spawnSync('ip', ['link', 'del', this.#near(index)])
       spawnSync('ip', ['netns', 'del', this.#space(index)])
@@ -141,6 +153,24 @@ export class Network {
       ip('-n', space, 'link', 'set', 'eth0', 'up')
       ip('-n', space, 'link', 'set', 'lo', 'up')
     }
+  }
+}
+
+/** Compiles and starts `slow-network.c`. Resolves when its devices exist. */
+async function startForwarder(device: string, count: number): Promise<ChildProcess> {
+  const directory = mkdtempSync(join(tmpdir(), 'flockmq-slow-network-'))
+  try {
+    const program = join(directory, 'slow-network')
+    const { status, stderr, error } = spawnSync('cc', ['-O2', '-o', program, FORWARDER_SOURCE], { encoding: 'utf8' })
+    if (status !== 0) throw new Error(`slow links need a C compiler (cc): ${error?.message ?? stderr.trim()}`)
+    const child = spawn(program, [device, String(count)])
+    child.stdin.on('error', () => {})
+    const failure = child.stderr.toArray().then((chunks) => chunks.join('').trim() || 'slow-network has exited')
+    const reason = await Promise.race([once(child.stdout, 'data').then(() => null), failure])
+    if (reason !== null) throw new Error(reason)
+    return child
+  } finally {
+    rmSync(directory, { recursive: true, force: true })
   }
 }
 
