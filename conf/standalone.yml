@@ -657,8 +657,8 @@ tenants:
     # Maximum bytes queued for one session. The default is enough for a full queue of the default length, at 6
     # KiB per message. (bytes from 64KiB to 64GiB)
     #queueBytesMax: 64MiB
-    # Which messages are dropped when the queue of a session is full. Messages in flight are never dropped.
-    # (one of oldest, newest)
+    # What a session's full queue does: drop its 'oldest' or 'newest' message that is not in flight, or
+    # 'refuse' QoS 1 and 2 publishes (0x97) until it has space. (one of oldest, newest, refuse)
     #queueDropPolicy: oldest
     # Also queues QoS 0 messages for offline sessions.
     #queueQos0: false
@@ -692,6 +692,15 @@ tenants:
     # Maximum persistent sessions in one shared subscription. Large groups are slow, because the member list
     # is written with each message; 0 = no limit. (an integer from 0 to 100000)
     #groupMembersMax: 1000
+    # Maximum messages queued for one shared subscription. If only queueMessagesMax is set, that applies. (an
+    # integer from 1 to 10000000)
+    #groupQueueMessagesMax: 1000000
+    # Maximum bytes queued for one shared subscription. If only queueBytesMax is set, that applies. (bytes
+    # from 64KiB to 64GiB)
+    #groupQueueBytesMax: 1GiB
+    # What a shared subscription's full queue does. If only queueDropPolicy is set, that applies. (one of
+    # oldest, newest, refuse)
+    #groupQueueDropPolicy: oldest
     # How long a member of an ordered shared subscription ($oshare) may go without acknowledging a message.
     # After that, its pending messages and the publishers assigned to it move to other members until it
     # acknowledges again; 0 = no limit. (an integer from 0 to 86400 seconds)

@@ -72,6 +72,18 @@ export class MessageOverQuota extends BrokerError {
   }
 }
 
+/** A queue with the drop policy `refuse` has no space for a message. */
+export class QueueFull extends BrokerError {
+  /** True if the refusal came before any receiver had the message. */
+  readonly isUndelivered: boolean
+
+  /** @param owner the client id of the session, or the filter of the shared subscription */
+  constructor(owner: string, isUndelivered = false) {
+    super('OVERLOADED', `Cannot queue a message: the queue of ${JSON.stringify(owner)} is full; retry later`)
+    this.isUndelivered = isUndelivered
+  }
+}
+
 /** A rule refused a publish. No receiver has the message, a retry would be refused too, and later ones are not affected. */
 export class MessageRefused extends BrokerError {
   constructor(message: string) {

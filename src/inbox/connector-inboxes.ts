@@ -9,13 +9,11 @@ import type {
   SessionHandle,
 } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
+import { FullQueues } from './full-queues.ts'
 import type { SessionOwnership } from './session-ownership.ts'
 import type { Response } from './store/command.ts'
 import { NEVER_SECONDS } from './store/records.ts'
 import { inboxStart } from './store/schema.ts'
-
-/** Interval in ms at which a node checks whether a connector's full queue accepts messages again. */
-const PROBE_MS = 100
 
 /**
  * Placeholder limits for opening a connector's queue. The command requires limits, but a connector's queue ignores them
@@ -30,18 +28,13 @@ const UNUSED_LIMITS = { messagesMax: 0, bytesMax: 0, dropPolicy: 'newest', filte
 export class ConnectorInboxClient implements ConnectorInboxes {
   readonly #ranges: InboxRanges
   readonly #ownership: SessionOwnership
-  readonly #clock: Clock
   readonly #node: string
-  /**
-   * The queues that are known to be full. Each value cancels the timer that next checks whether the queue has space.
-   */
-  readonly #full = new Map<string, () => void>()
-  #isClosed = false
+  readonly #full: FullQueues
 
   constructor(parts: { ranges: InboxRanges; ownership: SessionOwnership; clock: Clock; node: string }) {
     this.#ranges = parts.ranges
     this.#ownership = parts.ownership
-    this.#clock = parts.clock
+    this.#full = new FullQueues(parts.ranges, parts.clock)
     this.#node = parts.node
   }
 
@@ -82,35 +75,16 @@ export class ConnectorInboxClient implements ConnectorInboxes {
   }
 
   isFull(key: InboxKey): boolean {
-    return this.#full.size > 0 && this.#full.has(nameOf(key))
+    return this.#full.has(key)
   }
 
   markFull(key: InboxKey): void {
-    if (!this.isFull(key)) this.#probeLater(key)
+    this.#full.add(key)
   }
 
   close(): void {
-    this.#isClosed = true
-    for (const cancel of this.#full.values()) cancel()
+    this.#full.close()
   }
-
-  #probeLater(key: InboxKey): void {
-    if (this.#isClosed) return
-    const cancel = this.#clock.after(PROBE_MS, () => void this.#probe(key))
-    this.#full.set(nameOf(key), cancel)
-  }
-
-  async #probe(key: InboxKey): Promise<void> {
-    // If the state of the connector's queue cannot be read, stop treating the queue as full. The next insert then goes
-    // to storage, so that its caller gets the real error instead of "queue full".
-    const backlog = await this.backlog(key).catch(() => null)
-    if (backlog?.refuses) this.#probeLater(key)
-    else this.#full.delete(nameOf(key))
-  }
-}
-
-function nameOf({ tenant, inbox }: InboxKey): string {
-  return `${tenant}\0${inbox}`
 }
 
 function stateOf(response: Response): ConnectorInboxState | null {

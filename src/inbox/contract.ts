@@ -70,6 +70,16 @@ export interface Inbox {
    */
   insert(tenant: TenantId, insert: Insert, done: (error: Error | null, results: InsertResult[] | null) => void): void
 
+  /** True once the feature gate `queue-limits` is open. */
+  readonly acceptsQueueLimits: boolean
+  /** The queues that have refused a message from this node, and still refuse. */
+  readonly fullQueues: { readonly size: number; has(key: InboxKey): boolean; add(key: InboxKey): void }
+  /**
+   * Changes the limits of an existing queue, unless another connection has attached to its session since. A group has
+   * the connection ''. It needs {@link acceptsQueueLimits}.
+   */
+  setLimits(queue: SessionHandle, limits: InboxLimits): Promise<void>
+
   /**
    * Waits for the QoS 0 messages of earlier {@link insert} calls. Calls `done` once each of them has been delivered
    * locally, queued, sent to another node or dropped.
@@ -344,8 +354,11 @@ export interface InboxLimits {
   messagesMax: number
   /** Maximum size of the queue in bytes. */
   bytesMax: number
-  /** Which entry is dropped when the queue is full. An entry in flight is never dropped. */
-  dropPolicy: 'oldest' | 'newest'
+  /**
+   * Which entry is dropped when the queue is full. An entry in flight is never dropped. `refuse` drops none, but acts
+   * like `newest` until the feature gate `queue-limits` opens.
+   */
+  dropPolicy: 'oldest' | 'newest' | 'refuse'
   /** If true, QoS 0 messages are queued while the client is offline. By default they are dropped. */
   queueQos0?: boolean
   filtersMax: number
@@ -443,7 +456,19 @@ export interface Insert {
    * called before the completion callback.
    */
   sentTo?: ((node: string) => void) | undefined
+  /** Set if no publisher can receive a refusal. It needs {@link Inbox.acceptsQueueLimits}. */
+  allowance?: Allowance | undefined
+  /** Called as soon as a target responds `full`, so that the publisher's later messages can be stopped. */
+  refused?: ((target: InsertTarget) => void) | undefined
 }
+
+/**
+ * The space that a message may use in a queue with the drop policy `refuse`, in place of the queue's limits.
+ * - `reserve`: a fixed amount above them. It is for a message that the broker itself retries, such as a will.
+ * - `any`: no limit, because the message is acknowledged already and has no other copy.
+ * - `none`: the tenant's storage quota is used up. The queue responds `full`, and a queue of another policy `dropped`.
+ */
+export type Allowance = 'reserve' | 'any' | 'none'
 
 /**
  * Identifies a publish by its publisher and a number that is never reused, so that subscribers' queues can drop
@@ -486,9 +511,10 @@ export interface InsertTarget {
  * The result of inserting a message into one session's queue.
  * - `absent`: the session was deleted or replaced, so its subscription in the routing table is stale.
  * - `dropped`: the queue is full, and its drop policy discarded this message.
- * - `full`: a connector's queue is full and refused the message. The publish must not be acknowledged.
+ * - `full`: the queue is full and refused the message. The publish must not be acknowledged.
+ * - `overfull`: the queue is full, and stored the message only because of the allowance `any`.
  */
-export type InsertResult = 'ok' | 'absent' | 'dropped' | 'repeated' | 'full'
+export type InsertResult = 'ok' | 'absent' | 'dropped' | 'repeated' | 'full' | 'overfull'
 
 export interface FeedOptions {
   /** Maximum number of queue entries that are sent to the client and not yet acknowledged. At most 32,767. */

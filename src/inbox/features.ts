@@ -1,4 +1,5 @@
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
+import { QUEUE_LIMITS_GATE } from '../tenant/index.ts'
 
 /**
  * Feature gate that keeps a QoS 0 message from overtaking the messages in a session's stored queue. Once it is enabled,
@@ -48,6 +49,7 @@ export const INBOX_FEATURES: readonly string[] = [
   TRANSIENT_MEMBERS,
   FAST_TAKEOVER,
   BACKUP_GATE,
+  QUEUE_LIMITS_GATE,
   RECENT_PUBLISHERS,
   WILL_LISTENER,
   SESSION_LOOKUPS,

@@ -43,6 +43,7 @@ export function insertAll(
   if (targets.length === 1 && targets[0]!.qos > 0) {
     const command = toCommand(tenant, insert, targets[0]!)
     const onResponse = (error: Error | null, response: Response | null) => {
+      if (response === 'full') insert.refused?.(targets[0]!)
       if (error === null) return done(null, [response as InsertResult])
       done(error, null)
       ranges.failed?.(tenant, insert.message, error)
@@ -51,7 +52,7 @@ export function insertAll(
     return
   }
   const options = received && whenAllReceived(targets, received)
-  const open = new PendingInsert(targets.length, (error, results) => {
+  const open = new PendingInsert(insert, (error, results) => {
     done(error, results)
     if (error !== null) ranges.failed?.(tenant, insert.message, error)
   })
@@ -103,7 +104,11 @@ function keyOf(tenant: TenantId, inbox: InboxId): Buffer {
   return key
 }
 
-export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: InsertTarget): InsertCommand {
+export function toCommand(
+  tenant: TenantId,
+  { message, dedup, allowance }: Insert,
+  target: InsertTarget,
+): InsertCommand {
   const command: InsertCommand = {
     type: 'insert',
     key: keyOf(tenant, target.inbox),
@@ -116,6 +121,7 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
     dedup: target.isCopy === true ? null : dedup,
   }
   if (target.copies !== undefined) command.copies = target.copies
+  if (allowance !== undefined) command.allowance = allowance
   return command
 }
 
@@ -125,18 +131,22 @@ export function toCommand(tenant: TenantId, { message, dedup }: Insert, target: 
  * high until all appends have started, so that it cannot reach zero early.
  */
 class PendingInsert {
+  readonly #insert: Insert
   readonly #results: InsertResult[]
   readonly #done: InsertDone
   #open: number
   #failed = false
 
-  constructor(targets: number, done: InsertDone) {
+  constructor(insert: Insert, done: InsertDone) {
+    const targets = insert.targets.length
+    this.#insert = insert
     this.#results = new Array<InsertResult>(targets).fill('absent')
     this.#open = targets + 1
     this.#done = done
   }
 
   readonly onResponse = (error: Error | null, response: Response | null, at: number): void => {
+    if (response === 'full') this.#insert.refused?.(this.#insert.targets[at]!)
     this.settle(at, error, response as InsertResult | null)
   }
 

@@ -9,6 +9,7 @@ import type { SubscriptionOptions } from '../dist/index.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
 import type { Peers } from '../rpc/index.ts'
+import { QUEUE_LIMITS_GATE } from '../tenant/index.ts'
 import { ConnectorInboxClient } from './connector-inboxes.ts'
 import type {
   Attached,
@@ -58,6 +59,7 @@ import { FeedWatchServer } from './feed/remote/watch-server.ts'
 import { FeedScheduler } from './feed/scheduler.ts'
 import { SessionFeed } from './feed/session-feed.ts'
 import type { InboxRanges, RunningFeed } from './feed/types.ts'
+import { FullQueues } from './full-queues.ts'
 import { GroupMemberGc } from './group-member-gc.ts'
 import { type InsertDone, insertAll } from './insert.ts'
 import type { LeaseWatch } from './leases/contract.ts'
@@ -130,6 +132,7 @@ export class InboxStoreClient implements Inbox {
   readonly lease: LeaseWatch
   readonly stored: InboxUsageByTenant
   readonly connectors: ConnectorInboxClient
+  readonly fullQueues: FullQueues
   readonly #ranges: InboxRanges
   readonly #observer: InboxObserver
   readonly #log: Logger
@@ -168,6 +171,7 @@ export class InboxStoreClient implements Inbox {
     this.lease = leases.holder
     this.#ownership = new SessionOwnership({ ranges, clock, random, leases: leases.holder })
     this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, clock, node })
+    this.fullQueues = new FullQueues(ranges, clock)
     this.#lookups = new SessionLookups(ranges, clock)
     this.#ranges = ranges
     this.#observer = observer
@@ -263,7 +267,8 @@ export class InboxStoreClient implements Inbox {
   }
 
   async attach(request: AttachRequest): Promise<Attached> {
-    const { tenant, inbox, client, connection, node, cleanStart, expirySeconds, limits } = request
+    const { tenant, inbox, client, connection, node, cleanStart, expirySeconds } = request
+    const limits = this.#storable(request.limits)
     if (inbox === '' || inbox.startsWith(GROUP_MARK)) {
       throw new BrokerError(
         'INVALID_ARGUMENT',
@@ -361,6 +366,19 @@ export class InboxStoreClient implements Inbox {
     )
   }
 
+  get acceptsQueueLimits(): boolean {
+    return this.#isOpen(QUEUE_LIMITS_GATE)
+  }
+
+  async setLimits(queue: SessionHandle, limits: InboxLimits): Promise<void> {
+    const fence = fenceOf(queue)
+    await this.#ranges.mutate(fence.key, { type: 'set-limits', ...fence, limits })
+  }
+
+  #storable(limits: InboxLimits): InboxLimits {
+    return limits.dropPolicy !== 'refuse' || this.acceptsQueueLimits ? limits : { ...limits, dropPolicy: 'newest' }
+  }
+
   whenSent(done: () => void): void {
     this.#qos0.whenSent(done)
   }
@@ -404,7 +422,7 @@ export class InboxStoreClient implements Inbox {
   ): Promise<GroupJoined> {
     const inbox = groupInbox(group)
     const key = inboxStart(group.tenant, inbox)
-    const limits = { ...own, filtersMax: own.groupMembersMax ?? 0 }
+    const limits = { ...this.#storable(own), filtersMax: own.groupMembersMax ?? 0 }
     const command = {
       type: 'join',
       key,
@@ -579,6 +597,7 @@ export class InboxStoreClient implements Inbox {
 
   async close(): Promise<void> {
     this.connectors.close()
+    this.fullQueues.close()
     this.#memberGc.stop()
     this.#scheduler.stop()
     this.#watchServer.stop()

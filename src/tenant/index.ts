@@ -1,3 +1,4 @@
+export { GROUP_FALLBACKS } from './group-limits.ts'
 export { DEFAULT_PREFIXES, type DefaultPrefix, PREFIX_LEVELS, type PrefixSetting } from './prefixes.ts'
 export { isPresenceClient, PRESENCE_GRACE_MS, PresenceClients } from './presence-clients.ts'
 export type { Report as QuotaReport } from './quota/allocator.ts'
@@ -14,6 +15,7 @@ export {
   SETTINGS,
   sameSetting,
 } from './settings.ts'
+export { QUEUE_LIMITS_GATE } from './settings-client.ts'
 export {
   type ConfiguredSettings,
   SETTING_SOURCES,

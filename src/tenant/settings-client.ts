@@ -4,6 +4,12 @@ const KIB = 1024
 const MIB = 1024 * KIB
 const GIB = 1024 * MIB
 
+/**
+ * Feature gate for the limits of users, roles and groups, and for the drop policy `refuse`. It extends their records, a
+ * queue's state and the command `insert`, and adds the command `set-limits`.
+ */
+export const QUEUE_LIMITS_GATE = 'queue-limits'
+
 /** Tenant settings that limit each client: its connection, session and queue. */
 export const CLIENT_SETTINGS = {
   topicAliasMax: {
@@ -215,9 +221,11 @@ export const CLIENT_SETTINGS = {
   queueDropPolicy: {
     type: 'choice',
     default: 'oldest',
-    choices: ['oldest', 'newest'],
+    choices: ['oldest', 'newest', 'refuse'],
+    choiceGates: { refuse: QUEUE_LIMITS_GATE },
     live: true,
-    sentence: 'Which messages are dropped when the queue of a session is full. Messages in flight are never dropped.',
+    sentence:
+      "What a session's full queue does: drop its 'oldest' or 'newest' message that is not in flight, or 'refuse' QoS 1 and 2 publishes (0x97) until it has space.",
   },
   queueQos0: {
     type: 'boolean',

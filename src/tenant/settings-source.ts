@@ -3,6 +3,7 @@ import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { SettingsPlugin } from '../plugin/contract.ts'
 import type { PluginFailure, PluginGuard } from '../plugin/guard.ts'
+import { withGroupFallbacks } from './group-limits.ts'
 import type { PrefixSetting } from './prefixes.ts'
 import { defaultSettings, parseSettings, sameSettings, type TenantSettings } from './settings.ts'
 
@@ -36,6 +37,7 @@ export type SettingLayers = { readonly [Source in SettingSource]?: Partial<Tenan
 export type SettingsListener = (tenant: TenantId, settings: TenantSettings, before: TenantSettings) => void
 
 const TENANTS_MAX = 100_000
+const DEFAULTS = defaultSettings()
 
 /**
  * Resolves the settings of every tenant, by merging the sources in the order of {@link SETTING_SOURCES}.
@@ -122,7 +124,7 @@ export class SettingsSource {
    */
   layers(tenant: TenantId | null): SettingLayers {
     const common: SettingLayers = {
-      default: defaultSettings(),
+      default: DEFAULTS,
       'configured-for-all': definedOnly(this.#configured.default),
       'set-for-all': this.#setForAll,
     }
@@ -230,7 +232,7 @@ export class SettingsSource {
     const configured = this.#configuredOf(tenant)
     const set = this.#set.get(tenant)
     if (provided === null && set === undefined && Object.keys(configured).length === 0) return this.#base
-    const merged = mergeLayers({ default: this.#base, configured, set: set ?? {}, plugin: provided ?? {} })
+    const merged = mergeLayers({ ...this.layers(null), configured, set: set ?? {}, plugin: provided ?? {} })
     return Object.assign(merged, this.#suspended)
   }
 
@@ -271,7 +273,8 @@ export class SettingsSource {
 
 /** Merges the tenant settings of all sources. The source with the highest precedence wins. */
 function mergeLayers(layers: SettingLayers): TenantSettings {
-  return Object.assign({}, ...SETTING_SOURCES.map((source) => layers[source]))
+  const [defaults, ...overrides] = SETTING_SOURCES.map((source) => layers[source])
+  return Object.assign({}, defaults as TenantSettings, withGroupFallbacks(Object.assign({}, ...overrides)))
 }
 
 /** Removes undefined values, so that `{ a: undefined }` overrides nothing. */

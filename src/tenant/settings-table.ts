@@ -10,5 +10,7 @@ export interface SettingTable {
      * not know needs a gate which that release lacks, because it cannot restore a backup that has the setting.
      */
     readonly gate?: string
+    /** The feature gates of the choices that are newer than the setting itself. */
+    readonly choiceGates?: Readonly<Record<string, string>>
   }
 }

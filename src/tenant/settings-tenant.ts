@@ -1,5 +1,6 @@
 import { KEY_SPACES } from '../base/key-spaces.ts'
 import { PRESENCE_CLIENT_IDS_GATE, PRESENCE_GATE } from '../base/presence.ts'
+import { CLIENT_SETTINGS, QUEUE_LIMITS_GATE } from './settings-client.ts'
 import type { SettingTable } from './settings-table.ts'
 
 const GIB = 1024 ** 3
@@ -109,6 +110,23 @@ export const TENANT_SETTINGS = {
     live: true,
     sentence:
       'Maximum persistent sessions in one shared subscription. Large groups are slow, because the member list is written with each message; 0 = no limit.',
+  },
+  groupQueueMessagesMax: {
+    ...CLIENT_SETTINGS.queueMessagesMax,
+    default: 1_000_000,
+    gate: QUEUE_LIMITS_GATE,
+    sentence: 'Maximum messages queued for one shared subscription. If only queueMessagesMax is set, that applies.',
+  },
+  groupQueueBytesMax: {
+    ...CLIENT_SETTINGS.queueBytesMax,
+    default: GIB,
+    gate: QUEUE_LIMITS_GATE,
+    sentence: 'Maximum bytes queued for one shared subscription. If only queueBytesMax is set, that applies.',
+  },
+  groupQueueDropPolicy: {
+    ...CLIENT_SETTINGS.queueDropPolicy,
+    gate: QUEUE_LIMITS_GATE,
+    sentence: "What a shared subscription's full queue does. If only queueDropPolicy is set, that applies.",
   },
   groupSilenceSecondsMax: {
     type: 'integer',

@@ -8,7 +8,7 @@ import { TENANT_SETTINGS } from './settings-tenant.ts'
 
 /**
  * All tenant settings, with their defaults, ranges and descriptions. None needs a restart. Values announced in CONNACK
- * (MQTT 5.0 3.2.2.3) and queue limits apply to a client from its next CONNECT.
+ * (MQTT 5.0 3.2.2.3) apply to a client from its next CONNECT.
  */
 export const SETTINGS = { ...PROTOCOL_SETTINGS, ...CLIENT_SETTINGS, ...TENANT_SETTINGS, ...QUOTA_SETTINGS } as const
 
@@ -34,9 +34,10 @@ export function defaultSettings(): TenantSettings {
   return Object.fromEntries(entries) as unknown as TenantSettings
 }
 
-/** Returns the feature gate that must be open before a setting is stored, or null if every release knows the setting. */
-export function gateOfSetting(name: keyof TenantSettings): string | null {
-  return (SETTINGS as SettingTable)[name]!.gate ?? null
+/** Returns the feature gate that must be open before a value is stored, or null if every release can read it. */
+export function gateOfSetting(name: keyof TenantSettings, value?: unknown): string | null {
+  const { gate, choiceGates } = (SETTINGS as SettingTable)[name]!
+  return choiceGates?.[String(value)] ?? gate ?? null
 }
 
 /**

@@ -41,10 +41,14 @@ describe.each(RELEASES)('release %s', (release) => {
     expect(storable.map(([name]) => name).sort()).toEqual([...known.keys()].sort())
   })
 
-  test('it accepts every choice of the other settings', () => {
+  test('it accepts every choice of the other settings that has no newer gate', () => {
     for (const [name, option] of storable) {
-      if (option.type === 'choice')
-        expect(known.get(name), name).toEqual(expect.arrayContaining(option.choices.map(String)))
+      if (option.type !== 'choice') continue
+      const choices = option.choices.map(String).filter((choice) => {
+        const gate = option.choiceGates?.[choice]
+        return gate === undefined || gatesOf(release).includes(gate)
+      })
+      expect(known.get(name), name).toEqual(expect.arrayContaining(choices))
     }
   })
 })

@@ -7,6 +7,7 @@ import { ANY_KEY, type CountLimit, type MetaSettings, setWithinLimits } from '..
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import {
+  GROUP_FALLBACKS,
   gateOfSetting,
   parseSettings,
   SETTING_GROUPS,
@@ -96,7 +97,7 @@ export class SettingsAdmin {
     const { set, unset } = parseChanges(settings)
     // Unsetting needs no gate, so that a value which an earlier release stored too soon can be removed.
     for (const name of Object.keys(set) as SettingName[]) {
-      const gate = gateOfSetting(name)
+      const gate = gateOfSetting(name, set[name])
       if (gate !== null) await this.#options.gates.requireGate(gate, `Cannot set "${name}" yet`)
     }
     let record = this.#localRecord(tenant)
@@ -178,10 +179,13 @@ function listOf(
   const sources = SETTING_SOURCES.toReversed()
   const names = Object.keys(SETTINGS) as SettingName[]
   const groups = Object.keys(SETTING_GROUPS) as SettingGroup[]
+  const sourceOf = (name: SettingName) => sources.find((each) => layers[each]?.[name] !== undefined)!
+  const fallbacks: Partial<Record<SettingName, SettingName>> = GROUP_FALLBACKS
   const settings = names.map((name): SettingInfo => {
-    const source = sources.find((each) => layers[each]?.[name] !== undefined)!
+    const decisive = [name, fallbacks[name] ?? name].find((each) => sourceOf(each) !== 'default') ?? name
+    const source = sourceOf(decisive)
     const group = groups.find((each) => name in SETTING_GROUPS[each])!
-    return { name, value: layers[source]![name]!, source, group, ...SETTINGS[name] }
+    return { name, value: layers[source]![decisive]!, source, group, ...SETTINGS[name] }
   })
   const values = Object.fromEntries(settings.map(({ name, value }) => [name, value])) as TenantSettings
   const warnings = [...ineffectiveSettings(values, limits)].map(([name, reason]) => `${name}: has no effect ${reason}`)

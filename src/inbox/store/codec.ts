@@ -68,6 +68,7 @@ const TYPES: readonly Command['type'][] = [
   'advance',
   'sweep-inbox',
   'swept',
+  'set-limits',
 ]
 const TYPE_NUMBERS = new Map(TYPES.map((type, i) => [type, i]))
 
@@ -84,6 +85,9 @@ const KEEPS_RECENT = 128
 const PRESENCE = 4
 /** Takes the place of the QoS in an `insert` that ends with its QoS and its copies (feature gate `subscription-settings`). */
 const HAS_COPIES = 3
+/** An insert's allowance is stored as its index here, above the QoS that precedes the copies (feature gate `queue-limits`). */
+const ALLOWANCES = [undefined, 'reserve', 'any', 'none'] as const
+const DROP_POLICY_FLAGS = { oldest: 0, newest: 1, refuse: 4 } as const
 /** Added to the credit of a `member-open`, which is below it (feature gate `subscription-settings`). */
 const LISTED_ORDERED = 2 ** 32
 
@@ -180,6 +184,9 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
       writer.varint(command.subscriptions.length)
       for (const subscription of command.subscriptions) writeSubscription(writer, subscription)
       return
+    case 'set-limits':
+      writeFence(writer, command)
+      return writeLimits(writer, command.limits)
     case 'restore':
       return writeRestore(writer, command)
     case 'finish-restore':
@@ -233,7 +240,8 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
 }
 
 function writeInsert(writer: BinaryWriter, command: InsertCommand, messageIndex: number): void {
-  const { qos, retain, standing, subscriptionIds, dedup, copies } = command
+  const { qos, retain, standing, subscriptionIds, dedup, allowance } = command
+  const copies = command.copies ?? (allowance === undefined ? undefined : [])
   let flags: number =
     (copies === undefined ? qos : HAS_COPIES) | (retain ? RETAIN : 0) | (subscriptionIds.length > 0 ? IDENTIFIERS : 0)
   if (standing) flags |= STANDING
@@ -249,7 +257,7 @@ function writeInsert(writer: BinaryWriter, command: InsertCommand, messageIndex:
     if (dedup.floor !== undefined) writer.varint(dedup.floor)
   }
   if (copies === undefined) return
-  writer.u8(qos)
+  writer.u8(qos | (ALLOWANCES.indexOf(allowance) << 2))
   writer.varint(copies.length)
   for (const copy of copies) {
     writer.u8(copy.qos | (copy.retain ? RETAIN : 0))
@@ -318,7 +326,7 @@ function writeFence(writer: BinaryWriter, command: { incarnation: number; connec
 function writeLimits(writer: BinaryWriter, limits: InboxLimits): void {
   writer.varint(limits.messagesMax)
   writer.varint(limits.bytesMax)
-  writer.u8((limits.dropPolicy === 'newest' ? 1 : 0) | (limits.queueQos0 ? 2 : 0))
+  writer.u8(DROP_POLICY_FLAGS[limits.dropPolicy] | (limits.queueQos0 ? 2 : 0))
   writer.varint(limits.filtersMax)
 }
 
@@ -401,6 +409,8 @@ function readCommand(
       assert(kind !== undefined, 'A timer in the log must have a known kind')
       return { type, key, kind, dueMs: reader.varint(), number: reader.varint() }
     }
+    case 'set-limits':
+      return { type, key, ...readFence(reader), limits: readLimits(reader) }
     case 'restore':
       return readRestore(reader, key)
     case 'finish-restore':
@@ -469,7 +479,8 @@ function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Me
   const dedup = (flags & DEDUP) !== 0 ? readDedup(reader, (flags & FLOOR) !== 0) : null
   if (dedup !== null && (flags & KEEPS_RECENT) !== 0) dedup.keepsRecent = true
   const hasCopies = (flags & 3) === HAS_COPIES
-  const qos = ((hasCopies ? reader.u8() : flags) & 3) as QoS
+  const delivery = hasCopies ? reader.u8() : flags & 3
+  const qos = (delivery & 3) as QoS
   const retain = (flags & RETAIN) !== 0
   const standing = (flags & STANDING) !== 0
   const command: InsertCommand = {
@@ -483,7 +494,11 @@ function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Me
     message,
     dedup,
   }
-  if (hasCopies) command.copies = reader.list(readCopy)
+  if (!hasCopies) return command
+  const copies = reader.list(readCopy)
+  const allowance = ALLOWANCES[delivery >> 2]
+  if (allowance !== undefined) command.allowance = allowance
+  if (allowance === undefined || copies.length > 0) command.copies = copies
   return command
 }
 
@@ -564,7 +579,7 @@ function readLimits(reader: RecordReader): InboxLimits {
   const messagesMax = reader.varint()
   const bytesMax = reader.varint()
   const flags = reader.u8()
-  const dropPolicy = (flags & 1) !== 0 ? 'newest' : 'oldest'
+  const dropPolicy = (flags & DROP_POLICY_FLAGS.refuse) !== 0 ? 'refuse' : (flags & 1) !== 0 ? 'newest' : 'oldest'
   return { messagesMax, bytesMax, dropPolicy, queueQos0: (flags & 2) !== 0, filtersMax: reader.varint() }
 }
 

@@ -3,6 +3,7 @@ import type { Message, QoS } from '../../base/message.ts'
 import type { OfflineReason } from '../../base/presence.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type {
+  Allowance,
   ConnectorBacklog,
   ConnectorInboxSetup,
   ConnectorInboxState,
@@ -78,6 +79,8 @@ export type Command =
   /** Ends a session that has been offline since `sinceMs`. */
   | { type: 'expire'; key: Uint8Array; incarnation: number; sinceMs: number }
   | ConfigureCommand
+  /** Changes the limits of a session's or a group's queue (feature gate `queue-limits`). */
+  | (Fenced & { type: 'set-limits'; limits: InboxLimits })
   /** Deletes the queue of a connector's partition. */
   | { type: 'retire'; key: Uint8Array }
   | RestoreCommand
@@ -249,6 +252,8 @@ export interface InsertCommand {
   dedup: Dedup | null
   /** Further copies of the message (feature gate `subscription-settings`). */
   copies?: readonly InsertCopy[]
+  /** Used only once the feature gate `queue-limits` is open. */
+  allowance?: Allowance
 }
 
 /**

@@ -9,7 +9,7 @@ import { bind, closeMember, join, leave, openMember, trimMember } from './group.
 import { presencePublished } from './presence.ts'
 import { receive, refuse, release } from './qos2.ts'
 import { query, scanOf } from './query.ts'
-import { insert, received, trim } from './queue.ts'
+import { insert, received, setLimits, trim } from './queue.ts'
 import { finishRestore, restore } from './restore.ts'
 import { alignSplitKey } from './schema.ts'
 import { attach, detach, due, expire, remove } from './session.ts'
@@ -146,6 +146,8 @@ function apply(txn: InboxTxn, command: Command): Response {
       return swept(txn, command)
     case 'expire':
       return expire(txn, command)
+    case 'set-limits':
+      return setLimits(txn, command)
     case 'configure':
       return configure(txn, command)
     case 'retire':

@@ -20,10 +20,10 @@ import {
   decodeSession,
   decodeSubscription,
   type QueueState,
-  refusesMessages,
   type Session,
   sessionEndMs,
 } from './records.ts'
+import { refusesMessages } from './refusal.ts'
 import { previewRestore } from './restore.ts'
 import { scanInboxes } from './scan.ts'
 import {
@@ -115,12 +115,12 @@ function readMembers(key: Uint8Array, reader: Reader, listedMax: number): Persis
 function readBacklog(key: Uint8Array, reader: Reader, nowMs: number): InboxQueryResult {
   const queue = readQueueState(reader, key)
   const stored = reader.get(withKind(key, KIND_CONNECTOR))
-  if (queue === null || stored === undefined) return null
-  const record = decodeConnector(stored)
+  if (queue === null) return null
+  const record = stored === undefined ? null : decodeConnector(stored)
   const { messages, bytes } = queue
-  const oldestTimestamp = messages === 0 ? null : readOldestTimestamp(key, queue, reader)
+  const oldestTimestamp = messages === 0 || record === null ? null : readOldestTimestamp(key, queue, reader)
   const refuses = refusesMessages(queue, record, nowMs)
-  return { type: 'backlog', messages, bytes, oldestTimestamp, dropped: record.dropped, refuses }
+  return { type: 'backlog', messages, bytes, oldestTimestamp, dropped: record?.dropped ?? 0, refuses }
 }
 
 function readOldestTimestamp(key: Uint8Array, { incarnation, head }: QueueState, reader: Reader): number | null {

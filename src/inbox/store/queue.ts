@@ -12,7 +12,8 @@ import { assign } from './group-assign.ts'
 import { dropReturned, isOnline } from './group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
 import { packetIdOf, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
-import { type QueueState, refusesMessages } from './records.ts'
+import { type QueueState, toQueueLimits } from './records.ts'
+import { admitMessage, hasBackpressure } from './refusal.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
@@ -20,13 +21,6 @@ import type { InboxState, InboxTxn } from './transaction.ts'
  * log entry. More are dropped only if the dropped messages together are still smaller than the new one.
  */
 const DROPS_MAX = 1_024
-
-/**
- * After a connector's full queue refuses a message, it keeps refusing for this many ms, even if it has space again.
- * Otherwise later messages from the same publisher could overtake the refused one. A short time is enough, because the
- * publisher's node stops sending when it sees the refusal.
- */
-const REFUSING_MS = 250
 
 export function insert(txn: InboxTxn, command: InsertCommand): Response {
   const inbox = txn.inbox(command.key)
@@ -36,9 +30,10 @@ export function insert(txn: InboxTxn, command: InsertCommand): Response {
   if (queue === null || (queue.incarnation !== command.incarnation && !inbox.isConnector)) return 'absent'
   if (command.qos === 0 && !queue.limits.queueQos0) return 'dropped'
   if (command.dedup !== null && isRepeated(txn, inbox, queue, command.dedup)) return 'repeated'
-  if (inbox.isConnector && refuse(txn, inbox, queue)) return 'full'
+  const admission = admitMessage(txn, inbox, queue, command)
+  if (admission === 'full' || admission === 'dropped') return admission
   if (command.dedup !== null) remember(txn, inbox, queue, command.dedup)
-  let result = append(txn, inbox, queue, command)
+  let result: Response = append(txn, inbox, queue, command) === 'ok' ? admission : 'dropped'
   if (command.copies === undefined) return result
   for (const copy of command.copies) {
     if (append(txn, inbox, queue, { ...command, ...copy }) === 'dropped') result = 'dropped'
@@ -74,16 +69,15 @@ function hasConsumer(inbox: InboxState, queue: QueueState): boolean {
   return queue.attached || (inbox.isGroup && inbox.group.get()?.members.some(isOnline) === true)
 }
 
-/**
- * Returns true if a connector's queue must refuse a new message. In that case it also makes the queue refuse all
- * messages for {@link REFUSING_MS}, so that later ones cannot overtake the refused one.
- */
-function refuse(txn: InboxTxn, inbox: InboxState, queue: QueueState): boolean {
-  const record = inbox.connector.get()!
-  if (!refusesMessages(queue, record, txn.nowMs)) return false
-  record.refusingUntilMs = Math.ceil(txn.nowMs) + REFUSING_MS
-  inbox.connector.set(record)
-  return true
+/** Replaces a queue's limits. A queue that exceeds the new ones shrinks, or refuses, from the next insert. */
+export function setLimits(txn: InboxTxn, command: Extract<Command, { type: 'set-limits' }>): Response {
+  const inbox = txn.inbox(command.key)
+  const queue = inbox.queue.get()
+  if (queue?.incarnation !== command.incarnation) return 'none'
+  if (!inbox.isGroup && inbox.session.get()!.connection !== command.connection) return 'conflict'
+  queue.limits = toQueueLimits(command.limits)
+  inbox.queue.set(queue)
+  return 'done'
 }
 
 /**
@@ -92,7 +86,7 @@ function refuse(txn: InboxTxn, inbox: InboxState, queue: QueueState): boolean {
  */
 function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: string): boolean {
   const queue = inbox.queue.get()!
-  if (inbox.isConnector && queue.limits.dropNewest) return true // `refuse` has already checked that the message fits.
+  if (hasBackpressure(queue, inbox.isConnector)) return true // `admitMessage` has decided.
   const { messagesMax, bytesMax } = queue.limits
   const bytesBefore = queue.bytes
   let dropped = 0

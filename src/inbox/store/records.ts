@@ -146,6 +146,8 @@ export interface QueueState {
   trim: number
   /** The number of publishers for which this queue stores deduplication state. */
   publishers: number
+  /** With `limits.refuses`: the queue refuses messages until this time, even if it has space. See `refusal.ts`. */
+  refusingUntilMs?: number
 }
 
 export interface QueueLimits {
@@ -153,9 +155,14 @@ export interface QueueLimits {
   bytesMax: number
   dropNewest: boolean
   queueQos0: boolean
+  /** True for the drop policy `refuse` (feature gate `queue-limits`). `dropNewest` is then set too. */
+  refuses?: true
 }
 
 const QUEUE_STATE_BYTES = 102
+/** Flags the state of a queue with the drop policy `refuse`, which is followed by `refusingUntilMs`. */
+const REFUSES = 8
+const REFUSING_STATE_BYTES = QUEUE_STATE_BYTES + 8
 
 export function newQueueState(incarnation: number, limits: QueueLimits): QueueState {
   return {
@@ -178,8 +185,9 @@ export function toQueueLimits(limits: InboxLimits): QueueLimits {
   return {
     messagesMax: limits.messagesMax,
     bytesMax: limits.bytesMax,
-    dropNewest: limits.dropPolicy === 'newest',
+    dropNewest: limits.dropPolicy !== 'oldest',
     queueQos0: limits.queueQos0 === true,
+    ...(limits.dropPolicy === 'refuse' && { refuses: true }),
   }
 }
 
@@ -187,7 +195,8 @@ export function toQueueLimits(limits: InboxLimits): QueueLimits {
  * Reused buffer for the queue state record, which is decoded and encoded for every queued message. A DataView is much
  * faster than Buffer's methods.
  */
-const queueStateBytes = new Uint8Array(QUEUE_STATE_BYTES)
+const queueStateBytes = new Uint8Array(REFUSING_STATE_BYTES)
+const plainStateBytes = queueStateBytes.subarray(0, QUEUE_STATE_BYTES)
 const queueStateView = new DataView(queueStateBytes.buffer)
 
 export function encodeQueueState(queue: QueueState): Uint8Array {
@@ -207,15 +216,19 @@ export function encodeQueueState(queue: QueueState): Uint8Array {
   queueStateView.setFloat64(82, queue.trim)
   queueStateView.setFloat64(90, queue.publishers)
   queueStateView.setUint32(98, 0)
+  if (!limits.refuses) return shortLived.copy(plainStateBytes)
+  queueStateBytes[1] |= REFUSES
+  queueStateView.setFloat64(QUEUE_STATE_BYTES, queue.refusingUntilMs ?? 0)
   return shortLived.copy(queueStateBytes)
 }
 
 export function decodeQueueState(bytes: Uint8Array): QueueState {
-  if (bytes.length !== QUEUE_STATE_BYTES || bytes[0] !== VERSION)
+  const refuses = (bytes[1]! & REFUSES) !== 0
+  if (bytes.length !== (refuses ? REFUSING_STATE_BYTES : QUEUE_STATE_BYTES) || bytes[0] !== VERSION)
     throw damaged(`a queue state record has the wrong length or an unsupported format version (${bytes[0]})`)
   queueStateBytes.set(bytes)
   const flags = queueStateBytes[1]!
-  return {
+  const queue: QueueState = {
     incarnation: queueStateView.getFloat64(2),
     attached: (flags & 1) !== 0,
     limits: {
@@ -234,6 +247,11 @@ export function decodeQueueState(bytes: Uint8Array): QueueState {
     trim: queueStateView.getFloat64(82),
     publishers: queueStateView.getFloat64(90),
   }
+  if (refuses) {
+    queue.limits.refuses = true
+    queue.refusingUntilMs = queueStateView.getFloat64(QUEUE_STATE_BYTES)
+  }
+  return queue
 }
 
 /**
@@ -273,15 +291,6 @@ export function decodeConnector(bytes: Uint8Array): ConnectorRecord {
   const record = { retired, version: reader.varint(), dropped: reader.varint(), refusingUntilMs: reader.varint() }
   reader.end()
   return record
-}
-
-/**
- * True if a connector's queue must refuse new messages because it is, or recently was, full. The size of the new
- * message is not considered, so the last accepted message may exceed the byte limit.
- */
-export function refusesMessages(queue: QueueState, record: ConnectorRecord, nowMs: number): boolean {
-  const { messagesMax, bytesMax, dropNewest } = queue.limits
-  return dropNewest && (queue.messages >= messagesMax || queue.bytes >= bytesMax || nowMs < record.refusingUntilMs)
 }
 
 /** Records how much of a session or queue has been restored from a backup. It is deleted with the queue. */

@@ -1,4 +1,4 @@
-import { BrokerError, MessageRefused } from '../../base/errors.ts'
+import { BrokerError, MessageRefused, QueueFull } from '../../base/errors.ts'
 import { IdSet } from '../../base/id-set.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
 import { encodeWithin, type FrameReader, PACKET, REASON } from '../codec/index.ts'
@@ -21,6 +21,14 @@ import { RefusedPublishes } from './refused-publishes.ts'
  */
 const NODE_BACKLOG_FACTOR = 4
 
+/**
+ * An MQTT 3.x client that a full queue refuses is disconnected after `CLOSE_DELAY_MS`, or after up to `CLOSE_DELAYS_MAX`
+ * times that while it has unacknowledged deliveries. It may be the queue's own consumer. It retransmits first on every
+ * connection, so an immediate close would never let it drain the queue.
+ */
+const CLOSE_DELAY_MS = 500
+const CLOSE_DELAYS_MAX = 10
+
 export type AckServices = Services<'clock' | 'counters' | 'events' | 'inbox' | 'limits' | 'router'> & {
   clientEvents: Pick<ClientEvents, 'published'>
 }
@@ -34,7 +42,7 @@ export interface AckLink extends ReadControl, RequestLimit, AckWriter {
  * A client that publishes. `lastInputAtMs` is the monotonic time at which its socket was last read. The latency of a
  * publish is measured from that time until its acknowledgement.
  */
-export type Publisher = Client & { readonly session: { readonly lastInputAtMs: number } }
+export type Publisher = Client & { readonly session: { readonly lastInputAtMs: number }; readonly inFlight: number }
 
 /** Acknowledges one client's QoS 1 and 2 publishes in order, and limits how many of them are in flight. */
 export class PublishAcks {
@@ -57,6 +65,10 @@ export class PublishAcks {
   /** True while reads are paused because too many of the client's publishes are unacknowledged. */
   #pausedForAcks = false
   #pendingBytes = 0
+  /** Set once a full queue has refused an MQTT 3.x client. Its further QoS 1 and 2 publishes are ignored. */
+  #queueFull: QueueFull | null = null
+  /** True while that client waits to be disconnected. It gets no acknowledgement, because it would be out of order. */
+  #isClosing = false
   /** The reason strings of refused publishes that are not acknowledged yet, by packet id. */
   #reasonStrings: Map<number, string> | null = null
   readonly #inFlightMax: number
@@ -112,6 +124,7 @@ export class PublishAcks {
    * publish is in flight until its PUBACK, failed PUBREC or PUBREL.
    */
   isOverLimit(reader: FrameReader): boolean {
+    if (this.#queueFull !== null) return true
     const inFlight = this.#acks.waiting + this.#recorded.size
     const bytes = this.#pendingBytes + view.end - view.payloadStart
     const heavy = this.#pendingBytes > 0 && bytes > this.#pendingBytesMax()
@@ -171,10 +184,12 @@ export class PublishAcks {
       const isRefused = error instanceof MessageRefused
       // An MQTT 3.x client gets a normal acknowledgement. If it were disconnected, it would retransmit without end.
       if (isRefused && this.#client.version < 5) reason = 0
+      if (error instanceof QueueFull && this.#client.version < 5) this.#queueFull ??= error
       if (qos === 2 && reason >= 0x80) this.#received.delete(packetId)
       if (reason >= 0x80 && !isRefused && this.#blocksLaterPublishes(error!))
         this.#ensureRefusals().failed(packetId, topic, ticket, error!)
-      if (error !== null && (isRefused || this.#hasStoringPrefix(topic))) this.explain(packetId, error)
+      if (error !== null && (isRefused || error instanceof QueueFull || this.#hasStoringPrefix(topic)))
+        this.explain(packetId, error)
       if (error !== null || this.#services.events.messages) {
         this.#services.clientEvents.published(this.#client, { topic, qos, bytes }, error, matched)
       }
@@ -246,7 +261,8 @@ export class PublishAcks {
     if (type === PACKET.PUBREC && reasonCode < 0x80) this.#recorded.add(packetId)
     else if (type === PACKET.PUBREC) this.qos2?.refusalSent(client.owner!, packetId)
     this.refusals?.acknowledged(packetId)
-    if (client.session.state !== 'closed') {
+    if (reasonCode === this.#queueFull?.reasonCode && !this.#isClosing) this.#closeLater(this.#queueFull)
+    if (client.session.state !== 'closed' && !this.#isClosing) {
       if (reasonCode >= 0x80 && client.version < 5 && reasonCode !== REASON.NOT_AUTHORIZED) {
         // MQTT 3.x cannot report a failed publish in an acknowledgement. Close the connection instead, so that the
         // client retransmits after it reconnects.
@@ -264,6 +280,14 @@ export class PublishAcks {
       this.#link.resume()
     }
     if (this.#onSettled !== null && this.#pendingPublishes === 0) this.#onSettled()
+  }
+
+  #closeLater(error: QueueFull, delays = 1): void {
+    this.#isClosing = true
+    this.#services.clock.after(CLOSE_DELAY_MS, () => {
+      if (this.#client.inFlight > 0 && delays < CLOSE_DELAYS_MAX) this.#closeLater(error, delays + 1)
+      else void this.#client.disconnect(error.reasonCode, error.message)
+    })
   }
 
   /**

@@ -1,4 +1,4 @@
-import { BrokerError, MessageRefused } from '../../base/errors.ts'
+import { BrokerError, MessageRefused, QueueFull } from '../../base/errors.ts'
 import { hashBytes, hashText } from '../../base/hash.ts'
 import type { Message } from '../../base/message.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
@@ -93,6 +93,8 @@ export class Qos2Inbound {
         this.#whenRoutable(publish, refuse, () => {
           this.#pass(message, { publisher: owner.inbox, ...assigned }, (error, matched) => {
             if (error instanceof MessageRefused) return refuseFinally(error)
+            // With its number kept, the retransmission would count as repeated, and skip the clean subscribers.
+            if (error instanceof QueueFull && error.isUndelivered) return refuse(error)
             // Routing failed, but some subscribers may have the message. Keep the publish's deduplication number, so
             // that their queues drop a retransmission.
             if (error !== null) fail(error, true)

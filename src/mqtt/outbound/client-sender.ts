@@ -186,6 +186,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.#lostMessages += count
     this.#services.counters.dropped[reason] += count
     this.#services.events.drop(reason, this.#client.tenant, this.clientId, topic, qos as QoS, count)
+    if (reason !== 'queue-full' || this.#client.session.settings!.queueDropPolicy !== 'refuse') return
+    // A clean session's queue is in memory and cannot refuse publishers, so the session ends instead of having a gap.
+    const text = 'The queue of this clean session is full: use a persistent session for backpressure'
+    this.#services.defer(() => void this.#client.disconnect(REASON.QUOTA_EXCEEDED, text))
   }
 
   credit(): number {

@@ -1,4 +1,4 @@
-import { BrokerError, ERRORS, errorMessage, isTemporary } from '../../base/errors.ts'
+import { BrokerError, ERRORS, errorMessage, isTemporary, QueueFull } from '../../base/errors.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
@@ -379,10 +379,12 @@ export class RetainedStream {
     // it directly. The queue assigns the packet id.
     const { tenant, inbox, incarnation } = this.#client.owner!
     const target = { inbox, incarnation, qos, retain: true, standing: true, subscriptionIds: ids }
-    this.#services.inbox.insert(tenant, { message, targets: [target], dedup: null }, (error, results) => {
+    const allowance = this.#services.inbox.acceptsQueueLimits ? 'reserve' : undefined
+    this.#services.inbox.insert(tenant, { message, targets: [target], dedup: null, allowance }, (error, results) => {
       const at = results?.[0] === 'ok' ? -1 : this.#waiting.indexOf(queued)
       if (at >= 0) this.#waiting.splice(at, 1)
       if (error !== null) this.#enqueueFailed(write, error)
+      else if (results![0] === 'full') this.#enqueueFailed(write, new QueueFull(inbox))
       // The session's queue is full, so this retained message was not queued. The subscription stays marked as
       // incomplete, so that its retained messages are sent again when the client reconnects.
       else if (at >= 0) this.#pendingFilters.delete(job.filter)

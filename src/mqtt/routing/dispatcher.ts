@@ -1,5 +1,5 @@
 /** The last steps of the publish stage: quotas and receivers. Hot path (benchmarks: `pairs`, `shared`). */
-import type { BrokerError } from '../../base/errors.ts'
+import { type BrokerError, QueueFull } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import type { MatchedGroup, MatchedPlugin, TopicEntry } from '../../dist/index.ts'
@@ -86,7 +86,7 @@ export class Dispatcher {
     // A refusal must precede every delivery, or subscribers would get a duplicate when the publisher resends.
     const excess = this.#fanoutExcess(tenant, publication, entry)
     const refusal = excess ?? this.#refusal(tenant, publication, entry, completion)
-    if (refusal !== null && completion.waits) completion.expect()(refusal)
+    if (reachesPublisher(refusal, completion)) completion.fail(refusal)
     else this.#deliver(tenant, publication, entry, completion, mayRetain, excess !== null)
     if (publication !== message) this.#spare = publication
   }
@@ -101,7 +101,7 @@ export class Dispatcher {
     const excess = this.#fanoutExcess(tenant, publication, entry)
     const refusal = excess ?? this.#refusal(tenant, publication, entry, completion)
     this.#spare = publication
-    return refusal !== null && completion.waits ? refusal : excess !== null
+    return reachesPublisher(refusal, completion) ? refusal : excess !== null
   }
 
   /** Hands a message that has passed {@link check} to its receivers. */
@@ -219,4 +219,9 @@ export class Dispatcher {
       .then(() => settle(null), settle)
       .then(stored)
   }
+}
+
+/** A publisher that waits for no write is still refused by a full queue, which would otherwise grow without limit. */
+function reachesPublisher(refusal: BrokerError | null, completion: PublishCompletion): refusal is BrokerError {
+  return refusal !== null && (completion.waits || refusal instanceof QueueFull)
 }

@@ -59,6 +59,8 @@ export class PublishCompletion {
   readonly early: boolean
   /** True if a full receiver may refuse the message, because its publisher waits for the outcome and can retry. */
   readonly isRefusable: boolean
+  /** True if a publisher can receive a refusal that precedes routing, whatever the durability. */
+  readonly hasPublisher: boolean
   /** The identity of the message that is being handed to the receivers: the publish, or one of its outputs. */
   dedup: DedupKey
   readonly context: PublishContext
@@ -79,6 +81,7 @@ export class PublishCompletion {
     this.dedup = context.dedup ?? null
     this.waits = durability !== 'none'
     this.early = durability === 'quorum-mem'
+    this.hasPublisher = isRefusable
     this.isRefusable = isRefusable && this.waits
     this.#done = done
   }
@@ -95,10 +98,7 @@ export class PublishCompletion {
     return (error) => {
       if (!open) return false
       open = false
-      if (error !== null && !this.#failed) {
-        this.#failed = true
-        this.#done(error, this.matched)
-      }
+      if (error !== null) this.fail(error)
       this.close()
       return true
     }
@@ -124,6 +124,13 @@ export class PublishCompletion {
       if (!this.waits) source.requestEnded(size)
       if (isOver) source.resume()
     }
+  }
+
+  /** Fails a publish that has not been acknowledged yet. */
+  fail(error: Error): void {
+    if (this.#failed) return
+    this.#failed = true
+    this.#done(error, this.matched)
   }
 
   close(): void {

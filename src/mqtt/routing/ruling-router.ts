@@ -70,7 +70,7 @@ export class RulingRouter {
     for (let i = 0; i < messages.length; i++) {
       if (i >= first && ruling.outputs[i - first]!.isBuiltIn) continue
       const checked = this.#dispatcher.check(tenant, messages[i]!, completion)
-      if (checked instanceof Error) return void completion.expect()(checked)
+      if (checked instanceof Error) return completion.fail(checked)
       excesses[i] = checked
     }
     for (let i = 0; i < messages.length; i++) {

@@ -1,18 +1,20 @@
 import { assert } from '../../base/assert.ts'
 import { type Random, systemRandom } from '../../base/clock.ts'
+import { QueueFull } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Message } from '../../base/message.ts'
 import type { MatchedGroup, MatchedInbox, TopicEntry } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
-import { type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
+import { type Allowance, type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import { addCopyTargets, countCopies } from './copies.ts'
 import { hasOverlap } from './fanout.ts'
 import { queueExcess } from './fanout-limits.ts'
+import { GroupLimitUpdates } from './group-limit-updates.ts'
 import { Publication } from './publication.ts'
-import type { PublishCompletion } from './publish-completion.ts'
+import type { DedupKey, PublishCompletion } from './publish-completion.ts'
 import type { DeliveryReceipts } from './remote-route.ts'
 import type { Receiver } from './rows.ts'
 import { GroupDelivery } from './shared-delivery.ts'
@@ -26,6 +28,9 @@ const late = new Publication()
  * that list, in bytes.
  */
 const INSERT_BYTES = 80
+
+/** Maximum full queues that one publish makes this node watch. One is enough to stop its topic, and a broadcast may find a million. */
+const WATCHED_MAX = 16
 
 export interface SessionReceiverParts extends TopicsParts {
   inbox: Inbox
@@ -44,17 +49,37 @@ export class SessionReceiver implements Receiver {
   readonly #parts: SessionReceiverParts
   readonly #topics: Topics
   readonly #groups: GroupDelivery
+  readonly #groupLimits: GroupLimitUpdates
 
   constructor(parts: SessionReceiverParts, topics: Topics) {
     this.#parts = parts
     this.#topics = topics
+    this.#groupLimits = new GroupLimitUpdates(parts.inbox)
     const { table, node, settings, receipts, others, random = systemRandom } = parts
     const queuesServeAll = () => parts.inbox.acceptsTransientMembers
     this.#groups = new GroupDelivery({ table, node, settings, others, random, receipts, queuesServeAll })
   }
 
-  /** A full session queue drops a message by its own policy, and never refuses the publisher in advance. */
-  refusal(): null {
+  /** Refuses a QoS 1 or 2 publish for a queue that has the drop policy `refuse` and is known to be full. */
+  refusal(
+    tenant: TenantId,
+    publication: Publication,
+    entry: TopicEntry,
+    completion: PublishCompletion,
+  ): QueueFull | null {
+    const { fullQueues } = this.#parts.inbox
+    if (publication.qos === 0 || fullQueues.size === 0 || !completion.hasPublisher) return null
+    for (const matched of entry.inboxes) {
+      const { inbox } = matched
+      if (fullQueues.has({ tenant, inbox }) && toInsertTarget(matched, publication)?.qos)
+        return new QueueFull(inbox, true)
+    }
+    for (const { members } of entry.groups) {
+      for (const member of members) {
+        if (member.kind !== 'inbox' || !fullQueues.has({ tenant, inbox: member.inbox })) continue
+        return new QueueFull(ownerNameOf(member.inbox), true)
+      }
+    }
     return null
   }
 
@@ -67,13 +92,7 @@ export class SessionReceiver implements Receiver {
     completion: PublishCompletion,
   ): void {
     if (this.#groups.deliver(tenant, publication, group, false, () => completion.expect()) !== 'inbox') return
-    this.#insert(
-      tenant,
-      publication,
-      [groupTarget(group, publication, this.#parts.settings.of(tenant))],
-      entry,
-      completion,
-    )
+    this.#insert(tenant, publication, [this.#groupTarget(tenant, group, publication)], entry, completion, 'any')
   }
 
   deliver(tenant: TenantId, publication: Publication, entry: TopicEntry, completion: PublishCompletion): void {
@@ -86,7 +105,7 @@ export class SessionReceiver implements Receiver {
       for (const group of entry.groups) {
         const outcome = this.#groups.deliver(tenant, publication, group, repeated, () => completion.expect())
         if (outcome === 'taken') completion.matched++
-        else if (outcome === 'inbox') own.push(groupTarget(group, publication, this.#parts.settings.of(tenant)))
+        else if (outcome === 'inbox') own.push(this.#groupTarget(tenant, group, publication))
       }
       targets = own
     } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
@@ -95,6 +114,13 @@ export class SessionReceiver implements Receiver {
     // queued QoS 1 and 2 messages. QoS 0 may be lost but must not be duplicated (MQTT 5.0 3.8.4).
     if (repeated) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0) this.#insert(tenant, publication, targets, entry, completion)
+  }
+
+  #groupTarget(tenant: TenantId, group: MatchedGroup, publication: Publication): InsertTarget {
+    const settings = this.#parts.settings.of(tenant)
+    const target = groupTarget(group, publication, settings)
+    if (target.qos > 0 || settings.queueQos0) this.#groupLimits.beforeInsert(tenant, target, settings)
+    return target
   }
 
   #copiesEach(tenant: TenantId): boolean {
@@ -114,8 +140,10 @@ export class SessionReceiver implements Receiver {
     targets: readonly InsertTarget[],
     entry: TopicEntry,
     completion: PublishCompletion,
+    wanted = allowanceOf(publication, completion),
   ): void {
     const { dedup } = completion
+    const allowance = wanted !== undefined && this.#parts.inbox.acceptsQueueLimits ? wanted : undefined
     const settle = completion.expect()
     const traffic = this.#parts.traffic.of(tenant)
     const copies = countCopies(targets)
@@ -126,6 +154,7 @@ export class SessionReceiver implements Receiver {
     use.charge(use.rates.persistentFanoutBytesPerSecond, bytes)
     const full = publication.qos > 0 ? queueExcess(use, bytes) : null
     if (full !== null) {
+      if (allowance === 'reserve') return this.#dropOrRetry(tenant, publication.message(), targets, dedup, full, settle)
       this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
       settle(full)
       return
@@ -145,27 +174,68 @@ export class SessionReceiver implements Receiver {
     // wait, because those nodes may not be known yet.
     const confirms = completion.waits && !completion.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, completion.expect()) : undefined
-    this.#parts.inbox.insert(tenant, { message, targets, dedup, received, sentTo }, (error, results) => {
-      if (reserved > 0) use.totals.persistentSessionBytes.reserve(-reserved)
-      for (let i = 0; i < (results?.length ?? 0); i++) {
-        const target = targets[i]!
-        const result = results![i]
-        if (result === 'absent') {
-          removeStaleRoutes(this.#parts, tenant, target, { inboxes, groups })
-          if (!dedup?.repeated) this.#toCleanMember(tenant, message, target, groups, completion)
-        } else if (
-          result === 'dropped' &&
-          (target.qos > 0 || !this.#toCleanMember(tenant, message, target, groups, completion))
-        ) {
-          // The persistent session's queue was full, so it dropped either an older message or this one. Report the
-          // drop.
-          const reason = target.qos === 0 ? 'offline' : 'queue-full'
-          this.#parts.events.drop(reason, tenant, ownerNameOf(target.inbox), message.topic, target.qos)
+    let watched = 0
+    const refused = ({ inbox }: InsertTarget) => {
+      if (watched++ >= WATCHED_MAX) return
+      this.#watchFull(tenant, inbox)
+      settle(new QueueFull(ownerNameOf(inbox)))
+    }
+    this.#parts.inbox.insert(
+      tenant,
+      { message, targets, dedup, received, sentTo, allowance, refused },
+      (error, results) => {
+        if (reserved > 0) use.totals.persistentSessionBytes.reserve(-reserved)
+        for (let i = 0; i < (results?.length ?? 0); i++) {
+          const target = targets[i]!
+          const result = results![i]
+          if (result === 'overfull' && watched++ < WATCHED_MAX) this.#watchFull(tenant, target.inbox)
+          else if (result === 'absent') {
+            removeStaleRoutes(this.#parts, tenant, target, { inboxes, groups })
+            if (!dedup?.repeated) this.#toCleanMember(tenant, message, target, groups, completion)
+          } else if (
+            result === 'dropped' &&
+            (target.qos > 0 || !this.#toCleanMember(tenant, message, target, groups, completion))
+          ) {
+            // The persistent session's queue was full, so it dropped either an older message or this one. Report the
+            // drop.
+            const reason = target.qos === 0 ? 'offline' : 'queue-full'
+            this.#parts.events.drop(reason, tenant, ownerNameOf(target.inbox), message.topic, target.qos)
+          }
         }
-      }
-      const publisherWaits = settle(error)
-      if (error !== null) reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, targets.length)
-      stored?.()
+        const publisherWaits = settle(error)
+        if (error !== null)
+          reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, targets.length)
+        stored?.()
+      },
+    )
+  }
+
+  #watchFull(tenant: TenantId, inbox: InboxId): void {
+    const { fullQueues } = this.#parts.inbox
+    if (fullQueues.has({ tenant, inbox })) return
+    fullQueues.add({ tenant, inbox })
+    this.#parts.log.warn({ tenant, queue: ownerNameOf(inbox) }, 'Queue full: refusing publishers')
+  }
+
+  /**
+   * Handles a message that the broker accepted earlier and that exceeds the tenant's storage quota. It is dropped, unless
+   * one of its queues has the drop policy `refuse`. The failure is then temporary, so its origin retries.
+   */
+  #dropOrRetry(
+    tenant: TenantId,
+    message: Message,
+    all: readonly InsertTarget[],
+    dedup: DedupKey,
+    excess: Error,
+    settle: (error: Error) => void,
+  ): void {
+    const targets = all.filter(({ qos }) => qos > 0)
+    this.#parts.inbox.insert(tenant, { message, targets, dedup, allowance: 'none' }, (error, results) => {
+      if (error !== null) return settle(error)
+      const refusing = targets[results!.indexOf('full')]
+      if (refusing !== undefined) return settle(new QueueFull(ownerNameOf(refusing.inbox)))
+      this.#parts.events.drop('quota', tenant, message.publisher, message.topic, message.qos)
+      settle(excess)
     })
   }
 
@@ -192,6 +262,12 @@ export class SessionReceiver implements Receiver {
 }
 
 const NO_IDS: readonly number[] = []
+
+function allowanceOf({ qos }: Publication, { waits, early, hasPublisher }: PublishCompletion): Allowance | undefined {
+  if (qos === 0) return undefined
+  if (early || !waits) return 'any'
+  return hasPublisher ? undefined : 'reserve'
+}
 
 function insertTargets(publication: Publication, entry: TopicEntry, copiesEach: boolean): InsertTarget[] {
   const targets: InsertTarget[] = []

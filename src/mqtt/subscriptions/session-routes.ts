@@ -130,7 +130,7 @@ export class SessionRoutes {
 
   async #join(owner: SessionHandle, group: GroupKey, options: SubscriptionOptions): Promise<void> {
     const settings = this.#settings.of(group.tenant)
-    const joined = await this.#inbox.joinGroup(group, owner, options, queueLimitsOf(settings))
+    const joined = await this.#inbox.joinGroup(group, owner, options, groupLimitsOf(settings))
     this.#limitedBy(settings).add(nameOf(group))
     await this.#dist.change({
       op: 'add',
@@ -232,7 +232,17 @@ export function groupOf(tenant: TenantId, filter: string): GroupKey | null {
   return shared === null ? null : { tenant, ...shared }
 }
 
-/** Derives the queue limits for a session or shared group from the tenant's settings. */
+/** Derives the limits of a shared group's queue from the tenant's settings. Those of its members do not count. */
+export function groupLimitsOf(settings: TenantSettings): InboxLimits {
+  return {
+    ...queueLimitsOf(settings),
+    messagesMax: settings.groupQueueMessagesMax,
+    bytesMax: settings.groupQueueBytesMax,
+    dropPolicy: settings.groupQueueDropPolicy,
+  }
+}
+
+/** Derives the limits of a session's queue from its client's settings. */
 export function queueLimitsOf(settings: TenantSettings): InboxLimits {
   return {
     messagesMax: settings.queueMessagesMax,

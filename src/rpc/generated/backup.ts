@@ -120,6 +120,8 @@ export interface Limits {
   queueQos0: boolean
   /** Maximum subscriptions of a session. 0 for a shared subscription. */
   filtersMax: number
+  /** True if a full queue refuses publishers. `drop_newest` is then set too, for the releases without this field. */
+  refuses: boolean | null
 }
 
 /** A subscription of a persistent session. */

@@ -28,7 +28,14 @@ export const HEADER: BackupHeader = {
 }
 
 const tenant = 'acme' as TenantId
-const limits = { messagesMax: 1_000, bytesMax: 2 ** 32, dropNewest: true, queueQos0: true, filtersMax: 100 }
+const limits = {
+  messagesMax: 1_000,
+  bytesMax: 2 ** 32,
+  dropNewest: true,
+  queueQos0: true,
+  filtersMax: 100,
+  refuses: null,
+}
 
 export const MESSAGE: Message = {
   topic: 'sensors/küche',

@@ -68,6 +68,9 @@ export class Gate {
 
 /** An in-memory inbox service with sessions but no queues. Its responses can be delayed or made to fail. */
 export class FakeInbox implements Inbox {
+  readonly acceptsQueueLimits = false
+  readonly fullQueues = new Set<InboxKey>()
+  async setLimits(): Promise<void> {}
   readonly recordsPresence = false
   get connectors(): never {
     throw new Error('The fake inbox has no connector queues')

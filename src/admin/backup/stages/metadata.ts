@@ -216,7 +216,7 @@ function storableSettings(record: SettingRecord, state: MetaState, report: Resto
   if (errors.length > 0) throw invalid(record, errors.join('; '))
   const omitted = new Map(unknown.map((name) => [name, 'this version does not know it']))
   for (const name of Object.keys(settings) as (keyof typeof settings)[]) {
-    const gate = gateOfSetting(name)
+    const gate = gateOfSetting(name, settings[name])
     if (gate === null || state.isOpen(gate)) continue
     omitted.set(name, `the feature gate "${gate}" is closed; set it after \`flockmq gates release\``)
     delete settings[name]

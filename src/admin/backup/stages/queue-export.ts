@@ -58,7 +58,7 @@ function ownerOf(
 ): QueueOwner {
   if (owner === 'connector') return { type: 'connectorQueue', tenant, ...parseConnectorInbox(inbox) }
   if (session === null)
-    return { type: 'group', tenant, filter: ownerNameOf(inbox), limits: { ...limits, filtersMax: 0 } }
+    return { type: 'group', tenant, filter: ownerNameOf(inbox), limits: { refuses: null, ...limits, filtersMax: 0 } }
   const { user, address, protocol, expirySeconds, filtersMax } = session
   return {
     type: 'session',
@@ -69,7 +69,7 @@ function ownerOf(
     protocol,
     expirySeconds,
     disconnectedAtMs: session.attached ? null : session.detachedAtMs,
-    limits: { ...limits, filtersMax },
+    limits: { refuses: null, ...limits, filtersMax },
     receivedPacketIds,
   }
 }

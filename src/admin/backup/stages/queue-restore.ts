@@ -1,4 +1,5 @@
 /** Restores sessions with their routes, and the queues of shared groups and connectors. */
+
 import { connectorInbox } from '../../../base/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../../base/ids.ts'
 import { parseSharedFilter } from '../../../base/topic.ts'
@@ -16,6 +17,7 @@ import {
   type RestorePart,
 } from '../../../inbox/index.ts'
 import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
+import { QUEUE_LIMITS_GATE } from '../../../tenant/index.ts'
 import type { BackupRecord, QueueOwner, SessionRecord } from '../format/index.ts'
 import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from '../restore/report.ts'
 import type { RestoreParts, RestoreStep } from '../stage.ts'
@@ -141,7 +143,7 @@ function groupQueueOf(tenant: TenantId, filter: string): InboxKey | null {
  * Groups a batch's records by the session or queue that they belong to. The caller has already validated the record
  * order.
  */
-function queuesOf({ settings }: RestoreParts, records: readonly BackupRecord[], options: RestoreOptions): Queue[] {
+function queuesOf(parts: RestoreParts, records: readonly BackupRecord[], options: RestoreOptions): Queue[] {
   const { backup, replace } = options
   const queues: Queue[] = []
   for (const record of records) {
@@ -154,7 +156,7 @@ function queuesOf({ settings }: RestoreParts, records: readonly BackupRecord[], 
       const options = { qos, noLocal, retainAsPublished, subscriptionId }
       queues.at(-1)!.subscriptions.push({ filter, options, pending: true, ...(position && { position }) })
     } else if (record.type === 'session' || record.type === 'group' || record.type === 'connectorQueue') {
-      const session = record.type === 'session' ? sessionOf(record, settings) : null
+      const session = record.type === 'session' ? sessionOf(record, parts) : null
       const isFirst = !options.continued || queues.length > 0
       queues.push({ owner: record, backup, replace, isFirst, isLast: true, session, subscriptions: [], entries: [] })
     }
@@ -163,9 +165,10 @@ function queuesOf({ settings }: RestoreParts, records: readonly BackupRecord[], 
   return queues
 }
 
-function sessionOf(record: SessionRecord, settings: RestoreParts['settings']): RestoredSession {
+function sessionOf(record: SessionRecord, { settings, meta }: RestoreParts): RestoredSession {
   const { user, address, protocol, expirySeconds, disconnectedAtMs, receivedPacketIds } = record
   const limits = record.limits === null ? queueLimitsOf(settings.of(record.tenant)) : limitsOf(record.limits)
+  if (limits.dropPolicy === 'refuse' && !meta.state.isOpen(QUEUE_LIMITS_GATE)) limits.dropPolicy = 'newest'
   return { user, address, protocol, expirySeconds, disconnectedAtMs, limits, receivedPacketIds }
 }
 
@@ -175,7 +178,7 @@ function limitsOf(limits: NonNullable<SessionRecord['limits']>): InboxLimits {
   return {
     messagesMax: whole(limits.messagesMax),
     bytesMax: whole(limits.bytesMax),
-    dropPolicy: limits.dropNewest ? 'newest' : 'oldest',
+    dropPolicy: limits.refuses ? 'refuse' : limits.dropNewest ? 'newest' : 'oldest',
     queueQos0: limits.queueQos0,
     filtersMax: whole(limits.filtersMax),
   }
