@@ -26,6 +26,7 @@ export const checkNames = [
   'delayed',
   'streams',
   'rules',
+  'consumers',
   'suback',
   'stuck',
   'unhealed',
@@ -44,6 +45,7 @@ export type CheckName = (typeof checkNames)[number]
  * - `delayed`: a delayed message was missing, duplicated or early.
  * - `streams`: a stream or one of its readers lost, repeated or reordered a message.
  * - `rules`: a message or an output of a rule was lost, repeated, reordered or wrong, or a refused one was delivered.
+ * - `consumers`: a queue dropped a message that its consumers could have taken, or delivered one wrongly.
  * - `suback`: a publish accepted after a SUBACK was not delivered.
  * - `stuck`: a client got no response although no fault was active.
  * - `unhealed`: the cluster did not recover.

@@ -31,6 +31,7 @@ interface Given {
   delayed: boolean
   streams: boolean
   rules: boolean
+  consumers: boolean
   set: string[]
   without: CheckName[]
   connectors?: TargetType[] | false
@@ -72,6 +73,7 @@ const given = new Command('chaos')
   .option('--no-delayed', 'publish no delayed messages')
   .option('--no-streams', 'write and read no streams')
   .option('--no-rules', 'send no messages through rules')
+  .option('--no-consumers', 'run no consumers with small windows and queues')
   .option(
     '--set <key=value>',
     'set a configuration option on all nodes (repeatable)',

@@ -4,6 +4,7 @@ import { Cluster, type ClusterOptions } from './cluster.ts'
 import { describeOutage, planOutages } from './connectors/outages.ts'
 import type { TargetType } from './connectors/target.ts'
 import { ConnectorWorkload } from './connectors/workload.ts'
+import { CONSUMER_SETTINGS, ConsumerDriver } from './consumers/driver.ts'
 import { DelayedWorkload } from './delayed/workload.ts'
 import { describeFault, planRound, type Round } from './plan.ts'
 import { PRESENCE_ON, PresenceWorkload } from './presence/workload.ts'
@@ -30,6 +31,8 @@ export interface ChaosOptions extends ClusterOptions {
   streams?: boolean
   /** Whether to send messages through rules, and check their outputs. Default false. */
   rules?: boolean
+  /** Whether to run consumers with small windows and queues, and check what is dropped. Default false. */
+  consumers?: boolean
   /** The connectors to run. Default: none. */
   connectors?: readonly TargetType[]
   /**
@@ -82,7 +85,12 @@ const FINDINGS_MAX = 500
  */
 export async function chaos(options: ChaosOptions, log: (line: string) => void): Promise<ChaosReport> {
   const { seed, without, rate, silenceMs = SILENCE_MS } = options
-  const cluster = await Cluster.start({ ...options, set: [...(options.presence ? [PRESENCE_ON] : []), ...options.set] })
+  const set = [
+    ...(options.presence ? [PRESENCE_ON] : []),
+    ...(options.consumers ? CONSUMER_SETTINGS : []),
+    ...options.set,
+  ]
+  const cluster = await Cluster.start({ ...options, set })
   const createChecker = (history: History) => new ChaosChecker(history, without, cluster.faultLog)
   const crowd = new ChaosWorkload({ cluster, seed, rate, silenceMs, createChecker, log })
   const probes = new Probes(cluster, crowd.checker, seed)
@@ -91,6 +99,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
   const delayed = options.delayed ? new DelayedWorkload(cluster, crowd.checker, seed) : null
   const streams = options.streams ? new StreamDriver(cluster, crowd.checker, options) : null
   const rules = options.rules ? new RuleDriver(cluster, crowd.checker, seed) : null
+  const consumers = options.consumers ? new ConsumerDriver(cluster, crowd.checker, seed) : null
   const rssMibMax = cluster.nodes.map(() => 0)
   const sampler = setInterval(() => {
     cluster.rssMib().forEach((mib, i) => {
@@ -114,7 +123,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
         ...at,
         ...(await playRound(
           round,
-          { options, cluster, crowd, probes, delayed, streams, rules, connectors, presence },
+          { options, cluster, crowd, probes, delayed, streams, rules, consumers, connectors, presence },
           log,
         )),
       })
@@ -141,6 +150,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
         ...delayed?.counts,
         ...streams?.counts,
         ...rules?.counts,
+        ...consumers?.counts,
         ...presence?.checker.counts,
       },
       findings: crowd.checker.findings,
@@ -153,6 +163,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
     delayed?.end()
     streams?.end()
     rules?.end()
+    consumers?.end()
     await cluster.end()
     await connectors.end()
   }
@@ -166,13 +177,14 @@ interface Stage {
   delayed: DelayedWorkload | null
   streams: StreamDriver | null
   rules: RuleDriver | null
+  consumers: ConsumerDriver | null
   connectors: ConnectorWorkload
   presence: PresenceWorkload | null
 }
 
 async function playRound(
   round: number,
-  { options, cluster, crowd, probes, delayed, streams, rules, connectors, presence }: Stage,
+  { options, cluster, crowd, probes, delayed, streams, rules, consumers, connectors, presence }: Stage,
   log: (line: string) => void,
 ): Promise<Omit<RoundReport, 'round' | 'atMs'>> {
   const { checker } = crowd
@@ -182,6 +194,7 @@ async function playRound(
   log(`round ${round}: ${plan.length} faults`)
   const before = crowd.acknowledged
   const findingsBefore = checker.findings.length
+  await consumers?.start(round)
   crowd.begin()
   crowd.scheduleStorms(plan)
   probes.begin()
@@ -189,7 +202,12 @@ async function playRound(
   streams?.begin()
   rules?.begin()
   presence?.begin()
-  await Promise.all([cluster.perform(plan, log), connectors.perform(outages), options.script?.(cluster, crowd.history)])
+  await Promise.all([
+    cluster.perform(plan, log),
+    connectors.perform(outages),
+    consumers?.load(ms),
+    options.script?.(cluster, crowd.history),
+  ])
   crowd.calm()
   delayed?.calm()
   streams?.calm()
@@ -209,6 +227,7 @@ async function playRound(
   await probes.ghosts()
   await presence?.verify([delayed, streams, rules].flatMap((workload) => workload?.clients ?? []))
   delayed?.verify()
+  await consumers?.verify(options.silenceMs ?? SILENCE_MS)
   for (const crash of cluster.crashes.splice(0)) checker.report('crash', '-', crash)
   crowd.verify()
   const findings = checker.findings.slice(findingsBefore)

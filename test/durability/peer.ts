@@ -39,6 +39,8 @@ export type Version = 4 | 5
 
 export interface PeerOptions {
   clientId: string
+  /** Selects the tenant, as in `acme/alice`. Default: none. */
+  username?: string
   version: Version
   surroundings: ClientEnvironment
   /** Receive Maximum of an MQTT 5 client, which the broker must obey. Default 65,535. */
@@ -71,6 +73,7 @@ export abstract class Peer {
   protected disconnectedByBroker = 0
   /** The last connection that this client closed because the broker was silent. */
   protected timedOut = 0
+  readonly #username: string | undefined
   readonly #redialMsMax: number
   readonly #patienceMs: number
   /** Connections that were left open. */
@@ -86,6 +89,7 @@ export abstract class Peer {
 
   constructor(options: PeerOptions) {
     this.clientId = options.clientId
+    this.#username = options.username
     this.version = options.version
     this.around = options.surroundings
     this.receiveMaximum = options.version === 5 ? (options.receiveMaximum ?? 65_535) : 65_535
@@ -206,6 +210,7 @@ export abstract class Peer {
       protocolVersion: this.version,
       clean: this.transient,
       keepalive: 0,
+      ...(this.#username === undefined ? {} : { username: this.#username }),
       ...(this.version === 5
         ? {
             properties: {

@@ -67,7 +67,7 @@ export class Subscriber extends Peer {
         return this.#take(packet)
       case 'pubrel':
         this.#received.delete(packet.messageId!)
-        return this.#acknowledge({ cmd: 'pubcomp', messageId: packet.messageId! })
+        return this.acknowledge({ cmd: 'pubcomp', messageId: packet.messageId! })
       default:
         this.notice('protocol', `an unsolicited ${packet.cmd}, reason ${reasonOf(packet)}`)
     }
@@ -111,7 +111,7 @@ export class Subscriber extends Peer {
         ...node,
       })
     }
-    if (qos > 0) this.#acknowledge({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: packetId })
+    if (qos > 0) this.acknowledge({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: packetId })
   }
 
   /** Checks that packet ids are unique and that Receive Maximum is respected [MQTT-3.3.4-9]. */
@@ -124,16 +124,18 @@ export class Subscriber extends Peer {
   }
 
   /** Sends acknowledgements in the order in which the messages arrived [MQTT-4.6.0-2]. */
-  #acknowledge(packet: Packet): void {
+  protected acknowledge(packet: Packet): void {
     this.#answers.push(packet)
     if (this.#answers.length > 1) return
     const { connection } = this
     this.around.later(this.around.random.float() * this.#options.ackMsMax, () => {
       if (this.connection !== connection || !this.online) return
-      for (const answer of this.#answers.splice(0)) {
-        if (answer.cmd !== 'pubrec') this.#open.delete(answer.messageId!)
-        this.send(answer)
-      }
+      for (const answer of this.#answers.splice(0)) this.sendAnswer(answer)
     })
+  }
+
+  protected sendAnswer(answer: Packet): void {
+    if (answer.cmd !== 'pubrec') this.#open.delete(answer.messageId!)
+    this.send(answer)
   }
 }

@@ -2,8 +2,8 @@
 import type { Counts } from './run.ts'
 
 export interface Task {
-  /** Whether to simulate only stores, or whole brokers with the general workload or that of streams or rules. */
-  world: 'stores' | 'broker' | 'streams' | 'rules'
+  /** Whether to simulate only stores, or whole brokers with the general workload or that of streams, rules or consumers. */
+  world: 'stores' | 'broker' | 'streams' | 'rules' | 'consumers'
   seed: number
   /** The options for the run. */
   options: object
@@ -34,5 +34,6 @@ async function runIn(world: Task['world'], seed: number, options: object): Promi
   if (world === 'broker') return (await (await import('../../world/run.ts')).run(seed, options)).counts
   if (world === 'streams') return (await import('../../world/stream-check.ts')).runStreams(seed, options)
   if (world === 'rules') return (await import('../../world/rule-check.ts')).runRules(seed, options)
+  if (world === 'consumers') return (await import('../../world/drop-check.ts')).runConsumers(seed, options)
   return (await import('./run.ts')).run(seed, options)
 }

@@ -1,0 +1,112 @@
+/**
+ * Decides whether a queue may have dropped a message. The broker's own report of a full queue proves nothing, because a
+ * slow feed fills a queue too. The checker therefore replays the publishes through a model queue, which drains at the speed
+ * that the consumers recorded for themselves, and excuses only what that queue would have dropped.
+ */
+import type { Publish } from '../../durability/checker.ts'
+
+/** The model drains at this share of the consumers' speed, which allows for jitter and for the start of a feed. */
+const SPEED_SHARE = 0.75
+/** The model holds this share of the limit. A real queue also holds messages that are in flight or not yet trimmed. */
+const LIMIT_SHARE = 0.7
+
+/** In the short interval that ended at `atMs`, a consumer was connected and could have taken this many messages. */
+export interface Capacity {
+  atMs: number
+  messages: number
+}
+
+export interface ConsumerRecord {
+  /** The ids of the messages that arrived. */
+  readonly got: ReadonlySet<string>
+  /** The ids of the messages that the broker need not send again. */
+  readonly consumed: ReadonlySet<string>
+  readonly capacities: readonly Capacity[]
+}
+
+export interface QueueLimits {
+  queueMessagesMax: number
+  queueDropPolicy: 'oldest' | 'newest' | 'refuse'
+}
+
+/** The queue of a session, with its one consumer, or of a group, with its members. */
+export interface QueueRecord {
+  name: string
+  isGroup: boolean
+  consumers: readonly ConsumerRecord[]
+}
+
+/** Whether a node was down, cut off or recovering at any time in the interval. */
+export type Failed = (fromMs: number, untilMs: number) => boolean
+
+export interface DropVerdict {
+  violations: string[]
+  /** Drops that are excused because the consumers were too slow, paused or offline. */
+  tooSlow: number
+  /** Further drops that are excused because a node's failure may have cut the consumers off from their queue. */
+  cutOff: number
+}
+
+type Arrival = Pick<Publish, 'id' | 'qos' | 'sends' | 'sentMs' | 'answeredMs' | 'outcome'>
+
+/** Checks a drained queue that was subscribed to all the publishes. */
+export function checkDrops(
+  { name, isGroup, consumers }: QueueRecord,
+  publishes: readonly Arrival[],
+  { queueMessagesMax: limit, queueDropPolicy: policy }: QueueLimits,
+  failed: Failed,
+): DropVerdict {
+  const arrivals = publishes.toSorted((a, b) => arrivalMs(a) - arrivalMs(b))
+  const capacities = consumers.flatMap((consumer) => consumer.capacities).sort((a, b) => a.atMs - b.atMs)
+  const withoutFailures = capacities.filter(({ atMs }) => !failed(atMs, atMs))
+  const models = {
+    tooSlow: modelDrops(arrivals, capacities, limit),
+    cutOff: modelDrops(arrivals, withoutFailures, limit),
+  }
+  const excused = { tooSlow: 0, cutOff: 0 }
+  const lost = new Map<string, Arrival[]>()
+  for (const [index, arrival] of arrivals.entries()) {
+    if (arrival.outcome !== 'ok' || consumers.some(({ consumed }) => consumed.has(arrival.id))) continue
+    const wasSent = consumers.some(({ got }) => got.has(arrival.id))
+    // A message is dropped before `limit` others follow it, unless a member returns it to its group later.
+    const until = wasSent ? arrivals.length : Math.min(arrivals.length, index + limit + 1)
+    // Capacity is recorded in steps, so a full model does not drop at every arrival.
+    const from = Math.max(0, index - Math.ceil(limit * (1 - LIMIT_SHARE)))
+    const excuse = (['tooSlow', 'cutOff'] as const).find((kind) => {
+      const drops = models[kind]
+      return drops[until]! > drops[from]! && excused.tooSlow + excused.cutOff < drops.at(-1)!
+    })
+    const report = (why: string) => void (lost.get(why)?.push(arrival) ?? lost.set(why, [arrival]))
+    if (policy === 'refuse') report('its policy is "refuse"')
+    else if (wasSent && !isGroup) report('they were in flight')
+    else if (excuse === undefined) report('its consumers could have taken them')
+    else excused[excuse]++
+  }
+  const violations = [...lost].map(([why, all]) => {
+    const [first, last] = [all[0]!, all.at(-1)!].map((each) => `${each.id} at ${arrivalMs(each).toFixed(0)} ms`)
+    return `lost: ${name} lacks ${all.length} messages although ${why}, from ${first} to ${last}`
+  })
+  return { violations, ...excused }
+}
+
+/** Returns how many messages the model has dropped before each arrival, and finally their total. */
+function modelDrops(arrivals: readonly Arrival[], capacities: readonly Capacity[], limit: number): number[] {
+  const drops = [0]
+  let depth = 0
+  let next = 0
+  for (const arrival of arrivals) {
+    for (; next < capacities.length && capacities[next]!.atMs <= arrivalMs(arrival); next++) {
+      depth = Math.max(0, depth - capacities[next]!.messages * SPEED_SHARE)
+    }
+    // Each transmission of a QoS 1 message may have been stored.
+    depth += arrival.qos === 1 ? arrival.sends : 1
+    const excess = Math.max(0, depth - limit * LIMIT_SHARE)
+    depth -= excess
+    drops.push(drops.at(-1)! + excess)
+  }
+  return drops
+}
+
+function arrivalMs({ answeredMs, sentMs }: Arrival): number {
+  return answeredMs ?? sentMs
+}
