@@ -24,11 +24,22 @@ export interface ConsumerRunOptions extends StreamRunOptions {
   queues?: readonly QueueName[]
   /** By default the seed decides. */
   policy?: QueueLimits['queueDropPolicy']
+  /** The longest write to a disk. By default the seed decides. */
+  writeMsMax?: number
+  /** Multiplies the publish rate and the size of the queues. Default 1. */
+  scale?: number
 }
 
 /** Runs one seed of the consumer workload, and checks guarantee M16. Throws if it is violated. */
 export async function runConsumers(seed: number, options: ConsumerRunOptions = {}): Promise<Counts> {
-  const { settleMsMax = SETTLE_MS_MAX, policy = POLICIES[seed % POLICIES.length]!, queues, tell, ...given } = options
+  const {
+    settleMsMax = SETTLE_MS_MAX,
+    policy = POLICIES[seed % POLICIES.length]!,
+    scale = 1,
+    queues,
+    tell,
+    ...given
+  } = options
   const plan = planOf(seed, {
     delayMsMax: CLIENT_DELAY_MS_MAX,
     ...(seed % 2 === 1 && { meanMs: RANGE_OPERATIONS }),
@@ -37,9 +48,9 @@ export async function runConsumers(seed: number, options: ConsumerRunOptions = {
   const it = await settledCluster(seed, plan.nodes)
   const { world } = it
   if (tell !== undefined) it.onLogLine = tell
-  const limits = { queueMessagesMax: QUEUE_MESSAGES_MAX, queueDropPolicy: policy }
+  const limits = { queueMessagesMax: QUEUE_MESSAGES_MAX * scale, queueDropPolicy: policy }
   it.onStart = (node) => node.settings.configure({ [TENANT]: limits })
-  const writeMsMax = oneOf(world.random, [5, 20])
+  const writeMsMax = options.writeMsMax ?? oneOf(world.random, [5, 20])
   for (const { node, process } of it.machines) {
     it.onStart(node!)
     process.writeMsMax = writeMsMax
@@ -48,7 +59,7 @@ export async function runConsumers(seed: number, options: ConsumerRunOptions = {
   const workload = new ConsumerWorkload({ ...cluster, limits, queues, prefix: 'c' })
   await world.resolve(workload.start())
   const faults = new Faults(plan, it)
-  await world.resolve(workload.load(RATE, plan.durationMs))
+  await world.resolve(workload.load(RATE * scale, plan.durationMs))
   faults.calm()
   const violations = await world.resolve(workload.drain(settleMsMax), Number.POSITIVE_INFINITY)
   if (violations.length > 0) throw new Violation(`M16: ${violations.slice(0, SHOWN_MAX).join('\n')}`)

@@ -48,8 +48,8 @@ const QUEUES = {
 } satisfies Record<string, Profile[]>
 export type QueueName = keyof typeof QUEUES
 
-/** Maximum publishes in flight per publisher. */
-const WINDOW = 24
+/** Each publisher has at most this share of a queue in flight, so that one slow commit cannot fill the queue. */
+const IN_FLIGHT_SHARE = 1 / 40
 const PACE_MS = 20
 const ROAM_MS = 1_500
 const POLL_MS = 500
@@ -90,8 +90,9 @@ export class ConsumerWorkload {
       surroundings: { ...cluster, history: this.#history },
       redialMsMax: 200,
     })
+    const window = Math.ceil(cluster.limits.queueMessagesMax * IN_FLIGHT_SHARE)
     this.#publishers = ([5, 4, 5, 5] as const).map(
-      (version, i) => new Publisher({ ...optionsOf(`device${i + 1}`), version, topics: [topic], window: WINDOW }),
+      (version, i) => new Publisher({ ...optionsOf(`device${i + 1}`), version, topics: [topic], window }),
     )
     this.#queues = queues.map((name) => {
       const isGroup = name.startsWith('$')
@@ -159,11 +160,12 @@ export class ConsumerWorkload {
       const stuck = this.#queues
         .filter(({ consumers }) => !last.some(({ id }) => consumers.some(({ consumed }) => consumed.has(id))))
         .map(({ name }) => `stuck: ${name} receives no new message`)
-      if (stuck.length > 0) this.#publishers[0]!.produce(1)
+      const needsMessage = stuck.length > 0
       for (const { idle, clientId, waitsFor } of this.#publishers) {
         if (!idle) stuck.push(`stuck: ${clientId} waits for ${waitsFor}`)
       }
       if (now() > endMs) return [...this.#verify(), ...stuck]
+      if (needsMessage) this.#publishers[0]!.produce(1)
       if (stuck.length > 0 || deliveries.length > delivered) continue
       const violations = this.#verify()
       // Only a missing message can still arrive.
