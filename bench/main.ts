@@ -58,6 +58,7 @@ const about: Record<ScenarioName, string> = {
   shared: 'all publishers to one $share group',
   wildcard: 'pairs over many filters with + and #',
   'persistent-online': 'pairs whose subscribers have connected persistent sessions',
+  'persistent-fan-in': 'all publishers to one subscriber with a persistent session',
   'persistent-shared': 'all publishers to one $share group whose members have persistent sessions',
   latency: 'pairs at a fixed rate, with latency from the scheduled send time',
   flood: 'pairs that saturate the broker; reports its event loop delay',

@@ -21,6 +21,8 @@ export interface Subscription {
 export type Victim = 'leader' | 'consumer'
 
 export interface Site {
+  /** True for Mosquitto 2.0.11, which sends a whole window of queued messages for each acknowledgement. */
+  readonly exceedsReceiveMaximum?: boolean
   /** Returns the MQTT listeners of the running nodes. */
   listeners(): Address[]
   /** Returns the address for a consumer. In a cluster, it belongs to a node that does not lead the queue's range. */
@@ -43,6 +45,7 @@ export async function startMosquitto(): Promise<Site> {
   const unused = { host: '127.0.0.1', port: 0, pid: 0, apiPort: 0, set: [] }
   const broker = await startBroker({ name: 'mosquitto', mosquittoConf: [], ...unused })
   return {
+    exceedsReceiveMaximum: true,
     listeners: () => [broker.target],
     place: async () => broker.target,
     logs: () => '',

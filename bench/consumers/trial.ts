@@ -50,7 +50,9 @@ export class Trial {
   }
 
   async program(program: Program): Promise<ProgramConsumer> {
-    const consumer = new ProgramConsumer(program, await this.place(), this.subscription, this.ledger)
+    // mosquitto_sub exits if it gets more QoS 2 messages than it has allowed.
+    const window = this.site.exceedsReceiveMaximum && this.subscription.qos === 2 ? { window: 65_535 } : {}
+    const consumer = new ProgramConsumer({ ...program, ...window }, await this.place(), this.subscription, this.ledger)
     this.#clients.push(consumer)
     return consumer
   }

@@ -1,5 +1,6 @@
 /** The context and helpers that all scenarios share. */
 
+import type { ConsumerOptions } from './consumer.ts'
 import type { Link, LinkOptions } from './link.ts'
 import type { Meter } from './meter.ts'
 import { type Measured, type Progress, placeOf, type Spec, type Target } from './spec.ts'
@@ -44,6 +45,14 @@ type Role = 'publisher' | 'subscriber'
  */
 export function linkOptions(context: Context, name: string, role: Role = 'publisher', i = 0): LinkOptions {
   return optionsAt(context, nodeOf(context, role, i), name)
+}
+
+/** Returns the options of subscriber `i`, with its window and its impairment. */
+export function subscriberOptions(context: Context, i: number): ConsumerOptions {
+  const { receiveMaximum, workMs, pause, omitAcks, impaired } = context.spec
+  const isImpaired = workMs + pause + omitAcks > 0 && (impaired === 0 || i < impaired)
+  const impairment = isImpaired ? { impairment: { workMs, pause, omitAcks } } : {}
+  return { window: receiveMaximum, ...linkOptions(context, `s${i}`, 'subscriber', i), ...impairment }
 }
 
 /**

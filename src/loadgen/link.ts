@@ -237,6 +237,11 @@ export class Link implements Received {
    */
   protected onChunkEnd(): void {}
 
+  protected setReading(isReading: boolean): void {
+    if (isReading) this.#socket?.resume()
+    else this.#socket?.pause()
+  }
+
   protected append(from: Buffer, start: number, end: number): void {
     if (end - start > slab.length - slabEnd) {
       this.flush()

@@ -27,6 +27,8 @@ export class Meter {
   onPhaseEnd: (() => void) | null = null
   received = 0
   sent = 0
+  /** Until when a slow or pausing subscriber is occupied, on the clock of `performance.now`. */
+  busyUntilMs = 0
   readonly latency = new LatencyRecorder()
   /**
    * An optional second record of message latencies, covering only the time since the benchmark last sampled them. Null
@@ -57,6 +59,11 @@ export class Meter {
       if (used !== null) metrics[`n${i + 1}CpuMicros`] = used / Math.max(1, received)
     })
     return metrics
+  }
+
+  /** A number that changes while messages arrive or a subscriber is occupied. If it does not, the broker has stalled. */
+  get activity(): number {
+    return this.received + Math.min(this.busyUntilMs, performance.now())
   }
 
   enter(phase: Phase): void {

@@ -4,7 +4,15 @@
  */
 
 import { disconnectPacket } from './codec.ts'
-import { type Context, closeAll, forEachBounded, linkOptions, openAll, openPersistent, untilDone } from './context.ts'
+import {
+  type Context,
+  closeAll,
+  forEachBounded,
+  openAll,
+  openPersistent,
+  subscriberOptions,
+  untilDone,
+} from './context.ts'
 import { planTraffic } from './plan.ts'
 import type { Measured } from './spec.ts'
 import { anomalyCounts } from './steady.ts'
@@ -21,8 +29,7 @@ export async function runPersistentOffline(context: Context): Promise<Measured> 
   const trackers = Array.from({ length: spec.connections }, () => new OrderedTracker())
   const plan = planTraffic(spec, run)
   const subscribers = plan.subscribers.map(
-    (_, i) =>
-      new Subscriber({ ...linkOptions(context, `s${i}`, 'subscriber', i), sessionExpirySeconds }, flow, i, trackers),
+    (_, i) => new Subscriber({ ...subscriberOptions(context, i), sessionExpirySeconds }, flow, i, trackers),
   )
   addPublishers(context, flow, plan.publishers, false)
   await forEachBounded(subscribers, async (subscriber, i) => {
@@ -39,8 +46,10 @@ export async function runPersistentOffline(context: Context): Promise<Measured> 
   meter.open()
   await forEachBounded(subscribers, (subscriber) => subscriber.open({ clean: false }))
   await untilDone(
-    () => trackers.reduce((sum, tracker) => sum + tracker.received, 0) >= total,
-    () => meter.received,
+    () =>
+      trackers.reduce((sum, tracker) => sum + tracker.received, 0) >= total - flow.refused &&
+      account(flow.publishers, [trackers]).lost === 0,
+    () => meter.activity,
     stallMs,
   )
   const window = meter.close()

@@ -31,6 +31,7 @@ export function planTraffic(spec: Spec, run: string): Plan {
         reach: 'all',
       }
     case 'fan-in':
+    case 'persistent-fan-in':
       return { publishers: topics, subscribers: [[`${root}/+`]], reach: 'one' }
     case 'shared':
     case 'persistent-shared':

@@ -4,17 +4,17 @@
  * from SUBSCRIBE.
  */
 
-import { disconnectPacket, PUBACK, PUBCOMP, PUBREC, PUBREL } from './codec.ts'
-import { type Context, closeAll, forEachBounded, linkOptions, openAll, untilDone } from './context.ts'
+import { disconnectPacket } from './codec.ts'
+import { Consumer } from './consumer.ts'
+import { type Context, closeAll, forEachBounded, openAll, subscriberOptions, untilDone } from './context.ts'
 import { clockMicros } from './latency.ts'
-import { Link } from './link.ts'
 import type { Meter } from './meter.ts'
 import { topicRoot } from './plan.ts'
 import type { Measured } from './spec.ts'
 import { anomalyCounts } from './steady.ts'
 import { addPublishers, stallMs, storeMessages } from './store-messages.ts'
 import { SharedTracker } from './tracker.ts'
-import { Flow } from './traffic.ts'
+import { account, Flow } from './traffic.ts'
 
 export async function runRetained(context: Context): Promise<Measured> {
   const { spec, meter, run } = context
@@ -32,12 +32,12 @@ export async function runRetained(context: Context): Promise<Measured> {
 
   const readers = topics.map((_, i) => new Reader(context, i, topics))
   await openAll(readers)
-  const total = spec.messages * readers.length
+  const total = (spec.messages - flow.refused) * readers.length
   meter.open()
   await forEachBounded(readers, (reader) => reader.read(`${root}/#`))
   await untilDone(
     () => readers.reduce((sum, reader) => sum + reader.distinct, 0) >= total,
-    () => meter.received,
+    () => meter.activity,
     stallMs,
   )
   const window = meter.close()
@@ -45,9 +45,10 @@ export async function runRetained(context: Context): Promise<Measured> {
   await closeAll(readers, disconnectPacket)
   return {
     ...window,
-    sent: spec.messages,
-    lost: readers.reduce((sum, reader) => sum + spec.messages - reader.distinct, 0),
-    duplicated: readers.reduce((sum, reader) => sum + reader.duplicated, 0),
+    ...account(
+      flow.publishers,
+      readers.map(({ trackers }) => trackers),
+    ),
     outOfOrder: 0,
     extra: { ...set, ...anomalyCounts(flow) },
   }
@@ -57,25 +58,21 @@ export async function runRetained(context: Context): Promise<Measured> {
  * A subscriber that reads the benchmark's retained messages. It does not check their order, because each message has
  * its own topic.
  */
-class Reader extends Link {
-  readonly #trackers: SharedTracker[]
+class Reader extends Consumer {
+  readonly trackers: SharedTracker[]
   readonly #meter: Meter
   readonly #qos: 0 | 1 | 2
   #subscribedAt = 0
 
   constructor(context: Context, index: number, topics: readonly (readonly string[])[]) {
-    super(linkOptions(context, `s${index}`, 'subscriber', index))
+    super(subscriberOptions(context, index), context.meter)
     this.#meter = context.meter
     this.#qos = context.spec.qos
-    this.#trackers = topics.map((own) => new SharedTracker(1, own.length))
+    this.trackers = topics.map((own) => new SharedTracker(1, own.length))
   }
 
   get distinct(): number {
-    return this.#trackers.reduce((sum, tracker) => sum + tracker.received, 0)
-  }
-
-  get duplicated(): number {
-    return this.#trackers.reduce((sum, tracker) => sum + tracker.duplicated, 0)
+    return this.trackers.reduce((sum, tracker) => sum + tracker.received, 0)
   }
 
   read(filter: string): Promise<void> {
@@ -83,19 +80,10 @@ class Reader extends Link {
     return this.subscribe([filter], this.#qos)
   }
 
-  override onPublish(head: number, packetId: number, payload: number): void {
-    if ((head & 6) !== 0) this.appendAck((head & 4) === 0 ? PUBACK : PUBREC, packetId)
+  protected consume(publisher: number, sequence: number): void {
     this.#meter.received++
     this.#meter.latency.record(this.#subscribedAt, this.now)
-    this.#trackers[this.view.getUint32(payload, true)]?.accept(this.view.getUint32(payload + 4, true), 0)
-  }
-
-  override onAck(type: number, packetId: number): void {
-    if (type === PUBREL) this.appendAck(PUBCOMP, packetId)
-  }
-
-  protected override onChunkEnd(): void {
-    this.flush()
+    this.trackers[publisher]?.accept(sequence, 0)
   }
 }
 

@@ -9,6 +9,7 @@ export const trafficScenarios = [
   'shared',
   'wildcard',
   'persistent-online',
+  'persistent-fan-in',
   'persistent-shared',
   'latency',
   'flood',
@@ -29,7 +30,11 @@ export const scenarioNames = [
 export const brokerNames = ['flockmq', 'mosquitto', 'aedes', 'external', 'ceiling'] as const
 
 /** The benchmark scenarios whose subscribers use persistent sessions and stay connected throughout the run. */
-export const onlineSessionScenarios: readonly ScenarioName[] = ['persistent-online', 'persistent-shared']
+export const onlineSessionScenarios: readonly ScenarioName[] = [
+  'persistent-online',
+  'persistent-fan-in',
+  'persistent-shared',
+]
 
 export type ScenarioName = (typeof scenarioNames)[number]
 export type BrokerName = (typeof brokerNames)[number]
@@ -50,7 +55,7 @@ export interface Spec {
    * A connection count whose meaning depends on the benchmark scenario:
    * - `pairs`: pairs of a publisher and a subscriber
    * - `fan-out`: subscribers
-   * - `fan-in`, `shared`, `persistent-shared`, `retained`, `offline-acks` and `long`: publishers
+   * - `fan-in`, `shared`, their persistent forms, `retained`, `offline-acks` and `long`: publishers
    * - `idle`: clients
    */
   connections: number
@@ -74,6 +79,16 @@ export interface Spec {
   onePerSegment: boolean
   /** The number of subscribers in the benchmark's shared subscription. */
   group: number
+  /** The Receive Maximum that subscribers announce (MQTT 5), or 0 for none. */
+  receiveMaximum: number
+  /** The time that an impaired subscriber needs for each message. */
+  workMs: number
+  /** For how many seconds an impaired subscriber stops at its first message of the measurement. */
+  pause: number
+  /** How many of its first messages an impaired subscriber never acknowledges. */
+  omitAcks: number
+  /** The number of subscribers that are impaired, or 0 for all. */
+  impaired: number
   /** The number of distinct topic filters in the `wildcard` scenario. */
   filters: number
   /**
@@ -214,6 +229,11 @@ const common: Omit<Spec, 'scenario'> = {
   warmup: 1,
   onePerSegment: false,
   group: 4,
+  receiveMaximum: 0,
+  workMs: 0,
+  pause: 0,
+  omitAcks: 0,
+  impaired: 0,
   filters: 10_000,
   messages: 10_000,
   sessions: 256,
@@ -231,6 +251,7 @@ const special: Partial<Record<ScenarioName, Partial<Spec>>> = {
   shared: { connections: 100 },
   latency: { rate: 5000 },
   'persistent-online': { qos: 1 },
+  'persistent-fan-in': { qos: 1 },
   'persistent-shared': { qos: 1 },
   'persistent-offline': { qos: 1, messages: 2000 },
   'offline-acks': { qos: 1, connections: 64, inFlight: 16, warmup: 6 },

@@ -1,10 +1,20 @@
 /** The benchmark scenarios that produce a steady flow of messages. They are listed in `trafficScenarios`. */
 
 import { PublishRing } from './codec.ts'
-import { type Context, forEachBounded, linkOptions, openAll, openPersistent, sleep, untilDone } from './context.ts'
+import {
+  type Context,
+  forEachBounded,
+  linkOptions,
+  openAll,
+  openPersistent,
+  sleep,
+  subscriberOptions,
+  untilDone,
+} from './context.ts'
 import { type Plan, planTraffic } from './plan.ts'
 import { type Measured, onlineSessionScenarios } from './spec.ts'
-import { CopyCounter, OrderedTracker, SharedTracker, type Tracker } from './tracker.ts'
+import { stallMs as storedStallMs } from './store-messages.ts'
+import { CopyCounter, OrderedTracker, type PublisherTracker, SharedTracker, type Tracker } from './tracker.ts'
 import { account, Flow, Publisher, runSchedule, Subscriber } from './traffic.ts'
 
 /** A message that has not arrived after this long counts as lost. */
@@ -38,15 +48,24 @@ export const runSteady = async (context: Context): Promise<Measured> => {
   flow.running = false
   stopProgress()
   stopWatch?.()
+  // Messages that a closed loop has stopped waiting for may still arrive, so this asks the trackers.
+  const isDelivered = (publisher: Publisher, p: number) =>
+    publisher.unacknowledged === 0 && trackers.every((streams) => streams[p]!.lost(publisher.sent) === 0)
   await untilDone(
-    () => flow.publishers.every((publisher) => publisher.done),
-    () => meter.received,
-    stallMs,
+    () => flow.publishers.every(isDelivered),
+    () => meter.activity,
+    onlineSessionScenarios.includes(spec.scenario) ? storedStallMs : stallMs,
   )
+  const unacknowledged = flow.publishers.reduce((sum, publisher) => sum + publisher.unacknowledged, 0)
   return {
     ...window,
     ...account(flow.publishers, trackers),
-    extra: { ...byNode, ...(late ? { sentLateP99Us: late.p99 } : {}), ...anomalyCounts(flow) },
+    extra: {
+      ...byNode,
+      ...(late ? { sentLateP99Us: late.p99 } : {}),
+      ...(unacknowledged > 0 ? { unacknowledged } : {}),
+      ...anomalyCounts(flow),
+    },
   }
 }
 
@@ -66,7 +85,7 @@ export function anomalyCounts(flow: Flow): Record<string, number> {
  * Creates the trackers that count received and lost messages, one per publisher. In a fan-out test each subscriber gets
  * its own set of trackers. Otherwise all subscribers share one set.
  */
-function createTrackers(context: Context, plan: Plan): Tracker[][] {
+function createTrackers(context: Context, plan: Plan): PublisherTracker[][] {
   const { spec } = context
   const windowMin = spec.rate > 0 ? 65_536 : Math.max(1024, 4 * spec.inFlight)
   const streams = () =>
@@ -102,7 +121,7 @@ async function openSubscribers(context: Context, plan: Plan, flow: Flow, tracker
   const session = persistent ? { sessionExpirySeconds } : {}
   const subscribers = plan.subscribers.map((_, i) => {
     const streams = trackers[plan.reach === 'all' ? i : 0]!
-    return new Subscriber({ ...linkOptions(context, `s${i}`, 'subscriber', i), ...session }, flow, i, streams)
+    return new Subscriber({ ...subscriberOptions(context, i), ...session }, flow, i, streams)
   })
   await forEachBounded(subscribers, async (subscriber, i) => {
     await (persistent ? openPersistent(context, subscriber, i) : subscriber.open())
@@ -117,6 +136,8 @@ async function openSubscribers(context: Context, plan: Plan, flow: Flow, tracker
 function watchStalls(flow: Flow, trackers: readonly (readonly Tracker[])[]): () => void {
   let settledBefore = flow.publishers.map(() => -1)
   const timer = setInterval(() => {
+    // Messages that wait for a slow or pausing subscriber are not missing.
+    if (performance.now() - flow.meter.busyUntilMs < stallMs) return
     flow.publishers.forEach((publisher, p) => {
       if (publisher.settled !== settledBefore[p] || publisher.settled >= publisher.sent) return
       trackers.forEach((streams, subscriber) => {

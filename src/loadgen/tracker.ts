@@ -23,6 +23,12 @@ export interface Tracker {
   lost(sent: number): number
 }
 
+/** A tracker of all messages of one publisher. */
+export interface PublisherTracker extends Tracker {
+  /** Whether a message is known to have arrived. */
+  has(sequence: number): boolean
+}
+
 /**
  * Maximum number of missing sequence numbers to remember. If a message that is not remembered arrives late, it counts
  * as a duplicate.
@@ -38,7 +44,7 @@ function unwrap(sequence: number, expected: number): number {
 }
 
 /** Tracks a publisher's messages that all go to one subscriber and should arrive in order. */
-export class OrderedTracker implements Tracker {
+export class OrderedTracker implements PublisherTracker {
   received = 0
   duplicated = 0
   outOfOrder = 0
@@ -63,6 +69,10 @@ export class OrderedTracker implements Tracker {
 
   lost(sent: number): number {
     return sent - this.received
+  }
+
+  has(sequence: number): boolean {
+    return sequence < this.#next && this.#missing.size < missingMax && !this.#missing.has(sequence)
   }
 
   #irregular(sequence: number): number {
@@ -94,7 +104,7 @@ export class OrderedTracker implements Tracker {
  * Counts the benchmark messages that the members of a shared subscription receive. Losses and duplicates are detected
  * across all members. Order is checked per member, because a shared subscription guarantees no other order.
  */
-export class SharedTracker implements Tracker {
+export class SharedTracker implements PublisherTracker {
   received = 0
   duplicated = 0
   outOfOrder = 0
@@ -150,6 +160,12 @@ export class SharedTracker implements Tracker {
 
   lost(sent: number): number {
     return sent - this.received
+  }
+
+  has(sequence: number): boolean {
+    const { length } = this.#window
+    if (sequence < this.#base) return this.#missing.size < missingMax && !this.#missing.has(sequence)
+    return sequence < this.#base + length && this.#window[sequence & (length - 1)] === 1
   }
 }
 

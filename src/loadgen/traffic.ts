@@ -8,15 +8,16 @@
  * Open loop: message i is due at `start + i / rate`, however slow the broker is. Its latency counts from that time,
  * which avoids coordinated omission (Tene, "How NOT to Measure Latency").
  *
- * Hot path: `onPublish` and `pump`.
+ * Hot path: `consume` and `pump`.
  */
 
-import { PUBACK, PUBCOMP, PUBREC, PUBREL, type PublishRing, STAMP_BYTES } from './codec.ts'
+import { PUBACK, PUBCOMP, PUBREC, PUBREL, type PublishRing } from './codec.ts'
+import { Consumer, type ConsumerOptions } from './consumer.ts'
 import { clockMicros } from './latency.ts'
 import { Link, type LinkOptions } from './link.ts'
 import type { Meter } from './meter.ts'
 import type { Measured, Qos } from './spec.ts'
-import type { CopyCounter, Tracker } from './tracker.ts'
+import type { CopyCounter, PublisherTracker, Tracker } from './tracker.ts'
 
 /** The state shared by all publishers and subscribers of one benchmark run. */
 export class Flow {
@@ -95,6 +96,8 @@ export class Publisher extends Link {
   readonly #sentAt: Uint32Array | null
   /** For fixed-rate publishing: the scheduled send times of the messages that are held back by the in-flight limit. */
   readonly #due: number[] = []
+  /** The runs of sequence numbers that the broker refused. `end` is exclusive. */
+  readonly #refused: { start: number; end: number }[] = []
 
   constructor(link: LinkOptions, flow: Flow, how: PublisherOptions) {
     super(link)
@@ -118,12 +121,32 @@ export class Publisher extends Link {
     return (qos === 0 || this.acked >= this.sent) && (!untilReceived || this.settled >= this.sent)
   }
 
+  /**
+   * Returns how many messages the broker has accepted that have not arrived. It owes none that it has refused or not
+   * acknowledged, although those may arrive.
+   */
+  lost(tracker: PublisherTracker): number {
+    let lost = tracker.lost(this.sent)
+    for (const { start, end } of [...this.#refused, { start: this.sent - this.unacknowledged, end: this.sent }])
+      for (let sequence = start; sequence < end && lost > 0; sequence++) if (!tracker.has(sequence)) lost--
+    return lost
+  }
+
   override onAck(type: number, packetId: number, failed: boolean): void {
-    if (failed) this.#flow.refused++
+    if (failed) this.#noteRefused(packetId)
     if (type === PUBACK || type === PUBCOMP || (type === PUBREC && failed)) {
       this.acked++
       if (this.#sentAt !== null) this.#timeAck(this.#sentAt[packetId]!)
     } else if (type === PUBREC) this.appendAck(PUBREL, packetId)
+  }
+
+  #noteRefused(packetId: number): void {
+    this.#flow.refused++
+    // Packet ids count from 1 to 65,535 along with the sequence numbers.
+    const sequence = this.sent - 1 - ((this.sent - packetId) % 65535)
+    const last = this.#refused.at(-1)
+    if (last?.end === sequence) last.end++
+    else this.#refused.push({ start: sequence, end: sequence + 1 })
   }
 
   #timeAck(sentAt: number): void {
@@ -200,37 +223,30 @@ export class Publisher extends Link {
   }
 }
 
-export class Subscriber extends Link {
+export class Subscriber extends Consumer {
   /** For each publisher, a tracker that counts its received, lost and duplicated messages. */
   readonly trackers: readonly Tracker[]
   readonly #flow: Flow
   readonly #index: number
 
-  constructor(link: LinkOptions, flow: Flow, index: number, trackers: readonly Tracker[]) {
-    super(link)
+  constructor(link: ConsumerOptions, flow: Flow, index: number, trackers: readonly Tracker[]) {
+    super(link, flow.meter)
     this.#flow = flow
     this.#index = index
     this.trackers = trackers
   }
 
-  override onPublish(head: number, packetId: number, payload: number, end: number): void {
+  protected consume(publisher: number, sequence: number, sentAt: number): void {
     const flow = this.#flow
-    const view = this.view
-    if ((head & 6) !== 0) this.appendAck((head & 4) === 0 ? PUBACK : PUBREC, packetId)
-    const publisher = end - payload >= STAMP_BYTES ? view.getUint32(payload, true) : this.trackers.length
     if (publisher >= this.trackers.length) {
       flow.strange++
       return
     }
     flow.meter.received++
-    const settled = this.trackers[publisher]!.accept(view.getUint32(payload + 4, true), this.#index)
+    const settled = this.trackers[publisher]!.accept(sequence, this.#index)
     const sender = flow.publishers[publisher]
     if (settled > 0 && sender !== undefined) flow.settle(sender, this.#index, settled)
-    flow.meter.latency.record(view.getUint32(payload + 8, true), this.now)
-  }
-
-  override onAck(type: number, packetId: number): void {
-    if (type === PUBREL) this.appendAck(PUBCOMP, packetId)
+    flow.meter.latency.record(sentAt, this.now)
   }
 
   protected override onChunkEnd(): void {
@@ -296,13 +312,13 @@ export function runSchedule(flow: Flow, { rate, burst = 1, rampSeconds = 0, paus
 /** Returns the total numbers of sent, lost, duplicated and out-of-order messages in a benchmark run. */
 export function account(
   publishers: readonly Publisher[],
-  trackers: readonly (readonly Tracker[])[],
+  trackers: readonly (readonly PublisherTracker[])[],
 ): Pick<Measured, 'sent' | 'lost' | 'duplicated' | 'outOfOrder'> {
   const total = { sent: 0, lost: 0, duplicated: 0, outOfOrder: 0 }
   for (const publisher of publishers) total.sent += publisher.sent
   for (const streams of trackers) {
     streams.forEach((tracker, publisher) => {
-      total.lost += tracker.lost(publishers[publisher]!.sent)
+      total.lost += publishers[publisher]!.lost(tracker)
       total.duplicated += tracker.duplicated
       total.outOfOrder += tracker.outOfOrder
     })

@@ -1,11 +1,12 @@
 /** Tests the load generator's connection against a server that sends its bytes in chunks of any size. */
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
+import { type Packet, parser } from 'mqtt-packet'
 import { afterEach, expect, test, vi } from 'vitest'
 import { encodePublish, PublishRing, scan } from '../../src/loadgen/codec.ts'
 import { Link, type LinkOptions, setOnLost } from '../../src/loadgen/link.ts'
 import { Meter } from '../../src/loadgen/meter.ts'
-import { OrderedTracker } from '../../src/loadgen/tracker.ts'
+import { OrderedTracker, SharedTracker } from '../../src/loadgen/tracker.ts'
 import { account, Flow, Publisher, Subscriber } from '../../src/loadgen/traffic.ts'
 
 const server = createServer()
@@ -96,6 +97,45 @@ test('a publisher keeps within its window of unacknowledged messages, and stops 
   await eventually(() => expect(sender.done).toBe(true))
   expect(account([sender], [[new OrderedTracker()]])).toMatchObject({ sent: 6, lost: 6 })
   await sender.close()
+})
+
+test('only a message that the broker has accepted can be lost', async () => {
+  const accept = (id: number) => [0x40, 2, 0, id]
+  const refuse = (id: number) => [0x40, 3, 0, id, 0x97]
+  const options = await listen((socket) => {
+    const responses = Buffer.from([...refuse(1), ...refuse(2), ...accept(3)])
+    socket.on('data', (data) => socket.write(data[0] === 0x10 ? connack : responses))
+  })
+  const flow = new Flow(new Meter(0))
+  const sender = publisher(options, flow, 1, 4)
+  await sender.open()
+  flow.running = true
+  sender.pump()
+  await eventually(() => expect([flow.refused, sender.unacknowledged]).toEqual([2, 1]))
+  for (const tracker of [new OrderedTracker(), new SharedTracker(1, 8)]) {
+    const lostAfter = (sequence: number) => {
+      tracker.accept(sequence, 0)
+      return sender.lost(tracker)
+    }
+    expect([sender.lost(tracker), ...[1, 3, 2].map(lostAfter)]).toEqual([1, 1, 1, 0])
+  }
+  await sender.close()
+})
+
+test('a subscriber announces its window, and omits only its first acknowledgements', async () => {
+  const packets: Packet[] = []
+  const options = await listen((socket) => {
+    const reader = parser().on('packet', (packet) => packets.push(packet))
+    socket.on('data', (data) => reader.parse(data))
+    const publish = (id: number) => [0x32, 6, 0, 1, 0x74, 0, id, 0]
+    socket.once('data', () => socket.write(Buffer.from([0x20, 3, 0, 0, 0, ...[1, 2, 3].flatMap(publish)])))
+  })
+  const impairment = { workMs: 1, pause: 0, omitAcks: 1 }
+  const subscriber = new Subscriber({ ...options, version: 5, window: 300, impairment }, new Flow(new Meter(0)), 0, [])
+  await subscriber.open()
+  const expected = [{ properties: { receiveMaximum: 300 } }, { messageId: 2 }, { messageId: 3 }]
+  await eventually(() => expect(packets).toMatchObject(expected))
+  await subscriber.close()
 })
 
 test('the open loop does not wait for acks, and stamps the scheduled send time', async () => {

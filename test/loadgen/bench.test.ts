@@ -17,7 +17,7 @@ const PASSWORD = 'correct-horse'
 const LOGIN = ['-u', 'alice', '-P', PASSWORD]
 const SHORT = ['--seconds', '1', '--warmup', '0']
 const LIGHT = [...SHORT, '--rate', '200', '-n', '3']
-const INTACT = { lost: 0, duplicated: 0, outOfOrder: 0, rejected: 0, cleanedUp: true }
+const INTACT = { lost: 0, duplicated: 0, outOfOrder: 0, rejected: 0, unacknowledged: 0, cleanedUp: true }
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-bench-'))
 afterAll(() => rmSync(directory, { recursive: true, force: true }))
@@ -104,6 +104,19 @@ describe.concurrent('against FlockMQ', () => {
     const result = await bench('persistent-offline', '--url', tcp, ...LOGIN, '-n', '3', '--messages', '20')
     expect(result).toMatchObject({ ...INTACT, sent: 60, received: 60 })
     await vi.waitFor(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))
+  })
+
+  test.for([
+    // The pause is longer than the silence after which messages count as lost.
+    ['persistent-offline -n 2 --messages 30 --receive-maximum 1 --pause 6 --impaired 1', 6_000],
+    ['retained -n 1 --messages 50 --receive-maximum 20 --work-ms 10', 500],
+    ['persistent-fan-in -n 3 --in-flight 50 --seconds 3 --warmup 0 --work-ms 20 --omit-acks 1', 20],
+    ['persistent-shared -n 3 --rate 100 --seconds 3 --warmup 0 --receive-maximum 20 --work-ms 5 -q 2', 5],
+  ] as const)('%s delays messages, and reports none as lost', async ([line, delayMs], { expect }) => {
+    const urls = ['--url', tcp, '--url', `ws://127.0.0.1:${broker.wsPort}/mqtt`]
+    const result = await bench(...line.split(' '), '--mqtt-version', '5', ...urls, ...LOGIN)
+    expect(result).toMatchObject({ lost: 0, duplicated: 0, cleanedUp: true })
+    expect(result.latencyMicros?.max).toBeGreaterThan(delayMs * 990)
   })
 
   test('retained clears its own messages and no others', async ({ expect }) => {
@@ -195,6 +208,12 @@ test.for([
   ['fleet --connect-rate 5', 'use --arrival'],
   ['fleet --arrival 1m', '--seconds (30) must be more than --arrival (60)'],
   ['fleet --source-address here', 'is not an IP address'],
+  ['pairs -q 1 --receive-maximum 20', '--receive-maximum needs --mqtt-version 5'],
+  ['pairs --omit-acks 1', '--omit-acks needs --qos 1'],
+  ['retained --mqtt-version 5 --receive-maximum 1 --omit-acks 1', 'must be less than --receive-maximum'],
+  ['pairs --pause 10', 'must be shorter than --seconds (10)'],
+  ['shared --impaired 1', '--impaired needs'],
+  ['fleet --work-ms 5', '--work-ms does not apply to the fleet scenario'],
   ['retained --qos 0', 'needs --qos 1 or 2'],
   ['retained --messages 5', 'must not exceed --messages'],
 ])('bench %s is a usage error', async ([line, message], { expect }) => {

@@ -33,7 +33,10 @@ const LOAD_FLAGS = [
   'processes',
 ] as const
 
-export type Load = Partial<Record<(typeof LOAD_FLAGS)[number], number>>
+/** The flags that describe subscribers. They have no defaults, and apply to every scenario that has a `--qos`. */
+const SUBSCRIBER_FLAGS = ['receiveMaximum', 'workMs', 'pause', 'omitAcks', 'impaired'] as const
+
+export type Load = Partial<Record<(typeof LOAD_FLAGS | typeof SUBSCRIBER_FLAGS)[number], number>>
 
 export interface BenchFlags extends ShowFlags, AccessFlags, Load {
   url?: string[]
@@ -50,10 +53,11 @@ export interface BenchFlags extends ShowFlags, AccessFlags, Load {
 
 export function loadOf(scenario: string, defaults: Load, flags: Load): Load {
   const load = { ...defaults }
-  for (const name of LOAD_FLAGS) {
+  for (const name of [...LOAD_FLAGS, ...SUBSCRIBER_FLAGS]) {
     const value = flags[name]
     if (value === undefined) continue
-    if (defaults[name] === undefined) throw usageError(`${flagOf(name)} does not apply to the ${scenario} scenario`)
+    const required = SUBSCRIBER_FLAGS.some((flag) => flag === name) ? 'qos' : name
+    if (defaults[required] === undefined) throw usageError(`${flagOf(name)} does not apply to the ${scenario} scenario`)
     load[name] = value
   }
   return load

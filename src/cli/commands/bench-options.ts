@@ -8,8 +8,8 @@ const STEADY = { ...MESSAGES, connections: 50, inFlight: 64, rate: 0, warmup: 1,
 const STORED = { ...MESSAGES, qos: 1, connections: 50, inFlight: 64 }
 
 /**
- * The scenarios of `flockmq bench`, with their default settings. A scenario accepts a numeric flag only if it has a
- * default for that flag here.
+ * The scenarios of `flockmq bench`, with their default settings. A scenario accepts a flag of the load only if it has
+ * a default for that flag here.
  */
 const BENCH_SCENARIOS = {
   pairs: { about: 'each publisher sends to its own subscriber', defaults: STEADY },
@@ -18,6 +18,8 @@ const BENCH_SCENARIOS = {
   shared: { about: 'all publishers send to one shared subscription', defaults: { ...STEADY, group: 4 } },
   latency: { about: 'pairs at a fixed rate', defaults: { ...STEADY, rate: 1000 } },
   'persistent-online': { about: 'pairs with persistent sessions', defaults: { ...STEADY, qos: 1 } },
+  'persistent-fan-in': { about: 'fan-in to a persistent session', defaults: { ...STEADY, qos: 1 } },
+  'persistent-shared': { about: 'shared with persistent sessions', defaults: { ...STEADY, qos: 1, group: 4 } },
   'persistent-offline': {
     about: 'queue messages for offline sessions, then drain them',
     defaults: { ...STORED, messages: 500 },
@@ -59,6 +61,11 @@ const NUMBERS = [
   ['--warmup <seconds>', 0, 600, 'duration of the load before the measurement'],
   ['--group <n>', 1, 1000, 'subscribers in shared'],
   ['--messages <n>', 1, 1_000_000, 'messages per session in persistent-offline; in total in retained'],
+  ['--receive-maximum <n>', 1, 65_535, 'unacknowledged messages that a subscriber accepts; needs MQTT 5'],
+  ['--work-ms <n>', 0, 60_000, 'milliseconds that a subscriber needs for each message'],
+  ['--pause <seconds>', 0, 600, 'subscribers stop for this long at the start of the measurement'],
+  ['--omit-acks <n>', 0, 10_000, 'subscribers never acknowledge their first n messages'],
+  ['--impaired <n>', 1, 100_000, 'apply --work-ms, --pause and --omit-acks to only this many subscribers'],
   ['--connect-rate <n>', 1, 100_000, 'ramp up with at most this many new connections per second'],
   ['--arrival <seconds>', 0, 3600, 'in fleet, the time over which the devices start'],
   ['--interval <seconds>', 0, 3600, 'in fleet, the time between the messages of a device; 0 sends none'],

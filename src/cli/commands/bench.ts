@@ -49,6 +49,7 @@ export async function bench(scenario: ScenarioName, defaults: Load, flags: Bench
   })
   checkPrefixes(flags)
   checkSpec(spec, connectRate)
+  checkSubscribers(spec, load)
   if (report !== undefined) checkWritable(report)
   const endpoints = await endpointsOf(flags)
   const settings = { mqttVersion, ...load, ...(connectRate === 0 ? {} : { connectRate }) }
@@ -86,8 +87,8 @@ function checkSpec(spec: Spec, connectRate: number): void {
   }
   if (spec.rate * payload > LOAD_BYTES_MAX) throw usageError('--rate times --payload must be at most 1 GB per second')
   if (scenario === 'latency' && spec.rate === 0) throw usageError('The latency scenario needs a --rate above 0')
-  if (scenario === 'shared' && connections > SHARED_PUBLISHERS_MAX) {
-    throw usageError(`The shared scenario allows at most ${SHARED_PUBLISHERS_MAX} --connections`)
+  if ((scenario === 'shared' || scenario === 'persistent-shared') && connections > SHARED_PUBLISHERS_MAX) {
+    throw usageError(`The ${scenario} scenario allows at most ${SHARED_PUBLISHERS_MAX} --connections`)
   }
   if (scenario !== 'retained' && scenario !== 'persistent-offline') return
   if (spec.qos === 0) throw usageError(`The ${scenario} scenario needs --qos 1 or 2, to know when a message is stored`)
@@ -99,6 +100,23 @@ function checkSpec(spec: Spec, connectRate: number): void {
     throw usageError(`In the retained scenario, --connections must not exceed --messages or ${RETAINED_CLIENTS_MAX}`)
   }
   if (messages * payload > LOAD_BYTES_MAX) throw usageError('--messages times --payload must be at most 1 GB')
+}
+
+/** Rejects subscriber flags that would have no effect, or with which no broker could deliver. */
+function checkSubscribers(spec: Spec, { seconds = Number.POSITIVE_INFINITY }: Load): void {
+  const { version, qos, receiveMaximum, workMs, pause, omitAcks, impaired } = spec
+  if (receiveMaximum > 0 && (version !== 5 || qos === 0)) {
+    throw usageError('--receive-maximum needs --mqtt-version 5, and --qos 1 or 2')
+  }
+  if (omitAcks > 0 && qos !== 1) throw usageError('--omit-acks needs --qos 1')
+  if (receiveMaximum > 0 && omitAcks >= receiveMaximum) {
+    throw usageError('--omit-acks must be less than --receive-maximum, or the broker may send nothing more')
+  }
+  if (pause + workMs / 1000 >= seconds) {
+    throw usageError(`--pause and --work-ms together must be shorter than --seconds (${seconds})`)
+  }
+  if (impaired > 0 && workMs + pause + omitAcks === 0)
+    throw usageError('--impaired needs --work-ms, --pause or --omit-acks')
 }
 
 function resultOf(
@@ -118,6 +136,7 @@ function resultOf(
     duplicated,
     outOfOrder,
     rejected: extra.refused ?? 0,
+    unacknowledged: extra.unacknowledged ?? 0,
     storedPerSecond: extra.storedPerSecond ?? extra.setPerSecond ?? null,
     generatorCpuPercent: measured.generatorCpuPercent,
     cleanedUp,

@@ -33,6 +33,8 @@ export interface BenchResult extends BenchRun<ScenarioName> {
   outOfOrder: number
   /** Publishes that an MQTT 5 broker acknowledged with an error. */
   rejected: number
+  /** QoS 1 and 2 publishes that got no response. Like rejected ones, they do not count as lost. */
+  unacknowledged: number
   /**
    * Messages stored per second in the benchmark scenarios `persistent-offline` and `retained`. Null in other scenarios.
    */
@@ -65,6 +67,7 @@ export function summaryRows(result: BenchResult): [string, string][] {
   if (!connects) {
     const { sent, lost, duplicated, outOfOrder, rejected } = result
     const counts = Object.entries({ sent, lost, duplicated, 'out of order': outOfOrder, rejected })
+    if (result.unacknowledged > 0) counts.push(['unacknowledged', result.unacknowledged])
     rows.push(['messages', counts.map(([name, count]) => `${formatCount(count)} ${name}`).join(', ')])
   }
   const isBusy = generatorCpuPercent >= generatorBusyPercent && !result.settings.rate
