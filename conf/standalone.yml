@@ -711,6 +711,10 @@ tenants:
     # Names of $share groups that behave like $oshare: all messages of one publisher go to one member. A
     # change applies to a group's current members and queue.
     #orderedGroups: []
+    # Who may resume a stored session: only its 'user', or with 'client-id' any user who may use its client id
+    # and its subscriptions. Use 'client-id' if a client's user name changes between logins. (one of user,
+    # client-id)
+    #sessionOwner: user
     # What a client receives if several of its subscriptions match a message: 'single' sends one copy with all
     # subscription identifiers, and 'copy-each' one copy per identifier, up to 32. Node-RED with MQTT 5 needs
     # 'copy-each'. (one of single, copy-each)

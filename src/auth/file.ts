@@ -4,7 +4,7 @@ import { describeFileError, readListFile } from '../base/io/text-file.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../plugin/contract.ts'
+import type { AuthPlugin, AuthRequest, AuthResult, AwayClient, Identity } from '../plugin/contract.ts'
 import { warnAboutFileMounts } from './file-mount.ts'
 import type { Guests } from './file-options.ts'
 import { FilePermissions, type FileSubject } from './file-permissions.ts'
@@ -161,7 +161,9 @@ export class FileAuth implements AuthPlugin, MetricSource {
     const permissions = new FilePermissions(this.#current, subject)
     const { user } = subject
     const tenant = subject.tenant as TenantId
-    return { result: 'accepted', identity: { tenant, user, attributes: NO_ATTRIBUTES, permissions } }
+    const identity: Identity = { tenant, user, attributes: NO_ATTRIBUTES, permissions }
+    if (subject.by === 'guest') identity.unverified = true
+    return { result: 'accepted', identity }
   }
 
   /**

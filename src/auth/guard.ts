@@ -17,6 +17,7 @@ import type {
   UnsubscribeDecision,
 } from '../plugin/contract.ts'
 import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '../plugin/guard.ts'
+import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import { isTenantName, UNAVAILABLE } from './identity.ts'
 
 /** Maximum different warnings about rules that one provider logs until the node restarts. */
@@ -26,6 +27,12 @@ const WARNINGS_MAX = 1_000
 export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation' | 'authenticate'>, MetricSource {
   /** False if a user name cannot name a tenant (`plugins.tenantFromUser`). Default true. */
   readonly tenantFromUser?: boolean
+  /** The client ids of stored users, if a listener uses `builtin`. They are reserved on all listeners. */
+  readonly bindings?: ClientIdBindings | null
+  /** True if a provider can set {@link Identity.ownsClientId}, which only the stored session remembers. */
+  readonly marksSessions?: boolean
+  /** True if any listener has another provider than `none`. */
+  readonly verifiesUsers?: boolean
   authenticateExtended?(request: ExtendedAuthRequest): Promise<ExtendedAuthResult>
   /** True if the listener has another provider than `plugins.auth`. */
   hasOwnProvider?(listener: string): boolean

@@ -7,6 +7,7 @@ import type {
   ExtendedAuthRequest,
   ExtendedAuthResult,
 } from '../plugin/contract.ts'
+import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import type { ClientAuth, GuardedAuth } from './guard.ts'
 import { NO_ENHANCED_AUTH } from './identity.ts'
 import type { PasswordChecker } from './password-checker.ts'
@@ -26,6 +27,9 @@ export class ListenerAuth implements ClientAuth {
   readonly name: string
   readonly tenantFromUser: boolean
   readonly providers: readonly GuardedAuth[]
+  readonly marksSessions: boolean
+  readonly verifiesUsers: boolean
+  bindings: ClientIdBindings | null = null
   readonly #options: ListenerAuthOptions
 
   constructor(options: ListenerAuthOptions) {
@@ -33,6 +37,8 @@ export class ListenerAuth implements ClientAuth {
     this.name = options.fallback.name
     this.tenantFromUser = options.tenantFromUser
     this.providers = [...new Set([options.fallback, ...options.own.values()])]
+    this.marksSessions = this.providers.some(({ name }) => !['none', 'file', 'builtin'].includes(name))
+    this.verifiesUsers = this.providers.some(({ name }) => name !== 'none')
   }
 
   /** Increases when the generation of any provider does. Hot path: it is read for each batch of publishes. */

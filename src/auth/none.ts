@@ -35,7 +35,7 @@ export class NoAuth implements AuthPlugin {
     const { tenant, user } = claim
     return {
       result: 'accepted',
-      identity: { tenant, user: user ?? '', attributes: NO_ATTRIBUTES, permissions: ALL_PERMISSIONS },
+      identity: { tenant, user: user ?? '', unverified: true, attributes: NO_ATTRIBUTES, permissions: ALL_PERMISSIONS },
     }
   }
 }

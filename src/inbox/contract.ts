@@ -314,6 +314,8 @@ export interface AttachRequest extends InboxKey {
   will: Will | null
   /** The client's user name, address and protocol version, which session listings and events show. */
   client: { user: string; address: string; protocol: 3 | 4 | 5 }
+  /** Whether the auth provider has bound the user to this client id. */
+  ownsClientId?: boolean
   limits: InboxLimits
   /**
    * Called when this node may no longer serve the session because its lease has ended. The client's connection must be
@@ -390,6 +392,8 @@ export interface Attached {
    * Inbox.whenWillPublished}.
    */
   willPending?: true
+  /** Set if the resumed session was last used by another user. */
+  isInherited?: true
 }
 
 export interface DetachRequest {
@@ -675,6 +679,8 @@ export interface InboxHead extends InboxKey {
   user: string
   address: string
   protocol: 3 | 4 | 5
+  /** Set if the user owns the client id (feature gate `session-owners`). */
+  ownsClientId?: true
   expirySeconds: number
   /** When the session went offline, as Unix time in ms. Null while a client is connected. */
   detachedAtMs: number | null

@@ -44,6 +44,12 @@ export const SESSION_LOOKUPS = 'session-lookups'
  */
 export const SUBSCRIPTION_SETTINGS = 'subscription-settings'
 
+/**
+ * Feature gate that stores with a session whether its user owns the client id. It adds a flag to the commands `attach` and
+ * `restore`, and to the session's record. It also lets the tenant setting `sessionOwner` be stored.
+ */
+export const SESSION_OWNERS = 'session-owners'
+
 export const INBOX_FEATURES: readonly string[] = [
   QOS0_ORDER,
   TRANSIENT_MEMBERS,
@@ -51,6 +57,7 @@ export const INBOX_FEATURES: readonly string[] = [
   BACKUP_GATE,
   QUEUE_LIMITS_GATE,
   RECENT_PUBLISHERS,
+  SESSION_OWNERS,
   WILL_LISTENER,
   SESSION_LOOKUPS,
   INDEXED_SWEEP,

@@ -79,3 +79,4 @@ export function createInbox(
   leases.holder.renew = (incarnation) => client.renewed(incarnation)
   return Object.assign(client, { exporter: new InboxExporter(ranges), restorer: new InboxRestorer(ranges) })
 }
+export { SESSION_OWNERS } from './features.ts'

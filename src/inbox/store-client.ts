@@ -45,6 +45,7 @@ import { conflict } from './errors.ts'
 import {
   RECENT_PUBLISHERS,
   SESSION_LOOKUPS,
+  SESSION_OWNERS,
   SUBSCRIPTION_SETTINGS,
   TRANSIENT_MEMBERS,
   WILL_LISTENER,
@@ -282,8 +283,21 @@ export class InboxStoreClient implements Inbox {
     if (will !== null && client.user !== '' && this.#isOpen(WILL_SENDER)) will.sender = client.user
     const { presenceRetentionSeconds } = request
     const presence = presenceRetentionSeconds === undefined ? null : { presenceRetentionSeconds }
+    const owned = request.ownsClientId && this.#isOpen(SESSION_OWNERS) ? ({ ownsClientId: true } as const) : null
     const response = await this.#ownership.attach(
-      { type: 'attach', key, connection, node, cleanStart, expirySeconds, will, ...client, limits, ...presence },
+      {
+        type: 'attach',
+        key,
+        connection,
+        node,
+        cleanStart,
+        expirySeconds,
+        will,
+        ...client,
+        limits,
+        ...presence,
+        ...owned,
+      },
       request,
     )
     const { incarnation, attachment, sessionPresent, subscriptions, received, ended, previous, tail = 0 } = response
@@ -294,6 +308,7 @@ export class InboxStoreClient implements Inbox {
       subscriptions,
       received,
       previous,
+      ...(response.isInherited && { isInherited: true }),
       ...(response.willPending && { willPending: true }),
       groups: groupsOf(request, subscriptions),
       ended: ended === null ? null : { groups: groupsOf(request, ended.subscriptions), ...ended },

@@ -69,10 +69,12 @@ export async function startAuthProviders(
   const checksPasswords = [...providers].some(
     ([key, { plugin }]) => key === 'postgres' || plugin instanceof FileAuth || plugin instanceof BuiltinAuth,
   )
+  const auth = new ListenerAuth({ fallback, own, passwords: checksPasswords ? passwords : null, tenantFromUser })
   return {
-    auth: new ListenerAuth({ fallback, own, passwords: checksPasswords ? passwords : null, tenantFromUser }),
+    auth,
     attachRecords(records) {
-      for (const { plugin } of providers.values()) if (plugin instanceof BuiltinAuth) plugin.attach(records)
+      for (const { plugin } of providers.values())
+        if (plugin instanceof BuiltinAuth) auth.bindings = plugin.attach(records)
     },
     async refreshAuthFiles({ path, acl }, listener) {
       const plugin = providers.get(listener === undefined ? 'file' : fileKey(listener))?.plugin

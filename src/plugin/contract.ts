@@ -74,6 +74,10 @@ export interface Identity {
   tenant: TenantId
   /** The user's stable name; empty for an anonymous client. */
   user: string
+  /** True if the client only claims its user name. It then cannot use a client id that is bound to that user. */
+  unverified?: boolean
+  /** True if the credentials are bound to the client id. While its session is stored, the id is refused to other users without this flag. */
+  ownsClientId?: boolean
   attributes: Readonly<Record<string, string>>
   permissions: Permissions
   /** The Response Information to send in an MQTT 5 CONNACK; null for none. */

@@ -158,6 +158,15 @@ export const TENANT_SETTINGS = {
     sentence:
       "Names of $share groups that behave like $oshare: all messages of one publisher go to one member. A change applies to a group's current members and queue.",
   },
+  sessionOwner: {
+    type: 'choice',
+    default: 'user',
+    choices: ['user', 'client-id'],
+    gate: 'session-owners',
+    live: true,
+    sentence:
+      "Who may resume a stored session: only its 'user', or with 'client-id' any user who may use its client id and its subscriptions. Use 'client-id' if a client's user name changes between logins.",
+  },
   overlappingSubscriptions: {
     type: 'choice',
     default: 'single',

@@ -55,14 +55,20 @@ const ALICE = { username: 'alice', password: 'sesame' }
 
 test('one request per CONNECT returns the identity and the permissions', async () => {
   const { url, calls } = await webhook(() => ({
-    body: { result: 'accepted', tenant: 'acme', permissions: { both: 'a/%u/#' }, expiresInSeconds: 60 },
+    body: {
+      result: 'accepted',
+      tenant: 'acme',
+      permissions: { both: 'a/%u/#' },
+      expiresInSeconds: 60,
+      ownsClientId: true,
+    },
   }))
   const { plugin } = auth({ url, headers: ['Authorization: Bearer secret'] })
   const beforeMs = Date.now()
   const result = await plugin.authenticate(authRequest({ ...ALICE, clientId: 'c1' }))
   if (result.result !== 'accepted') throw new Error(result.reason)
   const { tenant, user, permissions, expiresAtMs } = result.identity
-  expect([tenant, user]).toEqual(['acme', 'alice'])
+  expect([tenant, user, result.identity.ownsClientId]).toEqual(['acme', 'alice', true])
   expect(expiresAtMs).toBeGreaterThanOrEqual(beforeMs + 60_000)
   expect(expiresAtMs).toBeLessThanOrEqual(Date.now() + 60_000)
   expect([permissions.publish('a/alice/x', 0, false), permissions.publish('a/bob/x', 0, false)]).toEqual([true, false])
@@ -183,6 +189,7 @@ test('a 404 for one user does not block other logins', async () => {
 test.each<[string, Answer]>([
   ['a reason code of MQTT 3', { body: { result: 'refused', reasonCode: 5 } }],
   ['a reason code as text', { body: { result: 'refused', reasonCode: '135' } }],
+  ['ownsClientId as text', { body: { result: 'accepted', permissions: 'all', ownsClientId: 'no' } }],
   ['null attributes', { body: { result: 'accepted', permissions: 'all', attributes: null } }],
   ['an expiry that overflows', { body: { result: 'accepted', permissions: 'all', expiresInSeconds: 1e307 } }],
   ['an oversized response', { text: ' '.repeat(300_000) }],

@@ -177,7 +177,17 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
     const { logIn } = provider({
       loginQuery: `SELECT password_hash, salt FROM mqtt_user WHERE username = \${clientid}`,
     })
-    expect(identityOf(await logIn('root', 'secret', { clientId: 'alice' })).user).toBe('')
+    expect(identityOf(await logIn('root', 'secret', { clientId: 'alice' }))).toMatchObject({
+      user: '',
+      ownsClientId: true,
+    })
+  })
+
+  test('a column binds the client id', async () => {
+    const loginQuery = `SELECT *, username = \${clientid} AS owns_client_id FROM mqtt_user WHERE username = \${username}`
+    const { logIn } = provider({ loginQuery })
+    const owns = async (clientId: string) => identityOf(await logIn('alice', 'secret', { clientId })).ownsClientId
+    expect([await owns('alice'), await owns('other')]).toEqual([true, undefined])
   })
 
   test('a certificate replaces the password, but not the row', async () => {

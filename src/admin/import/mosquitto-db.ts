@@ -189,6 +189,7 @@ class Converter {
       disconnectedAtMs: isCountingDown ? Math.max(0, expiresAt - expirySeconds) * 1000 : nowMs,
       limits: null,
       receivedPacketIds: [...received],
+      ownsClientId: null,
     }
   }
 

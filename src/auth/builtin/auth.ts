@@ -9,6 +9,7 @@ import { decoyPassword, parseStoredPassword, verifyWithDecoy } from '../password
 import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from '../password-checker.ts'
 import { userKey } from '../users-file.ts'
 import { Accounts } from './accounts.ts'
+import { BoundClientIds, type ClientIdBindings } from './bound-client-ids.ts'
 import type { User } from './records.ts'
 
 export interface BuiltinAuthOptions extends PasswordProviderOptions {
@@ -33,6 +34,7 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
    */
   readonly #decoy = decoyPassword([])
   #accounts: Accounts | null = null
+  #bindings: BoundClientIds | null = null
 
   constructor(options: BuiltinAuthOptions) {
     this.#options = options
@@ -47,12 +49,15 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
    * Gives this auth plugin access to the stored users and roles. It is a separate step because storage is opened only
    * after the plugins have started. Until then, logins are refused with 0x88 (server unavailable).
    */
-  attach(records: RecordReader): void {
+  attach(records: RecordReader): ClientIdBindings {
     this.#accounts = new Accounts(records)
+    this.#bindings = new BoundClientIds(records, this.#options.clock)
+    return this.#bindings
   }
 
   async stop(): Promise<void> {
     this.#accounts?.close()
+    this.#bindings?.close()
   }
 
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {

@@ -14,6 +14,7 @@ interface ConnectResponse {
   result: 'accepted' | 'refused'
   tenant?: string
   user?: string
+  ownsClientId?: boolean
   attributes?: Record<string, string>
   permissions?: unknown
   expiresInSeconds?: number
@@ -23,6 +24,7 @@ interface ConnectResponse {
 
 const KEYS: ReadonlySet<string> = new Set<keyof ConnectResponse>([
   ...(['result', 'tenant', 'user', 'attributes', 'permissions', 'expiresInSeconds', 'reasonCode', 'reason'] as const),
+  'ownsClientId',
 ])
 
 /**
@@ -58,7 +60,13 @@ export function readConnectResponse(
     throw new InvalidPluginResponse('"expiresInSeconds" in the response is not a number')
   }
   const expiresAtMs = expiresInSeconds === undefined ? null : nowMs + expiresInSeconds * 1000
-  const who = { tenant: tenant as TenantId, user, attributes, expiresAtMs }
+  const who = {
+    tenant: tenant as TenantId,
+    user,
+    attributes,
+    expiresAtMs,
+    ...(answer.ownsClientId && { ownsClientId: true }),
+  }
   if (answer.permissions === undefined) {
     if (checks === null)
       throw new InvalidPluginResponse(
@@ -104,6 +112,8 @@ function parse(body: string): ConnectResponse {
     if (answer[key] !== undefined && typeof answer[key] !== 'string')
       throw new InvalidPluginResponse(`"${key}" in the response is not a string`)
   }
+  if (answer.ownsClientId !== undefined && typeof answer.ownsClientId !== 'boolean')
+    throw new InvalidPluginResponse('"ownsClientId" in the response must be true or false')
   return answer as unknown as ConnectResponse
 }
 

@@ -30,8 +30,12 @@ export function readIdentity(payload: JWTPayload, clientId: string, options: Jwt
     const value = claimOf(payload, claim)
     if (value !== undefined) attributes[claim] = typeof value === 'string' ? value : JSON.stringify(value)
   }
+  const owned = options.clientIdClaim !== null && { ownsClientId: true }
   const expiresAtMs = payload.exp === undefined ? null : (payload.exp + options.clockToleranceSeconds) * 1000
-  return { result: 'accepted', identity: { tenant: tenant as TenantId, user, attributes, permissions, expiresAtMs } }
+  return {
+    result: 'accepted',
+    identity: { tenant: tenant as TenantId, user, attributes, permissions, expiresAtMs, ...owned },
+  }
 }
 
 /**

@@ -119,7 +119,12 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
     }
     if (row === undefined) return refused(0x87, 'the user that the certificate names does not exist')
     const permissions = isTrue(row.is_superuser) ? ALL_PERMISSIONS : await this.#loadPermissions(bindings)
-    return { result: 'accepted', identity: { tenant, user: bindings.username, attributes: NO_ATTRIBUTES, permissions } }
+    const isSelectedById = this.#login.parameters.includes('clientid') && !this.#login.parameters.includes('username')
+    const owned = (isSelectedById || isTrue(row.owns_client_id)) && { ownsClientId: true }
+    return {
+      result: 'accepted',
+      identity: { tenant, user: bindings.username, attributes: NO_ATTRIBUTES, permissions, ...owned },
+    }
   }
 
   /** Returns the refusal, or null if the password is right. */

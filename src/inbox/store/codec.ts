@@ -270,7 +270,11 @@ function writeAttach(writer: BinaryWriter, command: Extract<Command, { type: 'at
   writer.text(command.node)
   writer.varint(command.nodeIncarnation)
   const flags = (command.cleanStart ? 1 : 0) | (command.will?.sender === undefined ? 0 : WILL_HAS_SENDER)
-  writer.u8(flags | (command.presenceRetentionSeconds === undefined ? 0 : PRESENCE))
+  writer.u8(
+    flags |
+      (command.ownsClientId ? OWNS_CLIENT_ID : 0) |
+      (command.presenceRetentionSeconds === undefined ? 0 : PRESENCE),
+  )
   writer.varint(command.expirySeconds)
   writer.u8(command.will === null ? 0 : command.will.listener === undefined ? 1 : WILL_WITH_LISTENER)
   if (command.will !== null) {
@@ -297,7 +301,8 @@ function writeDetach(writer: BinaryWriter, command: DetachCommand): void {
 function writeRestore(writer: BinaryWriter, command: RestoreCommand): void {
   const { session, subscriptions, entries } = command
   writer.text(command.backup)
-  writer.u8((command.replace ? 1 : 0) | (command.isFirst ? 2 : 0) | (command.isLast ? 4 : 0) | (session ? 8 : 0))
+  const flags = (command.replace ? 1 : 0) | (command.isFirst ? 2 : 0) | (command.isLast ? 4 : 0) | (session ? 8 : 0)
+  writer.u8(flags | (session?.ownsClientId ? OWNS_CLIENT_ID : 0))
   if (session !== null) {
     writer.text(session.user)
     writer.text(session.address)
@@ -532,6 +537,7 @@ function readAttach(reader: RecordReader, key: Uint8Array, messages: readonly Me
   const limits = readLimits(reader)
   const command: AttachCommand = { type: 'attach', key, ...at, cleanStart, expirySeconds, will, ...client, limits }
   if ((flags & PRESENCE) !== 0) command.presenceRetentionSeconds = reader.varint()
+  if ((flags & OWNS_CLIENT_ID) !== 0) command.ownsClientId = true
   return command
 }
 
@@ -545,7 +551,7 @@ function readRestore(reader: RecordReader, key: Uint8Array): RestoreCommand {
     replace: (flags & 1) !== 0,
     isFirst: (flags & 2) !== 0,
     isLast: (flags & 4) !== 0,
-    session: (flags & 8) === 0 ? null : readRestoredSession(reader),
+    session: (flags & 8) === 0 ? null : readRestoredSession(reader, flags),
     subscriptions: reader.list(readSubscription),
     entries: reader.list((each) => {
       return { sequence: each.varint(), packetId: each.varint(), member: each.text(), value: each.bytes() }
@@ -553,7 +559,7 @@ function readRestore(reader: RecordReader, key: Uint8Array): RestoreCommand {
   }
 }
 
-function readRestoredSession(reader: RecordReader): RestoredSession {
+function readRestoredSession(reader: RecordReader, flags: number): RestoredSession {
   return {
     user: reader.text(),
     address: reader.text(),
@@ -562,6 +568,7 @@ function readRestoredSession(reader: RecordReader): RestoredSession {
     disconnectedAtMs: readOptional(reader),
     limits: readLimits(reader),
     receivedPacketIds: reader.varints(),
+    ...((flags & OWNS_CLIENT_ID) !== 0 && { ownsClientId: true }),
   }
 }
 
@@ -611,6 +618,9 @@ const WILL_WITH_LISTENER = 2
 
 /** A flag of `attach`: the command's user is stored with its will (feature gate `will-sender`). */
 const WILL_HAS_SENDER = 2
+
+/** A flag of `attach` and `restore`: the session's user owns the client id (feature gate `session-owners`). */
+const OWNS_CLIENT_ID = 64
 
 function readDetach(reader: RecordReader, key: Uint8Array): DetachCommand {
   const fence = readFence(reader)

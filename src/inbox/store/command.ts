@@ -114,6 +114,8 @@ export interface RestoreCommand {
 
 export interface RestoredSession {
   user: string
+  /** Set if the user owns the client id (feature gate `session-owners`). */
+  ownsClientId?: true
   address: string
   protocol: 3 | 4 | 5
   expirySeconds: number
@@ -215,6 +217,8 @@ export interface AttachCommand {
   expirySeconds: number
   will: Will | null
   user: string
+  /** Set if the user owns the client id (feature gate `session-owners`). */
+  ownsClientId?: true
   address: string
   protocol: 3 | 4 | 5
   limits: InboxLimits
@@ -379,6 +383,8 @@ export interface AttachResponse {
    * release never set it.
    */
   willPending?: true
+  /** Set if the resumed session was last used by another user. */
+  isInherited?: true
 }
 
 export interface InboxRef {

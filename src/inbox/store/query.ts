@@ -273,6 +273,7 @@ function headOf(start: Uint8Array, session: Session, queueState: QueueState): In
     connection: session.attached ? session.connection : null,
     node: session.attached ? session.node : null,
     user: session.user,
+    ...(session.ownsClientId && { ownsClientId: true }),
     address: session.address,
     protocol: session.protocol,
     expirySeconds: session.expirySeconds,

@@ -40,6 +40,8 @@ export interface Session {
    */
   nodeIncarnation: number
   user: string
+  /** Set if the user owns the client id (feature gate `session-owners`). */
+  ownsClientId?: true
   address: string
   protocol: 3 | 4 | 5
   expirySeconds: number
@@ -70,7 +72,12 @@ export function countSession(counts: { sessions: number; attached: number }, ses
 export function encodeSession(session: Session): Buffer {
   const writer = new BinaryWriter()
   writer.u8(VERSION)
-  writer.u8((session.attached ? 1 : 0) | (session.resumed ? 2 : 0) | (session.hasPresence ? 4 : 0))
+  writer.u8(
+    (session.attached ? 1 : 0) |
+      (session.resumed ? 2 : 0) |
+      (session.hasPresence ? 4 : 0) |
+      (session.ownsClientId ? 64 : 0),
+  )
   writer.varint(session.incarnation)
   writer.text(session.connection)
   writer.text(session.node)
@@ -107,6 +114,7 @@ export function decodeSession(bytes: Uint8Array): Session {
     nodeIncarnation: reader.left > 0 ? reader.varint() : 0,
   }
   if ((flags & 4) !== 0) session.hasPresence = true
+  if ((flags & 64) !== 0) session.ownsClientId = true
   return session
 }
 

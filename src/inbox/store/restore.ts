@@ -127,6 +127,7 @@ function openSession(txn: InboxTxn, inbox: InboxState, command: RestoreCommand):
   const detachedAtMs = Math.min(given.disconnectedAtMs ?? txn.nowMs, txn.nowMs)
   const client = { user, address, protocol, expirySeconds, detachedAtMs, filtersMax: limits.filtersMax }
   const session = { ...create(txn, inbox, limits), ...client }
+  if (given.ownsClientId) session.ownsClientId = true
   inbox.session.set(session)
   countSession(txn.count, session, 1)
   armExpiry(txn, inbox, session)

@@ -65,9 +65,12 @@ export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 
     if (before !== null) ended = replace(txn, inbox, before, command.cleanStart)
     session = create(txn, inbox, command.limits)
   }
+  const isInherited = session.resumed && session.user !== command.user
   setOwner(txn, inbox, session, command)
   claim(txn, inbox, session, command)
-  return attachResponse(txn, inbox, session, ended, previous)
+  const response = attachResponse(txn, inbox, session, ended, previous)
+  if (isInherited) response.isInherited = true
+  return response
 }
 
 function isBeingRestored(txn: InboxTxn, inbox: InboxState): boolean {
@@ -155,6 +158,8 @@ function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: A
   session.node = command.node
   session.nodeIncarnation = command.nodeIncarnation
   session.user = command.user
+  if (command.ownsClientId) session.ownsClientId = true
+  else if (session.ownsClientId) delete session.ownsClientId
   session.address = command.address
   session.protocol = command.protocol
   session.expirySeconds = command.expirySeconds

@@ -12,10 +12,11 @@ import { refusedPacketIds } from '../inbound/refusal-store.ts'
 import type { Services } from '../services.ts'
 import type { Attachment, Refusal } from '../session/effects.ts'
 import type { Agreement } from '../session/negotiate.ts'
-import { belongsToOtherUser, deniedShares, reportDenied } from '../subscriptions/acl-checks.ts'
+import { deniedShares, reportDenied } from '../subscriptions/acl-checks.ts'
 import { queueLimitsOf } from '../subscriptions/session-routes.ts'
 import type { DeferredCleanStarts } from './deferred-clean-start.ts'
 import type { LocalClient, LocalClients } from './local-clients.ts'
+import { type Access, SessionAccess } from './session-access.ts'
 
 /**
  * The result of successfully binding a connection to its session, with the stored subscriptions if the session was
@@ -137,7 +138,19 @@ export async function attach(
     // First wait until the range that stores the session is reachable. A node that is cut off from the cluster then
     // refuses the client after one timeout, instead of one per step.
     const hasPresence = needsPresence(services, client.tenant, client.session.settings!, agreement.clientId)
-    if (hasPresence || needsStoredSession(agreement, connect)) await services.inbox.ready(key, READY_MS)
+    const isStored = hasPresence || needsStoredSession(agreement, connect)
+    if (isStored) await services.inbox.ready(key, READY_MS)
+    // Access is decided before the takeover, so that a refused client does not disconnect the owner.
+    const { identity, settings } = client.session
+    const { cleanStart } = agreement
+    const rights = new SessionAccess(services, {
+      key,
+      identity: identity!,
+      cleanStart,
+      sessionOwner: settings!.sessionOwner,
+    })
+    const access = rights.withoutSession() ?? (await lookUpAccess(services, key, rights, cleanStart))
+    if (isRefusal(access)) return access
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot
     // exceed the quota.
@@ -147,7 +160,7 @@ export async function attach(
     if (older !== null) await older
     const startedMs = services.clock.monotonic()
     if (!(await isLatest(services, client, agreement.clientId))) return TAKEN_OVER
-    return await attachSession(services, client, reads, { agreement, connect, hasPresence, startedMs })
+    return await attachSession(services, client, reads, { agreement, connect, hasPresence, startedMs, rights, access })
   } catch (error) {
     // These CONNECT failures are the client's fault and are not logged, because a client could fill the log by
     // reconnecting.
@@ -159,6 +172,23 @@ export async function attach(
     )
     return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'The session store is temporarily unavailable' }
   }
+}
+
+/** Returns null if the store is unavailable and the client has set Clean Start, because it may need no stored session. */
+async function lookUpAccess(
+  { inbox }: AttachServices,
+  key: InboxKey,
+  rights: SessionAccess,
+  cleanStart: boolean,
+): Promise<Access | Refusal | null> {
+  if (!cleanStart) return rights.withSession(await inbox.head(key))
+  // The callback selects the batched lookup. A pending will matters only after the takeover.
+  const head = await inbox.head(key, HEAD_MS, () => {}).catch(() => undefined)
+  return head === undefined ? null : rights.withSession(head)
+}
+
+function isRefusal(access: Access | Refusal | null): access is Refusal {
+  return access !== null && typeof access === 'object'
 }
 
 /**
@@ -219,6 +249,9 @@ interface Attempt {
   connect: Connect
   hasPresence: boolean
   startedMs: number
+  rights: SessionAccess
+  /** What `rights` allowed before the takeover, or null if that is unknown. */
+  access: Access | null
 }
 
 /**
@@ -229,18 +262,20 @@ async function attachSession(
   services: AttachServices,
   client: AttachingClient,
   reads: ReadControl,
-  { agreement, connect, hasPresence, startedMs }: Attempt,
+  attempt: Attempt,
 ): Promise<AttachOutcome | Refusal> {
+  const { agreement, connect, hasPresence, startedMs } = attempt
   const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
   const { identity, settings } = client.session
   const willPending = () => pauseForWill(services, client, reads, key)
   if (!agreement.cleanStart && services.deferredCleanStarts.isPending(key))
     await services.deferredCleanStarts.complete(key)
   const needed =
-    hasPresence ||
-    needsStoredSession(agreement, connect) ||
-    (await hasSession(services, key, agreement, startedMs, willPending))
-  const cleanStart = agreement.cleanStart || (needed && (await belongsToOtherUser(services.inbox, key, identity!)))
+    hasPresence || needsStoredSession(agreement, connect) || (await hasSession(services, key, attempt, willPending))
+  const isDecided = attempt.access === 'own' || attempt.access === 'inherit'
+  const access = isDecided || !needed ? attempt.access : await confirmAccess(services, key, attempt.rights)
+  if (isRefusal(access)) return access
+  const cleanStart = agreement.cleanStart || access === 'replace'
   if (client.session.state === 'closed') return CLIENT_LEFT
   if (!needed) return { owner: null, persistent: false, sessionPresent: false, subscriptions: [], refusedPacketIds: [] }
   const { persistentSessions, persistentSessionBytes } = client.quota.totals
@@ -258,6 +293,7 @@ async function attachSession(
     expirySeconds: agreement.expirySeconds,
     will: connect.will === null ? null : toWill(services, client, agreement, connect.will),
     client: { user: identity!.user, address: client.socket.remoteAddress, protocol: agreement.version },
+    ownsClientId: identity!.ownsClientId === true,
     limits: queueLimitsOf(settings!),
     suspend: (isSuspended) => client.suspend(isSuspended),
     // Called if this node's right to serve the session (its lease) expires. The client should then reconnect, to this
@@ -284,14 +320,38 @@ async function attachSession(
     services.events.report('session.stopped', key.tenant, key.inbox, 0, { reason: 'clean-start' })
     void services.routes.removeEnded(key, attached.ended.incarnation, attached.ended.subscriptions)
   }
+  // The response to a repeated attach no longer knows the previous user.
+  const isInherited = attached.isInherited === true || (attached.sessionPresent && attempt.rights.isForeign)
+  const isNewToUser = isInherited && settings!.sessionOwner === 'user'
+  // A client that is told of no session may reuse any packet id.
+  if (isNewToUser)
+    await Promise.all(attached.received.map(({ packetId }) => services.inbox.release(attached.owner, packetId)))
   return {
     owner: attached.owner,
     persistent: agreement.expirySeconds > 0 || attached.sessionPresent,
-    sessionPresent: attached.sessionPresent,
-    refusedPacketIds: refusedPacketIds(attached),
+    sessionPresent: attached.sessionPresent && !isNewToUser,
+    isInherited,
+    refusedPacketIds: isNewToUser ? [] : refusedPacketIds(attached),
     hasPresence,
-    subscriptions: await keepAllowed(services, client, attached),
+    subscriptions: await keepAllowed(services, client, attached, access),
   }
+}
+
+/** Decides again before a session is discarded, because it may have received messages during the takeover. */
+async function confirmAccess(
+  { inbox, log }: AttachServices,
+  key: InboxKey,
+  rights: SessionAccess,
+): Promise<Access | Refusal> {
+  const head = await inbox.head(key)
+  const access = await rights.withSession(head)
+  if (access === 'replace' && head!.queuedMessages > 0) {
+    log.warn(
+      { tenant: key.tenant, clientId: key.inbox, messages: head!.queuedMessages },
+      "Discarding another user's session: the ACL of the new user denies its subscriptions",
+    )
+  }
+  return access
 }
 
 /**
@@ -304,13 +364,18 @@ function pauseForWill(services: AttachServices, client: AttachingClient, reads: 
   void services.inbox.whenWillPublished(key, WILL_MS).then(() => reads.resume())
 }
 
-/** Removes the resumed session's shared subscriptions that the ACL no longer allows, and returns the rest. */
+/**
+ * Removes the resumed session's shared subscriptions that the ACL no longer allows, and returns the rest. If another user
+ * has created the session since `access` was decided, none of its subscriptions is allowed.
+ */
 async function keepAllowed(
   services: AttachServices,
   client: AttachingClient,
-  { owner, subscriptions }: Attached,
+  { owner, subscriptions, isInherited }: Attached,
+  access: Access | null,
 ): Promise<InboxSubscription[]> {
-  const denied = deniedShares(client.session.identity!.permissions, subscriptions)
+  const isUnchecked = isInherited && access !== 'inherit'
+  const denied = isUnchecked ? subscriptions : deniedShares(client.session.identity!.permissions, subscriptions)
   if (denied.length === 0) return subscriptions
   const filters = denied.map(({ filter }) => filter)
   reportDenied(services.events, { tenant: owner.tenant, clientId: owner.inbox }, denied)
@@ -342,8 +407,7 @@ function needsStoredSession({ expirySeconds }: Agreement, { will }: Connect): bo
 async function hasSession(
   services: AttachServices,
   key: InboxKey,
-  { cleanStart }: Agreement,
-  startedMs: number,
+  { agreement: { cleanStart }, startedMs, rights }: Attempt,
   willPending: () => void,
 ): Promise<boolean> {
   const deadlineMs = cleanStart ? HEAD_MS : Math.max(HEAD_MS, startedMs + READY_MS - services.clock.monotonic())
@@ -351,7 +415,7 @@ async function hasSession(
     return (await services.inbox.head(key, deadlineMs, willPending)) !== null
   } catch (error) {
     if (!cleanStart) throw error
-    services.deferredCleanStarts.add(key)
+    services.deferredCleanStarts.add(key, (head) => rights.isReservedBy(head))
     return false
   }
 }

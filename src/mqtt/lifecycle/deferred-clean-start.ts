@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
-import type { Inbox, InboxKey } from '../../inbox/index.ts'
+import type { Inbox, InboxHead, InboxKey } from '../../inbox/index.ts'
 
 /** Maximum number of old sessions that wait to be deleted after a Clean Start. Further ones are left to expire. */
 const PENDING_MAX = 10_000
@@ -14,6 +14,8 @@ interface PendingDeletion {
   key: InboxKey
   /** The time at which the client connected with Clean Start, in ms since the Unix epoch. */
   sinceMs: number
+  /** Whether the client had no right to delete this session. */
+  isProtected(head: InboxHead): boolean
 }
 
 /**
@@ -31,8 +33,9 @@ export class DeferredCleanStarts {
     this.#clock = clock
   }
 
-  add(key: InboxKey): void {
-    if (this.#pending.size < PENDING_MAX) this.#pending.set(nameOf(key), { key, sinceMs: this.#clock.now() })
+  add(key: InboxKey, isProtected: PendingDeletion['isProtected']): void {
+    if (this.#pending.size < PENDING_MAX)
+      this.#pending.set(nameOf(key), { key, sinceMs: this.#clock.now(), isProtected })
     this.#scheduleRetry()
   }
 
@@ -45,7 +48,7 @@ export class DeferredCleanStarts {
     if (pending === undefined) return
     const head = await this.#inbox.head(key)
     const isOld = head !== null && head.connection === null && (head.detachedAtMs ?? 0) <= pending.sinceMs
-    if (isOld) await this.#inbox.remove(key, head.incarnation)
+    if (isOld && !pending.isProtected(head)) await this.#inbox.remove(key, head.incarnation)
     if (this.#pending.get(nameOf(key)) === pending) this.#pending.delete(nameOf(key))
   }
 

@@ -560,7 +560,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#clientPacketBytesMax = this.#session.agreement!.clientPacketBytesMax
     this.#traffic.connects++
     this.#traffic.connections++
-    this.#sender = new ClientSender(this, connection.output, connection, services, attachment.sessionPresent)
+    const isResumed = attachment.sessionPresent || attachment.isInherited === true
+    this.#sender = new ClientSender(this, connection.output, connection, services, isResumed)
     this.#inbound = new Inbound(this, connection, services)
     connection.opened(this.#inbound, this.#sender)
     this.#subscriptionHandler = new SubscriptionHandler(this, connection, this.#sender, services, this.#resumed)

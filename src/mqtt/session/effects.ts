@@ -93,6 +93,8 @@ export interface Attachment {
    */
   persistent: boolean
   sessionPresent: boolean
+  /** True if the client continues another user's session, whether or not that is reported as present. */
+  isInherited?: boolean
 }
 
 /** How to detach the session when the connection closes. */

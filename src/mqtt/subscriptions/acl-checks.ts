@@ -2,8 +2,8 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isShared } from '../../base/topic.ts'
 import type { EventBus } from '../../events/index.ts'
-import type { Feed, FeedEntry, Inbox, InboxKey } from '../../inbox/index.ts'
-import type { Identity, Permissions, SubscribeDecision } from '../../plugin/index.ts'
+import type { Feed, FeedEntry, InboxSubscription } from '../../inbox/index.ts'
+import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import { isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
@@ -98,20 +98,14 @@ export function reportDenied(
 }
 
 /**
- * True if the stored session belongs to another user and has subscriptions that this user's ACL denies. This user must
- * not resume such a session. Otherwise, knowing a client id would be enough to read that client's queued messages.
- *
- * Rejects if the authorizer is unavailable. The session must then be neither resumed nor deleted.
+ * Whether a user's ACL allows all subscriptions of another user's session. Without that check, knowing a client id would be
+ * enough to read that client's queued messages. Rejects if the authorizer is unavailable.
  */
-export async function belongsToOtherUser(
-  inbox: Inbox,
-  key: InboxKey,
-  { user, permissions }: Identity,
+export async function allowsAll(
+  permissions: Permissions,
+  subscriptions: readonly InboxSubscription[],
 ): Promise<boolean> {
-  if (permissions.all) return false
-  const head = await inbox.head(key)
-  if (head === null || head.user === user) return false
-  const subscriptions = await inbox.subscriptions(key)
+  if (permissions.all) return true
   const pending = subscriptions.map(({ filter, options, position }) =>
     position === undefined ? permissions.subscribe(filter, options.qos) : mayReplay(permissions, filter, options.qos),
   )
@@ -122,5 +116,5 @@ export async function belongsToOtherUser(
       'Cannot check whether this user may resume the subscriptions of the stored session: authorization is not available',
     )
   }
-  return decisions.some((decision) => decision !== true)
+  return decisions.every((decision) => decision === true)
 }

@@ -108,6 +108,8 @@ export interface Session {
   limits: Limits | null
   /** The packet ids of the client's QoS 2 publishes that await PUBREL, oldest first. */
   receivedPacketIds: readonly number[]
+  /** True if a token, webhook, database or plugin has bound the user to this client id. */
+  ownsClientId: boolean | null
 }
 
 /** The limits of a session or of a shared subscription's queue. */

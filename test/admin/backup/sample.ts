@@ -53,6 +53,7 @@ export const SESSION: SessionRecord = {
   tenant,
   clientId: 'worker-1',
   user: 'alice',
+  ownsClientId: null,
   address: '192.0.2.1',
   protocol: 5,
   expirySeconds: 0xffff_ffff,

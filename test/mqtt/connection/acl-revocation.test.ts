@@ -116,10 +116,10 @@ test('a resumed session loses the shared subscriptions that are now denied', asy
 })
 
 test.each([true, false])(
-  'another user can resume a session only if it is allowed all its subscriptions (local rules: %s)',
+  'with sessionOwner client-id, another user can resume a session only if it is allowed all its subscriptions (local rules: %s)',
   async (atHand) => {
     const { auth } = rules({ alice: ['a'], friend: ['a', 'c'], mallory: ['c'] }, atHand)
-    const harness = await new Harness({ auth }).start()
+    const harness = await new Harness({ auth, settings: { sessionOwner: 'client-id' } }).start()
     const comes = async (username: string) => {
       const client = harness.begin({ ...KEPT, username })
       const { sessionPresent } = await client.expect('connack')

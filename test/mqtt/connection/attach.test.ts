@@ -135,7 +135,7 @@ describe('a client that disconnects while its session is being attached', () => 
     harness.inbox.heads.shut()
     const first = harness.begin({ clientId: 'c' })
     await harness.until(() => harness.inbox.heads.waiting === 1)
-    const second = harness.begin({ clientId: 'c', ...PERSISTENT })
+    const second = harness.begin({ clientId: 'c', ...PERSISTENT, cleanStart: true })
     expect((await first.expect('connack')).reasonCode).toBe(0x88)
     await harness.settle()
     harness.inbox.heads.open()

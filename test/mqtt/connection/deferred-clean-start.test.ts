@@ -28,7 +28,7 @@ test('the old session of a Clean Start client is deleted once its range is avail
   const { it, pass, leftovers } = setup()
   it.head = { incarnation: 7, connection: null, detachedAtMs: START_MS - 1 }
   it.fails = true
-  leftovers.add(key)
+  leftovers.add(key, () => false)
   await pass()
   expect(it.removed).toEqual([])
   it.fails = false
@@ -42,11 +42,12 @@ test('the old session of a Clean Start client is deleted once its range is avail
 test.each([
   ['that is attached', { incarnation: 7, connection: 'x', detachedAtMs: null }],
   ['that the client has come back to since', { incarnation: 7, connection: null, detachedAtMs: START_MS + 1 }],
+  ['that is bound to another user', { incarnation: 7, connection: null, detachedAtMs: START_MS - 1, user: 'owner' }],
   ['that does not exist', null],
 ])('a session %s is not deleted', async (_what, head) => {
   const { it, pass, leftovers } = setup()
   it.head = head
-  leftovers.add(key)
+  leftovers.add(key, ({ user }) => user === 'owner')
   await pass()
   expect([it.asked, it.removed]).toEqual([1, []])
 })

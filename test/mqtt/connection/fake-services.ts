@@ -140,12 +140,14 @@ export class FakeInbox implements Inbox {
     }
     this.sessions.set(key, session)
     session.connection = request.connection
+    const isInherited = known !== undefined && known.user !== request.client.user
     session.user = request.client.user
     session.expirySeconds = request.expirySeconds
     const { tenant, inbox, connection } = request
     return {
       owner: { tenant, inbox, incarnation: session.incarnation, connection, tailAtAttach: this.inserted.length },
       sessionPresent: known !== undefined,
+      ...(isInherited && { isInherited }),
       subscriptions: [...session.subscriptions.values()],
       groups: [],
       received: [],

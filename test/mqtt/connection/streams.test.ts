@@ -544,7 +544,7 @@ describe('authorization', () => {
         return state.generation
       },
     }
-    const started = await start({ auth })
+    const started = await start({ auth, settings: { sessionOwner: 'client-id' } })
     for (const topic of ['a/1', 'b/1', '$presence/d1']) started.streams.append(1, { topic })
     return { ...started, state }
   }

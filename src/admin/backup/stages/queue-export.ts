@@ -71,5 +71,6 @@ function ownerOf(
     disconnectedAtMs: session.attached ? null : session.detachedAtMs,
     limits: { refuses: null, ...limits, filtersMax },
     receivedPacketIds,
+    ownsClientId: session.ownsClientId ?? null,
   }
 }

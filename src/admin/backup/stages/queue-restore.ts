@@ -15,6 +15,7 @@ import {
   type RestoredEntry,
   type RestoredSession,
   type RestorePart,
+  SESSION_OWNERS,
 } from '../../../inbox/index.ts'
 import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
 import { QUEUE_LIMITS_GATE } from '../../../tenant/index.ts'
@@ -169,7 +170,17 @@ function sessionOf(record: SessionRecord, { settings, meta }: RestoreParts): Res
   const { user, address, protocol, expirySeconds, disconnectedAtMs, receivedPacketIds } = record
   const limits = record.limits === null ? queueLimitsOf(settings.of(record.tenant)) : limitsOf(record.limits)
   if (limits.dropPolicy === 'refuse' && !meta.state.isOpen(QUEUE_LIMITS_GATE)) limits.dropPolicy = 'newest'
-  return { user, address, protocol, expirySeconds, disconnectedAtMs, limits, receivedPacketIds }
+  const session: RestoredSession = {
+    user,
+    address,
+    protocol,
+    expirySeconds,
+    disconnectedAtMs,
+    limits,
+    receivedPacketIds,
+  }
+  if (record.ownsClientId && meta.state.isOpen(SESSION_OWNERS)) session.ownsClientId = true
+  return session
 }
 
 function limitsOf(limits: NonNullable<SessionRecord['limits']>): InboxLimits {

@@ -1,0 +1,99 @@
+/** Decides what a user may do with a client id and its stored session. See "Who owns a session" in docs/authentication.md. */
+import { isShared } from '../../base/topic.ts'
+import type { InboxHead, InboxKey } from '../../inbox/index.ts'
+import type { Identity, TenantSettings } from '../../plugin/index.ts'
+import { REASON } from '../codec/index.ts'
+import type { Services } from '../services.ts'
+import type { Refusal } from '../session/effects.ts'
+import { allowsAll } from '../subscriptions/acl-checks.ts'
+
+const RESERVED: Refusal = { reasonCode: REASON.NOT_AUTHORIZED, reason: 'The client id is bound to another user' }
+const OCCUPIED: Refusal = {
+  reasonCode: REASON.NOT_AUTHORIZED,
+  reason:
+    "Another user's session with this client id holds messages: delete it, or set the tenant's sessionOwner to client-id",
+}
+
+export type Access =
+  /** No session of another user is concerned, or Clean Start discards it. */
+  | 'own'
+  /** The client continues another user's session. */
+  | 'inherit'
+  /** Another user's session is discarded, although the client has not set Clean Start. */
+  | 'replace'
+
+export interface Login {
+  key: InboxKey
+  identity: Identity
+  cleanStart: boolean
+  sessionOwner: TenantSettings['sessionOwner']
+}
+
+/** The access of one CONNECT to its session. */
+export class SessionAccess {
+  /** Whether the last session that {@link withSession} saw was another user's. */
+  isForeign = false
+  readonly #services: Services<'auth' | 'inbox'>
+  readonly #login: Login
+
+  constructor(services: Services<'auth' | 'inbox'>, login: Login) {
+    this.#services = services
+    this.#login = login
+  }
+
+  /** Decides without the stored session. Returns null if {@link withSession} must decide. */
+  withoutSession(): Access | Refusal | null {
+    const { bindings, marksSessions = false } = this.#services.auth
+    const { key, identity, cleanStart } = this.#login
+    const isOwner = this.#isOwner()
+    if (!isOwner && bindings?.isReserved(key.tenant, key.inbox)) return RESERVED
+    if (!isOwner && (marksSessions || bindings?.isComplete === false)) return null
+    if (cleanStart) return 'own'
+    return identity.permissions.all && this.#ignoresUsers() ? 'inherit' : null
+  }
+
+  /** Rejects if the store or the authorizer is unavailable. The session must then be neither resumed nor deleted. */
+  async withSession(head: InboxHead | null): Promise<Access | Refusal> {
+    const { key, identity, cleanStart } = this.#login
+    this.isForeign = head !== null && head.user !== identity.user
+    if (head === null) return 'own'
+    if (this.isReservedBy(head)) return RESERVED
+    if (cleanStart || !this.isForeign) return 'own'
+    const subscriptions = await this.#services.inbox.subscriptions(key)
+    const succession = (await allowsAll(identity.permissions, subscriptions)) ? 'inherit' : 'replace'
+    if (this.#ignoresUsers() || this.#isOwned(head)) return succession
+    // A group's backlog ends with its last member, and a position in a stream ends with its subscription.
+    const holdsMessages =
+      head.queuedMessages > 0 ||
+      subscriptions.some(({ filter, position }) => isShared(filter) || position !== undefined)
+    if (!holdsMessages) return 'replace'
+    return head.user === '' || this.#isOwner() ? succession : OCCUPIED
+  }
+
+  /** Whether the session's user owns the client id, and the connecting one does not. */
+  isReservedBy(head: InboxHead): boolean {
+    const { user, unverified } = this.#login.identity
+    const isSameUser = user === head.user && user !== '' && unverified !== true
+    return !isSameUser && this.#isOwned(head) && !this.#isOwner()
+  }
+
+  #isOwner(): boolean {
+    const { ownsClientId, unverified, user } = this.#login.identity
+    return ownsClientId === true || (unverified !== true && this.#isBound(user))
+  }
+
+  #isOwned(head: InboxHead): boolean {
+    return head.ownsClientId === true || this.#isBound(head.user)
+  }
+
+  #isBound(user: string): boolean {
+    const { tenant, inbox } = this.#login.key
+    return this.#services.auth.bindings?.isBound(tenant, user, inbox) === true
+  }
+
+  /** Without any authentication, a client can claim every name, so a refusal would protect nothing. */
+  #ignoresUsers(): boolean {
+    const { identity, sessionOwner } = this.#login
+    return sessionOwner === 'client-id' || (identity.unverified === true && this.#services.auth.verifiesUsers !== true)
+  }
+}
