@@ -705,6 +705,10 @@ tenants:
     # After that, its pending messages and the publishers assigned to it move to other members until it
     # acknowledges again; 0 = no limit. (an integer from 0 to 86400 seconds)
     #groupSilenceSecondsMax: 60
+    # How long a member of any shared subscription may be silent before its unacknowledged QoS 1 messages go
+    # to other members. Set it above your longest job, because those messages can be processed twice; 0 = no
+    # limit. (an integer from 0 to 86400 seconds)
+    #ackTimeoutSeconds: 0
     # How a shared subscription picks a member: 'local' prefers members on the publisher's node while they
     # have capacity, and 'even' treats all nodes alike. (one of local, even)
     #groupStrategy: local

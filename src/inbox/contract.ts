@@ -525,6 +525,14 @@ export interface FeedOptions {
   credit: number
   /** Maximum bytes of unacknowledged messages. The last message pushed may exceed the limit. */
   bytesMax: number
+  /** True for an MQTT client. Within `credit`, it gets only as many entries as its speed calls for. */
+  isClient?: boolean
+  /** Whether every entry that was pushed has left this node. Their bytes then cannot block a silent client's feed. */
+  isDrained?: () => boolean
+  /** Called when a session's delivery cannot continue, because the client has omitted the acknowledgement of this id. */
+  blocked?: (packetId: number) => void
+  /** For an unordered group: after how many ms an unacknowledged QoS 1 message returns to the queue. 0 means never. */
+  readonly ackTimeoutMs?: number
   /**
    * Allocates packet ids for the messages of shared subscriptions, from the ids above 32,767. An id stays in use until
    * `free` is called; an acknowledgement alone does not free it.
@@ -561,7 +569,7 @@ export interface FeedEntry {
    * The MQTT packet id for delivering this queued message. It stays the same when the session resumes.
    * - 1 to 32,767 (1 + sequence mod 32,767): messages from the session's own queue.
    * - 32,768 to 65,535: all other messages. The MQTT layer allocates these.
-   * - 0: QoS 0, or a message of a shared subscription that has no id yet.
+   * - 0: QoS 0, or a message that has no id yet: one of a shared subscription, or one whose id is still in use.
    */
   packetId: number
   qos: QoS

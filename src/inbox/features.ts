@@ -35,6 +35,12 @@ export const WILL_SENDER = 'will-sender'
  */
 export const INDEXED_SWEEP = 'indexed-sweep'
 
+/**
+ * Feature gate that lets feeds follow their consumers' speed. It extends the commands `trim` and `member-trim`, the
+ * response to `trim`, and a group's record.
+ */
+export const DELIVERY_WINDOWS = 'delivery-windows'
+
 /** Feature gate for the query `stored`, which looks up the sessions of many connecting clients. */
 export const SESSION_LOOKUPS = 'session-lookups'
 
@@ -60,6 +66,7 @@ export const INBOX_FEATURES: readonly string[] = [
   SESSION_OWNERS,
   WILL_LISTENER,
   SESSION_LOOKUPS,
+  DELIVERY_WINDOWS,
   INDEXED_SWEEP,
   SUBSCRIPTION_SETTINGS,
   WILL_SENDER,

@@ -189,6 +189,7 @@ export class InboxStoreClient implements Inbox {
       log,
       node,
       watches,
+      isOpen,
       lease: this.lease,
       nodeIncarnation: () => leases.holder.incarnation,
       covers: (key) => observer.covers(key),

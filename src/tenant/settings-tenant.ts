@@ -138,6 +138,17 @@ export const TENANT_SETTINGS = {
     sentence:
       'How long a member of an ordered shared subscription ($oshare) may go without acknowledging a message. After that, its pending messages and the publishers assigned to it move to other members until it acknowledges again; 0 = no limit.',
   },
+  ackTimeoutSeconds: {
+    type: 'integer',
+    default: 0,
+    min: 0,
+    max: 86_400,
+    unit: 'seconds',
+    live: true,
+    gate: 'delivery-windows',
+    sentence:
+      'How long a member of any shared subscription may be silent before its unacknowledged QoS 1 messages go to other members. Set it above your longest job, because those messages can be processed twice; 0 = no limit.',
+  },
   groupStrategy: {
     type: 'choice',
     default: 'local',

@@ -38,6 +38,7 @@ const SHARED_ONLY: readonly SettingName[] = [
   'groupFanoutMax',
   'groupMembersMax',
   'groupSilenceSecondsMax',
+  'ackTimeoutSeconds',
   'groupStrategy',
   'orderedGroups',
   'sharedSubscriptionsMax',

@@ -448,6 +448,54 @@ frozen<SharedGroupRecord>(
   { encode: encodeGroup, decode: decodeGroup },
   { listed: [{ turn: 0, returned: 0, members: [], isListedOrdered: true }, '01 00 00 00 01'] },
 )
+frozen<SharedGroupRecord>(
+  'a group behind the gate delivery-windows',
+  { encode: encodeGroup, decode: decodeGroup },
+  {
+    stalled: [
+      {
+        turn: 1,
+        returned: 300,
+        followsDemand: true,
+        members: [{ ...groupMember, waiting: 0, waitsFrom: 0, progress: 'stalled', stalledCredit: 7, handover: 300 }],
+      },
+      '0101ac0201026332ac0206010e0000000502783202026e3190030503 0000 02 02 07 ac02',
+    ],
+  },
+)
+frozen<Command>(
+  'a command behind the gate delivery-windows',
+  { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },
+  {
+    'trim that skips dropped entries': [
+      {
+        type: 'trim',
+        key,
+        incarnation: 1,
+        connection: 'x',
+        number: 2,
+        ranges: [3, 4],
+        messages: 2,
+        bytes: 9,
+        floor: 5,
+        window: 6,
+        skipsDropped: true,
+      },
+      '010001 01 057400633100 01 0178 02 8280808010 0304 02 09 05 06',
+    ],
+    'member-trim with a demand': [
+      {
+        type: 'member-trim',
+        key,
+        member: 'm',
+        connection: 'x',
+        sequences: [3],
+        demand: { credit: 9, progress: 'batching', returned: [4] },
+      },
+      '010001 10 057400633100 016d 0178 8180808010 03 09 01 0104',
+    ],
+  },
+)
 frozen<NodeRecord>(
   'a node record on disk',
   { encode: encodeNode, decode: decodeNode },

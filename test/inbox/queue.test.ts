@@ -300,13 +300,13 @@ describe('resume', () => {
     expect(world.inbox.stats()).toMatchObject({ queuedMessages: 0, queuedBytes: 0 })
   })
 
-  test('no packet id is in use twice: pushing waits until the trim of the oldest entry is committed', async () => {
+  test('no packet id is in use twice: a QoS 2 entry waits until the trim of the oldest entry is committed', async () => {
     const world = new World()
     const limits = { ...LIMITS, messagesMax: 100_000, bytesMax: 100_000_000 }
     const owner = await world.owner('c', { limits })
     const client = world.open(owner, { credit: 32_767, bytesMax: 100_000_000 })
     const shared = message('m')
-    const one = [toTarget(owner, 1)]
+    const one = [toTarget(owner, 2)]
     for (let i = 0; i < 33_000; i += 1_000) {
       await Promise.all(Array.from({ length: 1_000 }, () => world.insert(shared, one)))
       await world.settle()

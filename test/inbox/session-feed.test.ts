@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
 import type { SessionHandle } from '../../src/inbox/contract.ts'
+import { ReadAheadBudget } from '../../src/inbox/feed/read-ahead.ts'
 import { QueueReadScheduler } from '../../src/inbox/feed/read-scheduler.ts'
 import type { FeedScheduler } from '../../src/inbox/feed/scheduler.ts'
 import { type Grown, SessionFeed } from '../../src/inbox/feed/session-feed.ts'
@@ -37,9 +38,8 @@ function feedOn(ranges: object): { feed: SessionFeed; client: Client } {
   const host = {
     ranges: { leader: () => 'n1', ...ranges },
     listen: (each: SessionFeed) => each.resync(),
-    options: { node: 'n2' },
-    reserve: () => true,
-    release: () => {},
+    options: { node: 'n2', isOpen: () => true, clock: { after: () => () => {} } },
+    budget: new ReadAheadBudget(),
     nowMs: () => 0,
     wake: () => {},
     tickLater: () => {},

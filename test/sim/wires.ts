@@ -17,6 +17,8 @@ export class SimWire {
   readonly #held: [(() => void)[], (() => void)[]] = [[], []]
   readonly #isBlocked: (side: 0 | 1) => boolean
   #cut = false
+  /** Returns a fixed delay for each direction, or null for a random one. */
+  delayMs: () => number | null = () => null
 
   /** @param isBlocked whether that side's packets are currently blocked; side 0 is the dialler */
   constructor(
@@ -84,7 +86,9 @@ export class SimWire {
 
   #arrive(side: 0 | 1, deliver: () => void): void {
     const nowMs = this.#world.clock.monotonic()
-    const atMs = Math.max(this.#arrivals[side]!, nowMs + 0.2 + this.#world.random.float() * 5)
+    const delayMs = this.delayMs()
+    const dueMs = delayMs === null ? nowMs + 0.2 + this.#world.random.float() * 5 : nowMs + delayMs
+    const atMs = Math.max(this.#arrivals[side]!, dueMs)
     this.#arrivals[side] = atMs
     this.#world.clock.after(atMs - nowMs, () => {
       if (this.#cut || !this.#open[1 - side]) return
@@ -96,6 +100,8 @@ export class SimWire {
 
 /** The simulated connections and listeners of the world. It provides the `LinkTransport` for RPC links. */
 export class Wires {
+  /** The delay of all connections in each direction. Null means a random one of up to 5 ms. */
+  delayMs: number | null = null
   readonly #world: World
   readonly #listeners = new Map<string, AcceptWire>()
   readonly #wires = new Map<SimWire, { from: string; to: string }>()
@@ -201,6 +207,7 @@ export class Wires {
     }
     const isBlocked = (side: 0 | 1) => this.#silenced.has(side === 0 ? `${from}>${to}` : `${to}>${from}`)
     const wire: SimWire = new SimWire(this.#world, dialler, listener, isBlocked)
+    wire.delayMs = () => this.delayMs
     accepted = accept({ write: (bytes) => wire.write(1, bytes), close: () => wire.close(1) })
     this.#wires.set(wire, { from, to })
     return wire

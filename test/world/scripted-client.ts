@@ -32,6 +32,8 @@ export class ScriptedClient {
   expirySeconds: number | null = null
   readonly line: FakeSocket
   closed = false
+  /** False if the test sends the PUBACKs and PUBRECs itself. */
+  acknowledges = true
   pingResponses = 0
   /** Called with each packet that arrives. */
   onPacket: (packet: Packet) => void = () => {}
@@ -132,7 +134,7 @@ export class ScriptedClient {
         this.onPublish(packet)
         this.got.push(String(packet.payload))
         this.expirySeconds = packet.properties?.messageExpiryInterval ?? this.expirySeconds
-        if (packet.qos > 0) this.send({ cmd: packet.qos === 1 ? 'puback' : 'pubrec', messageId })
+        if (packet.qos > 0 && this.acknowledges) this.send({ cmd: packet.qos === 1 ? 'puback' : 'pubrec', messageId })
         return
       default:
     }

@@ -3,20 +3,33 @@ import type { Message } from '../../base/message.ts'
 import { remainingExpirySeconds } from '../../base/message.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, SessionHandle } from '../contract.ts'
 import { conflict } from '../errors.ts'
+import { DELIVERY_WINDOWS } from '../features.ts'
 import { HeldQos0 } from '../held-qos0.ts'
-import type { Command, Response } from '../store/command.ts'
+import type { Command, MemberDemand, MemberTrimCommand, Response } from '../store/command.ts'
 import { forMember } from '../store/group-entries.ts'
 import { unqueuedEntry } from '../store/queue-entry-codec.ts'
-import { isTransientMember, parseStart } from '../store/schema.ts'
+import { isOrderedGroup, isTransientMember, parseStart } from '../store/schema.ts'
+import { AckTimeout, NO_TIMEOUT } from './ack-timeout.ts'
+import { Consumer } from './consumer.ts'
+import { MemberWindow } from './member-window.ts'
 import type { PacketIdBarrier } from './packet-id-barrier.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedScheduler } from './scheduler.ts'
 
 /**
  * The number of acknowledged messages at which they are deleted from the queue without waiting for the timer, unless
- * more are still unacknowledged. They are also deleted early once they reach a quarter of the client's in-flight limit.
+ * more are still unacknowledged. They are also deleted early once they reach a quarter of the member's credit.
  */
 const TRIM_MIN = 64
+/** A trim assigns a bounded number of new entries, so it never waits for more than this many acknowledgements. */
+const TRIM_MAX = 512
+/** Interval in ms at which a member that holds messages is checked for a change of speed. */
+const CHECK_MS = 100
+/**
+ * A new member that is silent for this many ms gets enough messages for a batch. That is later than for a session: a
+ * group's queue is large, and a worker with long jobs would keep those messages from the others.
+ */
+const FIRST_PROBE_MS = 1_500
 
 /**
  * Maximum QoS 0 messages that are buffered for a shared group member while it is still being registered with its group.
@@ -46,9 +59,9 @@ interface Binding {
 }
 
 /**
- * Sends one client its share of the messages queued for a shared subscription. The queue already enforces the client's
- * in-flight limit. If the MQTT layer provides packet ids, a QoS 2 message is sent only after its id is committed
- * through Raft.
+ * Sends one client its share of the messages queued for a shared subscription. The queue assigns entries ahead of the
+ * client, up to the credit that each trim reports, and the feed returns those that the client will not reach soon. If
+ * the MQTT layer provides packet ids, a QoS 2 message is sent only after its id is committed through Raft.
  */
 export class GroupFeed implements Feed, WatchingFeed {
   readonly member: SessionHandle
@@ -88,8 +101,17 @@ export class GroupFeed implements Feed, WatchingFeed {
    * none). A message stays here until its deletion from the queue is committed.
    */
   readonly #known = new Map<number, number>()
-  /** Sequence numbers of the entries that were sent to the client and are not acknowledged yet. */
-  readonly #outstanding = new Set<number>()
+  readonly #consumer: Consumer
+  readonly #window: MemberWindow
+  readonly #ackTimeout: AckTimeout
+  /** The credit and progress that the group was last given. The progress is null if that is unknown. */
+  #credit = 0
+  #progress: MemberDemand['progress'] | null = 'steady'
+  /** The number of `member-open` and `member-trim` commands in flight. */
+  #proposals = 0
+  /** QoS 2 messages whose PUBREC is being committed. Their successors' packet ids are committed at the same time. */
+  #receiving = 0
+  #cancelCheck: (() => void) | null = null
   #acknowledged: number[] = []
   /**
    * Whether the client has acknowledged a message since {@link #watchClient} started the timer that detects an
@@ -119,6 +141,9 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#sink = member.sink
     this.#barrier = member.gate
     this.#held = new HeldQos0(member.options.bytesMax)
+    this.#consumer = new Consumer(member.options, FIRST_PROBE_MS)
+    this.#window = new MemberWindow(this.#consumer, scheduler.budget)
+    this.#ackTimeout = new AckTimeout(this.#consumer)
   }
 
   get watchedAs(): string {
@@ -142,6 +167,19 @@ export class GroupFeed implements Feed, WatchingFeed {
     return this.#options.isListedOrdered === true
   }
 
+  get #isOrdered(): boolean {
+    return this.isListedOrdered || isOrderedGroup(this.key)
+  }
+
+  /** Without the feature gate, the credit is fixed, and every assigned entry is sent immediately. */
+  get #reportsDemand(): boolean {
+    return this.#options.isClient === true && this.#scheduler.options.isOpen(DELIVERY_WINDOWS)
+  }
+
+  get #limit(): number {
+    return this.#reportsDemand ? this.#consumer.limit : Number.POSITIVE_INFINITY
+  }
+
   open(): void {
     this.#scheduler.listen(this)
   }
@@ -158,6 +196,7 @@ export class GroupFeed implements Feed, WatchingFeed {
   resync(): void {
     if (this.#state === 'closed' || this.#state === 'silent') return
     const { incarnation, attachment = 0 } = this.member
+    this.#credit = Math.min(this.#limit, this.#wantedCredit(this.#scheduler.nowMs()))
     const command: Command = {
       type: 'member-open',
       ...this.#names(),
@@ -165,11 +204,13 @@ export class GroupFeed implements Feed, WatchingFeed {
       attachment,
       node: this.#scheduler.options.node,
       nodeIncarnation: this.#scheduler.options.nodeIncarnation(),
-      credit: this.#options.credit,
+      credit: this.#credit,
     }
     this.#openedOrdered = this.isListedOrdered
     if (this.#openedOrdered) command.isListedOrdered = true
+    this.#proposals++
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
+      this.#proposals--
       if (this.#state === 'closed') return
       if (error !== null) return this.#scheduler.retry(this, () => this.resync(), error)
       if (typeof response === 'object' && response?.type === 'opened') this.#opened(response.owed)
@@ -189,15 +230,19 @@ export class GroupFeed implements Feed, WatchingFeed {
   renew(): void {
     if (this.#openedOrdered === null || this.#openedOrdered === this.isListedOrdered) return
     this.resync()
-    if (this.#outstanding.size > 0) this.#watchClient()
+    if (this.#consumer.inFlight.size > 0) this.#watchClient()
   }
 
   assigned(entry: FeedEntry): void {
     if (this.#state === 'opening') this.#early.push(entry)
     else if (this.#state === 'open') {
-      if (this.#known.has(entry.sequence)) this.#takenUpTo = Math.max(this.#takenUpTo, entry.sequence)
-      else this.#take(this.#adapt(entry))
-      this.#release(this.#takenUpTo)
+      const { sequence } = entry
+      if (this.#known.has(sequence)) return
+      this.#known.set(sequence, 0)
+      const { inFlight } = this.#consumer
+      // An entry that timed out can come back to the client that still has it.
+      if (inFlight.has(sequence)) inFlight.set(sequence, this.#scheduler.nowMs())
+      else this.#window.add(this.#adapt(entry))
     }
   }
 
@@ -212,17 +257,23 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   acknowledge(sequence: number): void {
-    if (!this.#outstanding.delete(sequence)) return
+    const sentMs = this.#consumer.acknowledged(sequence, this.#scheduler.nowMs())
+    if (sentMs === undefined) return
+    this.#ackTimeout.acknowledged(sentMs)
     this.#recordActivity()
-    if (this.#state === 'closed') this.#free(sequence)
-    else this.#queueForTrim(sequence)
+    if (this.#state === 'closed') return this.#free(sequence)
+    if (this.#known.has(sequence)) this.#queueForTrim(sequence)
+    this.#scheduler.wake(this)
   }
 
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void {
     if (this.#left) return done(null)
     this.#recordActivity()
     const command = { type: 'member-bind', ...this.#names(), sequence, packetId, released: true } as const
+    this.#receiving++
+    this.#scheduler.wake(this)
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
+      this.#receiving--
       if (this.#left) return done(null)
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
@@ -235,9 +286,15 @@ export class GroupFeed implements Feed, WatchingFeed {
   }
 
   run(): void {
-    if (this.#state !== 'open' || this.#batch.length === 0) return
-    const blocked = this.#unbound.size === 0 ? -1 : this.#batch.findIndex((entry) => this.#unbound.has(entry))
-    if (blocked !== 0) this.#sink.entries(this.#batch.splice(0, blocked < 0 ? this.#batch.length : blocked))
+    if (this.#state !== 'open') return
+    const nowMs = this.#scheduler.nowMs()
+    do this.#takeFetched(nowMs)
+    while (this.#deliver(nowMs) && this.#state === 'open')
+    if (this.#state !== 'open') return
+    const { length } = this.#acknowledged
+    const isHalf = length >= TRIM_MIN && length >= this.#known.size / 2
+    if (length > 0 && (isHalf || length >= Math.min(TRIM_MAX, this.#credit / 4))) this.#trim()
+    this.#checkLater()
   }
 
   tick(): void {
@@ -296,6 +353,7 @@ export class GroupFeed implements Feed, WatchingFeed {
   #opened(owed: readonly FeedEntry[]): void {
     this.#state = 'open'
     for (const entry of owed) if (entry.packetId > 0 && !this.#known.has(entry.sequence)) this.#push(entry)
+    for (const { sequence } of this.#batch) this.#takenUpTo = Math.max(this.#takenUpTo, sequence)
     // Some QoS 2 entries already have a packet id from an earlier delivery. Push them first, so that the MQTT layer
     // reserves their ids before it allocates new ones.
     this.run()
@@ -319,10 +377,11 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#hasAcknowledged = false
     this.#unwatch = this.#scheduler.options.clock.after(silenceMs, () => {
       this.#unwatch = null
-      if (this.#state !== 'open' || this.#outstanding.size === 0 || this.#options.silenceMs === 0) return
+      if (this.#state !== 'open' || this.#consumer.inFlight.size === 0 || this.#options.silenceMs === 0) return
       // The acknowledgement timer has expired. Treat the client as unresponsive only if it acknowledged nothing in that
-      // time, and all messages assigned to it are waiting for its acknowledgement. Otherwise restart the timer.
-      if (this.#hasAcknowledged || this.#known.size > this.#outstanding.size) this.#watchClient()
+      // time, and nothing waits for a commit. Otherwise restart the timer.
+      if (this.#hasAcknowledged || this.#unbound.size + this.#acknowledged.length + this.#proposals > 0)
+        this.#watchClient()
       else this.#fallSilent()
     })
   }
@@ -330,7 +389,11 @@ export class GroupFeed implements Feed, WatchingFeed {
   #fallSilent(): void {
     this.run()
     this.#state = 'silent'
-    this.#scheduler.silent(this, this.#outstanding.size)
+    this.#progress = null
+    this.#unbindUnsent()
+    for (const { sequence } of this.#batch.splice(0)) this.#free(sequence)
+    for (const sequence of this.#window.fetched.truncate(0)) this.#free(sequence)
+    this.#scheduler.silent(this, this.#consumer.inFlight.size)
     this.#releaseShare()
   }
 
@@ -381,18 +444,54 @@ export class GroupFeed implements Feed, WatchingFeed {
     })
   }
 
-  #take(entry: FeedEntry): void {
+  /** Moves fetched entries into the batch, as far as the client's window allows. */
+  #takeFetched(nowMs: number): void {
+    const { fetched } = this.#window
+    const { inFlight } = this.#consumer
+    const free = this.#limit - inFlight.size
+    for (let next = fetched.peek(); next !== undefined; next = fetched.peek()) {
+      if (this.#batch.length >= free + (next.qos === 2 ? this.#receiving : 0)) break
+      this.#take(fetched.shift().entry, nowMs)
+    }
+    // QoS 0 messages do not wait for a client whose Receive Maximum is exhausted.
+    const isExhausted = fetched.length > 0 && inFlight.size >= this.#options.credit
+    this.#release(isExhausted ? Number.POSITIVE_INFINITY : this.#takenUpTo)
+  }
+
+  /** Sends the batch up to the first entry that must wait. Returns true if it sent any. */
+  #deliver(nowMs: number): boolean {
+    const consumer = this.#consumer
+    const limit = this.#reportsDemand ? this.#options.credit : Number.POSITIVE_INFINITY
+    let count = 0
+    for (const entry of this.#batch) {
+      // A resent entry does not wait here, because the connection must reserve its packet id.
+      if (this.#unbound.has(entry) || (entry.qos > 0 && !entry.dup && consumer.inFlight.size >= limit)) break
+      if (entry.qos > 0) consumer.sent(entry.sequence, entry.qos === 1 ? nowMs : NO_TIMEOUT, nowMs)
+      else if (entry.sequence > 0) this.#skip(entry.sequence, nowMs)
+      count++
+    }
+    if (count === 0) return false
+    if (consumer.inFlight.size > 0) this.#watchClient()
+    consumer.deliver(this.#sink, this.#batch.splice(0, count))
+    return true
+  }
+
+  #skip(sequence: number, nowMs: number): void {
+    this.#consumer.storage.consumed(1, nowMs)
+    this.#queueForTrim(sequence)
+  }
+
+  #take(entry: FeedEntry, nowMs: number): void {
     const { message } = entry
     this.#release(entry.sequence - 1)
     this.#takenUpTo = Math.max(this.#takenUpTo, entry.sequence)
-    this.#known.set(entry.sequence, 0)
     if (
       message !== null &&
       message.expirySeconds >= 0 &&
       remainingExpirySeconds(message, this.#scheduler.options.clock.now()) === 0
     ) {
       this.#scheduler.options.expired(this.member, 1)
-      this.#queueForTrim(entry.sequence)
+      this.#skip(entry.sequence, nowMs)
     } else if (entry.qos === 2 && this.#options.packetIds !== undefined) {
       const { packetIds } = this.#options
       this.#unbound.add(entry)
@@ -424,8 +523,9 @@ export class GroupFeed implements Feed, WatchingFeed {
         this.#push(entry)
       } else if (this.#unbound.delete(entry)) {
         this.#batch.splice(this.#batch.indexOf(entry), 1)
-        this.#scheduler.wake(this)
+        this.#known.delete(sequence)
       }
+      this.#scheduler.wake(this)
       if (this.#retrying[0] !== binding) return
       this.#retrying.shift()
       this.#commitNext()
@@ -449,32 +549,83 @@ export class GroupFeed implements Feed, WatchingFeed {
   #push(entry: FeedEntry): void {
     this.#known.set(entry.sequence, entry.packetId)
     if (!this.#unbound.delete(entry)) this.#batch.push(entry)
-    this.#scheduler.wake(this)
-    if (entry.qos === 0) return this.#queueForTrim(entry.sequence)
-    this.#outstanding.add(entry.sequence)
-    this.#watchClient()
   }
 
-  /**
-   * Schedules the deletion of an acknowledged message from the shared subscription's queue. Deletions are batched on a
-   * timer. A large batch is proposed immediately, because the client's in-flight slots are freed only when the deletion
-   * commits.
-   */
+  /** Schedules the deletion of an entry. Deletions wait for a timer, unless {@link run} finds enough of them. */
   #queueForTrim(sequence: number): void {
     this.#acknowledged.push(sequence)
-    const { length } = this.#acknowledged
-    const isHalf = length >= TRIM_MIN && length >= this.#outstanding.size
-    if (this.#state === 'open' && (isHalf || length >= this.#options.credit / 4)) this.#trim()
-    else this.#scheduler.tickLater(this)
+    this.#scheduler.tickLater(this)
   }
 
-  #trim(): void {
+  #wantedCredit(nowMs: number): number {
+    if (!this.#reportsDemand) return this.#options.credit
+    if (this.#ackTimeout.isExcluded(nowMs)) return 0
+    // Entries that timed out are no longer assigned, but still take their place in the client's window.
+    return Math.max(0, this.#window.credit(nowMs) - Math.max(0, this.#consumer.inFlight.size - this.#known.size))
+  }
+
+  /** An idle member has no timer. */
+  #checkLater(): void {
+    if (this.#cancelCheck !== null || !this.#reportsDemand) return
+    const isIdle = this.#known.size + this.#consumer.inFlight.size === 0
+    if (isIdle && this.#credit > 0 && this.#progress !== 'stalled' && this.#progress !== null) return
+    this.#cancelCheck = this.#scheduler.options.clock.after(CHECK_MS, () => {
+      this.#cancelCheck = null
+      if (this.#state !== 'open') return
+      this.#check(this.#scheduler.nowMs())
+      this.#scheduler.wake(this)
+    })
+  }
+
+  /** Reports a change of the client's speed that no acknowledgement has shown, and returns entries to the group. */
+  #check(nowMs: number): void {
+    const { client, inFlight } = this.#consumer
+    client.probe(inFlight.size, nowMs)
+    const isOrdered = this.#isOrdered
+    const overdue = isOrdered ? [] : this.#ackTimeout.takeOverdue(this.#options.ackTimeoutMs ?? 0, nowMs)
+    if (overdue.length > 0) {
+      this.#scheduler.timedOut(this, overdue.length)
+      // The credit is 0 for a moment, so that other members get these entries.
+      return this.#trim(overdue, 0)
+    }
+    if (this.#proposals > 0) return
+    // Entries return only once the group has stopped assigning more, which would overtake them.
+    const mayReturn = !isOrdered && this.#credit <= this.#known.size
+    const surplus = mayReturn ? this.#window.takeSurplus(nowMs) : []
+    const credit = this.#wantedCredit(nowMs)
+    const hasChanged =
+      this.#progress !== this.#window.progress(nowMs, isOrdered) ||
+      (credit > this.#credit && this.#known.size >= this.#credit && this.#progress !== 'steady') ||
+      credit > 2 * this.#credit ||
+      (credit < this.#credit && this.#window.fetched.length > 0)
+    if (surplus.length > 0 || hasChanged) this.#trim(surplus)
+  }
+
+  #trim(returned: readonly number[] = [], credit?: number): void {
     // The feature gate may have opened since this member joined, and no change of the settings reports that.
     if (this.#state === 'open') this.renew()
     const sequences = this.#acknowledged
     this.#acknowledged = []
-    const command = { type: 'member-trim', ...this.#names(), sequences } as const
-    this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => this.#trimmed(sequences, error, response))
+    for (const sequence of returned) this.#known.delete(sequence)
+    const nowMs = this.#scheduler.nowMs()
+    const command: MemberTrimCommand = { type: 'member-trim', ...this.#names(), sequences }
+    if (this.#reportsDemand) {
+      this.#credit = this.#state === 'closed' ? 0 : (credit ?? this.#wantedCredit(nowMs))
+      this.#progress = this.#window.progress(nowMs, this.#isOrdered)
+      command.demand = { credit: this.#credit, progress: this.#progress, returned }
+    }
+    this.#proposals++
+    this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
+      this.#proposals--
+      this.#consumer.storage.committed(this.#scheduler.nowMs() - nowMs)
+      if (error !== null) {
+        this.#progress = null
+        this.#scheduler.wake(this)
+        // The returned entries may still be assigned to this member. The response to `member-open` lists them.
+        if (returned.length > 0) this.resync()
+      }
+      this.#trimmed(sequences, error, response)
+    })
   }
 
   #trimmed(sequences: readonly number[], error: Error | null, response: Response | null): void {
@@ -498,6 +649,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#state = 'closed'
     this.#batch = []
     this.#retrying = []
+    this.#window.fetched.truncate(0)
+    this.#cancelCheck?.()
     if (this.#held.length > 0) this.#scheduler.options.undelivered(parseStart(this.key), this.#held.length)
     this.#held.release(Number.POSITIVE_INFINITY, [])
     this.#cancelHold?.()

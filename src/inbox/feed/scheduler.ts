@@ -3,6 +3,7 @@ import { coalesce } from '../../base/coalesce.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { InboxKey } from '../contract.ts'
 import type { LeaseWatch } from '../leases/contract.ts'
+import { ReadAheadBudget } from './read-ahead.ts'
 import { QueueReadScheduler } from './read-scheduler.ts'
 import type { FeedWatchClient, WatchingFeed } from './remote/watch-client.ts'
 import type { DelayedWriter, InboxRanges, RunningFeed } from './types.ts'
@@ -39,16 +40,14 @@ export interface FeedSchedulerOptions {
   covers: (key: Uint8Array) => boolean
   /** Fetches queue updates from other nodes, for sessions whose range has no replica on this node. */
   watches: FeedWatchClient
+  /** Whether a feature gate is open. */
+  isOpen: (gate: string) => boolean
 }
 
 /** Time in ms for which a client's acknowledgements are collected before one command deletes their queue entries. */
 const TRIM_MS = 100
 /** Delay in ms before a failed request is retried. */
 const RETRY_MS = 500
-/**
- * Memory limit in bytes, for the whole node, for queued messages that are buffered until their client can accept more.
- */
-const AHEAD_BYTES = 32 * 1024 * 1024
 
 /**
  * Schedules the sending of queued messages to all clients of this node, with one shared deferred callback and one
@@ -57,12 +56,12 @@ const AHEAD_BYTES = 32 * 1024 * 1024
 export class FeedScheduler {
   readonly ranges: InboxRanges
   readonly pages: QueueReadScheduler
+  readonly budget = new ReadAheadBudget()
   readonly options: FeedSchedulerOptions
   #woken = new Set<RunningFeed>()
   #ticking = new Set<DelayedWriter>()
   readonly #runSoon: () => void
   #stopTick: (() => void) | null = null
-  #aheadBytes = 0
 
   constructor(options: FeedSchedulerOptions) {
     this.options = options
@@ -154,18 +153,17 @@ export class FeedScheduler {
     this.options.log.info({ tenant: member.tenant, inbox: member.inbox, group: name, messages }, text)
   }
 
+  timedOut({ member, name }: RunningFeed & { member: InboxKey }, messages: number): void {
+    const fields = { tenant: member.tenant, inbox: member.inbox, group: name, messages }
+    this.options.log.info(fields, 'Acknowledgement timeout: returning messages to their shared subscription')
+  }
+
   refused(feed: RunningFeed, reason: string): void {
     this.options.log.warn({ inbox: feed.name }, `Failed to open a session queue: ${reason}`)
   }
 
-  reserve(bytes: number): boolean {
-    if (this.#aheadBytes + bytes > AHEAD_BYTES) return false
-    this.#aheadBytes += bytes
-    return true
-  }
-
-  release(bytes: number): void {
-    this.#aheadBytes -= bytes
+  nowMs(): number {
+    return this.options.clock.monotonic()
   }
 
   isMember({ name, watchedAs }: WatchingFeed): boolean {

@@ -1,35 +1,34 @@
 /**
  * Delivers the queued messages of one persistent session to the client's connection.
+ * The feed reserves and reads entries ahead of the client, so an acknowledgement releases the next one from memory.
  *
  * Hot path (benchmark: `persistent`, online): a message that was just queued on this node is passed on without a
  * storage read. Acknowledged messages are deleted in batches.
  */
-import { Fifo } from '../../base/fifo.ts'
+import { STALL_MS } from '../../base/client-window.ts'
 import { type Message, remainingExpirySeconds } from '../../base/message.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, SessionHandle } from '../contract.ts'
 import { conflict } from '../errors.ts'
+import { DELIVERY_WINDOWS } from '../features.ts'
 import { HeldQos0 } from '../held-qos0.ts'
 import type { InboxQueryResult, Response, TrimCommand } from '../store/command.ts'
 import { decodeEntry, packetIdOf, RELEASED_VALUE, SEQUENCES_MAX, unqueuedEntry } from '../store/queue-entry-codec.ts'
 import { keyOf } from '../store/schema.ts'
-import { lookaheadOf } from '../store/session.ts'
+import { FIRST_WINDOW, reservableOf } from '../store/session.ts'
+import { Consumer } from './consumer.ts'
+import { ENTRY_BYTES } from './read-ahead.ts'
 import type { FeedUpdate } from './remote/codec.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
 import type { FeedScheduler } from './scheduler.ts'
+import { SessionBuffer } from './session-buffer.ts'
+import { STORAGE_WINDOW_MAX } from './storage-window.ts'
 
 export type Grown = Extract<FeedUpdate, { type: 'grown' }>
 
 /** Maximum number of entries and of bytes in one read from a session's stored queue. */
-const PAGE_ENTRIES = 256
+const PAGE_ENTRIES = 1_024
 const PAGE_BYTES = 1024 * 1024
-/**
- * Maximum number of new queue entries kept in memory per session while its client cannot accept more messages.
- * Buffering them avoids reading them from storage later.
- */
-const AHEAD_ENTRIES = 1_024
-/**
- * Maximum number of a session's queued messages that another node may send here ahead of their delivery to the client.
- */
+/** Another node may always push this many entries of a session ahead of their delivery to the client. */
 const PUSHED_ENTRIES = 512
 /**
  * This many acknowledged messages are deleted without waiting for the timer. The sooner a message is deleted, the less
@@ -37,8 +36,8 @@ const PUSHED_ENTRIES = 512
  */
 const TRIM_ENTRIES = 64
 
-/** Stands in for a feed's own map until it pushes its first entry, because most devices receive few messages. */
-const NONE_OUTSTANDING = new Map<number, number>()
+/** After a client has been silent for this many ms, the feed frees the memory of most of its read-ahead. */
+const PAUSED_MS = 2_000
 
 export class SessionFeed implements Feed, WatchingFeed {
   readonly owner: SessionHandle
@@ -49,13 +48,11 @@ export class SessionFeed implements Feed, WatchingFeed {
   readonly #options: FeedOptions
   readonly #sink: FeedSink
   #state: 'opening' | 'open' | 'closed' = 'opening'
-  #lookahead = 1
+  #messagesMax = 1
   #queuesQos0 = false
-  /**
-   * `#next` is the sequence number of the next queue entry to push to the client. `#tail` is that of the last entry
-   * known to be in the queue.
-   */
-  #next = 1
+  /** Every entry up to this sequence number has been sent, is ready in the buffer, or does not exist. */
+  #loadedUpTo = 0
+  /** The sequence number of the last entry known to be in the queue. */
   #tail = 0
   /**
    * The sequence number of the last queued message that may be sent to the client. This limit is replicated with the
@@ -69,7 +66,11 @@ export class SessionFeed implements Feed, WatchingFeed {
   #width = 0
   #floor = 1
   #sentUpTo = 0
-  readonly #ahead = new Fifo<Grown>()
+  /** Reports of appended entries up to this sequence number are outdated: the entries may have been sent or dropped. */
+  #staleUpTo = 0
+  /** Both are created for the first entry, because most devices receive few messages. */
+  #lazyBuffer: SessionBuffer | null = null
+  #lazyConsumer: Consumer | null = null
   #reading = false
   /** True while the feed cannot open, because the local replica has not applied this connection's attach yet. */
   #awaitsAttach = false
@@ -78,9 +79,13 @@ export class SessionFeed implements Feed, WatchingFeed {
    * node, but only up to this sequence number (flow control).
    */
   #allowed = 0
-  /** Size in bytes of each queue entry that the client has not acknowledged, in ascending order of sequence number. */
-  #outstanding = NONE_OUTSTANDING
   #outstandingBytes = 0
+  /** The part of the outstanding bytes that has left this node and that the client does not seem to acknowledge. */
+  #exemptBytes = 0
+  #highestAcknowledged = 0
+  /** The entries whose packet ids are in use, by id. Kept only while they span more sequence numbers than there are ids. */
+  #idHolders: Map<number, number> | null = null
+  #cancelCheck: (() => void) | null = null
   #acknowledged: number[] = []
   #acknowledgedBytes = 0
   #trim: TrimCommand | null = null
@@ -124,6 +129,25 @@ export class SessionFeed implements Feed, WatchingFeed {
     return this.#acknowledged.length > 0 ? this.#trims + 1 : this.#trims
   }
 
+  get #buffer(): SessionBuffer {
+    return (this.#lazyBuffer ??= new SessionBuffer(this.#scheduler.budget))
+  }
+
+  /** The values of its entries in flight are their stored sizes. */
+  get #consumer(): Consumer {
+    return (this.#lazyConsumer ??= new Consumer(this.#options))
+  }
+
+  /** The sequence number of the next entry to send. */
+  get #next(): number {
+    return this.#lazyBuffer?.ready.peek()?.sequence ?? this.#loadedUpTo + 1
+  }
+
+  /** The number of unsent entries that the committed window has space for. */
+  get #reserved(): number {
+    return this.#buffer.ready.length + this.#window - this.#loadedUpTo
+  }
+
   open(): void {
     this.#scheduler.listen(this)
   }
@@ -154,10 +178,11 @@ export class SessionFeed implements Feed, WatchingFeed {
   }
 
   acknowledge(sequence: number): void {
-    const bytes = this.#outstanding.get(sequence)
+    const bytes = this.#consumer.acknowledged(sequence, this.#scheduler.nowMs())
     if (bytes === undefined) return
-    this.#outstanding.delete(sequence)
     this.#outstandingBytes -= bytes
+    this.#exemptBytes = Math.min(this.#exemptBytes, this.#outstandingBytes)
+    this.#highestAcknowledged = Math.max(this.#highestAcknowledged, sequence)
     this.#queueForTrim(sequence, bytes)
     if (this.#state === 'open') this.#scheduler.wake(this)
   }
@@ -175,9 +200,9 @@ export class SessionFeed implements Feed, WatchingFeed {
       if (error !== null && this.#state !== 'closed') {
         return this.#scheduler.retry(this, () => this.received(sequence, packetId, done), error)
       }
-      const bytes = error === null ? this.#outstanding.get(sequence) : undefined
+      const bytes = error === null ? this.#consumer.inFlight.get(sequence) : undefined
       if (bytes !== undefined) {
-        this.#outstanding.set(sequence, RELEASED_VALUE.length)
+        this.#consumer.inFlight.set(sequence, RELEASED_VALUE.length)
         this.#outstandingBytes += RELEASED_VALUE.length - bytes
       }
       done(error)
@@ -203,9 +228,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     const { sequence } = effect.entry
     if (sequence <= this.#tail || !this.#isOwn(effect.incarnation)) return
     this.#tail = sequence
-    // Keep the new queue entry in memory if the buffer has space. Otherwise it is read from storage when it is next to
-    // be sent.
-    if (this.#ahead.length < AHEAD_ENTRIES && this.#scheduler.reserve(effect.bytes)) this.#ahead.push(effect)
+    if (sequence > this.#staleUpTo) this.#buffer.offer(effect, this.#consumer.storage.size(this.#scheduler.nowMs()))
   }
 
   /**
@@ -237,15 +260,21 @@ export class SessionFeed implements Feed, WatchingFeed {
       // The session's stored queue is not loaded yet and may hold earlier messages, so QoS 0 messages wait in memory to
       // keep the order. If they exceed their memory limit, send the oldest of them anyway.
       this.#release(-1)
-      return this.#deliver()
+      return void this.#deliver()
     }
     if (this.#state !== 'open') return
-    this.#pump()
-    // Send the waiting QoS 0 messages whose turn has come. If flow control blocks the session's stored messages, QoS 0
-    // messages may overtake them, unless the stored ones may include QoS 0 messages too.
-    this.#release(this.#hasCredit() || this.#queuesQos0 ? this.#next - 1 : Number.POSITIVE_INFINITY)
-    this.#deliver()
-    if (this.remote) this.#allow()
+    const isIdle = this.#lazyConsumer === null && this.#next > this.#tail
+    const nowMs = this.#scheduler.nowMs()
+    do {
+      if (!isIdle) this.#pump(nowMs)
+      // Send the waiting QoS 0 messages whose turn has come. If flow control blocks the session's stored messages, QoS 0
+      // messages may overtake them, unless the stored ones may include QoS 0 messages too.
+      const keepsOrder = isIdle || this.#queuesQos0 || this.#hasCredit(this.#options.credit)
+      this.#release(keepsOrder ? this.#next - 1 : Number.POSITIVE_INFINITY)
+    } while (this.#deliver() && this.isOpen)
+    if (!this.isOpen) return
+    if (!isIdle) this.#prefetch(nowMs)
+    if (this.remote) this.#allow(nowMs)
   }
 
   /**
@@ -269,13 +298,11 @@ export class SessionFeed implements Feed, WatchingFeed {
     return incarnation === undefined || incarnation === this.owner.incarnation
   }
 
-  /**
-   * Allows the node that stores the session's queue to send more messages here (flow control). It may be {@link
-   * PUSHED_ENTRIES} messages ahead of the delivery to the client.
-   */
-  #allow(): void {
-    const upTo = this.#next - 1 + PUSHED_ENTRIES
-    if (upTo - this.#allowed < PUSHED_ENTRIES / 2) return
+  /** Allows the node that stores the session's queue to push more entries here (flow control). */
+  #allow(nowMs: number): void {
+    const ahead = Math.max(PUSHED_ENTRIES, this.#lazyConsumer?.storage.size(nowMs) ?? 0)
+    const upTo = this.#next - 1 + ahead
+    if (upTo - this.#allowed < ahead / 2) return
     this.#allowed = upTo
     this.#scheduler.allow(this, upTo)
   }
@@ -308,7 +335,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#tail = Math.max(this.#tail, response.tail)
     if (this.#state === 'open') return this.run()
     this.#state = 'open'
-    this.#next = this.#floor = response.head
+    this.#floor = response.head
+    this.#loadedUpTo = response.head - 1
     this.#window = response.window
     this.#width = response.window - response.head + 1
     this.#sentUpTo = response.sentUpTo
@@ -316,39 +344,108 @@ export class SessionFeed implements Feed, WatchingFeed {
     // Discard the buffered queue entries that the stored session records as already sent. They may have come from a
     // lagging replica, which reported them as new after the client had acknowledged them.
     this.#forget(response.sentUpTo)
-    this.#lookahead = lookaheadOf(response.messagesMax, this.#options.credit)
+    this.#messagesMax = response.messagesMax
     this.run()
   }
 
-  #pump(): void {
-    while (this.#next <= this.#tail && !this.#reading && this.#hasCredit()) {
-      if (this.#next > this.#window) {
-        this.#trimNow()
-        break
+  /** Moves ready entries into the batch, as far as the client's window allows. */
+  #pump(nowMs: number): void {
+    const { ready } = this.#buffer
+    const consumer = this.#consumer
+    if (!this.#reading) this.#loadedUpTo = this.#buffer.promote(this.#loadedUpTo, this.#window)
+    let expired = 0
+    for (let entry = ready.peek(); entry !== undefined && this.#hasCredit(consumer.limit); entry = ready.peek()) {
+      const isExpired = this.#isExpired(entry)
+      const awaitsAck = !isExpired && entry.qos > 0
+      if (awaitsAck && !this.#claimPacketId(entry)) break
+      const { bytes } = ready.shift()
+      this.#release(entry.sequence - 1)
+      if (isExpired) expired++
+      else this.#batch.push(entry)
+      if (awaitsAck) {
+        consumer.sent(entry.sequence, bytes, nowMs)
+        this.#outstandingBytes += bytes
+      } else {
+        consumer.storage.consumed(1, nowMs)
+        this.#queueForTrim(entry.sequence, bytes)
       }
-      const first = this.#ahead.peek()
-      if (first === undefined || first.entry.sequence > this.#next) {
-        this.#reading = true
-        const source = this.#scheduler.ranges.leader(this.key)
-        this.#scheduler.pages.add({ tenant: this.owner.tenant, source, begin: (done) => this.#read(done) })
-        break
-      }
-      this.#ahead.shift()
-      this.#scheduler.release(first.bytes)
-      if (first.entry.sequence === this.#next) this.#push(first.entry, first.bytes)
     }
-    // Raise the limit on how many queued messages may be sent to the client before that limit is reached. Otherwise
-    // delivery would pause, because raising it takes a Raft commit.
-    const left = this.#window - this.#next + 1
-    const isNarrow = this.#width < this.#lookahead && this.#tail > this.#window
-    const isDue = this.#acknowledged.length >= TRIM_ENTRIES
-    if (isNarrow || isDue || left < Math.min(this.#width, this.#lookahead) / 2) this.#trimNow()
+    if (expired > 0) this.#scheduler.options.expired(this.owner, expired)
   }
 
-  #hasCredit(): boolean {
-    const { credit, bytesMax } = this.#options
-    if (this.#outstanding.size >= credit || this.#next - this.#floor > SEQUENCES_MAX) return false
-    return this.#outstandingBytes < bytesMax || this.#outstanding.size === 0
+  /** Extends the committed window and starts the next read before the client runs out of entries. */
+  #prefetch(nowMs: number): void {
+    const size = this.#windowSize(nowMs)
+    const lowWater = (this.#tail > this.#window ? size : Math.min(this.#width, size)) / 2
+    if (this.#reserved < lowWater || this.#acknowledged.length >= TRIM_ENTRIES) this.#trimNow()
+    if (this.#next > this.#tail) return
+    if (!this.#reading && this.#nextPage(nowMs) !== null) {
+      this.#reading = true
+      const source = this.#scheduler.ranges.leader(this.key)
+      this.#scheduler.pages.add({ tenant: this.owner.tenant, source, begin: (done) => this.#read(done) })
+    }
+    const { inFlight, client } = this.#consumer
+    if (inFlight.size === 0) return
+    this.#cancelCheck ??= this.#scheduler.options.clock.after(client.checkInMs(nowMs), () => this.#checkClient())
+  }
+
+  #windowSize(nowMs: number): number {
+    const { storage, limit } = this.#consumer
+    const wanted = Math.max(FIRST_WINDOW, 2 * limit, storage.size(nowMs))
+    return Math.min(wanted, STORAGE_WINDOW_MAX, reservableOf(this.#messagesMax))
+  }
+
+  /** Runs while entries wait behind unacknowledged ones. If the client is silent, it lifts the feed's own limits. */
+  #checkClient(): void {
+    this.#cancelCheck = null
+    const { inFlight, client } = this.#consumer
+    const nowMs = this.#scheduler.nowMs()
+    const silenceMs = inFlight.size === 0 ? 0 : client.silenceMs(nowMs)
+    if (silenceMs >= STALL_MS) {
+      const next = this.#buffer.ready.peek()
+      const holder = next?.qos === 2 ? this.#idHolders?.get(next.packetId) : undefined
+      const isOmitted = holder !== undefined && inFlight.has(holder) && holder < this.#highestAcknowledged
+      if (isOmitted && this.#options.blocked !== undefined) return this.#options.blocked(next!.packetId)
+      client.probe(inFlight.size, nowMs)
+      if (this.#options.isDrained?.()) this.#exemptBytes = this.#outstandingBytes
+    }
+    if (silenceMs >= PAUSED_MS && !this.#reading) {
+      const discarded = this.#buffer.truncate(FIRST_WINDOW)
+      if (discarded !== undefined) this.#loadedUpTo = discarded - 1
+    }
+    this.#scheduler.wake(this)
+  }
+
+  #hasCredit(limit: number): boolean {
+    const { size } = this.#consumer.inFlight
+    return size < limit && (size === 0 || this.#outstandingBytes - this.#exemptBytes < this.#options.bytesMax)
+  }
+
+  /**
+   * Returns false if the entry must wait, because an earlier one with its packet id is still stored. If the client has
+   * not acknowledged that one, a QoS 1 entry takes a spare id instead. A QoS 2 entry cannot, because its id must be the
+   * same after a reconnect.
+   */
+  #claimPacketId(entry: FeedEntry): boolean {
+    if (entry.sequence - this.#floor <= SEQUENCES_MAX) return true
+    this.#idHolders ??= this.#findIdHolders()
+    const holder = this.#idHolders.get(entry.packetId)
+    if (holder === undefined) this.#idHolders.set(entry.packetId, entry.sequence)
+    else if (entry.qos === 1 && this.#consumer.inFlight.has(holder)) entry.packetId = 0
+    else return false
+    return true
+  }
+
+  #findIdHolders(): Map<number, number> {
+    const holders = new Map<number, number>()
+    const ranges = this.#trim?.ranges ?? []
+    for (let i = 0; i < ranges.length; i += 2) {
+      for (let sequence = ranges[i]!; sequence <= ranges[i + 1]!; sequence++)
+        holders.set(packetIdOf(sequence), sequence)
+    }
+    for (const sequence of this.#acknowledged) holders.set(packetIdOf(sequence), sequence)
+    for (const sequence of this.#consumer.inFlight.keys()) holders.set(packetIdOf(sequence), sequence)
+    return holders
   }
 
   #release(pushedUpTo: number): void {
@@ -357,25 +454,12 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (this.#held.length === 0) this.#held = null
   }
 
-  #push(entry: FeedEntry, bytes: number): void {
-    const { sequence, message } = entry
-    this.#release(sequence - 1)
-    this.#next = sequence + 1
-    // Skip expired messages, except retained messages for a new subscription. The client's connection is waiting for
-    // those, and drops them itself if they have expired.
-    const skips = sequence > this.#sentUpTo && !entry.standing
-    if (skips && message !== null && message.expirySeconds >= 0 && this.#isExpired(message)) {
-      this.#scheduler.options.expired(this.owner, 1)
-      return this.#queueForTrim(sequence, bytes)
-    }
-    this.#batch.push(entry)
-    if (entry.qos === 0) return this.#queueForTrim(sequence, bytes)
-    if (this.#outstanding === NONE_OUTSTANDING) this.#outstanding = new Map()
-    this.#outstanding.set(sequence, bytes)
-    this.#outstandingBytes += bytes
-  }
-
-  #isExpired(message: Message): boolean {
+  /**
+   * Whether an entry is skipped as expired. One that may have been sent is not. Nor is a retained message for a new
+   * subscription: the client's connection is waiting for it, and drops it itself.
+   */
+  #isExpired({ sequence, standing, message }: FeedEntry): boolean {
+    if (message === null || message.expirySeconds < 0 || standing || sequence <= this.#sentUpTo) return false
     return remainingExpirySeconds(message, this.#scheduler.options.clock.now()) === 0
   }
 
@@ -385,39 +469,54 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#scheduler.tickLater(this)
   }
 
-  #deliver(): void {
-    if (this.#batch.length === 0) return
+  /** Returns true if the connection skipped entries, so that more fit in the client's window. */
+  #deliver(): boolean {
+    if (this.#batch.length === 0) return false
     const batch = this.#batch
     this.#batch = []
+    if (this.#lazyConsumer !== null) return this.#lazyConsumer.deliver(this.#sink, batch)
     this.#sink.entries(batch)
+    return false
   }
 
   /**
-   * Reads the next page of entries from the stored queue. The page size depends on how many more messages the client
-   * can accept at that moment.
+   * Returns the bounds of the next read, or null if none is due. What the client can take now is read even if the
+   * memory for read-ahead is used up.
    */
+  #nextPage(nowMs: number): { to: number; limit: number; bytesMax: number } | null {
+    const { ready, firstAppended } = this.#buffer
+    const { client, storage, inFlight, limit } = this.#consumer
+    const to = Math.min(this.#tail, this.#window, firstAppended - 1)
+    const window = inFlight.size > 0 && client.silenceMs(nowMs) >= PAUSED_MS ? 0 : storage.size(nowMs)
+    const ahead = Math.max(FIRST_WINDOW, window)
+    if (to <= this.#loadedUpTo || ready.length > ahead / 2) return null
+    const credit = ready.length === 0 && this.#hasCredit(limit) ? limit - inFlight.size : 0
+    if (this.#scheduler.budget.available(ready.bytes, window) >= PAGE_BYTES + PAGE_ENTRIES * ENTRY_BYTES) {
+      return { to, limit: Math.min(PAGE_ENTRIES, credit + ahead - ready.length), bytesMax: PAGE_BYTES }
+    }
+    const bytesMax = Math.min(PAGE_BYTES, this.#options.bytesMax - this.#outstandingBytes + this.#exemptBytes)
+    return credit === 0 ? null : { to, limit: Math.min(PAGE_ENTRIES, credit), bytesMax }
+  }
+
   #read(done: () => void): number {
-    if (this.#state !== 'open') return 0
-    const first = this.#ahead.peek()
-    const last = first === undefined ? this.#tail : first.entry.sequence - 1
-    const { credit, bytesMax } = this.#options
-    const query = {
-      type: 'entries',
-      key: this.key,
-      incarnation: this.owner.incarnation,
-      from: this.#next,
-      to: Math.min(last, this.#window, this.#floor + SEQUENCES_MAX),
-      limit: Math.min(PAGE_ENTRIES, credit - this.#outstanding.size),
-      bytesMax: Math.min(PAGE_BYTES, bytesMax - this.#outstandingBytes),
-    } as const
+    const page = this.isOpen ? this.#nextPage(this.#scheduler.nowMs()) : null
+    if (page === null) {
+      this.#reading = false
+      return 0
+    }
+    const { incarnation } = this.owner
+    const query = { type: 'entries', key: this.key, incarnation, from: this.#loadedUpTo + 1, ...page } as const
     this.#scheduler.ranges
       .query(query.key, query)
       .finally(done)
       .then(
         (response) => this.#onPage(response),
         (error: unknown) => {
-          this.#reading = false
-          this.#scheduler.retry(this, () => this.run(), error)
+          const again = (): void => {
+            this.#reading = false
+            this.run()
+          }
+          this.#scheduler.retry(this, again, error)
         },
       )
     return Math.min(query.limit, query.to - query.from + 1)
@@ -432,9 +531,14 @@ export class SessionFeed implements Feed, WatchingFeed {
       const value = response.values[i]!
       const entry = decodeEntry(sequence, packetIdOf(sequence), sequence <= this.#sentUpTo, value)
       if (entry.qos === 0) entry.packetId = 0
-      this.#push(entry, value.length)
+      this.#buffer.ready.push({ entry, bytes: value.length })
     }
-    this.#next = Math.max(this.#next, response.examined + 1)
+    // Without the feature gate, the window crosses dropped entries in steps. Counting them makes the steps grow.
+    if (!this.#scheduler.options.isOpen(DELIVERY_WINDOWS)) {
+      const dropped = response.examined - this.#loadedUpTo - response.sequences.length
+      this.#consumer.storage.consumed(dropped, this.#scheduler.nowMs())
+    }
+    this.#loadedUpTo = response.examined
     this.run()
   }
 
@@ -445,7 +549,9 @@ export class SessionFeed implements Feed, WatchingFeed {
   #sendTrim(): void {
     const { incarnation, connection } = this.owner
     const acknowledged = this.#acknowledged
-    const first = this.#outstanding.size === 0 ? this.#next : this.#outstanding.keys().next().value!
+    const first = this.#consumer.inFlight.keys().next().value ?? this.#next
+    if (this.isOpen) this.#width = this.#windowSize(this.#scheduler.nowMs())
+    const extension = this.isOpen ? Math.max(0, this.#width - this.#reserved) : 0
     // `floor` declares that all queued messages below that sequence number are already deleted. It must not pass
     // the messages of a deletion that is still in flight, because that deletion could fail.
     const floor = Math.min(first, this.#trim?.ranges[0] ?? first)
@@ -459,8 +565,9 @@ export class SessionFeed implements Feed, WatchingFeed {
       messages: acknowledged.length,
       bytes: this.#acknowledgedBytes,
       floor,
-      window: Math.max(this.#window, this.#next - 1 + this.#lookahead),
+      window: this.#window + extension,
     }
+    if (this.#scheduler.options.isOpen(DELIVERY_WINDOWS)) command.skipsDropped = true
     this.#acknowledged = []
     this.#acknowledgedBytes = 0
     this.#submit(command)
@@ -468,9 +575,11 @@ export class SessionFeed implements Feed, WatchingFeed {
 
   #submit(command: TrimCommand): void {
     this.#trim = command
-    this.#scheduler.ranges.mutateWith(command.key, command, (error, response) =>
-      this.#trimmed(command, error, response),
-    )
+    const proposedMs = this.#scheduler.nowMs()
+    this.#scheduler.ranges.mutateWith(command.key, command, (error, response) => {
+      this.#consumer.storage.committed(this.#scheduler.nowMs() - proposedMs)
+      this.#trimmed(command, error, response)
+    })
   }
 
   #trimmed(command: TrimCommand, error: Error | null, response: Response | null): void {
@@ -485,8 +594,8 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (response === 'conflict') return this.lost('taken-over')
     if (typeof response === 'object' && response?.type === 'trimmed') {
       if (response.droppedTo > this.#window) this.#forget(response.droppedTo)
-      this.#width = this.#lookahead
-      this.#window = command.window
+      this.#window = response.window ?? command.window
+      this.#idHolders = null
       this.#floor = command.floor
     }
     if (this.#acknowledged.length > 0) this.#scheduler.tickLater(this)
@@ -498,7 +607,9 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#batch = []
     if (this.#held !== null) this.#scheduler.options.undelivered(this.owner, this.#held.length)
     this.#held = null
-    this.#forget(Number.POSITIVE_INFINITY)
+    this.#loadedUpTo = this.#next - 1
+    this.#lazyBuffer?.truncate(0)
+    this.#cancelCheck?.()
     this.#scheduler.closed(this)
   }
 
@@ -507,11 +618,8 @@ export class SessionFeed implements Feed, WatchingFeed {
    * ones may have changed. They are read again if needed.
    */
   #forget(upTo: number): void {
-    for (let first = this.#ahead.peek(); first !== undefined && first.entry.sequence <= upTo; ) {
-      this.#scheduler.release(first.bytes)
-      this.#ahead.shift()
-      first = this.#ahead.peek()
-    }
+    this.#staleUpTo = Math.max(this.#staleUpTo, upTo)
+    this.#lazyBuffer?.discardAppended(upTo)
   }
 }
 

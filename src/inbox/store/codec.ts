@@ -20,9 +20,11 @@ import type {
   Command,
   DetachCommand,
   InsertCommand,
+  MemberTrimCommand,
   RestoreCommand,
   RestoredSession,
 } from './command.ts'
+import { readProgress, writeProgress } from './group-record.ts'
 import { readReason, writeReason } from './presence-record.ts'
 import { decodeSubscription, encodeSubscription, readPosition, writePosition } from './records.ts'
 import { TIMERS } from './schema.ts'
@@ -90,6 +92,11 @@ const ALLOWANCES = [undefined, 'reserve', 'any', 'none'] as const
 const DROP_POLICY_FLAGS = { oldest: 0, newest: 1, refuse: 4 } as const
 /** Added to the credit of a `member-open`, which is below it (feature gate `subscription-settings`). */
 const LISTED_ORDERED = 2 ** 32
+/**
+ * Added to the length of the list in a `trim` that skips dropped entries, and in a `member-trim` that ends with the
+ * member's demand (feature gate `delivery-windows`).
+ */
+const EXTENDED = 2 ** 32
 
 export function encodeCommands(commands: readonly Command[]): Uint8Array {
   const messages: Message[] = []
@@ -130,7 +137,7 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
     case 'trim':
       writeFence(writer, command)
       writer.varint(command.number)
-      writer.varints(command.ranges)
+      writeSequences(writer, command.ranges, command.skipsDropped === true)
       writer.varint(command.messages)
       writer.varint(command.bytes)
       writer.varint(command.floor)
@@ -229,7 +236,7 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
     case 'member-close':
       return
     case 'member-trim':
-      return writer.varints(command.sequences)
+      return writeMemberTrim(writer, command)
     case 'member-bind':
       writer.varint(command.sequence)
       writer.varint(command.packetId)
@@ -237,6 +244,19 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
     default:
       return unreachable(command)
   }
+}
+
+function writeSequences(writer: BinaryWriter, sequences: readonly number[], isExtended: boolean): void {
+  writer.varint(sequences.length + (isExtended ? EXTENDED : 0))
+  for (const sequence of sequences) writer.varint(sequence)
+}
+
+function writeMemberTrim(writer: BinaryWriter, { sequences, demand }: MemberTrimCommand): void {
+  writeSequences(writer, sequences, demand !== undefined)
+  if (demand === undefined) return
+  writer.varint(demand.credit)
+  writeProgress(writer, demand.progress)
+  writer.varints(demand.returned)
 }
 
 function writeInsert(writer: BinaryWriter, command: InsertCommand, messageIndex: number): void {
@@ -376,7 +396,7 @@ function readCommand(
         key,
         ...readFence(reader),
         number: reader.varint(),
-        ranges: reader.varints(),
+        ...readRanges(reader),
         messages: reader.varint(),
         bytes: reader.varint(),
         floor: reader.varint(),
@@ -464,7 +484,7 @@ function readMemberCommand(reader: RecordReader, type: MemberCommand['type'], ke
     case 'member-close':
       return { type, key, member, connection }
     case 'member-trim':
-      return { type, key, member, connection, sequences: reader.varints() }
+      return { type, key, member, connection, ...readMemberTrim(reader) }
     case 'member-bind': {
       const sequence = reader.varint()
       return { type, key, member, connection, sequence, packetId: reader.varint(), released: reader.u8() === 1 }
@@ -510,6 +530,24 @@ function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Me
 function readCopy(reader: RecordReader): InsertCopy {
   const flags = reader.u8()
   return { qos: (flags & 3) as QoS, retain: (flags & RETAIN) !== 0, subscriptionIds: reader.varints() }
+}
+
+function readSequences(reader: RecordReader): { sequences: number[]; isExtended: boolean } {
+  const count = reader.varint()
+  const sequences: number[] = []
+  for (let left = count % EXTENDED; left > 0; left--) sequences.push(reader.varint())
+  return { sequences, isExtended: count >= EXTENDED }
+}
+
+function readRanges(reader: RecordReader): { ranges: number[]; skipsDropped?: true } {
+  const { sequences: ranges, isExtended } = readSequences(reader)
+  return isExtended ? { ranges, skipsDropped: true } : { ranges }
+}
+
+function readMemberTrim(reader: RecordReader): Pick<MemberTrimCommand, 'sequences' | 'demand'> {
+  const { sequences, isExtended } = readSequences(reader)
+  if (!isExtended) return { sequences }
+  return { sequences, demand: { credit: reader.varint(), progress: readProgress(reader), returned: reader.varints() } }
 }
 
 function readCredit(reader: RecordReader): { credit: number; isListedOrdered?: true } {

@@ -23,6 +23,7 @@ import type {
   WillOwner,
 } from '../contract.ts'
 import type { ExportQuery, ExportResult } from './export-types.ts'
+import type { MemberProgress } from './group-record.ts'
 import type { Holder } from './holders.ts'
 import type { PresenceRecord } from './presence-record.ts'
 import type { TimerKind } from './schema.ts'
@@ -286,6 +287,8 @@ export interface TrimCommand extends Fenced {
   floor: number
   /** The sequence number up to which the connection asks to reserve queued messages for sending to the client. */
   window: number
+  /** Extends `window` by the dropped entries that it would include (feature gate `delivery-windows`). */
+  skipsDropped?: true
 }
 
 export interface MemberOpenCommand extends Member {
@@ -309,6 +312,17 @@ export interface MemberOpenCommand extends Member {
 export interface MemberTrimCommand extends Member {
   type: 'member-trim'
   sequences: readonly number[]
+  /** Needs the feature gate `delivery-windows`. */
+  demand?: MemberDemand
+}
+
+/** What a member's node reports about the member's speed. */
+export interface MemberDemand {
+  /** Maximum entries assigned to the member: those in flight, and the node's read-ahead. */
+  credit: number
+  progress: MemberProgress
+  /** Assigned entries that go back to the queue. */
+  returned: readonly number[]
 }
 
 export interface JoinCommand {
@@ -361,7 +375,7 @@ export type Response =
   | { type: 'subscribed'; outcomes: SubscribeOutcome[] }
   | { type: 'unsubscribed'; existed: boolean[] }
   | (PublishNumber & { type: 'number' })
-  | { type: 'trimmed'; droppedTo: number }
+  | { type: 'trimmed'; droppedTo: number; window?: number }
   | { type: 'joined'; incarnation: number; created: boolean }
   | { type: 'left'; endedIncarnation: number | null }
   | { type: 'opened'; owed: FeedEntry[] }

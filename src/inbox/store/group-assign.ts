@@ -3,8 +3,10 @@
  * describes the data model.
  */
 
+import { chooseLeastLoaded, endHandoverIfDone, totalCapacity } from './group-demand.ts'
 import {
   ASSIGN_MAX,
+  type Assigned,
   assignEntry,
   assignedTo,
   assignmentsOf,
@@ -21,7 +23,7 @@ import type { QueueState } from './records.ts'
 import { isOrderedGroup, sequenceOf } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
-function isOrdered({ inbox, group }: GroupContext): boolean {
+export function isOrdered({ inbox, group }: GroupContext): boolean {
   return group.isListedOrdered === true || isOrderedGroup(inbox.key)
 }
 
@@ -50,17 +52,19 @@ export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): voi
 export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   const online = onlineMembers(opened.group)
   if (online.length === 0) return
+  endHandoverIfDone(online)
   if (!isOrdered(opened)) return assignAny(txn, opened, online)
   assignBacklogs(txn, opened, online)
   place(txn, opened, online)
 }
 
-/** Assigns the queued messages of an unordered shared subscription round robin to the members that can take more. */
+/** Assigns the queued messages of an unordered shared subscription to the members that can take more. */
 function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
   const { inbox, queue, group } = opened
-  if (online.every((member) => capacityOf(opened, member, online.length) <= 0)) return
   let left = ASSIGN_MAX
-  const returned = group.returned === 0 ? [] : returnedEntries(txn, opened)
+  const capacity = Math.min(left, totalCapacity(opened, online))
+  if (capacity === 0) return
+  const returned = group.returned === 0 ? [] : returnedEntries(txn, opened, group.followsDemand ? capacity : left)
   for (const { key } of returned) {
     const member = choose(opened, online)
     if (member === null) return
@@ -71,7 +75,7 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   // Messages that a member of the shared subscription left unacknowledged must be redelivered before any new message,
   // to keep the order.
   if (group.returned > 0) return
-  if (queue.tail - queue.window > 1) loadBacklog(opened, online, left)
+  if (queue.tail - queue.window > 1) loadBacklog(opened, capacity)
   while (left > 0 && queue.window < queue.tail) {
     const sequence = queue.window + 1
     const exists = sequence > queue.droppedTo && txn.entry(inbox, queue.incarnation, sequence) !== undefined
@@ -84,20 +88,16 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   }
 }
 
-/**
- * Preloads the next entries of a shared subscription's queue in one batched read. It loads as many as the online
- * members can accept, and at most `limit`.
- */
-function loadBacklog(opened: GroupContext, online: readonly GroupMember[], limit: number): void {
-  const { inbox, queue } = opened
-  const capacity = online.reduce((sum, member) => sum + Math.max(0, capacityOf(opened, member, online.length)), 0)
+/** Preloads up to `limit` of the next entries of a shared subscription's queue in one batched read. */
+function loadBacklog({ inbox, queue }: GroupContext, limit: number): void {
   const first = Math.max(queue.window, queue.droppedTo) + 1
-  const length = Math.min(limit, capacity, queue.tail + 1 - first)
+  const length = Math.min(limit, queue.tail + 1 - first)
   inbox.entries(queue.incarnation).load(Array.from({ length }, (_, i) => first + i))
 }
 
 function choose(opened: GroupContext, online: readonly GroupMember[]): GroupMember | null {
   const { group } = opened
+  if (group.followsDemand) return chooseLeastLoaded(opened, online)
   for (let i = 0; i < online.length; i++) {
     const member = online[(group.turn + i) % online.length]!
     if (capacityOf(opened, member, online.length) <= 0) continue
@@ -112,13 +112,30 @@ function choose(opened: GroupContext, online: readonly GroupMember[]): GroupMemb
  * messages whose delivery has begun stay with the member.
  */
 export function returnEntries(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
+  unassign(txn, opened, member, assignedTo(opened, member))
+  returnBacklog(txn, opened, member)
+}
+
+/** Takes back those of the listed messages that are assigned to the member, with the same exception for QoS 2. */
+export function returnListed(
+  txn: InboxTxn,
+  opened: GroupContext,
+  member: GroupMember,
+  sequences: readonly number[],
+): void {
+  if (sequences.length === 0) return
+  const listed = new Set(sequences)
+  const entries = assignedTo(opened, member).filter(({ sequence }) => listed.has(sequence))
+  unassign(txn, opened, member, entries)
+}
+
+function unassign(txn: InboxTxn, opened: GroupContext, member: GroupMember, entries: readonly Assigned[]): void {
   const ordered = isOrdered(opened)
-  for (const { sequence, packetId } of assignedTo(opened, member)) {
+  for (const { sequence, packetId } of entries) {
     if (packetId > 0) continue
     assignmentsOf(opened, member).delete(sequence)
     member.assigned--
     const value = txn.entry(opened.inbox, opened.queue.incarnation, sequence)
     if (value !== undefined) putReturned(txn, opened, sequence, ordered ? publisherIn(value) : '')
   }
-  returnBacklog(txn, opened, member)
 }

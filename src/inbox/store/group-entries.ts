@@ -39,7 +39,12 @@ export function isOnline({ connection }: GroupMember): boolean {
  * a fair share of the queue's message and byte limits. A member that stops acknowledging thus cannot block the others.
  * @param online the number of connected members
  */
-export function capacityOf({ queue }: GroupContext, { credit, assigned }: GroupMember, online: number): number {
+export function capacityOf(
+  { queue }: GroupContext,
+  { credit, assigned, progress }: GroupMember,
+  online: number,
+): number {
+  if (progress === 'joining') return 0
   const { messages, bytes, limits } = queue
   const fitting = Math.min(limits.messagesMax, (limits.bytesMax * messages) / Math.max(1, bytes))
   return Math.min(credit, Math.max(1, Math.floor(fitting / (online + 1)))) - assigned

@@ -23,6 +23,12 @@ import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } fro
 import type { InboxTxn } from './transaction.ts'
 
 /**
+ * Maximum entries in the backlogs of all members. Later ones wait in the queue. One command moves the backlogs when a
+ * member joins or leaves, so this bounds its work.
+ */
+const BACKLOGS_MAX = 20_000
+
+/**
  * Distributes the queued messages of an ordered shared subscription. A hash of the publisher selects the member. If
  * that member cannot take the message yet, the message waits in the member's backlog. Called after a message is queued
  * or the membership changes.
@@ -52,6 +58,7 @@ function placeSome(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   if (returned.length > 0) return true
   queue.window = Math.max(queue.window, Math.min(queue.droppedTo, queue.tail))
   for (let left = ASSIGN_MAX; left > 0 && queue.window < queue.tail; left--) {
+    if (group.followsDemand && group.returned >= BACKLOGS_MAX) return false
     const value = txn.entry(inbox, queue.incarnation, ++queue.window)
     if (value !== undefined) placeOne(txn, opened, online, queue.window, publisherIn(value))
   }

@@ -1,6 +1,18 @@
 import { BinaryWriter } from '../../base/binary.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { decodeSubscription, encodeSubscription, open } from './records.ts'
+import { damaged, type RecordReader } from './wire.ts'
+
+/** An index in this list is the stored code. */
+const PROGRESS = ['steady', 'batching', 'stalled', 'joining'] as const
+
+/**
+ * - `steady`: the member acknowledges as it receives.
+ * - `batching`: it acknowledges many messages together, after a silence.
+ * - `stalled`: it is silent. It may hang, or wait for its first batch.
+ * - `joining`: it is new in an ordered group, and waits until the others have finished their older messages.
+ */
+export type MemberProgress = (typeof PROGRESS)[number]
 
 /** The stored membership of a shared group. */
 export interface SharedGroupRecord {
@@ -14,6 +26,8 @@ export interface SharedGroupRecord {
   returned: number
   /** True while a `$share` group is ordered by the tenant setting `orderedGroups` (feature gate `subscription-settings`). */
   isListedOrdered?: boolean
+  /** True once a member has reported its demand (feature gate `delivery-windows`). Until then, members take turns. */
+  followsDemand?: true
 }
 
 export interface GroupMember {
@@ -51,10 +65,27 @@ export interface GroupMember {
    * newest first, so the search for the next one starts below it. Not stored: it lasts for one command batch.
    */
   waitsBefore?: number | undefined
+  /** This field and the next two are set only in a group that follows demand. Absent means `steady`. */
+  progress?: MemberProgress
+  /** The credit of a stalled member while another one is steady. */
+  stalledCredit?: number
+  /** Joining members wait until this member has acknowledged this sequence number or a later one. 0 if they do not. */
+  handover?: number
 }
 
 const VERSION = 1
 const LISTED_ORDERED = 1
+const FOLLOWS_DEMAND = 2
+
+export function writeProgress(writer: BinaryWriter, progress: MemberProgress): void {
+  writer.u8(PROGRESS.indexOf(progress))
+}
+
+export function readProgress(reader: RecordReader): MemberProgress {
+  const progress = PROGRESS[reader.u8()]
+  if (progress === undefined) throw damaged("a group member's progress has an unknown code")
+  return progress
+}
 
 export function encodeGroup(group: SharedGroupRecord): Buffer {
   const writer = new BinaryWriter(64 + group.members.length * 64)
@@ -73,12 +104,19 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
     writer.varint(member.assigned)
   }
   for (const { nodeIncarnation } of group.members) writer.varint(nodeIncarnation)
-  if (!group.isListedOrdered && group.members.every(({ waiting }) => waiting === 0)) return writer.finish()
+  const flags = (group.isListedOrdered ? LISTED_ORDERED : 0) | (group.followsDemand ? FOLLOWS_DEMAND : 0)
+  if (flags === 0 && group.members.every(({ waiting }) => waiting === 0)) return writer.finish()
   for (const { waiting, waitsFrom } of group.members) {
     writer.varint(waiting)
     writer.varint(waitsFrom)
   }
-  if (group.isListedOrdered) writer.u8(LISTED_ORDERED)
+  if (flags !== 0) writer.u8(flags)
+  if (!group.followsDemand) return writer.finish()
+  for (const { progress = 'steady', stalledCredit = 0, handover = 0 } of group.members) {
+    writeProgress(writer, progress)
+    writer.varint(stalledCredit)
+    writer.varint(handover)
+  }
   return writer.finish()
 }
 
@@ -109,6 +147,14 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
       member.waitsFrom = reader.varint()
     }
   }
-  if (reader.left > 0 && reader.u8() === LISTED_ORDERED) group.isListedOrdered = true
+  const flags = reader.left > 0 ? reader.u8() : 0
+  if ((flags & LISTED_ORDERED) !== 0) group.isListedOrdered = true
+  if ((flags & FOLLOWS_DEMAND) === 0) return group
+  group.followsDemand = true
+  for (const member of group.members) {
+    member.progress = readProgress(reader)
+    member.stalledCredit = reader.varint()
+    member.handover = reader.varint()
+  }
   return group
 }

@@ -20,7 +20,8 @@ import { BinaryWriter } from '../../base/binary.ts'
 import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
 import { admit } from './fencing.ts'
-import { assignAll, returnEntries, setListedOrdered } from './group-assign.ts'
+import { assignAll, isOrdered, returnEntries, returnListed, setListedOrdered } from './group-assign.ts'
+import { beginHandover, recordDemand } from './group-demand.ts'
 import {
   type Assigned,
   assignedTo,
@@ -152,7 +153,14 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   if (command.incarnation < member.incarnation || command.attachment < member.attachment) return 'conflict'
   setListedOrdered(txn, opened, command.isListedOrdered === true)
   const wasOffline = member.connection === ''
-  if (member.connection !== command.connection) returnEntries(txn, opened, member)
+  if (member.connection !== command.connection) {
+    returnEntries(txn, opened, member)
+    if (opened.group.followsDemand) {
+      member.progress = 'steady'
+      member.handover = 0
+      if (isOrdered(opened)) beginHandover(opened, member)
+    }
+  }
   member.connection = command.connection
   member.attachment = command.attachment
   member.node = command.node
@@ -198,6 +206,10 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
   endEntries(txn, found.opened, found.member, command.sequences)
+  if (command.demand !== undefined) {
+    returnListed(txn, found.opened, found.member, command.demand.returned)
+    recordDemand(found.opened, found.member, command.demand, command.sequences)
+  }
   return doneOrEnded(assignOrEnd(txn, found.opened))
 }
 

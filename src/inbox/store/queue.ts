@@ -139,7 +139,7 @@ export function trim(txn: InboxTxn, command: TrimCommand): Response {
   const inbox = txn.inbox(command.key)
   const queue = inbox.queue.get()
   if (queue === null || txn.owned(inbox, command) === null) return 'conflict'
-  if (command.number <= queue.trim) return { type: 'trimmed', droppedTo: queue.droppedTo }
+  if (command.number <= queue.trim) return trimResponse(queue, command)
   const { ranges } = command
   for (let i = 0; i < ranges.length; i += 2) {
     for (let sequence = ranges[i]!; sequence <= ranges[i + 1]!; sequence++) {
@@ -148,10 +148,15 @@ export function trim(txn: InboxTxn, command: TrimCommand): Response {
   }
   queue.trim = command.number
   queue.head = Math.max(queue.head, Math.min(command.floor, queue.tail + 1))
-  queue.window = Math.max(queue.window, command.window)
+  const dropped = command.skipsDropped ? Math.max(0, queue.droppedTo - queue.window) : 0
+  if (command.window > queue.window) queue.window = command.window + dropped
   txn.addUsage(queue, -command.messages, -command.bytes)
   inbox.queue.set(queue)
-  return { type: 'trimmed', droppedTo: queue.droppedTo }
+  return trimResponse(queue, command)
+}
+
+function trimResponse({ droppedTo, window }: QueueState, { skipsDropped }: TrimCommand): Response {
+  return skipsDropped ? { type: 'trimmed', droppedTo, window } : { type: 'trimmed', droppedTo }
 }
 
 export function received(txn: InboxTxn, command: Extract<Command, { type: 'received' }>): Response {

@@ -24,19 +24,15 @@ import { arm, disarm, isHere, nextIncarnation } from './timers.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
 
-/**
- * The number of unacknowledged messages that a newly connected client is assumed to allow, until its connection reports
- * the real limit.
- */
-const FIRST_CREDIT = 32
+/** The number of entries that an attach reserves for sending. */
+export const FIRST_WINDOW = 64
 
 /**
- * Returns how many messages of a session's queue the connection may reserve for sending. A full queue cannot drop
- * reserved messages to make space, so at most a quarter of its capacity may be reserved.
- * @param credit how many unacknowledged messages the connection allows
+ * Returns how many unsent entries a connection may reserve. A full queue cannot drop reserved entries to make space, so
+ * that is a quarter of its capacity.
  */
-export function lookaheadOf(messagesMax: number, credit: number): number {
-  return Math.max(1, Math.min(credit * 2, 8_192, Math.floor(messagesMax / 4)))
+export function reservableOf(messagesMax: number): number {
+  return Math.max(1, Math.floor(messagesMax / 4))
 }
 
 export function attach(txn: InboxTxn, command: AttachCommand): AttachResponse | 'fenced' | 'held' | 'none' {
@@ -174,7 +170,8 @@ function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: A
   queue.trim = 0
   if (!inbox.isConnector) queue.limits = toQueueLimits(command.limits)
   queue.window =
-    Math.max(queue.sentUpTo, queue.droppedTo, queue.head - 1) + lookaheadOf(queue.limits.messagesMax, FIRST_CREDIT)
+    Math.max(queue.sentUpTo, queue.droppedTo, queue.head - 1) +
+    Math.min(FIRST_WINDOW, reservableOf(queue.limits.messagesMax))
   inbox.queue.set(queue)
   if (command.will !== null) inbox.will.set({ dueMs: 0, ...command.will })
 }

@@ -100,6 +100,8 @@ export class SharedDispatcher {
   readonly #skippedUntil = new WeakMap<MatchedGroup, Map<string, number>>()
   #messages = 0
   #bytes = 0
+  /** Full nodes take turns, so that no single one gets all the excess. */
+  #turn = 0
 
   constructor(
     incarnation: number,
@@ -168,8 +170,8 @@ export class SharedDispatcher {
     })
     if (member?.kind === 'node') return this.#add(member.node, offer)
     this.#done(offer)
-    if (groupMessage.takeHere(message, true)) return
     const fullNode = this.#findFullNode(offer)
+    if ((fullNode === null || !groupMessage.isStalledHere) && groupMessage.takeHere(message, true)) return
     if (fullNode === null) return this.#link.lost('unroutable', groupMessage)
     this.#messages++
     this.#bytes += offer.bytes
@@ -181,7 +183,9 @@ export class SharedDispatcher {
    * a reachable node that declined the message or was skipped as full, or null if there is none.
    */
   #findFullNode({ groupMessage, tried, full }: Offer): string | null {
-    for (const member of groupMessage.group.members) {
+    const { members } = groupMessage.group
+    for (let left = members.length; left > 0; left--) {
+      const member = members[this.#turn++ % members.length]!
       if (member.kind !== 'node' || !this.#link.reaches(member.node)) continue
       if (full.includes(member.node) || !tried.includes(member.node)) return member.node
     }

@@ -24,6 +24,7 @@ import {
   type RetainedTarget,
   type SubscribedFilters,
 } from './retained-stream.ts'
+import { WindowedDeliveries } from './windowed-deliveries.ts'
 
 /**
  * Delay before a failed redelivery of a shared-subscription message is retried, for example on a partitioned node. The
@@ -48,6 +49,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
    * remain briefly after the ACL changes.
    */
   filtersDeliveries = false
+  load: WindowedDeliveries | undefined
   #lostMessages = 0
   /** Sends retained messages. It exists only from a SUBSCRIBE until its retained messages are sent. */
   #retained: RetainedStream | null = null
@@ -86,12 +88,21 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       dropped: this.dropped.bind(this),
       watch: services.events,
       sent: this.#reportSent.bind(this),
+      sender: this,
     })
   }
 
   /** Messages dropped for this client since it connected, for example because it was too slow or they were too large. */
   get lostMessages(): number {
     return this.#lostMessages
+  }
+
+  get window(): WindowedDeliveries {
+    return (this.load ??= new WindowedDeliveries(this.#services.clock, () => this.onDrained()))
+  }
+
+  get backlog(): number {
+    return (this.load?.inFlight ?? 0) + this.outbound.queuedMessages
   }
 
   get streaming(): boolean {
@@ -193,7 +204,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   credit(): number {
-    return this.output.waitingBytes > this.outputBytesMax / 2 ? 0 : this.outbound.room
+    return this.output.waitingBytes > this.outputBytesMax / 2 || this.load?.isFull ? 0 : this.outbound.room
   }
 
   onAck({ type, packetId, reasonCode }: AckView): void {
@@ -251,6 +262,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
 
   /** Called when the connection has closed. Hands unacknowledged shared-subscription messages to other group members. */
   closed(): void {
+    this.load?.close()
     const unfinished = this.outbound.unfinished()
     if (unfinished.length > 0) this.#services.defer(() => this.redeliverShared(unfinished))
   }

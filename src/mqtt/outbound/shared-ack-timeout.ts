@@ -1,17 +1,25 @@
+import { keepsOrder } from '../../base/topic.ts'
 import type { GroupKey } from '../../inbox/index.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
 import type { ClientSender } from './client-sender.ts'
 
-/** Interval between checks of whether a member of an ordered shared subscription has acknowledged any message. */
+/** Interval between checks of whether a member of a shared subscription has acknowledged any message. */
 const CHECK_INTERVAL_MS = 1_000
 
 export type AckTimeoutServices = Services<'clock' | 'dist' | 'inbox' | 'log' | 'node' | 'table'>
 
+/** Returns for how many ms a member of the group may be silent before others get its messages. 0 means no limit. */
+export function silenceMsOf(group: GroupKey, settings: TenantSettings): number {
+  const { ackTimeoutSeconds } = settings
+  const ordered = keepsOrder(group, settings) ? settings.groupSilenceSecondsMax : 0
+  return 1_000 * (Math.min(ackTimeoutSeconds, ordered) || ackTimeoutSeconds || ordered)
+}
+
 /**
- * Detects a clean-session subscriber of an ordered shared subscription (`$oshare`) that has stopped acknowledging. All
- * messages of one publisher go to the same subscriber, so it would block them. After `groupSilenceSecondsMax`, they go
- * to other subscribers until it acknowledges again. Persistent sessions are monitored elsewhere.
+ * Detects a member of a shared subscription without a queue that has stopped acknowledging. After {@link silenceMsOf},
+ * its messages go to other members. A group's queue does the same for its own members.
  */
 export class SharedAckTimeout {
   readonly #client: ClientInfo
@@ -24,7 +32,7 @@ export class SharedAckTimeout {
   #isSilent = false
   #stop: () => void
 
-  /** @param groups returns the ordered shared subscriptions (`$oshare`) that the client is a member of */
+  /** @param groups returns the shared subscriptions that the client is a member of */
   constructor(
     client: ClientInfo,
     reads: { readonly paused: boolean },
@@ -60,30 +68,37 @@ export class SharedAckTimeout {
     // the broker could not have seen an acknowledgement.
     if (inFlight === 0 || this.#reads.paused || acknowledged !== this.#acknowledged) this.#sinceMs = nowMs
     this.#acknowledged = acknowledged
-    const silenceMs = session.settings!.groupSilenceSecondsMax * 1_000
-    // Stop sending `$oshare` messages to a client that has acknowledged nothing for too long. The timeout is extended
-    // by one check interval, because the timer may have started that long before the message was sent.
-    if (silenceMs > 0 && nowMs - this.#sinceMs >= silenceMs + CHECK_INTERVAL_MS) void this.#suspend(acknowledged)
-    else if (this.#isSilent) this.#reinstate()
+    // The timeout is extended by one check interval, because the timer may have started that long before the message
+    // was sent.
+    const silentMs = nowMs - this.#sinceMs - CHECK_INTERVAL_MS
+    if (silentMs <= 0) return this.#isSilent ? this.#reinstate() : undefined
+    const overdue: GroupKey[] = []
+    for (const group of this.#groups()) {
+      const limitMs = silenceMsOf(group, session.settings!)
+      const timeouts = limitMs === 0 ? 0 : Math.floor(silentMs / limitMs)
+      // An unordered group takes the member back as a last resort in every other period, because it may only have
+      // omitted a PUBACK.
+      if (keepsOrder(group, session.settings!) ? timeouts > 0 : timeouts % 2 === 1) overdue.push(group)
+      else this.#services.table.setSuspended(group, this.#sender, false)
+    }
+    if (overdue.length > 0) void this.#suspend(overdue, acknowledged)
   }
 
   /**
-   * Called when this client has stopped acknowledging messages. Its ordered shared subscriptions stop assigning
-   * messages to it, and its unacknowledged messages go to other members. Other nodes may keep sending it messages for a
-   * while, so this is repeated at every timeout check.
+   * Stops the groups from choosing this client, and gives its unacknowledged messages to other members. Other nodes may
+   * keep sending it messages for a while, so this is repeated at every check.
    */
-  async #suspend(acknowledged: number): Promise<void> {
+  async #suspend(overdue: readonly GroupKey[], acknowledged: number): Promise<void> {
     const { tenant, clientId, session } = this.#client
-    const withOthers = await Promise.all(
-      this.#groups().map(async (group) => ((await this.#hasOthers(group)) ? [group] : [])),
-    )
+    const withOthers = await Promise.all(overdue.map(async (group) => ((await this.#hasOthers(group)) ? [group] : [])))
     const groups = withOthers.flat()
     if (groups.length === 0 || session.state !== 'open' || this.#sender.outbound.acknowledged > acknowledged) return
     for (const group of groups) this.#services.table.setSuspended(group, this.#sender, true)
     const unfinished = this.#sender.outbound.unfinished((group) => groups.some((each) => isSame(each, group)))
     if (!this.#isSilent) {
-      const text =
-        'Member of an ordered shared subscription is not acknowledging: sending its messages to other members until it does'
+      const text = groups.some((group) => keepsOrder(group, session.settings!))
+        ? 'Member of an ordered shared subscription is not acknowledging: sending its messages to other members until it does'
+        : 'Acknowledgement timeout: returning messages to their shared subscription'
       this.#services.log.info({ tenant, clientId, messages: unfinished.length }, text)
     }
     this.#isSilent = true

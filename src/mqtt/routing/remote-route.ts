@@ -46,6 +46,8 @@ export interface GroupMessage {
   message: Message
   /** The processes to offer the message to first: see {@link OtherNodes.siblings}. */
   siblings: ReadonlySet<string> | undefined
+  /** True if the members of this process have stopped acknowledging, so that full members elsewhere come first. */
+  isStalledHere?: boolean
   /**
    * Delivers a shared subscription's message to a member of this process. Returns false if none takes it.
    * @param ignoreCapacity true to deliver even if the member's send buffer or in-flight window is full. This is the last

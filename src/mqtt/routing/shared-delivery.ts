@@ -9,7 +9,7 @@ import { deliverTo } from './deliver.ts'
 import { activeMemberCount, type LocalGroup, type LocalTable } from './local-table.ts'
 import { Publication } from './publication.ts'
 import type { DeliveryReceipts, NodeRoute, OtherNodes } from './remote-route.ts'
-import { pickLocalMember } from './shared-selection.ts'
+import { isStalled, pickLocalMember } from './shared-selection.ts'
 import type { LocalTarget } from './subscriber.ts'
 
 export interface GroupDeliveryParts {
@@ -108,6 +108,7 @@ export class GroupDelivery {
       group,
       message,
       siblings,
+      isStalledHere: local !== undefined && isStalled(local),
       takeHere: (late, ignoreCapacity) => this.#takeHere(tenant, group, late, ignoreCapacity),
     })
     if (!taken && !deliverToLocalMember(local, publication, false)) {

@@ -1,11 +1,18 @@
 import { FNV_OFFSET, hashText, pickByRendezvous } from '../../base/hash.ts'
 import type { LocalGroup } from './local-table.ts'
-import type { LocalTarget } from './subscriber.ts'
+import type { LocalTarget, Subscriber } from './subscriber.ts'
+
+/** The number of members with capacity whose backlogs are compared. It bounds the work per message in a large group. */
+const CANDIDATES_MAX = 8
+/** If all others are full, a stalled member gets up to this many messages, because it may only have omitted a PUBACK. */
+const TRIAL_MESSAGES = 3
+/** Added to a backlog to rank a member behind all that lack it. */
+const PENALTY = 2 ** 32
 
 /**
  * Chooses which member of a shared subscription on this node gets the next message.
  *
- * In an unordered group, the members that have capacity take turns. In an ordered group, the member is chosen by
+ * In an unordered group, it is the one with the smallest backlog. In an ordered group, the member is chosen by
  * rendezvous hashing of the publisher. A publisher thus stays with one member, and few publishers move when members
  * join or leave. Members that are suspended for not acknowledging messages are left out of the hashing.
  * @param ignoreCapacity true to choose a member even if none has capacity
@@ -21,14 +28,38 @@ export function pickLocalMember(
   if (members.length === 0) return null
   if (ordered) return pickByRendezvous(activeMembers(group), hashName(publisher, FNV_OFFSET), scoreOf)
   let chosen = -1
-  for (let i = 0; i < members.length && chosen < 0; i++) {
-    const candidate = (group.next + i) % members.length
-    if (members[candidate]!.subscriber.credit() > 0) chosen = candidate
+  let least = ignoreCapacity ? Number.POSITIVE_INFINITY : PENALTY
+  for (let i = 0, candidates = 0; i < members.length && least > 0 && candidates < CANDIDATES_MAX; i++) {
+    const at = (group.next + i) % members.length
+    const rank = rankOf(group, members[at]!.subscriber)
+    if (rank < PENALTY) candidates++
+    if (rank >= least) continue
+    chosen = at
+    least = rank
   }
-  if (chosen < 0 && ignoreCapacity) chosen = group.next % members.length
   group.next = (chosen + 1) % members.length
-  if (chosen < 0) return null
-  return members[chosen]!
+  return members[chosen] ?? null
+}
+
+/** Whether every member of this process has stopped acknowledging. */
+export function isStalled(group: LocalGroup): boolean {
+  return group.members.every(({ subscriber }) => rankOf(group, subscriber) >= 2 * PENALTY)
+}
+
+/** Ranks members with capacity first, then full ones, stalled ones and suspended ones, each by their backlog. */
+function rankOf({ members, suspended }: LocalGroup, subscriber: Subscriber): number {
+  const { load, backlog = 0 } = subscriber
+  if (suspended.size > 0 && suspended.has(subscriber)) return 3 * PENALTY + backlog
+  const hasCredit = subscriber.credit() > 0
+  // Beside a member that acknowledges in batches, a silent one is probably collecting its first batch.
+  if (!load?.isStalled || members.find(isAcknowledging)?.subscriber.load?.isBatching) {
+    return hasCredit ? backlog : PENALTY + backlog
+  }
+  return (hasCredit && load.sentSinceAck < TRIAL_MESSAGES ? PENALTY : 2 * PENALTY) + backlog
+}
+
+function isAcknowledging({ subscriber }: LocalTarget): boolean {
+  return !subscriber.load?.isStalled
 }
 
 /**

@@ -46,6 +46,17 @@ export interface Subscriber {
   onRoutesLost?(): void
   /** How many more messages the subscriber can take now. Used to choose a shared group's member. */
   credit(): number
+  /** The messages that a group's member has not acknowledged, whether or not they were sent. */
+  readonly backlog?: number
+  /** Absent until a group's member has been sent a QoS 1 or 2 message. */
+  readonly load?: MemberLoad | undefined
+}
+
+/** How a member of a shared subscription without a queue acknowledges. */
+export interface MemberLoad {
+  readonly isStalled: boolean
+  readonly isBatching: boolean
+  readonly sentSinceAck: number
 }
 
 /**

@@ -48,6 +48,13 @@ export interface SentPacket {
   again: boolean
 }
 
+/** Limits the retained messages, stream records and group messages in flight to what the client's speed calls for. */
+interface DeliveryWindow {
+  readonly isFull: boolean
+  sent(packetId: number): void
+  acknowledged(packetId: number): void
+}
+
 export interface OutboundOptions {
   version: ProtocolVersion
   clientReceiveMaximum: number
@@ -79,6 +86,8 @@ export interface OutboundOptions {
   watch?: { readonly messages: boolean }
   /** Called for each message written to the client, but only while something listens to per-message events. */
   sent?: (packet: SentPacket) => void
+  /** Its window is read for the first message that needs one. */
+  sender?: { readonly window: DeliveryWindow }
 }
 
 /**
@@ -163,6 +172,7 @@ export class Outbound {
   #presenceOrder: PresenceOrder | null = null
   /** The packet id that was allocated last. */
   #lastId = 0
+  #window: DeliveryWindow | undefined
   readonly #held = new Fifo<{ feed: Feed; entry: FeedEntry }>()
   /** Counts of QoS 1 and 2 messages: those in flight, and those fully acknowledged. */
   inFlight = 0
@@ -228,7 +238,7 @@ export class Outbound {
 
   /** Whether a QoS 1 message may be sent now without taking the place of one that waits. */
   get hasSpareRoom(): boolean {
-    return this.room > 0 && this.#held.length === 0 && !this.#ids.full
+    return this.room > 0 && this.#held.length === 0 && !this.#ids.full && !this.#window?.isFull
   }
 
   /** Sends or queues a message, at the lower of the publish QoS and the subscription QoS. */
@@ -244,12 +254,14 @@ export class Outbound {
       return this.#options.dropped(1, 'slow-consumer', publication.topic, 0)
     }
     if (this.#isSuperseded(publication)) return
-    const group = qos === 1 ? target.group : null
+    const group = qos > 0 ? target.group : null
     if (group !== null) this.#lastId = 0
     if (retain || target.subscriptionIds.length > 0 || this.#aliases !== null) {
       this.#sendIndividual(publication, qos, retain, false, 0, target.subscriptionIds)
     } else this.#sendTemplate(publication, qos)
-    if (group !== null) this.#keep(group, publication.message())
+    if (group === null) return
+    this.#countInWindow()
+    if (qos === 1) this.#keep(group, publication.message())
   }
 
   /**
@@ -309,14 +321,16 @@ export class Outbound {
    * for flow control.
    */
   sendMessage(stored: Message, qos: number, retain: boolean, subscriptionIds: readonly number[]): boolean {
-    if (qos > 0 && this.room <= 0) return false
+    if (qos > 0 && (this.room <= 0 || this.#window?.isFull)) return false
     const message = withCurrentTopic(stored)
     if (this.#isSuperseded(message)) return true
     const expiry = this.#remainingSeconds(message)
     if (expiry === 0) this.#options.dropped(1, 'expired', message.topic, qos)
     else {
       scratch.fromMessage(message, expiry)
+      this.#lastId = 0
       this.#noteStored(this.#sendIndividual(scratch, qos, retain, false, 0, subscriptionIds))
+      this.#countInWindow()
     }
     return true
   }
@@ -334,6 +348,7 @@ export class Outbound {
     const bytes = this.#sendIndividual(record, sent === null ? 0 : 1, retain, false, 0, subscriptionIds)
     this.#noteStored(bytes)
     if (sent === null || bytes === 0) return false
+    this.#countInWindow()
     if (this.#entries === NO_ENTRIES) this.#entries = new Map()
     this.#entries.set(this.#lastId, { feed: sent, sequence: 0, state: AWAITS_PUBACK, taken: true, received: false })
     return true
@@ -414,7 +429,13 @@ export class Outbound {
     return true
   }
 
+  /** Counts the message that was just sent, unless it got no packet id. */
+  #countInWindow(): void {
+    if (this.#lastId !== 0) (this.#window ??= this.#options.sender?.window)?.sent(this.#lastId)
+  }
+
   #free(id: number): void {
+    this.#window?.acknowledged(id)
     this.#ids.free(id)
     this.#sharedInFlight?.done(id)
     this.inFlight--
@@ -447,6 +468,7 @@ export class Outbound {
 
   #finish(id: number, entry: Outstanding): void {
     this.#entries.delete(id)
+    this.#window?.acknowledged(id)
     this.inFlight--
     this.acknowledged++
     if (entry.taken) this.#ids.free(id)
@@ -673,6 +695,8 @@ export class Outbound {
     scratch.fromMessage(queued.message, expiry)
     this.#lastId = 0
     this.#sendIndividual(scratch, queued.qos, queued.retain, false, 0, queued.subscriptionIds)
-    if (queued.group !== null && queued.qos === 1) this.#keep(queued.group, queued.message)
+    if (queued.group === null) return
+    this.#countInWindow()
+    if (queued.qos === 1) this.#keep(queued.group, queued.message)
   }
 }

@@ -1,6 +1,7 @@
 import { keepsOrder } from '../../base/topic.ts'
 import type { FeedOptions, GroupKey, Inbox } from '../../inbox/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
+import { silenceMsOf } from '../outbound/shared-ack-timeout.ts'
 
 /** Adds the feed options that depend on whether a group is ordered. They follow changes of the tenant's settings. */
 export function withGroupOrder(
@@ -16,7 +17,10 @@ export function withGroupOrder(
     },
     // Each message of an ordered group waits for one particular member, so a silent member would block it.
     get silenceMs() {
-      return keepsOrder(group, session.settings!) ? session.settings!.groupSilenceSecondsMax * 1_000 : 0
+      return keepsOrder(group, session.settings!) ? silenceMsOf(group, session.settings!) : 0
+    },
+    get ackTimeoutMs() {
+      return session.settings!.ackTimeoutSeconds * 1_000
     },
   }
 }

@@ -10,16 +10,11 @@ import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { getsRetained } from '../session/subscriptions.ts'
 import { withoutDenied } from './acl-checks.ts'
+import { ClientFeedOptions } from './feed-options.ts'
 import { FilterMap } from './filter-map.ts'
 import { withGroupOrder } from './group-order.ts'
 import { groupOf } from './session-routes.ts'
 import { claimPersistent, type Subscribed, type Subscriptions } from './subscriptions.ts'
-
-/**
- * Maximum unacknowledged messages that one stored queue may have in flight to a client. It is bounded by the number of
- * packet ids available for queue entries: see `FeedEntry.packetId`.
- */
-const FEED_CREDIT_MAX = 32_766
 
 /**
  * Longest time that a CONNACK or SUBACK is held back while the queue of a shared subscription registers the client as a
@@ -81,7 +76,7 @@ export class PersistentSubscriptions implements Subscriptions {
     this.#sender = sender
     this.#services = services
     this.#owner = client.owner!
-    this.#feed = this.#services.inbox.open(this.#owner, this.#feedOptions(), {
+    this.#feed = this.#services.inbox.open(this.#owner, new ClientFeedOptions(client, sender), {
       entries: (entries) => this.#deliver(this.#feed, entries),
       lost: (reason) => closeForLostSession(this.#client, reason),
     })
@@ -375,7 +370,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const { inbox } = this.#services
     const options = {
       packetIds: this.#sender.outbound.groupIds,
-      ...this.#feedOptions(),
+      ...new ClientFeedOptions(this.#client, this.#sender),
       absent: () => this.#rejoin(filter),
     }
     return inbox.openGroup(group, this.#owner, withGroupOrder(options, group, this.#client, inbox), sink)
@@ -410,11 +405,6 @@ export class PersistentSubscriptions implements Subscriptions {
     if (parseSharedFilter(filter) === null) return
     this.#groups?.get(filter)?.close()
     this.#groups?.delete(filter)
-  }
-
-  #feedOptions() {
-    const { clientReceiveMaximum } = this.#client.session.agreement!
-    return { credit: Math.min(clientReceiveMaximum, FEED_CREDIT_MAX), bytesMax: this.#sender.outputBytesMax }
   }
 
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {

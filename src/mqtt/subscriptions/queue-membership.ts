@@ -3,13 +3,9 @@ import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import type { Services } from '../services.ts'
+import { FEED_CREDIT_MAX } from './feed-options.ts'
 import { withGroupOrder } from './group-order.ts'
 
-/**
- * Maximum unacknowledged messages that the queue of a shared subscription may have in flight to a clean session.
- * Persistent sessions have the same limit.
- */
-const CREDIT_MAX = 32_766
 /**
  * Delay before a clean session tries again to join the queue of a shared subscription, after the queue refused or
  * removed it.
@@ -79,7 +75,8 @@ export class QueueMembership {
     if (!inbox.acceptsTransientMembers) return this.#retry(incarnation)
     const group = this.#group
     const options = {
-      credit: Math.min(session.agreement!.clientReceiveMaximum, CREDIT_MAX),
+      credit: Math.min(session.agreement!.clientReceiveMaximum, FEED_CREDIT_MAX),
+      isClient: true,
       bytesMax: outputBytesMax,
       packetIds: outbound.groupIds,
       subscription: () => this.#options,

@@ -1,10 +1,10 @@
-import { isShared, keepsOrder } from '../../base/topic.ts'
+import { isShared } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
-import { type AckTimeoutServices, SharedAckTimeout } from '../outbound/shared-ack-timeout.ts'
+import { type AckTimeoutServices, SharedAckTimeout, silenceMsOf } from '../outbound/shared-ack-timeout.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { FilterMap } from './filter-map.ts'
@@ -25,8 +25,8 @@ export class TransientSubscriptions implements Subscriptions {
   readonly #services: TransientServices
   readonly #filters = new FilterMap<true>()
   /**
-   * Detects when the client stops acknowledging messages. Created when the client first joins an ordered shared
-   * subscription.
+   * Detects when the client stops acknowledging messages. Created when the client first joins a shared
+   * subscription that has a timeout.
    */
   #ackTimeout: SharedAckTimeout | null = null
   /**
@@ -83,7 +83,7 @@ export class TransientSubscriptions implements Subscriptions {
   settingsChanged(): void {
     for (const membership of this.#memberships?.values() ?? []) membership.settingsChanged()
     for (const group of this.#groups()) {
-      if (keepsOrder(group, this.#client.session.settings!)) this.#watchAcks()
+      if (silenceMsOf(group, this.#client.session.settings!) > 0) this.#watchAcks()
       else this.#services.table.setSuspended(group, this.#sender, false)
     }
   }
@@ -134,7 +134,7 @@ export class TransientSubscriptions implements Subscriptions {
   #add(filter: string, options: SubscriptionOptions): Promise<void> {
     const { tenant } = this.#client
     const group = groupOf(tenant, filter)
-    if (group !== null && keepsOrder(group, this.#client.session.settings!)) this.#watchAcks()
+    if (group !== null && silenceMsOf(group, this.#client.session.settings!) > 0) this.#watchAcks()
     if (group !== null) this.#joinQueue(filter, group, options)
     return new Promise((resolve, reject) => {
       const done = (error: Error | null) => (error === null ? resolve() : reject(error))
@@ -145,7 +145,7 @@ export class TransientSubscriptions implements Subscriptions {
 
   #watchAcks(): void {
     this.#ackTimeout ??= new SharedAckTimeout(this.#client, this.#reads, this.#sender, this.#services, () =>
-      this.#orderedGroups(),
+      this.#groups(),
     )
   }
 
@@ -165,10 +165,6 @@ export class TransientSubscriptions implements Subscriptions {
 
   #groups(): GroupKey[] {
     return [...this.#filters.keys()].flatMap((filter) => groupOf(this.#client.tenant, filter) ?? [])
-  }
-
-  #orderedGroups(): GroupKey[] {
-    return this.#groups().filter((group) => keepsOrder(group, this.#client.session.settings!))
   }
 
   #remove(filter: string): void {

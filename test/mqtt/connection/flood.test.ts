@@ -100,6 +100,7 @@ async function flood(harness: Harness, random: Random, count: number, witnesses:
     harness.inbox.calls.length = 0
     harness.inbox.inserted.length = 0
     harness.inbox.sinks.clear()
+    harness.inbox.feedOptions.clear()
   }
 }
 

@@ -203,6 +203,8 @@ describe('delivery', () => {
     const { harness, streams, received } = await start({ settings: { sendMaximum: 65_535 } })
     streams.append(1_500)
     const client = await harness.subscriber(ALL, 1)
+    await harness.settle()
+    await harness.run(3_000) // The client's window opens while it is silent.
     const first = await received(client)
     expect(first).toHaveLength(1_024)
     acknowledge(client, first)
@@ -365,7 +367,7 @@ describe('a persistent session', () => {
     }
     streams.append(50, { topic: 'a' })
     const client = await harness.subscriber(filter, 1, { ...PERSISTENT, keepAliveSeconds: 1_000 })
-    acknowledge(client, await received(client))
+    for (let round = 0; round < 2; round++) acknowledge(client, await received(client))
     expect([await offsetAfter(260), await offsetAfter(260)]).toEqual([0, 50])
     streams.append(5, { topic: 'b' })
     await harness.settle()

@@ -1,0 +1,66 @@
+import { FIRST_LIMIT, STALL_MS } from '../../base/client-window.ts'
+import { messageBytes } from '../../base/message.ts'
+import type { FeedEntry } from '../contract.ts'
+import type { MemberDemand } from '../store/command.ts'
+import { SEQUENCES_MAX } from '../store/queue-entry-codec.ts'
+import type { Consumer } from './consumer.ts'
+import { ENTRY_BYTES, ReadAhead, type ReadAheadBudget } from './read-ahead.ts'
+
+/** Approximate maximum bytes of a group's messages in flight to one member. They may all wait in this node's memory. */
+const IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024
+
+/** Holds the entries that a group has assigned to a member ahead of its client, and decides how many it should get. */
+export class MemberWindow {
+  readonly fetched: ReadAhead
+  readonly #consumer: Consumer
+  readonly #budget: ReadAheadBudget
+  /** A moving average of the memory per entry. */
+  #entryBytes = ENTRY_BYTES
+
+  constructor(consumer: Consumer, budget: ReadAheadBudget) {
+    this.#consumer = consumer
+    this.#budget = budget
+    this.fetched = new ReadAhead(budget)
+  }
+
+  add(entry: FeedEntry): void {
+    const bytes = entry.message === null ? 0 : messageBytes(entry.message)
+    this.#entryBytes += (ENTRY_BYTES + bytes - this.#entryBytes) / 8
+    this.fetched.push({ entry, bytes })
+  }
+
+  /** Returns how many entries the member should have: the client's window and the storage window. */
+  credit(nowMs: number): number {
+    const inFlight = Math.min(this.#consumer.limit, Math.ceil(IN_FLIGHT_BYTES_MAX / this.#entryBytes))
+    return Math.min(SEQUENCES_MAX, inFlight + this.#ahead(nowMs))
+  }
+
+  /** An ordered group admits new members despite a stalled one, so there it must have no unsent entries. */
+  progress(nowMs: number, isOrdered: boolean): MemberDemand['progress'] {
+    const { client, inFlight } = this.#consumer
+    const isStalled = isOrdered
+      ? this.#isSilent(nowMs) && this.fetched.length === 0
+      : client.isStalled(inFlight.size, nowMs)
+    return isStalled ? 'stalled' : client.isBatching ? 'batching' : 'steady'
+  }
+
+  /** Removes the fetched entries that the client will not reach soon, and returns their sequence numbers. */
+  takeSurplus(nowMs: number): number[] {
+    const ahead = this.#ahead(nowMs)
+    const tolerated = this.#isSilent(nowMs) ? 0 : 4 * ahead + FIRST_LIMIT
+    return this.fetched.length > tolerated ? this.fetched.truncate(ahead) : []
+  }
+
+  #isSilent(nowMs: number): boolean {
+    const { client, inFlight } = this.#consumer
+    return inFlight.size > 0 && client.silenceMs(nowMs) >= STALL_MS
+  }
+
+  #ahead(nowMs: number): number {
+    if (this.#isSilent(nowMs)) return 0
+    const size = this.#consumer.storage.size(nowMs)
+    const { bytes } = this.fetched
+    const fitting = Math.floor((bytes + this.#budget.available(bytes, size)) / this.#entryBytes)
+    return Math.max(1, Math.min(size, fitting))
+  }
+}

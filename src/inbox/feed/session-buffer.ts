@@ -1,0 +1,56 @@
+import { ReadAhead, type ReadAheadBudget, type SizedEntry } from './read-ahead.ts'
+
+/** A feed may always keep this many newly appended entries, if the budget allows. That saves reading a burst back. */
+const APPENDED_MIN = 1_024
+
+/**
+ * The unsent entries of a session's queue that are in memory.
+ *
+ *     sent │ ready │ to be read │ appended │ to be read │
+ *     ─────────loadedUpTo──────────────────────────────tail──► sequence
+ *
+ * Ready entries are within the committed window, so they are certain to exist. Appended entries were reported by the
+ * range, and a full queue may still drop them. They are one unbroken run, so that the reads around them stay large.
+ */
+export class SessionBuffer {
+  readonly ready: ReadAhead
+  readonly #appended: ReadAhead
+  readonly #budget: ReadAheadBudget
+
+  constructor(budget: ReadAheadBudget) {
+    this.#budget = budget
+    this.ready = new ReadAhead(budget)
+    this.#appended = new ReadAhead(budget)
+  }
+
+  /** The sequence number at which a read can stop. */
+  get firstAppended(): number {
+    return this.#appended.peek()?.sequence ?? Number.POSITIVE_INFINITY
+  }
+
+  /** Keeps a newly appended entry if it fits. Otherwise the feed reads it later. */
+  offer(sized: SizedEntry, window: number): void {
+    const { length, bytes } = this.#appended
+    if (length > 0 && sized.entry.sequence !== this.firstAppended + length) return
+    if (length >= Math.max(APPENDED_MIN, window)) return
+    if (sized.bytes <= this.#budget.available(bytes + this.ready.bytes, window)) this.#appended.push(sized)
+  }
+
+  /** Makes the appended entries ready that follow `loadedUpTo`, up to `window`. Returns the new `loadedUpTo`. */
+  promote(loadedUpTo: number, window: number): number {
+    this.discardAppended(loadedUpTo)
+    let last = loadedUpTo
+    for (; last < window && this.firstAppended === last + 1; last++) this.ready.push(this.#appended.shift())
+    return last
+  }
+
+  discardAppended(upTo: number): void {
+    while (this.#appended.length > 0 && this.firstAppended <= upTo) this.#appended.shift()
+  }
+
+  /** Keeps only the first `length` ready entries. Returns the sequence number of the first ready one that it discards. */
+  truncate(length: number): number | undefined {
+    this.discardAppended(Number.POSITIVE_INFINITY)
+    return this.ready.length > length ? this.ready.truncate(length)[0] : undefined
+  }
+}

@@ -1,0 +1,61 @@
+import { expect, test } from 'vitest'
+import { ClientWindow } from '../../src/base/client-window.ts'
+import { seededRandom } from '../../src/base/clock.ts'
+
+interface Model {
+  /** The number of messages that the client works on at the same time. */
+  lanes: number
+  jobMs: (nowMs: number) => number
+  batch?: number
+}
+
+/** Feeds a client from an endless backlog for 5 minutes. Returns its rate and its longest wait in the last 2. */
+function run({ lanes, jobMs, batch = 1 }: Model) {
+  const window = new ClientWindow()
+  const sentMs: number[] = []
+  const due = new Map<number, number[]>()
+  const finished: number[] = []
+  let [started, busy, acknowledged, counted, waitMs] = [0, 0, 0, 0, 0]
+  for (let nowMs = 0; nowMs < 300_000; nowMs += 10) {
+    const isCounted = nowMs >= 180_000
+    for (const id of due.get(nowMs) ?? []) {
+      busy--
+      if (isCounted) counted++
+      if (finished.push(id) < batch) continue
+      for (const each of finished.splice(0)) window.acknowledged(each, sentMs.length - acknowledged++, nowMs)
+    }
+    window.probe(sentMs.length - acknowledged, nowMs)
+    while (sentMs.length - acknowledged < window.limit)
+      window.sent(sentMs.length, sentMs.push(nowMs) - acknowledged, nowMs)
+    for (; busy < lanes && started < sentMs.length; busy++) {
+      const atMs = nowMs + 10 * Math.ceil(jobMs(nowMs) / 10)
+      if (isCounted) waitMs = Math.max(waitMs, nowMs - sentMs[started]!)
+      if (!due.has(atMs)) due.set(atMs, [])
+      due.get(atMs)!.push(started++)
+    }
+  }
+  return { perSecond: counted / 120, waitMs }
+}
+
+const random = seededRandom(1)
+
+test.each<[string, Model, number, number]>([
+  ['short jobs', { lanes: 1, jobMs: () => 20 }, 50, 2_500],
+  ['uneven jobs', { lanes: 1, jobMs: () => 10 + 10 * random.below(19) }, 10, 6_000],
+  ['long jobs', { lanes: 1, jobMs: () => 500 }, 2, 4_500],
+  ['jobs that become slower', { lanes: 1, jobMs: (nowMs) => (nowMs < 20_000 ? 10 : 200) }, 5, 2_500],
+  ['a pause', { lanes: 1, jobMs: (nowMs) => (nowMs === 200_000 ? 3_000 : 20) }, 49, 6_000],
+  ['a pool', { lanes: 200, jobMs: () => 100 }, 2_000, 2_500],
+  ['a pool with long jobs', { lanes: 500, jobMs: () => 10 + random.below(10_000) }, 100, 60_000],
+  [
+    'a pool that becomes slower',
+    { lanes: 300, jobMs: (nowMs) => (nowMs < 9_000 ? 400 : 4_000 + random.below(2_000)) },
+    60,
+    20_000,
+  ],
+  ['slow batches', { lanes: 1, jobMs: () => 10, batch: 1_000 }, 100, 60_000],
+])('a client with %s keeps its rate, and its messages wait for a bounded time', (_name, model, perSecond, waitMs) => {
+  const result = run(model)
+  expect(result.perSecond).toBeGreaterThan(0.9 * perSecond)
+  expect(result.waitMs).toBeLessThan(waitMs)
+})
