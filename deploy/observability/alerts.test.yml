@@ -118,6 +118,32 @@ tests:
         exp_samples:
           - { labels: '{alertname="FlockmqConnectorBacklogFull"}', value: 1 }
 
+  - name: one burst of drops alerts for ten minutes, even if it is the first sample of its series
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_messages_dropped_total{instance="a", tenant="known", reason="queue-full"}', values: 0x19 5000x20 }
+      - { series: 'flockmq_messages_dropped_total{instance="a", tenant="new", reason="queue-full"}', values: _x20 5000x20 }
+      - { series: 'flockmq_messages_dropped_total{instance="a", tenant="earlier", reason="queue-full"}', values: 7x10 stale 7x30 }
+      - { series: 'flockmq_messages_dropped_total{instance="a", tenant="none", reason="queue-full"}', values: 0x40 }
+    promql_expr_test:
+      - expr: count by (tenant) (ALERTS{alertname="FlockmqQueueOverflowed", alertstate="firing"})
+        eval_time: 21m
+        exp_samples: [{ labels: '{tenant="known"}', value: 1 }, { labels: '{tenant="new"}', value: 1 }]
+      - expr: ALERTS
+        eval_time: 32m
+        exp_samples: []
+  - name: a queue alerts once before it is full, also while two nodes report it
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_queue_fill_ratio{instance="a", tenant="t", kind="session", queue="growing"}', values: 0+0.1x3 }
+      - { series: 'flockmq_queue_fill_ratio{instance="a", tenant="t", kind="session", queue="steady"}', values: 0.5x3 }
+      - { series: 'flockmq_queue_fill_ratio{instance="a", tenant="t", kind="session", queue="draining"}', values: 0.7-0.1x3 }
+      - { series: 'flockmq_queue_fill_ratio{instance="a", tenant="t", kind="session", queue="high"}', values: 0.85x3 }
+      - { series: 'flockmq_queue_fill_ratio{instance="b", tenant="t", kind="session", queue="high"}', values: 0.85x3 }
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertname="FlockmqQueueFilling", alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{ labels: '{queue="growing"}', value: 1 }, { labels: '{queue="high"}', value: 1 }]
   - name: each alert fires on its fault
     interval: 1m
     input_series:
@@ -147,6 +173,7 @@ tests:
       - { series: 'flockmq_mqtt_answer_seconds_bucket{instance="a", le="5"}', values: 0+600x120 }
       - { series: 'flockmq_mqtt_answer_seconds_bucket{instance="a", le="+Inf"}', values: 0+600x120 }
       - { series: 'flockmq_messages_dropped_total{instance="a", tenant="t", reason="queue-full"}', values: 0+600x120 }
+      - { series: 'flockmq_queue_fill_ratio{instance="a", tenant="t", kind="session", queue="q"}', values: 0.9x120 }
       - { series: 'flockmq_mqtt_connections_refused_total{instance="a", reason="bad-credentials"}', values: 0+600x120 }
       - { series: 'flockmq_mqtt_connections_opened_total{instance="a"}', values: 0+60x120 }
       - { series: 'flockmq_plugin_circuit_open{instance="a", plugin="http"}', values: 1x120 }
@@ -188,6 +215,8 @@ tests:
           - { labels: '{alertname="FlockmqPublishesRefused"}', value: 1 }
           - { labels: '{alertname="FlockmqAnswersSlow"}', value: 1 }
           - { labels: '{alertname="FlockmqMessagesDropped"}', value: 1 }
+          - { labels: '{alertname="FlockmqQueueFilling"}', value: 1 }
+          - { labels: '{alertname="FlockmqQueueOverflowed"}', value: 1 }
           - { labels: '{alertname="FlockmqLoginsRefused"}', value: 1 }
           - { labels: '{alertname="FlockmqPluginFails"}', value: 1 }
           - { labels: '{alertname="FlockmqCertificateEnds"}', value: 1 }

@@ -147,6 +147,24 @@ groups:
         annotations:
           summary: 'Tenant {{ $labels.tenant }} is dropping {{ $value | humanize }} messages per second: {{ $labels.reason }}'
           do: The message.dropped events name the affected clients and topics.
+      - alert: FlockmqQueueFilling
+        expr: >-
+          max by (tenant, kind, queue) (flockmq_queue_fill_ratio > 0.8
+          or (flockmq_queue_fill_ratio > 0.2 and predict_linear(flockmq_queue_fill_ratio[2m], 600) > 1))
+        labels: { severity: critical }
+        annotations:
+          summary: Queue {{ $labels.queue }} of tenant {{ $labels.tenant }} is {{ $value | humanizePercentage }} full
+          do: Run `flockmq queues show`. Start or add consumers, delete a message that crashes them, or raise the limit.
+      - alert: FlockmqQueueOverflowed
+        # The part with `unless` covers a series whose first sample is above 0, which increase() misses.
+        expr: >-
+          sum by (tenant) (
+          (flockmq_messages_dropped_total{reason="queue-full"} > 0 unless last_over_time(flockmq_messages_dropped_total{reason="queue-full"}[1h] offset 10m))
+          or increase(flockmq_messages_dropped_total{reason="queue-full"}[10m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: Full queues of tenant {{ $labels.tenant }} dropped about {{ $value | humanize }} messages
+          do: '`flockmq queues --sort dropped` and the log name the clients and groups.'
       - alert: FlockmqLoginsRefused
         expr: >-
           sum by (instance) (rate(flockmq_mqtt_connections_refused_total[5m]))
@@ -226,7 +244,10 @@ groups:
           summary: The backlog of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} cannot be read
           do: Check the inbox ranges with `flockmq ranges`. Until then, the alerts on this backlog cannot fire.
       - alert: FlockmqConnectorDeadLetters
-        expr: sum by (tenant, connector) (increase(flockmq_connector_dead_letters_total[15m])) > 0
+        expr: >-
+          sum by (tenant, connector) (
+          (flockmq_connector_dead_letters_total > 0 unless last_over_time(flockmq_connector_dead_letters_total[1h] offset 15m))
+          or increase(flockmq_connector_dead_letters_total[15m])) > 0
         labels: { severity: warning }
         annotations:
           summary: Messages of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} are rejected permanently
@@ -239,7 +260,10 @@ groups:
           summary: Stream {{ $labels.stream }} of tenant {{ $labels.tenant }} fails to record messages ({{ $labels.reason }})
           do: For `quota`, raise `streamBytesMax` or shorten the retention. Otherwise check the stream ranges with `flockmq ranges`.
       - alert: FlockmqStreamReaderMissed
-        expr: sum by (tenant, stream) (increase(flockmq_stream_reader_missed_total[15m])) > 0
+        expr: >-
+          sum by (tenant, stream) (
+          (flockmq_stream_reader_missed_total > 0 unless last_over_time(flockmq_stream_reader_missed_total[1h] offset 15m))
+          or increase(flockmq_stream_reader_missed_total[15m])) > 0
         labels: { severity: warning }
         annotations:
           summary: A reader of stream {{ $labels.stream }} of tenant {{ $labels.tenant }} fell behind the retention

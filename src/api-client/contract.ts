@@ -13,6 +13,7 @@ import type { gateRoutes } from '../api/v1/feature-gates.ts'
 import type { maintenanceRoutes } from '../api/v1/maintenance.ts'
 import type { publishRoutes } from '../api/v1/messages.ts'
 import type { monitorRoutes } from '../api/v1/monitor.ts'
+import type { queueRoutes } from '../api/v1/queues.ts'
 import type { rangeRoutes } from '../api/v1/ranges.ts'
 import type { rebalanceRoutes } from '../api/v1/rebalance.ts'
 import type { restoreRoute } from '../api/v1/restore.ts'
@@ -47,6 +48,7 @@ type Route =
         | typeof maintenanceRoutes
         | typeof publishRoutes
         | typeof monitorRoutes
+        | typeof queueRoutes
         | typeof rangeRoutes
         | typeof rebalanceRoutes
         | typeof restoreRoute

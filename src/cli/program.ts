@@ -30,6 +30,7 @@ import { addInit } from './init/command.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
 import type { ShowFlags } from './output.ts'
+import { addQueues } from './queues/command.ts'
 import { addRules } from './rules/command.ts'
 import { addStreams } from './streams/command.ts'
 import { checkTypedNames, EXACT } from './typed-names.ts'
@@ -51,7 +52,7 @@ Exit codes:
 const COMMAND_GROUPS = {
   'Node:': ['init', 'start', 'stop', 'status', 'log-level', 'drain', 'safe-to-stop'],
   'Messages:': ['pub', 'sub', 'retained', 'delayed', 'rules', 'streams', 'connectors', 'bench'],
-  'Clients:': ['sessions', 'presence', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
+  'Clients:': ['sessions', 'queues', 'presence', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': [
     'tenants',
     'settings',
@@ -86,6 +87,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addControl(program, finish)
   addMembers(program, finish)
   addClients(program, finish)
+  addQueues(program, finish)
   addPresence(program, finish)
   addMessages(program, finish)
   addRules(program, finish)

@@ -77,7 +77,7 @@ function sinceOf({ connectedAt, disconnectedAt }: SessionInfo, nowMs: number): s
   return since === null ? '-' : formatAge(nowMs - Date.parse(since))
 }
 
-function formatNumber(value: number | null, format: (value: number) => string = String): string {
+export function formatNumber(value: number | null, format: (value: number) => string = String): string {
   return value === null ? '-' : format(value)
 }
 

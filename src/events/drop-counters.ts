@@ -1,9 +1,13 @@
 import type { TenantId } from '../base/ids.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { DROP_REASONS, type DropReason } from './catalogue.ts'
+import { RecentOverflows } from './recent-overflows.ts'
 
 /** The metric label shared by all tenants beyond the maximum number of labels. It is not a valid tenant name. */
 export const OTHER_TENANTS = '(other)'
+
+/** This many tenants have a series for every reason from the start, and further ones only for `queue-full`. */
+const FULLY_ZEROED_MAX = 100
 
 /**
  * Counts dropped messages by tenant and reason, whether or not anything listens to events.
@@ -12,6 +16,9 @@ export const OTHER_TENANTS = '(other)'
  * the metrics grow without bound.
  */
 export class DropCounters implements MetricSource {
+  readonly overflows = new RecentOverflows()
+  /** Returns the tenants in use. Their series start at 0, because `rate()` misses the first value of a series. */
+  expected: () => Iterable<string> = () => []
   readonly #tenantsMax: number
   readonly #byTenant = new Map<string, Float64Array>()
   /** The tenant of the last dropped message, cached to save a lookup because drops come in bursts. */
@@ -41,9 +48,17 @@ export class DropCounters implements MetricSource {
 
   collect(sink: MetricSink): void {
     const help = 'Dropped messages, by tenant and reason.'
-    this.forEach((tenant, reason, count) => {
-      sink.counter('flockmq_messages_dropped_total', help, count, { tenant, reason })
-    })
+    const tenants = new Set([...this.expected()].slice(0, this.#tenantsMax))
+    for (const [position, tenant] of [...new Set([...tenants, ...this.#byTenant.keys()])].entries()) {
+      const counts = this.#byTenant.get(tenant)
+      // A tenant that came too late for a label is counted under another, so its own series would stay at 0.
+      if (counts === undefined && this.#byTenant.size >= this.#tenantsMax) continue
+      for (const [index, reason] of DROP_REASONS.entries()) {
+        const count = counts?.[index] ?? 0
+        const startsAtZero = tenants.has(tenant) && (position < FULLY_ZEROED_MAX || reason === 'queue-full')
+        if (count > 0 || startsAtZero) sink.counter('flockmq_messages_dropped_total', help, count, { tenant, reason })
+      }
+    }
   }
 
   #countsOf(tenant: string): Float64Array {

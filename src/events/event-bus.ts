@@ -110,7 +110,10 @@ export class EventBus implements MetricSource {
    */
   drop(reason: DropReason, tenant: TenantId, clientId: string, topic: string, qos: QoS, count = 1): void {
     this.drops.add(tenant, reason, count)
-    if (reason === 'queue-full') this.queueDrops.add(tenant, clientId, count)
+    if (reason === 'queue-full') {
+      this.queueDrops.add(tenant, clientId, count)
+      this.drops.overflows.add(tenant, clientId, count)
+    }
     if (this.#byType.get('message.dropped')!.length === 0) return
     this.report('message.dropped', tenant, clientId, DROP_REASON_CODES[reason] ?? 0, { reason, topic, qos, count })
   }

@@ -153,6 +153,12 @@ export class EventLog implements EventPlugin {
     }
     this.#causes.clear()
     this.#writeDrops()
+    for (const { tenant, clientId, count } of this.#drops.overflows.take(this.#options.linesMax)) {
+      logger.warn(
+        { tenant, clientId: shortened(clientId), reason: 'queue-full', count },
+        'Queue is full: messages were dropped',
+      )
+    }
   }
 
   /**

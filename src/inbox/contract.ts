@@ -136,7 +136,7 @@ export interface Inbox {
    * handle is closed. `sink.lost` is called if the group's queue refuses or removes the member.
    * @param id identifies the member; it must be unique for each call, across nodes and restarts
    */
-  openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed
+  openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink, clientId?: string): Feed
   /**
    * True if clean-session clients may receive messages from a shared subscription's stored queue. All nodes must run a
    * release that supports this.
@@ -593,8 +593,8 @@ export interface FeedEntry {
  */
 export interface FeedSink {
   entries(entries: readonly FeedEntry[]): void
-  /** Called when the session was taken over or has ended. No more queued messages are delivered after that. */
-  lost(reason: 'taken-over' | 'expired' | 'removed' | 'closed'): void
+  /** Called when the session was taken over or has ended, or an operator has edited its queue. Delivery then stops. */
+  lost(reason: 'taken-over' | 'expired' | 'removed' | 'edited' | 'closed'): void
 }
 
 export interface Feed {
@@ -697,6 +697,8 @@ export interface InboxHead extends InboxKey {
   subscriptions: number
   queuedMessages: number
   queuedBytes: number
+  /** Messages dropped because the queue was full. Nodes of earlier releases do not report it. */
+  droppedMessages?: number
 }
 
 /** Identifies the client that set a will message. */

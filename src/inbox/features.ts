@@ -41,6 +41,12 @@ export const INDEXED_SWEEP = 'indexed-sweep'
  */
 export const DELIVERY_WINDOWS = 'delivery-windows'
 
+/**
+ * Feature gate for `flockmq queues`. It adds the queries `queues` and `report`, the command `discard`, the feed update
+ * `edited`, and a flag of `insert` with which a queue stores its number of drops.
+ */
+export const QUEUE_ADMIN = 'queue-admin'
+
 /** Feature gate for the query `stored`, which looks up the sessions of many connecting clients. */
 export const SESSION_LOOKUPS = 'session-lookups'
 
@@ -65,6 +71,7 @@ export const INBOX_FEATURES: readonly string[] = [
   RECENT_PUBLISHERS,
   SESSION_OWNERS,
   WILL_LISTENER,
+  QUEUE_ADMIN,
   SESSION_LOOKUPS,
   DELIVERY_WINDOWS,
   INDEXED_SWEEP,

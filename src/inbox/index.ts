@@ -1,5 +1,8 @@
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { WatchReplicas } from '../kv/store/replica-observer.ts'
+import { QueueClient } from './backlog/client.ts'
+import { QueueMetrics } from './backlog/metrics.ts'
+import { withBacklogQueries } from './backlog/queries.ts'
 import type { Inbox, InboxUsageByTenant } from './contract.ts'
 import { InboxExporter } from './export.ts'
 import { INDEXED_SWEEP } from './features.ts'
@@ -17,6 +20,15 @@ import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
 import { InboxStoreClient, type InboxStoreClientOptions } from './store-client.ts'
 import { withPacedTimers } from './timer-pacing.ts'
 
+export type { QueueClient } from './backlog/client.ts'
+export {
+  furthestBehind,
+  QUEUE_KINDS,
+  QUEUE_SORTS,
+  type QueueKind,
+  type QueueReport,
+  type QueueSelection,
+} from './backlog/types.ts'
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
 export type { ExportedInbox, InboxExporter } from './export.ts'
@@ -57,11 +69,16 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
  * Creates one node's `inbox` service, which stores persistent sessions: its ranges, the readers that deliver queued
  * messages, and its client.
  */
-export function createInbox(
-  options: InboxOptions,
-): Inbox & { readonly stored: InboxUsageByTenant; readonly exporter: InboxExporter; readonly restorer: InboxRestorer } {
+export function createInbox(options: InboxOptions): Inbox & {
+  readonly stored: InboxUsageByTenant
+  readonly exporter: InboxExporter
+  readonly restorer: InboxRestorer
+  readonly queues: QueueClient
+  readonly queueMetrics: QueueMetrics
+} {
   const { clock, defer, log, node, incarnations, leases: ports } = options
-  const observer = new InboxObserver(log, pacedScans(clock, defer, options.isLoadingRoutes ?? (() => false)))
+  const scheduleScan = pacedScans(clock, defer, options.isLoadingRoutes ?? (() => false))
+  const observer = new InboxObserver(log, scheduleScan)
   const leases = new NodeLeases({
     node,
     incarnations,
@@ -71,12 +88,18 @@ export function createInbox(
     ports,
     nodeGone: (gone, incarnation) => client.nodeGone(gone, incarnation),
   })
-  const sweeping = withIndexedSweep(inboxCoprocessor, observer, () => options.isOpen(INDEXED_SWEEP))
+  const listing = withBacklogQueries(inboxCoprocessor, observer, scheduleScan)
+  const sweeping = withIndexedSweep(listing, observer, () => options.isOpen(INDEXED_SWEEP))
   const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)
   const watch = withOrphanedWills(leases.leaders.watch, ports, clock)
   const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })
   const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases })
   leases.holder.renew = (incarnation) => client.renewed(incarnation)
-  return Object.assign(client, { exporter: new InboxExporter(ranges), restorer: new InboxRestorer(ranges) })
+  return Object.assign(client, {
+    exporter: new InboxExporter(ranges),
+    restorer: new InboxRestorer(ranges),
+    queues: new QueueClient(ranges, options.isOpen),
+    queueMetrics: new QueueMetrics(observer.backlogs, () => observer.readers(options.others.led()), clock),
+  })
 }
 export { SESSION_OWNERS } from './features.ts'

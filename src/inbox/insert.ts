@@ -119,6 +119,7 @@ export function toCommand(
     subscriptionIds: target.subscriptionIds,
     message,
     dedup: target.isCopy === true ? null : dedup,
+    countsDrops: undefined,
   }
   if (target.copies !== undefined) command.copies = target.copies
   if (allowance !== undefined) command.allowance = allowance

@@ -4,6 +4,7 @@ import { parseSharedFilter } from '../base/topic.ts'
 import { equalKeys, subtract, within } from '../kv/engine/bytes.ts'
 import type { Bounds } from '../kv/engine/engine.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
+import { BacklogIndex } from './backlog/backlog-index.ts'
 import type { GroupKey, InboxKey, InboxStats, InboxSubscription, SessionHandle, WillPublisher } from './contract.ts'
 import type { GroupFeed } from './feed/group-feed.ts'
 import type { PacketIdBarrier } from './feed/packet-id-barrier.ts'
@@ -15,7 +16,7 @@ import { HolderIndex } from './holder-index.ts'
 import type { ObservedHolders } from './indexed-sweep.ts'
 import type { ScheduleScan } from './scan-pacing.ts'
 import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, WillEffect } from './store/command.ts'
-import { inboxStart, nameOf, parseStart } from './store/schema.ts'
+import { inboxStart, isTransientMember, nameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
 /**
@@ -47,6 +48,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   readonly members = new Map<string, PacketIdBarrier<GroupFeed>>()
   readonly stored = new InboxUsageTracker()
   readonly holders = new HolderIndex()
+  readonly backlogs = new BacklogIndex()
   /**
    * The publications of will messages that are in flight. If a publication is never recorded as complete, the will is
    * published again.
@@ -146,6 +148,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     this.#setBounds(range)
     this.#recordReplicas(range)
     this.#readers.set(range.id, reader)
+    this.backlogs.deleteWithin(range)
     this.#countStored(range, reader)
     this.#resubscribe(range)
   }
@@ -184,18 +187,22 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   closed(range: RangeDescriptor): void {
     this.#forget(range)
     this.dropThrottledWills(range)
-    for (const bounds of subtract(range, [...this.#open.values()])) this.holders.deleteWithin(bounds)
+    for (const bounds of subtract(range, [...this.#open.values()])) {
+      this.holders.deleteWithin(bounds)
+      this.backlogs.deleteWithin(bounds)
+    }
     this.#watchServer?.follows(range)
     this.#resubscribe(range)
   }
 
-  applied(range: RangeDescriptor, { effects, leader }: Applied<Effect>): void {
+  applied(range: RangeDescriptor, { effects, leader, nowMs }: Applied<Effect>): void {
     const source = this.#watchServer !== null && this.#watchServer.watched > 0 ? this.#watchServer : null
     if (!leader) source?.follows(range)
     this.#recordReplicas(range)
     for (const effect of effects) {
       if (effect.type === 'count') this.#count(range.id, effect, leader)
       else if (effect.type === 'holders') this.holders.set(effect.name, effect.holders)
+      else if (effect.type === 'queues') this.backlogs.apply(effect.changes, nowMs)
       else if (effect.type === 'node') this.#recordNode(range.id, effect)
       else if (effect.type === 'contended') this.contended(range.id, effect)
       else {
@@ -220,6 +227,11 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   readers(ranges: readonly RangeDescriptor[]): { bounds: RangeDescriptor; reader: Reader }[] {
     const open = ranges.filter(({ id }) => this.#open.has(id))
     return open.map((bounds) => ({ bounds, reader: this.#readers.get(bounds.id)! }))
+  }
+
+  /** Returns a storage reader for each open replica. */
+  replicas(): { bounds: RangeDescriptor; reader: Reader }[] {
+    return this.readers([...this.#open.values()])
   }
 
   /** Handles a queue update from a range leader on another node, by passing it to the local reader of that queue. */
@@ -304,7 +316,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     this.stored.open(range)
     const count = new InboxUsageScan(
       reader,
-      { tracker: this.stored, holders: this.holders, range, from },
+      { tracker: this.stored, holders: this.holders, backlogs: this.backlogs, range, from },
       this.#scheduleScan,
     )
     if (from === null || this.isScanning) this.#filling = [...this.#filling, count].filter(({ ended }) => !ended)
@@ -312,12 +324,17 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   }
 
   #apply(
-    effect: Exclude<Effect, CountEffect | NodeEffect | ContendedEffect | { type: 'holders' }> | Grown | Claim,
+    effect:
+      | Exclude<Effect, CountEffect | NodeEffect | ContendedEffect | { type: 'holders' | 'queues' }>
+      | Grown
+      | Claim,
     leader: boolean,
   ): void {
     switch (effect.type) {
       case 'freed':
         return this.freed(effect.name)
+      case 'edited':
+        return this.#endEdited(effect.name, effect.connection)
       case 'grown': {
         const feed = this.feeds.get(effect.name)
         if (feed === undefined) return
@@ -347,6 +364,14 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
         // Another leader has taken over the will.
         else if (effect.type === 'will') this.#throttled.delete(willNameOf(effect))
     }
+  }
+
+  /** A persistent member loses its session's feed, so that its connection closes and leaves all of its groups in order. */
+  #endEdited(name: string, connection: string): void {
+    const member = this.memberFeed(name, connection)
+    const session = member === undefined ? this.feeds.get(name) : this.feedOf(member.member)
+    if (session?.owner.connection === connection) session.lost('edited')
+    else if (member !== undefined && isTransientMember(member)) member.lost('edited')
   }
 
   #end(effect: Pick<EndedEffect, 'name' | 'incarnation' | 'reason'>): void {
@@ -427,7 +452,13 @@ function isSameBound(a: Uint8Array | undefined, b: Uint8Array | undefined): bool
 
 /** Whether this kind of session event must be forwarded to other nodes that deliver the session's queued messages. */
 function isForwarded(effect: Effect): effect is ForwardedEffect {
-  return effect.type === 'grown' || effect.type === 'assigned' || effect.type === 'attached' || effect.type === 'ended'
+  return (
+    effect.type === 'grown' ||
+    effect.type === 'assigned' ||
+    effect.type === 'attached' ||
+    effect.type === 'ended' ||
+    effect.type === 'edited'
+  )
 }
 
 /** Returns the shared subscription groups that a session belongs to, given its subscriptions. */

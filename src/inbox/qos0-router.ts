@@ -13,12 +13,13 @@
  * Hot path: if this node holds the only replica of its ranges, a message goes straight to the connected client's queue
  * reader (bench: `persistent`).
  */
+
 import { Fifo } from '../base/fifo.ts'
 import type { InboxId, NodeId, TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 import type { Done, MutateOptions } from '../kv/client/client.ts'
 import type { InboxKey, Insert, InsertResult, InsertTarget } from './contract.ts'
-import { QOS0_ORDER } from './features.ts'
+import { QOS0_ORDER, QUEUE_ADMIN } from './features.ts'
 import type { GroupFeed } from './feed/group-feed.ts'
 import type { ForwardedQos0 } from './feed/remote/codec.ts'
 import type { Qos0Forwarder } from './feed/remote/qos0-forwarder.ts'
@@ -155,7 +156,8 @@ export class Qos0Router implements InsertLog {
    * earlier QoS 0 messages for that session are waiting.
    */
   mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag = 0): void {
-    const { ranges } = this.#options
+    const { ranges, isOpen } = this.#options
+    if (isOpen(QUEUE_ADMIN)) command.countsDrops = true
     const inbox = this.#inboxes.size === 0 ? undefined : this.#inboxes.get(nameOf(key))
     if (inbox === undefined) return ranges.mutateWith(key, command, done, options, tag)
     const insert: WaitingInsert = {
@@ -278,6 +280,7 @@ export class Qos0Router implements InsertLog {
         continue
       }
       storing++
+      if (this.#options.isOpen(QUEUE_ADMIN)) message.command.countsDrops = true
       this.#options.ranges.mutateWith(inbox.key, message.command, (error, response) => {
         this.#finish(inbox, message, error, response as InsertResult | null)
         stored()

@@ -210,5 +210,6 @@ function sessionOf(head: InboxHead, clock: TimeSource): proto.Session {
     subscriptions,
     queuedMessages,
     queuedBytes,
+    droppedMessages: head.droppedMessages ?? 0,
   }
 }

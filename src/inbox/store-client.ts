@@ -82,6 +82,7 @@ import {
   nameOf,
   pageBounds,
   parseStart,
+  transientConnection,
   transientMember,
 } from './store/schema.ts'
 import { SubscriptionConfirmer } from './subscription-confirmer.ts'
@@ -483,8 +484,9 @@ export class InboxStoreClient implements Inbox {
     return this.#isOpen(TRANSIENT_MEMBERS)
   }
 
-  openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink): Feed {
-    const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection: id }
+  openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink, clientId = ''): Feed {
+    const connection = transientConnection(id, clientId)
+    const owner: SessionHandle = { tenant: group.tenant, inbox: transientMember(id), incarnation: 0, connection }
     const key = inboxStart(group.tenant, groupInbox(group))
     // A clean session has no messages to resend, so this shared subscription can start delivering immediately. Those of
     // a persistent session must wait until the packet ids of all messages to resend are reserved.

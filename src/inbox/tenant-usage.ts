@@ -3,6 +3,7 @@ import type { TenantId } from '../base/ids.ts'
 import { OTHER_TENANTS } from '../events/index.ts'
 import type { Cursor } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
+import type { BacklogIndex } from './backlog/backlog-index.ts'
 import type { InboxUsage, InboxUsageByTenant } from './contract.ts'
 import type { HolderIndex } from './holder-index.ts'
 import { SCAN_SLICE, type ScheduleScan } from './scan-pacing.ts'
@@ -137,10 +138,11 @@ export class InboxUsageTracker implements InboxUsageByTenant {
 /**
  * Counts each tenant's sessions and queued messages in a newly opened range, in background steps so that startup does
  * not wait. The scan reads a snapshot, and later changes are added as they are applied. Individual queue entries are
- * not read. The same pass fills the holder index.
+ * not read. The same pass fills the holder index and the backlog index.
  */
 export class InboxUsageScan {
   readonly #holders: HolderIndex
+  readonly #backlogs: BacklogIndex
   readonly #cursor: Cursor
   readonly #usage: InboxUsageTracker
   readonly #schedule: ScheduleScan
@@ -162,13 +164,15 @@ export class InboxUsageScan {
     {
       tracker,
       holders,
+      backlogs,
       range,
       from,
-    }: { tracker: InboxUsageTracker; holders: HolderIndex; range: string; from: string | null },
+    }: { tracker: InboxUsageTracker; holders: HolderIndex; backlogs: BacklogIndex; range: string; from: string | null },
     schedule: ScheduleScan,
   ) {
     this.#usage = tracker
     this.#holders = holders
+    this.#backlogs = backlogs
     this.#range = range
     this.#from = from
     this.#schedule = schedule
@@ -236,9 +240,11 @@ export class InboxUsageScan {
       this.#more = cursor.next()
     }
     if (this.#more && isAt(KIND_QUEUE_STATE)) {
-      const { messages, bytes } = decodeQueueState(cursor.value)
-      stored.messages += messages
-      stored.bytes += bytes
+      const queue = decodeQueueState(cursor.value)
+      stored.messages += queue.messages
+      stored.bytes += queue.bytes
+      const isIndexed = queue.tail + queue.dropped > 0 || inbox.startsWith(GROUP_MARK)
+      if (isIndexed && !isConnectorInbox(inbox)) this.#backlogs.found(nameOf(start), queue)
     }
     if (this.#more && inbox.startsWith(GROUP_MARK) && cursor.seek(withKind(start, KIND_GROUP)) && isAt(KIND_GROUP)) {
       const group = decodeGroup(cursor.value)

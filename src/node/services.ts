@@ -3,7 +3,7 @@ import type { BanList, ClientAuth } from '../auth/index.ts'
 import { type Clock, type Random, within } from '../base/clock.ts'
 import type { Health } from '../base/health.ts'
 import type { HybridClock } from '../base/hlc.ts'
-import type { TenantId } from '../base/ids.ts'
+import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { ConnectorReceiver } from '../connectors/queue/receiver.ts'
@@ -17,6 +17,7 @@ import {
   type InboxUsageByTenant,
   type Incarnations,
   type LeasePorts,
+  type QueueClient,
 } from '../inbox/index.ts'
 import type { Readiness } from '../kv/controller/readiness.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
@@ -44,7 +45,7 @@ import type { Peers } from '../rpc/index.ts'
 import type { RunningService, ServiceContext, ServiceRanges } from '../services/descriptor.ts'
 import { SERVICES, type ServiceParts } from '../services/index.ts'
 import type { StoredTotals } from '../telemetry/node-stats.ts'
-import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
+import { retainedPortions, storedPortions, TENANTS_MAX } from '../telemetry/tenant-usage.ts'
 import type { Quotas, SettingsSource } from '../tenant/index.ts'
 import { routeEventReporter } from './route-events.ts'
 import { NodeRouteGc } from './route-gc.ts'
@@ -112,7 +113,7 @@ export interface Services extends MetricSource {
       /** The client registry. Null if this node accepts no MQTT clients. */
       clients: MqttParts['clients'] | null
       dist: DistService
-      inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer }
+      inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer; readonly queues: QueueClient }
       retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
     }
   /** One entry for each descriptor in `SERVICES`, in the same order. */
@@ -228,6 +229,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const { dist, inbox, retain, running, table, delay } = openStores(ranges, options)
   const offered: ServiceParts = Object.assign({}, ...running.map(({ parts }) => parts))
   const traffic = new TenantTraffic()
+  plugins.events.drops.expected = () => tenantsInUse(inbox.stored, traffic)
   const routes = new SessionRoutes({
     dist,
     groupQueues: dist.groupQueues,
@@ -284,6 +286,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const portions = () => [
     own,
     ...storedPortions(inbox.stored, idsOf(ranges, 'inbox')),
+    ...inbox.queueMetrics.portions(),
     ...retainedPortions(retain.tenants(idsOf(ranges, 'retain'))),
     ...traffic.portions(),
   ]
@@ -438,6 +441,10 @@ function connectMqttServers(
 function storedByTenant(ranges: RangeLayer, stored: InboxUsageByTenant, retain: Retain, scope = 'led') {
   const only = (service: ServiceName) => (scope === 'led' ? idsOf(ranges, service) : undefined)
   return { sessions: stored.named(Number.POSITIVE_INFINITY, only('inbox')), retained: retain.tenants(only('retain')) }
+}
+
+function tenantsInUse(stored: InboxUsageByTenant, traffic: TenantTraffic): Set<string> {
+  return new Set([DEFAULT_TENANT, ...stored.named(TENANTS_MAX).keys(), ...new Map(traffic.tenants()).keys()])
 }
 
 function idsOf(ranges: RangeLayer, service: ServiceName): ReadonlySet<string> {

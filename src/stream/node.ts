@@ -58,6 +58,6 @@ export class StreamService implements MetricSource {
 
   collect(sink: MetricSink): void {
     this.catalog.collect(sink)
-    this.readers.collect(sink)
+    this.readers.collect(sink, this.catalog.names())
   }
 }

@@ -4,7 +4,7 @@ import type { InboxUsage, InboxUsageByTenant } from '../inbox/index.ts'
 import type { RetainStats } from '../retain/index.ts'
 
 /** Maximum tenants that get their own label value in the storage metrics. The traffic metrics have the same limit. */
-const TENANTS_MAX = 1_000
+export const TENANTS_MAX = 1_000
 /** The number of tenants whose metrics are collected in one step of a scrape, which takes about 0.1 ms. */
 const PORTION = 32
 

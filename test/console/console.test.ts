@@ -1,4 +1,5 @@
 /** Drives the console in a browser against three nodes. Select one screen with `-t`, as in `-t '^clients'`. */
+
 import { afterAll, afterEach, beforeAll, describe } from 'vitest'
 import { Harness } from './harness.ts'
 import { backupTests } from './screens/backup.ts'
@@ -9,6 +10,7 @@ import { delayedTests } from './screens/delayed.ts'
 import { eventsTests } from './screens/events.ts'
 import { formsTests } from './screens/forms.ts'
 import { overviewTests } from './screens/overview.ts'
+import { queuesTests } from './screens/queues.ts'
 import { rulesTests } from './screens/rules.ts'
 import { shellTests } from './screens/shell.ts'
 import { streamsTests } from './screens/streams.ts'
@@ -25,6 +27,7 @@ afterAll(() => harness.stop())
 describe('shell', () => shellTests(harness))
 describe('overview', () => overviewTests(harness))
 describe('clients', () => clientsTests(harness))
+describe('queues', () => queuesTests(harness))
 describe('topics', () => topicsTests(harness))
 describe('delayed', () => delayedTests(harness))
 describe('rules', () => rulesTests(harness))

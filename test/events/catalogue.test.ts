@@ -241,6 +241,22 @@ describe('the log', () => {
     await log.stop()
     expect(logger.lines[1]!.fields.count).toBe(1)
   })
+  test('names the full queues that lost the most, once per period', async () => {
+    const { bus, clock, logger } = scene()
+    const log = new EventLog({ clock, logger, level: 'info', linesMax: 2, periodMs: 1_000 }, bus.drops)
+    log.start()
+    bus.drop('queue-full', acme, 'billing', 't', 1, 7)
+    for (let i = 0; i < 5_000; i++)
+      for (const name of [`d${i}`, '$share/g/t']) bus.drop('queue-full', acme, name, 't', 1)
+    clock.advance(1_000)
+    await log.stop()
+    expect(logger.lines.map(({ fields }) => [fields.clientId, fields.count])).toEqual([
+      [undefined, 10_007],
+      ['$share/g/t', 5_000],
+      ['billing', 7],
+    ])
+  })
+
   test('logs one line for each tenant with the most drops, and one for all others', async () => {
     const { bus, clock, logger } = scene()
     const log = new EventLog({ clock, logger, level: 'info', linesMax: 2, periodMs: 1_000 }, bus.drops)

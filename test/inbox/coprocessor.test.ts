@@ -230,10 +230,10 @@ test('inserts into offline inboxes emit no feed effects', () => {
   const lone = new Lone()
   const incarnation = incarnationOf(lone.apply(attach('1'))[0])
   lone.apply(insert(key, incarnation, '1'))
-  expect(lone.effects.map(({ type }) => type)).toEqual(['grown', 'count'])
+  expect(lone.effects.map(({ type }) => type)).toEqual(['grown', 'queues', 'count'])
   lone.apply({ type: 'detach', key, incarnation, connection: '1', expirySeconds: null, discardWill: true, sentUpTo: 0 })
   lone.apply(insert(key, incarnation, '2'))
-  expect(lone.effects.map(({ type }) => type)).toEqual(['count'])
+  expect(lone.effects.map(({ type }) => type)).toEqual(['queues', 'count'])
 })
 
 test('a message shared by many commands counts once towards the size limits', () => {

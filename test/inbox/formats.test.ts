@@ -231,6 +231,7 @@ const commands: EachType<Command> = {
   sweep: [{ type: 'sweep', key }, '01000118057400633100'],
   'sweep-inbox': [{ type: 'sweep-inbox', key }, '01000122057400633100'],
   swept: [{ type: 'swept', key, node: 'n1', incarnation: 3 }, '01000123057400633100026e3103'],
+  discard: [{ type: 'discard', key, incarnation: 300, sequence: 4 }, '01000125057400633100ac0205'],
   enter: [{ type: 'enter', key, node: 'n1', incarnation: 3 }, '01000114057400633100026e3103'],
   fence: [{ type: 'fence', key, node: 'n1', incarnation: 3 }, '01000115057400633100026e3103'],
   exit: [{ type: 'exit', key, node: 'n1', incarnation: 3 }, '01000116057400633100026e3103'],
@@ -293,6 +294,17 @@ frozen<Command>(
   },
 )
 
+frozen<Command>(
+  'a command behind the gate queue-admin',
+  { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },
+  {
+    'insert that counts drops': [
+      { ...commands.insert[0], countsDrops: true },
+      commands.insert[1].replace('0100057400633100', '0180057400633100'),
+    ],
+  },
+)
+
 const session: records.Session = {
   incarnation: 300,
   connection: 'x1',
@@ -344,6 +356,7 @@ frozen<records.QueueState>(
         bytes: 7,
         trim: 8,
         publishers: 9,
+        dropped: 0,
       },
       '01074072c000000000004072c0000000000040af4000000000003ff000000000000040000000000000004008000000000000401000000000000040140000000000004018000000000000401c0000000000004020000000000000402200000000000000000000',
     ],
@@ -599,6 +612,10 @@ const responses: EachType<Extract<Response, { type: string }>> = {
     { type: 'number', number: 400, repeated: true, floor: 350 },
     '01010904047479706506066e756d626572066e756d6265720490030872657065617465640305666c6f6f7204de02',
   ],
+  discarded: [
+    { type: 'discarded', messages: 5, more: true },
+    '0101090304747970650609646973636172646564086d657373616765730405046d6f726503',
+  ],
   trimmed: [{ type: 'trimmed', droppedTo: 300 }, '01010902047479706506077472696d6d65640964726f70706564546f04ac02'],
   joined: [
     { type: 'joined', incarnation: 300, created: true },
@@ -651,6 +668,11 @@ const queries: EachType<Query> = {
     '01010905047479706506046c6973740466726f6d0705740063310002746f07057400633100056c696d6974043208646574616368656403',
   ],
   stored: [{ type: 'stored', keys: [key] }, '010109020474797065060673746f726564046b657973080107057400633100'],
+  report: [{ type: 'report', key }, '01010902047479706506067265706f7274036b657907057400633100'],
+  queues: [
+    { type: 'queues', tenant: 't', kind: 'group', sort: 'age', limit: 5 },
+    '01010905047479706506067175657565730674656e616e74060174046b696e64060567726f757004736f72740603616765056c696d69740405',
+  ],
   filters: [{ type: 'filters', key }, '010109020474797065060766696c74657273036b657907057400633100'],
   queue: [{ type: 'queue', key }, '01010902047479706506057175657565036b657907057400633100'],
   backlog: [{ type: 'backlog', key }, '01010902047479706506076261636b6c6f67036b657907057400633100'],
@@ -752,6 +774,10 @@ const answers: EachType<Extract<InboxQueryResult, { type: string }>> = {
     { type: 'queue', messages: 5, bytes: 600 },
     '01010903047479706506057175657565086d65737361676573040505627974657304d804',
   ],
+  queues: [
+    { type: 'queues', queues: [], more: true, indexing: true, end: key },
+    '0101090504747970650606717565756573067175657565730800046d6f72650308696e646578696e670303656e6407057400633100',
+  ],
   'preview-restore': [
     { type: 'preview-restore', outcomes: ['present'] },
     '010109020474797065060f707265766965772d726573746f7265086f7574636f6d65730801060770726573656e74',
@@ -807,6 +833,7 @@ const updates: EachType<FeedUpdate> = {
     { type: 'attached', name, incarnation: 300, connection: 'x1', attachment: undefined },
     '0105057400633100ac02027831',
   ],
+  edited: [{ type: 'edited', name, connection: 'x1' }, '0107057400633100027831'],
   ended: [{ type: 'ended', name, ...ended }, '0106057400633100ac0202'],
 }
 const updatesOf = (format: number): Format<FeedUpdate> => ({
@@ -846,6 +873,8 @@ function writeUpdate(writer: FeedUpdateWriter, each: FeedUpdate): void {
       return writer.assigned(each.name, each.member, each.connection, each.entry)
     case 'attached':
       return writer.attached(each.name, each.incarnation, each.connection, each.attachment ?? 1)
+    case 'edited':
+      return writer.edited(each.name, each.connection)
     case 'ended':
       return writer.ended(each.name, each.incarnation, each.reason)
   }

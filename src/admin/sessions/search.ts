@@ -355,10 +355,10 @@ function sumByClient(drops: readonly { clientId: string; count: number }[]): Map
 }
 
 /**
- * Returns a copy of the session's details with the total number of messages dropped for it. Queue overflows
- * (`queueDrops`) are added only for a persistent session, because a clean session already counts them in `lost`.
+ * Returns a copy of the session's details with the total number of messages dropped for it. The nodes' counts of
+ * overflows (`queueDrops`) also cover those that a persistent session did not store before the gate `queue-admin`.
  */
 function withDrops(session: SessionInfo, queueDrops: ReadonlyMap<string, number>): FoundSession {
   const overflow = session.persistent ? (queueDrops.get(session.client) ?? 0) : 0
-  return { ...session, dropped: (session.lost ?? 0) + overflow, bytesPerSecond: null }
+  return { ...session, dropped: Math.max(session.lost ?? 0, overflow), bytesPerSecond: null }
 }

@@ -48,7 +48,7 @@ export interface SessionInfo {
   messagesIn: number | null
   messagesOut: number | null
   /**
-   * Messages dropped on the current connection because the client was too slow or they exceeded its packet size limit.
+   * Messages that a full queue dropped, plus those that the current connection dropped as too many or too large.
    */
   lost: number | null
 }
@@ -127,7 +127,7 @@ export function sessionOf({ client, open, node, head }: CollectedSession, nameOf
     bytesOut: open.bytesOut,
     messagesIn: open.messagesIn,
     messagesOut: open.messagesOut,
-    lost: open.lost,
+    lost: open.lost + (queued?.droppedMessages ?? 0),
   }
 }
 
@@ -155,6 +155,6 @@ function storedSession(head: InboxHead, nameOf: (id: string) => string): Session
     bytesOut: null,
     messagesIn: null,
     messagesOut: null,
-    lost: null,
+    lost: head.droppedMessages ?? 0,
   }
 }

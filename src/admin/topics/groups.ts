@@ -57,7 +57,9 @@ export class SharedGroups {
     tenant: TenantId,
     page: { after: string; limit: number },
   ): Promise<{ groups: GroupView[]; next: string | null; silent: UnreachableNode[] }> {
-    const { answers, silent } = await this.#parts.nodes.all((stub) => stub.listLocalGroups({ tenant, ...page }))
+    const { answers, silent } = await this.#parts.nodes.all((stub) =>
+      stub.listLocalGroups({ tenant, ...page, withoutQueue: false, only: '' }),
+    )
     const reports = new Map<string, (LocalGroup & { node: string })[]>()
     for (const { node, answer } of answers) {
       for (const group of answer.groups) {

@@ -54,8 +54,18 @@ export function topicsServer({ sampler, table, queues, clock }: TopicsServerPart
   const describe = (tenant: TenantId, subscription: string, hasQueue: boolean): LocalGroup => {
     const { group, filter, ordered } = parseSharedFilter(subscription)!
     const members = table.group(tenant, group, filter, ordered)?.members ?? []
-    const clients = members.slice(0, MEMBERS_LISTED_MAX).map(({ subscriber }) => subscriber.clientId)
-    return { subscription, hasQueue, members: members.length, clients }
+    const loads = members.map(({ subscriber: { clientId, outbound } }) => {
+      return { clientId, held: outbound === undefined ? 0 : outbound.inFlight + outbound.queuedMessages }
+    })
+    const listed = loads.sort((a, b) => b.held - a.held).slice(0, MEMBERS_LISTED_MAX)
+    return {
+      subscription,
+      hasQueue,
+      members: members.length,
+      clients: listed.map(({ clientId }) => clientId),
+      unacknowledged: listed.map(({ held }) => held),
+      heldMessages: loads.reduce((sum, { held }) => sum + held, 0),
+    }
   }
   return {
     listLiveTopics: async ({ tenant, prefix, from, limit, payloads }) => {
@@ -86,7 +96,8 @@ export function topicsServer({ sampler, table, queues, clock }: TopicsServerPart
       const first = new TopKStrings(pageLimit(request.limit, GROUP_PAGE_MAX))
       const isNext = sortsAfter(request.after)
       for (const name of new Set([...queued, ...table.groups(tenant).map(subscriptionOf)])) {
-        if (isNext(name)) first.add(name)
+        if (request.withoutQueue && queued.has(name)) continue
+        if (request.only ? name === request.only : isNext(name)) first.add(name)
       }
       const { texts, more } = first.finish()
       return { groups: texts.map((name) => describe(tenant, name, queued.has(name))), more }

@@ -55,7 +55,7 @@ const FOUND = object({
   silent: SILENT,
 })
 
-const QUEUED = object({
+export const QUEUED = object({
   messages: list(
     object({
       sequence: field('integer', 'The position in the queue.'),

@@ -64,7 +64,7 @@ export const SESSION = object({
   messagesOut: orNull('integer', 'Messages sent on the current connection. null if its node runs an earlier release.'),
   lost: orNull(
     'integer',
-    'Messages dropped on the current connection because the client was too slow or they exceeded its packet size limit.',
+    'Messages that a full queue dropped, plus those that the current connection dropped as too many or too large.',
   ),
 })
 export const SESSIONS = object({ sessions: list(SESSION), next: NEXT, silent: SILENT })

@@ -165,6 +165,7 @@ export class InboxPartitionQueue implements PartitionQueue {
 const LOSS_CAUSES = {
   'taken-over': 'another node or a restarted instance of the connector has taken over the queue',
   expired: 'it was deleted',
+  edited: 'an operator deleted messages from it',
   removed: 'it was deleted',
   closed: 'this node is stopping',
 } as const

@@ -6,6 +6,7 @@ import { ClusterScreen } from '../screens/cluster/index.tsx'
 import { ConnectorsScreen } from '../screens/connectors/index.tsx'
 import { EventsScreen } from '../screens/events/index.tsx'
 import { OverviewScreen } from '../screens/overview/index.tsx'
+import { QueuesScreen } from '../screens/queues/index.tsx'
 import { RulesScreen } from '../screens/rules/index.tsx'
 import { StreamsScreen } from '../screens/streams/index.tsx'
 import { TenantsScreen } from '../screens/tenants/index.tsx'
@@ -61,6 +62,14 @@ export const SCREENS: readonly Screen[] = [
     needs: 'GET /tenants/{tenant}/sessions',
     perTenant: true,
     View: ClientsScreen,
+  },
+  {
+    id: 'queues',
+    title: 'Queues',
+    group: 'Messaging',
+    needs: 'GET /tenants/{tenant}/queues',
+    perTenant: true,
+    View: QueuesScreen,
   },
   {
     id: 'topics',

@@ -71,7 +71,10 @@ const TYPES: readonly Command['type'][] = [
   'sweep-inbox',
   'swept',
   'set-limits',
+  'discard',
 ]
+/** The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). */
+const COUNTING_INSERT = 128
 const TYPE_NUMBERS = new Map(TYPES.map((type, i) => [type, i]))
 
 const RETAIN = 4
@@ -117,7 +120,7 @@ export function encodeCommands(commands: readonly Command[]): Uint8Array {
   for (const command of commands) {
     const message = messageOf(command)
     if (message !== null && message !== messages[messageIndex]) messageIndex++
-    writer.u8(TYPE_NUMBERS.get(command.type)!)
+    writer.u8(command.type === 'insert' && command.countsDrops ? COUNTING_INSERT : TYPE_NUMBERS.get(command.type)!)
     writer.bytes(command.key)
     writeCommand(writer, command, messageIndex)
   }
@@ -194,6 +197,9 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
     case 'set-limits':
       writeFence(writer, command)
       return writeLimits(writer, command.limits)
+    case 'discard':
+      writer.varint(command.incarnation)
+      return writeOptional(writer, command.sequence)
     case 'restore':
       return writeRestore(writer, command)
     case 'finish-restore':
@@ -373,9 +379,12 @@ export function decodeCommands(entry: Uint8Array): Command[] {
   for (let left = reader.varint(); left > 0; left--) messages.push(reader.message())
   const commands: Command[] = []
   for (let left = reader.varint(); left > 0; left--) {
-    const type = TYPES[reader.u8()]
+    const code = reader.u8()
+    const type = code === COUNTING_INSERT ? 'insert' : TYPES[code]
     if (type === undefined) throw damaged('a command in the log entry has an unknown type code')
-    commands.push(readCommand(reader, type, reader.bytes(), messages))
+    const command = readCommand(reader, type, reader.bytes(), messages)
+    if (code === COUNTING_INSERT) (command as InsertCommand).countsDrops = true
+    commands.push(command)
   }
   reader.end()
   return commands
@@ -436,6 +445,8 @@ function readCommand(
     }
     case 'set-limits':
       return { type, key, ...readFence(reader), limits: readLimits(reader) }
+    case 'discard':
+      return { type, key, incarnation: reader.varint(), sequence: readOptional(reader) }
     case 'restore':
       return readRestore(reader, key)
     case 'finish-restore':
@@ -518,6 +529,7 @@ function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Me
     subscriptionIds,
     message,
     dedup,
+    countsDrops: undefined,
   }
   if (!hasCopies) return command
   const copies = reader.list(readCopy)

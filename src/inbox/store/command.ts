@@ -2,6 +2,7 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { OfflineReason } from '../../base/presence.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import type { BacklogQuery, BacklogResult } from '../backlog/types.ts'
 import type {
   Allowance,
   ConnectorBacklog,
@@ -26,6 +27,7 @@ import type { ExportQuery, ExportResult } from './export-types.ts'
 import type { MemberProgress } from './group-record.ts'
 import type { Holder } from './holders.ts'
 import type { PresenceRecord } from './presence-record.ts'
+import type { QueueState } from './records.ts'
 import type { TimerKind } from './schema.ts'
 
 /**
@@ -84,12 +86,19 @@ export type Command =
   | (Fenced & { type: 'set-limits'; limits: InboxLimits })
   /** Deletes the queue of a connector's partition. */
   | { type: 'retire'; key: Uint8Array }
+  | DiscardCommand
   | RestoreCommand
   /**
    * Finishes restoring a session from a backup. It is sent after the session's subscriptions have been added to the
    * routing table.
    */
   | { type: 'finish-restore'; key: Uint8Array; incarnation: number }
+
+/** Deletes one message of a queue, or all if `sequence` is null (feature gate `queue-admin`). */
+export interface DiscardCommand extends InboxRef {
+  type: 'discard'
+  sequence: number | null
+}
 
 /** Restores a session or queue from a backup. A large one is split into parts, with one command for each. */
 export interface RestoreCommand {
@@ -255,6 +264,8 @@ export interface InsertCommand {
   subscriptionIds: readonly number[]
   message: Message
   dedup: Dedup | null
+  /** Whether drops are added to `QueueState.dropped` (feature gate `queue-admin`). */
+  countsDrops?: true | undefined
   /** Further copies of the message (feature gate `subscription-settings`). */
   copies?: readonly InsertCopy[]
   /** Used only once the feature gate `queue-limits` is open. */
@@ -372,6 +383,7 @@ export type Response =
   | 'held'
   | AttachResponse
   | RestoreResponse
+  | { type: 'discarded'; messages: number; more: boolean }
   | { type: 'subscribed'; outcomes: SubscribeOutcome[] }
   | { type: 'unsubscribed'; existed: boolean[] }
   | (PublishNumber & { type: 'number' })
@@ -457,6 +469,7 @@ export type Query =
   | { type: 'queue'; key: Uint8Array; membersMax?: number }
   /** Reads the state of a connector's queue. */
   | { type: 'backlog'; key: Uint8Array }
+  | BacklogQuery
   | ExportQuery
   | { type: 'preview-restore'; keys: readonly Uint8Array[]; backup: string }
 
@@ -496,6 +509,7 @@ export type InboxQueryResult =
   | { type: 'filters'; subscriptions: InboxSubscription[] }
   | (QueueSize & { type: 'queue' })
   | (ConnectorBacklog & { type: 'backlog' })
+  | BacklogResult
   | ExportResult
   | { type: 'preview-restore'; outcomes: RestoreOutcome[] }
 
@@ -534,6 +548,9 @@ export type Effect =
   | { type: 'freed'; name: string }
   /** The nodes that serve a session, or a group's members, may have changed. These are all of them. */
   | { type: 'holders'; name: string; holders: readonly Holder[] }
+  /** An operator has deleted entries that this connection's feed may hold, so the feed must end. */
+  | { type: 'edited'; name: string; connection: string }
+  | { type: 'queues'; changes: QueueChange[] }
   | EndedEffect
   | WillEffect
   /** A presence state must be published. */
@@ -547,6 +564,19 @@ export type Effect =
   | { type: 'dropped'; key: Uint8Array; reason: 'full-oldest' | 'full-newest' | 'session-ended'; count: number }
   /** The changes that a batch of commands made to a tenant's usage counters. */
   | CountEffect
+
+/** What a batch of commands did to the queue of a session or group. */
+export interface QueueChange {
+  name: string
+  /** The new state, or null if the queue was deleted. */
+  queue: QueueState | null
+  /** Stored messages that were dropped for space. */
+  evicted: number
+  /** New messages that were dropped for lack of space. */
+  rejected: number
+  /** Entries that an operator deleted. */
+  discarded: number
+}
 
 /** A will is due and must be published. */
 export interface WillEffect {

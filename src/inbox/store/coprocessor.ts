@@ -3,6 +3,7 @@ import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/rang
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type { Command, Effect, InboxQueryResult, Query, Response } from './command.ts'
 import { configure, retire } from './connector.ts'
+import { discard, isFeedRevoked } from './discard.ts'
 import { sweep, sweepInbox, swept } from './fence-cleanup.ts'
 import { enter, exit, fence, routed } from './fencing.ts'
 import { bind, closeMember, join, leave, openMember, trimMember } from './group.ts'
@@ -77,6 +78,7 @@ function mayRepeat({ type }: Effect): boolean {
     type === 'attached' ||
     type === 'freed' ||
     type === 'holders' ||
+    type === 'queues' ||
     type === 'presence'
   )
 }
@@ -86,7 +88,9 @@ function apply(txn: InboxTxn, command: Command): Response {
     case 'insert':
       return insert(txn, command)
     case 'trim':
-      return trim(txn, command)
+      return isFeedRevoked(txn.inbox(command.key).queue.get()) ? 'conflict' : trim(txn, command)
+    case 'discard':
+      return discard(txn, command)
     case 'received':
       return received(txn, command)
     case 'receive':

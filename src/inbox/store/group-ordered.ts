@@ -196,6 +196,6 @@ function returnFromBacklog(
   putReturned(txn, opened, sequenceOf(key), publisher)
 }
 
-function backlogPrefix({ inbox, queue }: GroupContext, member: GroupMember): Buffer {
+export function backlogPrefix({ inbox, queue }: GroupContext, member: GroupMember): Buffer {
   return textKey(partStart(inbox.key, queue.incarnation, PART_RETURNED), `${member.inbox}\0`)
 }

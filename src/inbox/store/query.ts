@@ -10,6 +10,7 @@ import { getMany } from '../../kv/range/boundary.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription, PersistentMembers } from '../contract.ts'
 import type { InboxQueryResult, InboxRef, Location, Query } from './command.ts'
+import { isFeedRevoked } from './discard.ts'
 import { exportPage, exportScan } from './export.ts'
 import { decodeGroup } from './group-record.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
@@ -58,8 +59,9 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
       const session = readSession(reader, request.key)
       const owned =
         session?.attached && session.connection === request.connection && session.incarnation === request.incarnation
-      if (!owned) return 'conflict'
-      const { head, tail, window, sentUpTo, limits } = readQueueState(reader, request.key)!
+      const queue = owned ? readQueueState(reader, request.key) : null
+      if (queue === null || isFeedRevoked(queue)) return 'conflict'
+      const { head, tail, window, sentUpTo, limits } = queue
       const { messagesMax, queueQos0 } = limits
       return { type: 'feed', head, tail, window, sentUpTo, messagesMax, queueQos0 }
     }
@@ -93,6 +95,9 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
       return readBacklog(request.key, reader, context.nowMs)
     case 'preview-restore':
       return { type: 'preview-restore', outcomes: previewRestore(request, reader, context) }
+    case 'queues':
+    case 'report':
+      return null // `withBacklogQueries` responds to these, because they need the node's index.
     case 'export':
       return exportPage(request, reader, context)
   }
@@ -281,5 +286,6 @@ function headOf(start: Uint8Array, session: Session, queueState: QueueState): In
     subscriptions: session.filters,
     queuedMessages: queueState.messages,
     queuedBytes: queueState.bytes,
+    droppedMessages: queueState.dropped,
   }
 }

@@ -46,7 +46,7 @@ function append(txn: InboxTxn, inbox: InboxState, queue: QueueState, command: In
   const value = txn.cache.encode(message, command)
   txn.count.inserts++
   inbox.queue.set(queue)
-  if (!makeSpace(txn, inbox, value.length, message.publisher)) return 'dropped'
+  if (!makeSpace(txn, inbox, value.length, command)) return 'dropped'
   const sequence = ++queue.tail
   txn.addUsage(queue, 1, value.length)
   const entries = inbox.entries(queue.incarnation)
@@ -81,10 +81,10 @@ export function setLimits(txn: InboxTxn, command: Extract<Command, { type: 'set-
 }
 
 /**
- * Drops entries from a full message queue until the new one from `publisher` fits. Returns false if the new entry
+ * Drops entries from a full message queue until the new one fits. Returns false if the new entry
  * itself must be dropped.
  */
-function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: string): boolean {
+function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, command: InsertCommand): boolean {
   const queue = inbox.queue.get()!
   if (hasBackpressure(queue, inbox.isConnector)) return true // `admitMessage` has decided.
   const { messagesMax, bytesMax } = queue.limits
@@ -95,7 +95,7 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: s
     // Stop dropping old messages after DROPS_MAX, provided that they freed enough bytes for the new one. A queue whose
     // size limit was just lowered therefore shrinks gradually.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break
-    const gone = dropOne(txn, inbox, queue, publisher)
+    const gone = dropOne(txn, inbox, queue, command.message.publisher)
     if (gone === null) fits = false
     else if (gone) dropped++
   }
@@ -103,6 +103,9 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, publisher: s
   if (!fits) txn.effects.push({ type: 'dropped', key: inbox.key, reason: 'full-newest', count: 1 })
   const drops = dropped + (fits ? 0 : 1)
   txn.count.drops += drops
+  inbox.evicted += dropped
+  inbox.rejected += drops - dropped
+  if (command.countsDrops) queue.dropped += drops
   if (drops > 0 && inbox.isConnector) {
     const record = inbox.connector.get()!
     record.dropped += drops

@@ -156,6 +156,8 @@ export interface QueueState {
   publishers: number
   /** With `limits.refuses`: the queue refuses messages until this time, even if it has space. See `refusal.ts`. */
   refusingUntilMs?: number
+  /** The number of messages dropped because the queue was full. It is stored up to 2^32 - 1. */
+  dropped: number
 }
 
 export interface QueueLimits {
@@ -186,6 +188,7 @@ export function newQueueState(incarnation: number, limits: QueueLimits): QueueSt
     bytes: 0,
     trim: 0,
     publishers: 0,
+    dropped: 0,
   }
 }
 
@@ -223,7 +226,7 @@ export function encodeQueueState(queue: QueueState): Uint8Array {
   queueStateView.setFloat64(74, queue.bytes)
   queueStateView.setFloat64(82, queue.trim)
   queueStateView.setFloat64(90, queue.publishers)
-  queueStateView.setUint32(98, 0)
+  queueStateView.setUint32(98, Math.min(queue.dropped, 0xffff_ffff))
   if (!limits.refuses) return shortLived.copy(plainStateBytes)
   queueStateBytes[1] |= REFUSES
   queueStateView.setFloat64(QUEUE_STATE_BYTES, queue.refusingUntilMs ?? 0)
@@ -254,6 +257,7 @@ export function decodeQueueState(bytes: Uint8Array): QueueState {
     bytes: queueStateView.getFloat64(74),
     trim: queueStateView.getFloat64(82),
     publishers: queueStateView.getFloat64(90),
+    dropped: queueStateView.getUint32(98),
   }
   if (refuses) {
     queue.limits.refuses = true

@@ -342,6 +342,16 @@ export function transientMember(connection: string): InboxId {
   return `${GROUP_MARK}${connection}` as InboxId
 }
 
+/** Returns a transient member's connection id. It ends with the start of the client id, which operators see. */
+export function transientConnection(id: string, clientId: string): string {
+  return clientId === '' ? id : `${id} ${[...clientId].slice(0, 128).join('')}`
+}
+
+/** Returns the client id in a transient member's connection id, or the whole id if an earlier release wrote it. */
+export function transientClientOf(connection: string): string {
+  return connection.slice(connection.indexOf(' ') + 1)
+}
+
 export function isTransientMember({ inbox }: { inbox: string }): boolean {
   return inbox.startsWith(GROUP_MARK)
 }

@@ -2,7 +2,9 @@
  * Reads and writes stored rows by sequence number, such as the messages of a queue. Hot path (benchmark:
  * `persistent-shared`): rows are cached for one batch of commands, so a repeated lookup allocates nothing.
  */
+
 import type { Write } from '../../kv/engine/engine.ts'
+import { rowsOf } from '../../kv/engine/scan.ts'
 import { getMany } from '../../kv/range/boundary.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { after, sequenceKey, sequenceOf } from './schema.ts'
@@ -20,6 +22,8 @@ export class SequenceTable {
    * not exist.
    */
   readonly #known = new Map<number, Uint8Array | null>()
+  /** The current batch has deleted all rows up to this sequence number that are not in `#known`. */
+  #clearedTo = 0
 
   /** @param writes the batch's list of writes, which this table appends to */
   constructor(reader: Reader, writes: Write[], prefix: Buffer) {
@@ -30,7 +34,9 @@ export class SequenceTable {
 
   get(sequence: number): Uint8Array | undefined {
     const known = this.#known.get(sequence)
-    return known === undefined ? this.#reader.get(sequenceKey(this.#prefix, sequence)) : (known ?? undefined)
+    return known === undefined && sequence > this.#clearedTo
+      ? this.#reader.get(sequenceKey(this.#prefix, sequence))
+      : (known ?? undefined)
   }
 
   /**
@@ -38,7 +44,7 @@ export class SequenceTable {
    * memory.
    */
   load(sequences: readonly number[]): void {
-    const missing = sequences.filter((sequence) => !this.#known.has(sequence))
+    const missing = sequences.filter((sequence) => sequence > this.#clearedTo && !this.#known.has(sequence))
     const keys = missing.map((sequence) => sequenceKey(this.#prefix, sequence))
     const values = getMany(this.#reader, keys)
     for (let i = 0; i < missing.length; i++) this.#known.set(missing[i]!, values[i] ?? null)
@@ -60,6 +66,39 @@ export class SequenceTable {
     this.#known.set(sequence, null)
   }
 
+  /** Deletes all rows but those in the sorted list `kept`, without reading them. The rows lie in [first, last]. */
+  clear(first: number, last: number, kept: readonly number[]): void {
+    const values = kept.map((sequence) => this.get(sequence)!)
+    this.#known.clear()
+    for (const [i, sequence] of kept.entries()) this.#known.set(sequence, values[i]!)
+    this.#clearedTo = last
+    let from = first
+    for (const to of [...kept, last + 1]) {
+      if (from < to) this.#writes.push({ type: 'deleteRange', ...this.#bounds(from, to) })
+      from = to + 1
+    }
+  }
+
+  /** Yields the rows in [first, last], in no particular order. The caller may change the current row. */
+  *between(first: number, last: number): Generator<{ sequence: number; value: Uint8Array }> {
+    for (const [sequence, value] of this.#known) {
+      if (value !== null && sequence >= first && sequence <= last) yield { sequence, value }
+    }
+    const from = Math.max(first, this.#clearedTo + 1)
+    if (from > last) return
+    for (const row of rowsOf(this.#reader.cursor(this.#bounds(from, last + 1)))) {
+      const sequence = sequenceOf(row.key)
+      if (this.#known.has(sequence)) continue
+      const value = Buffer.from(row.value)
+      this.#known.set(sequence, value)
+      yield { sequence, value }
+    }
+  }
+
+  #bounds(from: number, to: number): { start: Buffer; end: Buffer } {
+    return { start: sequenceKey(this.#prefix, from), end: sequenceKey(this.#prefix, to) }
+  }
+
   /** Returns all rows, ordered by sequence number. It loads them all into memory, so use it only for small tables. */
   all(): { sequence: number; value: Uint8Array }[] {
     const rows: { sequence: number; value: Uint8Array }[] = []
@@ -68,7 +107,8 @@ export class SequenceTable {
     try {
       while (cursor.next()) {
         const sequence = sequenceOf(cursor.key)
-        if (!this.#known.has(sequence)) rows.push({ sequence, value: Buffer.from(cursor.value) })
+        if (sequence > this.#clearedTo && !this.#known.has(sequence))
+          rows.push({ sequence, value: Buffer.from(cursor.value) })
       }
     } finally {
       cursor.close()

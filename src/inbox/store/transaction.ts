@@ -3,7 +3,7 @@ import { compareBytes, equalKeys } from '../../kv/engine/bytes.ts'
 import type { Bounds, Cursor, Write } from '../../kv/engine/engine.ts'
 import { getMany } from '../../kv/range/boundary.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
-import type { CountEffect, Effect, Fenced } from './command.ts'
+import type { CountEffect, Effect, Fenced, QueueChange } from './command.ts'
 import { decodeGroup, encodeGroup, type SharedGroupRecord } from './group-record.ts'
 import { groupHolders, type Holder, sessionHolders } from './holders.ts'
 import { decodePresenceRecord, encodePresenceRecord, type PresenceRecord } from './presence-record.ts'
@@ -115,6 +115,10 @@ class Slot<Value extends object> {
     this.#changed = true
   }
 
+  get isChanged(): boolean {
+    return this.#changed
+  }
+
   commit(writes: Write[]): void {
     if (!this.#changed) return
     const value = this.#value!
@@ -140,6 +144,10 @@ export class InboxState {
   returnedFrom = 0
   /** Must be set by a command that may change {@link holders}. The batch then ends with the effect `holders`. */
   reportsHolders = false
+  /** This batch's counts for its {@link QueueChange}. */
+  evicted = 0
+  rejected = 0
+  discarded = 0
   readonly #reader: Reader
   readonly #writes: Write[]
   #session: Slot<Session> | null = null
@@ -434,10 +442,15 @@ export class InboxTxn {
    * session (metadata, will and so on) are encoded now, and come last in the writes.
    */
   finish(): { writes: Write[]; effects: Effect[] } {
+    const changes: QueueChange[] = []
     for (const inbox of this.#inboxes.values()) {
       inbox.commit(this.#writes)
+      const { name, queue, evicted, rejected, discarded } = inbox
+      if (queue.isChanged && !inbox.isConnector)
+        changes.push({ name, queue: queue.get(), evicted, rejected, discarded })
       if (inbox.reportsHolders) this.effects.push({ type: 'holders', name: inbox.name, holders: inbox.holders() })
     }
+    if (changes.length > 0) this.effects.push({ type: 'queues', changes })
     for (const count of this.#counts.values()) if (hasCounted(count)) this.effects.push(count)
     return { writes: this.#writes, effects: this.effects }
   }

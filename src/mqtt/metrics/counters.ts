@@ -1,5 +1,5 @@
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { disconnectEventReason, refusalEventReason } from './disconnect-reasons.ts'
+import { DISCONNECT_REASONS, disconnectEventReason, REFUSAL_REASONS, refusalEventReason } from './disconnect-reasons.ts'
 import type { TenantTraffic } from './tenant-metrics.ts'
 
 /** Node-wide MQTT metrics, kept as plain fields and read at scrape time. Message counts are sums over all tenants. */
@@ -14,8 +14,8 @@ export class Counters implements MetricSource {
   subscriptions: () => number = () => 0
   readonly #traffic: TenantTraffic
   /** The numbers of refused and of ended connections, keyed by the reason names that events use. */
-  readonly #refused = new Map<string, number>()
-  readonly #disconnected = new Map<string, number>()
+  readonly #refused = new Map<string, number>(REFUSAL_REASONS.map((reason) => [reason, 0]))
+  readonly #disconnected = new Map<string, number>(DISCONNECT_REASONS.map((reason) => [reason, 0]))
 
   constructor(traffic: TenantTraffic) {
     this.#traffic = traffic

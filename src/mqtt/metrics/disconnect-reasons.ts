@@ -57,6 +57,9 @@ const ENDED: ReadonlyMap<number, Ended> = new Map<number, Ended>([
   [REASON.MAXIMUM_CONNECT_TIME, 'auth-expired'],
 ])
 
+export const REFUSAL_REASONS: readonly Refused[] = [...REFUSED.values(), 'internal']
+export const DISCONNECT_REASONS: readonly Ended[] = [...ENDED.values(), 'internal']
+
 /** Why a connection ended before its CONNECT was accepted. */
 export function refusalEventReason(reasonCode: number): Refused {
   return REFUSED.get(reasonCode) ?? 'internal'

@@ -10,6 +10,8 @@ export interface Subscriber {
   readonly version: ProtocolVersion
   readonly clientId: string
   readonly output: WriteBuffer
+  /** The QoS 1 and 2 messages that an MQTT client's connection holds. */
+  readonly outbound?: { readonly inFlight: number; readonly queuedMessages: number }
   /**
    * The traffic counters of the subscriber's tenant. A topic belongs to one tenant, so all its subscribers share this
    * object.

@@ -25,6 +25,7 @@ const GROUP_OPEN_MS = 1_000
 const LOST_SESSION_REASONS = {
   'taken-over': REASON.SESSION_TAKEN_OVER,
   expired: REASON.ADMINISTRATIVE_ACTION,
+  edited: REASON.ADMINISTRATIVE_ACTION,
   removed: REASON.ADMINISTRATIVE_ACTION,
   closed: REASON.SERVER_SHUTTING_DOWN,
 } as const
@@ -437,5 +438,6 @@ export class PersistentSubscriptions implements Subscriptions {
 
 /** Closes the connection of a client whose stored session has ended or now belongs to another connection. */
 export function closeForLostSession(client: ClientCloser, reason: keyof typeof LOST_SESSION_REASONS): void {
-  void client.disconnect(LOST_SESSION_REASONS[reason], `The session is ${reason}`)
+  const text = reason === 'edited' ? 'An operator deleted queued messages: reconnect' : `The session is ${reason}`
+  void client.disconnect(LOST_SESSION_REASONS[reason], text)
 }

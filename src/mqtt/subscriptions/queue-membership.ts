@@ -92,6 +92,7 @@ export class QueueMembership {
           if (this.#feed === feed && reason !== 'closed') this.#retry(incarnation)
         },
       },
+      this.#client.clientId,
     )
     this.#feed = feed
   }

@@ -6,6 +6,7 @@ import {
 import { serveLegacyDiagnostics } from '../../admin/diagnostics-service/legacy.ts'
 import { DiagnosticsServer } from '../../admin/diagnostics-service/server.ts'
 import type { ApiPublisher } from '../../admin/messages/publisher.ts'
+import { QueueAdmin } from '../../admin/queues/queue-admin.ts'
 import { EventHistory } from '../../admin/sessions/event-history.ts'
 import { Explain } from '../../admin/sessions/explain.ts'
 import { LocalTraces } from '../../admin/sessions/local-traces.ts'
@@ -18,10 +19,12 @@ import { TenantLister } from '../../admin/sessions/tenant-list.ts'
 import { TopClients } from '../../admin/sessions/top.ts'
 import { Traces } from '../../admin/sessions/traces.ts'
 import { SessionWills } from '../../admin/sessions/will.ts'
+import { TOPICS_SERVICE } from '../../admin/topics/service.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { clientSearchRoutes } from '../../api/v1/clients.ts'
 import { diagnosticRoutes } from '../../api/v1/diagnostics.ts'
 import { eventRoutes } from '../../api/v1/events.ts'
+import { queueRoutes } from '../../api/v1/queues.ts'
 import { clientRoutes, tenantsRoute } from '../../api/v1/sessions.ts'
 import { civilClock } from '../../base/civil-time.ts'
 import { systemRandom } from '../../base/clock.ts'
@@ -65,6 +68,9 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
       sessions,
       new SubscriptionSearch(nodes, store),
       new SessionWills(store, clock),
+    ),
+    ...queueRoutes(
+      new QueueAdmin({ inbox: store, mqtt, topics: cluster.services.client(TOPICS_SERVICE), names, clock }),
     ),
     ...eventRoutes(new EventHistory(nodes)),
     ...diagnosticRoutes({ explain, traces, top, clock }),

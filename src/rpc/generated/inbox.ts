@@ -71,6 +71,8 @@ export interface Session {
   queuedBytes: number
   /** When the offline session expires, as Unix time in ms. Absent if it is online or never expires. */
   expiresAtMs: number | null
+  /** The number of messages that were dropped because the queue was full. */
+  droppedMessages: number
 }
 
 /** The connection that owns a session. */

@@ -106,6 +106,10 @@ export interface ListLocalGroupsRequest {
   after: string
   /** The page size, at most 100, which is also the default. */
   limit: number
+  /** Lists only the subscriptions that have no stored queue. */
+  withoutQueue: boolean
+  /** Lists only this subscription, unless it is empty. */
+  only: string
 }
 
 export interface ListLocalGroupsResponse {
@@ -122,6 +126,10 @@ export interface LocalGroup {
   hasQueue: boolean
   /** The number of clean-session members on this node. */
   members: number
-  /** The client ids of the first 20 of these members. */
+  /** The client ids of the 20 of these members that hold the most messages. */
   clients: readonly string[]
+  /** For each of `clients`, the messages that wait in its connection or are in flight, from all of its subscriptions. */
+  unacknowledged: readonly number[]
+  /** The sum of those messages over all clean-session members on this node. */
+  heldMessages: number
 }

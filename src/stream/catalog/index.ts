@@ -65,6 +65,11 @@ export class StreamCatalog implements MetricSource {
     this.#copy.stop()
   }
 
+  /** Returns the streams of all tenants. */
+  names(): Iterable<{ tenant: TenantId; name: string }> {
+    return this.#copy.records.values()
+  }
+
   collect(sink: MetricSink): void {
     this.meter.collect(sink)
   }

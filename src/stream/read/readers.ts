@@ -114,8 +114,12 @@ export class StreamReaders implements MetricSource {
     this.#updateAll()
   }
 
-  collect(sink: MetricSink): void {
-    collectReaders(sink, this.#groups.values(), this.#options.clock.now())
+  /** @param streams the streams whose series exist before their first reader, so that their counters start at 0 */
+  collect(sink: MetricSink, streams: Iterable<{ tenant: TenantId; name: string }> = []): void {
+    const unread = [...streams]
+      .filter((stream) => this.#groupOf(stream) === undefined)
+      .map(({ tenant, name }) => ({ tenant, name, readers: new Set<Reader>(), counts: { delivered: 0, missed: 0 } }))
+    collectReaders(sink, [...this.#groups.values(), ...unread], this.#options.clock.now())
     const { bufferedBytes, unsettledBytes } = this.#parts.memory
     const bytesHelp = 'Approximate memory of the records that stream readers have buffered or sent unacknowledged'
     sink.gauge('flockmq_stream_reader_buffered_bytes', bytesHelp, bufferedBytes + unsettledBytes)

@@ -74,6 +74,7 @@ const IDLE_MAX = 10
 export class QuotaAllocator {
   readonly #options: QuotaAllocatorOptions
   readonly #uses = new Map<TenantId, TenantQuotaUsage>()
+  readonly uses: ReadonlyMap<TenantId, TenantQuotaUsage> = this.#uses
   /** The latest usage report of each other node. */
   readonly #reports = new Map<string, { atMs: number; report: Report }>()
   /** The other live nodes that accept clients. */

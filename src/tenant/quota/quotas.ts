@@ -146,6 +146,16 @@ export class Quotas implements QuotaIndex, MetricSource {
         sink.counter('flockmq_quota_exceeded_seconds_total', help, seconds, { tenant, resource })
       }
     }
+    // A limited resource starts at 0, because `rate()` misses the first value of a series.
+    let labels = this.#exceeded.size
+    for (const [tenant, use] of this.#allocator.uses) {
+      const exceeded = this.#exceeded.get(tenant)
+      if (!use.hasQuota || (exceeded === undefined && labels++ >= TENANTS_MAX)) continue
+      for (const resource of [...use.limitedTotals, ...use.limitedRates]) {
+        if (!exceeded?.has(resource))
+          sink.counter('flockmq_quota_exceeded_seconds_total', help, 0, { tenant, resource })
+      }
+    }
   }
 
   #scheduleTick(): void {

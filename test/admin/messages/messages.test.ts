@@ -404,6 +404,9 @@ test.each([
   await node.harness.run(1_100)
   expect(node.harness.eventsOf('tenant.quota')).toMatchObject([{ detail: { resource, limit } }])
   expect(metricsOf(node.harness.quotas)).toEqual({
+    'flockmq_quota_exceeded_seconds_total{tenant=default,resource=connections}': 0,
+    'flockmq_quota_exceeded_seconds_total{tenant=default,resource=retainBytes}': 0,
+    'flockmq_quota_exceeded_seconds_total{tenant=default,resource=retainTopics}': 0,
     [`flockmq_quota_exceeded_seconds_total{tenant=default,resource=${resource}}`]: 1,
   })
 })

@@ -17,7 +17,9 @@ test('the first thousand tenants that exceed a quota get their own label, and th
   clock.advance(2_000)
   quotas.stop()
   const figures = metricsOf(quotas)
-  expect(Object.keys(figures)).toHaveLength(1_001)
+  expect(new Set(Object.keys(figures).map((series) => series.split(',')[0])).size).toBe(1_001)
+  // Each tenant's three other limited resources start at 0.
+  expect(Object.values(figures).filter((seconds) => seconds === 0)).toHaveLength(3_000)
   expect(figures['flockmq_quota_exceeded_seconds_total{tenant=t7,resource=connectsPerSecond}']).toBe(1)
   expect(figures['flockmq_quota_exceeded_seconds_total{tenant=(other),resource=connectsPerSecond}']).toBe(100)
 })

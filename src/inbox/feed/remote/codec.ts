@@ -74,6 +74,8 @@ export type FeedUpdate =
   | { type: 'grown'; name: string; entry: FeedEntry; bytes: number; incarnation: number | undefined }
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   | { type: 'attached'; name: string; incarnation: number; connection: string; attachment: number | undefined }
+  /** Sent only once the feature gate `queue-admin` is enabled. */
+  | { type: 'edited'; name: string; connection: string }
   | { type: 'ended'; name: string; incarnation: number; reason: EndedEffect['reason'] }
 
 const REQUESTS_FORMAT = 1
@@ -83,7 +85,7 @@ const REQUESTS_FORMAT = 1
  */
 export const FEED_UPDATE_FORMAT = 3
 const REQUEST_TYPES = ['watch', 'unwatch', 'limit', 'pass', 'pass-after'] as const
-const UPDATE_TYPES = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended'] as const
+const UPDATE_TYPES = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended', 'edited'] as const
 const REASONS = ['expired', 'removed', 'replaced'] as const
 
 /**
@@ -210,6 +212,11 @@ export class FeedUpdateWriter {
     this.#writer.varint(incarnation)
     this.#writer.text(connection)
     if (this.#format >= 3) this.#writer.varint(attachment)
+  }
+
+  edited(name: string, connection: string): void {
+    this.#begin('edited', name)
+    this.#writer.text(connection)
   }
 
   ended(name: string, incarnation: number, reason: EndedEffect['reason']): void {

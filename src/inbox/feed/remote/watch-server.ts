@@ -23,7 +23,7 @@ export interface FeedWatchServerOptions {
 /**
  * The changes to a stored session queue that are forwarded to another node, when the queue's client is connected there.
  */
-export type ForwardedEffect = Extract<Effect, { type: 'grown' | 'assigned' | 'attached' | 'ended' }>
+export type ForwardedEffect = Extract<Effect, { type: 'grown' | 'assigned' | 'attached' | 'ended' | 'edited' }>
 
 /** Another node's request to be notified of changes to one stored message queue. */
 interface Watch {
@@ -100,7 +100,8 @@ export class FeedWatchServer {
     const watches = this.#watches.get(effect.name)
     if (watches === undefined) return
     for (const watch of watches) {
-      if (effect.type === 'assigned' ? effect.connection !== watch.connection : watch.connection !== '') continue
+      const isForMember = effect.type === 'assigned' || (effect.type === 'edited' && watch.connection !== '')
+      if (isForMember ? effect.connection !== watch.connection : watch.connection !== '') continue
       if (watch.stream.writeEffect(watch, effect)) this.pushed++
     }
   }
@@ -330,6 +331,9 @@ class Stream {
       case 'assigned':
         writer.assigned(name, effect.member, effect.connection, effect.entry)
         return true
+      case 'edited':
+        writer.edited(name, effect.connection)
+        return false
       case 'attached':
         writer.attached(name, effect.incarnation, effect.connection, effect.attachment)
         return false

@@ -1,0 +1,58 @@
+import type { QueueReport } from '../../inbox/index.ts'
+import type { LocalGroup } from '../../rpc/generated/topics.ts'
+import type { NodeNames } from '../node-names.ts'
+
+/** What only a stored queue has. */
+const NOT_STORED = {
+  messagesMax: null,
+  bytes: null,
+  bytesMax: null,
+  fill: null,
+  oldestAgeSeconds: null,
+  inPerSecond: null,
+  outPerSecond: null,
+  droppedPerSecond: null,
+  dropped: null,
+}
+
+export interface QueueView
+  extends Pick<QueueReport, 'name' | 'kind' | 'messages' | 'consumers' | 'unacknowledged'>,
+    Record<keyof typeof NOT_STORED, number | null> {
+  stored: boolean
+}
+
+export interface QueueDetails extends QueueView, Pick<QueueReport, 'members'> {}
+
+export function storedView(report: QueueReport, names: Pick<NodeNames, 'of'>): QueueDetails {
+  const { incarnation: _incarnation, appended: _appended, firstSequence: _first, members, ...shown } = report
+  return {
+    ...shown,
+    stored: true,
+    members: members.map((each) => ({ ...each, node: each.node && names.of(each.node) })),
+  }
+}
+
+/** Merges the nodes' reports of groups without a stored queue, whose messages wait in their members' connections. */
+export function unstoredViews(reports: readonly (LocalGroup & { node: string })[]): QueueDetails[] {
+  const groups = new Map<string, QueueDetails>()
+  for (const { subscription: name, node, members, clients, unacknowledged, heldMessages } of reports) {
+    const group: QueueDetails = groups.get(name) ?? {
+      name,
+      kind: 'group',
+      stored: false,
+      messages: 0,
+      consumers: 0,
+      unacknowledged: 0,
+      members: [],
+      ...NOT_STORED,
+    }
+    groups.set(name, group)
+    group.unacknowledged = group.messages += heldMessages
+    group.consumers += members
+    group.members.push(
+      ...clients.map((client, i) => ({ client, persistent: false, node, unacknowledged: unacknowledged[i]! })),
+    )
+    group.members.sort((a, b) => b.unacknowledged! - a.unacknowledged!)
+  }
+  return [...groups.values()]
+}

@@ -1,0 +1,119 @@
+import { Type } from '@sinclair/typebox'
+import type { QueueAdmin } from '../../admin/queues/queue-admin.ts'
+import { QUEUE_KINDS, QUEUE_SORTS } from '../../inbox/index.ts'
+import { route } from '../define-route.ts'
+import { choice, field, list, object, orNull } from '../schema.ts'
+import { QUEUED } from './clients.ts'
+import { PAYLOAD } from './message-schemas.ts'
+import { withPayload } from './retained.ts'
+import { SILENT } from './session-schemas.ts'
+import { invalid, PAGE, pageOf } from './sessions.ts'
+
+const LIST_DEFAULT = 50
+const LIST_MAX = 500
+
+const NAME = {
+  queue: field('string', 'A client id, or a shared subscription such as `$share/workers/jobs/#`, URL-encoded.'),
+}
+const KIND = {
+  kind: choice(QUEUE_KINDS, {
+    type: 'string',
+    description: 'Needed only for a client id that starts with `$share/` or `$oshare/`.',
+  }),
+}
+const QUEUE = object({
+  name: field('string', 'The client id, or the shared subscription.'),
+  kind: choice(QUEUE_KINDS, { type: 'string' }),
+  stored: field(
+    'boolean',
+    'false for a group of only clean sessions. Its size, limits, age, rates and drops are null.',
+  ),
+  messages: field('integer', 'The depth, including unacknowledged messages.'),
+  messagesMax: orNull('integer'),
+  bytes: orNull('integer'),
+  bytesMax: orNull('integer'),
+  fill: orNull('number', 'The used share of `messagesMax` or `bytesMax`, whichever is greater. 1 is full.'),
+  oldestAgeSeconds: orNull('number', 'Time since the first message was published, or 0 if the queue is empty.'),
+  inPerSecond: orNull('number', 'Arriving messages, over the last 5 to 10 s.'),
+  outPerSecond: orNull('number', 'Messages that were acknowledged or had expired, over the last 5 to 10 s.'),
+  droppedPerSecond: orNull('number'),
+  dropped: orNull('integer', 'Messages dropped because the queue was full, since it was created.'),
+  consumers: field('integer', 'Connected consumers.'),
+  unacknowledged: orNull(
+    'integer',
+    'Messages that the consumers hold. null for a session that is offline or in a list.',
+  ),
+})
+const MEMBER = object({
+  client: field('string'),
+  persistent: field('boolean'),
+  node: orNull('string', 'null while the member is offline.'),
+  unacknowledged: orNull('integer'),
+})
+
+export function queueRoutes(queues: QueueAdmin) {
+  const tag = 'sessions'
+  return [
+    route('GET /tenants/{tenant}/queues', {
+      tag,
+      summary: 'List the queues of the sessions and shared subscriptions that are furthest behind.',
+      query: {
+        kind: choice(QUEUE_KINDS, { type: 'string' }),
+        sort: choice(QUEUE_SORTS, { type: 'string', default: 'messages' }),
+        limit: Type.Integer({ minimum: 1, maximum: LIST_MAX, default: LIST_DEFAULT }),
+      },
+      result: object({
+        queues: list(QUEUE),
+        more: field('boolean', 'true if further queues exist.'),
+        indexing: field('boolean', 'true while a node is indexing its queues, so that some may be missing.'),
+        silent: SILENT,
+      }),
+      handle: ({ params, query: { kind = null, sort = 'messages', limit = LIST_DEFAULT } }) =>
+        queues.list(params.tenant, { kind, sort, limit }),
+    }),
+    route('GET /tenants/{tenant}/queues/{queue}', {
+      tag,
+      summary: "Show a queue, with each member's unacknowledged messages.",
+      params: NAME,
+      query: KIND,
+      result: object({
+        ...QUEUE.properties,
+        members: list(MEMBER, 'Those with the most unacknowledged messages come first.'),
+      }),
+      handle: ({ params, query }) => queues.show({ ...params, kind: query.kind }),
+    }),
+    route('GET /tenants/{tenant}/queues/{queue}/messages', {
+      tag,
+      summary: "List a queue's messages, oldest first, without consuming them. Payloads require the role `publish`.",
+      params: NAME,
+      query: { ...KIND, ...PAGE, payload: PAYLOAD },
+      result: QUEUED,
+      handle: (request) => {
+        const { params, query } = request
+        const { after, limit } = pageOf(query)
+        if (!/^\d{0,15}$/.test(after)) throw invalid('after', 'the `next` cursor of the previous page')
+        return queues.peek({ ...params, kind: query.kind }, { after: Number(after), limit }, withPayload(request))
+      },
+    }),
+    route('DELETE /tenants/{tenant}/queues/{queue}/messages/{sequence}', {
+      tag,
+      summary: 'Delete one queued message. A consumer that may hold it is disconnected.',
+      params: { ...NAME, sequence: field('string', "The message's `sequence`, from the list of messages.") },
+      query: KIND,
+      result: object({ deleted: field('integer') }),
+      handle: ({ params, query }) => {
+        if (!/^\d{1,15}$/.test(params.sequence)) throw invalid('sequence', 'the number of a queued message')
+        return queues.delete({ ...params, kind: query.kind }, Number(params.sequence))
+      },
+    }),
+    route('POST /tenants/{tenant}/queues/{queue}/purge', {
+      tag,
+      summary:
+        'Delete all messages of a queue, and keep its subscriptions. Consumers that may hold some are disconnected.',
+      params: NAME,
+      query: KIND,
+      result: object({ purged: field('integer', 'The number of deleted messages.') }),
+      handle: ({ params, query }) => queues.purge({ ...params, kind: query.kind }),
+    }),
+  ]
+}

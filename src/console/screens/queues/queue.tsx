@@ -1,0 +1,108 @@
+import type { VNode } from 'preact'
+import { call, can, type Result, usePoll } from '../../api/index.ts'
+import { formatBytes, formatCount, formatRate, plural } from '../../format.ts'
+import { href } from '../../router.ts'
+import {
+  Badge,
+  Button,
+  Card,
+  type Column,
+  confirmAction,
+  Empty,
+  Loaded,
+  Notice,
+  Page,
+  Stat,
+  Table,
+  Text,
+  toast,
+} from '../../ui/index.ts'
+import { ClientLink } from '../topics/receivers.tsx'
+import { Fill, formatOldest, type Queue, type QueueKey } from './common.tsx'
+import { QueuedMessages } from './messages.tsx'
+
+type Member = Result<'GET /tenants/{tenant}/queues/{queue}'>['members'][number]
+
+const MEMBER_COLUMNS: Column<Member>[] = [
+  { header: 'Client', cell: ({ client }) => <ClientLink client={client} /> },
+  { header: 'Session', wide: true, cell: ({ persistent }) => (persistent ? 'Persistent' : 'Clean') },
+  { header: 'Node', cell: ({ node }) => (node === null ? <Badge>Offline</Badge> : <Text value={node} />) },
+  { header: 'Unacknowledged', kind: 'number', cell: ({ unacknowledged }) => formatCount(unacknowledged) },
+]
+
+export function QueuePage({ of }: { of: QueueKey }): VNode {
+  const details = usePoll('GET /tenants/{tenant}/queues/{queue}', of)
+  const { data } = details
+  const purge = data?.stored && can('POST /tenants/{tenant}/queues/{queue}/purge') && (
+    <Button disabled={data.messages === 0} onClick={() => confirmPurge(of, data)}>
+      Purge
+    </Button>
+  )
+  return (
+    <Page
+      title={<Text mono value={of.params.queue} />}
+      back={{ href: href(['queues']), label: 'Queues' }}
+      actions={purge}
+    >
+      <Loaded resource={details}>
+        {(queue) => (
+          <>
+            {queue.stored ? (
+              <Statistics queue={queue} />
+            ) : (
+              <Notice>
+                No member has a persistent session, so messages wait only in the memory of the members’ nodes.
+              </Notice>
+            )}
+            <Card flush title="Consumers">
+              <Table
+                label="Consumers"
+                rows={queue.members}
+                rowKey={(row) => `${row.persistent} ${row.client}`}
+                columns={MEMBER_COLUMNS}
+                empty={<Empty title="No consumers" />}
+              />
+            </Card>
+            {queue.stored && <QueuedMessages of={of} total={queue.messages} />}
+          </>
+        )}
+      </Loaded>
+    </Page>
+  )
+}
+
+function Statistics({ queue }: { queue: Queue }): VNode {
+  return (
+    <div class="stats">
+      <Stat label="Messages" value={formatCount(queue.messages)} hint={<Fill queue={queue} />} />
+      <Stat label="Size" value={formatBytes(queue.bytes)} hint={`of ${formatBytes(queue.bytesMax)}`} />
+      <Stat label="Oldest message" value={formatOldest(queue)} />
+      <Stat label="In" value={formatRate(queue.inPerSecond)} />
+      <Stat label="Out" value={formatRate(queue.outPerSecond)} />
+      <Stat
+        label="Dropped"
+        value={formatCount(queue.dropped)}
+        hint={`now ${formatRate(queue.droppedPerSecond)}`}
+        tone={queue.droppedPerSecond ? 'bad' : 'neutral'}
+      />
+    </div>
+  )
+}
+
+function confirmPurge(of: QueueKey, { name, messages }: Queue): void {
+  confirmAction({
+    title: 'Purge this queue?',
+    message: (
+      <>
+        <Text mono value={name} /> has {plural(messages, 'message')}. All are deleted, and the consumers that hold some
+        are disconnected. Subscriptions are kept.
+      </>
+    ),
+    action: 'Purge queue',
+    typed: 'purge',
+    run: async () => {
+      const { purged } = await call('POST /tenants/{tenant}/queues/{queue}/purge', of)
+      toast(`Purged ${plural(purged, 'message')}`)
+    },
+  })
+}

@@ -1,0 +1,83 @@
+import type { Clock } from '../../base/clock.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { within } from '../../kv/engine/bytes.ts'
+import type { Bounds } from '../../kv/engine/engine.ts'
+import type { Reader } from '../../kv/range/coprocessor.ts'
+import { keyOf } from '../store/schema.ts'
+import { type BacklogIndex, tenantOf } from './backlog-index.ts'
+import { readReport } from './report.ts'
+import { scoreOf, selectQueues } from './tracked-queue.ts'
+import { QUEUE_KINDS, type QueueReport } from './types.ts'
+
+/**
+ * How many queues a node exports, and from which score. A session needs 100 messages or 1 % of its limit, so that
+ * devices do not create new series at every scrape.
+ */
+const EXPORTED = { group: { max: 500, scoreMin: 0 }, session: { max: 100, scoreMin: 100 } } as const
+/** A queue with a longer storage name is not exported. */
+const NAME_BYTES_MAX = 512
+
+/** Exports the queues that are furthest behind. Only a range's leader reports them, so each has one series. */
+export class QueueMetrics {
+  readonly #index: BacklogIndex
+  readonly #led: () => readonly { bounds: Bounds; reader: Reader }[]
+  readonly #clock: Pick<Clock, 'now'>
+
+  constructor(
+    index: BacklogIndex,
+    led: () => readonly { bounds: Bounds; reader: Reader }[],
+    clock: Pick<Clock, 'now'>,
+  ) {
+    this.#index = index
+    this.#led = led
+    this.#clock = clock
+  }
+
+  /** Returns one source for each queue, because each reads from storage. */
+  portions(): MetricSource[] {
+    return QUEUE_KINDS.flatMap((kind): MetricSource[] => {
+      const { max, scoreMin } = EXPORTED[kind]
+      const all = this.#led()
+        .flatMap(({ bounds }) => this.#index.within(bounds, kind))
+        .filter(({ state }) => scoreOf(state) >= scoreMin)
+      const named = all.filter(({ name }) => name.length <= NAME_BYTES_MAX)
+      const chosen = selectQueues(named, max / 2, max / 2, this.#clock.now())
+      const help = 'Indexed queues in ranges that this node leads that have no series, because of the limit on series'
+      return [
+        { collect: (sink) => sink.gauge('flockmq_queue_unexported', help, all.length - chosen.length, { kind }) },
+        ...chosen.map(({ name }) => ({ collect: (sink: MetricSink) => this.#collect(sink, name) })),
+      ]
+    })
+  }
+
+  #collect(sink: MetricSink, name: string): void {
+    const key = keyOf(name)
+    const range = this.#led().find(({ bounds }) => within(key, bounds))
+    const report = range && readReport(this.#index, name, range.reader, this.#clock.now())
+    if (report) collectQueue(sink, tenantOf(name), report)
+  }
+}
+
+function collectQueue(sink: MetricSink, tenant: string, queue: QueueReport): void {
+  const labels = { tenant, kind: queue.kind, queue: queue.name }
+  const gauge = (name: string, help: string, value: number) => sink.gauge(name, help, value, labels)
+  gauge('flockmq_queue_messages', 'Messages in the queue, including unacknowledged ones', queue.messages)
+  gauge('flockmq_queue_bytes', 'Bytes in the queue', queue.bytes)
+  gauge('flockmq_queue_limit_messages', 'Maximum messages in the queue', queue.messagesMax)
+  gauge('flockmq_queue_fill_ratio', 'Used share of the message or byte limit, whichever is greater', queue.fill)
+  gauge(
+    'flockmq_queue_oldest_message_age_seconds',
+    'Age of the first message, or 0 if the queue is empty',
+    queue.oldestAgeSeconds,
+  )
+  gauge('flockmq_queue_consumers', 'Connected consumers of the queue', queue.consumers)
+  if (queue.unacknowledged !== null) {
+    gauge(
+      'flockmq_queue_unacknowledged_messages',
+      "Messages that are assigned to a group's members",
+      queue.unacknowledged,
+    )
+  }
+  sink.counter('flockmq_queue_appended_total', 'Messages added to the queue', queue.appended, labels)
+  sink.counter('flockmq_queue_dropped_total', 'Messages dropped because the queue was full', queue.dropped, labels)
+}

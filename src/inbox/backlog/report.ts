@@ -1,0 +1,93 @@
+import { hlcToMs } from '../../base/hlc.ts'
+import { rowsOf } from '../../kv/engine/scan.ts'
+import type { Reader } from '../../kv/range/coprocessor.ts'
+import { decodeGroup } from '../store/group-record.ts'
+import { readQueueState, readSession } from '../store/query.ts'
+import { decodeEntry } from '../store/queue-entry-codec.ts'
+import type { QueueState } from '../store/records.ts'
+import {
+  after,
+  isGroupStart,
+  isTransientMember,
+  KIND_GROUP,
+  keyOf,
+  ownerNameOf,
+  PART_ENTRY,
+  parseStart,
+  partStart,
+  sequenceKey,
+  sequenceOf,
+  transientClientOf,
+  withKind,
+} from '../store/schema.ts'
+import type { BacklogIndex } from './backlog-index.ts'
+import { fillOf, TrackedQueue } from './tracked-queue.ts'
+import type { QueueMember, QueueReport } from './types.ts'
+
+/** Reads the current state of a queue, or returns null if it does not exist. It corrects what a scan put in the index. */
+export function readReport(index: BacklogIndex, name: string, reader: Reader, nowMs: number): QueueReport | null {
+  const key = keyOf(name)
+  const state = readQueueState(reader, key)
+  const known = index.get(name)
+  if (state?.incarnation !== known?.state.incarnation) index.delete(name)
+  if (state === null) return null
+  const tracked = index.get(name) ?? new TrackedQueue(name, state)
+  if (!tracked.isLive) tracked.state = state
+  const isGroup = isGroupStart(key)
+  const members = isGroup ? groupMembers(key, reader) : [sessionMember(key, reader)]
+  return {
+    name: ownerNameOf(parseStart(key).inbox),
+    kind: isGroup ? 'group' : 'session',
+    incarnation: state.incarnation,
+    appended: state.tail,
+    messages: state.messages,
+    messagesMax: state.limits.messagesMax,
+    bytes: state.bytes,
+    bytesMax: state.limits.bytesMax,
+    fill: fillOf(state),
+    oldestAgeSeconds: oldestAgeSeconds(tracked, state, reader, nowMs),
+    firstSequence: state.messages === 0 ? state.tail + 1 : tracked.firstSequence,
+    ...tracked.rates(nowMs),
+    dropped: state.dropped,
+    consumers: members.filter(({ node }) => node !== null).length,
+    unacknowledged: isGroup ? members.reduce((sum, member) => sum + member.unacknowledged!, 0) : null,
+    members,
+  }
+}
+
+/** Returns the time since the queue's first message was published, or 0 if it has none. */
+export function oldestAgeSeconds(tracked: TrackedQueue, state: QueueState, reader: Reader, nowMs: number): number {
+  if (state.messages === 0) return 0
+  tracked.oldestTimestamp ??= readOldest(tracked, state, reader)
+  return tracked.oldestTimestamp === null
+    ? 0
+    : Math.max(0, Math.round(nowMs - hlcToMs(tracked.oldestTimestamp))) / 1_000
+}
+
+function readOldest(tracked: TrackedQueue, { incarnation, head }: QueueState, reader: Reader): number | null {
+  const prefix = partStart(keyOf(tracked.name), incarnation, PART_ENTRY)
+  const start = sequenceKey(prefix, Math.max(head, tracked.firstSequence))
+  let isFirst = true
+  for (const { key, value } of rowsOf(reader.cursor({ start, end: after(prefix) }))) {
+    if (isFirst) tracked.firstSequence = sequenceOf(key)
+    isFirst = false
+    const { message } = decodeEntry(0, 0, false, value)
+    if (message !== null) return message.timestamp
+  }
+  return null
+}
+
+function sessionMember(key: Uint8Array, reader: Reader): QueueMember {
+  const { attached, node, expirySeconds, resumed } = readSession(reader, key)!
+  const persistent = expirySeconds > 0 || resumed
+  return { client: parseStart(key).inbox, persistent, node: attached ? node : null, unacknowledged: null }
+}
+
+function groupMembers(key: Uint8Array, reader: Reader): QueueMember[] {
+  return decodeGroup(reader.get(withKind(key, KIND_GROUP))!).members.map((member) => ({
+    client: isTransientMember(member) ? transientClientOf(member.connection) : member.inbox,
+    persistent: !isTransientMember(member),
+    node: member.connection === '' ? null : member.node,
+    unacknowledged: member.assigned,
+  }))
+}

@@ -1,0 +1,91 @@
+import type { QueueChange } from '../store/command.ts'
+import type { QueueState } from '../store/records.ts'
+import type { QueueRates } from './types.ts'
+
+/** Rates cover the current period and the one before it. */
+const PERIOD_MS = 5_000
+/** A full queue ranks at least as high as one with this many messages. */
+const FULL_SCORE = 10_000
+
+/** Returns the used share of the message limit or the byte limit, whichever is greater. */
+export function fillOf({ messages, bytes, limits }: QueueState): number {
+  return Math.max(messages / Math.max(1, limits.messagesMax), bytes / Math.max(1, limits.bytesMax))
+}
+
+/** Ranks a queue by how far it is behind. An empty one scores 0, or just above that if it has dropped messages. */
+export function scoreOf(queue: QueueState): number {
+  return Math.max(queue.messages, fillOf(queue) * FULL_SCORE, queue.dropped > 0 ? 0.5 : 0)
+}
+
+/** The latest state and the recent traffic of one queue in the backlog index. */
+export class TrackedQueue {
+  readonly name: string
+  state: QueueState
+  /** False if `state` comes from a scan, whose snapshot may be outdated. */
+  isLive = false
+  /** No entry is below this sequence number. It saves a search the deleted keys above a group's `head`. */
+  firstSequence = 0
+  /** The timestamp of the first message, or null if it must be read again. */
+  oldestTimestamp: number | null = null
+  #period = 0
+  #in = 0
+  #out = 0
+  #dropped = 0
+  #inBefore = 0
+  #outBefore = 0
+  #droppedBefore = 0
+
+  constructor(name: string, state: QueueState) {
+    this.name = name
+    this.state = state
+  }
+
+  record(state: QueueState, { evicted, rejected, discarded }: QueueChange, nowMs: number): void {
+    const appended = Math.max(0, state.tail - this.state.tail)
+    const removed = this.state.messages + appended - state.messages
+    this.#advance(nowMs)
+    this.#in += appended + rejected
+    this.#out += Math.max(0, removed - evicted - discarded)
+    this.#dropped += evicted + rejected
+    if (removed !== 0 || appended === 0) this.oldestTimestamp = null
+    if (state.messages === 0) this.firstSequence = state.tail + 1
+    this.state = state
+    this.isLive = true
+  }
+
+  /** Returns the number of messages that have arrived in the last two periods. */
+  arrivals(nowMs: number): number {
+    this.#advance(nowMs)
+    return this.#in + this.#inBefore
+  }
+
+  rates(nowMs: number): QueueRates {
+    this.#advance(nowMs)
+    const seconds = (PERIOD_MS + Math.max(0, nowMs - this.#period * PERIOD_MS)) / 1_000
+    const rate = (count: number) => Math.round((10 * count) / seconds) / 10
+    return {
+      inPerSecond: rate(this.#in + this.#inBefore),
+      outPerSecond: rate(this.#out + this.#outBefore),
+      droppedPerSecond: rate(this.#dropped + this.#droppedBefore),
+    }
+  }
+
+  #advance(nowMs: number): void {
+    const period = Math.floor(nowMs / PERIOD_MS)
+    if (period <= this.#period) return
+    const isNext = period === this.#period + 1
+    this.#inBefore = isNext ? this.#in : 0
+    this.#outBefore = isNext ? this.#out : 0
+    this.#droppedBefore = isNext ? this.#dropped : 0
+    this.#in = this.#out = this.#dropped = 0
+    this.#period = period
+  }
+}
+
+/** Returns the `deepest` queues with the highest scores, and the `busiest` of the others, which may be filling up. */
+export function selectQueues(queues: TrackedQueue[], deepest: number, busiest: number, nowMs: number): TrackedQueue[] {
+  const ranked = queues.map((queue) => ({ queue, score: scoreOf(queue.state), arrivals: queue.arrivals(nowMs) }))
+  ranked.sort((a, b) => b.score - a.score)
+  const others = ranked.splice(deepest).sort((a, b) => b.arrivals - a.arrivals)
+  return [...ranked, ...others.slice(0, busiest)].map(({ queue }) => queue)
+}

@@ -1,0 +1,73 @@
+import { compareUtf16 } from '../../base/top-k.ts'
+
+export const QUEUE_KINDS = ['session', 'group'] as const
+export type QueueKind = (typeof QUEUE_KINDS)[number]
+export const QUEUE_SORTS = ['messages', 'fill', 'age', 'dropped'] as const
+export type QueueSort = (typeof QUEUE_SORTS)[number]
+
+export interface QueueSelection {
+  kind: QueueKind | null
+  sort: QueueSort
+  limit: number
+}
+
+/** Reads a tenant's queues that are furthest behind in one range, or one queue with its members. */
+export type BacklogQuery = (QueueSelection & { type: 'queues'; tenant: string }) | { type: 'report'; key: Uint8Array }
+
+export interface BacklogResult {
+  type: 'queues'
+  queues: QueueReport[]
+  /** True if the range has further queues that match. */
+  more: boolean
+  /** True while the index is being filled, so that deep queues may be missing. */
+  indexing: boolean
+  /** The end of the range, or null for the last one. */
+  end: Uint8Array | null
+}
+
+/** Messages per second. */
+export interface QueueRates {
+  inPerSecond: number
+  outPerSecond: number
+  droppedPerSecond: number
+}
+
+export interface QueueReport extends QueueRates {
+  /** The client id, or the shared subscription as clients write it. */
+  name: string
+  kind: QueueKind
+  incarnation: number
+  /** The number of messages that were ever appended. */
+  appended: number
+  /** No message has a lower sequence number. */
+  firstSequence: number
+  messages: number
+  messagesMax: number
+  bytes: number
+  bytesMax: number
+  fill: number
+  oldestAgeSeconds: number
+  dropped: number
+  /** The number of connected consumers. */
+  consumers: number
+  /** The messages that are assigned to a group's members. Null for a session, whose node alone knows what it has sent. */
+  unacknowledged: number | null
+  members: QueueMember[]
+}
+
+export interface QueueMember {
+  client: string
+  persistent: boolean
+  /** Null while the member is offline. */
+  node: string | null
+  unacknowledged: number | null
+}
+
+const SORT_FIELDS = { messages: 'messages', fill: 'fill', age: 'oldestAgeSeconds', dropped: 'dropped' } as const
+type Sortable = { name: string; messages: number } & Record<(typeof SORT_FIELDS)[QueueSort], number | null>
+
+/** Returns a comparator that puts the queue that is furthest behind first. */
+export function furthestBehind(sort: QueueSort): (a: Sortable, b: Sortable) => number {
+  const field = SORT_FIELDS[sort]
+  return (a, b) => (b[field] ?? 0) - (a[field] ?? 0) || b.messages - a.messages || compareUtf16(a.name, b.name)
+}

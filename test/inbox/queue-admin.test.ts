@@ -1,0 +1,255 @@
+import { describe, expect, test } from 'vitest'
+import type { InboxId } from '../../src/base/ids.ts'
+import type { QoS } from '../../src/base/message.ts'
+import type { MetricLabels } from '../../src/base/metrics.ts'
+import { KEPT_MAX } from '../../src/inbox/backlog/backlog-index.ts'
+import {
+  type createInbox,
+  type GroupKey,
+  INBOX_FEATURES,
+  type InboxKey,
+  inboxStart,
+  type QueueSelection,
+  verifyInbox,
+} from '../../src/inbox/index.ts'
+import type { Command } from '../../src/inbox/store/command.ts'
+import { STEP_ENTRIES_MAX } from '../../src/inbox/store/discard.ts'
+import { engineReader } from '../../src/kv/range/boundary.ts'
+import { Client, code, LIMITS, lastingEngine, message, TENANT, World } from './harness.ts'
+
+type Queue = InboxKey & { incarnation: number }
+const LARGE = { ...LIMITS, messagesMax: 100_000, bytesMax: 100_000_000 }
+
+function setUp(world = new World(lastingEngine())) {
+  for (const gate of INBOX_FEATURES) world.openGates.add(gate)
+  const { queues, queueMetrics } = world.start().inbox as ReturnType<typeof createInbox>
+  const put = async (queue: Queue, payloads: Iterable<string>, qos: QoS = 1) => {
+    const target = { ...queue, qos, retain: false, subscriptionIds: [] }
+    await Promise.all([...payloads].map((each) => world.insert(message(each, { qos, publisher: each }), [target])))
+    await world.settle()
+  }
+  const offline = async (name: string, limits = LIMITS) => {
+    const owner = await world.owner(name, { limits })
+    await world.detach(owner)
+    return owner
+  }
+  const join = async (group: GroupKey, name: string) => {
+    const owner = await world.owner(name)
+    const options = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
+    return { owner, queue: { tenant: TENANT, ...(await world.inbox.joinGroup(group, owner, options, LARGE)) } }
+  }
+  const list = (selection: Partial<QueueSelection> = {}) =>
+    queues.list(TENANT, { kind: null, sort: 'messages', limit: 10, ...selection })
+  const names = async (selection: Partial<QueueSelection> = {}) =>
+    (await list(selection)).queues.map(({ name }) => name)
+  const depths = () => {
+    const found: Record<string, number> = {}
+    const gauge = (name: string, _help: string, value: number, labels?: MetricLabels) => {
+      if (name === 'flockmq_queue_messages') found[labels!.queue!] = value
+    }
+    for (const portion of queueMetrics.portions()) portion.collect({ gauge, counter() {}, histogram() {} })
+    return found
+  }
+  /** Closes the store, and returns what `flockmq check` would report. */
+  const damage = async () => {
+    const ranges = world.led
+    await world.store.close()
+    const found: string[] = []
+    const all = engineReader(world.engine, 'inbox')
+    for (const { start, end } of ranges) {
+      const reader = { get: (key: Uint8Array) => all.get(key), cursor: () => all.cursor({ start, end }) }
+      verifyInbox(reader, { start, end }, { damage: (_, reason) => void found.push(reason), count() {}, step() {} })
+    }
+    return found
+  }
+  return { world, queues, put, offline, join, list, names, depths, damage }
+}
+
+describe('a session', () => {
+  test.each([1, 2, 4])('loses message %i under a feed, which ends, and its counts stay right', async (sequence) => {
+    const { world, queues, put, damage } = setUp()
+    const owner = await world.owner('a')
+    const client = world.open(owner, { credit: 2 })
+    await put(owner, '1234')
+    expect(await queues.discard(owner, sequence)).toBe(1)
+    expect(client.lostBy).toBe('edited')
+    const key = inboxStart(TENANT, owner.inbox)
+    const late: Command = {
+      ...owner,
+      type: 'trim',
+      key,
+      number: 99,
+      ranges: [sequence, sequence],
+      messages: 1,
+      bytes: 9,
+      floor: 1,
+      window: 9,
+    }
+    expect(await world.ranges.mutate(key, late)).toBe('conflict')
+
+    const next = world.open(await world.owner('a'))
+    await world.settle()
+    expect(next.got.map((entry) => entry.sequence)).toEqual([1, 2, 3, 4].filter((each) => each !== sequence))
+    expect(await queues.discard(owner, sequence)).toBe(0)
+    expect(next.lostBy).toBeNull()
+    expect(await damage()).toEqual([])
+  })
+
+  test('gets a PUBREL for a purged QoS 2 message that it may have, and then only later messages', async () => {
+    const { world, queues, put, damage } = setUp()
+    const owner = await world.owner('a')
+    await put(owner, 'a')
+    await put(owner, 'bcd', 2)
+    await world.detach(owner, { sentUpTo: 2 })
+    expect(await queues.discard(owner, null)).toBe(4)
+    await put(owner, 'e')
+    const client = world.open(await world.owner('a'))
+    await world.settle()
+    expect(client.got.map(({ sequence, released }) => [sequence, released])).toEqual([
+      [2, true],
+      [5, false],
+    ])
+    expect(await damage()).toEqual([])
+  })
+
+  test('is purged in steps while many messages are in flight, and of all others in one', async () => {
+    const { world, put, damage } = setUp()
+    const owner = await world.owner('a', { limits: LARGE })
+    const key = inboxStart(TENANT, owner.inbox)
+    for (let i = 0; i < 3; i++) await put(owner, 'x'.repeat(STEP_ENTRIES_MAX))
+    await world.ranges.mutate(key, {
+      ...owner,
+      type: 'trim',
+      key,
+      number: 1,
+      ranges: [],
+      messages: 0,
+      bytes: 0,
+      floor: 1,
+      window: STEP_ENTRIES_MAX + 5,
+    })
+    const step = () =>
+      world.ranges.mutate(key, { type: 'discard', key, incarnation: owner.incarnation, sequence: null })
+    expect(await step()).toMatchObject({ messages: STEP_ENTRIES_MAX, more: true })
+    expect(await step()).toMatchObject({ messages: 2 * STEP_ENTRIES_MAX, more: false })
+    expect(await damage()).toEqual([])
+  })
+
+  test('sees the inserts and purges earlier in the same batch', async () => {
+    const { queues, put, offline, damage } = setUp()
+    const owner = await offline('a')
+    await put(owner, 'ab')
+    const batch = [
+      put(owner, 'c'),
+      queues.discard(owner, null),
+      queues.discard(owner, 2),
+      put(owner, 'de'),
+      queues.discard(owner, 4),
+    ]
+    expect(await Promise.all(batch)).toEqual([undefined, 3, 0, undefined, 1])
+    expect(await queues.report(owner)).toMatchObject({ messages: 1, outPerSecond: 0 })
+    expect(await damage()).toEqual([])
+  })
+})
+
+describe.each([false, true])('a group (ordered: %s)', (ordered) => {
+  const group: GroupKey = { tenant: TENANT, group: 'g', filter: 'a/#', ordered }
+
+  test('loses a waiting message quietly, and an assigned one with its connection', async () => {
+    const { world, queues, put, join, damage } = setUp()
+    const { owner, queue } = await join(group, 'a')
+    const session = world.open(owner)
+    world.openGroup(group, owner, { credit: 3 })
+    await put(queue, 'x'.repeat(3_000))
+    expect(await queues.discard(queue, 2_999)).toBe(1)
+    expect(session.lostBy).toBeNull()
+    expect(await queues.discard(queue, 1)).toBe(1)
+    expect(session.lostBy).toBe('edited')
+    await world.detach(owner)
+    expect(await queues.discard(queue, 2)).toBe(1)
+    const client = world.openGroup(group, await world.owner('a'), { credit: 3 })
+    await world.settle()
+    expect(client.got[0]!.sequence).toBe(3)
+    expect(await queues.report(queue)).toMatchObject({ messages: 2_997 })
+    expect(await damage()).toEqual([])
+  })
+
+  test.each([1, 2] as const)('is purged of assigned, returned and waiting QoS %i messages', async (qos) => {
+    const { world, queues, put, join, damage } = setUp()
+    const [{ owner: a, queue }, { owner: b }] = [await join(group, 'a'), await join(group, 'b')]
+    let id = 40_000
+    const options = { credit: 2, packetIds: { take: () => id++, free() {} } }
+    const [first] = [a, b].map((owner) => world.openGroup(group, owner, options))
+    await put(queue, 'abcdefghij'.repeat(100), qos)
+    await world.detach(b)
+    expect(await queues.discard(queue, null)).toBe(1_000)
+    await world.detach(a)
+    await put(queue, ['new'])
+    const client = world.openGroup(group, await world.owner('a'), { ...options, credit: 1_000 })
+    client.auto = true
+    await world.settle()
+    const released = client.got.filter((entry) => entry.released)
+    expect(released.map(({ packetId }) => packetId)).toEqual(
+      expect.arrayContaining(qos === 2 ? first!.got.map(({ packetId }) => packetId) : []),
+    )
+    for (const { sequence } of released) client.feed.acknowledge(sequence)
+    await world.advance(200)
+    expect(client.seen.filter((each) => !each.endsWith('!'))).toEqual(['new'])
+    expect(await damage()).toEqual([])
+  })
+
+  test('names its clean members, and has a series while it is empty, on the leader only', async () => {
+    const { world, queues, put, join, depths } = setUp()
+    const { queue } = await join(group, 'a')
+    expect(depths()).toEqual({ [ordered ? '$oshare/g/a/#' : '$share/g/a/#']: 0 })
+    world.inbox.openTransient(group, 'id-1', { credit: 5, bytesMax: 1_000 }, new Client(), 'clean one')
+    await put(queue, 'xy')
+    expect((await queues.report(queue))!.members).toEqual([
+      { client: 'clean one', persistent: false, node: 'n1', unacknowledged: 2 },
+      { client: 'a', persistent: true, node: null, unacknowledged: 0 },
+    ])
+    world.leads = false
+    expect(depths()).toEqual({})
+  })
+})
+
+describe('the list', () => {
+  test('ranks the queues of all ranges, and keeps depths and drops over a restart', async () => {
+    const { world, put, offline, list, names } = setUp()
+    await offline('idle')
+    await put(await offline('z'), 'x'.repeat(8))
+    const small = await offline('a', { ...LIMITS, messagesMax: 5 })
+    await put(small, 'x')
+    await put(small, 'x'.repeat(14))
+    await world.advance(5_000)
+    expect(await names()).toEqual(['z', 'a'])
+    const stored = { name: 'a', messages: 5, fill: 1, dropped: 10, oldestAgeSeconds: 5 }
+    const rates = { inPerSecond: 2.8, outPerSecond: 0, droppedPerSecond: 2 }
+    expect(await list({ sort: 'fill', limit: 1 })).toMatchObject({ queues: [{ ...stored, ...rates }], more: true })
+    const restarted = setUp(await world.restart())
+    expect((await restarted.list({ sort: 'dropped' })).queues).toMatchObject([stored, { name: 'z' }])
+  })
+
+  test('is bounded, and finds the queues that it left out once the deeper ones are gone', async () => {
+    const { world, put, offline, list, names, depths } = setUp()
+    const limits = { ...LIMITS, messagesMax: 10 }
+    const deep = await Promise.all(Array.from({ length: 2 * KEPT_MAX + 1 }, (_, i) => offline(`d${i}`, limits)))
+    await world.insert('x', deep)
+    await put(await offline('shallow'), 'x')
+    expect(Object.keys(depths())).toHaveLength(100)
+    await Promise.all(deep.map((owner) => world.inbox.remove(owner)))
+    expect(await list()).toMatchObject({ queues: [], indexing: true })
+    await world.settle()
+    expect(await names()).toEqual(['shallow'])
+    expect(await list()).toMatchObject({ more: false, indexing: false })
+  })
+})
+
+test('nothing new is sent or stored before the gate opens', async () => {
+  const { world, queues, put, offline, list } = setUp()
+  world.openGates.clear()
+  const owner = await offline('a', { ...LIMITS, messagesMax: 1 })
+  await put(owner, 'xyz')
+  expect(await world.inbox.head({ tenant: TENANT, inbox: 'a' as InboxId })).toMatchObject({ droppedMessages: 0 })
+  expect([await code(list()), await code(queues.discard(owner, null))]).toEqual(['CONFLICT', 'CONFLICT'])
+})
