@@ -12,6 +12,8 @@ const PROBE_LIMIT = 1_024
 const GROWTH_MAX = 16
 /** After this many ms, the latency of a round is estimated from the acknowledgements so far. */
 const ROUND_MS_MAX = 10_000
+/** The longest silence that counts as the time for a job. It bounds the wait for a probe. */
+const JOB_MS_MAX = 30_000
 /** Acknowledgements that are at most this many ms apart belong to one batch. */
 const BATCH_GAP_MS = 5
 
@@ -42,6 +44,8 @@ export class ClientWindow {
   #activeMs = 0
   #hasAcknowledged = false
   #wasIdle = false
+  /** The length of the latest stall. A silence that is not much longer is the client's usual time for a job. */
+  #stallMs = 0
   #round: Round | null = null
   /** The previous round, if it took longer than `WORK_MS`. */
   #slowRound: { inFlight: number; latencyMs: number } | null = null
@@ -101,7 +105,7 @@ export class ClientWindow {
     this.#countBatch(inFlight, this.silenceMs(nowMs))
     this.#activeMs = nowMs
     this.#hasAcknowledged = true
-    if (this.#probed > 0) this.#limit = Math.max(this.#limit, inFlight)
+    if (this.#probed > 0) this.#limit = Math.max(this.#limit, Math.min(inFlight, 2 * PROBE_LIMIT))
     this.#probed = 0
     const round = this.#round
     if (round === null) return
@@ -114,7 +118,7 @@ export class ClientWindow {
   /** Raises the limit if the window is full and the client has been silent for long enough. */
   probe(inFlight: number, nowMs: number): void {
     const silenceMs = this.silenceMs(nowMs)
-    if (inFlight < this.limit || silenceMs < this.#firstProbeMs) return
+    if (inFlight < this.limit || silenceMs < Math.max(this.#firstProbeMs, 2 * this.#stallMs)) return
     const mayBatch = !this.#hasAcknowledged
     // The limit grows in proportion to the silence. A client that has acknowledged before has probably only paused.
     const intervalMs = Math.max(mayBatch ? 0 : 2 * WORK_MS, silenceMs / 2)
@@ -126,6 +130,7 @@ export class ClientWindow {
 
   #countBatch(inFlight: number, silenceMs: number): void {
     if (silenceMs >= STALL_MS) {
+      this.#stallMs = Math.min(silenceMs, JOB_MS_MAX)
       this.#batch = 1
       this.#batchLeft = inFlight - 1
     } else if (this.#batchLeft > 0 && silenceMs <= BATCH_GAP_MS) {
@@ -134,7 +139,7 @@ export class ClientWindow {
     } else {
       this.#batchLeft = 0
       // A client that promptly acknowledges a few messages does not wait for batches.
-      if (this.#wasIdle) this.#batch = 0
+      if (this.#wasIdle) this.#batch = this.#stallMs = 0
     }
   }
 
