@@ -44,6 +44,8 @@ export class ClientWindow {
   #activeMs = 0
   #hasAcknowledged = false
   #wasIdle = false
+  /** The message that was sent last, or null once it is acknowledged. Older ones in flight were then probably omitted. */
+  #newest: number | null = null
   /** The length of the latest stall. A silence that is not much longer is the client's usual time for a job. */
   #stallMs = 0
   #round: Round | null = null
@@ -76,6 +78,7 @@ export class ClientWindow {
 
   /** Whether the client is silent although it has enough messages to work on. */
   isStalled(inFlight: number, nowMs: number): boolean {
+    if (this.#newest === null) return false
     return inFlight > (this.isBatching ? this.#batch : 0) && this.silenceMs(nowMs) >= STALL_MS
   }
 
@@ -87,10 +90,11 @@ export class ClientWindow {
 
   /** @param inFlight includes this message */
   sent(id: number, inFlight: number, nowMs: number): void {
-    if (inFlight === 1) {
+    if (inFlight === 1 || this.#newest === null) {
       this.#activeMs = nowMs
       this.#batchLeft = 0
     }
+    this.#newest = id
     this.#wasIdle = inFlight === 1 || (this.#wasIdle && inFlight < FIRST_LIMIT)
     if (this.#round === null && inFlight >= this.limit) this.#round = { id, sentMs: nowMs, inFlight, acknowledged: 0 }
   }
@@ -105,6 +109,7 @@ export class ClientWindow {
     this.#countBatch(inFlight, this.silenceMs(nowMs))
     this.#activeMs = nowMs
     this.#hasAcknowledged = true
+    if (id === this.#newest) this.#newest = null
     if (this.#probed > 0) this.#limit = Math.max(this.#limit, Math.min(inFlight, 2 * PROBE_LIMIT))
     this.#probed = 0
     const round = this.#round

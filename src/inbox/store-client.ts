@@ -326,11 +326,13 @@ export class InboxStoreClient implements Inbox {
     const name = nameOf(fence.key)
     // Stop delivering queued messages first, because that also stores the client's pending acknowledgements. Commands
     // for one session are applied in order, so they take effect before the session is marked offline.
-    this.#observer.feedOf(owner)?.close()
+    const feed = this.#observer.feedOf(owner)
+    feed?.close()
     this.#confirmer.flush(owner)
     const members = this.#observer.members.get(name)
     if (members?.owner.connection === owner.connection) for (const group of [...members.feeds]) group.close()
     const command: DetachCommand = { type: 'detach', ...fence, expirySeconds, discardWill, sentUpTo }
+    command.sentUpTo = Math.max(sentUpTo, feed?.spareUpTo ?? 0)
     if (reason !== undefined) command.reason = reason
     const outcome = await this.#ownership.detach(command)
     if (outcome === 'conflict') throw conflict(owner)

@@ -167,6 +167,46 @@ test('a new member of an ordered group does not overtake the read-ahead of anoth
   }
 })
 
+test('a paused member of an ordered group does not block a new one, and the order holds', async () => {
+  const trial = await ConsumerTrial.start()
+  const habits = { filter: '$oshare/g/data', window: 1, workMs: 2 }
+  await trial.register('a', habits)
+  await trial.publish(1_000)
+  const paused = await trial.connect('a', habits)
+  await trial.msUntil(300)
+  paused.pausedUntilMs += 10_000
+  await trial.wait(100)
+  const before = [...paused.client.got]
+  const other = await trial.connect('b', habits)
+  expect(await trial.msUntil(400)).toBeLessThan(2_000)
+  await trial.msUntil()
+  const arrived = [...before, ...other.client.got, ...paused.client.got.slice(before.length)].map(Number)
+  const byPublisher = arrived.toSorted((a, b) => (a % 10) - (b % 10))
+  expect(byPublisher).toEqual(Array.from({ length: 1_000 }, (_, i) => 10 * (i % 100) + Math.floor(i / 100)))
+})
+
+test.each(['$share', '$oshare'])(
+  'a %s job that takes longer than ackTimeoutSeconds ends with its PUBACK',
+  async (kind) => {
+    const trial = await ConsumerTrial.start(1, { ackTimeoutSeconds: 2 })
+    const worker = await trial.connect('a', { filter: `${kind}/g/data`, window: 1, workMs: 5_000 })
+    await trial.publish(5)
+    await trial.msUntil()
+    expect(worker.done).toHaveLength(5)
+  },
+)
+
+test('a member that has omitted a PUBACK keeps its share', async () => {
+  const trial = await ConsumerTrial.start()
+  const habits = { filter: '$share/g/data', workMs: 200 }
+  await trial.connect('a', { ...habits, omits: (payload) => payload === 0 })
+  await trial.publish(2, 10)
+  await trial.connect('b', habits)
+  await trial.wait(3_000)
+  await trial.publish(24)
+  expect(await trial.msUntil(25)).toBeLessThan(2_800)
+})
+
 test('an omitted PUBACK does not stop a session when its packet id comes round again', async () => {
   const trial = await ConsumerTrial.start()
   const consumer = await trial.connect('c', { qos: 2, omits: (payload) => payload === 5 || payload === 500 })

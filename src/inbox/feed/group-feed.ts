@@ -25,6 +25,8 @@ const TRIM_MIN = 64
 const TRIM_MAX = 512
 /** Interval in ms at which a member that holds messages is checked for a change of speed. */
 const CHECK_MS = 100
+/** A member that has been silent for this many ms is checked ten times less often. */
+const DORMANT_MS = 10_000
 /**
  * A new member that is silent for this many ms gets enough messages for a batch. That is later than for a session: a
  * group's queue is large, and a worker with long jobs would keep those messages from the others.
@@ -111,6 +113,11 @@ export class GroupFeed implements Feed, WatchingFeed {
   #proposals = 0
   /** QoS 2 messages whose PUBREC is being committed. Their successors' packet ids are committed at the same time. */
   #receiving = 0
+  /**
+   * True after a silent member of an ordered group has returned its read-ahead. Late assignments were returned with it,
+   * so the feed ignores them, and opens again when the client has capacity.
+   */
+  #isParked = false
   #cancelCheck: (() => void) | null = null
   #acknowledged: number[] = []
   /**
@@ -235,7 +242,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   assigned(entry: FeedEntry): void {
     if (this.#state === 'opening') this.#early.push(entry)
-    else if (this.#state === 'open') {
+    else if (this.#state === 'open' && !this.#isParked) {
       const { sequence } = entry
       if (this.#known.has(sequence)) return
       this.#known.set(sequence, 0)
@@ -262,7 +269,9 @@ export class GroupFeed implements Feed, WatchingFeed {
     this.#ackTimeout.acknowledged(sentMs)
     this.#recordActivity()
     if (this.#state === 'closed') return this.#free(sequence)
-    if (this.#known.has(sequence)) this.#queueForTrim(sequence)
+    // An entry that has timed out is deleted too. Otherwise a job that takes longer than the timeout would never end.
+    if (!this.#known.has(sequence)) this.#known.set(sequence, 0)
+    this.#queueForTrim(sequence)
     this.#scheduler.wake(this)
   }
 
@@ -287,6 +296,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   run(): void {
     if (this.#state !== 'open') return
+    if (this.#isParked && this.#consumer.inFlight.size < this.#limit) return this.#reopen()
     const nowMs = this.#scheduler.nowMs()
     do this.#takeFetched(nowMs)
     while (this.#deliver(nowMs) && this.#state === 'open')
@@ -410,7 +420,11 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #recordActivity(): void {
     this.#hasAcknowledged = true
-    if (this.#state !== 'silent') return
+    if (this.#state === 'silent') this.#reopen()
+  }
+
+  #reopen(): void {
+    this.#isParked = false
     this.#state = 'opening'
     this.resync()
   }
@@ -559,7 +573,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   #wantedCredit(nowMs: number): number {
     if (!this.#reportsDemand) return this.#options.credit
-    if (this.#ackTimeout.isExcluded(nowMs)) return 0
+    if (this.#isParked || this.#ackTimeout.isExcluded(nowMs)) return 0
     // Entries that timed out are no longer assigned, but still take their place in the client's window.
     return Math.max(0, this.#window.credit(nowMs) - Math.max(0, this.#consumer.inFlight.size - this.#known.size))
   }
@@ -569,7 +583,8 @@ export class GroupFeed implements Feed, WatchingFeed {
     if (this.#cancelCheck !== null || !this.#reportsDemand) return
     const isIdle = this.#known.size + this.#consumer.inFlight.size === 0
     if (isIdle && this.#credit > 0 && this.#progress !== 'stalled' && this.#progress !== null) return
-    this.#cancelCheck = this.#scheduler.options.clock.after(CHECK_MS, () => {
+    const isDormant = !isIdle && this.#consumer.client.silenceMs(this.#scheduler.nowMs()) >= DORMANT_MS
+    this.#cancelCheck = this.#scheduler.options.clock.after(isDormant ? 10 * CHECK_MS : CHECK_MS, () => {
       this.#cancelCheck = null
       if (this.#state !== 'open') return
       this.#check(this.#scheduler.nowMs())
@@ -590,8 +605,9 @@ export class GroupFeed implements Feed, WatchingFeed {
     }
     if (this.#proposals > 0) return
     // Entries return only once the group has stopped assigning more, which would overtake them.
-    const mayReturn = !isOrdered && this.#credit <= this.#known.size
-    const surplus = mayReturn ? this.#window.takeSurplus(nowMs) : []
+    const mayReturn = this.#credit <= this.#known.size && this.#batch.length === 0
+    const surplus = mayReturn ? this.#window.takeSurplus(nowMs, isOrdered) : []
+    if (isOrdered && surplus.length > 0) this.#isParked = true
     const credit = this.#wantedCredit(nowMs)
     const hasChanged =
       this.#progress !== this.#window.progress(nowMs, isOrdered) ||

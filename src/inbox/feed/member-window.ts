@@ -45,7 +45,8 @@ export class MemberWindow {
   }
 
   /** Removes the fetched entries that the client will not reach soon, and returns their sequence numbers. */
-  takeSurplus(nowMs: number): number[] {
+  takeSurplus(nowMs: number, isOrdered: boolean): number[] {
+    if (isOrdered && !this.#isSilent(nowMs)) return []
     const ahead = this.#ahead(nowMs)
     const tolerated = this.#isSilent(nowMs) ? 0 : 4 * ahead + FIRST_LIMIT
     return this.fetched.length > tolerated ? this.fetched.truncate(ahead) : []

@@ -6,21 +6,22 @@ const BUDGET_BYTES = 64 * 1024 * 1024
 const FEED_BYTES_MAX = 8 * 1024 * 1024
 /** Approximate memory of a decoded entry, without its stored bytes. */
 export const ENTRY_BYTES = 400
-/** A consumer is fast if its storage window has at least this many entries. */
-const FAST_WINDOW = 64
 
 export interface SizedEntry {
   entry: FeedEntry
   bytes: number
 }
 
-/** The memory that all read-ahead shares. Half is for fast consumers only, so that a fleet cannot starve a back end. */
+/**
+ * The memory that all read-ahead shares. Half is only for consumers that have shown a rate, so that a fleet of slow
+ * devices cannot starve a back end.
+ */
 export class ReadAheadBudget {
   usedBytes = 0
 
   /** Returns how many more bytes a feed may take, given what it holds and the size of its storage window. */
   available(heldBytes: number, window: number): number {
-    const budget = window >= FAST_WINDOW ? BUDGET_BYTES : BUDGET_BYTES / 2
+    const budget = window > 0 ? BUDGET_BYTES : BUDGET_BYTES / 2
     return Math.min(FEED_BYTES_MAX - heldBytes, budget - this.usedBytes)
   }
 }

@@ -48,9 +48,8 @@ export class SessionBuffer {
     while (this.#appended.length > 0 && this.firstAppended <= upTo) this.#appended.shift()
   }
 
-  /** Keeps only the first `length` ready entries. Returns the sequence number of the first ready one that it discards. */
-  truncate(length: number): number | undefined {
+  clear(): void {
     this.discardAppended(Number.POSITIVE_INFINITY)
-    return this.ready.length > length ? this.ready.truncate(length)[0] : undefined
+    this.ready.truncate(0)
   }
 }

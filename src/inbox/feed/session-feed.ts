@@ -36,7 +36,7 @@ const PUSHED_ENTRIES = 512
  */
 const TRIM_ENTRIES = 64
 
-/** After a client has been silent for this many ms, the feed frees the memory of most of its read-ahead. */
+/** After a client has been silent for this many ms, the feed frees the memory of its read-ahead. */
 const PAUSED_MS = 2_000
 
 export class SessionFeed implements Feed, WatchingFeed {
@@ -93,6 +93,8 @@ export class SessionFeed implements Feed, WatchingFeed {
   #trims = 0
   /** The number of the last committed request to delete acknowledged messages from the session's queue. */
   trimmed = 0
+  /** The last entry that was sent with a spare packet id. The connection does not know that it came from this queue. */
+  spareUpTo = 0
   #batch: FeedEntry[] = []
   /** QoS 0 messages that wait until the session's earlier queued messages have been sent, or null if there are none. */
   #held: HeldQos0 | null = null
@@ -409,11 +411,18 @@ export class SessionFeed implements Feed, WatchingFeed {
       client.probe(inFlight.size, nowMs)
       if (this.#options.isDrained?.()) this.#exemptBytes = this.#outstandingBytes
     }
-    if (silenceMs >= PAUSED_MS && !this.#reading) {
-      const discarded = this.#buffer.truncate(FIRST_WINDOW)
-      if (discarded !== undefined) this.#loadedUpTo = discarded - 1
-    }
+    if (this.#isPaused(nowMs) && !this.#reading) this.#clearBuffer()
     this.#scheduler.wake(this)
+  }
+
+  #isPaused(nowMs: number): boolean {
+    const { client, limit } = this.#consumer
+    return !this.#hasCredit(limit) && client.silenceMs(nowMs) >= PAUSED_MS
+  }
+
+  #clearBuffer(): void {
+    this.#loadedUpTo = this.#next - 1
+    this.#lazyBuffer?.clear()
   }
 
   #hasCredit(limit: number): boolean {
@@ -431,8 +440,10 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#idHolders ??= this.#findIdHolders()
     const holder = this.#idHolders.get(entry.packetId)
     if (holder === undefined) this.#idHolders.set(entry.packetId, entry.sequence)
-    else if (entry.qos === 1 && this.#consumer.inFlight.has(holder)) entry.packetId = 0
-    else return false
+    else if (entry.qos === 1 && this.#consumer.inFlight.has(holder)) {
+      entry.packetId = 0
+      this.spareUpTo = entry.sequence
+    } else return false
     return true
   }
 
@@ -485,11 +496,11 @@ export class SessionFeed implements Feed, WatchingFeed {
    */
   #nextPage(nowMs: number): { to: number; limit: number; bytesMax: number } | null {
     const { ready, firstAppended } = this.#buffer
-    const { client, storage, inFlight, limit } = this.#consumer
+    const { storage, inFlight, limit } = this.#consumer
     const to = Math.min(this.#tail, this.#window, firstAppended - 1)
-    const window = inFlight.size > 0 && client.silenceMs(nowMs) >= PAUSED_MS ? 0 : storage.size(nowMs)
+    const window = storage.size(nowMs)
     const ahead = Math.max(FIRST_WINDOW, window)
-    if (to <= this.#loadedUpTo || ready.length > ahead / 2) return null
+    if (to <= this.#loadedUpTo || ready.length > ahead / 2 || this.#isPaused(nowMs)) return null
     const credit = ready.length === 0 && this.#hasCredit(limit) ? limit - inFlight.size : 0
     if (this.#scheduler.budget.available(ready.bytes, window) >= PAGE_BYTES + PAGE_ENTRIES * ENTRY_BYTES) {
       return { to, limit: Math.min(PAGE_ENTRIES, credit + ahead - ready.length), bytesMax: PAGE_BYTES }
@@ -607,8 +618,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#batch = []
     if (this.#held !== null) this.#scheduler.options.undelivered(this.owner, this.#held.length)
     this.#held = null
-    this.#loadedUpTo = this.#next - 1
-    this.#lazyBuffer?.truncate(0)
+    this.#clearBuffer()
     this.#cancelCheck?.()
     this.#scheduler.closed(this)
   }

@@ -116,20 +116,7 @@ export function returnEntries(txn: InboxTxn, opened: GroupContext, member: Group
   returnBacklog(txn, opened, member)
 }
 
-/** Takes back those of the listed messages that are assigned to the member, with the same exception for QoS 2. */
-export function returnListed(
-  txn: InboxTxn,
-  opened: GroupContext,
-  member: GroupMember,
-  sequences: readonly number[],
-): void {
-  if (sequences.length === 0) return
-  const listed = new Set(sequences)
-  const entries = assignedTo(opened, member).filter(({ sequence }) => listed.has(sequence))
-  unassign(txn, opened, member, entries)
-}
-
-function unassign(txn: InboxTxn, opened: GroupContext, member: GroupMember, entries: readonly Assigned[]): void {
+export function unassign(txn: InboxTxn, opened: GroupContext, member: GroupMember, entries: readonly Assigned[]): void {
   const ordered = isOrdered(opened)
   for (const { sequence, packetId } of entries) {
     if (packetId > 0) continue

@@ -65,7 +65,7 @@ function placeSome(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   return queue.window < queue.tail
 }
 
-function placeOne(
+export function placeOne(
   txn: InboxTxn,
   opened: GroupContext,
   online: readonly GroupMember[],
@@ -178,7 +178,12 @@ function waitingFor(txn: InboxTxn, opened: GroupContext, member: GroupMember, li
   return txn.scan({ start: sequenceKey(backlog, member.waitsFrom), end: after(backlog) }, limit)
 }
 
-function removeFromBacklog(txn: InboxTxn, { inbox, group }: GroupContext, member: GroupMember, key: Uint8Array): void {
+export function removeFromBacklog(
+  txn: InboxTxn,
+  { inbox, group }: GroupContext,
+  member: GroupMember,
+  key: Uint8Array,
+): void {
   txn.delete(key)
   inbox.group.set(group)
   group.returned--

@@ -20,7 +20,7 @@ import { BinaryWriter } from '../../base/binary.ts'
 import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
 import { admit } from './fencing.ts'
-import { assignAll, isOrdered, returnEntries, returnListed, setListedOrdered } from './group-assign.ts'
+import { assignAll, isOrdered, returnEntries, setListedOrdered } from './group-assign.ts'
 import { beginHandover, recordDemand } from './group-demand.ts'
 import {
   type Assigned,
@@ -32,6 +32,7 @@ import {
 } from './group-entries.ts'
 import { rebalanceBacklogs } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
+import { endReturned, returnListed } from './group-return.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import { newQueueState, toQueueLimits } from './records.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
@@ -207,6 +208,7 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
   if (found === null) return 'conflict'
   endEntries(txn, found.opened, found.member, command.sequences)
   if (command.demand !== undefined) {
+    for (const sequence of command.sequences) endReturned(txn, found.opened, sequence)
     returnListed(txn, found.opened, found.member, command.demand.returned)
     recordDemand(found.opened, found.member, command.demand, command.sequences)
   }
