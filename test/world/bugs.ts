@@ -40,7 +40,7 @@ function replace<Class extends object>(prototype: Class, name: keyof Class & str
 }
 
 /** Intercepts `inbox` commands of one type before they leave their node. `send` proposes a command. */
-function onCommand<Type extends Command['type']>(
+export function onCommand<Type extends Command['type']>(
   type: Type,
   act: (command: Of<Type>, done: Done, send: (command: Command, done: Done) => void) => void,
 ): () => void {

@@ -10,33 +10,36 @@ import { clusterOf, type StreamRunOptions } from './stream-check.ts'
 
 /** Odd seeds have only these, which excuse nothing. */
 const RANGE_OPERATIONS: Plan['meanMs'] = { transfer: 2_000, move: 3_000 }
-const POLICIES = ['oldest', 'oldest', 'newest'] as const
+const POLICIES = ['oldest', 'newest', 'refuse'] as const
+/** Two seeds in five have this timeout. It is shorter than most pauses, and longer than the wait for a batch. */
+const ACK_TIMEOUT_SECONDS = 2
 /** Clients are much closer to their node than a commit takes, so a feed that waits for storage falls behind. */
 const CLIENT_DELAY_MS_MAX = 0.5
 /** Publishes per second. */
 const RATE = 200
+/**
+ * Every fourth seed has distant nodes, and multiplies the rate and the size of its few queues. Only then does more than a
+ * window of 20 arrive during a commit.
+ */
+const DISTANT = { apartMs: 20, scale: 5, queues: ['window-20', 'pausing', 'batching', '$share/pausing'] } as const
 const SETTLE_MS_MAX = 120_000
 const POLL_MS = 500
 const SHOWN_MAX = 20
 
 export interface ConsumerRunOptions extends StreamRunOptions {
-  /** Default: all. */
+  /** By default the seed decides this and the policy. */
   queues?: readonly QueueName[]
-  /** By default the seed decides. */
   policy?: QueueLimits['queueDropPolicy']
-  /** The longest write to a disk. By default the seed decides. */
-  writeMsMax?: number
-  /** Multiplies the publish rate and the size of the queues. Default 1. */
-  scale?: number
 }
 
 /** Runs one seed of the consumer workload, and checks guarantee M16. Throws if it is violated. */
 export async function runConsumers(seed: number, options: ConsumerRunOptions = {}): Promise<Counts> {
+  const distant = seed % 4 === 3 ? DISTANT : null
+  const scale = distant?.scale ?? 1
   const {
     settleMsMax = SETTLE_MS_MAX,
     policy = POLICIES[seed % POLICIES.length]!,
-    scale = 1,
-    queues,
+    queues = distant?.queues,
     tell,
     ...given
   } = options
@@ -49,14 +52,17 @@ export async function runConsumers(seed: number, options: ConsumerRunOptions = {
   const { world } = it
   if (tell !== undefined) it.onLogLine = tell
   const limits = { queueMessagesMax: QUEUE_MESSAGES_MAX * scale, queueDropPolicy: policy }
-  it.onStart = (node) => node.settings.configure({ [TENANT]: limits })
-  const writeMsMax = options.writeMsMax ?? oneOf(world.random, [5, 20])
+  const hasAckTimeout = seed % 5 < 2
+  const settings = { ...limits, ackTimeoutSeconds: hasAckTimeout ? ACK_TIMEOUT_SECONDS : 0 }
+  it.onStart = (node) => node.settings.configure({ [TENANT]: settings })
+  it.wires.delayMs = distant?.apartMs ?? null
+  const writeMsMax = oneOf(world.random, [5, 20])
   for (const { node, process } of it.machines) {
     it.onStart(node!)
     process.writeMsMax = writeMsMax
   }
   const cluster = clusterOf(it, (fromMs, untilMs) => faults.broken(fromMs, untilMs))
-  const workload = new ConsumerWorkload({ ...cluster, limits, queues, prefix: 'c' })
+  const workload = new ConsumerWorkload({ ...cluster, limits, hasAckTimeout, queues, prefix: 'c' })
   await world.resolve(workload.start())
   const faults = new Faults(plan, it)
   await world.resolve(workload.load(RATE * scale, plan.durationMs))

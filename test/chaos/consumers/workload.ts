@@ -58,6 +58,8 @@ const SUBSCRIBE_MS_MAX = 60_000
 export interface ConsumerCluster extends Omit<ClientEnvironment, 'history'> {
   /** The limits that {@link TENANT} has. */
   limits: QueueLimits
+  /** Whether it has `ackTimeoutSeconds`. Members that hang or omit a PUBACK then never make up for it. Default false. */
+  hasAckTimeout?: boolean
   failed: Failed
   /** Distinguishes the client ids and topics from those of earlier workloads on the cluster. */
   prefix: string
@@ -144,12 +146,16 @@ export class ConsumerWorkload {
 
   /** Waits until the queues are empty, or until `msMax` has passed. Returns the violations. */
   async drain(msMax: number): Promise<string[]> {
-    const { now } = this.#cluster
+    const { now, hasAckTimeout } = this.#cluster
     const { publishes, deliveries } = this.#history
-    for (const consumer of this.#consumers) {
-      consumer.hurry()
-      // MQTT resends a message only on a new connection.
-      if (consumer.omitted.length > 0) consumer.drop()
+    for (const { isGroup, consumers } of this.#queues) {
+      for (const consumer of consumers) {
+        const timesOut = isGroup && hasAckTimeout
+        if (timesOut && this.#profiles.get(consumer)!.upset === 'hangs') continue
+        consumer.hurry()
+        // MQTT resends a message to the same client only on a new connection.
+        if (!timesOut && consumer.omitted.length > 0) consumer.drop()
+      }
     }
     const lastFrom = publishes.length
     for (const endMs = now() + msMax; ; ) {
