@@ -45,6 +45,9 @@ export interface StreamRecord {
   message: Message
 }
 
+/** Stands for a record that is not settled. It has no payload, so a missing acknowledgement keeps no page in memory. */
+export type TakenRecord = Pick<StreamRecord, 'partition' | 'offset' | 'timeMs'>
+
 /** Offsets that a partition skipped after a recovery, because lost records may have had them. `end` is exclusive. */
 export interface Jump {
   start: number
@@ -188,9 +191,9 @@ export interface StreamReader {
   /** Returns the next record without consuming it, or null if none is buffered. */
   peek(): StreamRecord | null
   /** Consumes the record that {@link peek} returned. It holds back the position until it is settled. */
-  take(): void
+  take(): TakenRecord
   /** Reports that a taken record was acknowledged or skipped. Records may be settled in any order. */
-  settle(record: StreamRecord): void
+  settle(record: TakenRecord): void
   /** The position below which every record is settled or does not match the filter. */
   position(): StreamPosition
   close(): void

@@ -4,9 +4,9 @@
  *
  * - A retained message does not overtake an older message: the scan starts once the backlog from before the connect has
  *   been read, and leaves out what was published after the connect.
- * - It does not overwrite a newer one: a page is read from storage after all earlier messages have been returned, and
- *   is returned before any later one.
- * - Pages alternate with batches from the queue, so a long scan does not hold up live messages.
+ * - It does not overwrite a newer one: a retained message from the queue removes its topic from the pages in memory.
+ * - Pages are read ahead, by as much as the bridge's rate calls for. Their batches alternate with those from the queue,
+ *   so live messages wait neither for a read nor for the end of a long scan.
  */
 import { civilOfTimestamp } from '../../base/civil-time.ts'
 import { type Clock, within } from '../../base/clock.ts'
@@ -16,6 +16,7 @@ import { hashText } from '../../base/hash.ts'
 import type { HybridClock } from '../../base/hlc.ts'
 import type { Message } from '../../base/message.ts'
 import type { DropReason } from '../../events/index.ts'
+import { StorageWindow } from '../../inbox/index.ts'
 import type { Retain } from '../../retain/index.ts'
 import type { Backlog, Connector, OutboundMessage, PartitionQueue } from '../contract.ts'
 import { isBridge, type MqttDefinition, type MqttRule } from './definition.ts'
@@ -23,10 +24,23 @@ import { TopicMapping } from './mapping.ts'
 
 /** Interval at which the backlog is polled until it is empty. */
 const POLL_MS = 200
-/** Live messages wait while a page is read, so a read has a short deadline, and a long pause follows a failure. */
+/** The topics of live messages are collected while a page is read, so a read has a short deadline. */
 const PAGE_DEADLINE_MS = 2_000
 const RETRY_MS = 5_000
 const RECENT_TOPICS_MAX = 4_096
+/** The page that is being sent, and the next. */
+const PAGES_MAX = 2
+
+interface Position {
+  readonly rule: number
+  readonly after: Uint8Array | null
+}
+
+interface Page {
+  readonly from: Position
+  /** The unsent messages by topic. */
+  readonly messages: Map<string, Message>
+}
 
 export interface ResendParts {
   retain: Pick<Retain, 'match'>
@@ -62,7 +76,11 @@ class ResendingQueue implements PartitionQueue {
    */
   readonly #recent = new Map<string, number>()
   /** The position of the next page, or null while no scan is in progress. */
-  #scan: { rule: number; after: Uint8Array | null } | null = null
+  #scan: Position | null = null
+  #pages: Page[] = []
+  /** While a step of the scan is pending: the topics on which the queue has returned a retained message since it began. */
+  #superseded: Set<string> | null = null
+  readonly #window = new StorageWindow()
   /** A scan that a reconnect interrupts is finished and then repeated, so that it also ends on a flapping link. */
   #mustRepeat = false
   #connectTimestamp = 0
@@ -84,6 +102,9 @@ class ResendingQueue implements PartitionQueue {
 
   connected(): void {
     const { hlc, clock } = this.#parts
+    // The unsent pages are outdated after an outage, so they are read again.
+    this.#scan = this.#pages.find(({ messages }) => messages.size > 0)?.from ?? this.#scan
+    this.#pages = []
     this.#mustRepeat = this.#scan !== null && (this.#scan.rule > 0 || this.#scan.after !== null)
     this.#scan ??= { rule: 0, after: null }
     this.#connectTimestamp = hlc.next(clock.now())
@@ -97,17 +118,15 @@ class ResendingQueue implements PartitionQueue {
       this.#readQueue(messagesMax, bytesMax)
       const queued = this.#queued
       if (queued instanceof Error) throw queued
-      const waitMs = this.#scan === null ? Infinity : this.#nextStepMs - clock.monotonic()
-      if (queued !== null && !(waitMs <= 0 && this.#isBacklogRead && this.#isPageTurn)) return this.#take(queued)
-      if (waitMs > 0) {
-        await this.#wait(waitMs)
-        continue
-      }
-      this.#isPageTurn = false
-      const page = await this.#step(messagesMax, bytesMax).catch(() => this.#pause(RETRY_MS))
-      if (page.length === 0 || this.#queued instanceof Error) continue
-      this.#unacknowledged.push({ count: page.length, isQueued: false })
-      return page
+      this.#pages = this.#pages.filter(({ messages }) => messages.size > 0)
+      const needsPage = this.#scan !== null && this.#superseded === null && this.#pages.length < PAGES_MAX
+      const waitMs = needsPage ? this.#nextStepMs - clock.monotonic() : Infinity
+      if (waitMs <= 0) void this.#step(messagesMax, bytesMax)
+      const page = this.#pages[0]
+      if (page !== undefined && (queued === null || this.#isPageTurn))
+        return this.#takeRetained(page, messagesMax, bytesMax)
+      if (queued !== null) return this.#take(queued)
+      await this.#wait(waitMs > 0 ? waitMs : Infinity)
     }
   }
 
@@ -132,6 +151,7 @@ class ResendingQueue implements PartitionQueue {
 
   close(): Promise<void> {
     this.#scan = null
+    this.#pages = []
     return this.#queue.close()
   }
 
@@ -152,6 +172,8 @@ class ResendingQueue implements PartitionQueue {
     for (const { message } of queued) {
       if (message.timestamp > this.#connectTimestamp) this.#isBacklogRead = true
       if (!message.retain) continue
+      for (const page of this.#pages) page.messages.delete(message.topic)
+      this.#superseded?.add(message.topic)
       this.#recent.delete(message.topic)
       this.#recent.set(message.topic, message.timestamp)
       if (this.#recent.size > RECENT_TOPICS_MAX) this.#recent.delete(this.#recent.keys().next().value!)
@@ -160,33 +182,66 @@ class ResendingQueue implements PartitionQueue {
     return queued
   }
 
-  /** Polls the backlog or reads one page. Returns the messages to resend, which may be none. */
-  async #step(messagesMax: number, bytesMax: number): Promise<OutboundMessage[]> {
-    const connectTimestamp = this.#connectTimestamp
-    if (!this.#isBacklogRead) {
-      const { messages } = await this.#parts.backlog()
-      this.#isBacklogRead = messages === 0 && connectTimestamp === this.#connectTimestamp
-      return this.#pause(this.#isBacklogRead ? 0 : POLL_MS)
+  #takeRetained({ messages }: Page, messagesMax: number, bytesMax: number): OutboundMessage[] {
+    const { clock } = this.#parts
+    const batch: OutboundMessage[] = []
+    let bytes = 0
+    for (const message of messages.values()) {
+      bytes += message.payload.length
+      if (batch.length === messagesMax || (batch.length > 0 && bytes > bytesMax)) break
+      messages.delete(message.topic)
+      batch.push({
+        id: `${this.#connector.id}-retained-${message.timestamp}-${hashText(message.topic) >>> 0}`,
+        kind: 'message',
+        timeMs: civilOfTimestamp(clock, message.timestamp),
+        message: { ...message, retain: true },
+      })
     }
-    const { tenant, id } = this.#connector
-    const scan = this.#scan!
-    const rule = this.#rules[scan.rule]!
-    const request = { after: scan.after, messagesMax, bytesMax, deadlineMs: PAGE_DEADLINE_MS }
-    const { messages, next } = await this.#parts.retain.match(tenant, (rule.localPrefix ?? '') + rule.filter, request)
-    if (connectTimestamp !== this.#connectTimestamp) return []
-    scan.after = next
-    if (next === null && ++scan.rule === this.#rules.length) {
+    this.#isPageTurn = false
+    this.#window.consumed(batch.length, clock.monotonic())
+    this.#unacknowledged.push({ count: batch.length, isQueued: false })
+    return batch
+  }
+
+  /** Polls the backlog or reads one page. */
+  async #step(messagesMax: number, bytesMax: number): Promise<void> {
+    this.#superseded = new Set()
+    const step = this.#isBacklogRead ? this.#readPage(messagesMax, bytesMax, this.#superseded) : this.#pollBacklog()
+    await step.catch(() => this.#pause(RETRY_MS))
+    this.#superseded = null
+    this.#wake()
+  }
+
+  async #pollBacklog(): Promise<void> {
+    const connectTimestamp = this.#connectTimestamp
+    const { messages } = await this.#parts.backlog()
+    this.#isBacklogRead ||= messages === 0 && connectTimestamp === this.#connectTimestamp
+    this.#pause(this.#isBacklogRead ? 0 : POLL_MS)
+  }
+
+  async #readPage(batchSize: number, bytesMax: number, superseded: ReadonlySet<string>): Promise<void> {
+    const { retain, clock } = this.#parts
+    const connectTimestamp = this.#connectTimestamp
+    const from = this.#scan!
+    const rule = this.#rules[from.rule]!
+    const beganMs = clock.monotonic()
+    const messagesMax = Math.max(batchSize, this.#window.size(beganMs))
+    const request = { after: from.after, messagesMax, bytesMax, deadlineMs: PAGE_DEADLINE_MS }
+    const { messages, next } = await retain.match(
+      this.#connector.tenant,
+      (rule.localPrefix ?? '') + rule.filter,
+      request,
+    )
+    if (connectTimestamp !== this.#connectTimestamp || this.#scan === null) return
+    this.#scan = { rule: next === null ? from.rule + 1 : from.rule, after: next }
+    if (this.#scan.rule === this.#rules.length) {
       this.#scan = this.#mustRepeat ? { rule: 0, after: null } : null
       this.#mustRepeat = false
     }
-    return messages
-      .filter((message) => this.#isResent(message, rule))
-      .map((message) => ({
-        id: `${id}-retained-${message.timestamp}-${hashText(message.topic) >>> 0}`,
-        kind: 'message',
-        timeMs: civilOfTimestamp(this.#parts.clock, message.timestamp),
-        message: { ...message, retain: true },
-      }))
+    const resent = messages.filter((message) => this.#isResent(message, rule) && !superseded.has(message.topic))
+    this.#pages.push({ from, messages: new Map(resent.map((message) => [message.topic, message])) })
+    this.#window.committed(clock.monotonic() - beganMs)
+    this.#window.consumed(messages.length - resent.length, clock.monotonic())
   }
 
   #isResent({ topic, timestamp, publisher }: Message, rule: MqttRule): boolean {
@@ -200,12 +255,11 @@ class ResendingQueue implements PartitionQueue {
     )
   }
 
-  #pause(delayMs: number): OutboundMessage[] {
+  #pause(delayMs: number): void {
     this.#nextStepMs = this.#parts.clock.monotonic() + delayMs
-    return []
   }
 
-  /** Waits for a batch from the queue or a connect, for at most `waitMs`. */
+  /** Waits for a batch from the queue, a step of the scan or a connect, for at most `waitMs`. */
   #wait(waitMs: number): Promise<unknown> {
     const woken = new Promise<void>((resolve) => (this.#wake = resolve))
     return waitMs === Infinity ? woken : within(this.#parts.clock, waitMs, woken)

@@ -10,7 +10,7 @@ import type { TenantId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import { withCurrentTopic } from '../../base/presence.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import { type StreamReader, type StreamRecord, stampOf } from '../../stream/index.ts'
+import { type StreamReader, type StreamRecord, stampOf, type TakenRecord } from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
 import { Publication } from '../routing/publication.ts'
@@ -18,8 +18,8 @@ import type { Services } from '../services.ts'
 import type { Outbound } from '../session/outbound.ts'
 import type { ReplayTask } from './replay-scheduler.ts'
 
-/** Maximum unacknowledged records of one client, however high its Receive Maximum is. */
-const IN_FLIGHT_MAX = 1_024
+/** Maximum unacknowledged records of one client. It leaves packet ids for the client's other messages. */
+const IN_FLIGHT_MAX = 16_384
 /** What a client sends before the next one has its turn. */
 const SLICE_RECORDS = 128
 const SLICE_BYTES = 256 * 1024
@@ -47,7 +47,7 @@ export interface Replay {
   isActive(): boolean
   /** Returns null while the decision is pending. {@link ReplaySender.wake} must then follow. */
   mayReceive(topic: string): boolean | null
-  settle(record: StreamRecord): void
+  settle(record: TakenRecord): void
 }
 
 interface ReplayTarget {
@@ -99,7 +99,7 @@ export class ReplaySender implements ReplayTask {
     }
   }
 
-  acknowledged(replay: Replay, record: StreamRecord): void {
+  acknowledged(replay: Replay, record: TakenRecord): void {
     this.#inFlight--
     replay.settle(record)
   }
@@ -137,17 +137,17 @@ export class ReplaySender implements ReplayTask {
     const isWanted =
       isAllowed && expirySeconds !== 0 && !(options.noLocal && message.publisher === this.#client.clientId)
     if (isWanted && !this.#takeRate(message.payload.length)) return false
-    replay.reader.take()
+    const taken = replay.reader.take()
     if (isWanted && this.#load(replay.topicPrefix, message, expirySeconds, qos)) {
       if (this.#client.version === 5) scratch.properties = this.#propertiesOf(record)
-      const sent = qos === 0 ? null : new SentRecord(this, replay, record)
+      const sent = qos === 0 ? null : new SentRecord(this, replay, taken)
       const retain = message.retain && options.retainAsPublished
       if (outbound.sendRecord(scratch, retain, replay.subscriptionIds, sent)) {
         this.#inFlight++
         return true
       }
     }
-    replay.settle(record)
+    replay.settle(taken)
     return true
   }
 
@@ -202,9 +202,9 @@ export class ReplaySender implements ReplayTask {
 class SentRecord {
   readonly #sender: ReplaySender
   readonly #replay: Replay
-  readonly #record: StreamRecord
+  readonly #record: TakenRecord
 
-  constructor(sender: ReplaySender, replay: Replay, record: StreamRecord) {
+  constructor(sender: ReplaySender, replay: Replay, record: TakenRecord) {
     this.#sender = sender
     this.#replay = replay
     this.#record = record

@@ -2,7 +2,7 @@ import { BrokerError, ERRORS, errorMessage, isTemporary, QueueFull } from '../..
 import type { Message, QoS } from '../../base/message.ts'
 import { topicMatches } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { Feed, FeedEntry } from '../../inbox/index.ts'
+import { type Feed, type FeedEntry, StorageWindow } from '../../inbox/index.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
@@ -11,15 +11,11 @@ import type { WriteBuffer } from '../connection/write-buffer.ts'
 import type { Services } from '../services.ts'
 import type { Outbound } from '../session/outbound.ts'
 import { failureReason, RETRY_DELAY_MS } from '../session/refusals.ts'
+import { QueuedRetained } from './queued-retained.ts'
+import { FIRST_PAGE, RetainedScan } from './retained-scan.ts'
 
-/** Page size for reading retained messages, small enough that a read does not delay other clients. */
-const PAGE_MESSAGES = 256
-const PAGE_BYTES = 128 * 1024
-/**
- * Retained messages of QoS 1 and 2 reach a persistent session through its stored queue. At most this many may wait
- * there for delivery.
- */
-const QUEUED_MAX = 128
+/** Maximum waiting filters whose first page is read ahead. */
+const FILTERS_AHEAD_MAX = 32
 /**
  * Maximum number of topics on which newly published messages are tracked while a client receives retained messages. The
  * tracking keeps an older retained message from following a newer message on its topic.
@@ -34,7 +30,12 @@ const RETRY_DELAY_MS_MAX = 5_000
 /**
  * The read that checks whether a filter matches any retained message. A SUBACK waits for it, so its timeout is short.
  */
-const FIRST_MESSAGE: RetainPageRequest = { after: null, messagesMax: 1, bytesMax: PAGE_BYTES, deadlineMs: 1_000 }
+const FIRST_MESSAGE: RetainPageRequest = {
+  after: null,
+  messagesMax: 1,
+  bytesMax: FIRST_PAGE.bytesMax,
+  deadlineMs: 1_000,
+}
 
 export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain'>
 
@@ -58,6 +59,7 @@ export interface SubscribedFilters {
 interface Job {
   filter: string
   options: SubscriptionOptions
+  scan?: RetainedScan
 }
 
 /** A retained message to be written to a persistent session's queue. */
@@ -69,13 +71,10 @@ interface QueueWrite {
   failures: number
 }
 
-interface Queued {
-  name: string
-}
-
 /**
  * Sends a client the retained messages for its new subscriptions. They are read page by page, as fast as the client
- * takes them, so that a million matches neither stall the node nor fill its memory.
+ * takes them, so that a million matches neither stall the node nor fill its memory. Reads, and the writes to a persistent
+ * session's queue, run ahead of the client by a storage window, so that an acknowledgement waits for neither.
  *
  * A subscription is active before its first page is read, so newly published messages arrive in between. A retained
  * message is skipped if the client has already received that message, or a newer one on its topic.
@@ -95,15 +94,14 @@ export class RetainedStream {
    * Subscriptions waiting for their retained messages, by filter. A filter that is subscribed again while it waits is
    * served once.
    */
-  readonly #jobs = new Map<string, SubscriptionOptions>()
+  readonly #jobs = new Map<string, Job>()
   readonly #live = new Map<string, number>()
+  /** Counts the updates of {@link #live}. */
+  #liveUpdates = 0
   /** With `copy-each`: the subscription identifiers under which the client got each message in {@link #live}. */
   #liveIds: Map<string, readonly number[]> | null = null
-  /**
-   * The retained messages that wait in the persistent session's stored queue for delivery, in queue order. A message
-   * appears once for each subscription that matched it.
-   */
-  readonly #waiting: Queued[] = []
+  readonly #waiting = new QueuedRetained()
+  readonly #window = new StorageWindow()
   /**
    * Topic filters whose retained messages are not all sent yet. In a persistent session, their stored subscriptions
    * stay marked as pending until all are sent.
@@ -164,7 +162,7 @@ export class RetainedStream {
   add(filter: string, options: SubscriptionOptions): void {
     if (this.#stopped) return
     if (options.qos > 0) this.#pendingFilters.add(filter)
-    this.#jobs.set(filter, options)
+    this.#jobs.set(filter, { filter, options })
     const { session } = this.#client
     if (this.#jobs.size > session.settings!.filtersPerSessionMax) {
       // Too many filters are waiting for their retained messages. That happens only if the client keeps subscribing and
@@ -179,6 +177,9 @@ export class RetainedStream {
     const known = this.#live.get(topic) ?? 0
     if (timestamp < known) return
     if (timestamp > known) {
+      this.#liveUpdates++
+      // The topic moves to the end, so that the least recently updated one is evicted.
+      this.#live.delete(topic)
       if (this.#live.size >= LIVE_TOPICS_MAX) {
         const oldest = this.#live.keys().next().value!
         this.#live.delete(oldest)
@@ -205,15 +206,17 @@ export class RetainedStream {
       if (message === null) return true
       if (!standing) {
         this.noteLive(message.topic, message.timestamp, entry.subscriptionIds)
+        this.#waiting.otherArrived(message)
         return true
       }
-      const isOwn = sequence > tailAtAttach && this.#arrived(nameOf(message))
+      const isOwn = sequence > tailAtAttach && this.#arrived(message)
       const isSkipped = isOwn
         ? this.#isOld(message, entry.subscriptionIds[0] ?? 0)
         : !dup && this.#matchesPendingFilter(message.topic)
       if (isSkipped) feed.acknowledge(sequence)
       return !isSkipped
     })
+    this.wake()
     // Check whether all retained messages have now been sent. Checking only when they are written to the session's
     // queue is not enough, because a write may be confirmed before its message is read for delivery.
     this.#idle()
@@ -223,15 +226,13 @@ export class RetainedStream {
   /**
    * Records that a retained message has been read from the session's queue for delivery. Returns false if this
    * connection did not queue it.
-   *
-   * Retained messages that were queued earlier are no longer awaited. The queue delivers in order, so it must have
-   * dropped them when it was full.
    */
-  #arrived(name: string): boolean {
-    const at = this.#waiting.findIndex((queued) => queued.name === name)
-    if (at < 0) return false
-    this.#waiting.splice(0, at + 1)
-    this.wake()
+  #arrived(message: Message): boolean {
+    const dropped = this.#waiting.arrived(message)
+    if (dropped === null) return false
+    // Their subscriptions stay marked as incomplete, so that the next connection sends the messages again.
+    for (const { filter } of dropped) this.#pendingFilters.delete(filter)
+    this.#window.consumed(1, this.#services.clock.monotonic())
     return true
   }
 
@@ -254,10 +255,12 @@ export class RetainedStream {
 
   async #run(): Promise<void> {
     this.#running = true
-    for (const [filter, options] of this.#jobs) {
+    let finished = 0
+    for (const [filter, job] of this.#jobs) {
       this.#jobs.delete(filter)
+      this.#readFiltersAhead(Math.min(finished++, FILTERS_AHEAD_MAX))
       try {
-        await this.#stream({ filter, options })
+        await this.#stream(job)
       } catch (error) {
         this.#failed(filter, error)
       }
@@ -265,6 +268,29 @@ export class RetainedStream {
     }
     this.#running = false
     this.#idle()
+  }
+
+  #readFiltersAhead(count: number): void {
+    let left = count
+    for (const job of this.#jobs.values()) {
+      if (left-- === 0) return
+      if (this.#isWanted(job)) this.#scanOf(job).readAhead()
+    }
+  }
+
+  #scanOf(job: Job): RetainedScan {
+    if (job.scan !== undefined) return job.scan
+    const read = (request: RetainPageRequest) => this.#readPage(job, request)
+    // A page may be sent only while all live messages that have followed its read are still tracked.
+    const watch = () => {
+      const updatesMax = this.#liveUpdates + LIVE_TOPICS_MAX / 2
+      return () => this.#liveUpdates < updatesMax
+    }
+    job.scan = new RetainedScan(
+      { read, watch },
+      this.#client.session.settings!.retainMatchMax || Number.POSITIVE_INFINITY,
+    )
+    return job.scan
   }
 
   /**
@@ -285,14 +311,18 @@ export class RetainedStream {
 
   async #readPage(job: Job, request: RetainPageRequest): Promise<RetainPage> {
     const { tenant } = this.#client
+    const { clock, retain } = this.#services
     for (let failures = 1; this.#isWanted(job); failures++) {
       try {
-        return await this.#services.retain.match(tenant, job.filter, request)
+        const beganMs = clock.monotonic()
+        const page = await retain.match(tenant, job.filter, request)
+        this.#window.committed(clock.monotonic() - beganMs)
+        return page
       } catch (error) {
         if (!(error instanceof BrokerError && isTemporary(error))) throw error
         if (failures === 1) this.#report(job.filter, error)
       }
-      await new Promise<void>((resolve) => void this.#services.clock.after(retryDelayMs(failures), resolve))
+      await new Promise<void>((resolve) => void clock.after(retryDelayMs(failures), resolve))
     }
     return { messages: [], next: null }
   }
@@ -300,32 +330,27 @@ export class RetainedStream {
   async #stream(job: Job): Promise<void> {
     const { tenant, clientId, traffic } = this.#client
     traffic.retainReads++
-    const { retainMatchMax } = this.#client.session.settings!
-    const matchesMax = retainMatchMax === 0 ? Number.POSITIVE_INFINITY : retainMatchMax
-    let after: Uint8Array | null = null
+    const scan = this.#scanOf(job)
     let count = 0
     do {
-      const page = await this.#readPage(job, {
-        after,
-        messagesMax: Math.min(PAGE_MESSAGES, matchesMax - count),
-        bytesMax: PAGE_BYTES,
-      })
-      if (page.messages.length > 0) await this.#waitForRate(page.messages)
-      for (const message of page.messages) {
+      const messages = await scan.next()
+      if (messages.length > 0) await this.#waitForRate(messages)
+      const end = count + messages.length
+      for (const message of messages) {
+        if (end - count <= this.#windowSize) scan.readAhead()
         while (this.#isWanted(job) && !this.#send(message, job)) await this.#waitForCapacity()
         if (!this.#isWanted(job)) return
         count++
         traffic.retainMatched++
         traffic.retainMatchedBytes += message.payload.length
       }
-      after = page.next
       // Let the event loop serve other clients between two pages of retained messages.
-      if (after !== null) await new Promise<void>((resolve) => this.#services.defer(resolve))
-    } while (after !== null && count < matchesMax && this.#isWanted(job))
-    if (after !== null && count >= matchesMax) {
+      if (scan.hasMore) await new Promise<void>((resolve) => this.#services.defer(resolve))
+    } while (scan.hasMore && this.#isWanted(job))
+    if (scan.isTruncated) {
       this.#services.events.report('tenant.quota', tenant, clientId, 0, {
         resource: 'retainMatchMax',
-        limit: matchesMax,
+        limit: count,
       })
     }
     this.#services.events.report('retain.matched', tenant, clientId, 0, { filter: job.filter, count })
@@ -363,31 +388,34 @@ export class RetainedStream {
     const qos = message.qos < job.options.qos ? message.qos : job.options.qos
     const ids = job.options.subscriptionId === 0 ? [] : [job.options.subscriptionId]
     if (qos > 0 && persistent) {
-      if (this.#retrying > 0 || this.#waiting.length >= QUEUED_MAX) return false
+      if (this.#retrying > 0 || !this.#waiting.accepts(message, this.#windowSize, session.settings!)) return false
       this.#enqueue({ message, qos, ids, job, failures: 0 })
       return true
     }
     if (output.waitingBytes > outputBytesMax / 4) return false
-    return outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set
+    const isSent = outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set
+    if (isSent) this.#window.consumed(1, this.#services.clock.monotonic())
+    return isSent
   }
 
   #enqueue(write: QueueWrite): void {
     const { message, qos, ids, job } = write
-    const queued = { name: nameOf(message) }
-    this.#waiting.push(queued)
+    const queued = this.#waiting.add(message, job.filter)
+    const { clock } = this.#services
+    const beganMs = clock.monotonic()
     // For a persistent session, write a retained message of QoS 1 or 2 to the session's stored queue instead of sending
     // it directly. The queue assigns the packet id.
     const { tenant, inbox, incarnation } = this.#client.owner!
     const target = { inbox, incarnation, qos, retain: true, standing: true, subscriptionIds: ids }
     const allowance = this.#services.inbox.acceptsQueueLimits ? 'reserve' : undefined
     this.#services.inbox.insert(tenant, { message, targets: [target], dedup: null, allowance }, (error, results) => {
-      const at = results?.[0] === 'ok' ? -1 : this.#waiting.indexOf(queued)
-      if (at >= 0) this.#waiting.splice(at, 1)
+      this.#window.committed(clock.monotonic() - beganMs)
+      const isMissing = results?.[0] !== 'ok' && this.#waiting.remove(queued)
       if (error !== null) this.#enqueueFailed(write, error)
       else if (results![0] === 'full') this.#enqueueFailed(write, new QueueFull(inbox))
       // The session's queue is full, so this retained message was not queued. The subscription stays marked as
       // incomplete, so that its retained messages are sent again when the client reconnects.
-      else if (at >= 0) this.#pendingFilters.delete(job.filter)
+      else if (isMissing) this.#pendingFilters.delete(job.filter)
       this.wake()
       this.#idle()
     })
@@ -430,6 +458,10 @@ export class RetainedStream {
     return subscriptionId === 0 || !this.#copiesEach || this.#liveIds?.get(topic)?.includes(subscriptionId) === true
   }
 
+  get #windowSize(): number {
+    return this.#window.size(this.#services.clock.monotonic())
+  }
+
   get #copiesEach(): boolean {
     return this.#client.session.settings!.overlappingSubscriptions === 'copy-each'
   }
@@ -446,8 +478,4 @@ export class RetainedStream {
 
 function retryDelayMs(failures: number): number {
   return Math.min(failures * RETRY_DELAY_MS, RETRY_DELAY_MS_MAX)
-}
-
-function nameOf({ topic, timestamp }: Message): string {
-  return `${timestamp} ${topic}`
 }

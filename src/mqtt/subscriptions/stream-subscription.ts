@@ -5,7 +5,7 @@ import {
   parseStreamFilter,
   type StreamPosition,
   type StreamReader,
-  type StreamRecord,
+  type TakenRecord,
   topicPrefixOf,
 } from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -95,7 +95,7 @@ export class StreamSubscription implements Replay {
     return isRootAllowed && this.#permissions!.receive(topic)
   }
 
-  settle(record: StreamRecord): void {
+  settle(record: TakenRecord): void {
     if (this.#isClosed) return
     this.reader.settle(record)
     this.#owner.advanced()

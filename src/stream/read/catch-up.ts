@@ -7,7 +7,9 @@ import type { Follower, Tail, TailParts } from './tail.ts'
 /** Pages start small and double, so that a short gap or a stalled client costs little. */
 const PAGE_BYTES_FIRST = 16 * 1024
 const PAGE_BYTES_MIN = 4 * 1024
-const PAGE_BYTES_MAX = 256 * 1024
+const PAGE_BYTES_MAX = 1024 * 1024
+/** The most that the scan for a filter counts in the scheduler's window. */
+const SCAN_BYTES_MAX = 256 * 1024
 /** A page has at most one record for each this many bytes of its size. */
 const BYTES_PER_MESSAGE = 256
 /** The offsets that the first read with a filter is assumed to pass. */
@@ -155,7 +157,7 @@ export class CatchUp {
     )
     // A filter can make the leader scan much more than it returns.
     const scanBytes = this.#filter === null ? 0 : Math.min(lane.examined, end - start) * BYTES_PER_MESSAGE
-    const bytes = Math.max(bytesMax, Math.min(scanBytes, PAGE_BYTES_MAX))
+    const bytes = Math.max(bytesMax, Math.min(scanBytes, SCAN_BYTES_MAX))
     return { source: store.leader(this.#stream, partition), bytes, finished, stalled: () => tail.suspend() }
   }
 

@@ -4,10 +4,6 @@ import { recordBytes } from '../span.ts'
 
 /** Maximum memory of the records that a node's readers have buffered. */
 const BUFFERED_BYTES_MAX = 64 * 1024 * 1024
-/** How far a reader may run ahead of its oldest unsettled record: normally, and while the node has too many. */
-const UNSETTLED_BYTES_MAX = 4 * 1024 * 1024
-const UNSETTLED_BYTES_SCARCE = 32 * 1024
-const NODE_UNSETTLED_BYTES_MAX = 64 * 1024 * 1024
 /** The memory of one more reference to a shared record. */
 const REFERENCE_BYTES = 16
 
@@ -27,7 +23,6 @@ export interface MemoryHolder {
 /** Accounts for the records that the readers of a node hold, and evicts buffers when they exceed the limit. */
 export class ReaderMemory {
   bufferedBytes = 0
-  unsettledBytes = 0
   /** The number of partition spans that readers are catching up on. */
   spans = 0
   activity = 0
@@ -40,10 +35,6 @@ export class ReaderMemory {
   /** The page size at which all spans fit, with two pages each and the overhead of decoded records. */
   get pageBytes(): number {
     return BUFFERED_BYTES_MAX / 4 / this.spans
-  }
-
-  get unsettledBytesMax(): number {
-    return this.unsettledBytes > NODE_UNSETTLED_BYTES_MAX ? UNSETTLED_BYTES_SCARCE : UNSETTLED_BYTES_MAX
   }
 
   hold(record: SharedRecord): void {

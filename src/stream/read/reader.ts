@@ -1,6 +1,7 @@
+import { assert } from '../../base/assert.ts'
 import { Fifo } from '../../base/fifo.ts'
-import type { ReaderOptions, StreamPosition, StreamReader, StreamRecord } from '../contract.ts'
-import { offsetsBetween, recordBytes } from '../span.ts'
+import type { ReaderOptions, StreamPosition, StreamReader, StreamRecord, TakenRecord } from '../contract.ts'
+import { offsetsBetween } from '../span.ts'
 import { stampOf } from '../stamp.ts'
 import { CatchUp, type CatchUpOwner } from './catch-up.ts'
 import type { Feed } from './feed.ts'
@@ -59,12 +60,8 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
   #detachedClosedMs: number[] | null = null
   #liveBytes = 0
   #head: StreamRecord | null = null
-  /** The taken records that are not settled, oldest first, each with `#takenBytes` before it was taken. */
-  readonly #unsettled = new Map<StreamRecord, number>()
-  #takenBytes = 0
-  /** A lower bound of the first value in `#unsettled`. */
-  #settledBytes = 0
-  #isThrottled = false
+  /** The taken records that are not settled, oldest first. The caller bounds their number. */
+  readonly #unsettled = new Set<TakenRecord>()
   #isWaiting = true
   #hasTurn = false
   #lastTimeMs: number | null = null
@@ -88,26 +85,20 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
     return this.#head
   }
 
-  take(): void {
-    const record = this.#head
-    if (record === null) return
-    const { memory } = this.#parts
-    const bytes = recordBytes(record)
+  take(): TakenRecord {
+    assert(this.#head !== null, 'A record is taken only after peek has returned it')
+    const { partition, offset, timeMs } = this.#head
+    const taken = { partition, offset, timeMs }
     this.#head = null
-    this.#unsettled.set(record, this.#takenBytes)
-    this.#takenBytes += bytes
-    this.#lastTimeMs = record.timeMs
+    this.#unsettled.add(taken)
+    this.#lastTimeMs = timeMs
     this.#counts.delivered++
-    this.lastActive = ++memory.activity
-    memory.unsettledBytes += bytes
+    this.lastActive = ++this.#parts.memory.activity
+    return taken
   }
 
-  settle(record: StreamRecord): void {
-    if (!this.#unsettled.delete(record)) return
-    this.#parts.memory.unsettledBytes -= recordBytes(record)
-    if (!this.#isThrottled) return
-    this.#isThrottled = false
-    this.#parts.defer(() => this.wake())
+  settle(record: TakenRecord): void {
+    this.#unsettled.delete(record)
   }
 
   position(): StreamPosition {
@@ -116,7 +107,7 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
     holdBack(offsets, this.#live)
     this.#catchUp?.holdBack(offsets)
     if (this.#head !== null) holdBack(offsets, [this.#head])
-    holdBack(offsets, this.#unsettled.keys())
+    holdBack(offsets, this.#unsettled)
     return { id: this.#id, offsets }
   }
 
@@ -149,9 +140,7 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
       this.#catchUp?.close()
       this.#catchUp = null
       this.#head = null
-      for (const record of this.#unsettled.keys()) this.#parts.memory.unsettledBytes -= recordBytes(record)
       this.#unsettled.clear()
-      this.#isThrottled = false
       this.#isWaiting = true
       this.#offsets = [...offsets]
       this.#feed.release(this, this.#tails)
@@ -226,7 +215,6 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
   }
 
   #pull(): StreamRecord | null {
-    if (this.#isTooFarAhead()) return null
     if (this.#isMerging) return this.#pullMerged()
     const stored = this.#catchUp?.next() ?? null
     return stored !== null || this.#isCatchingUp() ? stored : this.#pullLive()
@@ -302,15 +290,6 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
     return record
   }
 
-  /** The limit counts from the oldest unsettled record, because that one can keep its whole page in memory. */
-  #isTooFarAhead(): boolean {
-    const bytesMax = this.#parts.memory.unsettledBytesMax
-    if (this.#takenBytes - this.#settledBytes < bytesMax) return false
-    this.#settledBytes = this.#unsettled.values().next().value ?? this.#takenBytes
-    this.#isThrottled = this.#takenBytes - this.#settledBytes >= bytesMax
-    return this.#isThrottled
-  }
-
   #isDrained(): boolean {
     return this.#feed !== null && !this.#isAttached && this.#catchUp === null && this.#live.length === 0
   }
@@ -370,6 +349,6 @@ export class Reader implements StreamReader, CatchUpOwner, ReadRequester, Memory
   }
 }
 
-function holdBack(offsets: number[], records: Iterable<StreamRecord>): void {
+function holdBack(offsets: number[], records: Iterable<TakenRecord>): void {
   for (const { partition, offset } of records) if (offset < offsets[partition]!) offsets[partition] = offset
 }

@@ -120,9 +120,9 @@ export class StreamReaders implements MetricSource {
       .filter((stream) => this.#groupOf(stream) === undefined)
       .map(({ tenant, name }) => ({ tenant, name, readers: new Set<Reader>(), counts: { delivered: 0, missed: 0 } }))
     collectReaders(sink, [...this.#groups.values(), ...unread], this.#options.clock.now())
-    const { bufferedBytes, unsettledBytes } = this.#parts.memory
-    const bytesHelp = 'Approximate memory of the records that stream readers have buffered or sent unacknowledged'
-    sink.gauge('flockmq_stream_reader_buffered_bytes', bytesHelp, bufferedBytes + unsettledBytes)
+    const { bufferedBytes } = this.#parts.memory
+    const bytesHelp = 'Approximate memory of the records that stream readers have buffered'
+    sink.gauge('flockmq_stream_reader_buffered_bytes', bytesHelp, bufferedBytes)
     sink.counter('flockmq_stream_reader_retries_total', 'Failed reads for stream readers', this.#failures)
   }
 

@@ -6,6 +6,12 @@ import { QueueingDelay } from '../../base/queueing-delay.ts'
 /** The bounds of the window: the bytes that all catch-up reads in flight may return or scan. */
 const WINDOW_BYTES_MIN = 256 * 1024
 const WINDOW_BYTES_MAX = 1024 * 1024
+/**
+ * With a round trip above `NEAR_MS`, the smallest window is larger in proportion, so that distance does not lower the
+ * rate. It may then exceed the usual maximum.
+ */
+const NEAR_MS = 10
+const DISTANT_WINDOW_BYTES_MAX = 4 * 1024 * 1024
 /** The part of the window that may start in one event loop turn. */
 const STEP_SHARE = 1 / 4
 /** A read counts as at least this many bytes, to account for its fixed cost. */
@@ -53,6 +59,8 @@ export class CatchUpScheduler {
   readonly #readDelay = new QueueingDelay()
   /** The reads in the window, each with the monotonic time at which it began. */
   readonly #active = new Map<ScheduledRead, number>()
+  /** The duration of the fastest read from each node, which is its round trip without any queueing. */
+  readonly #roundTripsMs = new Map<string, number>()
   readonly #fillSoon: () => void
   #current: ReadRequester | null = null
   #turnBytes = 0
@@ -113,7 +121,10 @@ export class CatchUpScheduler {
       this.#parts.delay.longestMs(nowMs) > DELAY_TARGET_MS.writes
     // Over one window of reads, the window halves or grows by an eighth.
     const step = isDelayed ? -weightOf(read) / 2 : weightOf(read) / 8
-    this.#windowBytes = Math.min(WINDOW_BYTES_MAX, Math.max(WINDOW_BYTES_MIN, this.#windowBytes + step))
+    const roundTripMs = Math.min(nowMs - beganMs, this.#roundTripsMs.get(read.source) ?? Number.POSITIVE_INFINITY)
+    this.#roundTripsMs.set(read.source, roundTripMs)
+    const bytesMin = Math.min(DISTANT_WINDOW_BYTES_MAX, WINDOW_BYTES_MIN * Math.max(1, roundTripMs / NEAR_MS))
+    this.#windowBytes = Math.max(bytesMin, Math.min(WINDOW_BYTES_MAX, this.#windowBytes + step))
     this.#release(read)
   }
 

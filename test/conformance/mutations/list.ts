@@ -285,8 +285,8 @@ const RETAINED: readonly Mutation[] = [
   },
   {
     file: 'mqtt/outbound/retained-stream.ts',
-    before: 'return outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set',
-    after: 'return outbound.sendMessage(message, qos, false, ids)',
+    before: 'const isSent = outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set',
+    after: 'const isSent = outbound.sendMessage(message, qos, false, ids)',
     caughtBy: 'the last retained message of each topic goes to new subscriptions, with RETAIN',
   },
   {

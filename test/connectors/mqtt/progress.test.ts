@@ -128,6 +128,21 @@ describe.skipIf(!hasMosquittoBroker)('through a faulty link', () => {
     },
   )
 
+  test('one omitted PUBACK costs a reconnect, and no message', async () => {
+    let isOmitted = false
+    const omitFirst = (chunk: Buffer) => {
+      if (isOmitted || !isPublish(chunk)) return 'pass'
+      isOmitted = true
+      return 'swallow'
+    }
+    const { broker, remote, letters } = await start(() => omitFirst, { timeoutMs: 1_000 })
+    await publish(broker, [['t', 'omitted']])
+    await vi.waitFor(() => expect(isOmitted).toBe(true), WAIT)
+    await publish(broker, numbered(50))
+    await vi.waitFor(() => expect(distinct(remote)).toHaveLength(51), WAIT)
+    expect(letters).toEqual([])
+  })
+
   test('a broker that closes the connection at every message for a while causes no dead letter', async () => {
     let refusals = 30
     const { broker, remote, letters } = await start(

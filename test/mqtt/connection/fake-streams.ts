@@ -43,7 +43,7 @@ export class FakeStreams {
 
   #open(options: ReaderOptions): StreamReader {
     const { filter } = options
-    const unsettled = new Set<StreamRecord>()
+    const unsettled = new Set<Pick<StreamRecord, 'offset'>>()
     let next = options.position.offsets[0]!
     this.open.add(options)
     return {
@@ -56,7 +56,10 @@ export class FakeStreams {
           next++
         return this.records[next] ?? null
       },
-      take: () => void unsettled.add(this.records[next++]!),
+      take: () => {
+        unsettled.add(this.records[next]!)
+        return this.records[next++]!
+      },
       settle: (record) => void unsettled.delete(record),
       position: () => ({ id: ID, offsets: [unsettled.values().next().value?.offset ?? next] }),
       close: () => void this.open.delete(options),

@@ -44,7 +44,7 @@ describe('retained messages of a new subscription', () => {
     const publishes = client.arrived().filter((packet) => packet.type === 'publish')
     expect(publishes.every(({ retain, qos }) => retain && qos === 0)).toBe(true)
     expect(client.payloads()).toEqual(olds(1000))
-    expect(harness.retain.pagesAsked).toBe(4)
+    expect(harness.retain.pagesAsked).toBe(3)
     expect(harness.eventsOf('retain.matched').map(({ detail }) => detail.count)).toEqual([1000])
   })
 
@@ -53,6 +53,7 @@ describe('retained messages of a new subscription', () => {
     const client = await harness.connect()
     await subscribe(client, 'r/#')
     await harness.until(() => harness.eventsOf('retain.matched').length === 1)
+    await harness.settle()
     expect(client.payloads()).toEqual(olds(260))
     const told = { clientId: client.id, detail: { resource: 'retainMatchMax', limit: 260 } }
     expect(harness.eventsOf('tenant.quota')).toMatchObject([told])
@@ -325,12 +326,12 @@ describe('retained messages of a persistent session', () => {
     await harness.settle(50)
     // None has left the queue yet. The queue could hold more, but the stream stops here.
     expect(harness.inbox.inserted).toHaveLength(128)
-    harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.slice(0, 20), 1))
-    await harness.until(() => harness.inbox.inserted.length === 148)
+    harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.slice(0, 10), 1))
+    await harness.until(() => harness.inbox.inserted.length === 138)
     // The entries in between were dropped by a full queue.
-    harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.slice(147), 148))
-    await harness.until(() => harness.inbox.inserted.length === 276)
-    expect(client.payloads()).toHaveLength(21)
+    harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.slice(137), 138))
+    await harness.until(() => harness.inbox.inserted.length === 266)
+    expect(client.payloads()).toHaveLength(11)
   })
 
   test('are confirmed once the last one is delivered, before or after its write is acknowledged', async () => {

@@ -199,16 +199,20 @@ describe('delivery', () => {
     expect(topics).toEqual(['a', 'live', 'b', 'a', 'b'])
   })
 
-  test('has at most 1,024 records in flight', async () => {
+  test('has at most 16,384 records in flight', async () => {
     const { harness, streams, received } = await start({ settings: { sendMaximum: 65_535 } })
-    streams.append(1_500)
+    streams.append(20_000)
     const client = await harness.subscriber(ALL, 1)
-    await harness.settle()
-    await harness.run(3_000) // The client's window opens while it is silent.
-    const first = await received(client)
-    expect(first).toHaveLength(1_024)
+    // The client's window opens as it acknowledges.
+    let first = await received(client)
+    while (first.length > 0 && first.length < 16_384) {
+      streams.append(first.length)
+      acknowledge(client, first)
+      first = await received(client)
+    }
+    expect(first).toHaveLength(16_384)
     acknowledge(client, first)
-    expect(await received(client)).toHaveLength(476)
+    expect(await received(client)).toHaveLength(3_616)
   })
 
   test('QoS 0 waits for a full socket, and leaves space for live messages', async () => {

@@ -1,9 +1,10 @@
-import type { Stream, StreamPosition, StreamReader, StreamRecord } from '../../../src/stream/contract.ts'
+import type { Stream, StreamPosition, StreamReader, StreamRecord, TakenRecord } from '../../../src/stream/contract.ts'
 import type { StreamReaders } from '../../../src/stream/read/readers.ts'
 
 /** Consumes a reader like a subscription does. `credit` is the number of records that it may still take. */
 export class Consumer {
   readonly got: StreamRecord[] = []
+  readonly unsettled: TakenRecord[] = []
   readonly reader: StreamReader
   credit: number
   settles = true
@@ -38,9 +39,10 @@ export class Consumer {
     for (this.credit += credit; this.credit > 0; this.credit--) {
       const record = this.reader.peek()
       if (record === null) return
-      this.reader.take()
+      const taken = this.reader.take()
       this.got.push(record)
-      if (this.settles) this.reader.settle(record)
+      if (this.settles) this.reader.settle(taken)
+      else this.unsettled.push(taken)
     }
   }
 }

@@ -189,22 +189,20 @@ describe('an ordered reader', () => {
   })
 })
 
-test('the position waits for the oldest unsettled record, and so does a reader that is far ahead of it', async () => {
+test('the position waits for the oldest unsettled record, while the reader continues and keeps no payload', async () => {
   const { world, store, readers, fill } = setUp()
   const stream = store.create('s', 1)
   fill(stream, 10_000, KILOBYTE)
   const consumer = new Consumer(readers, stream)
   consumer.settles = false
   await world.run(1_000)
-  const { got, reader } = consumer
-  expect(got.length * 1024).toBeLessThan(4 * MIB)
-  for (const record of got) if (record.offset !== 7) reader.settle(record)
-  consumer.settles = true
-  await world.run(1_000)
+  const { unsettled, reader } = consumer
+  expect(unsettled).toHaveLength(10_000)
+  expect(unsettled[7]).toEqual({ partition: 0, offset: 7, timeMs: expect.any(Number) })
+  for (const record of unsettled) if (record.offset !== 7) reader.settle(record)
   expect(reader.position().offsets).toEqual([7])
-  expect(got.length).toBeLessThan(4_000)
-  reader.settle(got[7]!)
-  await world.runUntil(() => got.length === 10_000)
+  reader.settle(unsettled[7]!)
+  expect(reader.position().offsets).toEqual([10_000])
 })
 
 describe('memory', () => {

@@ -1,0 +1,88 @@
+import type { Message } from '../../base/message.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
+
+/** The bounds of the number of waiting messages. Between them, it follows the client's rate. */
+const MESSAGES_MIN = 128
+const MESSAGES_MAX = 4_096
+const BYTES_MAX = 8 * 1024 * 1024
+/** They may fill this part of the queue, so that they displace neither each other nor live messages. */
+const QUEUE_SHARE = 1 / 4
+/** Approximate size of a stored entry's fixed fields. */
+const ENTRY_BYTES = 24
+
+export interface QueuedMessage {
+  readonly filter: string
+  readonly topic: string
+  readonly timestamp: number
+  readonly bytes: number
+}
+
+/**
+ * The retained messages that a connection has put into its session's queue and not yet got back, in queue order. A
+ * message appears once for each subscription that matched it.
+ *
+ * A full queue drops entries without notice, which shows only when a later one arrives. So the limit lets one more
+ * message pass whenever the client has received a share of the queue in other entries, and none of these.
+ */
+export class QueuedRetained {
+  readonly #messages: QueuedMessage[] = []
+  #bytes = 0
+  /** The other entries that have arrived since one of these was added or arrived. */
+  #others = { messages: 0, bytes: 0 }
+
+  get length(): number {
+    return this.#messages.length
+  }
+
+  /** @param window the size of the client's storage window */
+  accepts(message: Message, window: number, { queueMessagesMax, queueBytesMax }: TenantSettings): boolean {
+    if (this.length === 0) return true
+    const [messages, bytes] = [queueMessagesMax * QUEUE_SHARE, queueBytesMax * QUEUE_SHARE]
+    if (this.#others.messages >= messages || this.#others.bytes >= bytes) return true
+    return (
+      this.length < Math.min(Math.max(MESSAGES_MIN, window), MESSAGES_MAX, messages) &&
+      this.#bytes + bytesOf(message) <= Math.min(BYTES_MAX, bytes)
+    )
+  }
+
+  add(message: Message, filter: string): QueuedMessage {
+    const queued = { filter, topic: message.topic, timestamp: message.timestamp, bytes: bytesOf(message) }
+    this.#messages.push(queued)
+    this.#bytes += queued.bytes
+    this.#others = { messages: 0, bytes: 0 }
+    return queued
+  }
+
+  /** Removes a message whose write has failed. Returns false if it has already left the queue. */
+  remove(queued: QueuedMessage): boolean {
+    const at = this.#messages.indexOf(queued)
+    if (at >= 0) this.#splice(at, 1)
+    return at >= 0
+  }
+
+  /**
+   * Removes a message that the queue has delivered. Returns the earlier ones, which the queue must have dropped, or null
+   * if this connection did not queue the message.
+   */
+  arrived({ topic, timestamp }: Message): QueuedMessage[] | null {
+    const at = this.#messages.findIndex((queued) => queued.timestamp === timestamp && queued.topic === topic)
+    if (at < 0) return null
+    this.#others = { messages: 0, bytes: 0 }
+    return this.#splice(0, at + 1).slice(0, at)
+  }
+
+  otherArrived(message: Message): void {
+    this.#others.messages++
+    this.#others.bytes += bytesOf(message)
+  }
+
+  #splice(start: number, count: number): QueuedMessage[] {
+    const removed = this.#messages.splice(start, count)
+    for (const { bytes } of removed) this.#bytes -= bytes
+    return removed
+  }
+}
+
+function bytesOf({ topic, payload, properties, publisher }: Message): number {
+  return ENTRY_BYTES + publisher.length + topic.length + payload.length + properties.length
+}
