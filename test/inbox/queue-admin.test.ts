@@ -3,6 +3,7 @@ import type { InboxId } from '../../src/base/ids.ts'
 import type { QoS } from '../../src/base/message.ts'
 import type { MetricLabels } from '../../src/base/metrics.ts'
 import { KEPT_MAX } from '../../src/inbox/backlog/backlog-index.ts'
+import type { SessionFeed } from '../../src/inbox/feed/session-feed.ts'
 import {
   type createInbox,
   type GroupKey,
@@ -93,6 +94,25 @@ describe('a session', () => {
     expect(await queues.discard(owner, sequence)).toBe(0)
     expect(next.lostBy).toBeNull()
     expect(await damage()).toEqual([])
+  })
+
+  test('does not get a deleted message that a lagging replica reports as new', async () => {
+    const { world, queues, put, offline } = setUp()
+    const owner = await offline('a')
+    await put(owner, 'xyz')
+    const { entries } = await world.inbox.peek(owner, { after: 0, limit: 1, bytesMax: 100 })
+    await queues.discard(owner, 2)
+    const client = world.open(await world.owner('a'))
+    const feed = client.feed as SessionFeed
+    feed.grown({
+      type: 'grown',
+      name: feed.name,
+      incarnation: owner.incarnation,
+      entry: { ...entries[0]!, sequence: 2 },
+      bytes: 9,
+    })
+    await world.settle()
+    expect(client.seen).toEqual(['x', 'z'])
   })
 
   test('gets a PUBREL for a purged QoS 2 message that it may have, and then only later messages', async () => {

@@ -343,9 +343,9 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#width = response.window - response.head + 1
     this.#sentUpTo = response.sentUpTo
     this.#queuesQos0 = response.queueQos0
-    // Discard the buffered queue entries that the stored session records as already sent. They may have come from a
-    // lagging replica, which reported them as new after the client had acknowledged them.
-    this.#forget(response.sentUpTo)
+    // Discard the buffered entries from before the attach. A lagging replica may have reported them as new after the
+    // client had acknowledged them, or an operator had deleted them.
+    this.#forget(Math.max(response.sentUpTo, this.owner.tailAtAttach ?? 0))
     this.#messagesMax = response.messagesMax
     this.run()
   }
