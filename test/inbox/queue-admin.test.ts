@@ -3,6 +3,7 @@ import type { InboxId } from '../../src/base/ids.ts'
 import type { QoS } from '../../src/base/message.ts'
 import type { MetricLabels } from '../../src/base/metrics.ts'
 import { KEPT_MAX } from '../../src/inbox/backlog/backlog-index.ts'
+import type { GroupFeed } from '../../src/inbox/feed/group-feed.ts'
 import type { SessionFeed } from '../../src/inbox/feed/session-feed.ts'
 import {
   type createInbox,
@@ -191,6 +192,21 @@ describe.each([false, true])('a group (ordered: %s)', (ordered) => {
     await world.settle()
     expect(client.got[0]!.sequence).toBe(3)
     expect(await queues.report(queue)).toMatchObject({ messages: 2_997 })
+    expect(await damage()).toEqual([])
+  })
+
+  test('ends a feed that missed the deletion when it opens again, and serves the other members meanwhile', async () => {
+    const { world, queues, put, join, damage } = setUp()
+    const { owner, queue } = await join(group, 'a')
+    // Without a feed of the session, the effect closes no connection.
+    const missed = world.openGroup(group, owner)
+    await put(queue, 'xy')
+    const other = world.openGroup(group, (await join(group, 'b')).owner)
+    await world.settle()
+    await queues.discard(queue, 1)
+    ;(missed.feed as GroupFeed).resync()
+    await world.settle()
+    expect([missed.lostBy, other.seen]).toEqual(['taken-over', ['y']])
     expect(await damage()).toEqual([])
   })
 

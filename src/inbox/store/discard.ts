@@ -5,13 +5,15 @@
  * therefore never finds the entry. A QoS 2 entry that may have been sent is released instead of deleted. The client
  * then gets a PUBREL, without which it would take a later message with that packet id for a duplicate.
  */
+
 import type { DiscardCommand, Response } from './command.ts'
+import { assignAll, returnEntries } from './group-assign.ts'
 import { type Assigned, assignedTo, assignmentsOf, type GroupContext, isOnline } from './group-entries.ts'
 import { backlogPrefix } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import { isReleased, qosOf, RELEASED_VALUE } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
-import { PART_RETURNED, partStart, sequenceKey } from './schema.ts'
+import { isTransientMember, PART_RETURNED, partStart, sequenceKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { createRecordReader } from './wire.ts'
 
@@ -83,6 +85,10 @@ class Deletion {
     opened.inbox.group.set(opened.group)
     if (only === null) this.#purgeGroup(opened)
     else this.#deleteFromGroup(opened, only)
+    for (const member of opened.group.members) {
+      if (this.connections.has(member.connection)) revokeMember(this.#txn, opened, member)
+    }
+    if (!this.more) assignAll(this.#txn, opened)
   }
 
   #deleteFromGroup(opened: GroupContext, sequence: number): void {
@@ -159,6 +165,18 @@ class Deletion {
     queue.head = kept[0] ?? queue.tail + 1
     queue.droppedTo = queue.tail
   }
+}
+
+/**
+ * Makes the group refuse a member's current connection. A feed that misses the effect `edited` opens again when its
+ * updates resume, and ends then. A clean member's feed removes the member itself.
+ */
+function revokeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
+  member.attachment++
+  if (isTransientMember(member)) return
+  returnEntries(txn, opened, member)
+  member.connection = ''
+  opened.inbox.reportsHolders = true
 }
 
 /** Returns the key prefixes of a group's returned entries, and of each member's backlog. */
