@@ -1,4 +1,5 @@
 import type { Permissions } from '../plugin/contract.ts'
+import type { UserLimits } from '../tenant/user-limits.ts'
 import type { ClientAcl } from './acl.ts'
 import type { AclSubject } from './acl-template.ts'
 
@@ -9,6 +10,7 @@ export interface FileRules {
   /** True if no rule can deny this user anything. */
   permitsAll(subject: FileSubject): boolean
   compile(subject: FileSubject): ClientAcl
+  limitsOf(subject: FileSubject): UserLimits | undefined
 }
 
 export interface FileSubject extends AclSubject {
@@ -40,6 +42,10 @@ export class FilePermissions implements Permissions {
   get all(): boolean {
     const { rules } = this.#current
     return rules.admits(this.#subject) && rules.permitsAll(this.#subject)
+  }
+
+  get limits(): UserLimits | undefined {
+    return this.#current.rules.limitsOf(this.#subject)
   }
 
   get revoked(): boolean {

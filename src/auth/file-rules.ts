@@ -1,4 +1,5 @@
 import { DEFAULT_TENANT } from '../base/ids.ts'
+import type { UserLimits } from '../tenant/user-limits.ts'
 import { type Acl, AclIndex, type ClientAcl } from './acl.ts'
 import type { Guests } from './file-options.ts'
 import type { FileRules, FileSubject } from './file-permissions.ts'
@@ -64,6 +65,10 @@ export class FileRuleSet implements FileRules {
   permitsAll(subject: FileSubject): boolean {
     if (this.#acl === null) return true
     return subject.by !== 'anonymous' && this.users.get(userKey(subject.tenant, subject.user))?.superuser === true
+  }
+
+  limitsOf({ tenant, user }: FileSubject): UserLimits | undefined {
+    return this.users.get(userKey(tenant, user))?.limits
   }
 
   compile(subject: FileSubject): ClientAcl {

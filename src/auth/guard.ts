@@ -1,4 +1,5 @@
 import { types } from 'node:util'
+import { errorMessage } from '../base/errors.ts'
 import { DEFAULT_TENANT } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Message, QoS } from '../base/message.ts'
@@ -17,6 +18,7 @@ import type {
   UnsubscribeDecision,
 } from '../plugin/contract.ts'
 import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '../plugin/guard.ts'
+import { parseUserLimits } from '../tenant/user-limits.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import { isTenantName, UNAVAILABLE } from './identity.ts'
 
@@ -133,7 +135,16 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
       return result
     }
     const permissions = new GuardedPermissions(identity.permissions, this.#guard, caller)
-    return { ...result, identity: { ...identity, permissions } }
+    try {
+      const limits = parseUserLimits(identity.limits, (problem) => new Error(problem))
+      return { ...result, identity: { ...identity, permissions, limits } }
+    } catch (error) {
+      this.#logger.warn(
+        { provider: this.name, ...caller, problem: errorMessage(error) },
+        'Auth plugin returned invalid limits',
+      )
+      return UNAVAILABLE as Result
+    }
   }
 
   #logWarnings({ tenant, user, permissions }: Identity): void {

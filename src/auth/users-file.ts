@@ -3,6 +3,7 @@ import { BrokerError, errorMessage } from '../base/errors.ts'
 import { yaml } from '../base/io/libraries.ts'
 import { parseYaml, withoutValue } from '../base/io/yaml-document.ts'
 import { findChoice, readBoolean } from '../base/option-value.ts'
+import { parseUserLimits, USER_LIMIT_NAMES, type UserLimits } from '../tenant/user-limits.ts'
 import type { Acl, AclRule } from './acl.ts'
 import { TopicTemplate } from './acl-template.ts'
 import { isTenantName, splitUserName, type UserNameReader } from './identity.ts'
@@ -28,6 +29,7 @@ export interface FileUser {
   password: StoredPassword | null
   /** A superuser bypasses the ACL within its tenant. */
   superuser: boolean
+  limits?: UserLimits
 }
 
 /** Returns a unique key for a user. The separator is U+0000, which no tenant name contains. */
@@ -115,7 +117,7 @@ function readUsers(reader: Reader, readName: UserNameReader): Map<string, FileUs
   const users = new Map<string, FileUser>()
   for (let i = 0; i < reader.list(['users']).length; i++) {
     const path = ['users', i]
-    const given = reader.fields(path, ['name', 'tenant', 'password', 'superuser'])
+    const given = reader.fields(path, ['name', 'tenant', 'password', 'superuser', 'limits'])
     const name = reader.text([...path, 'name'])
     const { tenant, user } = nameOf(
       name,
@@ -124,17 +126,21 @@ function readUsers(reader: Reader, readName: UserNameReader): Map<string, FileUs
     )
     const hash = given.password === undefined ? null : reader.text([...path, 'password'])
     const superuser = given.superuser === undefined ? false : reader.flag([...path, 'superuser'])
-    addUser(users, { tenant, name: user, hash, superuser }, (problem) => reader.error(path, problem))
+    const at = [...path, 'limits']
+    const limits = parseUserLimits(given.limits && reader.fields(at, USER_LIMIT_NAMES), (problem) =>
+      reader.error(at, problem),
+    )
+    addUser(users, { tenant, name: user, hash, superuser, limits }, (problem) => reader.error(path, problem))
   }
   return users
 }
 
 function addUser(
   users: Map<string, FileUser>,
-  user: { tenant: string; name: string; hash: string | null; superuser: boolean },
+  user: { tenant: string; name: string; hash: string | null; superuser: boolean; limits?: UserLimits | undefined },
   fail: (problem: string) => BrokerError,
 ): void {
-  const { tenant, name, hash, superuser } = user
+  const { tenant, name, hash, superuser, limits } = user
   if (!isTenantName(tenant)) {
     throw fail(`${quote(tenant)} is not a valid tenant name: expected up to 64 letters, digits and _ . : @ -`)
   }
@@ -146,7 +152,7 @@ function addUser(
     // Do not quote the invalid hash in the error, because it may be a plaintext password.
     throw fail(`the password of user ${quote(name)} is not a supported hash; create one with "flockmq passwd"`)
   }
-  users.set(key, { tenant, name, password, superuser })
+  users.set(key, { tenant, name, password, superuser, ...(limits && { limits }) })
 }
 
 function readAcl(reader: Reader): Acl {

@@ -55,6 +55,13 @@ export const PLUGIN_OPTIONS = {
             default: null,
             sentence: 'Password hash, as `flockmq init` and `flockmq passwd` write it.',
           },
+          backendRole: {
+            type: 'string',
+            default: null,
+            absent: 'no role is created',
+            sentence:
+              "Name of a role for back ends, which is created in the user's tenant. It allows #, and queues a million messages or 1 GiB per session.",
+          },
         },
       },
     },

@@ -1,6 +1,7 @@
 import type { BanList, FlappingOptions } from '../auth/index.ts'
 import type { QueueingDelay } from '../base/queueing-delay.ts'
 import type { Metadata } from './lifecycle/exclusions.ts'
+import type { UserConnections } from './lifecycle/user-connections.ts'
 import type { Handoff, ListenerOptions } from './listener/index.ts'
 import type { Services } from './services.ts'
 
@@ -29,6 +30,8 @@ export type MqttParts = Services<
   delay: QueueingDelay
   /** The bans of the cluster. If absent, no client is banned. */
   bans?: BanList
+  /** Counts the users' connections in the cluster. If absent, only those of this process count. */
+  userConnections?: UserConnections
   /** Whether this node has the cluster metadata yet. */
   metadata: Metadata
   /** Returns how many connections the open file limit allows beside the store's files. It lowers `connectionsMax`. */

@@ -19,8 +19,10 @@ import { Exclusions } from './lifecycle/exclusions.ts'
 import { ConnectionSweep } from './lifecycle/keep-alive.ts'
 import { LocalClients } from './lifecycle/local-clients.ts'
 import { OpenSessions } from './lifecycle/open-sessions.ts'
+import { QueueLimitUpdates } from './lifecycle/queue-limit-updates.ts'
 import { Redirector } from './lifecycle/redirector.ts'
 import { type DriverServices, SessionDriver } from './lifecycle/session-driver.ts'
+import { UserConnections } from './lifecycle/user-connections.ts'
 import {
   Admission,
   type ConnectionInfo,
@@ -370,6 +372,8 @@ export class MqttServer implements MetricSource {
     }
     return {
       localClients: this.#localClients,
+      userConnections: parts.userConnections ?? new UserConnections(),
+      queueLimitUpdates: new QueueLimitUpdates(parts),
       deferredCleanStarts: new DeferredCleanStarts(parts.inbox, parts.clock),
       clientEvents: new ClientEvents(services),
       ...services,

@@ -52,6 +52,7 @@ import { nodeRoutes } from './wiring/routes.ts'
 import { startMetrics } from './wiring/telemetry.ts'
 import { startPrefixCheck } from './wiring/tenants.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
+import { limitsGateOf } from './wiring/users.ts'
 import { type NodeWorkers, openWorkers, workerControl } from './wiring/workers.ts'
 import { NodeMetrics } from './workers/metrics.ts'
 
@@ -302,7 +303,7 @@ async function createFirstUser({ config, context, ranges, clock }: NodeCore, sto
   if (!usesAuth(config, 'builtin')) return
   const { authBuiltin, tenantFromUser } = config.plugins
   const firstUser = new FirstUser(
-    { ...authBuiltin.firstUser, tenantFromUser },
+    { ...authBuiltin.firstUser, tenantFromUser, requireLimitsGate: limitsGateOf({ ranges, clock }) },
     ranges.records,
     civilClock(clock),
     context.log,

@@ -32,6 +32,7 @@ import {
   type RouterParts,
   SessionRoutes,
   TenantTraffic,
+  UserConnections,
 } from '../mqtt/index.ts'
 import {
   createRetain,
@@ -112,6 +113,7 @@ export interface Services extends MetricSource {
     ServiceParts & {
       /** The client registry. Null if this node accepts no MQTT clients. */
       clients: MqttParts['clients'] | null
+      userConnections: UserConnections
       dist: DistService
       inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer; readonly queues: QueueClient }
       retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
@@ -304,6 +306,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       delay,
       metadata: ranges.metadata,
       clients: joined.clients,
+      userConnections: joined.userConnections,
     },
     running,
     health: () => ranges.readiness.health(),
@@ -355,6 +358,7 @@ function startDist(
 interface ConnectedMqttServers extends MetricSource {
   routing: Pick<RouterParts, 'others' | 'receipts'>
   clients: ClientRegistryDriver | null
+  userConnections: UserConnections
   stop(): void
 }
 
@@ -424,6 +428,7 @@ function connectMqttServers(
     plugins.quotas?.setOthers([...alive])
   })
   return {
+    userConnections: new UserConnections({ peers, nodes: () => (inbox.acceptsQueueLimits ? known : []) }),
     routing: { others: deliveries, receipts: deliveries.receipts },
     clients,
     collect: (sink) => {

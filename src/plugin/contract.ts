@@ -4,6 +4,7 @@ import type { Logger } from '../base/logging.ts'
 import type { Message, QoS } from '../base/message.ts'
 import type { EventType } from '../events/catalogue.ts'
 import type { TenantSettings } from '../tenant/settings.ts'
+import type { UserLimits } from '../tenant/user-limits.ts'
 
 /** The argument of the factory function that a plugin module exports. */
 export interface PluginContext {
@@ -87,6 +88,8 @@ export interface Identity {
    * never.
    */
   expiresAtMs?: number | null
+  /** Limits that replace those of the tenant for this client. The tenant's quotas still apply. */
+  limits?: UserLimits | undefined
 }
 
 /** True allows the subscription, false denies it, and a number denies it with that MQTT 5 reason code. */

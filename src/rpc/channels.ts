@@ -55,4 +55,6 @@ export const CHANNEL = {
   clock: 17,
   /** Carries the long polls with which a node waits for new records in a stream's partition. */
   streamTail: 18,
+  /** Carries requests for the number of a user's connections (feature gate `queue-limits`). */
+  userConnections: 19,
 } as const

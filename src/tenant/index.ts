@@ -23,3 +23,4 @@ export {
   type SettingSource,
   SettingsSource,
 } from './settings-source.ts'
+export { type UserLimits, withUserLimits } from './user-limits.ts'

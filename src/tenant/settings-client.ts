@@ -227,6 +227,14 @@ export const CLIENT_SETTINGS = {
     sentence:
       "What a session's full queue does: drop its 'oldest' or 'newest' message that is not in flight, or 'refuse' QoS 1 and 2 publishes (0x97) until it has space.",
   },
+  userLimitsCapped: {
+    type: 'boolean',
+    default: false,
+    live: true,
+    gate: QUEUE_LIMITS_GATE,
+    sentence:
+      'Lets users and roles only lower queueMessagesMax, queueBytesMax and publishesPerSecondMax, not raise them.',
+  },
   queueQos0: {
     type: 'boolean',
     default: false,

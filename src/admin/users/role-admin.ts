@@ -3,6 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { roleWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type NameQuery, scanOf } from './paging.ts'
+import { hasLimits, type UserInput } from './user-input.ts'
 
 export interface RoleInfo extends Role, Warned {
   /**
@@ -17,13 +18,20 @@ export interface RoleList {
   next: string | null
 }
 
+type RoleChange = Pick<Role, 'tenant' | 'name'> & Partial<Pick<Role, 'rules'>> & Pick<UserInput, 'limits'>
+
 const ROLES_PER_TENANT_MAX = 10_000
+/** Maximum attempts to write a role that other requests change at the same time. */
+const ATTEMPTS_MAX = 20
 
 /** Manages the roles of `plugins.auth: builtin`. */
 export class RoleAdmin {
   readonly #records: RecordStore
+  readonly #requireLimitsGate: (() => Promise<void>) | undefined
 
-  constructor(records: RecordStore) {
+  /** @param requireLimitsGate fails unless limits may be stored */
+  constructor(records: RecordStore, requireLimitsGate?: () => Promise<void>) {
+    this.#requireLimitsGate = requireLimitsGate
     this.#records = records
   }
 
@@ -54,14 +62,27 @@ export class RoleAdmin {
     throw new BrokerError('NOT_FOUND', `There is no role "${name}" in tenant "${tenant}"`)
   }
 
-  /** Creates a role, or replaces its rules. */
-  async set(role: Role): Promise<RoleInfo> {
-    const write = encodeRole(role)
-    await this.#records.sync()
-    if ((await this.#records.write([write], { countMax: ROLES_PER_TENANT_MAX })).isOverLimit) {
-      throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${role.tenant}" already has ${ROLES_PER_TENANT_MAX} roles`)
+  /** Creates a role, or replaces its rules, its limits or both. */
+  async set(change: RoleChange): Promise<RoleInfo> {
+    const { tenant, name } = change
+    if (change.rules === undefined && change.limits === undefined) {
+      throw new BrokerError('INVALID_ARGUMENT', 'A role needs "rules", "limits" or both')
     }
-    return infoOf(decodeRole(write))
+    encodeRole({ rules: [], ...change }) // Invalid input is reported even without a quorum.
+    if (change.rules === undefined || hasLimits(change)) await this.#requireLimitsGate?.()
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      await this.#records.sync()
+      const expected = this.#records.get({ table: 'roles', tenant, name })?.version ?? 0
+      const before = this.find(tenant, name)
+      const initial = before?.initial === true && change.rules === undefined
+      const write = { ...encodeRole({ rules: [], ...before, ...change, initial }), expected }
+      const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: ROLES_PER_TENANT_MAX })
+      if (isOverLimit) {
+        throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${tenant}" already has ${ROLES_PER_TENANT_MAX} roles`)
+      }
+      if (conflicts.length === 0) return infoOf(decodeRole(write))
+    }
+    throw new BrokerError('CONFLICT', `The role "${name}" is being changed by other requests: retry`)
   }
 
   async delete(tenant: string, name: string): Promise<void> {
@@ -72,5 +93,5 @@ export class RoleAdmin {
 }
 
 function infoOf(role: Role): RoleInfo {
-  return withWarnings({ ...role, initial: false }, roleWarnings(role))
+  return withWarnings({ ...role, initial: role.initial === true }, roleWarnings(role))
 }

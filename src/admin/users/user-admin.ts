@@ -1,4 +1,5 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises'
+import { TenantPolicies } from '../../auth/builtin/policy.ts'
 import { DEFAULT_ROLE, decodeUser, encodeUser, type User, validateName } from '../../auth/builtin/records.ts'
 import { hashPassword } from '../../auth/password.ts'
 import { WorkPool } from '../../auth/work-pool.ts'
@@ -6,10 +7,11 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite, recordBytes } from '../../kv/records/index.ts'
+import { parseUserLimits, type UserLimits } from '../../tenant/user-limits.ts'
 import { userWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import type { ConflictPolicy } from './files/formats.ts'
 import { type NameQuery, scanOf } from './paging.ts'
-import { type UserInput, validateUserInput } from './user-input.ts'
+import { hasLimits, type UserInput, validateUserInput } from './user-input.ts'
 
 /** A user as the API shows it, without the password hash. */
 export interface UserInfo extends Omit<User, 'passwordHash'>, Warned {
@@ -53,6 +55,8 @@ export interface UserAdminOptions {
   usersMax?: number
   /** Whether the text before a `/` in a login is the tenant. Default: true. */
   tenantFromUser?: boolean
+  /** Fails unless limits may be stored. */
+  requireLimitsGate?: () => Promise<void>
 }
 
 const USERS_MAX = 5_000_000
@@ -76,13 +80,22 @@ export class UserAdmin {
   readonly #clock: Clock
   readonly #active: boolean
   readonly #usersMax: number
+  readonly #requireLimitsGate: UserAdminOptions['requireLimitsGate']
   /**
    * Hashes the passwords of new or changed users. It runs one hash at a time, so that the other threads of libuv's pool
    * stay free for logins.
    */
   readonly #hashes: WorkPool
 
-  constructor({ records, clock, active, usersMax = USERS_MAX, tenantFromUser = true }: UserAdminOptions) {
+  constructor({
+    records,
+    clock,
+    active,
+    usersMax = USERS_MAX,
+    tenantFromUser = true,
+    requireLimitsGate,
+  }: UserAdminOptions) {
+    this.#requireLimitsGate = requireLimitsGate
     this.#usersMax = usersMax
     this.tenantFromUser = tenantFromUser
     this.#records = records
@@ -103,8 +116,10 @@ export class UserAdmin {
     }
   }
 
-  show(tenant: string, name: string): UserInfo {
-    return infoOf(this.#require(tenant, name).user)
+  show(tenant: string, name: string): UserInfo & { effectiveLimits?: UserLimits } {
+    const { user } = this.#require(tenant, name)
+    const effectiveLimits = new TenantPolicies(this.#records, tenant).limitsOf(user)
+    return { ...infoOf(user), ...(effectiveLimits && { effectiveLimits }) }
   }
 
   async create(tenant: string, input: UserInput, checkpoint?: Checkpoint): Promise<UserInfo & { active: boolean }> {
@@ -225,6 +240,7 @@ export class UserAdmin {
     const roles = new Set([DEFAULT_ROLE])
     let added = 0
     await this.#records.sync()
+    if (inputs.some(hasLimits)) await this.#requireLimitsGate?.()
     const mayNotFit = mayCreate && this.#records.count('users', tenant) + inputs.length > this.#usersMax
     for (const batch of batchesOf(inputs)) {
       if (names.size > 0) await checkpoint?.()
@@ -269,9 +285,11 @@ export class UserAdmin {
       roles = stored?.roles ?? [],
       disabled = stored?.disabled ?? false,
       clientId = stored?.clientId ?? null,
+      limits: given = stored?.limits,
     } = input
+    const limits = parseUserLimits(given, (problem) => new BrokerError('INVALID_ARGUMENT', problem))
     const createdMs = stored?.createdMs ?? Math.floor(this.#clock.now())
-    return { tenant, name, passwordHash, roles, disabled, clientId, createdMs }
+    return { tenant, name, passwordHash, roles, disabled, clientId, createdMs, ...(limits && { limits }) }
   }
 
   #find(tenant: string, name: string): { user: User; version: number } | null {

@@ -1,6 +1,7 @@
 import { encodeUser } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
+import type { UserLimitsInput } from '../../tenant/user-limits.ts'
 
 /**
  * The input for creating or updating a user. An omitted field keeps its stored value, or gets its default if the user
@@ -16,6 +17,8 @@ export interface UserInput {
   roles?: string[]
   disabled?: boolean
   clientId?: string | null
+  /** Replaces all of the user's own limits. */
+  limits?: UserLimitsInput | null
 }
 
 export const PASSWORD_CHARS_MAX = 1_024
@@ -23,11 +26,24 @@ export const PASSWORD_CHARS_MAX = 1_024
 /** Throws INVALID_ARGUMENT unless the user can be stored. The message never quotes a password or a hash. */
 export function validateUserInput(input: UserInput): void {
   const { name, password, passwordHash = null, roles = [], disabled = false, clientId = null } = input
-  encodeUser({ tenant: DEFAULT_TENANT, name, passwordHash, roles, disabled, clientId, createdMs: 0 })
+  encodeUser({
+    tenant: DEFAULT_TENANT,
+    name,
+    passwordHash,
+    roles,
+    disabled,
+    clientId,
+    createdMs: 0,
+    limits: input.limits,
+  })
   if (password === undefined) return
   const invalid = (problem: string) => new BrokerError('INVALID_ARGUMENT', `Invalid user "${name}": ${problem}`)
   if (passwordHash !== null) throw invalid('give a password or a password hash, not both')
   if (typeof password !== 'string' || password === '' || password.length > PASSWORD_CHARS_MAX) {
     throw invalid(`a password must be text of 1 to ${PASSWORD_CHARS_MAX} characters`)
   }
+}
+
+export function hasLimits({ limits }: Pick<UserInput, 'limits'>): boolean {
+  return Object.values(limits ?? {}).some((value) => value !== null)
 }

@@ -5,6 +5,12 @@ import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import { PASSWORD_CHARS_MAX } from '../../admin/users/user-input.ts'
 import { USER_LIMITS } from '../../auth/builtin/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
+import {
+  USER_LIMIT_NAMES,
+  USER_LIMIT_OPTIONS,
+  type UserLimits,
+  type UserLimitsInput,
+} from '../../tenant/user-limits.ts'
 import { API_ROLES } from '../routes.ts'
 import { choice, field, list, object, optional, orNull, refine, TEXT } from '../schema.ts'
 import { NEXT } from './session-schemas.ts'
@@ -33,6 +39,25 @@ export function warned<Fields extends TProperties>(properties: Fields) {
   return object({ ...properties, warnings: Type.Optional(list(TEXT, description)) })
 }
 
+function limitFields(typeOf: (isNumber: boolean) => string | string[]) {
+  const entries = USER_LIMIT_NAMES.map((name) => {
+    const { type, sentence } = USER_LIMIT_OPTIONS[name]
+    return [name, { type: typeOf(type === 'integer'), description: sentence }]
+  })
+  return Object.fromEntries(entries)
+}
+
+const LIMITS = Type.Unsafe<UserLimits>({
+  type: 'object',
+  properties: limitFields((isNumber) => (isNumber ? 'integer' : 'string')),
+  description: "Limits in place of the tenant's. Absent if there are none.",
+})
+export const NEW_LIMITS = Type.Unsafe<UserLimitsInput | null>({
+  type: ['object', 'null'],
+  properties: limitFields((isNumber) => [...(isNumber ? ['integer'] : []), 'string', 'null']),
+  description: 'Replaces all limits. A size may have a unit, as in "1GiB".',
+})
+
 const SETTABLE = {
   roles: refine(list(NAME), {
     maxItems: USER_LIMITS.rolesMax,
@@ -45,12 +70,26 @@ const USER_CHANGE_FIELDS = {
   password: Type.String({ minLength: 1, maxLength: PASSWORD_CHARS_MAX }),
   passwordHash: orNull('string', 'A hash instead of `password`, or null for a user who logs in with a certificate.'),
   ...SETTABLE,
+  limits: NEW_LIMITS,
 }
 export const USER_CHANGE = object(optional(USER_CHANGE_FIELDS))
 export const NEW_USER = object({ name: NAME, ...optional(USER_CHANGE_FIELDS) })
 
-const USER_FIELDS = { tenant: TEXT, name: TEXT, ...SETTABLE, hasPassword: field('boolean'), createdMs: CREATED }
+const USER_FIELDS = {
+  tenant: TEXT,
+  name: TEXT,
+  ...SETTABLE,
+  hasPassword: field('boolean'),
+  createdMs: CREATED,
+  limits: Type.Optional(LIMITS),
+}
 export const USER = warned(USER_FIELDS)
+export const SHOWN_USER = warned({
+  ...USER_FIELDS,
+  effectiveLimits: Type.Optional(
+    refine(LIMITS, { description: "The user's own limits, together with those from its roles." }),
+  ),
+})
 export const CREATED_USER = warned({ ...USER_FIELDS, active: ACTIVE })
 export const USERS = object({
   users: list(USER),
@@ -86,6 +125,7 @@ export const ROLE = warned({
   tenant: TEXT,
   name: TEXT,
   rules: RULES,
+  limits: Type.Optional(LIMITS),
   initial: field('boolean', 'True for a default role that has not been defined, and so grants full access.'),
 })
 export const ROLES = object({ roles: list(ROLE), next: NEXT })

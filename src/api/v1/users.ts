@@ -20,7 +20,7 @@ import { RECORD_LIMITS, type RecordReader } from '../../kv/records/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { downloadRoute, type QueryOf, route, type Scope } from '../define-route.ts'
 import type { ApiRequest } from '../routes.ts'
-import { choice, field, list, object, refine } from '../schema.ts'
+import { choice, field, list, object, optional, refine } from '../schema.ts'
 import * as schemas from './user-schemas.ts'
 
 export interface UserServices {
@@ -74,7 +74,7 @@ function accountRoutes({ records, users, roles, settings }: UserServices) {
     route('GET /tenants/{tenant}/users/{name}', {
       tag: 'users',
       summary: 'Show a user.',
-      result: schemas.USER,
+      result: schemas.SHOWN_USER,
       handle: ({ params }) => users.show(params.tenant, params.name),
     }),
     route('PUT /tenants/{tenant}/users/{name}', {
@@ -216,8 +216,8 @@ function roleRoutes(roles: RoleAdmin) {
     }),
     route('PUT /tenants/{tenant}/roles/{name}', {
       tag: 'roles',
-      summary: 'Create a role, or replace its rules. This also affects connected clients.',
-      body: object({ rules: schemas.RULES }),
+      summary: 'Create a role, or replace its rules, its limits or both. This also affects connected clients.',
+      body: object(optional({ rules: schemas.RULES, limits: schemas.NEW_LIMITS })),
       result: schemas.ROLE,
       handle: ({ params, body }) => roles.set({ ...body, tenant: params.tenant, name: params.name }),
     }),

@@ -1,4 +1,5 @@
 import type { RecordKey, RecordReader } from '../../kv/records/index.ts'
+import type { UserLimits } from '../../tenant/user-limits.ts'
 import type { ClientAcl } from '../acl.ts'
 import type { FileRules, FileSubject } from '../file-permissions.ts'
 import { userKey } from '../users-file.ts'
@@ -9,18 +10,24 @@ import { decodeUser, type User } from './records.ts'
 export class UserRules implements FileRules {
   readonly #user: Pick<User, 'disabled' | 'clientId'> | null
   readonly #policy: Policy
+  readonly #limits: UserLimits | undefined
   /** The compiled ACL, if it is the same for all clients of the user. */
   #shared: ClientAcl | null = null
 
   /** @param user null if the user does not exist */
-  constructor(user: User | null, policy: Policy) {
+  constructor(user: User | null, policy: Policy, limits?: UserLimits) {
     this.#user = user && { disabled: user.disabled, clientId: user.clientId }
     this.#policy = policy
+    this.#limits = limits
   }
 
   admits({ clientId }: FileSubject): boolean {
     const user = this.#user
     return user !== null && !user.disabled && (user.clientId === null || user.clientId === clientId)
+  }
+
+  limitsOf(): UserLimits | undefined {
+    return this.#limits
   }
 
   permitsAll(): boolean {
@@ -76,7 +83,8 @@ export class Account {
   reload(): void {
     const user = this.#accounts.find(this.#tenant, this.#name)
     this.#policies = user && this.#accounts.policiesOf(this.#tenant)
-    this.#rules = user === null ? DELETED : new UserRules(user, this.#policies!.of(user.roles))
+    this.#rules =
+      user === null ? DELETED : new UserRules(user, this.#policies!.of(user.roles), this.#policies!.limitsOf(user))
   }
 }
 

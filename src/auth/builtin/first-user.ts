@@ -8,7 +8,7 @@ import type { Logger } from '../../base/logging.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
 import { userNameReader } from '../identity.ts'
-import { encodeUser } from './records.ts'
+import { encodeRole, encodeUser } from './records.ts'
 
 export interface FirstUserOptions {
   /** The name of the user to create in a new cluster, as `NAME` or `TENANT/NAME`. If null, no user is created. */
@@ -16,10 +16,16 @@ export interface FirstUserOptions {
   passwordHash: string | null
   /** `plugins.tenantFromUser`. Default true. */
   tenantFromUser?: boolean
+  /** The name of a role for back ends, which is created with the user. */
+  backendRole?: string | null
+  /** Resolves once limits may be stored. */
+  requireLimitsGate?: () => Promise<void>
 }
 
 const MARKER: RecordKey = { table: 'markers', tenant: '', name: 'first-user' }
 const RETRY_MS = 100
+/** At 500 messages a second, this queue holds half an hour. */
+const BACKEND_LIMITS = { queueMessagesMax: 1_000_000, queueBytesMax: 1024 ** 3 }
 /**
  * Interval between warnings that the first user cannot be created yet. The first warning also waits this long, because
  * a cluster needs time to form.
@@ -31,16 +37,16 @@ export function checkFirstUser(options: FirstUserOptions): string[] {
   const { name, passwordHash } = options
   if ((name === null) !== (passwordHash === null)) return ['set both name and passwordHash, or neither']
   try {
-    if (name !== null) userWrite(name, options, 0)
+    if (name !== null) roleWrites(userWrite(name, options, 0).tenant, options)
     return []
   } catch (error) {
     return [errorMessage(error)]
   }
 }
 
-/** True if `record` is the first user as it was created. Only that write has the same version as the marker. */
+/** True if `record` is the first user, or the role for back ends, as it was created. Only that write has the same version as the marker. */
 export function isUnchangedFirstUser(records: Pick<RecordStore, 'get'>, record: StoredRecord): boolean {
-  return record.table === 'users' && records.get(MARKER)?.version === record.version
+  return (record.table === 'users' || record.table === 'roles') && records.get(MARKER)?.version === record.version
 }
 
 export class FirstUser {
@@ -110,7 +116,9 @@ export class FirstUser {
   async #create(name: string): Promise<void> {
     const marker: RecordWrite = { ...MARKER, value: Buffer.from('{}'), expected: 0 }
     const user = userWrite(name, this.#options, Math.floor(this.#clock.now()))
-    const { conflicts } = await this.#records.write([marker, { ...user, expected: 0 }])
+    const roles = roleWrites(user.tenant, this.#options).filter((role) => this.#records.get(role) === null)
+    if (roles.length > 0) await this.#options.requireLimitsGate?.()
+    const { conflicts } = await this.#records.write([marker, { ...user, expected: 0 }, ...roles])
     if (conflicts.length === 0) this.#log.info({ user: user.name, tenant: user.tenant }, 'Created the first user')
     // The configured initial user already exists, so leave it unchanged. Store only the marker that records its
     // creation. The marker keeps the user from being created again after an operator deletes it.
@@ -121,4 +129,11 @@ export class FirstUser {
 function userWrite(login: string, { passwordHash, tenantFromUser }: FirstUserOptions, createdMs: number): RecordWrite {
   const { tenant, user: name } = userNameReader(tenantFromUser)(login)
   return encodeUser({ tenant, name, passwordHash, roles: [], disabled: false, clientId: null, createdMs })
+}
+
+function roleWrites(tenant: string, { backendRole: name = null }: FirstUserOptions): RecordWrite[] {
+  if (name === null) return []
+  return [
+    encodeRole({ tenant, name, rules: [{ effect: 'allow', action: 'both', topics: ['#'] }], limits: BACKEND_LIMITS }),
+  ]
 }

@@ -1,7 +1,8 @@
 import type { RecordReader } from '../../kv/records/index.ts'
+import type { UserLimits } from '../../tenant/user-limits.ts'
 import { AclIndex, type AclRule } from '../acl.ts'
 import { TopicTemplate } from '../acl-template.ts'
-import { DEFAULT_ROLE, decodeRole, type RoleRule } from './records.ts'
+import { DEFAULT_ROLE, decodeRole, type Role, type RoleRule, type User } from './records.ts'
 
 /** Maximum number of compiled ACLs cached per tenant. There is one ACL for each combination of roles. */
 const POLICIES_MAX = 1_000
@@ -22,6 +23,7 @@ export class TenantPolicies {
   readonly #records: RecordReader
   readonly #tenant: string
   readonly #policies = new Map<string, Policy>()
+  readonly #roleLimits = new Map<string, UserLimits | undefined>()
 
   constructor(records: RecordReader, tenant: string) {
     this.#records = records
@@ -43,11 +45,27 @@ export class TenantPolicies {
     return policy
   }
 
+  /** Returns each limit from the user itself, or else from the first of its roles that has it. */
+  limitsOf({ roles, limits: own }: Pick<User, 'roles' | 'limits'>): UserLimits | undefined {
+    let limits = own
+    for (const name of roles.length === 0 ? [DEFAULT_ROLE] : roles) {
+      if (!this.#roleLimits.has(name)) this.#roleLimits.set(name, this.#role(name)?.limits)
+      const ofRole = this.#roleLimits.get(name)
+      limits = limits && ofRole ? { ...ofRole, ...limits } : (limits ?? ofRole)
+    }
+    return limits
+  }
+
+  #role(name: string): Role | null {
+    const record = this.#records.get({ table: 'roles', tenant: this.#tenant, name })
+    return record && decodeRole(record)
+  }
+
   #compile(roles: readonly string[]): Policy {
     const rules: AclRule[] = []
     for (const name of roles) {
-      const record = this.#records.get({ table: 'roles', tenant: this.#tenant, name })
-      if (record !== null) rules.push(...decodeRole(record).rules.map(toAclRule))
+      const role = this.#role(name)
+      if (role !== null && !role.initial) rules.push(...role.rules.map(toAclRule))
       // A user's roles are evaluated in order. If the default role has no stored definition, it allows everything that
       // the user's earlier roles have not denied.
       else if (name === DEFAULT_ROLE) return rules.length === 0 ? null : indexOf(rules, 'allow')

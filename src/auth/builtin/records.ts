@@ -1,6 +1,7 @@
 import { API_ROLES, type ApiRole } from '../../base/api-access.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { RECORD_LIMITS, type RecordWrite, type StoredRecord } from '../../kv/records/index.ts'
+import { parseUserLimits, type UserLimits, type UserLimitsInput } from '../../tenant/user-limits.ts'
 import { TopicTemplate } from '../acl-template.ts'
 import { validateTenant } from '../identity.ts'
 import { parseStoredPassword } from '../password.ts'
@@ -42,6 +43,8 @@ export interface User {
   clientId: string | null
   /** When the user was created, as Unix time in ms. */
   createdMs: number
+  /** They take precedence over the limits of its roles (feature gate `queue-limits`). */
+  limits?: UserLimits
 }
 
 export interface RoleRule {
@@ -55,6 +58,10 @@ export interface Role {
   tenant: string
   name: string
   rules: RoleRule[]
+  /** For each limit, the first of a user's roles that has it decides (feature gate `queue-limits`). */
+  limits?: UserLimits
+  /** True for a default role that has only been given limits, and so still grants full access. */
+  initial?: boolean
 }
 
 export interface Token {
@@ -70,10 +77,21 @@ export interface Token {
   expiresMs: number | null
 }
 
+/** A user or role whose limits have not been validated yet. */
+export type Unchecked<Subject> = Omit<Subject, 'limits'> & { limits?: UserLimitsInput | null | undefined }
 type RecordContent = Pick<StoredRecord, 'tenant' | 'name' | 'value'>
 type RecordPut = RecordWrite & { value: Uint8Array }
 
-export function encodeUser({ tenant, name, passwordHash, roles, disabled, clientId, createdMs }: User): RecordPut {
+export function encodeUser({
+  tenant,
+  name,
+  passwordHash,
+  roles,
+  disabled,
+  clientId,
+  createdMs,
+  limits: given,
+}: Unchecked<User>): RecordPut {
   validateTenant(tenant)
   validateName('user name', name)
   const subject = `user ${JSON.stringify(name)}`
@@ -88,20 +106,30 @@ export function encodeUser({ tenant, name, passwordHash, roles, disabled, client
   if (typeof disabled !== 'boolean') throw invalid(subject, '"disabled" must be true or false')
   if (clientId !== null) validateName('client id', clientId)
   validateTime(subject, createdMs)
+  const limits = parseUserLimits(given, (problem) => invalid(subject, problem))
   return {
     table: 'users',
     tenant,
     name,
-    value: toJson(subject, { passwordHash, roles, disabled, clientId, createdMs }),
+    value: toJson(subject, { passwordHash, roles, disabled, clientId, createdMs, limits }),
   }
 }
 
 export function decodeUser(record: RecordContent): User {
-  const { passwordHash, roles, disabled, clientId, createdMs } = fromJson<User>(record)
-  return { tenant: record.tenant, name: record.name, passwordHash, roles, disabled, clientId, createdMs }
+  const { passwordHash, roles, disabled, clientId, createdMs, limits } = fromJson<User>(record)
+  return {
+    tenant: record.tenant,
+    name: record.name,
+    passwordHash,
+    roles,
+    disabled,
+    clientId,
+    createdMs,
+    ...(limits && { limits }),
+  }
 }
 
-export function encodeRole({ tenant, name, rules }: Role): RecordPut {
+export function encodeRole({ tenant, name, rules, limits: given, initial }: Unchecked<Role>): RecordPut {
   validateTenant(tenant)
   validateName('role name', name)
   const subject = `role ${JSON.stringify(name)}`
@@ -111,11 +139,18 @@ export function encodeRole({ tenant, name, rules }: Role): RecordPut {
   if (topics > USER_LIMITS.topicsMax) {
     throw invalid(subject, `it has ${topics} topic patterns, more than ${USER_LIMITS.topicsMax}`)
   }
-  return { table: 'roles', tenant, name, value: toJson(subject, { rules: checked }) }
+  const limits = parseUserLimits(given, (problem) => invalid(subject, problem))
+  const value = toJson(subject, {
+    rules: checked,
+    limits,
+    initial: (initial === true && name === DEFAULT_ROLE) || undefined,
+  })
+  return { table: 'roles', tenant, name, value }
 }
 
 export function decodeRole(record: RecordContent): Role {
-  return { tenant: record.tenant, name: record.name, rules: fromJson<Role>(record).rules }
+  const { rules, limits, initial } = fromJson<Role>(record)
+  return { tenant: record.tenant, name: record.name, rules, ...(limits && { limits }), ...(initial && { initial }) }
 }
 
 export function encodeToken({ tenant, name, role, secretHash, createdMs, expiresMs }: Token): RecordPut {

@@ -3,6 +3,7 @@ import { describeStatus, type HttpClientResponse, isRedirect } from '../../base/
 import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
 import type { AuthRequest, AuthResult, Identity, Permissions } from '../../plugin/contract.ts'
 import { RequestDeclined } from '../../plugin/guard.ts'
+import { parseUserLimits } from '../../tenant/user-limits.ts'
 import { isReasonCode } from '../guard.ts'
 import { isTenantName } from '../identity.ts'
 import { readGrant } from '../permissions-parser.ts'
@@ -17,6 +18,7 @@ interface ConnectResponse {
   ownsClientId?: boolean
   attributes?: Record<string, string>
   permissions?: unknown
+  limits?: unknown
   expiresInSeconds?: number
   reasonCode?: number
   reason?: string
@@ -25,6 +27,7 @@ interface ConnectResponse {
 const KEYS: ReadonlySet<string> = new Set<keyof ConnectResponse>([
   ...(['result', 'tenant', 'user', 'attributes', 'permissions', 'expiresInSeconds', 'reasonCode', 'reason'] as const),
   'ownsClientId',
+  'limits',
 ])
 
 /**
@@ -60,11 +63,13 @@ export function readConnectResponse(
     throw new InvalidPluginResponse('"expiresInSeconds" in the response is not a number')
   }
   const expiresAtMs = expiresInSeconds === undefined ? null : nowMs + expiresInSeconds * 1000
+  const limits = parseUserLimits(answer.limits, (problem) => new InvalidPluginResponse(`in the response, ${problem}`))
   const who = {
     tenant: tenant as TenantId,
     user,
     attributes,
     expiresAtMs,
+    limits,
     ...(answer.ownsClientId && { ownsClientId: true }),
   }
   if (answer.permissions === undefined) {

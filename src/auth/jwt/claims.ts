@@ -1,6 +1,8 @@
 import type { JWTPayload } from 'jose'
+import { errorMessage } from '../../base/errors.ts'
 import { DEFAULT_TENANT, type TenantId } from '../../base/ids.ts'
 import type { AuthResult } from '../../plugin/contract.ts'
+import { parseUserLimits } from '../../tenant/user-limits.ts'
 import { isTenantName, refused } from '../identity.ts'
 import { ALL_PERMISSIONS } from '../none.ts'
 import { readGrant } from '../permissions-parser.ts'
@@ -32,9 +34,15 @@ export function readIdentity(payload: JWTPayload, clientId: string, options: Jwt
   }
   const owned = options.clientIdClaim !== null && { ownsClientId: true }
   const expiresAtMs = payload.exp === undefined ? null : (payload.exp + options.clockToleranceSeconds) * 1000
-  return {
-    result: 'accepted',
-    identity: { tenant: tenant as TenantId, user, attributes, permissions, expiresAtMs, ...owned },
+  try {
+    const claimed = options.limitsClaim ? claimOf(payload, options.limitsClaim) : undefined
+    const limits = parseUserLimits(claimed, (problem) => new Error(problem))
+    return {
+      result: 'accepted',
+      identity: { tenant: tenant as TenantId, user, attributes, permissions, expiresAtMs, limits, ...owned },
+    }
+  } catch (error) {
+    return refused(0x87, `claim "${options.limitsClaim}" of the token: ${errorMessage(error)}`)
   }
 }
 

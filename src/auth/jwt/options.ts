@@ -92,6 +92,12 @@ export const JWT_OPTIONS = {
     absent: 'a valid token allows everything within its tenant',
     sentence: 'Claim that contains the permissions, by topic pattern. A token without this claim is allowed nothing.',
   },
+  limitsClaim: {
+    type: 'string',
+    default: null,
+    absent: "clients have their tenant's limits",
+    sentence: "Claim that contains the user's limits for queues, connections and publish rate.",
+  },
   refreshSeconds: {
     type: 'integer',
     default: 300,

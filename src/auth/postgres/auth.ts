@@ -14,7 +14,7 @@ import { Database } from './database.ts'
 import { type AuthPostgresOptions, checkPostgresOptions } from './options.ts'
 import { ACCESS, RulePermissions } from './permissions.ts'
 import { type Bindings, compileStatement, type Statement } from './statement.ts'
-import { isTrue, readPassword, readTenant } from './user-row.ts'
+import { isTrue, readLimits, readPassword, readTenant } from './user-row.ts'
 
 export interface PostgresAuthContext {
   guard: GuardOptions
@@ -123,7 +123,7 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
     const owned = (isSelectedById || isTrue(row.owns_client_id)) && { ownsClientId: true }
     return {
       result: 'accepted',
-      identity: { tenant, user: bindings.username, attributes: NO_ATTRIBUTES, permissions, ...owned },
+      identity: { tenant, user: bindings.username, attributes: NO_ATTRIBUTES, permissions, limits: readLimits(row), ...owned },
     }
   }
 

@@ -1,5 +1,6 @@
 import type { TenantId } from '../../base/ids.ts'
 import { InvalidPluginResponse } from '../../base/io/invalid-response.ts'
+import { parseUserLimits, type UserLimits } from '../../tenant/user-limits.ts'
 import { isTenantName } from '../identity.ts'
 import {
   hexPbkdf2Hash,
@@ -34,6 +35,18 @@ export function readTenant({ tenant = null }: Row): TenantId | null {
   if (tenant === null) return null
   if (isTenantName(String(tenant))) return String(tenant) as TenantId
   throw new InvalidPluginResponse('loginQuery returned a tenant that is not 1 to 64 letters, digits and _ . : @ -')
+}
+
+/** Returns the limits in the login query's row. Their column may have the type `json`, `jsonb` or `text`. */
+export function readLimits({ mqtt_limits: column }: Row): UserLimits | undefined {
+  const invalid = (problem: string) => new InvalidPluginResponse(`loginQuery returned invalid mqtt_limits: ${problem}`)
+  let raw: unknown = column
+  try {
+    if (typeof column === 'string') raw = JSON.parse(column.trim() || 'null')
+  } catch {
+    throw invalid('the text is not JSON')
+  }
+  return parseUserLimits(raw, invalid)
 }
 
 /** True for a true boolean or a positive number. The `pg` library returns a `count(*)` as text. */

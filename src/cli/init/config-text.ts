@@ -22,6 +22,7 @@ export interface InitialSettings {
   passwordHash: string
 }
 
+export const BACKEND_ROLE = 'backend'
 const EVERY_ADDRESS = '0.0.0.0'
 
 /** Returns the text of the configuration file that `flockmq init` writes. */
@@ -50,7 +51,10 @@ export function configText(
     },
     api: { port: port('api'), tokenFile: pathOf(FILE_NAMES.token), ...(tls && { host: EVERY_ADDRESS, tls: pem() }) },
     tenants: { default: { overlappingSubscriptions: 'copy-each' } },
-    plugins: { auth: 'builtin', authBuiltin: { firstUser: { name: literal(user), passwordHash } } },
+    plugins: {
+      auth: 'builtin',
+      authBuiltin: { firstUser: { name: literal(user), passwordHash, backendRole: BACKEND_ROLE } },
+    },
   })
   document.commentBefore =
     ' Written by `flockmq init`. Omitted keys have their defaults, which `flockmq config example` lists.\n' +
@@ -65,6 +69,7 @@ export function configText(
     'mqtt.listeners.tls': 'The default listeners without TLS stay open too, on loopback only.',
     'tenants.default.overlappingSubscriptions': 'Sends one copy per subscription identifier, as Node-RED needs.',
     'plugins.authBuiltin.firstUser': 'Created once, at the first start. From then on, use `flockmq users`.',
+    'plugins.authBuiltin.firstUser.backendRole': 'A role that allows #, with a queue of a million messages or 1 GiB.',
   }
   for (const [key, comment] of Object.entries(comments)) addComment(document, key.split('.'), comment)
   return document.toString({ lineWidth: 0 })

@@ -12,7 +12,7 @@ import { CLUSTER_OPTIONS } from '../../config/schema-cluster.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'
 import { show } from '../output.ts'
 import { readLineFromStdin } from '../prompt.ts'
-import { configText, FILE_NAMES } from './config-text.ts'
+import { BACKEND_ROLE, configText, FILE_NAMES } from './config-text.ts'
 import { DEFAULT_PORTS, type Endpoint, ipOf, isAllLoopback, planConfigs } from './plan.ts'
 
 export interface InitFlags {
@@ -170,6 +170,7 @@ function formatResult(result: InitResult, isLocal: boolean): string {
     ...files.map((file) => `created   ${file}`),
     `user      ${user}`,
     ...(password === null ? [] : [`password  ${password}   (shown only now)`]),
+    `role      ${BACKEND_ROLE}   (a large queue for consumers: flockmq users add NAME --role ${BACKEND_ROLE})`,
     '',
     ...(isLocal
       ? []

@@ -4,12 +4,14 @@ import type { Result } from '../../api-client/client.ts'
 import type { RoleRule } from '../../auth/builtin/records.ts'
 import { isEmqxAcl } from '../../base/io/emqx-acl.ts'
 import { findRefusedInPattern, markStray, quoteVisibly } from '../../base/stray-characters.ts'
+import { formatLimitPairs } from '../../tenant/user-limits.ts'
 import { apiRequest } from '../api-client.ts'
 import { examples, type TenantFlags, withTenant, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { formatTable } from '../table.ts'
 import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../typed-names.ts'
+import { changedLimits, LIMIT, type LimitFlags } from './limits.ts'
 import { formatNext, type PageFlags, withPaging } from './pages.ts'
 
 type RoleList = Result<'GET /tenants/{tenant}/roles'>
@@ -27,14 +29,18 @@ export function addRoles(program: Command, finish: (exitCode: number) => void): 
     .addHelpText('after', examples('flockmq roles show default'))
     .action(async (name, _flags, own: Command) => finish(await showRole(name, own.optsWithGlobals())))
   add('set')
-    .description('Create a role, or replace its rules. The first matching rule wins, and the rest is denied.')
-    .argument('<rules...>', "each rule as 'allow|deny publish|subscribe|both FILTER'; %u is the user, %c the client id")
+    .description(
+      'Create a role, replace its rules or change its limits. The first matching rule wins, and the rest is denied.',
+    )
+    .argument('[rules...]', "each rule as 'allow|deny publish|subscribe|both FILTER'; %u is the user, %c the client id")
+    .option(...LIMIT)
     .option(...EXACT)
     .addHelpText(
       'after',
       examples(
         "flockmq roles set sensor 'allow publish sensors/%u/#' 'allow subscribe commands/%c'",
         "flockmq roles set default 'deny both secret/#' 'allow both #'",
+        'flockmq roles set backend --limits queueMessagesMax=1000000,queueBytesMax=1GiB',
       ),
     )
     .action(async (name, rules, _flags, own: Command) => finish(await setRole(name, rules, own.optsWithGlobals())))
@@ -63,9 +69,19 @@ async function showRole(name: string, flags: TenantFlags): Promise<number> {
   return show(flags, role, () => formatRoles([role]))
 }
 
-async function setRole(name: string, rules: string[], flags: TenantFlags & ExactFlags): Promise<number> {
-  const body = { rules: rules.map((rule) => parseRule(rule, flags)) }
-  refuseUnlessExact(flags, roleWarnings({ name, ...body }, findRefusedInPattern))
+async function setRole(name: string, texts: string[], flags: TenantFlags & ExactFlags & LimitFlags): Promise<number> {
+  if (texts.length === 0 && flags.limits === undefined) throw new CommandError(EXIT.usage, 'Give rules or --limits')
+  const rules = texts.map((rule) => parseRule(rule, flags))
+  refuseUnlessExact(flags, roleWarnings({ name, rules }, findRefusedInPattern))
+  const limits = await changedLimits(flags, async () => {
+    const { roles } = await apiRequest(flags, 'GET /tenants/{tenant}/roles', {
+      to: 'set the role',
+      params: { tenant: flags.tenant },
+      query: { prefix: name, limit: 1 },
+    })
+    return roles.find((each) => each.name === name)
+  })
+  const body = { ...(rules.length > 0 && { rules }), ...limits }
   const role = await apiRequest(flags, 'PUT /tenants/{tenant}/roles/{name}', {
     to: 'set the role',
     params: { tenant: flags.tenant, name },
@@ -104,6 +120,10 @@ function formatRoles(roles: readonly RoleInfo[]): string {
       topics.map((topic) => [markStray(name), effect, action, markStray(topic)]),
     )
   })
+  const limited = roles.flatMap(({ name, limits }) =>
+    limits ? [[markStray(name), formatLimitPairs(limits).join(' ')]] : [],
+  )
+  const limitsTable = limited.length === 0 ? '' : `\n${formatTable([['ROLE', 'LIMITS'], ...limited])}`
   const warnings = roles.flatMap((role) => roleWarnings(role).map((warning) => `${markStray(role.name)}: ${warning}`))
-  return formatTable([['ROLE', 'EFFECT', 'ACTION', 'TOPIC'], ...rows]) + formatWarnings(warnings)
+  return formatTable([['ROLE', 'EFFECT', 'ACTION', 'TOPIC'], ...rows]) + limitsTable + formatWarnings(warnings)
 }

@@ -5,6 +5,7 @@ import type { Body, Result } from '../../api-client/client.ts'
 import { splitUserName } from '../../auth/identity.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { markStray } from '../../base/stray-characters.ts'
+import { formatLimitPairs } from '../../tenant/user-limits.ts'
 import { apiRequest } from '../api-client.ts'
 import { collect, examples, type TenantFlags, withTenant, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
@@ -12,6 +13,7 @@ import { show } from '../output.ts'
 import { readNewPassword } from '../prompt.ts'
 import { formatTable } from '../table.ts'
 import { EXACT, formatWarnings } from '../typed-names.ts'
+import { changedLimits, LIMIT, type LimitFlags } from './limits.ts'
 import { readsTenantFromUser } from './logins.ts'
 import { formatNext, type PageFlags, withPaging } from './pages.ts'
 
@@ -19,7 +21,7 @@ type UserList = Result<'GET /tenants/{tenant}/users'>
 type UserInfo = UserList['users'][number]
 type UserChange = Body<'PUT /tenants/{tenant}/users/{name}'>
 
-interface UserFlags extends TenantFlags {
+interface UserFlags extends TenantFlags, LimitFlags {
   stdin?: boolean
   /** False if the `--no-password` flag was given. */
   password?: boolean
@@ -48,6 +50,7 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
     return command
       .option('--role <name>', 'role of the user; may be repeated, in the order of precedence', collect)
       .option('--client-id <id>', "the only client id that the user may connect with, or '' for any")
+      .option(...LIMIT)
       .option(...EXACT)
   }
   withAccess(add('add', 'echo "$PASSWORD" | flockmq users add alice --stdin --role sensor', addUser))
@@ -65,7 +68,7 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
     .argument(...USER)
     .option(...STDIN)
   withAccess(add('set', 'flockmq users set alice --role sensor --role dashboard', setUser))
-    .description("Replace a user's roles or client id.")
+    .description("Replace a user's roles or client id, or change its limits.")
     .argument(...USER)
   add('disable', 'flockmq users disable alice', (flags: UserFlags, login) =>
     changeUser(flags, login, { disabled: true }),
@@ -133,26 +136,32 @@ async function listUsers(flags: TenantFlags & PageFlags): Promise<number> {
 
 async function addUser(flags: UserFlags, login: string): Promise<number> {
   const { tenant, name } = await nameOf(login, flags)
+  const limits = await changedLimits(flags)
   const password = flags.password === false ? {} : { password: await passwordOf(flags) }
   const user = await apiRequest(flags, 'POST /tenants/{tenant}/users', {
     to: 'create the user',
     params: { tenant },
-    body: { name, ...password, ...accessOf(flags) },
+    body: { name, ...password, ...accessOf(flags), ...limits },
   })
   return show(flags, user, () => `created ${tenant}/${name}\n${user.active ? '' : INACTIVE}`)
 }
 
-async function showUser(flags: TenantFlags, login: string): Promise<number> {
-  const user = await apiRequest(flags, 'GET /tenants/{tenant}/users/{name}', {
+async function readUser(flags: TenantFlags, login: string): Promise<Result<'GET /tenants/{tenant}/users/{name}'>> {
+  return await apiRequest(flags, 'GET /tenants/{tenant}/users/{name}', {
     to: 'show the user',
     params: await nameOf(login, flags),
   })
-  return show(flags, user, () => formatUsers([user]))
+}
+
+async function showUser(flags: TenantFlags, login: string): Promise<number> {
+  const user = await readUser(flags, login)
+  const limits = formatLimitPairs(user.effectiveLimits).join(' ')
+  return show(flags, user, () => formatUsers([user]) + (limits && `Limits, with those of its roles: ${limits}\n`))
 }
 
 async function setUser(flags: UserFlags, login: string): Promise<number> {
-  const change = accessOf(flags)
-  if (Object.keys(change).length === 0) throw new CommandError(EXIT.usage, 'Give --role or --client-id')
+  const change = { ...accessOf(flags), ...(await changedLimits(flags, () => readUser(flags, login))) }
+  if (Object.keys(change).length === 0) throw new CommandError(EXIT.usage, 'Give --role, --client-id or --limits')
   return await changeUser(flags, login, change)
 }
 
@@ -209,15 +218,17 @@ async function nameOf(login: string, flags: TenantFlags): Promise<{ tenant: stri
 }
 
 function formatUsers(users: readonly UserInfo[]): string {
-  const rows = users.map(({ name, roles, disabled, hasPassword, clientId }) => [
+  const hasLimits = users.some(({ limits }) => limits !== undefined)
+  const rows = users.map(({ name, roles, disabled, hasPassword, clientId, limits }) => [
     markStray(name),
     roles.map(markStray).join(', ') || 'default',
     disabled ? 'disabled' : 'enabled',
     hasPassword ? 'yes' : 'no',
     markStray(clientId ?? 'any'),
+    ...(hasLimits ? [formatLimitPairs(limits).join(' ') || '-'] : []),
   ])
   return (
-    formatTable([['USER', 'ROLES', 'STATE', 'PASSWORD', 'CLIENT ID'], ...rows]) +
+    formatTable([['USER', 'ROLES', 'STATE', 'PASSWORD', 'CLIENT ID', ...(hasLimits ? ['LIMITS'] : [])], ...rows]) +
     formatWarnings(users.flatMap(userWarnings))
   )
 }

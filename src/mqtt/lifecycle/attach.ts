@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import { currentLimits } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY } from '../../base/message.ts'
@@ -17,6 +18,7 @@ import { queueLimitsOf } from '../subscriptions/session-routes.ts'
 import type { DeferredCleanStarts } from './deferred-clean-start.ts'
 import type { LocalClient, LocalClients } from './local-clients.ts'
 import { type Access, SessionAccess } from './session-access.ts'
+import type { UserConnections } from './user-connections.ts'
 
 /**
  * The result of successfully binding a connection to its session, with the stored subscriptions if the session was
@@ -48,7 +50,11 @@ export type AttachServices = Services<
   | 'presenceClients'
   | 'router'
   | 'routes'
-> & { deferredCleanStarts: DeferredCleanStarts; localClients: Pick<LocalClients, 'claim' | 'release'> }
+> & {
+  userConnections: UserConnections
+  deferredCleanStarts: DeferredCleanStarts
+  localClients: Pick<LocalClients, 'claim' | 'release'>
+}
 
 /** An authenticated client whose connection is being bound to its session, before CONNACK. */
 export interface AttachingClient extends Client, LocalClient, ClaimedConnection {
@@ -151,6 +157,14 @@ export async function attach(
     })
     const access = rights.withoutSession() ?? (await lookUpAccess(services, key, rights, cleanStart))
     if (isRefusal(access)) return access
+    const connectionsMax = currentLimits(identity!)?.connectionsMax
+    if (
+      connectionsMax !== undefined &&
+      !(await services.userConnections.admit(client, identity!.user, connectionsMax))
+    ) {
+      const reason = `The user has reached its limit connectionsMax (${connectionsMax})`
+      return { reasonCode: REASON.QUOTA_EXCEEDED, reason, temporary: true }
+    }
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot
     // exceed the quota.

@@ -1,4 +1,4 @@
-import { NO_ENHANCED_AUTH, withSparkplugPermissions } from '../../auth/index.ts'
+import { currentLimits, NO_ENHANCED_AUTH, withSparkplugPermissions } from '../../auth/index.ts'
 import { wallClock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
@@ -6,7 +6,7 @@ import type { Message } from '../../base/message.ts'
 import type { Slot } from '../../base/slot-list.ts'
 import type { InboxSubscription, SessionHandle } from '../../inbox/index.ts'
 import type { AuthRequest, AuthResult, ExtendedAuthResult, TenantSettings } from '../../plugin/index.ts'
-import { NO_QUOTAS, type TenantQuotaUsage } from '../../tenant/index.ts'
+import { NO_QUOTAS, type TenantQuotaUsage, type UserLimits, withUserLimits } from '../../tenant/index.ts'
 import type { Departing, Ticket } from '../admission/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import {
@@ -27,6 +27,7 @@ import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import { ClientSender, type SenderServices } from '../outbound/client-sender.ts'
 import type { Services } from '../services.ts'
 import type { Attachment, Effect, Input, Refusal } from '../session/effects.ts'
+import { renewedSettings } from '../session/negotiate.ts'
 import { failureReason } from '../session/refusals.ts'
 import { Session } from '../session/session.ts'
 import { closeForLostSession } from '../subscriptions/persistent-subscriptions.ts'
@@ -35,6 +36,7 @@ import { Arrival, type ArrivalServices, type Arriving } from './arrival.ts'
 import { type AttachingClient, type AttachServices, attach, needsPresence } from './attach.ts'
 import { checkCertificateTenant, toAuthRequest } from './auth-request.ts'
 import { offlineReason } from './offline-reason.ts'
+import type { QueueLimitUpdates } from './queue-limit-updates.ts'
 
 /**
  * When a connection closes, some of its publishes may still be in flight. The client's next connection gets the session
@@ -58,7 +60,7 @@ export type DriverServices = Services<
   ConnectionServices &
   InboundServices &
   SenderServices &
-  SubscriptionServices & { clientEvents: ClientEvents }
+  SubscriptionServices & { clientEvents: ClientEvents; queueLimitUpdates: QueueLimitUpdates }
 
 /**
  * Runs one client connection from accept to close. It feeds inputs to the MQTT session state machine and performs the
@@ -86,6 +88,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #owner: SessionHandle | null = null
   #persistent = false
   #hasPresence = false
+  /** The user's limits that were last applied. */
+  #limits: UserLimits | undefined = undefined
   #willDelaySeconds: number | null = null
   /**
    * The will's topic, QoS and retain flag, kept so that the ACL can be checked again at disconnect. Null if there is no
@@ -355,6 +359,20 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   enforceAcl(): void {
     this.#subscriptionHandler?.enforceAcl()
+    this.#renewLimits()
+  }
+
+  /** Applies the limits of the client's user, if they have changed. */
+  #renewLimits(): void {
+    const { state, identity, settings: before } = this.#session
+    if (state !== 'open') return
+    const { settings, userConnections } = this.#services
+    const limits = currentLimits(identity!)
+    if (limits === this.#limits) return
+    this.#limits = limits
+    if (limits?.connectionsMax !== undefined) userConnections.add(this, identity!.user)
+    const ofTenant = renewedSettings(before!, settings.of(this.#tenant))
+    if (withUserLimits(ofTenant, limits) !== before) this.renewSettings(ofTenant)
   }
 
   /**
@@ -379,10 +397,12 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   /** Applies changed tenant settings to this client. */
   renewSettings(settings: TenantSettings): void {
     const before = this.#session.identity!
-    this.#session.settings = settings
+    const previous = this.#session.settings!
+    this.#session.settings = withUserLimits(settings, this.#limits)
     this.#session.identity = withSparkplugPermissions(before, settings.sparkplugAware)
     if (this.#session.state !== 'open') return
     this.#connection.applyRateLimits()
+    this.#services.queueLimitUpdates.check(this, previous)
     this.#subscriptionHandler!.subscriptions.settingsChanged?.()
     if (this.#session.identity !== before) this.#subscriptionHandler!.permissionsReplaced()
   }
@@ -447,6 +467,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
         return this.#sender!.retained!.add(effect.filter, effect.options)
       case 'reauthenticated':
         this.#services.clientEvents.authenticatedAgain(this)
+        this.#renewLimits()
         this.#inbound!.permissionsChanged(effect.identity.permissions)
         return this.#subscriptionHandler!.permissionsReplaced()
       case 'close':
@@ -511,7 +532,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const refusal = exclusions.admit(this, result.identity)
     if (refusal !== null) return this.#authenticated({ result: 'refused', ...refusal })
     const assignedClientId = this.#clientId
-    const settings = this.#services.settings.of(result.identity.tenant)
+    if (this.#session.identity === null) this.#limits = currentLimits(result.identity)
+    const settings = withUserLimits(this.#services.settings.of(result.identity.tenant), this.#limits)
     const { expiresAtMs = null } = result.identity
     const untilMs =
       expiresAtMs === null ? Number.POSITIVE_INFINITY : clock.monotonic() + expiresAtMs - wallClock(clock).now()
@@ -537,6 +559,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (will !== null && this.#session.identity!.permissions.atHand === true) {
       this.#will = { topic: will.topic, qos: will.qos, retain: will.retain }
     }
+    const settings = this.#session.settings!
     const attaching = attach(this.#services, this, this.#connection, agreement, packet)
     this.#attaching = attaching
     pauseUntil(this.#connection, this, attaching, (outcome) => {
@@ -549,6 +572,9 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       this.step({ type: 'attached', attachment: outcome })
       this.#inbound?.inheritRefusals(outcome.refusedPacketIds)
       this.#subscriptionHandler?.enforceAclSince(generation)
+      // The limits may have changed while the session was being opened.
+      this.#services.queueLimitUpdates.check(this, settings)
+      this.#renewLimits()
     })
   }
 
@@ -633,6 +659,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       clients.release(this) // This connection's CONNECT was never accepted, so the client's next connection need not wait for it to close.
       if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
+    this.#services.userConnections.release(this)
     // Publishes that were read from this connection may still be in flight. Wait until they succeed or fail, and only
     // then release the session to the client's next connection.
     const settled = this.#inbound?.settled(SETTLE_MS) ?? null

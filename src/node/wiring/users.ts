@@ -5,19 +5,36 @@ import type { ApiRoute } from '../../api/index.ts'
 import { userRoutes } from '../../api/v1/users.ts'
 import { civilClock } from '../../base/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
+import { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import { QUEUE_LIMITS_GATE } from '../../tenant/index.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Returns the routes for users, roles and tokens, and makes the gRPC services accept stored tokens. */
-export function wireUsers({ config, cluster, ranges: { records }, plugins, ...parts }: NodeParts): ApiRoute[] {
+export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): ApiRoute[] {
+  const { records } = parts.ranges
+  const requireLimitsGate = limitsGateOf(parts)
   const clock = civilClock(parts.clock)
   const tokens = new Tokens(records, clock)
   cluster.rpcAccess.useStoredTokens(tokens)
   const users = new UserAdmin({
     records,
     clock,
+    requireLimitsGate,
     active: usesAuth(config, 'builtin'),
     tenantFromUser: config.plugins.tenantFromUser,
     usersMax: config.api.usersPerTenantMax,
   })
-  return userRoutes({ records, users, roles: new RoleAdmin(records), tokens, settings: plugins.settings })
+  return userRoutes({
+    records,
+    users,
+    roles: new RoleAdmin(records, requireLimitsGate),
+    tokens,
+    settings: plugins.settings,
+  })
+}
+
+/** Returns a function that fails unless the limits of users and roles may be stored. */
+export function limitsGateOf({ ranges, clock }: Pick<NodeParts, 'ranges' | 'clock'>): () => Promise<void> {
+  const gates = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
+  return () => gates.requireGate(QUEUE_LIMITS_GATE, 'Cannot set the limits of a user or role yet')
 }

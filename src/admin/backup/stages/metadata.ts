@@ -14,7 +14,7 @@ import type { ExportPosition } from '../../../inbox/index.ts'
 import { ANY_KEY } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
-import { DEFAULT_PREFIXES, gateOfSetting } from '../../../tenant/index.ts'
+import { DEFAULT_PREFIXES, gateOfSetting, QUEUE_LIMITS_GATE } from '../../../tenant/index.ts'
 import { decodeSettings, encodeSettings, TENANT_SECTION } from '../../tenants/records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
 import {
@@ -165,7 +165,7 @@ export async function restoreSettings({ parts, records, options, report }: Resto
   }
 }
 
-async function restoreRows({ parts: { records }, records: batch, options, report }: RestoreStep): Promise<void> {
+async function restoreRows({ parts: { records, meta }, records: batch, options, report }: RestoreStep): Promise<void> {
   const rows = ofType(batch, 'row')
   if (rows.length === 0) return
   await records.sync()
@@ -182,16 +182,17 @@ async function restoreRows({ parts: { records }, records: batch, options, report
     bytes = 0
   }
   for (const row of rows) {
-    const value = checkedValue(row)
+    const value = storableValue(row, meta.state, report)
     const key = { table: row.table as RecordTable, tenant: row.tenant, name: row.name }
     const stored = records.get(key)
     let outcome = outcomeOf(stored, value, options)
     if (outcome === 'skipped' && options.replaceFirstUser && isUnchangedFirstUser(records, stored!)) {
       outcome = 'replaced'
       report.counts.replaced.row++
-      report.warn(
-        `The backup's ${describe(row)} replaces the first user of this new cluster. It has its password from the backup, not the one from \`flockmq init\``,
-      )
+      if (row.table === 'users')
+        report.warn(
+          `The backup's ${describe(row)} replaces the first user of this new cluster. It has its password from the backup, not the one from \`flockmq init\``,
+        )
     } else report.add(row, outcome)
     if (!isWritten(outcome, options)) continue
     const size = recordBytes({ ...key, value })
@@ -235,6 +236,16 @@ function withOrdinaryPrefixes(value: Uint8Array, stored: Setting | null): Uint8A
     ([name, isOn]) => isOn === false && !(name in settings) && DEFAULT_PREFIXES.some((each) => each === name),
   )
   return kept.length === 0 ? value : encodeSettings({ ...settings, ...Object.fromEntries(kept) })!
+}
+
+/** Returns a row's value, without the limits of a user or role if this cluster cannot store them. */
+function storableValue(row: RowRecord, state: MetaState, report: RestoreReport): Uint8Array {
+  const value = checkedValue(row)
+  if ((row.table !== 'users' && row.table !== 'roles') || state.isOpen(QUEUE_LIMITS_GATE)) return value
+  const { limits, initial: _, ...rest } = JSON.parse(Buffer.from(value).toString())
+  if (limits === undefined) return value
+  report.warn(`Skipped the limits of ${describe(row)}: the feature gate "${QUEUE_LIMITS_GATE}" is closed`)
+  return Buffer.from(JSON.stringify(rest))
 }
 
 function checkedValue(row: RowRecord): Uint8Array {

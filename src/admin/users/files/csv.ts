@@ -1,6 +1,7 @@
 import { parse } from 'csv-parse/sync'
 import { stringify } from 'csv-stringify/sync'
 import type { User } from '../../../auth/builtin/records.ts'
+import { formatLimitPairs } from '../../../tenant/user-limits.ts'
 import { type Field, type Fields, fieldOf, fieldsOf, formatRoles, refuse } from './fields.ts'
 import type { Line } from './lines.ts'
 
@@ -19,11 +20,18 @@ const UNGUARDED = new RegExp(`(?<=^|[,;|])${FORMULA}`, 'g')
 const GUARD = new RegExp(`(?<=^|[,;|])'${FORMULA}`, 'g')
 
 /** The byte order mark makes Excel read the file as UTF-8. */
-export const CSV_HEADER = '\uFEFFname,password_hash,roles,disabled,client_id\r\n'
+export const CSV_HEADER = '\uFEFFname,password_hash,roles,disabled,client_id,limits\r\n'
 
 export function formatCsv(users: readonly User[]): string {
-  const rows = users.map(({ name, passwordHash, roles, disabled, clientId }) => {
-    const cells = [name, passwordHash ?? '', formatRoles(roles), String(disabled), clientId ?? '']
+  const rows = users.map(({ name, passwordHash, roles, disabled, clientId, limits }) => {
+    const cells = [
+      name,
+      passwordHash ?? '',
+      formatRoles(roles),
+      String(disabled),
+      clientId ?? '',
+      formatLimitPairs(limits).join('|'),
+    ]
     return cells.map((cell) => cell.replaceAll(UNGUARDED, "'"))
   })
   return stringify(rows, { quoted_match: /^\s|\s$|[;|]/, record_delimiter: '\r\n' })

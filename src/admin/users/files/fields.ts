@@ -1,5 +1,6 @@
 import { DIGEST_BYTES, hexPbkdf2Hash, saltedDigestHash } from '../../../auth/password-formats.ts'
 import { BrokerError } from '../../../base/errors.ts'
+import { splitLimitPairs, type UserLimitsInput } from '../../../tenant/user-limits.ts'
 import type { UserInput } from '../user-input.ts'
 import { PBKDF2_FORM, PBKDF2_PATTERN, type SaltPosition } from './formats.ts'
 
@@ -36,6 +37,7 @@ const NAMES = {
   roles: ['roles', 'role'],
   disabled: ['disabled'],
   clientId: ['clientid'],
+  limits: ['limits'],
   /**
    * EMQX's flag that exempts a user from its ACL. The flag is accepted but ignored, because FlockMQ grants access only
    * through roles.
@@ -65,7 +67,7 @@ export function fieldOf(title: string): Field | undefined {
 export function fieldsOf(titles: readonly string[], what: 'column' | 'field', ignoreUnknown = false): Field[] {
   const fields = titles.map((title) => {
     const field = fieldOf(title) ?? (ignoreUnknown ? 'ignored' : undefined)
-    const known = 'name, password, password_hash, salt, roles, disabled, client_id and tenant'
+    const known = 'name, password, password_hash, salt, roles, disabled, client_id, limits and tenant'
     const advice = `the ${what}s are ${known}; skip others with --ignore-unknown`
     return field ?? refuse(`unknown ${what} ${JSON.stringify(title.slice(0, 40))}: ${advice}`)
   })
@@ -86,7 +88,19 @@ export function toUser(fields: Fields, options: HashContext): FileUser {
   if (roles !== undefined) user.roles = typeof roles === 'string' ? parseRoles(roles) : ((roles ?? []) as string[])
   if (disabled !== undefined) user.disabled = booleanOf(disabled ?? false)
   if (clientId !== undefined) user.clientId = isGiven(clientId) ? textOf('client_id', clientId) : null
+  if (fields.limits !== undefined) user.limits = limitsOf(fields.limits)
   return user
+}
+
+function limitsOf(value: unknown): UserLimitsInput | null {
+  if (typeof value !== 'string') return value as UserLimitsInput | null
+  const text = value.trim()
+  if (!text.startsWith('{')) return text === '' ? null : splitLimitPairs(text.split(/[;|]|[,\s](?=\w+=)/), refuse)
+  try {
+    return JSON.parse(text)
+  } catch {
+    return refuse('"limits" must be NAME=VALUE pairs separated by |, or a JSON object')
+  }
 }
 
 /**

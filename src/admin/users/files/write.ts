@@ -14,8 +14,8 @@ export async function* writeUsers(pages: AsyncIterable<User[]>, format: UserForm
   }
 }
 
-function jsonLine({ name, passwordHash, roles, disabled, clientId }: User): string {
-  return `${JSON.stringify({ name, passwordHash, roles, disabled, clientId })}\n`
+function jsonLine({ name, passwordHash, roles, disabled, clientId, limits }: User): string {
+  return `${JSON.stringify({ name, passwordHash, roles, disabled, clientId, limits })}\n`
 }
 
 function mosquittoLine({ name, passwordHash, disabled }: User): string {

@@ -21,6 +21,7 @@ import {
   visible,
 } from '../../ui/index.ts'
 import { Effect, PAGE_SIZE, Warnings } from './common.tsx'
+import { LimitFields, LimitList, limitTexts } from './limits.tsx'
 
 type Role = Result<'GET /tenants/{tenant}/roles/{name}'>
 type Rule = Role['rules'][number]
@@ -55,6 +56,7 @@ export function Roles(): VNode {
       cell: (role) => (
         <>
           <RuleList rules={role.rules} />
+          <LimitList of={role} />
           <Warnings of={role} />
         </>
       ),
@@ -76,7 +78,7 @@ export function Roles(): VNode {
             variant="ghost"
             icon="trash"
             label={`Delete ${visible(role.name)}`}
-            disabled={role.initial}
+            disabled={role.initial && role.limits === undefined}
             onClick={() => confirmDelete(role)}
           />
         </>
@@ -171,6 +173,7 @@ function confirmDelete({ tenant, name }: Role): void {
 function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | null; onClose(): void }): VNode {
   const [name, setName] = useState(role?.name ?? '')
   const [rules, setRules] = useState(role?.rules ?? [NEW_RULE])
+  const [limits, setLimits] = useState(limitTexts(role?.limits))
   const change = (index: number, fields: Partial<Rule>) => setRules(rules.with(index, { ...rules[index]!, ...fields }))
   const moveUp = (index: number) => setRules(rules.toSpliced(index - 1, 2, rules[index]!, rules[index - 1]!))
   const save = async () => {
@@ -183,7 +186,9 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
       if (roles.some((each) => each.name === name))
         throw new Error(`The role "${name}" exists. Edit it, or choose another name.`)
     }
-    const body = { rules: rules.map((rule) => ({ ...rule, topics: rule.topics.filter((topic) => topic !== '') })) }
+    const typed = rules.map((rule) => ({ ...rule, topics: rule.topics.filter((topic) => topic !== '') }))
+    // The initial default role keeps its full access unless its rules are edited.
+    const body = role?.initial && rules === role.rules ? { limits } : { rules: typed, limits }
     await call('PUT /tenants/{tenant}/roles/{name}', { params: { tenant, name }, body })
     toast('Role saved')
   }
@@ -270,6 +275,7 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
           Add rule
         </Button>
       </div>
+      <LimitFields value={limits} onChange={setLimits} />
     </FormDialog>
   )
 }

@@ -27,6 +27,7 @@ import {
 } from '../../ui/index.ts'
 import { PAGE_SIZE, Warnings } from './common.tsx'
 import { ImportDialog } from './import.tsx'
+import { LimitFields, LimitList, limitTexts } from './limits.tsx'
 
 type User = Result<'GET /tenants/{tenant}/users/{name}'>
 
@@ -47,6 +48,7 @@ export function Users(): VNode {
       cell: (user) => (
         <>
           <Text mono value={user.name} />
+          <LimitList of={user} />
           <Warnings of={user} />
         </>
       ),
@@ -202,9 +204,10 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
   const [roles, setRoles] = useState<string[]>(user?.roles ?? [])
   const [clientId, setClientId] = useState(user?.clientId ?? '')
   const [disabled, setDisabled] = useState(user?.disabled ?? false)
+  const [limits, setLimits] = useState(limitTexts(user?.limits))
   const save = async () => {
     const login = isCertificateOnly ? { passwordHash: null } : password === '' ? {} : { password }
-    const body = { ...login, roles, disabled, clientId: clientId === '' ? null : clientId }
+    const body = { ...login, roles, disabled, limits, clientId: clientId === '' ? null : clientId }
     if (user === null) await call('POST /tenants/{tenant}/users', { params: { tenant }, body: { name, ...body } })
     else await call('PUT /tenants/{tenant}/users/{name}', { params: { tenant, name }, body })
     toast(user === null ? 'User created' : 'User saved')
@@ -277,6 +280,7 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
         value={disabled}
         onChange={setDisabled}
       />
+      <LimitFields value={limits} onChange={setLimits} />
     </FormDialog>
   )
 }

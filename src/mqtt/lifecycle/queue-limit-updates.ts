@@ -1,0 +1,47 @@
+import { isTemporary } from '../../base/errors.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
+import type { ClientInfo } from '../connection/client-info.ts'
+import type { Services } from '../services.ts'
+import { queueLimitsOf } from '../subscriptions/session-routes.ts'
+
+/** Maximum updates in flight, so that a change for a million sessions does not delay messages. */
+const IN_FLIGHT_MAX = 64
+const RETRY_MS = 1_000
+
+const STORED = ['queueMessagesMax', 'queueBytesMax', 'queueDropPolicy'] as const
+
+/** Stores changed limits in the queues of connected sessions. A queue that is enlarged before a deployment needs no reconnect. */
+export class QueueLimitUpdates {
+  readonly #services: Services<'inbox' | 'clock'>
+  readonly #waiting = new Set<ClientInfo>()
+  #inFlight = 0
+
+  constructor(services: Services<'inbox' | 'clock'>) {
+    this.#services = services
+  }
+
+  /** Updates a client's queue if its limits differ from those in `before`. */
+  check(client: ClientInfo, before: TenantSettings): void {
+    const now = client.session.settings!
+    if (now === before || !client.persistent || STORED.every((name) => before[name] === now[name])) return
+    if (!this.#services.inbox.acceptsQueueLimits) return
+    this.#waiting.add(client)
+    if (this.#inFlight < IN_FLIGHT_MAX) void this.#run()
+  }
+
+  async #run(): Promise<void> {
+    const { inbox, clock } = this.#services
+    this.#inFlight++
+    for (const client of this.#waiting) {
+      this.#waiting.delete(client)
+      try {
+        await inbox.setLimits(client.owner!, queueLimitsOf(client.session.settings!))
+      } catch (error) {
+        if (!isTemporary(error) || client.session.state !== 'open') continue
+        await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve))
+        this.#waiting.add(client)
+      }
+    }
+    this.#inFlight--
+  }
+}

@@ -1,0 +1,83 @@
+/** The limits that a user or role can have in place of its tenant's. Every auth provider supplies them in this schema. */
+import { isMapping } from '../base/mapping.ts'
+import { ambiguityOf, formatInteger, parseOption } from '../base/option-value.ts'
+import { SETTINGS, type TenantSettings } from './settings.ts'
+
+export const USER_LIMIT_OPTIONS = {
+  queueMessagesMax: SETTINGS.queueMessagesMax,
+  queueBytesMax: SETTINGS.queueBytesMax,
+  queueDropPolicy: SETTINGS.queueDropPolicy,
+  publishesPerSecondMax: SETTINGS.publishesPerSecondMax,
+  connectionsMax: {
+    ...SETTINGS.connectionsMax,
+    min: 1,
+    sentence: "Maximum concurrent connections of one user across all nodes. The tenant's quota applies too.",
+  },
+} as const
+
+type Name = keyof typeof USER_LIMIT_OPTIONS
+export type UserLimits = Partial<Pick<TenantSettings, Name>>
+/** Limits before validation. A number may be text with a unit, and null stands for a limit that is not set. */
+export type UserLimitsInput = { readonly [Key in Name]?: string | number | null }
+
+export const USER_LIMIT_NAMES = Object.keys(USER_LIMIT_OPTIONS) as Name[]
+
+/** Validates limits. Returns undefined if none is set, and throws the error that `fail` makes of the first problem. */
+export function parseUserLimits(raw: unknown, fail: (problem: string) => Error): UserLimits | undefined {
+  if (raw === undefined || raw === null) return undefined
+  if (!isMapping(raw)) throw fail('the limits must be an object, such as {"queueMessagesMax": 1000000}')
+  const unknown = Object.keys(raw).find((name) => !Object.hasOwn(USER_LIMIT_OPTIONS, name))
+  if (unknown !== undefined) {
+    throw fail(`unknown limit ${JSON.stringify(unknown.slice(0, 40))}: expected ${USER_LIMIT_NAMES.join(', ')}`)
+  }
+  const entries = USER_LIMIT_NAMES.filter((name) => (raw[name] ?? null) !== null).map((name) => {
+    const parsed = parseOption(USER_LIMIT_OPTIONS[name], raw[name])
+    if (!parsed.ok) throw fail(`limit "${name}" must be ${parsed.allowed}${parsed.cause ? ` (${parsed.cause})` : ''}`)
+    const ambiguity = ambiguityOf(USER_LIMIT_OPTIONS[name], raw[name])
+    if (ambiguity !== null) throw fail(`limit "${name}": ${ambiguity}`)
+    return [name, parsed.value]
+  })
+  return entries.length === 0 ? undefined : Object.fromEntries(entries)
+}
+
+/** Splits `NAME=VALUE` pairs, without validating them. An empty value becomes null. */
+export function splitLimitPairs(pairs: readonly string[], fail: (problem: string) => Error): UserLimitsInput {
+  const entries = pairs.map((pair) => {
+    const at = pair.indexOf('=')
+    if (at < 0) throw fail('write each limit as NAME=VALUE, such as queueMessagesMax=1000000')
+    return [pair.slice(0, at).trim(), pair.slice(at + 1).trim() || null]
+  })
+  return Object.fromEntries(entries)
+}
+
+export function formatLimitPairs(limits: UserLimits = {}): string[] {
+  return Object.entries(limits).map(
+    ([name, value]) => `${name}=${name === 'queueBytesMax' ? formatInteger(SETTINGS[name], value as number) : value}`,
+  )
+}
+
+/** Maximum different limits for which the result of {@link withUserLimits} is cached, per object of tenant settings. */
+const CACHED_MAX = 1_000
+const cache = new WeakMap<TenantSettings, Map<string, TenantSettings>>()
+
+/**
+ * Returns the settings of a client that has these limits. Clients with equal limits share the object. It keeps all of
+ * the tenant's quotas, including `connectionsMax`.
+ */
+export function withUserLimits(tenant: TenantSettings, limits: UserLimits | undefined): TenantSettings {
+  if (limits === undefined) return tenant
+  const { connectionsMax: _, ...own } = limits
+  const key = JSON.stringify(own)
+  const known = cache.get(tenant) ?? new Map<string, TenantSettings>()
+  if (known.has(key)) return known.get(key)!
+  const settings = { ...tenant, ...own }
+  if (tenant.userLimitsCapped) {
+    for (const name of ['queueMessagesMax', 'queueBytesMax', 'publishesPerSecondMax'] as const) {
+      // A rate of 0 is no limit.
+      if (tenant[name] > 0) settings[name] = Math.min(settings[name] || tenant[name], tenant[name])
+    }
+  }
+  if (known.size >= CACHED_MAX) known.clear()
+  cache.set(tenant, known.set(key, settings))
+  return settings
+}
