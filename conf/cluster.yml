@@ -322,6 +322,9 @@ plugins:
       #passwordHash:
       # File to read `passwordHash` from.
       #passwordHashFile:
+      # Name of a role for back ends, which is created in the user's tenant. It allows #, and queues a million
+      # messages or 1 GiB per session. If unset: no role is created.
+      #backendRole:
   # Options of `auth: 'file'`.
   authFile:
     # File of user names and password hashes, maintained with `flockmq passwd`. If unset: an error with `auth:
@@ -372,6 +375,9 @@ plugins:
     # Claim that contains the permissions, by topic pattern. A token without this claim is allowed nothing. If
     # unset: a valid token allows everything within its tenant.
     #permissionsClaim:
+    # Claim that contains the user's limits for queues, connections and publish rate. If unset: clients have
+    # their tenant's limits.
+    #limitsClaim:
     # Interval at which the JWT key set is refreshed in the background. A token with an unknown key id
     # triggers an immediate fetch. (an integer from 10 to 86400 seconds)
     #refreshSeconds: 300
@@ -662,6 +668,9 @@ tenants:
     # What a session's full queue does: drop its 'oldest' or 'newest' message that is not in flight, or
     # 'refuse' QoS 1 and 2 publishes (0x97) until it has space. (one of oldest, newest, refuse)
     #queueDropPolicy: oldest
+    # Lets users and roles only lower queueMessagesMax, queueBytesMax and publishesPerSecondMax, not raise
+    # them.
+    #userLimitsCapped: false
     # Also queues QoS 0 messages for offline sessions.
     #queueQos0: false
     # Maximum concurrent connections of the tenant across all nodes; 0 = none are accepted. (an integer from 0

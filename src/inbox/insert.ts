@@ -30,6 +30,8 @@ export interface InsertLog {
    * failure.
    */
   failed?(tenant: TenantId, message: Message, error: Error): void
+  /** Confirms a refusal to the queue, after the publisher has been notified of it. See `store/refusal.ts`. */
+  confirmRefusal?(tenant: TenantId, command: InsertCommand): void
 }
 
 export function insertAll(
@@ -43,7 +45,7 @@ export function insertAll(
   if (targets.length === 1 && targets[0]!.qos > 0) {
     const command = toCommand(tenant, insert, targets[0]!)
     const onResponse = (error: Error | null, response: Response | null) => {
-      if (response === 'full') insert.refused?.(targets[0]!)
+      if (response === 'full') onRefused(ranges, tenant, insert, 0)
       if (error === null) return done(null, [response as InsertResult])
       done(error, null)
       ranges.failed?.(tenant, insert.message, error)
@@ -52,7 +54,8 @@ export function insertAll(
     return
   }
   const options = received && whenAllReceived(targets, received)
-  const open = new PendingInsert(insert, (error, results) => {
+  const refused = (at: number) => onRefused(ranges, tenant, insert, at)
+  const open = new PendingInsert(targets.length, refused, (error, results) => {
     done(error, results)
     if (error !== null) ranges.failed?.(tenant, insert.message, error)
   })
@@ -67,6 +70,13 @@ export function insertAll(
     }
   }
   open.settle(-1, null, null)
+}
+
+function onRefused(ranges: InsertLog, tenant: TenantId, insert: Insert, at: number): void {
+  if (insert.refused === undefined) return
+  const target = insert.targets[at]!
+  insert.refused(target)
+  if (insert.allowance === undefined) ranges.confirmRefusal?.(tenant, toCommand(tenant, insert, target))
 }
 
 /**
@@ -132,22 +142,21 @@ export function toCommand(
  * high until all appends have started, so that it cannot reach zero early.
  */
 class PendingInsert {
-  readonly #insert: Insert
+  readonly #refused: (at: number) => void
   readonly #results: InsertResult[]
   readonly #done: InsertDone
   #open: number
   #failed = false
 
-  constructor(insert: Insert, done: InsertDone) {
-    const targets = insert.targets.length
-    this.#insert = insert
+  constructor(targets: number, refused: (at: number) => void, done: InsertDone) {
+    this.#refused = refused
     this.#results = new Array<InsertResult>(targets).fill('absent')
     this.#open = targets + 1
     this.#done = done
   }
 
   readonly onResponse = (error: Error | null, response: Response | null, at: number): void => {
-    if (response === 'full') this.#insert.refused?.(this.#insert.targets[at]!)
+    if (response === 'full') this.#refused(at)
     this.settle(at, error, response as InsertResult | null)
   }
 

@@ -14,6 +14,7 @@
  * reader (bench: `persistent`).
  */
 
+import { QueueFull } from '../base/errors.ts'
 import { Fifo } from '../base/fifo.ts'
 import type { InboxId, NodeId, TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
@@ -31,7 +32,7 @@ import { Locator, type Lookup } from './locator.ts'
 import type { InboxObserver } from './observer.ts'
 import type { InsertCommand, Location, Receiver, Response } from './store/command.ts'
 import { rendezvous } from './store/rendezvous.ts'
-import { GROUP_MARK, isOrderedGroup, nameOf, parseStart } from './store/schema.ts'
+import { GROUP_MARK, isOrderedGroup, nameOf, ownerNameOf, parseStart } from './store/schema.ts'
 
 export interface Qos0RouterOptions {
   ranges: InboxRanges
@@ -181,6 +182,12 @@ export class Qos0Router implements InsertLog {
     const inserts = this.#inserts.get(publisher) ?? []
     this.#inserts.delete(publisher)
     for (const insert of inserts) this.#start(insert, error)
+  }
+
+  confirmRefusal(tenant: TenantId, { key, incarnation, message }: InsertCommand): void {
+    if (this.#inserts.size > 0) this.failed(tenant, message, new QueueFull(ownerNameOf(parseStart(key).inbox)))
+    // If this fails, the queue stops waiting at its deadline.
+    this.#options.ranges.mutateWith(key, { type: 'confirm-refusal', key, incarnation }, () => {})
   }
 
   /**

@@ -305,8 +305,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       traffic,
       delay,
       metadata: ranges.metadata,
-      clients: joined.clients,
-      userConnections: joined.userConnections,
+      ...joined.registries,
     },
     running,
     health: () => ranges.readiness.health(),
@@ -357,8 +356,7 @@ function startDist(
 
 interface ConnectedMqttServers extends MetricSource {
   routing: Pick<RouterParts, 'others' | 'receipts'>
-  clients: ClientRegistryDriver | null
-  userConnections: UserConnections
+  registries: { clients: ClientRegistryDriver | null; userConnections: UserConnections }
   stop(): void
 }
 
@@ -427,10 +425,10 @@ function connectMqttServers(
     known = alive
     plugins.quotas?.setOthers([...alive])
   })
+  const userConnections = new UserConnections({ peers, nodes: () => (inbox.acceptsQueueLimits ? known : []) })
   return {
-    userConnections: new UserConnections({ peers, nodes: () => (inbox.acceptsQueueLimits ? known : []) }),
     routing: { others: deliveries, receipts: deliveries.receipts },
-    clients,
+    registries: { clients, userConnections },
     collect: (sink) => {
       deliveries.collect(sink)
       clients?.collect(sink)

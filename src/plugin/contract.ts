@@ -71,6 +71,8 @@ export type AuthResult =
    */
   | { result: 'refused'; reasonCode: number; reason: string }
 
+export type { UserLimits }
+
 export interface Identity {
   tenant: TenantId
   /** The user's stable name; empty for an anonymous client. */

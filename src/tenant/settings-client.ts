@@ -6,7 +6,7 @@ const GIB = 1024 * MIB
 
 /**
  * Feature gate for the limits of users, roles and groups, and for the drop policy `refuse`. It extends their records, a
- * queue's state and the command `insert`, and adds the command `set-limits`.
+ * queue's state and the command `insert`, and adds the commands `set-limits` and `confirm-refusal`.
  */
 export const QUEUE_LIMITS_GATE = 'queue-limits'
 

@@ -123,7 +123,14 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
     const owned = (isSelectedById || isTrue(row.owns_client_id)) && { ownsClientId: true }
     return {
       result: 'accepted',
-      identity: { tenant, user: bindings.username, attributes: NO_ATTRIBUTES, permissions, limits: readLimits(row), ...owned },
+      identity: {
+        tenant,
+        user: bindings.username,
+        attributes: NO_ATTRIBUTES,
+        permissions,
+        limits: readLimits(row),
+        ...owned,
+      },
     }
   }
 

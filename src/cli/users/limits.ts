@@ -19,6 +19,9 @@ export async function changedLimits(
 ): Promise<{ limits?: UserLimits }> {
   if (limits === undefined) return {}
   const fail = (problem: string) => usageError(`--limits: ${problem}`)
-  const given = splitLimitPairs(limits.flatMap((list) => list.split(/,(?=\s*\w+=)/)), fail)
+  const given = splitLimitPairs(
+    limits.flatMap((list) => list.split(/,(?=\s*\w+=)/)),
+    fail,
+  )
   return { limits: parseUserLimits({ ...(await readStored?.())?.limits, ...given }, fail) ?? {} }
 }

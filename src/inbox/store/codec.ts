@@ -72,6 +72,7 @@ const TYPES: readonly Command['type'][] = [
   'swept',
   'set-limits',
   'discard',
+  'confirm-refusal',
 ]
 /** The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). */
 const COUNTING_INSERT = 128
@@ -202,6 +203,7 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
       return writeOptional(writer, command.sequence)
     case 'restore':
       return writeRestore(writer, command)
+    case 'confirm-refusal':
     case 'finish-restore':
       return writer.varint(command.incarnation)
     case 'index':
@@ -449,6 +451,7 @@ function readCommand(
       return { type, key, incarnation: reader.varint(), sequence: readOptional(reader) }
     case 'restore':
       return readRestore(reader, key)
+    case 'confirm-refusal':
     case 'finish-restore':
       return { type, key, incarnation: reader.varint() }
     case 'configure': {

@@ -84,6 +84,8 @@ export type Command =
   | ConfigureCommand
   /** Changes the limits of a session's or a group's queue (feature gate `queue-limits`). */
   | (Fenced & { type: 'set-limits'; limits: InboxLimits })
+  /** Confirms that a node has seen one refusal, and has stopped its publisher (feature gate `queue-limits`). */
+  | { type: 'confirm-refusal'; key: Uint8Array; incarnation: number }
   /** Deletes the queue of a connector's partition. */
   | { type: 'retire'; key: Uint8Array }
   | DiscardCommand

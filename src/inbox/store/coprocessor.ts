@@ -11,6 +11,7 @@ import { presencePublished } from './presence.ts'
 import { receive, refuse, release } from './qos2.ts'
 import { query, scanOf } from './query.ts'
 import { insert, received, setLimits, trim } from './queue.ts'
+import { confirmRefusal } from './refusal.ts'
 import { finishRestore, restore } from './restore.ts'
 import { alignSplitKey } from './schema.ts'
 import { attach, detach, due, expire, remove } from './session.ts'
@@ -150,6 +151,8 @@ function apply(txn: InboxTxn, command: Command): Response {
       return swept(txn, command)
     case 'expire':
       return expire(txn, command)
+    case 'confirm-refusal':
+      return confirmRefusal(txn, command.key, command.incarnation)
     case 'set-limits':
       return setLimits(txn, command)
     case 'configure':

@@ -16,6 +16,7 @@
  * never creates a queue, and keeps one alive only until the queue is empty. Earlier releases do not support such
  * members, so they require the feature gate `transient-members`.
  */
+
 import { BinaryWriter } from '../../base/binary.ts'
 import type { FeedEntry } from '../contract.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
@@ -35,6 +36,7 @@ import type { GroupMember } from './group-record.ts'
 import { endReturned, returnListed } from './group-return.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import { newQueueState, toQueueLimits } from './records.ts'
+import { applyLimits } from './refusal.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
 import { nextIncarnation } from './timers.ts'
 import type { InboxTxn } from './transaction.ts'
@@ -65,9 +67,9 @@ export function join(txn: InboxTxn, command: JoinCommand): Response {
   if (membersMax > 0 && members.length >= membersMax && !members.some((each) => each.inbox === command.member)) {
     return 'quota'
   }
-  const limits = toQueueLimits(command.limits)
   const known = inbox.queue.get()
-  const queue = known === null ? newQueueState(nextIncarnation(txn), limits) : { ...known, limits }
+  const queue = known ?? newQueueState(nextIncarnation(txn), toQueueLimits(command.limits))
+  applyLimits(queue, command.limits)
   inbox.queue.set(queue)
   const group = inbox.group.get() ?? { members: [], turn: 0, returned: 0 }
   const { member: name, incarnation, options } = command

@@ -12,8 +12,8 @@ import { assign } from './group-assign.ts'
 import { dropReturned, isOnline } from './group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
 import { packetIdOf, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
-import { type QueueState, toQueueLimits } from './records.ts'
-import { admitMessage, hasBackpressure } from './refusal.ts'
+import type { QueueState } from './records.ts'
+import { admitMessage, applyLimits, hasBackpressure } from './refusal.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
@@ -75,7 +75,7 @@ export function setLimits(txn: InboxTxn, command: Extract<Command, { type: 'set-
   const queue = inbox.queue.get()
   if (queue?.incarnation !== command.incarnation) return 'none'
   if (!inbox.isGroup && inbox.session.get()!.connection !== command.connection) return 'conflict'
-  queue.limits = toQueueLimits(command.limits)
+  applyLimits(queue, command.limits)
   inbox.queue.set(queue)
   return 'done'
 }

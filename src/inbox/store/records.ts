@@ -154,7 +154,8 @@ export interface QueueState {
   trim: number
   /** The number of publishers for which this queue stores deduplication state. */
   publishers: number
-  /** With `limits.refuses`: the queue refuses messages until this time, even if it has space. See `refusal.ts`. */
+  /** With `limits.refuses`: the refusals that their nodes have not confirmed, and the deadline for that. See `refusal.ts`. */
+  unconfirmedRefusals?: number
   refusingUntilMs?: number
   /** The number of messages dropped because the queue was full. It is stored up to 2^32 - 1. */
   dropped: number
@@ -170,9 +171,9 @@ export interface QueueLimits {
 }
 
 const QUEUE_STATE_BYTES = 102
-/** Flags the state of a queue with the drop policy `refuse`, which is followed by `refusingUntilMs`. */
+/** Flags the state of a queue with the drop policy `refuse`, which is followed by `refusingUntilMs` and `unconfirmedRefusals`. */
 const REFUSES = 8
-const REFUSING_STATE_BYTES = QUEUE_STATE_BYTES + 8
+const REFUSING_STATE_BYTES = QUEUE_STATE_BYTES + 12
 
 export function newQueueState(incarnation: number, limits: QueueLimits): QueueState {
   return {
@@ -230,6 +231,7 @@ export function encodeQueueState(queue: QueueState): Uint8Array {
   if (!limits.refuses) return shortLived.copy(plainStateBytes)
   queueStateBytes[1] |= REFUSES
   queueStateView.setFloat64(QUEUE_STATE_BYTES, queue.refusingUntilMs ?? 0)
+  queueStateView.setUint32(QUEUE_STATE_BYTES + 8, queue.unconfirmedRefusals ?? 0)
   return shortLived.copy(queueStateBytes)
 }
 
@@ -262,6 +264,7 @@ export function decodeQueueState(bytes: Uint8Array): QueueState {
   if (refuses) {
     queue.limits.refuses = true
     queue.refusingUntilMs = queueStateView.getFloat64(QUEUE_STATE_BYTES)
+    queue.unconfirmedRefusals = queueStateView.getUint32(QUEUE_STATE_BYTES + 8)
   }
   return queue
 }

@@ -1,4 +1,5 @@
 /** The session lifecycle: attach, detach, removal and expiry. */
+
 import type { InboxLimits, InboxSubscription } from '../contract.ts'
 import type {
   AttachCommand,
@@ -19,6 +20,7 @@ import {
   sessionEndMs,
   toQueueLimits,
 } from './records.ts'
+import { applyLimits } from './refusal.ts'
 import { after, PART_FILTER, partStart, partsBounds, textOf } from './schema.ts'
 import { arm, disarm, isHere, nextIncarnation } from './timers.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
@@ -168,7 +170,7 @@ function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: A
   const queue = inbox.queue.get()!
   queue.attached = true
   queue.trim = 0
-  if (!inbox.isConnector) queue.limits = toQueueLimits(command.limits)
+  if (!inbox.isConnector) applyLimits(queue, command.limits)
   queue.window =
     Math.max(queue.sentUpTo, queue.droppedTo, queue.head - 1) +
     Math.min(FIRST_WINDOW, reservableOf(queue.limits.messagesMax))

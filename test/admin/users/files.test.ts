@@ -44,6 +44,7 @@ const users = fc.array(
       roles: fc.array(text, { maxLength: 2 }),
       disabled: fc.boolean(),
       clientId: fc.option(text),
+      limits: fc.constantFrom(undefined, { queueDropPolicy: 'refuse' } as const),
     },
     { noNullPrototype: true },
   ),
@@ -53,7 +54,7 @@ const users = fc.array(
 test.each(['csv', 'jsonl'] as const)('an export as %s is imported unchanged, in chunks of any size', async (format) => {
   const property = fc.asyncProperty(users, fc.integer({ min: 1, max: 400 }), async (users, chunkBytes) => {
     const found = await read(await write(users, format), {}, chunkBytes)
-    expect(found.map((user) => ({ passwordHash: null, ...user }))).toEqual(users)
+    expect(found.map((user) => ({ passwordHash: null, ...user, limits: user.limits ?? undefined }))).toEqual(users)
   })
   await fc.assert(property, { numRuns: 200 })
 })
