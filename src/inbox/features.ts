@@ -62,6 +62,9 @@ export const SUBSCRIPTION_SETTINGS = 'subscription-settings'
  */
 export const SESSION_OWNERS = 'session-owners'
 
+/** Feature gate for the query `filling`, which names the clients that admission control prefers. */
+export const FILLING_QUEUES = 'filling-queues'
+
 export const INBOX_FEATURES: readonly string[] = [
   QOS0_ORDER,
   TRANSIENT_MEMBERS,
@@ -70,6 +73,7 @@ export const INBOX_FEATURES: readonly string[] = [
   QUEUE_LIMITS_GATE,
   RECENT_PUBLISHERS,
   SESSION_OWNERS,
+  FILLING_QUEUES,
   WILL_LISTENER,
   QUEUE_ADMIN,
   SESSION_LOOKUPS,

@@ -7,6 +7,8 @@ import type { Inbox, InboxUsageByTenant } from './contract.ts'
 import { InboxExporter } from './export.ts'
 import { INDEXED_SWEEP } from './features.ts'
 import type { InboxRanges } from './feed/types.ts'
+import { FillingQueues } from './filling/client.ts'
+import { withFillingQuery } from './filling/query.ts'
 import { withIndexedSweep } from './indexed-sweep.ts'
 import type { Incarnations, LeasePorts } from './leases/contract.ts'
 import { NodeLeases } from './leases/node-leases.ts'
@@ -32,7 +34,7 @@ export {
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
 export type { ExportedInbox, InboxExporter } from './export.ts'
-export { BACKUP_GATE, INBOX_FEATURES } from './features.ts'
+export { BACKUP_GATE, INBOX_FEATURES, SESSION_OWNERS } from './features.ts'
 export { StorageWindow } from './feed/storage-window.ts'
 export type { InboxRanges } from './feed/types.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'
@@ -74,6 +76,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   readonly stored: InboxUsageByTenant
   readonly exporter: InboxExporter
   readonly restorer: InboxRestorer
+  readonly filling: FillingQueues
   readonly queues: QueueClient
   readonly queueMetrics: QueueMetrics
 } {
@@ -89,7 +92,7 @@ export function createInbox(options: InboxOptions): Inbox & {
     ports,
     nodeGone: (gone, incarnation) => client.nodeGone(gone, incarnation),
   })
-  const listing = withBacklogQueries(inboxCoprocessor, observer, scheduleScan)
+  const listing = withBacklogQueries(withFillingQuery(inboxCoprocessor, observer.backlogs), observer, scheduleScan)
   const sweeping = withIndexedSweep(listing, observer, () => options.isOpen(INDEXED_SWEEP))
   const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)
   const watch = withOrphanedWills(leases.leaders.watch, ports, clock)
@@ -99,8 +102,8 @@ export function createInbox(options: InboxOptions): Inbox & {
   return Object.assign(client, {
     exporter: new InboxExporter(ranges),
     restorer: new InboxRestorer(ranges),
+    filling: new FillingQueues(ranges, clock, options.isOpen),
     queues: new QueueClient(ranges, options.isOpen),
     queueMetrics: new QueueMetrics(observer.backlogs, () => observer.readers(options.others.led()), clock),
   })
 }
-export { SESSION_OWNERS } from './features.ts'

@@ -1,5 +1,6 @@
 import type { BanList, FlappingOptions } from '../auth/index.ts'
 import type { QueueingDelay } from '../base/queueing-delay.ts'
+import type { ListConsumers } from './admission/index.ts'
 import type { Metadata } from './lifecycle/exclusions.ts'
 import type { UserConnections } from './lifecycle/user-connections.ts'
 import type { Handoff, ListenerOptions } from './listener/index.ts'
@@ -28,6 +29,8 @@ export type MqttParts = Services<
 > & {
   /** The latency of this node's proposals, to which admission control adapts. */
   delay: QueueingDelay
+  /** `filling` lists the clients that admission control prefers. */
+  inbox: { readonly filling?: { consumers: ListConsumers } }
   /** The bans of the cluster. If absent, no client is banned. */
   bans?: BanList
   /** Counts the users' connections in the cluster. If absent, only those of this process count. */

@@ -348,6 +348,7 @@ export class MqttServer implements MetricSource {
       clock: parts.clock,
       log: parts.log,
       delay: parts.delay,
+      fillingConsumers: async () => parts.inbox.filling?.consumers() ?? [],
       schedule: (start) => readScheduler.admit(start),
       freeConnections: (waiting) => this.#freeConnections(waiting),
     })

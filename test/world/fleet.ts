@@ -70,6 +70,7 @@ export class Fleet {
   readonly statuses = new Map<string, string>()
   /** Called each time that a device comes online. */
   onOnline: () => void = () => {}
+  readonly backEnds: BackEnd[] = []
   readonly #devices: Device[]
 
   constructor(it: BrokerWorld, options: Partial<FleetOptions> & Pick<FleetOptions, 'devices'>) {
@@ -83,9 +84,10 @@ export class Fleet {
     return this.online === this.#devices.length
   }
 
-  /** Connects the back end, and runs the simulation until it has subscribed. */
-  async startBackEnd(): Promise<void> {
-    const backEnd = new BackEnd(this)
+  /** Connects a back end, and runs the simulation until it has subscribed. `prefix` can name a shared group. */
+  async startBackEnd(id = 'back-end', prefix = ''): Promise<void> {
+    const backEnd = new BackEnd(this, id, prefix)
+    this.backEnds.push(backEnd)
     backEnd.connectAfter(0)
     await this.it.world.runUntil(() => backEnd.online)
   }
@@ -258,12 +260,22 @@ class Device extends RetryingClient {
 }
 
 class BackEnd extends RetryingClient {
-  constructor(fleet: Fleet) {
-    super(fleet, 'back-end', 0)
+  /** The number of its CONNECTs that were accepted. */
+  logins = 0
+  readonly #prefix: string
+
+  constructor(fleet: Fleet, id: string, prefix: string) {
+    super(fleet, id, fleet.backEnds.length)
+    this.#prefix = prefix
   }
 
   protected override begin(): void {
-    this.login(0, 0, [], () => this.subscribe('data/#', () => this.subscribe('status/#', () => this.setOnline(true))))
+    this.login(0, 0, [], () => {
+      this.logins++
+      this.subscribe(`${this.#prefix}data/#`, () =>
+        this.subscribe(`${this.#prefix}status/#`, () => this.setOnline(true)),
+      )
+    })
   }
 
   protected override received({ body }: RawPacket): void {

@@ -1,4 +1,5 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { PreferredClients } from '../../src/mqtt/admission/preferred-clients.ts'
 import { seeds } from '../sim/seeds.ts'
 import { withoutAdmissionControl } from './bugs.ts'
 import { OVERLOAD_DEFAULTS, pacedArrivalMs, play, SCENARIOS, type ScenarioName } from './overload.ts'
@@ -22,6 +23,14 @@ describe.each(seeds(1))('a fleet that overloads three nodes, seed %i', { timeout
     expect(trial.missed(), replay).toEqual([])
     // Guard against a run that passes because the nodes were never busy.
     expect(trial.cpuPercentMax, replay).toBeGreaterThan(70)
+  })
+
+  test('back-ends: unless they are preferred, they wait among the devices', async () => {
+    const takePass = vi.spyOn(PreferredClients.prototype, 'takePass').mockReturnValue(false)
+    onTestFinished(() => takePass.mockRestore())
+    // A paced time of 0 ends the run before the devices are online.
+    const trial = await play('back-ends', options, 0, () => {})
+    expect(trial.missed().join('\n')).toMatch(/back ends admitted: not reached/)
   })
 
   test('impatient: without admission control, the cluster collapses', async () => {

@@ -20,11 +20,15 @@ const MIN_READY_MS = 15_000
 const HELM_STOP_SECONDS = 30
 /** Clients of another tenant arrive during a storm, and must be online this soon after the last one has started. */
 const NEWCOMERS = { devices: 9, overMs: 9_000, msMax: 5_000 }
+/** Back ends return in the middle of a storm, and must have their CONNACKs this soon. */
+const RETURN_MS_MAX = 4_000
 
 interface Scenario {
   fleet?: Partial<FleetOptions>
   /** Whether the devices are online when the scenario starts. */
   online?: true
+  /** Runs while work still takes no time. */
+  prepare?(trial: Trial): Promise<void>
   /** @param msMax the time within which the cluster must recover */
   play(trial: Trial, msMax: number): Promise<unknown>
 }
@@ -103,6 +107,25 @@ export const SCENARIOS = {
       await allOnline(trial, msMax - tookMs - STORM_MS / 2)
     },
   },
+  'back-ends': {
+    async prepare(trial) {
+      const { fleet } = trial
+      for (const id of ['worker-1', 'worker-2']) await fleet.startBackEnd(id, '$share/workers/')
+      for (const backEnd of fleet.backEnds) backEnd.close()
+      const early = trial.addFleet({ devices: 30 })
+      await trial.bringOnline(early)
+      early.vanish()
+      await trial.it.world.run(1_000)
+    },
+    async play(trial, msMax) {
+      const { fleet, it } = trial
+      fleet.arrive(STORM_MS)
+      await it.world.run(STORM_MS / 2)
+      for (const backEnd of fleet.backEnds) backEnd.connectAfter(0)
+      await trial.reach('back ends admitted', () => fleet.backEnds.every(({ logins }) => logins > 1), RETURN_MS_MAX)
+      await allOnline(trial, msMax)
+    },
+  },
 } satisfies Record<string, Scenario>
 
 export type ScenarioName = keyof typeof SCENARIOS
@@ -129,6 +152,7 @@ export async function play(name: ScenarioName, options: TrialOptions, pacedMs: n
   const scenario: Scenario = SCENARIOS[name]
   const trial = await Trial.start(options, scenario.fleet ?? {}, log)
   if (scenario.online) await trial.bringOnline(trial.fleet)
+  await scenario.prepare?.(trial)
   trial.begin()
   await scenario.play(trial, SLACK * pacedMs)
   return trial

@@ -23,6 +23,7 @@ import type {
   Will,
   WillOwner,
 } from '../contract.ts'
+import type { FillingResult } from '../filling/ranking.ts'
 import type { ExportQuery, ExportResult } from './export-types.ts'
 import type { MemberProgress } from './group-record.ts'
 import type { Holder } from './holders.ts'
@@ -472,6 +473,8 @@ export type Query =
   /** Reads the state of a connector's queue. */
   | { type: 'backlog'; key: Uint8Array }
   | BacklogQuery
+  /** Lists the consumers of the range's filling queues (feature gate `filling-queues`). */
+  | { type: 'filling' }
   | ExportQuery
   | { type: 'preview-restore'; keys: readonly Uint8Array[]; backup: string }
 
@@ -512,6 +515,7 @@ export type InboxQueryResult =
   | (QueueSize & { type: 'queue' })
   | (ConnectorBacklog & { type: 'backlog' })
   | BacklogResult
+  | FillingResult
   | ExportResult
   | { type: 'preview-restore'; outcomes: RestoreOutcome[] }
 

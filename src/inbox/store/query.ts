@@ -95,9 +95,10 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
       return readBacklog(request.key, reader, context.nowMs)
     case 'preview-restore':
       return { type: 'preview-restore', outcomes: previewRestore(request, reader, context) }
+    case 'filling':
     case 'queues':
     case 'report':
-      return null // `withBacklogQueries` responds to these, because they need the node's index.
+      return null // `withFillingQuery` and `withBacklogQueries` respond to these, because they need the node's index.
     case 'export':
       return exportPage(request, reader, context)
   }

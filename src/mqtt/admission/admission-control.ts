@@ -18,6 +18,7 @@ import { type Departing, Departures } from './departures.ts'
 import { Lanes } from './lanes.ts'
 import { AdaptiveLimit, LIMIT_MIN } from './limit.ts'
 import { type AdmissionState, OverloadReport } from './overload-report.ts'
+import { type ListConsumers, PreferredClients } from './preferred-clients.ts'
 import { type Applicant, type ArrivingClient, Ticket } from './ticket.ts'
 import { type LaneKey, WaitQueue } from './wait-queue.ts'
 
@@ -25,6 +26,8 @@ import { type LaneKey, WaitQueue } from './wait-queue.ts'
 const TICK_MS = 50
 /** A connection is refused after waiting this long, so that a client with the usual timeout of 30 s learns why. */
 export const WAIT_MS_MAX = 20_000
+/** The consumers of filling queues are listed once a connection has waited this long, so a short burst costs no query. */
+const LIST_AFTER_MS = 250
 /** Maximum number of waiting connections, and bytes of their CONNECT packets. */
 export const WAITING_MAX = 20_000
 export const WAITING_BYTES_MAX = 64 * 1024 * 1024
@@ -57,6 +60,8 @@ export interface AdmissionOptions {
   schedule(run: () => void): void
   /** Returns how many more connections the process can open, given the number that wait. */
   freeConnections(waiting: number): number
+  /** Lists the clients that go first. If absent, none does. */
+  fillingConsumers?: ListConsumers | undefined
 }
 
 /** The admission control of one process. */
@@ -66,6 +71,7 @@ export class AdmissionControl implements MetricSource {
   readonly #limit = new AdaptiveLimit()
   readonly #queue = new WaitQueue<Ticket>()
   readonly #departures = new Departures()
+  readonly #preferred: PreferredClients
   readonly #report: OverloadReport
   /** The arrivals that the ticks watch, whether or not they count against the limit. */
   readonly #arrivals = new Set<Ticket>()
@@ -80,6 +86,7 @@ export class AdmissionControl implements MetricSource {
   constructor(options: AdmissionOptions) {
     this.#options = options
     this.lanes = new Lanes(options.clock)
+    this.#preferred = new PreferredClients(options.fillingConsumers ?? (async () => []), options.clock)
     this.#report = new OverloadReport(options.log)
   }
 
@@ -109,6 +116,7 @@ export class AdmissionControl implements MetricSource {
     else {
       ticket.applicant = applicant
       queue.push(ticket)
+      if (this.#takePass(ticket)) queue.prefer(ticket)
       this.#isSaturated = true
       // The applicant does not have its ticket yet, so it cannot be refused before this call returns.
       if (this.#isFull()) this.#options.schedule(() => this.#evict())
@@ -207,6 +215,20 @@ export class AdmissionControl implements MetricSource {
     this.#arrivals.add(ticket)
   }
 
+  #choosePreferred(): void {
+    const waiting = this.#queue.resetPreferences()
+    if (this.#preferred.isEmpty) return
+    for (const { applicant } of waiting) applicant!.identify?.()
+    for (const ticket of waiting.filter((each) => this.#takePass(each))) {
+      if (!this.#preferred.isSharedAddress(ticket.lane!.name, ticket.applicant!.claim!)) this.#queue.prefer(ticket)
+    }
+  }
+
+  #takePass({ applicant, lane }: Ticket): boolean {
+    const { claim } = applicant!
+    return claim !== undefined && this.#preferred.takePass(lane!.name, claim)
+  }
+
   #admitWaiting(): void {
     const queue = this.#queue
     while (queue.waiting > 0 && queue.inProgress < this.#limit.value) {
@@ -283,6 +305,9 @@ export class AdmissionControl implements MetricSource {
       if (ticket.phase === 'waiting') this.#refuse(ticket)
     }
     this.#admitWaiting()
+    if (queue.waitingSince(nowMs - LIST_AFTER_MS, 1).length > 0) {
+      this.#preferred.refresh(() => this.#choosePreferred())
+    }
     departures.start(this.#departuresMax(), schedule)
     this.#isSaturated = queue.waiting + departures.waiting > 0
     if (this.#isSaturated && this.#limit.value > LIMIT_MIN) delay.keepBaselines(nowMs)

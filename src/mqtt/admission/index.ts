@@ -1,5 +1,6 @@
 export { AdmissionControl } from './admission-control.ts'
 export type { Departing } from './departures.ts'
 export { BUSY, BUSY_CONNACK, isPipelined, peekConnect } from './first-packet.ts'
+export type { Claim, ListConsumers } from './preferred-clients.ts'
 export type { Applicant, ArrivingClient, Ticket } from './ticket.ts'
 export type { LaneKey } from './wait-queue.ts'

@@ -1,3 +1,4 @@
+import type { Claim } from './preferred-clients.ts'
 import type { Lane, LaneKey, Queued } from './wait-queue.ts'
 
 /** An arrival stops counting after waiting this long for its client, so that silent clients cannot keep others out. */
@@ -9,6 +10,10 @@ const FIRST_RESPONSES = 3
 
 /** A connection that waits for admission. */
 export interface Applicant {
+  /** Who the client seems to be. Without it, the connection is never preferred. */
+  readonly claim?: Claim
+  /** Adds the client id to the claim, if the CONNECT has arrived during the wait. */
+  identify?(): void
   /** The connection may proceed. Returns false if its client turns out to have gone. */
   onAdmitted(waitedMs: number): boolean
   /** The connection must be closed, because it has waited too long or too many wait. Its ticket has ended. */

@@ -23,6 +23,10 @@ export interface Lane<Item> extends LaneKey {
   waiting: number
   oldest: Item | null
   newest: Item | null
+  /** The waiting connections that go first. Allocated lazily, because most lanes last for one arrival. */
+  preferred: Set<Item> | null
+  /** Whether the lane's last admission went to one of them. */
+  wasPreferred: boolean
 }
 
 /** A connection in a lane. The waiting ones form a doubly linked list, so that any of them can leave in constant time. */
@@ -41,7 +45,7 @@ export interface Queued<Item> {
 /**
  * Decides which waiting connection is admitted next: one from the lane with the fewest arrivals in progress. Within a
  * lane the order is first in, first out, until the wait grows long. Then the newest goes first, because the oldest are
- * about to give up. This is a pure data structure.
+ * about to give up. Preferred connections get every second admission of their lane. This is a pure data structure.
  */
 export class WaitQueue<Item extends Queued<Item>> {
   inProgress = 0
@@ -82,6 +86,23 @@ export class WaitQueue<Item extends Queued<Item>> {
     this.waitingBytes += item.bytes
   }
 
+  /** Lets a waiting connection go first in its lane. */
+  prefer(item: Item): void {
+    const lane = item.lane!
+    lane.preferred ??= new Set()
+    lane.preferred.add(item)
+  }
+
+  /** Ends all preferences, and returns the waiting connections, each lane's newest first. */
+  resetPreferences(): Item[] {
+    const items: Item[] = []
+    for (const lane of this.#backlogged) {
+      lane.preferred = null
+      for (let item = lane.newest; item !== null; item = item.older) items.push(item)
+    }
+    return items
+  }
+
   /** Undoes {@link push}. */
   remove(item: Item): void {
     const { older, newer } = item
@@ -92,6 +113,7 @@ export class WaitQueue<Item extends Queued<Item>> {
     if (newer === null) lane.newest = older
     else newer.older = older
     item.older = item.newer = null
+    lane.preferred?.delete(item)
     if (--lane.waiting === 0) this.#backlogged.delete(lane)
     this.waiting--
     this.waitingBytes -= item.bytes
@@ -101,7 +123,9 @@ export class WaitQueue<Item extends Queued<Item>> {
   /** Removes and returns the connection to admit next. At least one must be waiting. */
   take(nowMs: number): Item {
     const lane = this.#first((a, b) => this.#shareOf(a) - this.#shareOf(b) || a.inProgress - b.inProgress)
-    const item = nowMs - lane.oldest!.sinceMs > FIFO_MS_MAX ? lane.newest! : lane.oldest!
+    const preferred = lane.wasPreferred ? undefined : lane.preferred?.values().next().value
+    lane.wasPreferred = preferred !== undefined
+    const item = preferred ?? (nowMs - lane.oldest!.sinceMs > FIFO_MS_MAX ? lane.newest! : lane.oldest!)
     this.#backlogged.delete(lane)
     this.#backlogged.add(lane)
     this.remove(item)
@@ -150,7 +174,16 @@ export class WaitQueue<Item extends Queued<Item>> {
     if (!isVerified && name !== OVERFLOW_LANE && this.#unverifiedLanes >= UNVERIFIED_LANES_MAX) {
       return this.#laneOf({ name: OVERFLOW_LANE, isVerified })
     }
-    const lane: Lane<Item> = { name, isVerified, inProgress: 0, waiting: 0, oldest: null, newest: null }
+    const lane: Lane<Item> = {
+      name,
+      isVerified,
+      inProgress: 0,
+      waiting: 0,
+      oldest: null,
+      newest: null,
+      preferred: null,
+      wasPreferred: false,
+    }
     this.#lanes.set(name, lane)
     if (!isVerified) this.#unverifiedLanes++
     return lane

@@ -1,5 +1,5 @@
 import { splitUserName } from '../../auth/index.ts'
-import { type Applicant, type ArrivingClient, BUSY, type LaneKey, type Ticket } from '../admission/index.ts'
+import { type Applicant, type ArrivingClient, BUSY, type Claim, type LaneKey, type Ticket } from '../admission/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { ReadControl } from '../connection/read-control.ts'
@@ -60,6 +60,10 @@ export class Arrival implements Applicant {
     this.#reads = reads
     this.#services = services
     this.#ticket = ticket
+  }
+
+  get claim(): Claim {
+    return { clientId: this.#client.clientId, address: this.#client.socket.remoteAddress }
   }
 
   get hasTicket(): boolean {

@@ -2,6 +2,7 @@ import {
   type AdmissionControl,
   type Applicant,
   BUSY_CONNACK,
+  type Claim,
   isPipelined,
   type LaneKey,
   peekConnect,
@@ -32,11 +33,13 @@ export interface HandleAcceptor {
  * comes.
  */
 export class HandleApplicant implements Applicant {
+  claim?: Claim
   readonly #connection: BareConnection
   readonly #admission: AdmissionControl
   readonly #acceptor: HandleAcceptor
   #ticket: Ticket | null = null
   #isVersion5 = false
+  #expectsConnect = false
 
   constructor(connection: BareConnection, admission: AdmissionControl, acceptor: HandleAcceptor) {
     this.#connection = connection
@@ -44,9 +47,11 @@ export class HandleApplicant implements Applicant {
     this.#acceptor = acceptor
   }
 
-  /** Applies in the lane of the client's network. */
-  applyByAddress(listener: string): void {
-    this.#apply(this.#admission.lanes.ofAddress(listener, this.#address()))
+  /** Applies in the lane of the client's network. `expectsConnect` is true if its first bytes will be a plain CONNECT. */
+  applyByAddress(listener: string, expectsConnect = false): void {
+    this.#expectsConnect = expectsConnect
+    this.claim = { clientId: null, address: this.#address() }
+    this.#apply(this.#admission.lanes.ofAddress(listener, this.claim.address))
   }
 
   /**
@@ -59,8 +64,18 @@ export class HandleApplicant implements Applicant {
     const connect = connection.received && peekConnect(connection.received)
     if (connect === null) return false
     this.#isVersion5 = connect.version === 5
-    this.#apply(this.#admission.lanes.ofClaim(listener, connect.username, this.#address()))
+    this.claim = { clientId: connect.clientId, address: this.#address() }
+    this.#apply(this.#admission.lanes.ofClaim(listener, connect.username, this.claim.address))
     return true
+  }
+
+  identify(): void {
+    const connection = this.#connection
+    if (!this.#expectsConnect || connection.received !== null) return
+    this.#append(readOnce(connection.handle))
+    const { received } = this.#connection
+    const connect = received && peekConnect(received)
+    if (connect !== null) this.claim = { clientId: connect.clientId, address: this.claim!.address }
   }
 
   onAdmitted(): boolean {

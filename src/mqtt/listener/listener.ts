@@ -335,7 +335,7 @@ export class OpenListener implements Listener {
     if (admissionControl === undefined) return this.#handOff(connection, null)
     const applicant = new HandleApplicant(connection, admissionControl, this.#forHandoff)
     if (!(this.#startsWithConnect && admissionControl.hasWaiting && applicant.applyByTenant(this.name)))
-      applicant.applyByAddress(this.name)
+      applicant.applyByAddress(this.name, this.#startsWithConnect)
   }
 
   /** Passes a connection to a worker. Those take one at a time, so the ticket lasts until the connection has left. */

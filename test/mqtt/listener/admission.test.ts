@@ -19,8 +19,10 @@ const DISCONNECT = Buffer.from([0xe0, 0])
 
 /** Admission control in which no lane has a place left, until `free` is called. Its clock stands still. */
 function saturated() {
+  const world = new World({ seed: 1 })
   const admissionControl = new AdmissionControl({
-    clock: new World({ seed: 1 }).clock,
+    clock: world.clock,
+    fillingConsumers: async () => [{ inbox: 'billing', address: null }],
     log: silentLogger,
     delay: new QueueingDelay(),
     schedule: setImmediate,
@@ -41,7 +43,7 @@ function saturated() {
   }
   // The listener reads a connection once when it accepts it, so give the client's first bytes time to arrive.
   const pace = (accept: () => void) => void setTimeout(accept, 50)
-  return { context: { admissionControl, pace }, free, waiting: () => metric('waiting') - 1, metric }
+  return { world, context: { admissionControl, pace }, free, waiting: () => metric('waiting') - 1, metric }
 }
 
 test('a plain connection waits without a transport, and is not served if its client has given up', async () => {
@@ -115,6 +117,25 @@ test.each([
     expect(metric('in_progress')).toBe(0)
   },
 )
+
+test('a consumer whose CONNECT arrives while it waits for a worker goes first', async () => {
+  const { world, context, free, waiting } = saturated()
+  const passed: boolean[] = []
+  const dispatch = ({ handle, received, sent }: AcceptedConnection) => {
+    passed.push(received?.includes('billing') === true)
+    handle.close()
+    sent()
+  }
+  const handoff = { role: 'accepts', dispatch, isFull: () => false, share: () => {} } as const
+  const { listener } = await open({}, { ...context, handoff })
+  const clients = [dial(listener), dial(listener), dial(listener)]
+  await until(() => waiting() === 3)
+  await new Promise((written) => clients[1]!.socket.write(encodePacket(connectOf({ clientId: 'billing' }), 5), written))
+  await world.run(400)
+  free()
+  await until(() => passed.length === 3)
+  expect(passed).toEqual([true, false, false])
+})
 
 test.skipIf(process.platform === 'win32')(
   'a listener that falls behind accepts many connections per turn',

@@ -1,0 +1,62 @@
+import { setBounded } from '../../base/bounded-map.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { InboxHead } from '../contract.ts'
+import { FILLING_QUEUES } from '../features.ts'
+import type { InboxRanges } from '../feed/types.ts'
+import { inboxStart, nameOf } from '../store/schema.ts'
+import { CONSUMERS_MAX, type FillingConsumer, type FillingResult, mostUrgent } from './ranking.ts'
+
+const QUERY_OPTIONS = { deadlineMs: 3_000 }
+/** Maximum sessions that one listing reads for their address, and how long it remembers each. */
+const LOOKUPS_MAX = 32
+const ADDRESS_MS = 60_000
+
+/** Lists the consumers of the cluster's filling queues, from any node or worker. */
+export class FillingQueues {
+  readonly #ranges: Pick<InboxRanges, 'locate' | 'query'>
+  readonly #clock: Pick<Clock, 'monotonic'>
+  readonly #isOpen: (gate: string) => boolean
+  readonly #addresses = new Map<string, { address: string | null; untilMs: number }>()
+
+  constructor(
+    ranges: Pick<InboxRanges, 'locate' | 'query'>,
+    clock: Pick<Clock, 'monotonic'>,
+    isOpen: (gate: string) => boolean,
+  ) {
+    this.#ranges = ranges
+    this.#clock = clock
+    this.#isOpen = isOpen
+  }
+
+  /** Leaves out the ranges that do not respond. Rejects if none does, or if this node does not know the ranges yet. */
+  async consumers(): Promise<FillingConsumer[]> {
+    if (!this.#isOpen(FILLING_QUEUES)) return []
+    const starts: Uint8Array[] = []
+    for (let key: Uint8Array | undefined = Uint8Array.of(1); key !== undefined; key = this.#ranges.locate(key).end) {
+      starts.push(key)
+    }
+    const queries = starts.map((key) => this.#ranges.query(key, { type: 'filling' }, QUERY_OPTIONS))
+    await Promise.any(queries)
+    const found = (await Promise.allSettled(queries)).flatMap((result) =>
+      result.status === 'fulfilled' ? (result.value as FillingResult).consumers : [],
+    )
+    return this.#withAddresses(mostUrgent(found))
+  }
+
+  #withAddresses(consumers: readonly FillingConsumer[]): Promise<FillingConsumer[]> {
+    const nowMs = this.#clock.monotonic()
+    let lookups = 0
+    const complete = async (consumer: FillingConsumer): Promise<FillingConsumer> => {
+      if (consumer.address !== null) return consumer
+      const key = inboxStart(consumer.tenant, consumer.inbox)
+      const name = nameOf(key)
+      if ((this.#addresses.get(name)?.untilMs ?? nowMs) <= nowMs && lookups++ < LOOKUPS_MAX) {
+        const head = await this.#ranges.query(key, { type: 'head', key }, QUERY_OPTIONS).catch(() => undefined)
+        const known = { address: (head as InboxHead | null)?.address ?? null, untilMs: nowMs + ADDRESS_MS }
+        if (head !== undefined) setBounded(this.#addresses, name, known, CONSUMERS_MAX)
+      }
+      return { ...consumer, address: this.#addresses.get(name)?.address ?? null }
+    }
+    return Promise.all(consumers.map(complete))
+  }
+}
