@@ -517,8 +517,9 @@ export interface InsertTarget {
  * - `dropped`: the queue is full, and its drop policy discarded this message.
  * - `full`: the queue is full and refused the message. The publish must not be acknowledged.
  * - `overfull`: the queue is full, and stored the message only because of the allowance `any`.
+ * - `congested`: the message is stored, but the broker is far behind with this queue. The publisher should slow down.
  */
-export type InsertResult = 'ok' | 'absent' | 'dropped' | 'repeated' | 'full' | 'overfull'
+export type InsertResult = 'congested' | 'ok' | 'absent' | 'dropped' | 'repeated' | 'full' | 'overfull'
 
 export interface FeedOptions {
   /** Maximum number of queue entries that are sent to the client and not yet acknowledged. At most 32,767. */

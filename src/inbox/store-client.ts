@@ -43,6 +43,7 @@ import type {
 } from './contract.ts'
 import { conflict } from './errors.ts'
 import {
+  DELIVERY_WINDOWS,
   RECENT_PUBLISHERS,
   SESSION_LOOKUPS,
   SESSION_OWNERS,
@@ -190,6 +191,7 @@ export class InboxStoreClient implements Inbox {
       log,
       node,
       watches,
+      busyMs: () => others.peers.busyMs?.() ?? 0,
       isOpen,
       lease: this.lease,
       nodeIncarnation: () => leases.holder.incarnation,
@@ -297,6 +299,7 @@ export class InboxStoreClient implements Inbox {
         will,
         ...client,
         limits,
+        ...(expirySeconds > 0 && this.#isOpen(DELIVERY_WINDOWS) && { reportsLag: true }),
         ...presence,
         ...owned,
       },

@@ -230,6 +230,8 @@ export interface Peers extends MetricSource {
   /** The id of the local node. */
   readonly node: NodeId
   readonly clocks: PeerClocks
+  /** Returns the total time in ms for which this process's event loop has been busy. */
+  readonly busyMs?: (() => number) | undefined
 
   /** Registers a peer or updates its address. Idempotent. A new address applies from the next connection attempt. */
   join(peer: PeerAddress): void

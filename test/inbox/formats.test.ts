@@ -480,7 +480,7 @@ frozen<Command>(
   'a command behind the gate delivery-windows',
   { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },
   {
-    'trim that skips dropped entries': [
+    'trim with a lag report': [
       {
         type: 'trim',
         key,
@@ -492,9 +492,9 @@ frozen<Command>(
         bytes: 9,
         floor: 5,
         window: 6,
-        skipsDropped: true,
+        lag: { keepsUp: true, excused: 7 },
       },
-      '010001 01 057400633100 01 0178 02 8280808010 0304 02 09 05 06',
+      '010001 01 057400633100 01 0178 02 8280808010 0304 01 07 02 09 05 06',
     ],
     'member-trim with a demand': [
       {

@@ -1,11 +1,12 @@
 /** Scripted consumers and publishers on a simulated cluster whose nodes are a given distance apart. */
 import type { IPublishPacket } from 'mqtt-packet'
-import type { TenantId } from '../../src/base/ids.ts'
+import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
+import { slowedBy } from './budget.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
-import { settledCluster } from './settled-cluster.ts'
-import type { BrokerWorld } from './world.ts'
+import { settle } from './settled-cluster.ts'
+import { BrokerWorld } from './world.ts'
 
 export interface Habits {
   filter?: string
@@ -70,14 +71,17 @@ export class ConsumerTrial {
     this.follower = it.up.find((machine) => machine !== this.leader)!
   }
 
-  /** Clients are 0.1 ms from their node. */
-  static async start(apartMs = 1, settings: Partial<TenantSettings> = {}): Promise<ConsumerTrial> {
-    const trial = new ConsumerTrial(await settledCluster(1, 3))
+  /** Clients are 0.1 ms from their node. A `slowdown` gives the nodes a finite CPU. */
+  static async start(apartMs = 1, settings: Partial<TenantSettings> = {}, slowdown = 0): Promise<ConsumerTrial> {
+    const trial = new ConsumerTrial(
+      await settle(new BrokerWorld({ seed: 1, nodes: 3, ...(slowdown > 0 && { costs: slowedBy(0) }) })),
+    )
     const { it } = trial
     it.wires.delayMs = apartMs
     Object.assign(it.world.network.options, { delayMsMin: 0.1, delayMsMax: 0.1 })
     for (const { node } of it.up) node!.settings.set(TENANT as TenantId, settings)
     for (let i = 0; i < 10; i++) trial.#publishers.push(await connected(it, trial.leader, { id: `p${i}` }))
+    for (const { budget } of it.up) Object.assign(budget?.costs ?? {}, slowedBy(slowdown))
     return trial
   }
 
@@ -108,6 +112,11 @@ export class ConsumerTrial {
     }
     const refused = (await this.it.world.resolve(Promise.all(acks))).find(({ code }) => code !== 0)
     if (refused !== undefined) throw new Error(`A publish was refused with ${refused.code}`)
+  }
+
+  async queued(id: string): Promise<number> {
+    const key = { tenant: TENANT as TenantId, inbox: id as InboxId }
+    return (await this.it.world.resolve(this.leader.node!.services.parts.inbox.head(key)))!.queuedMessages
   }
 
   async wait(ms: number): Promise<void> {

@@ -11,6 +11,7 @@ export class Consumer {
   readonly storage = new StorageWindow()
   /** The unacknowledged entries by sequence number, in the order in which they were sent. The feed chooses the values. */
   readonly inFlight = new Map<number, number>()
+  acknowledgedCount = 0
   readonly #options: FeedOptions
   #isDelivering = false
   #hasSkipped = false
@@ -40,6 +41,7 @@ export class Consumer {
       this.client.skipped()
     } else this.client.acknowledged(sequence, this.inFlight.size, nowMs)
     this.inFlight.delete(sequence)
+    this.acknowledgedCount++
     this.storage.consumed(1, nowMs)
     return value
   }

@@ -16,6 +16,7 @@ import { decodeEntry, packetIdOf, RELEASED_VALUE, SEQUENCES_MAX, unqueuedEntry }
 import { keyOf } from '../store/schema.ts'
 import { FIRST_WINDOW, reservableOf } from '../store/session.ts'
 import { Consumer } from './consumer.ts'
+import { LagAccount } from './lag-account.ts'
 import { ENTRY_BYTES } from './read-ahead.ts'
 import type { FeedUpdate } from './remote/codec.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
@@ -71,6 +72,10 @@ export class SessionFeed implements Feed, WatchingFeed {
   /** Both are created for the first entry, because most devices receive few messages. */
   #lazyBuffer: SessionBuffer | null = null
   #lazyConsumer: Consumer | null = null
+  /** Null while the backlog is small. */
+  #lag: LagAccount | null = null
+  /** The tail when the backlog was last small, or when the feed opened. */
+  #settledTail = 0
   #reading = false
   /** True while the feed cannot open, because the local replica has not applied this connection's attach yet. */
   #awaitsAttach = false
@@ -267,6 +272,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (this.#state !== 'open') return
     const isIdle = this.#lazyConsumer === null && this.#next > this.#tail
     const nowMs = this.#scheduler.nowMs()
+    if (!isIdle && this.#options.isClient) this.#sampleLag(nowMs)
     do {
       if (!isIdle) this.#pump(nowMs)
       // Send the waiting QoS 0 messages whose turn has come. If flow control blocks the session's stored messages, QoS 0
@@ -337,6 +343,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.#tail = Math.max(this.#tail, response.tail)
     if (this.#state === 'open') return this.run()
     this.#state = 'open'
+    this.#settledTail = this.#tail
     this.#floor = response.head
     this.#loadedUpTo = response.head - 1
     this.#window = response.window
@@ -375,11 +382,26 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (expired > 0) this.#scheduler.options.expired(this.owner, expired)
   }
 
+  #sampleLag(nowMs: number): void {
+    const { inFlight, acknowledgedCount: acknowledged } = this.#consumer
+    const backlog = this.#tail - this.#next + 1 + inFlight.size
+    if (backlog < FIRST_WINDOW && (this.#lag === null || (this.#lag.keepsUp && !this.#lag.hasChanged))) {
+      this.#lag = null
+      this.#settledTail = this.#tail
+      return
+    }
+    const busyMs = this.#scheduler.options.busyMs()
+    const sample = { nowMs, busyMs, tail: this.#tail, backlog, acknowledged }
+    if (this.#lag === null) this.#lag = new LagAccount({ ...sample, tail: this.#settledTail })
+    else this.#lag.sample(sample, inFlight.size === 0, this.#messagesMax)
+  }
+
   /** Extends the committed window and starts the next read before the client runs out of entries. */
   #prefetch(nowMs: number): void {
     const size = this.#windowSize(nowMs)
     const lowWater = (this.#tail > this.#window ? size : Math.min(this.#width, size)) / 2
-    if (this.#reserved < lowWater || this.#acknowledged.length >= TRIM_ENTRIES) this.#trimNow()
+    if (this.#reserved < lowWater || this.#acknowledged.length >= TRIM_ENTRIES || this.#lag?.hasChanged) this.#trimNow()
+    if (this.#consumer.inFlight.size === 0) this.#lag?.starved()
     if (this.#next > this.#tail) return
     if (!this.#reading && this.#nextPage(nowMs) !== null) {
       this.#reading = true
@@ -578,7 +600,8 @@ export class SessionFeed implements Feed, WatchingFeed {
       floor,
       window: this.#window + extension,
     }
-    if (this.#scheduler.options.isOpen(DELIVERY_WINDOWS)) command.skipsDropped = true
+    const lag = this.#lag?.report() ?? { keepsUp: this.#options.isClient === true, excused: 0 }
+    if (this.#scheduler.options.isOpen(DELIVERY_WINDOWS)) command.lag = lag
     this.#acknowledged = []
     this.#acknowledgedBytes = 0
     this.#submit(command)
@@ -606,6 +629,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     if (typeof response === 'object' && response?.type === 'trimmed') {
       if (response.droppedTo > this.#window) this.#forget(response.droppedTo)
       this.#window = response.window ?? command.window
+      this.#messagesMax = response.messagesMax ?? this.#messagesMax
       this.#idHolders = null
       this.#floor = command.floor
     }

@@ -23,6 +23,7 @@ import type {
   MemberTrimCommand,
   RestoreCommand,
   RestoredSession,
+  TrimCommand,
 } from './command.ts'
 import { readProgress, writeProgress } from './group-record.ts'
 import { readReason, writeReason } from './presence-record.ts'
@@ -97,7 +98,7 @@ const DROP_POLICY_FLAGS = { oldest: 0, newest: 1, refuse: 4 } as const
 /** Added to the credit of a `member-open`, which is below it (feature gate `subscription-settings`). */
 const LISTED_ORDERED = 2 ** 32
 /**
- * Added to the length of the list in a `trim` that skips dropped entries, and in a `member-trim` that ends with the
+ * Added to the length of the list in a `trim` that has a lag report after it, and in a `member-trim` that ends with the
  * member's demand (feature gate `delivery-windows`).
  */
 const EXTENDED = 2 ** 32
@@ -141,7 +142,11 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
     case 'trim':
       writeFence(writer, command)
       writer.varint(command.number)
-      writeSequences(writer, command.ranges, command.skipsDropped === true)
+      writeSequences(writer, command.ranges, command.lag !== undefined)
+      if (command.lag !== undefined) {
+        writer.u8(command.lag.keepsUp ? 1 : 0)
+        writer.varint(command.lag.excused)
+      }
       writer.varint(command.messages)
       writer.varint(command.bytes)
       writer.varint(command.floor)
@@ -300,6 +305,7 @@ function writeAttach(writer: BinaryWriter, command: Extract<Command, { type: 'at
   const flags = (command.cleanStart ? 1 : 0) | (command.will?.sender === undefined ? 0 : WILL_HAS_SENDER)
   writer.u8(
     flags |
+      (command.reportsLag ? REPORTS_LAG : 0) |
       (command.ownsClientId ? OWNS_CLIENT_ID : 0) |
       (command.presenceRetentionSeconds === undefined ? 0 : PRESENCE),
   )
@@ -554,9 +560,9 @@ function readSequences(reader: RecordReader): { sequences: number[]; isExtended:
   return { sequences, isExtended: count >= EXTENDED }
 }
 
-function readRanges(reader: RecordReader): { ranges: number[]; skipsDropped?: true } {
+function readRanges(reader: RecordReader): Pick<TrimCommand, 'ranges' | 'lag'> {
   const { sequences: ranges, isExtended } = readSequences(reader)
-  return isExtended ? { ranges, skipsDropped: true } : { ranges }
+  return isExtended ? { ranges, lag: { keepsUp: reader.u8() === 1, excused: reader.varint() } } : { ranges }
 }
 
 function readMemberTrim(reader: RecordReader): Pick<MemberTrimCommand, 'sequences' | 'demand'> {
@@ -590,6 +596,7 @@ function readAttach(reader: RecordReader, key: Uint8Array, messages: readonly Me
   const limits = readLimits(reader)
   const command: AttachCommand = { type: 'attach', key, ...at, cleanStart, expirySeconds, will, ...client, limits }
   if ((flags & PRESENCE) !== 0) command.presenceRetentionSeconds = reader.varint()
+  if ((flags & REPORTS_LAG) !== 0) command.reportsLag = true
   if ((flags & OWNS_CLIENT_ID) !== 0) command.ownsClientId = true
   return command
 }
@@ -671,6 +678,9 @@ const WILL_WITH_LISTENER = 2
 
 /** A flag of `attach`: the command's user is stored with its will (feature gate `will-sender`). */
 const WILL_HAS_SENDER = 2
+
+/** A flag of `attach` (feature gate `delivery-windows`). */
+const REPORTS_LAG = 16
 
 /** A flag of `attach` and `restore`: the session's user owns the client id (feature gate `session-owners`). */
 const OWNS_CLIENT_ID = 64

@@ -237,6 +237,8 @@ export interface AttachCommand {
   limits: InboxLimits
   /** Set if the connection's presence is recorded. */
   presenceRetentionSeconds?: number
+  /** Set if the connection's trims will report its lag (feature gate `delivery-windows`). */
+  reportsLag?: true
 }
 
 /**
@@ -301,8 +303,15 @@ export interface TrimCommand extends Fenced {
   floor: number
   /** The sequence number up to which the connection asks to reserve queued messages for sending to the client. */
   window: number
-  /** Extends `window` by the dropped entries that it would include (feature gate `delivery-windows`). */
-  skipsDropped?: true
+  /** Needs the feature gate `delivery-windows`. With it, `window` is extended by the dropped entries that it would include. */
+  lag?: LagReport
+}
+
+/** Whether a session's backlog is due to its client or to the broker. */
+export interface LagReport {
+  keepsUp: boolean
+  /** By how many messages the broker's part has grown since the last report. */
+  excused: number
 }
 
 export interface MemberOpenCommand extends Member {
@@ -390,7 +399,7 @@ export type Response =
   | { type: 'subscribed'; outcomes: SubscribeOutcome[] }
   | { type: 'unsubscribed'; existed: boolean[] }
   | (PublishNumber & { type: 'number' })
-  | { type: 'trimmed'; droppedTo: number; window?: number }
+  | { type: 'trimmed'; droppedTo: number; window?: number; messagesMax?: number }
   | { type: 'joined'; incarnation: number; created: boolean }
   | { type: 'left'; endedIncarnation: number | null }
   | { type: 'opened'; owed: FeedEntry[] }

@@ -12,6 +12,7 @@ import { assign } from './group-assign.ts'
 import { dropReturned, isOnline } from './group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
 import { packetIdOf, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
+import { endGrace, isCongested, messagesMaxOf, recordLag } from './queue-grace.ts'
 import type { QueueState } from './records.ts'
 import { admitMessage, applyLimits, hasBackpressure } from './refusal.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
@@ -34,6 +35,7 @@ export function insert(txn: InboxTxn, command: InsertCommand): Response {
   if (admission === 'full' || admission === 'dropped') return admission
   if (command.dedup !== null) remember(txn, inbox, queue, command.dedup)
   let result: Response = append(txn, inbox, queue, command) === 'ok' ? admission : 'dropped'
+  if (result === 'ok' && command.qos > 0 && !command.standing && isCongested(queue)) result = 'congested'
   if (command.copies === undefined) return result
   for (const copy of command.copies) {
     if (append(txn, inbox, queue, { ...command, ...copy }) === 'dropped') result = 'dropped'
@@ -76,6 +78,7 @@ export function setLimits(txn: InboxTxn, command: Extract<Command, { type: 'set-
   if (queue?.incarnation !== command.incarnation) return 'none'
   if (!inbox.isGroup && inbox.session.get()!.connection !== command.connection) return 'conflict'
   applyLimits(queue, command.limits)
+  endGrace(queue, false) // The feed learns the new limit with its next trim.
   inbox.queue.set(queue)
   return 'done'
 }
@@ -87,7 +90,8 @@ export function setLimits(txn: InboxTxn, command: Extract<Command, { type: 'set-
 function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, command: InsertCommand): boolean {
   const queue = inbox.queue.get()!
   if (hasBackpressure(queue, inbox.isConnector)) return true // `admitMessage` has decided.
-  const { messagesMax, bytesMax } = queue.limits
+  const { bytesMax } = queue.limits
+  const messagesMax = messagesMaxOf(queue)
   const bytesBefore = queue.bytes
   let dropped = 0
   let fits = bytes <= bytesMax
@@ -151,15 +155,16 @@ export function trim(txn: InboxTxn, command: TrimCommand): Response {
   }
   queue.trim = command.number
   queue.head = Math.max(queue.head, Math.min(command.floor, queue.tail + 1))
-  const dropped = command.skipsDropped ? Math.max(0, queue.droppedTo - queue.window) : 0
+  const dropped = command.lag ? Math.max(0, queue.droppedTo - queue.window) : 0
   if (command.window > queue.window) queue.window = command.window + dropped
   txn.addUsage(queue, -command.messages, -command.bytes)
+  if (command.lag !== undefined) recordLag(queue, command.lag)
   inbox.queue.set(queue)
   return trimResponse(queue, command)
 }
 
-function trimResponse({ droppedTo, window }: QueueState, { skipsDropped }: TrimCommand): Response {
-  return skipsDropped ? { type: 'trimmed', droppedTo, window } : { type: 'trimmed', droppedTo }
+function trimResponse({ droppedTo, window, limits }: QueueState, { lag }: TrimCommand): Response {
+  return lag ? { type: 'trimmed', droppedTo, window, messagesMax: limits.messagesMax } : { type: 'trimmed', droppedTo }
 }
 
 export function received(txn: InboxTxn, command: Extract<Command, { type: 'received' }>): Response {

@@ -159,6 +159,10 @@ export interface QueueState {
   refusingUntilMs?: number
   /** The number of messages dropped because the queue was full. It is stored up to 2^32 - 1. */
   dropped: number
+  /** True while the connected client keeps up. See `queue-grace.ts`. */
+  keepsUp?: boolean
+  /** The number of queued messages that the broker was too slow to deliver. */
+  excused?: number
 }
 
 export interface QueueLimits {
@@ -173,7 +177,13 @@ export interface QueueLimits {
 const QUEUE_STATE_BYTES = 102
 /** Flags the state of a queue with the drop policy `refuse`, which is followed by `refusingUntilMs` and `unconfirmedRefusals`. */
 const REFUSES = 8
-const REFUSING_STATE_BYTES = QUEUE_STATE_BYTES + 12
+/** Flags for `keepsUp`, and for a state that ends with `excused` (feature gate `delivery-windows`). */
+const KEEPS_UP = 16
+const HAS_EXCUSED = 32
+
+function queueStateLength(flags: number): number {
+  return QUEUE_STATE_BYTES + (flags & REFUSES ? 12 : 0) + (flags & HAS_EXCUSED ? 8 : 0)
+}
 
 export function newQueueState(incarnation: number, limits: QueueLimits): QueueState {
   return {
@@ -207,7 +217,7 @@ export function toQueueLimits(limits: InboxLimits): QueueLimits {
  * Reused buffer for the queue state record, which is decoded and encoded for every queued message. A DataView is much
  * faster than Buffer's methods.
  */
-const queueStateBytes = new Uint8Array(REFUSING_STATE_BYTES)
+const queueStateBytes = new Uint8Array(queueStateLength(REFUSES | HAS_EXCUSED))
 const plainStateBytes = queueStateBytes.subarray(0, QUEUE_STATE_BYTES)
 const queueStateView = new DataView(queueStateBytes.buffer)
 
@@ -228,16 +238,20 @@ export function encodeQueueState(queue: QueueState): Uint8Array {
   queueStateView.setFloat64(82, queue.trim)
   queueStateView.setFloat64(90, queue.publishers)
   queueStateView.setUint32(98, Math.min(queue.dropped, 0xffff_ffff))
-  if (!limits.refuses) return shortLived.copy(plainStateBytes)
-  queueStateBytes[1] |= REFUSES
-  queueStateView.setFloat64(QUEUE_STATE_BYTES, queue.refusingUntilMs ?? 0)
-  queueStateView.setUint32(QUEUE_STATE_BYTES + 8, queue.unconfirmedRefusals ?? 0)
-  return shortLived.copy(queueStateBytes)
+  if (queue.keepsUp) queueStateBytes[1] |= KEEPS_UP
+  if (!limits.refuses && !queue.excused) return shortLived.copy(plainStateBytes)
+  queueStateBytes[1] |= (limits.refuses ? REFUSES : 0) | (queue.excused ? HAS_EXCUSED : 0)
+  const length = queueStateLength(queueStateBytes[1])
+  if (limits.refuses) {
+    queueStateView.setFloat64(QUEUE_STATE_BYTES, queue.refusingUntilMs ?? 0)
+    queueStateView.setUint32(QUEUE_STATE_BYTES + 8, queue.unconfirmedRefusals ?? 0)
+  }
+  if (queue.excused) queueStateView.setFloat64(length - 8, queue.excused)
+  return shortLived.copy(queueStateBytes.subarray(0, length))
 }
 
 export function decodeQueueState(bytes: Uint8Array): QueueState {
-  const refuses = (bytes[1]! & REFUSES) !== 0
-  if (bytes.length !== (refuses ? REFUSING_STATE_BYTES : QUEUE_STATE_BYTES) || bytes[0] !== VERSION)
+  if (bytes.length !== queueStateLength(bytes[1]!) || bytes[0] !== VERSION)
     throw damaged(`a queue state record has the wrong length or an unsupported format version (${bytes[0]})`)
   queueStateBytes.set(bytes)
   const flags = queueStateBytes[1]!
@@ -261,7 +275,9 @@ export function decodeQueueState(bytes: Uint8Array): QueueState {
     publishers: queueStateView.getFloat64(90),
     dropped: queueStateView.getUint32(98),
   }
-  if (refuses) {
+  if ((flags & KEEPS_UP) !== 0) queue.keepsUp = true
+  if ((flags & HAS_EXCUSED) !== 0) queue.excused = queueStateView.getFloat64(bytes.length - 8)
+  if ((flags & REFUSES) !== 0) {
     queue.limits.refuses = true
     queue.refusingUntilMs = queueStateView.getFloat64(QUEUE_STATE_BYTES)
     queue.unconfirmedRefusals = queueStateView.getUint32(QUEUE_STATE_BYTES + 8)

@@ -12,6 +12,7 @@ import type {
 } from './command.ts'
 import { admit, isFenced } from './fencing.ts'
 import { presenceDue, recordOffline, recordOnline } from './presence.ts'
+import { endGrace } from './queue-grace.ts'
 import {
   countSession,
   decodeSubscription,
@@ -106,6 +107,7 @@ function resume(txn: InboxTxn, inbox: InboxState, session: Session): void {
   settleWill(txn, inbox, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
   disarmExpiry(txn, inbox, session)
   const queue = inbox.queue.get()!
+  if (queue.keepsUp) endGrace(queue, isFenced(txn, session.node, session.nodeIncarnation))
   // The previous connection did not end in an orderly way, so it never reported which queued messages it had sent.
   // Assume that it sent all that it was allowed to. They are then resent with the DUP flag.
   if (session.attached) queue.sentUpTo = Math.min(queue.window, queue.tail)
@@ -170,6 +172,7 @@ function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: A
   const queue = inbox.queue.get()!
   queue.attached = true
   queue.trim = 0
+  if (command.reportsLag) queue.keepsUp = true
   if (!inbox.isConnector) applyLimits(queue, command.limits)
   queue.window =
     Math.max(queue.sentUpTo, queue.droppedTo, queue.head - 1) +
@@ -229,6 +232,7 @@ export function detachSession(
     session,
     options.reason ?? (options.moment === 'abandoned' ? 'node-lost' : 'connection-lost'),
   )
+  endGrace(inbox.queue.get()!, options.moment === 'abandoned')
   release(txn, inbox, session, options.sentUpTo)
   txn.effects.push({ type: 'freed', name: inbox.name })
   if (options.expirySeconds !== null) session.expirySeconds = options.expirySeconds

@@ -419,13 +419,27 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     readScheduler.begin()
     // Postpone parsing if the event loop is too busy. CONNECTs are scheduled separately from other packets, because
     // they come in bursts and each costs as much as dozens of messages.
-    if (this.#open ? readScheduler.congested : !this.#client.isAdmitted && readScheduler.mustDeferConnect(nowMs)) {
+    const isCongested = readScheduler.congested && !this.#isAcknowledging(chunk)
+    if (this.#open ? isCongested : !this.#client.isAdmitted && readScheduler.mustDeferConnect(nowMs)) {
       this.#reader.retain()
       this.pause()
       return readScheduler.later(this)
     }
     this.#parse()
     this.#services.flushQueue.readEnded()
+  }
+
+  /**
+   * Whether the input is only a few plain acknowledgements. Those do not wait behind the publishers, because a consumer
+   * with a small window gets nothing until they are read.
+   */
+  #isAcknowledging(chunk: Buffer): boolean {
+    if (chunk.length > 4 * PACKETS_PER_CHECK || chunk.length !== this.#reader.bufferedBytes) return false
+    for (let at = 0; at < chunk.length; at += 2 + chunk[at + 1]!) {
+      const type = chunk[at]! >> 4
+      if (type !== PACKET.PUBACK && type !== PACKET.PUBREC && type !== PACKET.PUBCOMP) return false
+    }
+    return true
   }
 
   #onClose(error: NodeJS.ErrnoException | null): void {

@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts'
-import { type Random, systemRandom } from '../../base/clock.ts'
+import { type Clock, type Random, systemRandom } from '../../base/clock.ts'
 import { QueueFull } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -9,6 +9,7 @@ import type { EventBus } from '../../events/index.ts'
 import { type Allowance, type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
+import { CongestedQueues } from './congested-queues.ts'
 import { addCopyTargets, countCopies } from './copies.ts'
 import { hasOverlap } from './fanout.ts'
 import { queueExcess } from './fanout-limits.ts'
@@ -34,6 +35,7 @@ const WATCHED_MAX = 16
 
 export interface SessionReceiverParts extends TopicsParts {
   inbox: Inbox
+  clock: Clock
   traffic: TenantTraffic
   /** Lets a publisher's acknowledgement wait until other nodes confirm that they have received the message. */
   receipts: DeliveryReceipts
@@ -50,10 +52,12 @@ export class SessionReceiver implements Receiver {
   readonly #topics: Topics
   readonly #groups: GroupDelivery
   readonly #groupLimits: GroupLimitUpdates
+  readonly #congested: CongestedQueues
 
   constructor(parts: SessionReceiverParts, topics: Topics) {
     this.#parts = parts
     this.#topics = topics
+    this.#congested = new CongestedQueues(parts.clock)
     this.#groupLimits = new GroupLimitUpdates(parts.inbox)
     const { table, node, settings, receipts, others, random = systemRandom } = parts
     const queuesServeAll = () => parts.inbox.acceptsTransientMembers
@@ -167,7 +171,8 @@ export class SessionReceiver implements Receiver {
     const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
     const reserved = message.qos > 0 ? bytes : 0
     const mustPause = reserved > 0 && use.totals.persistentSessionBytes.reserve(reserved)
-    const stored = isLogged ? completion.storing(tenant, copies, message.payload.length, mustPause) : null
+    const isSlowed = this.#congested.slows(tenant, targets, message.publisher)
+    const stored = isLogged ? completion.storing(tenant, copies, message.payload.length, mustPause || isSlowed) : null
     const { receipts } = this.#parts
     // A QoS 0 copy for a persistent session is forwarded to the client's node, and the publisher's acknowledgement
     // waits for that node's confirmation. An `early` acknowledgement, sent before the message is on disk, does not
@@ -205,7 +210,10 @@ export class SessionReceiver implements Receiver {
         const publisherWaits = settle(error)
         if (error !== null)
           reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits, targets.length)
-        stored?.()
+        const congested = results?.indexOf('congested') ?? -1
+        const staysPaused = isSlowed && congested >= 0 && stored !== null
+        if (congested >= 0) this.#congested.add(tenant, targets[congested]!.inbox, staysPaused ? stored : ignore)
+        if (!staysPaused) stored?.()
       },
     )
   }
@@ -260,6 +268,8 @@ export class SessionReceiver implements Receiver {
     return this.#groups.deliver(tenant, late, { ...left, members }, false, () => completion.expect()) === 'taken'
   }
 }
+
+function ignore(): void {}
 
 const NO_IDS: readonly number[] = []
 

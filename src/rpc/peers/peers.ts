@@ -51,6 +51,7 @@ const NO_CALL: PendingCall & StreamCall = { cancel() {}, grant() {} }
  * connection.
  */
 export class LinkedPeers implements Peers {
+  readonly busyMs: (() => number) | undefined
   readonly node: NodeId
   readonly clocks: ClockSkewMonitor
   readonly pacer: BatchPacer
@@ -69,6 +70,7 @@ export class LinkedPeers implements Peers {
   #ticking = false
 
   constructor(options: PeersOptions) {
+    this.busyMs = options.busyMs
     this.node = options.node
     this.pacer = new BatchPacer(options)
     const deadlines = new Deadlines(options.clock.monotonic())
