@@ -87,7 +87,7 @@ describe('a session', () => {
       floor: 1,
       window: 9,
     }
-    expect(await world.ranges.mutate(key, late)).toBe('conflict')
+    expect(await world.ranges.mutate(key, late)).toBe('edited')
 
     const next = world.open(await world.owner('a'))
     await world.settle()
@@ -206,7 +206,7 @@ describe.each([false, true])('a group (ordered: %s)', (ordered) => {
     await queues.discard(queue, 1)
     ;(missed.feed as GroupFeed).resync()
     await world.settle()
-    expect([missed.lostBy, other.seen]).toEqual(['taken-over', ['y']])
+    expect([missed.lostBy, other.seen]).toEqual(['edited', ['y']])
     expect(await damage()).toEqual([])
   })
 

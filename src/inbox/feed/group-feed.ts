@@ -222,6 +222,7 @@ export class GroupFeed implements Feed, WatchingFeed {
       if (error !== null) return this.#scheduler.retry(this, () => this.resync(), error)
       if (typeof response === 'object' && response?.type === 'opened') this.#opened(response.owed)
       else if (response === 'conflict') this.lost('taken-over')
+      else if (response === 'edited') this.lost(response)
       else if (response === 'quota') this.lost('removed')
       else {
         // Mark this shared subscription as ended, because its queue could not be opened. Otherwise the client's other
@@ -650,6 +651,7 @@ export class GroupFeed implements Feed, WatchingFeed {
       this.#scheduler.tickLater(this)
       return
     }
+    if (response === 'edited') return this.lost(response)
     if (response !== 'conflict' || isTransientMember(this)) for (const sequence of sequences) this.#free(sequence)
     if (response === 'conflict') this.lost('taken-over')
     else if (hasEnded(response)) this.#options.absent?.()

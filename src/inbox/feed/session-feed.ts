@@ -626,6 +626,7 @@ export class SessionFeed implements Feed, WatchingFeed {
     this.trimmed = command.number
     if (this.#state === 'closed') return
     if (response === 'conflict') return this.lost('taken-over')
+    if (response === 'edited') return this.lost(response)
     if (typeof response === 'object' && response?.type === 'trimmed') {
       if (response.droppedTo > this.#window) this.#forget(response.droppedTo)
       this.#window = response.window ?? command.window

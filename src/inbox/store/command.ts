@@ -384,6 +384,8 @@ export type Response =
   | 'none'
   /** The session has ended, or another connection owns it. */
   | 'conflict'
+  /** An operator has deleted entries that the connection's feed may hold (feature gate `queue-admin`). */
+  | 'edited'
   /** The shared subscription has reached its member limit. */
   | 'quota'
   /** The requesting node is fenced: it has lost the right to hold sessions, so its commands are rejected. */

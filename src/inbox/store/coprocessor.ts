@@ -3,7 +3,7 @@ import type { Coprocessor, MutateContext, Mutation, Reader } from '../../kv/rang
 import { decodeCommands, encodeCommands } from './codec.ts'
 import type { Command, Effect, InboxQueryResult, Query, Response } from './command.ts'
 import { configure, retire } from './connector.ts'
-import { discard, isFeedRevoked } from './discard.ts'
+import { discard, explainConflict, isFeedRevoked } from './discard.ts'
 import { sweep, sweepInbox, swept } from './fence-cleanup.ts'
 import { enter, exit, fence, routed } from './fencing.ts'
 import { bind, closeMember, join, leave, openMember, trimMember } from './group.ts'
@@ -89,7 +89,7 @@ function apply(txn: InboxTxn, command: Command): Response {
     case 'insert':
       return insert(txn, command)
     case 'trim':
-      return isFeedRevoked(txn.inbox(command.key).queue.get()) ? 'conflict' : trim(txn, command)
+      return isFeedRevoked(txn.inbox(command.key).queue.get()) ? 'edited' : trim(txn, command)
     case 'discard':
       return discard(txn, command)
     case 'received':
@@ -124,11 +124,11 @@ function apply(txn: InboxTxn, command: Command): Response {
     case 'leave':
       return leave(txn, command)
     case 'member-open':
-      return openMember(txn, command)
+      return explainConflict(txn, command, openMember(txn, command))
     case 'member-close':
       return closeMember(txn, command)
     case 'member-trim':
-      return trimMember(txn, command)
+      return explainConflict(txn, command, trimMember(txn, command))
     case 'member-bind':
       return bind(txn, command)
     case 'due':

@@ -6,7 +6,7 @@
  * then gets a PUBREL, without which it would take a later message with that packet id for a duplicate.
  */
 
-import type { DiscardCommand, Response } from './command.ts'
+import type { DiscardCommand, Member, Response } from './command.ts'
 import { assignAll, returnEntries } from './group-assign.ts'
 import { type Assigned, assignedTo, assignmentsOf, type GroupContext, isOnline } from './group-entries.ts'
 import { backlogPrefix } from './group-ordered.ts'
@@ -20,12 +20,19 @@ import { createRecordReader } from './wire.ts'
 /** One command of a purge reads at most this many entries in flight, and about this many bytes. It reads no others. */
 export const STEP_ENTRIES_MAX = 4_096
 const STEP_BYTES_MAX = 16 * 1024 * 1024
-/** The value of `QueueState.trim` from a deletion until the next attach. */
+/** The value of `QueueState.trim` or `GroupMember.credit` from a deletion until the next connection. */
 const REVOKED = Number.MAX_SAFE_INTEGER
 
 /** Whether a session's connection has lost its feed. Its trims would subtract the deleted entries a second time. */
 export function isFeedRevoked(queue: QueueState | null): boolean {
   return queue?.trim === REVOKED
+}
+
+/** Replaces a member's `conflict` if a deletion caused it, so that its client is not told of a takeover. */
+export function explainConflict(txn: InboxTxn, { key, member }: Member, response: Response): Response {
+  if (response !== 'conflict') return response
+  const members = txn.inbox(key).group.get()?.members ?? []
+  return members.some(({ inbox, credit }) => inbox === member && credit === REVOKED) ? 'edited' : response
 }
 
 export function discard(txn: InboxTxn, { key, incarnation, sequence }: DiscardCommand): Response {
@@ -176,6 +183,7 @@ function revokeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
   if (isTransientMember(member)) return
   returnEntries(txn, opened, member)
   member.connection = ''
+  member.credit = REVOKED
   opened.inbox.reportsHolders = true
 }
 
