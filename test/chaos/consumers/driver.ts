@@ -53,11 +53,11 @@ export class ConsumerDriver {
   }
 
   /** Loads the recovered cluster, drains the queues, and reports each violation. */
-  async verify(drainMsMax: number): Promise<void> {
+  async verify(silenceMs: number): Promise<void> {
     const workload = this.#workload!
     this.#recoveredMs = performance.now()
     await workload.load(HEALTHY.rate, HEALTHY.ms)
-    for (const violation of await workload.drain(drainMsMax)) this.#checker.report('consumers', '-', violation)
+    for (const violation of await workload.drain(silenceMs)) this.#checker.report('consumers', '-', violation)
     for (const [name, count] of Object.entries(workload.counts)) this.counts[name] = (this.counts[name] ?? 0) + count
     this.end()
   }

@@ -144,9 +144,9 @@ export class ConsumerWorkload {
     }
   }
 
-  /** Waits until the queues are empty, or until `msMax` has passed. Returns the violations. */
-  async drain(msMax: number): Promise<string[]> {
-    const { now, hasAckTimeout } = this.#cluster
+  /** Waits until the queues are empty, or none has delivered a message of the load for `silenceMs`. Returns the violations. */
+  async drain(silenceMs: number): Promise<string[]> {
+    const { hasAckTimeout } = this.#cluster
     const { publishes, deliveries } = this.#history
     for (const { isGroup, consumers } of this.#queues) {
       for (const consumer of consumers) {
@@ -157,12 +157,16 @@ export class ConsumerWorkload {
         if (!timesOut && consumer.omitted.length > 0) consumer.drop()
       }
     }
-    const lastFrom = publishes.length
-    for (const endMs = now() + msMax; ; ) {
+    const loaded = publishes.map(({ id }) => id)
+    let progress = 0
+    for (let silentMs = 0; ; silentMs += POLL_MS) {
       const delivered = deliveries.length
       await this.#sleep(POLL_MS)
+      const before = progress
+      progress = this.#consumers.reduce((sum, { consumed }) => sum + loaded.filter((id) => consumed.has(id)).length, 0)
+      if (progress > before) silentMs = 0
       // A stalled feed must not pass for an excused drop, so each queue has to deliver a message from after the load.
-      const last = publishes.slice(lastFrom)
+      const last = publishes.slice(loaded.length)
       const stuck = this.#queues
         .filter(({ consumers }) => !last.some(({ id }) => consumers.some(({ consumed }) => consumed.has(id))))
         .map(({ name }) => `stuck: ${name} receives no new message`)
@@ -170,8 +174,8 @@ export class ConsumerWorkload {
       for (const { idle, clientId, waitsFor } of this.#publishers) {
         if (!idle) stuck.push(`stuck: ${clientId} waits for ${waitsFor}`)
       }
-      if (now() > endMs) return [...this.#verify(), ...stuck]
-      if (needsMessage) this.#publishers[0]!.produce(1)
+      if (silentMs > silenceMs) return [...this.#verify(), ...stuck]
+      if (needsMessage && this.#publishers[0]!.idle) this.#publishers[0]!.produce(1)
       if (stuck.length > 0 || deliveries.length > delivered) continue
       const violations = this.#verify()
       // Only a missing message can still arrive.
