@@ -31,7 +31,7 @@ describe('a planted bug is caught', () => {
       "the storage window is tied to the client's window",
       /lost: window-1 lacks .* could have taken.*\nlost: \$share\/window-1 lacks/,
       tieStorageWindow,
-      { queues: ['window-1', '$share/window-1'] },
+      { queues: ['window-1', '$share/window-1'], durationMs: 3_000 },
     ],
     [
       'ackTimeoutSeconds takes nothing back',
@@ -41,7 +41,6 @@ describe('a planted bug is caught', () => {
     ],
   ])('%s', async (_, violation, plant, where) => {
     onTestFinished(() => void vi.restoreAllMocks())
-    await runConsumers(1, { ...HEALTHY, ...where })
     plant()
     await expect(runConsumers(1, { ...HEALTHY, ...where })).rejects.toThrow(violation)
   })

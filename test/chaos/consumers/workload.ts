@@ -45,6 +45,7 @@ const QUEUES = {
     { ...V3, qos: 2, upset: 'leaves' },
   ],
   '$oshare/ordered': [WINDOW_1, { ...WINDOW_20, upset: 'roams' }],
+  '$oshare/alone': [{ ...WINDOW_20, upset: 'pauses' }],
 } satisfies Record<string, Profile[]>
 export type QueueName = keyof typeof QUEUES
 
@@ -203,7 +204,12 @@ export class ConsumerWorkload {
     const disconnects = this.#consumers.flatMap(({ clientId, disconnectsMs }) =>
       disconnectsMs.filter((ms) => !failed(ms, ms)).map((ms) => `disconnected: ${clientId} at ${ms.toFixed(0)} ms`),
     )
-    const others = check(this.#history)
+    // Each member of an ordered group receives a publisher's messages in order, unless another member returns some.
+    const sessions = this.#queues
+      .filter(({ name, consumers }) => name.startsWith('$oshare') && consumers.length === 1)
+      .map(({ consumers }) => ({ name: consumers[0]!.clientId, filter: '#', sinceMs: 0 }))
+    const disorder = check({ ...this.#history, sessions }).filter(({ kind }) => kind === 'order')
+    const others = [...check(this.#history), ...disorder]
       .filter(({ kind }) => kind !== 'lost')
       .map(({ kind, session, detail }) => `${kind}: ${detail} (${session})`)
     return [...verdicts.flatMap(({ violations }) => violations), ...disconnects, ...others]
