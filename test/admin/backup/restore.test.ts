@@ -24,7 +24,7 @@ afterAll(() => rmSync(directory, { recursive: true }))
 function session(clientId: string, filters: string[], fields: Partial<SessionRecord> = {}): BackupRecord[] {
   const options = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
   return [
-    { ...SESSION, tenant, clientId, receivedPacketIds: [], ...fields },
+    { ...SESSION, tenant, clientId, user: '', receivedPacketIds: [], ...fields },
     ...filters.map((filter) => ({ type: 'subscription', tenant, clientId, filter, ...options }) as const),
   ]
 }
