@@ -41,7 +41,13 @@ beforeAll(async () => {
   writeAcl('reload/b')
   const files = [`plugins.authFile.path=${directory}/users`, `plugins.authFile.acl=${directory}/acl`]
   broker = await startBroker({
-    set: ['plugins.auth=file', ...files, 'mqtt.sys.enabled=true', 'mqtt.sys.periodSeconds=1'],
+    set: [
+      'plugins.auth=file',
+      ...files,
+      'mqtt.sys.enabled=true',
+      'mqtt.sys.periodSeconds=1',
+      'tenants.default.sessionOwner=client-id',
+    ],
   })
   root = await connect('root', 'root')
 })
