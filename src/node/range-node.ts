@@ -40,6 +40,7 @@ import { COUNT_LIMITS_GATE, USERS_GATE } from '../kv/records/index.ts'
 import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { SHORT_LOGS, StoreLinks } from '../kv/remote/store-links.ts'
+import { CHECKSUM_MAJORITY } from '../kv/store/health/checksum-vote.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
 import { STORE_HEARTBEATS } from '../kv/store/store-heartbeats.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
@@ -95,6 +96,7 @@ export const FEATURES: readonly string[] = [
   COUNT_LIMITS_GATE,
   SPLIT_POINTS_GATE,
   STORE_HEARTBEATS,
+  CHECKSUM_MAJORITY,
   NODE_REGISTRY_GATE,
   CIVIL_TIME_GATE,
   BACKGROUND_DELETION,

@@ -117,12 +117,12 @@ export const BUGS: Record<string, Bug> = {
       })
     },
     breaks: /M2/,
-    seed: 3,
+    seed: 1,
   },
   'PUBREL is sent before the PUBREC is committed': {
     plant: () => onCommand('received', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M2|M9/,
-    seed: 17,
+    seed: 2,
   },
   'a retried command is not deduplicated': {
     plant: () => {
@@ -137,7 +137,7 @@ export const BUGS: Record<string, Bug> = {
       )
     },
     breaks: /M2|M9/,
-    seed: 17,
+    seed: 1,
     where: CUTS,
   },
   'a new connection does not close the older one': {
@@ -256,7 +256,7 @@ export const BUGS: Record<string, Bug> = {
   'a message that a member acknowledged returns to its group': {
     plant: () => onCommand('member-trim', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M7/,
-    seed: 5,
+    seed: 2,
   },
   'a retained message is acknowledged but not stored': {
     plant: () => {

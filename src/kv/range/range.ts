@@ -97,6 +97,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   #descriptor: RangeDescriptor
   #applied: AppliedState
   #halted: string | null = null
+  /** Why the replicas cannot tell which of them is right, or null. The range then applies entries, but serves nothing. */
+  dispute: string | null = null
   #merge: MergeState
   #children: readonly RangeDescriptor[] = []
   /**
@@ -212,6 +214,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
    */
   check(epochVersion: number, keys: readonly Uint8Array[]): BrokerError | null {
     if (this.#halted !== null) return this.#haltedError()
+    if (this.dispute !== null) return this.disputeError()
     if (epochVersion !== this.#descriptor.epoch.version) return this.#epochError()
     if (this.#merge.frozen !== null) return this.#frozenError()
     const { start, end } = this.#descriptor
@@ -328,6 +331,7 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     // Reject linearizable reads while this range is being merged into its neighbour (it is frozen). The neighbour may
     // already have taken over these keys and accepted newer writes to them.
     if (linearizable && this.#merge.frozen !== null) return this.#frozenError()
+    if (this.dispute !== null) return this.disputeError()
     return this.#halted === null ? null : this.#haltedError()
   }
 
@@ -538,6 +542,10 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   #newStreams(range: string): ClientSessions {
     const limits = { ...STREAM_LIMITS, ...this.#options.limits }
     return new ClientSessions({ service: this.#coprocessor.service, range }, this.#options.codec, limits)
+  }
+
+  disputeError(): BrokerError {
+    return new BrokerError('UNAVAILABLE', `Range "${this.#descriptor.id}" is stopped: ${this.dispute}`)
   }
 
   #haltedError(cause?: unknown): BrokerError {

@@ -63,6 +63,7 @@ export class ReplicaRegistry implements MergeParticipants, SnapshotTarget {
     return new Promise((resolve, reject) => {
       const replica = this.initializedReplica(range)
       if (replica === undefined) return reject(this.notServed(range))
+      if (replica.range.dispute !== null) return reject(replica.range.disputeError())
       const { members, places } = memberChanges(replica.range.latest, replica.group, changes)
       replica.change({ members, leave: 'auto' }, places, (error) => (error === null ? resolve() : reject(error)))
       this.#runQueue.wake(replica)

@@ -40,6 +40,10 @@ export interface StoreContext {
   readonly snapshots: Snapshots
   readonly merges: MergeLoop
   readonly freeSpace: FreeSpaceMonitor
+  /** Whether a feature gate is open. */
+  isOpen(gate: string): boolean
+  /** Called when the local replica of a range has halted, because its checksum differs from the majority's. */
+  outvoted(range: string): void
 }
 
 /**

@@ -36,6 +36,7 @@ export class StoreLoop implements BatchListener {
   readonly #runQueue: RunQueue
   readonly #batches: BatchScheduler
   readonly #outbox: PacketOutbox
+  readonly #loggedAsHalted = new WeakSet<ReplicaHandle>()
   readonly #ticker: RaftTicker
   /** Fires when the time-triggered commands of some range, such as session expiry and will messages, may be due. */
   readonly #dueTimer: DeadlineTimer
@@ -69,6 +70,9 @@ export class StoreLoop implements BatchListener {
       limits: { ...STORE_LIMITS, ...options.limits },
       streamLimits: options.streamLimits ?? {},
       raftLimits: options.raftLimits ?? {},
+      isOpen,
+      // The replica may be in the middle of applying entries.
+      outvoted: (range) => void clock.after(0, () => this.#ticker.replaceHalted(range)),
       lossy: options.lossy ?? false,
       decodeAlways: options.decodeAlways ?? false,
       elected: options.elected,
@@ -162,7 +166,6 @@ export class StoreLoop implements BatchListener {
   }
 
   #advanceRange(replica: ReplicaHandle, nowMs: number, proposes: boolean): void {
-    const wasHalted = replica.halted !== null
     const { writeBatch, writing } = this.#batches
     const { data } = writeBatch
     const from = data.length
@@ -171,7 +174,8 @@ export class StoreLoop implements BatchListener {
     this.#options.observeTime?.(replica.appliedMs)
     if (data.length > from) writeBatch.families.push({ family: replica.service, until: data.length, from })
     if (replica.waits) this.#runQueue.add(replica)
-    if (replica.halted !== null && !wasHalted) {
+    if (replica.halted !== null && !this.#loggedAsHalted.has(replica)) {
+      this.#loggedAsHalted.add(replica)
       this.#options.log.error(
         { range: replica.id, reason: replica.halted },
         'Range halted: its replica on this node serves no more requests',

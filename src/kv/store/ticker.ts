@@ -30,7 +30,7 @@ export class RaftTicker {
     this.#context = context
     this.#registry = registry
     this.#staleCheck = new StaleReplicaCheck(context.storeId, registry, context.outbox)
-    this.#consistencyCheck = new ConsistencyCheck(context.storeId, registry, context.outbox)
+    this.#consistencyCheck = new ConsistencyCheck(context, registry)
   }
 
   /**
@@ -91,6 +91,13 @@ export class RaftTicker {
       const store = peer.id === group.replica ? undefined : group.storeOf(peer.id)
       if (store !== undefined) this.#context.outbox.send(store, { type: 'replicated-index', range: id, index })
     }
+  }
+
+  /** Starts replacing a halted replica without waiting for the next periodic check. */
+  replaceHalted(range: string): void {
+    if (this.#context.state.phase !== 'open') return
+    this.#consistencyCheck.replaceHalted(range)
+    this.#context.outbox.flush()
   }
 
   #round(): void {

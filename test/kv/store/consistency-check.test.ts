@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { afterPrefix, appliedKey } from '../../../src/kv/range/schema.ts'
 import { recordsPrefix } from '../../../src/kv/snapshot/index.ts'
+import { CHECKSUM_MAJORITY } from '../../../src/kv/store/health/checksum-vote.ts'
 import { entryKey, logPrefix } from '../../../src/kv/store/replica/raft-schema.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
@@ -8,7 +9,7 @@ import { bytes, Toy, type ToyCommand, ToyObserver } from '../toy.ts'
 
 const STORES = ['s1', 's2', 's3'] as const
 
-function setup(options: { lossy?: boolean } = {}) {
+function setup(options: { lossy?: boolean; isOpen?: () => boolean } = {}) {
   const world = new World({ seed: 3, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   const cluster = new SimulatedCluster({
     world,
@@ -17,7 +18,7 @@ function setup(options: { lossy?: boolean } = {}) {
     codec: true,
     coprocessor: () => new Toy(),
     makeObserver: () => new ToyObserver(),
-    store: options,
+    store: { isOpen: (gate) => gate === CHECKSUM_MAJORITY, ...options },
   })
   const client = cluster.client()
   const append = (word: string) => {
@@ -45,8 +46,71 @@ async function readmit({ world, cluster, stats }: ReturnType<typeof setup>, stor
   await change('voter')
 }
 
+/** Silently deletes the service's data on one store, which then leads and applies a write to it. */
+async function leadWithLostData({ world, cluster, append, follower, stats }: ReturnType<typeof setup>) {
+  await world.resolve(append('x'))
+  await world.run(11_000)
+  // A later sync makes the result durable. Otherwise a restart would apply the entry again.
+  await world.resolve(cluster.client().mutate(bytes('kb'), { type: 'append', key: 'b', word: 'x' }))
+  await world.run(100)
+  const wrong = follower()
+  cluster.crash(wrong)
+  const write = { type: 'delete', key: bytes('ka') } as const
+  await world.resolve(
+    cluster
+      .machine(wrong)
+      .disk('db')
+      .write({ writes: [{ family: 'inbox', write }], sync: true }),
+  )
+  cluster.start(wrong)
+  await world.run(1_000)
+  await world.resolve(cluster.store(cluster.leader('inbox-1')!).transfer('inbox-1', wrong))
+  await world.runUntil(() => stats(wrong)!.leads)
+  await world.resolve(append('y'))
+  return { wrong, good: STORES.filter((store) => store !== wrong) }
+}
+
+describe('a leader whose checksum differs', () => {
+  test('is outvoted and rebuilt', async () => {
+    const held = setup()
+    const { wrong, good } = await leadWithLostData(held)
+    await held.world.runUntil(() => held.stats(wrong) === undefined && held.replicas().length === 2, 40_000)
+    expect(held.replicas().map((each) => each.split('/')[0])).toEqual(good)
+    await readmit(held, wrong)
+    expect(await held.world.resolve(held.read())).toBe('x y')
+  })
+
+  test('stops the range and erases nothing until a third voter decides', async () => {
+    const held = setup()
+    const { world, cluster, stats, read } = held
+    const { wrong, good } = await leadWithLostData(held)
+    cluster.crash(good[1]!)
+    await world.run(60_000)
+    for (const store of [wrong, good[0]!]) expect(stats(store)!.halted).toContain('no checksum has a majority')
+    await expect(world.resolve(read())).rejects.toThrow()
+    await expect(cluster.store(wrong).change('inbox-1', [{ store: good[1]!, role: 'none' }])).rejects.toThrow(
+      'is stopped',
+    )
+    cluster.start(good[1]!)
+    await world.runUntil(() => stats(wrong) === undefined, 60_000)
+    expect(good.map((store) => stats(store)!.halted)).toEqual([null, null])
+    expect(await world.resolve(read())).toBe('x y')
+  })
+
+  test('erases nothing while the feature gate is closed, and is outvoted when it opens', async () => {
+    let isOpen = false
+    const held = setup({ isOpen: () => isOpen })
+    const { wrong, good } = await leadWithLostData(held)
+    await held.world.run(60_000)
+    for (const store of good) expect(held.stats(store)!.halted).toContain('replicas differ')
+    isOpen = true
+    await held.world.runUntil(() => held.stats(wrong) === undefined, 60_000)
+    expect(await held.world.resolve(held.read())).toBe('x y')
+  })
+})
+
 describe('an untrustworthy replica', () => {
-  test('is halted and rebuilt if its checksum differs from that of the leader', async () => {
+  test('is halted and rebuilt if its checksum differs from that of the others', async () => {
     const held = setup()
     const { world, cluster, append, read, stats, replicas, follower } = held
     await world.resolve(append('x'))

@@ -1,6 +1,6 @@
 import type { Replica } from '../replica/replica.ts'
 import type { ReplicaRegistry } from '../replica-registry.ts'
-import type { PacketOutbox } from '../transport/outbox.ts'
+import type { StoreContext } from '../store-context.ts'
 
 /**
  * Periodically compares the replicas of each range by a rolling hash of their writes, and has damaged replicas
@@ -9,11 +9,8 @@ import type { PacketOutbox } from '../transport/outbox.ts'
  * apply.
  */
 export class ConsistencyCheck {
-  readonly #storeId: string
+  readonly #context: StoreContext
   readonly #registry: ReplicaRegistry
-  readonly #outbox: PacketOutbox
-  /** For each range, the last log index whose checksum was compared, so that an idle range is not compared again. */
-  readonly #compared = new Map<string, number>()
   /**
    * The replicas that seemed to have lost acknowledged log entries at the previous periodic check, as `<range
    * id>/<replica id>`.
@@ -21,43 +18,40 @@ export class ConsistencyCheck {
   #suspected = new Set<string>()
   #rounds = 0
 
-  constructor(storeId: string, registry: ReplicaRegistry, outbox: PacketOutbox) {
-    this.#storeId = storeId
+  constructor(context: StoreContext, registry: ReplicaRegistry) {
+    this.#context = context
     this.#registry = registry
-    this.#outbox = outbox
   }
 
   round(): void {
     this.#rounds++
-    const seen = new Set<string>()
     const suspectedBefore = this.#suspected
     this.#suspected = new Set()
     for (const replica of this.#registry.initializedReplicas()) {
-      seen.add(replica.id)
-      if (!replica.group.singleReplica) this.#checkRange(replica, suspectedBefore)
+      const { id, group, range, checksums } = replica
+      if (group.singleReplica) continue
+      if (range.halted !== null) this.replaceHalted(id)
+      else {
+        if (group.leads) this.#checkForLostEntries(replica, suspectedBefore)
+        checksums.round(group.leads)
+        if (range.dispute !== null) this.#context.runQueue.wake(replica)
+      }
     }
-    for (const id of this.#compared.keys()) if (!seen.has(id)) this.#compared.delete(id)
   }
 
-  #checkRange(replica: Replica, suspectedBefore: ReadonlySet<string>): void {
-    const { id, group, range, halted } = replica
-    const others = range.latest.replicas.filter(({ store }) => store !== this.#storeId)
-    if (halted !== null) {
-      const voters = others.filter(({ role }) => role === 'voter')
-      if (group.leads && voters.length > 0) {
-        // This replica has halted, so it hands its leadership to another voter. Ignore a failed transfer: the next
-        // periodic check tries the next voter.
-        this.#registry.transfer(id, voters[this.#rounds % voters.length]!.store).catch(() => {})
-      } else if (group.leaderStore !== null) {
-        this.#outbox.send(group.leaderStore, { type: 'damaged', range: id, replica: group.replica })
-      }
-      return
+  replaceHalted(id: string): void {
+    const replica = this.#registry.initializedReplica(id)
+    if (replica === undefined || replica.range.halted === null) return
+    const { group, range } = replica
+    const { storeId, outbox, runQueue } = this.#context
+    const voters = range.latest.replicas.filter(({ store, role }) => store !== storeId && role === 'voter')
+    runQueue.wake(replica)
+    if (group.leads && voters.length > 0) {
+      // Ignore a failed transfer: the next periodic check tries the next voter.
+      this.#registry.transfer(id, voters[this.#rounds % voters.length]!.store).catch(() => {})
+    } else if (group.leaderStore !== null) {
+      outbox.send(group.leaderStore, { type: 'damaged', range: id, replica: group.replica })
     }
-    if (group.leads) this.#checkForLostEntries(replica, suspectedBefore)
-    const { index, hash } = range.applied
-    if (!group.leads || this.#compared.get(id) === index) return
-    this.#compared.set(id, index)
-    for (const { store } of others) this.#outbox.send(store, { type: 'checksum', range: id, index, hash })
   }
 
   /**

@@ -8,7 +8,7 @@ import { isMerging } from '../../range/merge.ts'
 import type { FrozenRange } from '../../range/range.ts'
 import { configKey } from '../../range/schema.ts'
 import type { ErasedCoprocessor, ErasedRange, ErasedResult } from '../erased-types.ts'
-import { ExpectedChecksum } from '../health/expected-checksum.ts'
+import type { ChecksumVote } from '../health/checksum-vote.ts'
 import type { MergingReplica } from '../lifecycle/merge.ts'
 import type { MergeLoop } from '../lifecycle/merge-loop.ts'
 import { PendingChanges, replicasOf } from '../lifecycle/replica-change.ts'
@@ -39,6 +39,7 @@ export interface ReplicaOwner {
 type ApplyingReplica = ReplicaHandle &
   MergingReplica & {
     readonly range: ErasedRange
+    readonly checksums: ChecksumVote
     readonly checkpointer: Checkpointer
     readonly logEraser: LogEraser | null
   }
@@ -68,7 +69,6 @@ const NO_OP = () => {}
  * is a hot path (bench: `micro/store`).
  */
 export class Applier {
-  readonly expectedChecksum: ExpectedChecksum
   readonly #replica: ApplyingReplica
   readonly #range: ErasedRange
   readonly #group: RaftGroup
@@ -113,7 +113,6 @@ export class Applier {
     this.#scheduled = scheduled
     this.#merges = merges
     this.#cost = cost
-    this.expectedChecksum = new ExpectedChecksum(range)
     this.#changes = new PendingChanges(range.latest.id)
     this.#persistedIndex = range.applied.index
     this.#configs = [{ index: range.applied.index, config: replica.group.config }]
@@ -368,7 +367,7 @@ export class Applier {
     if (outcome.merged !== null) this.#owner.absorb(outcome.merged.id, this.#range.latest)
     if (outcome.merge !== null) this.#group.keepAwake(isMerging(outcome.merge))
     this.#uncompleted.push({ outcome, ...state })
-    this.expectedChecksum.check()
+    this.#replica.checksums.applied()
   }
 
   /**

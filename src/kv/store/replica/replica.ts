@@ -6,6 +6,7 @@ import { decodeEntry, type Entry, encodeEntry } from '../../range/entry.ts'
 import { isMerging } from '../../range/merge.ts'
 import type { MergeProposal } from '../../range/range.ts'
 import type { ErasedCoprocessor, ErasedRange } from '../erased-types.ts'
+import { ChecksumVote } from '../health/checksum-vote.ts'
 import { Merger, type MergingReplica } from '../lifecycle/merge.ts'
 import type { StoreContext } from '../store-context.ts'
 import type { WriteBatch } from '../write-batch.ts'
@@ -46,6 +47,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly loadStats = new LoadStats()
   readonly queries: Queries
   readonly applier: Applier
+  readonly checksums: ChecksumVote
   readonly checkpointer: Checkpointer
   /** Null if the service never erases data. */
   readonly logEraser: LogEraser | null = null
@@ -78,6 +80,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#scheduled = new ScheduledCommands(range, group)
     this.queries = new Queries(range, group, this.#proposals, this.loadStats, context.log)
     this.checkpointer = new Checkpointer(this, range.deferred, range.applied.index, context)
+    this.checksums = new ChecksumVote(range, context, () => context.outvoted(this.id))
     this.#applyCost = new ApplyCost(context.clock)
     this.applier = new Applier(this, owner, this.#proposals, this.#scheduled, context.merges, this.#applyCost)
     group.log.snapshotMeta = () => this.snapshot()
@@ -101,7 +104,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   snapshot(): SnapshotMeta | null {
-    return this.applier.snapshot()
+    // A copy of doubtful data would give it a false majority.
+    return this.range.halted === null && this.range.dispute === null ? this.applier.snapshot() : null
   }
 
   get descriptor(): RangeDescriptor {
@@ -109,7 +113,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   get halted(): string | null {
-    return this.range.halted
+    return this.range.halted ?? this.checksums.lastingDispute
   }
 
   get appliedMs(): number {

@@ -22,8 +22,8 @@ export type Packet =
   | MergeRequest
   | MergeResponse
   /**
-   * Carries the leader's checksum of the range's writes up to the log entry at `index`, for followers to compare with
-   * theirs.
+   * Carries a voter's checksum of the range's writes up to the log entry at `index`, for the other replicas to
+   * compare with theirs.
    */
   | { type: 'checksum'; range: string; index: number; hash: number }
   /**

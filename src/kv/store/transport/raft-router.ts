@@ -58,9 +58,7 @@ export class RaftRouter implements ReplicaOpenListener {
       case 'merge-answer':
         return this.#context.merges.receive(from, packet)
       case 'checksum':
-        return this.#registry
-          .initializedReplica(packet.range)
-          ?.applier.expectedChecksum.expect(packet.index, packet.hash)
+        return this.#registry.initializedReplica(packet.range)?.checksums.receive(from, packet.index, packet.hash)
       case 'replicated-index':
         return this.#registry.initializedReplica(packet.range)?.group.learnReplicatedIndex(packet.index)
       case 'store-heartbeat':
@@ -94,6 +92,7 @@ export class RaftRouter implements ReplicaOpenListener {
     // A store with a slow disk declines leadership: it would know no leader until it had synced its vote. Raft cannot
     // decide this, because an idle group has no writes by which to notice the slow disk.
     if (message.type === 'timeout-now' && this.#context.batches.isSlow) return
+    if (message.type === 'timeout-now' && localReplica.halted !== null) return
     localReplica.group.step({ type: 'message', message })
     this.#context.runQueue.wake(localReplica)
   }

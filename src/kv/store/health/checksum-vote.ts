@@ -1,0 +1,116 @@
+import type { ErasedRange } from '../erased-types.ts'
+import type { PacketOutbox } from '../transport/outbox.ts'
+
+/**
+ * Feature gate that lets every voter send its checksum. A replica of an older release takes any checksum for the
+ * leader's, and halts if its own differs.
+ */
+export const CHECKSUM_MAJORITY = 'checksum-majority'
+
+/** A replica can still compare its checksum after this many further entries. */
+const RECENT_MAX = 16
+
+export interface VoteContext {
+  readonly storeId: string
+  readonly outbox: Pick<PacketOutbox, 'send'>
+  isOpen(gate: string): boolean
+}
+
+/**
+ * Compares a replica's checksum with those of the range's voters. The leader chooses the log index, and each voter sends
+ * its checksum to all replicas once it has applied that index.
+ *
+ * A replica that differs from a majority halts, even the leader. While voters differ and none has a majority, the range
+ * is *disputed*: it serves no requests and replaces no replica, but applies its log, so that a returning voter can decide.
+ */
+export class ChecksumVote {
+  readonly #range: ErasedRange
+  readonly #context: VoteContext
+  readonly #outvoted: () => void
+  /** The checksums after the latest entries, by index modulo the length. */
+  readonly #recent = new Uint32Array(RECENT_MAX)
+  readonly #firstIndex: number
+  #index = 0
+  /** The checksums at that index, by store. */
+  readonly #votes = new Map<string, number>()
+  #hasSent = false
+  #disputedRounds = 0
+
+  constructor(range: ErasedRange, context: VoteContext, outvoted: () => void) {
+    this.#range = range
+    this.#context = context
+    this.#outvoted = outvoted
+    this.#firstIndex = range.applied.index
+    this.applied()
+  }
+
+  /** The reason for a dispute that has outlasted a round. Most are decided within a round trip, and need no operator. */
+  get lastingDispute(): string | null {
+    return this.#disputedRounds > 0 ? this.#range.dispute : null
+  }
+
+  /** Called at every periodic check. An idle range is compared again only while it is disputed. */
+  round(leads: boolean): void {
+    const { applied, dispute } = this.#range
+    this.#hasSent = false
+    if (dispute !== null) this.#disputedRounds++
+    if (leads && applied.index > this.#index) this.#begin(applied.index)
+    else if (dispute === null) return
+    this.#count(leads)
+  }
+
+  receive(from: string, index: number, hash: number): void {
+    if (index < this.#index) return
+    if (index > this.#index) this.#begin(index)
+    this.#votes.set(from, hash)
+    this.#count(false)
+  }
+
+  /** Called after each applied entry. */
+  applied(): void {
+    const { index, hash } = this.#range.applied
+    this.#recent[index % RECENT_MAX] = hash
+    if (index === this.#index) this.#count(false)
+  }
+
+  #begin(index: number): void {
+    this.#index = index
+    this.#votes.clear()
+    this.#hasSent = false
+  }
+
+  #count(isLeadersRound: boolean): void {
+    const { applied, latest, halted } = this.#range
+    const { storeId, outbox } = this.#context
+    const index = this.#index
+    if (index <= applied.index && index >= Math.max(this.#firstIndex, applied.index - RECENT_MAX + 1)) {
+      this.#votes.set(storeId, this.#recent[index % RECENT_MAX]!)
+    }
+    const hash = this.#votes.get(storeId)
+    if (hash === undefined || halted !== null) return
+    const voters = latest.replicas.filter(({ role }) => role === 'voter').map(({ store }) => store)
+    const allVote = this.#context.isOpen(CHECKSUM_MAJORITY)
+    if (!this.#hasSent && (isLeadersRound || (allVote && voters.includes(storeId)))) {
+      this.#hasSent = true
+      for (const { store } of latest.replicas) {
+        if (store !== storeId) outbox.send(store, { type: 'checksum', range: latest.id, index, hash })
+      }
+    }
+    this.#decide(hash, voters)
+  }
+
+  #decide(own: number, voters: readonly string[]): void {
+    const hashes = voters.flatMap((store) => this.#votes.get(store) ?? [])
+    const majority = hashes.find((hash) => 2 * hashes.filter((each) => each === hash).length > voters.length)
+    if (majority === undefined) {
+      if (hashes.every((hash) => hash === own)) return
+      this.#range.dispute = `its replicas differ after entry ${this.#index}, and no checksum has a majority; start the missing voters`
+      return
+    }
+    this.#range.dispute = null
+    this.#disputedRounds = 0
+    if (majority === own) return
+    this.#range.halt(`its checksum differs from the majority's after entry ${this.#index}`)
+    this.#outvoted()
+  }
+}
