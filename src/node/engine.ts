@@ -1,7 +1,8 @@
-import { existsSync, rmSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
 import { makePrivate } from '../base/io/private-files.ts'
+import { syncDirectory } from '../base/io/sync-directory.ts'
 import { StateFile } from '../cluster/underlay/shell/state-file.ts'
 import type { Config } from '../config/index.ts'
 import type { Engine } from '../kv/engine/engine.ts'
@@ -54,6 +55,14 @@ export async function openServedEngine(options: StoreOptions, context: NodeConte
   const path = storePath(context.dataPath)
   const mark = join(path, LOSSY_FILE)
   let refused: unknown = null
+  if (!existsSync(mark) && hasLostStore(options, context)) {
+    context.log.error(
+      { path },
+      'Database missing: this node does not vote until its replicas are rebuilt from the other nodes',
+    )
+    mkdirSync(path, { recursive: true, mode: 0o700 })
+    writeMarker(mark)
+  }
   if (!existsSync(mark)) {
     try {
       const engine = await openEngine(options, context, { shrink: true })
@@ -86,8 +95,22 @@ function lossRefusal(path: string, alone: readonly string[]): BrokerError {
   return refusal(path, reason)
 }
 
+/** Throws if an earlier start found that the store in `path` has lost writes, and did not finish handling that. */
+export function refuseIfLossy(path: string): void {
+  if (existsSync(join(path, LOSSY_FILE)))
+    throw refusal(path, `it has lost acknowledged writes; use ${LOSS} to start without them`)
+}
+
+/** Whether a member of a cluster has no database. Its node id is outside the store, and may have voted and acknowledged. */
+function hasLostStore({ engine }: StoreOptions, context: NodeContext): boolean {
+  const path = storePath(context.dataPath)
+  const hasDatabase = [...Object.values(MARKER_FILES), 'durable'].some((file) => existsSync(join(path, file)))
+  return engine !== 'memory' && !hasDatabase && hadPeers(context)
+}
+
 function writeMarker(mark: string): void {
   writeFileSync(mark, '', { mode: 0o600, flush: true })
+  syncDirectory(dirname(mark))
 }
 
 /**
@@ -103,8 +126,7 @@ export async function openEngine(
   const path = storePath(context.dataPath)
   const { acceptLoss, hangMs } = options
   const shared = { path, acceptLoss, hangMs, fatal: (error: Error) => exitOnDiskFailure(error, context) }
-  if (!acceptLoss && existsSync(join(path, LOSSY_FILE)))
-    throw refusal(path, `it has lost acknowledged writes; use ${LOSS} to start without them`)
+  if (!acceptLoss) refuseIfLossy(path)
   const kind = await chooseEngine(options.engine, path, context)
   const warn = (message: string) => context.log.warn({ path }, message)
   const engine = await (kind === 'rocksdb' ? openRocks(shared, options) : openLmdb({ ...shared, shrink, warn }))

@@ -1,0 +1,78 @@
+/** One damaged disk costs a cluster of real processes no acknowledged message. */
+import { readFileSync, rmSync, statSync, truncateSync } from 'node:fs'
+import { connectAsync } from 'mqtt'
+import { expect, test } from 'vitest'
+import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
+
+type Nodes = [NodeProcess, NodeProcess, NodeProcess]
+
+async function start(fleet: Fleet, engine: string): Promise<Nodes> {
+  const nodes = (await fleet.star(3, ['--set', `store.engine=${engine}`])) as Nodes
+  await fleet.replicated(3)
+  const create = ['streams', 'create', 's', '--filter', 'data/#', '--partitions', '1']
+  await eventually(async () => (await nodes[0].run(...create)).code === 0, 'the stream is created')
+  return nodes
+}
+
+async function publish(node: NodeProcess, count: number): Promise<void> {
+  const client = await connectAsync(`mqtt://${node.listener('tcp')}`)
+  await Promise.all(
+    Array.from({ length: count }, (_, i) => client.publishAsync(`data/${i}`, `reading-${count}-${i}`, { qos: 1 })),
+  )
+  await client.endAsync()
+}
+
+async function lead(node: NodeProcess): Promise<void> {
+  const leads = async () => {
+    await node.run('ranges', 'transfer', 'stream-1', '--to', node.name)
+    return (await node.metric('flockmq_range_leader', '"stream-1"')) === 1
+  }
+  await eventually(leads, `${node.name} leads the stream`, 120_000)
+}
+
+/** Waits until the node has a healthy voter, and counts the different messages in it. A QoS 1 publish may be repeated. */
+async function recordsOn(node: NodeProcess): Promise<number> {
+  await lead(node)
+  const { stdout } = await node.run('streams', 'read', 's', '--from', '-1h')
+  return new Set(stdout.match(/reading-\d+-\d+/g)).size
+}
+
+test('a leader that has silently lost a table file is outvoted and rebuilt', { timeout: 400_000 }, async () => {
+  await using(async (fleet) => {
+    const [a, b, c] = await start(fleet, 'rocksdb')
+    await a.run('balancers', 'off', 'leader-spread')
+    await lead(c)
+    await publish(c, 300)
+    await c.kill('SIGTERM')
+    await c.start()
+    await c.kill('SIGTERM')
+    const directory = `${c.data}/store/rocksdb`
+    const manifest = `${directory}/${readFileSync(`${directory}/CURRENT`, 'utf8').trim()}`
+    truncateSync(manifest, statSync(manifest).size - 1)
+    await c.start()
+    await lead(c)
+    await publish(c, 1)
+    await eventually(async () => c.allOutput.includes("differs from the majority's"), 'the leader is outvoted')
+    await eventually(async () => (await c.metric('flockmq_range_halted')) === 0, 'its replica is removed')
+    expect(await recordsOn(c)).toBe(301)
+    expect(a.allOutput + b.allOutput).not.toContain('Range halted')
+  })
+})
+
+test.each(['rocksdb', 'lmdb'])('a node without its %s store does not vote', { timeout: 400_000 }, async (engine) => {
+  await using(async (fleet) => {
+    const [a, b, c] = await start(fleet, engine)
+    await lead(c)
+    await b.kill('SIGTERM')
+    await publish(a, 100)
+    await Promise.all([a.kill(), c.kill()])
+    rmSync(`${c.data}/store`, { recursive: true })
+    await b.start()
+    for (const node of [a, c]) node.args = ['--seed', b.address, '--set', `store.engine=${engine}`]
+    await c.start()
+    await eventually(async () => c.allOutput.includes('Replica dropped'), 'the node refuses to vote')
+    await a.start()
+    expect(await recordsOn(c)).toBe(100)
+    await fleet.replicated(3)
+  })
+})
