@@ -208,6 +208,10 @@ function addCheck(program: Command, finish: (exitCode: number) => void): void {
     .description('Verify the data directory of a stopped node, and report damaged records.')
     .argument('<directory>', 'data directory')
     .option('--json', 'print JSON')
+    .option(
+      '--prepare-downgrade',
+      'if there is no damage, remove the unused column families that an older release cannot open',
+    )
     .addHelpText('after', examples('flockmq check /var/lib/flockmq', 'flockmq check data --json'))
     .action(async (folder, flags) => finish(await check(folder, flags)))
 }

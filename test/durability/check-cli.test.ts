@@ -1,4 +1,14 @@
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createHash } from 'node:crypto'
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import { inboxStart } from '../../src/inbox/index.ts'
@@ -82,6 +92,36 @@ test('refuses a database that has lost durable writes', async () => {
     /^flockmq: Cannot open the database .* acknowledged writes are lost; use --accept-loss to start without them\n$/,
   )
 }, 60_000)
+
+function digestsOf(directory: string): string[] {
+  const files = readdirSync(directory, { recursive: true }).map((name) => `${directory}/${name}`)
+  const digest = (file: string) => createHash('sha256').update(readFileSync(file)).digest('hex')
+  return files.sort().map((file) => `${file} ${statSync(file).isFile() ? digest(file) : ''}`)
+}
+
+test.each([
+  ['rocksdb', /^MANIFEST/],
+  ['lmdb', /^data\.mdb/],
+])('changes no byte of a %s store, whole or with a halved file', async (engine, pattern) => {
+  const node = new ProcessNode(`${root}/${engine}`, [`store.engine=${engine}`])
+  for (const topic of ['in-a-table', 'in-the-log']) {
+    await node.start()
+    const talker = new TestClient(node.dial, node.until)
+    await talker.connect('c')
+    await talker.publish(topic, 'retained', { retain: true })
+    await node.kill()
+  }
+  const store = `${node.data}/store`
+  const whole = digestsOf(store)
+  expect(await runCli(['check', node.data])).toMatchObject({ code: 0, stdout: expect.stringContaining('retained 2') })
+  expect(digestsOf(store)).toEqual(whole)
+
+  const file = `${store}/${engine}/${readdirSync(`${store}/${engine}`).find((name) => pattern.test(name))}`
+  truncateSync(file, statSync(file).size >> 1)
+  const damaged = digestsOf(store)
+  expect(await runCli(['check', node.data])).toMatchObject({ code: 1 })
+  expect(digestsOf(store)).toEqual(damaged)
+})
 
 test('handles a directory that is not a data directory, and one without a store', async () => {
   mkdirSync(`${root}/other`)

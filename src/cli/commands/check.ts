@@ -37,13 +37,16 @@ interface Findings {
 }
 
 /**
- * Verifies every record in the data directory of a stopped node. Fails if a node is running there. Opening the database
- * replays its write-ahead log, which changes files but no record.
+ * Verifies every record in the data directory of a stopped node. Fails if a node is running there. It changes
+ * the store only with `prepareDowngrade`, and only if there is no damage.
  */
-export async function check(path: string, flags: { json?: boolean }): Promise<number> {
+export async function check(path: string, flags: { json?: boolean; prepareDowngrade?: boolean }): Promise<number> {
   const dataDir = openExistingDataDirectory(path)
   try {
     const found = await readAll(dataDir)
+    // Closing the database drops its unused column families.
+    if (flags.prepareDowngrade && found.damaged === 0 && found.records > 0)
+      await (await openOfflineEngine(dataDir)).close()
     process.stdout.write(flags.json ? escapeJson(formatJson(dataDir, found)) : escapeLines(formatText(dataDir, found)))
     return found.damaged === 0 ? EXIT.ok : EXIT.failed
   } finally {
@@ -56,12 +59,9 @@ async function readAll(dataDir: DataDirectory): Promise<Findings> {
   const found: Findings = { ranges: [], records: 0, tenants: new Map(), damage: [], damaged: 0 }
   // There is nothing to check if the store directory is missing, as on a node with `store.engine: memory`.
   if (!existsSync(storePath(dataDir.path))) return found
-  const engine = await openOfflineEngine(dataDir)
-  try {
-    await readStore(engine, found)
-  } finally {
-    await engine.close()
-  }
+  const { inspectStore } = await import('../../node/inspect-store.ts')
+  const open = (path: string): Promise<Engine> => openOfflineEngine({ ...dataDir, path })
+  await inspectStore(dataDir.path, open, (engine) => readStore(engine, found))
   return found
 }
 

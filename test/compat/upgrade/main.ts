@@ -51,7 +51,7 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
     await workload.beforeStop(node)
     await cluster.stop(node, options.kill ? 'SIGKILL' : 'SIGTERM')
     // After a crash, the current build must close the database once before an older release can open it.
-    if (options.kill && build === release) await current.run(['check', cluster.dataOf(node)])
+    if (options.kill && build === release) await current.run(['check', '--prepare-downgrade', cluster.dataOf(node)])
     await cluster.start(node, build)
     await cluster.healthy()
     await workload.exercise()

@@ -1,6 +1,7 @@
 import type { MessagePort } from 'node:worker_threads'
 import { DurableMarker } from './durable-marker.ts'
-import { decodeNumber, FORMAT, FORMAT_KEY, LAST_BATCH_KEY } from './layout.ts'
+import { FORMAT, FORMAT_KEY } from './layout.ts'
+import { checkOpened } from './open-checks.ts'
 
 /**
  * The storage worker: the thread that writes groups of batches, because a synced write blocks until it is on disk.
@@ -114,28 +115,10 @@ export class StorageWorker {
     port.on('message', (request: Request) => this.#handle(request))
   }
 
-  #open({ markerPath, acceptLoss }: StorageWorkerData): void {
-    const format = this.#writer.getInternal(FORMAT_KEY)
-    const number = decodeNumber(this.#writer.getInternal(LAST_BATCH_KEY))
-    if (format !== undefined && Buffer.from(format).readUInt32BE() > FORMAT) {
-      throw new Error(
-        `its format ${Buffer.from(format).readUInt32BE()} is newer than ${FORMAT}, the latest that this release supports`,
-      )
-    }
-    const marker = new DurableMarker(markerPath)
+  #open(setup: StorageWorkerData): void {
+    const marker = new DurableMarker(setup.markerPath)
     const known = marker.number
-    if (!acceptLoss && known === null && number > 0) {
-      throw new Error(
-        `"${markerPath}" is missing or damaged, so writes after storage batch ${number} may be lost; use --accept-loss to start anyway`,
-      )
-    }
-    const lost = Math.max(0, (known ?? 0) - number)
-    if (!acceptLoss && lost > 0) {
-      const found = number === 0 ? 'is empty' : `ends at batch ${number}`
-      throw new Error(
-        `batch ${known} was durable, but the database ${found}: its log is damaged and acknowledged writes are lost; use --accept-loss to start without them`,
-      )
-    }
+    const { format, number, lost } = checkOpened((key) => this.#writer.getInternal(key), known, setup)
     if (format === undefined || Buffer.from(format).readUInt32BE() < FORMAT) {
       const bytes = Buffer.alloc(4)
       bytes.writeUInt32BE(FORMAT)

@@ -33,11 +33,12 @@ export interface Environment {
  */
 export function openEnvironment(
   path: string,
-  { mapBytes, families }: { mapBytes: number; families: readonly string[] },
+  { mapBytes, families, readOnly = false }: { mapBytes: number; families: readonly string[]; readOnly?: boolean },
 ): Environment {
   const binary = { keyEncoding: 'binary', encoding: 'binary', cache: false } as const
   const environment = open({
     path,
+    readOnly,
     noSubdir: false,
     mapSize: mapBytes,
     maxDbs: families.length + 2,

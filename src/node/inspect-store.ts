@@ -1,0 +1,59 @@
+import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { BrokerError, errorMessage } from '../base/errors.ts'
+import type { Engine } from '../kv/engine/engine.ts'
+import { refuseIfLossy, storePath } from './engine.ts'
+
+/**
+ * Calls `read` with the database of a stopped node, and changes no byte of its store. Whatever an engine must write goes
+ * to a scratch directory.
+ * @param open opens the database of the given data directory for writing
+ */
+export async function inspectStore(
+  dataPath: string,
+  open: (dataPath: string) => Promise<Engine>,
+  read: (engine: Engine) => Promise<void>,
+): Promise<void> {
+  const store = storePath(dataPath)
+  refuseIfLossy(store)
+  const scratch = makeScratch(dataPath)
+  try {
+    const engine = await openCopy(store, scratch, open).catch((error: unknown) => {
+      throw new BrokerError('STORAGE_FAILED', errorMessage(error).replaceAll(scratch, dataPath))
+    })
+    try {
+      await read(engine)
+    } finally {
+      await engine.close()
+    }
+  } finally {
+    rmSync(scratch, { recursive: true, force: true })
+  }
+}
+
+/** A container may have no writable temporary directory. */
+function makeScratch(dataPath: string): string {
+  try {
+    return mkdtempSync(join(tmpdir(), 'flockmq-inspect-'))
+  } catch {
+    return mkdtempSync(join(dataPath, 'inspect-'))
+  }
+}
+
+async function openCopy(store: string, scratch: string, open: (dataPath: string) => Promise<Engine>): Promise<Engine> {
+  const copy = storePath(scratch)
+  mkdirSync(copy)
+  for (const entry of readdirSync(store, { withFileTypes: true })) {
+    if (entry.isFile()) copyFileSync(join(store, entry.name), join(copy, entry.name))
+  }
+  if (existsSync(join(store, 'lmdb/data.mdb'))) {
+    const { openReadOnly } = await import('../kv/engine/lmdb/read-only.ts')
+    return await openReadOnly(store, copy)
+  }
+  if (existsSync(join(store, 'rocksdb'))) {
+    const { copyToScratch } = await import('../kv/engine/rocksdb/scratch-copy.ts')
+    await copyToScratch(join(store, 'rocksdb'), join(copy, 'rocksdb'))
+  }
+  return await open(scratch)
+}
