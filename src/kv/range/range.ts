@@ -236,6 +236,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
 
   /** Builds the entry that splits the range at `key`. Throws if either side would be empty. */
   proposeSplit(key: Uint8Array, child: string, nowMs: number): SplitEntry {
+    // The new range would start with a fresh checksum, which hides the damage.
+    if (this.dispute !== null) throw this.disputeError()
     const { start, end, id } = this.#descriptor
     const objection = this.#splitError()
     if (objection !== null) throw objection

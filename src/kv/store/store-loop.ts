@@ -36,7 +36,7 @@ export class StoreLoop implements BatchListener {
   readonly #runQueue: RunQueue
   readonly #batches: BatchScheduler
   readonly #outbox: PacketOutbox
-  readonly #loggedAsHalted = new WeakSet<ReplicaHandle>()
+  readonly #loggedAsHalted = new WeakMap<ReplicaHandle, string>()
   readonly #ticker: RaftTicker
   /** Fires when the time-triggered commands of some range, such as session expiry and will messages, may be due. */
   readonly #dueTimer: DeadlineTimer
@@ -174,8 +174,8 @@ export class StoreLoop implements BatchListener {
     this.#options.observeTime?.(replica.appliedMs)
     if (data.length > from) writeBatch.families.push({ family: replica.service, until: data.length, from })
     if (replica.waits) this.#runQueue.add(replica)
-    if (replica.halted !== null && !this.#loggedAsHalted.has(replica)) {
-      this.#loggedAsHalted.add(replica)
+    if (replica.halted !== null && this.#loggedAsHalted.get(replica) !== replica.halted) {
+      this.#loggedAsHalted.set(replica, replica.halted)
       this.#options.log.error(
         { range: replica.id, reason: replica.halted },
         'Range halted: its replica on this node serves no more requests',

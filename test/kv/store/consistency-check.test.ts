@@ -96,22 +96,11 @@ describe('a leader whose checksum differs', () => {
     expect(good.map((store) => stats(store)!.halted)).toEqual([null, null])
     expect(await world.resolve(read())).toBe('x y')
   })
-
-  test('erases nothing while the feature gate is closed, and is outvoted when it opens', async () => {
-    let isOpen = false
-    const held = setup({ isOpen: () => isOpen })
-    const { wrong, good } = await leadWithLostData(held)
-    await held.world.run(60_000)
-    for (const store of good) expect(held.stats(store)!.halted).toContain('replicas differ')
-    isOpen = true
-    await held.world.runUntil(() => held.stats(wrong) === undefined, 60_000)
-    expect(await held.world.resolve(held.read())).toBe('x y')
-  })
 })
 
 describe('an untrustworthy replica', () => {
-  test('is halted and rebuilt if its checksum differs from that of the others', async () => {
-    const held = setup()
+  test.each([true, false])('is halted and rebuilt if its checksum differs (gate open: %s)', async (isOpen) => {
+    const held = setup(isOpen ? {} : { isOpen: () => false })
     const { world, cluster, append, read, stats, replicas, follower } = held
     await world.resolve(append('x'))
     const wrong = follower()

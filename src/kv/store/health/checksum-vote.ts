@@ -96,7 +96,9 @@ export class ChecksumVote {
         if (store !== storeId) outbox.send(store, { type: 'checksum', range: latest.id, index, hash })
       }
     }
-    this.#decide(hash, voters)
+    // Without the feature gate only the leader votes, because older replicas could not end a dispute.
+    const others = [...this.#votes.keys()].filter((store) => store !== storeId)
+    this.#decide(hash, allVote ? voters : others.slice(0, 1))
   }
 
   #decide(own: number, voters: readonly string[]): void {
@@ -104,7 +106,7 @@ export class ChecksumVote {
     const majority = hashes.find((hash) => 2 * hashes.filter((each) => each === hash).length > voters.length)
     if (majority === undefined) {
       if (hashes.every((hash) => hash === own)) return
-      this.#range.dispute = `its replicas differ after entry ${this.#index}, and no checksum has a majority; start the missing voters`
+      this.#range.dispute = `its replicas differ after entry ${this.#index}, and no checksum has a majority; start the missing voters, or recover the range`
       return
     }
     this.#range.dispute = null
