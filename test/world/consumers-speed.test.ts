@@ -167,6 +167,20 @@ test('a new member of an ordered group does not overtake the read-ahead of anoth
   }
 })
 
+test('an ordered group keeps its order when a member that was behind reconnects', async () => {
+  const trial = await ConsumerTrial.start()
+  const habits = { filter: '$oshare/g/data', window: 1, workMs: 2 }
+  await trial.connect('a', habits)
+  const behind = await trial.connect('b', { ...habits, workMs: 100 })
+  await trial.publish(2_000)
+  behind.client.leave('disconnect')
+  await trial.wait(250)
+  await trial.connect('b', habits)
+  await trial.msUntil()
+  const byPublisher = [...trial.done].toSorted((a, b) => (a % 10) - (b % 10))
+  expect(byPublisher).toEqual(Array.from({ length: 2_000 }, (_, i) => 10 * (i % 200) + Math.floor(i / 200)))
+})
+
 test('a paused member of an ordered group does not block a new one, and the order holds', async () => {
   const trial = await ConsumerTrial.start()
   const habits = { filter: '$oshare/g/data', window: 1, workMs: 2 }

@@ -399,6 +399,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   #fallSilent(): void {
     this.run()
+    if (this.#state !== 'open') return this.#watchClient()
     this.#state = 'silent'
     this.#progress = null
     this.#unbindUnsent()
@@ -606,7 +607,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     }
     if (this.#proposals > 0) return
     // Entries return only once the group has stopped assigning more, which would overtake them.
-    const mayReturn = this.#credit <= this.#known.size && this.#batch.length === 0
+    const mayReturn = this.#credit <= this.#known.size && !(isOrdered && this.#batch.length > 0)
     const surplus = mayReturn ? this.#window.takeSurplus(nowMs, isOrdered) : []
     if (isOrdered && surplus.length > 0) this.#isParked = true
     const credit = this.#wantedCredit(nowMs)

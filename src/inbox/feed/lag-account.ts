@@ -6,6 +6,10 @@ const PERIOD_MS = 250
 const WAITING_PERIODS = 8
 /** The node is saturated if the client's own time is at most this part of a period. The client's speed is then unknown. */
 const SATURATED_SHARE = 0.25
+/** A client that needs more of its own time per message is slow, even if a small window lets it run out of work. */
+const MESSAGE_MS_MAX = 2
+/** A client that needs longer for the broker's part of the backlog does not keep up, and causes no backpressure. */
+const CATCH_UP_MS_MAX = 120_000
 
 export interface LagSample {
   nowMs: number
@@ -31,6 +35,8 @@ export class LagAccount {
   #last: LagSample
   #isStarved = false
   #clientMs = 0
+  /** The client's own time and its acknowledgements since it last ran out of work. */
+  readonly #round = { ms: 0, acknowledged: 0 }
   /** A new client has had no time to run out of work yet. */
   #waitingPeriods = WAITING_PERIODS / 2
   #excused = 0
@@ -55,10 +61,17 @@ export class LagAccount {
   /** @param isWaiting true if the client has acknowledged everything that it was sent */
   sample(sample: LagSample, isWaiting: boolean, messagesMax: number): void {
     const idleMs = sample.nowMs - this.#last.nowMs - (sample.busyMs - this.#last.busyMs)
-    if (!this.#isStarved) this.#clientMs += idleMs
+    const ownMs = this.#isStarved ? 0 : idleMs
+    const round = this.#round
+    this.#clientMs += ownMs
+    round.ms += ownMs
+    round.acknowledged += sample.acknowledged - this.#last.acknowledged
     this.#isStarved = false
     this.#last = sample
-    if (isWaiting) this.#waitingPeriods = WAITING_PERIODS
+    if (isWaiting) {
+      if (round.ms <= MESSAGE_MS_MAX * round.acknowledged) this.#waitingPeriods = WAITING_PERIODS
+      round.ms = round.acknowledged = 0
+    }
     if (sample.nowMs - this.#start.nowMs >= PERIOD_MS) this.#endPeriod(sample, messagesMax)
   }
 
@@ -90,8 +103,8 @@ export class LagAccount {
     this.#unreported = Math.max(0, this.#unreported + excused - this.#excused)
     this.#excused = excused
     this.#spare = isSaturated ? excused : Math.max(0, Math.min(excused, this.#spare + possible - arrived))
-    // A client that acknowledges nothing must not cause backpressure, whatever the broker owed it before.
-    const isStuck = !isWaiting && acknowledged === 0 && excused > 0
+    const isStuck = !isWaiting && excused * (end.nowMs - this.#start.nowMs) > acknowledged * CATCH_UP_MS_MAX
+    if (isStuck) this.#spare = 0
     this.keepsUp = end.backlog - excused < messagesMax / 2 && !isStuck
     this.#start = end
     this.#clientMs = 0

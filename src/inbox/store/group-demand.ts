@@ -1,6 +1,6 @@
 /** Shares a group's messages by the speed that each member's node reports (feature gate `delivery-windows`). */
 import type { MemberDemand } from './command.ts'
-import { assignedTo, capacityOf, type GroupContext, onlineMembers } from './group-entries.ts'
+import { capacityOf, type GroupContext, onlineMembers } from './group-entries.ts'
 import type { GroupMember } from './group-record.ts'
 
 /**
@@ -21,8 +21,7 @@ export function recordDemand(
     member.stalledCredit = member.assigned + TRIAL_ENTRIES
   }
   if (member.progress !== 'joining') member.progress = progress
-  const { handover = 0 } = member
-  if (progress === 'stalled' || acknowledged.some((sequence) => sequence >= handover)) member.handover = 0
+  member.handover = progress === 'stalled' ? 0 : Math.max(0, (member.handover ?? 0) - acknowledged.length)
 }
 
 /** Where no member is steady, a stalled one is probably collecting a batch, and gets its whole credit. */
@@ -66,13 +65,14 @@ export function chooseLeastLoaded(opened: GroupContext, online: readonly GroupMe
 
 /**
  * Makes a new member of an ordered group wait. It takes over publishers whose older messages may still be in the
- * read-ahead of other members, and must not overtake those. A stalled member of such a group has no read-ahead.
+ * read-ahead of other members, and must not overtake those. A node sends entries in the order of their assignment, so
+ * as many acknowledgements show that all were sent. A stalled member of such a group has no read-ahead.
  */
 export function beginHandover(opened: GroupContext, member: GroupMember): void {
   member.progress = 'joining'
   for (const other of onlineMembers(opened.group)) {
     const mayHoldUnsent = other !== member && other.progress !== 'stalled'
-    other.handover = mayHoldUnsent ? (assignedTo(opened, other).at(-1)?.sequence ?? 0) : 0
+    other.handover = mayHoldUnsent ? other.assigned : 0
   }
 }
 

@@ -69,7 +69,7 @@ export interface GroupMember {
   progress?: MemberProgress
   /** The credit of a stalled member while another one is steady. */
   stalledCredit?: number
-  /** Joining members wait until this member has acknowledged this sequence number or a later one. 0 if they do not. */
+  /** Joining members wait until this member has acknowledged this many more entries. */
   handover?: number
 }
 
