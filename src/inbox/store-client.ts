@@ -266,7 +266,10 @@ export class InboxStoreClient implements Inbox {
       if (deadlineMs <= 0) return
       const query = { type: 'head', key: start, wills: true } as const
       if ((await this.#ranges.query(start, query, { deadlineMs }).catch(() => null)) !== 'will-pending') return
-      const pauseMs = backoffMs(polls, WILL_POLL_MS_MIN, WILL_POLL_MS_MAX)
+      // A slow response means that the leader is busy, and more polls would only delay the will.
+      const leftMs = untilMs - this.#clock.monotonic()
+      const tookMs = deadlineMs - leftMs
+      const pauseMs = Math.max(backoffMs(polls, WILL_POLL_MS_MIN, WILL_POLL_MS_MAX), Math.min(tookMs, leftMs))
       await new Promise<void>((resolve) => void this.#clock.after(pauseMs, resolve))
     }
   }

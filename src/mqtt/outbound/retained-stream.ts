@@ -28,13 +28,14 @@ const LIVE_TOPICS_MAX = 10_000
 const RETRY_DELAY_MS_MAX = 5_000
 
 /**
- * The read that checks whether a filter matches any retained message. A SUBACK waits for it, so its timeout is short.
+ * The read that checks whether a filter matches any retained message. A SUBACK waits for it. A timeout costs two
+ * commands and another read, so it must be longer than a read takes in a storm.
  */
 const FIRST_MESSAGE: RetainPageRequest = {
   after: null,
   messagesMax: 1,
   bytesMax: FIRST_PAGE.bytesMax,
-  deadlineMs: 1_000,
+  deadlineMs: 4_000,
 }
 
 export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain'>
