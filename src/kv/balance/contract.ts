@@ -38,6 +38,8 @@ export interface StoreView {
   alive: boolean
   /** How long the store has been dead, in ms; 0 while it is alive. */
   deadForMs: number
+  /** True while gossip suspects the node. It still counts as alive. */
+  suspect?: boolean
   /** True if the node is being removed from the cluster permanently. Its replicas must first move to other nodes. */
   decommissioning: boolean
   /**

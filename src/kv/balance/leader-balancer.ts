@@ -34,7 +34,9 @@ export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore
   if (leader === null || view.hasNewLeader || !view.movesByCount(range) || range.ledForMs < view.rules.coolDownMs)
     return null
-  const { service } = range.descriptor
+  const { service, replicas } = range.descriptor
+  // A new leader starts the wait for a failed node's lease again, which would delay that node's clients.
+  if (replicas.some(({ store }) => view.store(store)?.suspect)) return null
   const successor = leaderSuccessorOf(view, range)
   if (successor === null) return null
   if (!view.uneven(view.leaders, service, leader, successor)) return lighterLeaderStep(view, range, successor)

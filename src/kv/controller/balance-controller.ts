@@ -231,6 +231,7 @@ export class BalanceController {
       zone: zoneOf(record),
       alive,
       deadForMs: alive ? 0 : ageMs,
+      ...(state === 'suspect' && { suspect: true }),
       decommissioning: meta().members.get(record.id)?.leaving ?? false,
       draining:
         record.id === underlay.self.id ? this.#draining : hasClockSkew(record.id) || (report?.draining ?? false),
