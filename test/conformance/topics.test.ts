@@ -214,9 +214,13 @@ test('[MQTT-4.8.2-3] members of one group may have different QoS', async () => {
   const low = await h.subscriber(`$share/g/${topic}`, 0)
   const high = await h.subscriber(`$share/g/${topic}`, 2)
   const publisher = await h.connect()
-  for (let i = 0; i < 4; i++) await publisher.publish(topic, `${i}`, { qos: 1 })
-  for (let i = 0; i < 2; i++) await low.receive({ qos: 0 })
-  for (let i = 0; i < 2; i++) await high.receive({ qos: 1 })
+  // Members take turns while none has an unacknowledged message.
+  for (let round = 0; round < 2; round++) {
+    for (let i = 0; i < 2; i++) await publisher.publish(topic, `${i}`, { qos: 1 })
+    await low.receive({ qos: 0 })
+    await high.receive({ qos: 1 })
+    await high.expectSilence()
+  }
 })
 
 test('a message for a group carries the identifier and the retain flag that the member asked for', async () => {
