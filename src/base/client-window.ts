@@ -23,6 +23,7 @@ interface Round {
   sentMs: number
   inFlight: number
   acknowledged: number
+  firstAckMs: number
 }
 
 /**
@@ -96,7 +97,8 @@ export class ClientWindow {
     }
     this.#newest = id
     this.#wasIdle = inFlight === 1 || (this.#wasIdle && inFlight < FIRST_LIMIT)
-    if (this.#round === null && inFlight >= this.limit) this.#round = { id, sentMs: nowMs, inFlight, acknowledged: 0 }
+    if (this.#round === null && inFlight >= this.limit)
+      this.#round = { id, sentMs: nowMs, inFlight, acknowledged: 0, firstAckMs: 0 }
   }
 
   /** Records that the broker dropped a message after {@link sent}. That says nothing about the client's speed. */
@@ -114,6 +116,7 @@ export class ClientWindow {
     this.#probed = 0
     const round = this.#round
     if (round === null) return
+    if (round.acknowledged === 0) round.firstAckMs = nowMs
     const elapsedMs = nowMs - round.sentMs
     // The count ends a round whose message the client never acknowledges.
     if (++round.acknowledged >= round.inFlight || id === round.id) this.#endRound(round, elapsedMs)
@@ -148,14 +151,16 @@ export class ClientWindow {
     }
   }
 
-  #endRound({ inFlight }: Round, latencyMs: number): void {
+  #endRound({ inFlight, acknowledged, sentMs, firstAckMs }: Round, latencyMs: number): void {
     const before = this.#slowRound
     let limit = inFlight * Math.min(GROWTH_MAX, WORK_MS / Math.max(1, latencyMs))
     this.#round = null
     this.#slowRound = latencyMs > WORK_MS ? { inFlight, latencyMs } : null
     if (this.#slowRound === null) {
-      // The latency of a batch is mostly not time in a queue.
-      if (this.isBatching) limit = Math.max(limit, 4 * inFlight)
+      // If the acknowledgements of a whole window arrive together, their latency was not time in a queue.
+      const isTogether = acknowledged >= FIRST_LIMIT && firstAckMs - sentMs >= 0.9 * latencyMs
+      if (isTogether) limit = GROWTH_MAX * inFlight
+      else if (this.isBatching) limit = Math.max(limit, 4 * inFlight)
     } else if (before !== null && isIndependent(inFlight / before.inFlight, latencyMs / before.latencyMs)) {
       this.#isParallel = true
       limit = Math.max(2 * inFlight, before.inFlight)

@@ -119,7 +119,10 @@ describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clien
     const lines = Array.from({ length: 20 }, (_, i) => `m${i}`)
     const publisher = start('pub', ['-t', 'shared', '-q', '1', '-l'], `${lines.join('\n')}\n`)
     expect(await publisher.end()).toBe(0)
-    const got = await Promise.all(members.map((member) => member.matching(/^message/, 10)))
+    // The shares depend on how fast each member acknowledges.
+    const received = () => Promise.all(members.map((member) => member.matching(/^message/, 1)))
+    await vi.waitFor(async () => expect((await received()).flat()).toHaveLength(20), 60_000)
+    const got = await received()
     expect(
       got
         .flat()

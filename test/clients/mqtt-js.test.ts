@@ -139,8 +139,11 @@ for (const transport of ['tcp', 'ws'] as const) {
         const publisher = await open()
         const payloads = Array.from({ length: 30 }, (_, i) => `${i}`)
         for (const payload of payloads) await publisher.mqtt.publishAsync(`${root}/shared`, payload, { qos: 1 })
+        // The shares depend on how fast each member acknowledges.
+        await vi.waitFor(() => expect(members.reduce((sum, { waiting }) => sum + waiting, 0)).toBe(30), 60_000)
+        for (const { waiting } of members) expect(waiting).toBeGreaterThan(0)
         const got = await Promise.all(
-          members.map(async (member) => await Promise.all(Array.from({ length: 10 }, () => member.next()))),
+          members.map(async (member) => await Promise.all(Array.from({ length: member.waiting }, () => member.next()))),
         )
         expect(
           got
