@@ -1,7 +1,8 @@
-import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { BrokerError, errorMessage } from '../base/errors.ts'
+import { copyDurableMarker } from '../kv/engine/disk/durable-marker.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import { refuseIfLossy, storePath } from './engine.ts'
 
@@ -44,9 +45,7 @@ function makeScratch(dataPath: string): string {
 async function openCopy(store: string, scratch: string, open: (dataPath: string) => Promise<Engine>): Promise<Engine> {
   const copy = storePath(scratch)
   mkdirSync(copy)
-  for (const entry of readdirSync(store, { withFileTypes: true })) {
-    if (entry.isFile()) copyFileSync(join(store, entry.name), join(copy, entry.name))
-  }
+  copyDurableMarker(store, copy)
   if (existsSync(join(store, 'lmdb/data.mdb'))) {
     const { openReadOnly } = await import('../kv/engine/lmdb/read-only.ts')
     return await openReadOnly(store, copy)

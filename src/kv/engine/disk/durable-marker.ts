@@ -1,5 +1,15 @@
-import { closeSync, existsSync, fdatasyncSync, fsyncSync, openSync, readSync, writeSync } from 'node:fs'
-import { dirname } from 'node:path'
+import {
+  closeSync,
+  copyFileSync,
+  existsSync,
+  fdatasyncSync,
+  fsyncSync,
+  openSync,
+  readSync,
+  statSync,
+  writeSync,
+} from 'node:fs'
+import { dirname, join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { syncDirectory } from '../../../base/io/sync-directory.ts'
 
@@ -85,4 +95,10 @@ export class DurableMarker {
     if (bytes.readUInt32LE(8) !== MAGIC || bytes.readUInt32LE(12) !== crc32(bytes.subarray(0, 12))) return null
     return Number(bytes.readBigUInt64LE(0))
   }
+}
+
+/** Copies the marker from one store directory to another, if it exists as a regular file. */
+export function copyDurableMarker(from: string, to: string): void {
+  const path = join(from, 'durable')
+  if (statSync(path, { throwIfNoEntry: false })?.isFile()) copyFileSync(path, join(to, 'durable'))
 }
