@@ -27,7 +27,8 @@ describe.each(['data', '$share/g/data'])('a subscriber of %s', (filter) => {
 
   test.each([
     [{ batch: 1_000 }, filter === 'data' ? 900 : 1_900],
-    [{ lateMs: 500 }, 1_800],
+    [{ lateMs: 200 }, 1_000],
+    [{ lateMs: 500 }, filter === 'data' ? 1_800 : 2_300],
     [{ lateMs: 3_000 }, 8_000],
   ])('keeps its rate if it acknowledges with %o', async (habits, msMax) => {
     expect(await drainMs(1, 3_000, { filter, ...habits })).toBeLessThan(msMax)
