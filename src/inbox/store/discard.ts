@@ -28,7 +28,7 @@ export function isFeedRevoked(queue: QueueState | null): boolean {
   return queue?.trim === REVOKED
 }
 
-/** Replaces a member's `conflict` if a deletion caused it, so that its client is not told of a takeover. */
+/** Replaces a member's `conflict` if a deletion caused it, so that its client gets no takeover reason. */
 export function explainConflict(txn: InboxTxn, { key, member }: Member, response: Response): Response {
   if (response !== 'conflict') return response
   const members = txn.inbox(key).group.get()?.members ?? []

@@ -7,7 +7,7 @@ import { PART_RETURNED, partStart, sequenceKey } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /**
- * Takes back the listed entries, except QoS 2 messages whose delivery has begun. An ordered group also takes back all
+ * Unassigns the listed entries, except QoS 2 messages whose delivery has begun. An ordered group also unassigns all
  * later ones, which the member's node may not know yet, and puts them directly at the front of the backlogs.
  */
 export function returnListed(
@@ -35,7 +35,7 @@ export function returnListed(
   }
 }
 
-/** Deletes an entry that a member has acknowledged after the group took it back. */
+/** Deletes an entry that a member has acknowledged after the group unassigned it. */
 export function endReturned(txn: InboxTxn, opened: GroupContext, sequence: number): void {
   const { inbox, queue, group } = opened
   if (txn.entry(inbox, queue.incarnation, sequence) === undefined) return

@@ -337,7 +337,7 @@ async function attachSession(
   // The response to a repeated attach no longer knows the previous user.
   const isInherited = attached.isInherited === true || (attached.sessionPresent && attempt.rights.isForeign)
   const isNewToUser = isInherited && settings!.sessionOwner === 'user'
-  // A client that is told of no session may reuse any packet id.
+  // A client that gets Session Present 0 may reuse any packet id.
   if (isNewToUser)
     await Promise.all(attached.received.map(({ packetId }) => services.inbox.release(attached.owner, packetId)))
   return {
