@@ -56,7 +56,7 @@ interface PendingBatch extends Batch {
  * 3. A synced batch writes the range's final metadata records and deletes the marker.
  *
  * While the marker exists, the replica must neither serve requests nor vote. After any failure, the driver restarts the
- * replica as uninitialized.
+ * replica as uninitialized. The install can fail only until the driver takes the final batch.
  */
 export class SnapshotReceiver {
   /**
@@ -108,13 +108,25 @@ export class SnapshotReceiver {
     return this.#inFlight === null
   }
 
+  /**
+   * False once the install has ended or the driver has taken the final batch. That batch cannot be withdrawn. A failure
+   * would leave a complete replica on disk that the store treats as empty, and whose keys it may give to another range.
+   */
+  get #abortable(): boolean {
+    return this.outcome === null && !this.#finalBatchTaken
+  }
+
+  get #finalBatchTaken(): boolean {
+    return this.#end !== null && this.#batches.length === 0
+  }
+
   /** Returns the ms since the snapshot transfer last made progress, by a received message or a completed write. */
   silentMs(nowMs: number): number {
     return nowMs - this.#lastActivityMs
   }
 
   receive(message: SnapshotChunk | SnapshotEnd | SnapshotCancel, nowMs: number): void {
-    if (this.outcome !== null) return
+    if (!this.#abortable) return
     this.#lastActivityMs = nowMs
     if (message.type === 'cancel') this.#fail(`the sender cancelled: ${message.reason}`)
     else {
@@ -144,7 +156,7 @@ export class SnapshotReceiver {
     this.#lastActivityMs = nowMs
     if (this.outcome !== null) return
     const { stream } = this.#options.offer
-    if (this.#end !== null && this.#batches.length === 0) {
+    if (this.#finalBatchTaken) {
       this.outcome = 'installed'
       this.#answers.push({ type: 'done', stream, outcome: 'installed' })
     } else if (this.#end === null) {
@@ -158,9 +170,9 @@ export class SnapshotReceiver {
     return this.#answers.shift() ?? null
   }
 
-  /** Aborts the installation of the snapshot and notifies its sender. */
+  /** Aborts the installation of the snapshot and notifies its sender, unless the final batch is being written. */
   cancel(reason: string): void {
-    if (this.outcome !== null) return
+    if (!this.#abortable) return
     this.#answers.push({ type: 'cancel', stream: this.#options.offer.stream, reason })
     this.#fail(reason)
   }

@@ -350,6 +350,11 @@ export class ReplicaSet implements ReplicaOwner {
     return {
       receiver,
       ended: (outcome) => {
+        const complete = findMarker(this.#context.engine, descriptor.service, descriptor.id) === null
+        assert(
+          complete === (outcome === 'installed'),
+          `The snapshot install of range "${descriptor.id}" ended as "${outcome}", which contradicts its marker on disk`,
+        )
         if (outcome === 'emptied') this.#addUninitialized(descriptor, to, log, snapshot, true)
         else this.#reopen(descriptor.id)
       },

@@ -200,7 +200,10 @@ test.each(seeds(60))('the disk always has the old state, the new state or a mark
     else if (move.receiver!.outcome === 'installed') {
       expect(sorted(dump(move.target))).toEqual(sorted(after))
       installed = true
-    } else await move.recover(before, after)
+    } else {
+      expect(findMarker(move.target, 'inbox', 'r1')).not.toBeNull()
+      await move.recover(before, after)
+    }
     if (findMarker(move.target, 'inbox', 'r1') === null) {
       before = dump(move.target)
       installed ||= JSON.stringify(sorted(before)) === JSON.stringify(sorted(after))

@@ -459,3 +459,35 @@ describe('the receiver aborts', () => {
     expect([receiver.answer()?.type, receiver.answer()]).toEqual(['credit', null])
   })
 })
+
+describe("the receiver's outcome matches its disk", () => {
+  const sent = () => run(senderOf(sourceEngine({ b: '1' }), offerOf(1), plenty()), receiverOf(), new MemoryEngine())
+  const chunks = () => sent().filter((each) => each.type === 'chunk')
+  const end = () => sent().find((each) => each.type === 'end')!
+
+  test.each<[string, (receiver: SnapshotReceiver) => void]>([
+    ['the driver cancels', (receiver) => receiver.cancel('an election')],
+    ['the sender cancels', (receiver) => receiver.receive({ type: 'cancel', stream: 1, reason: 'a new leader' }, 0)],
+    ['a chunk is duplicated', (receiver) => receiver.receive(chunks()[0]!, 0)],
+    ['the end is duplicated', (receiver) => receiver.receive(end(), 0)],
+  ])('if %s during any write', (_, interrupt) => {
+    const messages = [...chunks(), end()]
+    for (let during = 0; during <= messages.length; during++) {
+      const receiver = receiverOf()
+      const target = new MemoryEngine()
+      for (let i = 0; i <= during; i++) {
+        if (i > 0) receiver.receive(messages[i - 1]!, 0)
+        target.apply(receiver.next(0)!)
+        if (i === during) interrupt(receiver)
+        receiver.persisted(0)
+      }
+      // A copy that arrives before its original is valid, and the install continues.
+      if (receiver.outcome === null && during < messages.length) continue
+      const complete = findMarker(target, 'inbox', 'r1') === null
+      expect(receiver.outcome).toBe(complete ? 'installed' : 'failed')
+      for (let answer = receiver.answer(); answer !== null; answer = receiver.answer()) {
+        expect(answer.type).not.toBe(complete ? 'cancel' : 'done')
+      }
+    }
+  })
+})

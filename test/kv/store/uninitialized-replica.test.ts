@@ -1,11 +1,15 @@
 import { expect, test } from 'vitest'
+import { compareBytes } from '../../../src/kv/engine/bytes.ts'
+import type { Batch } from '../../../src/kv/engine/engine.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { emptyRange } from '../../../src/kv/snapshot/index.ts'
+import { markerKey } from '../../../src/kv/snapshot/schema.ts'
 import { RangeLog } from '../../../src/kv/store/replica/range-log.ts'
 import { uninitializedRecord } from '../../../src/kv/store/replica/uninitialized-replica.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
+import { WatchedEngine } from '../sim/watched-engine.ts'
 import { bytes, Toy, ToyObserver } from '../toy.ts'
 import { setup } from './merge-setup.ts'
 
@@ -100,4 +104,39 @@ test('a replica that is installing a snapshot votes when the sender dies', async
   expect((await world.resolve(append('a', 'y')))?.length).toBe(2)
   // Allow for an election and a new snapshot, but not for the 30 s sender timeout.
   expect(world.clock.monotonic() - deadMs).toBeLessThan(12_000)
+})
+
+test('a snapshot that is cancelled during its final write is installed, and survives a restart', async () => {
+  const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 1, delayMsMax: 1 } })
+  const marker = markerKey('inbox', 'inbox-1')
+  let stream = 0
+  let cancelled = false
+  const submitted = ({ writes }: Batch): void => {
+    if (!writes.some(({ write }) => write.type === 'delete' && compareBytes(write.key, marker) === 0)) return
+    const message = { type: 'cancel', stream, reason: 'the leader has changed' } as const
+    cluster.store('s2').receive('s1', [{ type: 'snapshot', service: 'inbox', toSender: false, message }])
+    cancelled = true
+  }
+  const cluster = new SimulatedCluster({
+    world,
+    stores: ['s1', 's2'],
+    voters: 1,
+    coprocessor: () => new Toy(),
+    makeObserver: () => new ToyObserver(),
+    starting: (_store, engine) =>
+      new WatchedEngine(engine, { submitted, persisted: () => {}, freeBytes: () => Number.POSITIVE_INFINITY }),
+    sending: (_from, _to, packets) => {
+      for (const each of packets) if (each.type === 'snapshot') stream = each.message.stream
+    },
+  })
+  await world.resolve(cluster.client().mutate(bytes('ka'), { type: 'append', key: 'a', word: 'x' }))
+  await world.resolve(cluster.store('s1').change('inbox-1', [{ store: 's2', role: 'learner' }]))
+  await world.runUntil(() => cancelled)
+  // Without the leader, no second snapshot can repair the replica.
+  cluster.crash('s1')
+  await world.run(1_000)
+  expect(cluster.store('s2').ranges()).toHaveLength(1)
+  cluster.crash('s2')
+  cluster.start('s2')
+  expect((cluster.observer('s2') as ToyObserver).state.get('ka')).toBe('x')
 })
