@@ -1,10 +1,13 @@
 import { KEY_SPACE_NAMES } from '../../base/key-spaces.ts'
+import type { DamageLog, ReadOptions } from './damage.ts'
 
 /**
  * The key-value storage beneath the ranges: ordered keys in column families, written in atomic, numbered batches.
  *
  * Reads are synchronous and see every completed write. Writes are grouped, so that many batches share one fdatasync.
  * Keys and values are immutable: the caller must not modify them after writing or reading them.
+ *
+ * A read, or a move of a cursor, that meets damage throws `DamageError` or skips the damage: see `damage.ts`.
  */
 export interface Engine {
   /**
@@ -12,15 +15,22 @@ export interface Engine {
    * after a restart.
    */
   readonly persistent: boolean
+  /** The damage found so far. It is absent if the engine's data cannot be damaged. */
+  readonly damage?: DamageLog | undefined
   /** The value of `key`, or undefined. */
-  get(family: Family, key: Uint8Array): Uint8Array | undefined
+  get(family: Family, key: Uint8Array, options?: ReadOptions): Uint8Array | undefined
   /**
    * The values of `keys`, in the same order. An engine offers it if that is cheaper than one `get` per key. Only a
    * batch of one or two keys uses the read cache.
    */
-  getMany?(family: Family, keys: readonly Uint8Array[]): (Uint8Array | undefined)[]
+  getMany?(family: Family, keys: readonly Uint8Array[], options?: ReadOptions): (Uint8Array | undefined)[]
   /** Opens a cursor over a snapshot of [start, end). The caller must close it. */
-  cursor(family: Family, bounds: Bounds): Cursor
+  cursor(family: Family, bounds: Bounds, options?: ReadOptions): Cursor
+  /**
+   * Continues a check of what no cursor reads, such as logs, free lists and the presence of files. It reads about
+   * `bytesMax`, reports to {@link damage}, and resolves to true at the end of a pass. Calls must not overlap.
+   */
+  verifyFiles?(bytesMax: number): Promise<boolean>
   /**
    * Loads a range of keys into the cache in the background, so that a later cursor does not block on the disk. Never
    * rejects. Returns null if prefetching is not worthwhile.

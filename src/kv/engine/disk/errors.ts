@@ -1,4 +1,5 @@
 import { BrokerError } from '../../../base/errors.ts'
+import { DamageError } from '../damage.ts'
 
 /** Returns the error for a database that cannot be opened. */
 export function openFailed(path: string, cause: Error): BrokerError {
@@ -21,7 +22,7 @@ export function readFailed(cause: unknown): BrokerError {
  * stored data.
  */
 export function isReadFailure(error: unknown): error is BrokerError {
-  return error instanceof BrokerError && readFailures.has(error)
+  return error instanceof DamageError || (error instanceof BrokerError && readFailures.has(error))
 }
 
 /**

@@ -38,6 +38,8 @@ export interface DiskEngineOptions extends Pick<GroupCommitOptions, 'hangMs' | '
    * field then counts the missing batches. Default false.
    */
   acceptLoss?: boolean
+  /** The initial value of `damage.tolerant`. Default false. */
+  tolerant?: boolean
   clock?: Clock
 }
 
