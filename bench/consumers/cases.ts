@@ -41,6 +41,10 @@ const WORKER: Script = { workMs: 20 }
 export const CASES: Record<string, Case> = {
   ...forEachClient('steady'),
   'steady-group': inGroup(steady(SUB)),
+  'steady-late': steadyScripted('after 500 ms', { lateMs: 500 }),
+  'steady-batch': steadyScripted('1,000 at a time', { batch: 1_000 }),
+  'steady-group-late': inGroup(steadyScripted('after 500 ms', { lateMs: 500 })),
+  'steady-group-batch': inGroup(steadyScripted('1,000 at a time', { batch: 1_000 })),
   ...drains('drain', 1),
   forget: { about: 'a consumer omits one PUBACK, at 2,000 msg/s for 25 s', apartMs: 1, run: forget },
   workers: inGroup({ about: '1,500 jobs of 20 ms; one worker, and seven more after 1 s', apartMs: 1, run: workers }),
@@ -76,6 +80,20 @@ function steady(program: Program, victim?: Victim): Case {
       const behind = ledger.missing
       await trial.settle()
       return { [RATE]: ledger.rate(), 'behind at the end': behind, 'ms longest gap': ledger.gapMsMax() }
+    },
+  }
+}
+
+function steadyScripted(acknowledges: string, script: Script): Case {
+  return {
+    about: `50 devices send 4,000 msg/s for 10 s to a consumer that acknowledges ${acknowledges}`,
+    apartMs: 1,
+    async run(trial, { rate = 4_000, seconds = 10 }) {
+      await trial.scripted(script)
+      await (await trial.devices(50)).publishAt(rate, seconds)
+      const behind = trial.ledger.missing
+      await trial.settle()
+      return { [RATE]: trial.ledger.rate(), 'behind at the end': behind }
     },
   }
 }

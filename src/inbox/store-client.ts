@@ -478,7 +478,7 @@ export class InboxStoreClient implements Inbox {
     const name = nameOf(key)
     const open = this.#observer.memberFeed(name, member.connection)
     if (open !== undefined) {
-      open.resync()
+      open.rejoin()
       return open
     }
     return this.#openMember(key, { owner: member, options, sink, gate: this.#barrierOf(member) })

@@ -185,6 +185,28 @@ test('a former owner of a session cannot replace the current one in a group', ()
   expect(lone.apply(open('3', 6, 1), open('2', 5, 2))).toEqual([{ type: 'opened', owed: [] }, 'conflict'])
 })
 
+test('a repeated member-open lists the assigned entries only if the connection may have missed some', () => {
+  const lone = new Lone()
+  const key = inboxStart(TENANT, groupInbox({ tenant: TENANT, group: 'g', filter: 'f', ordered: false }))
+  const limits = { ...LIMITS, messagesMax: 10_000 }
+  const incarnation = incarnationOf(lone.apply({ type: 'join', key, member: 'x', incarnation: 1, options, limits })[0])
+  const member = { key, member: 'x', connection: '1' }
+  const open = {
+    type: 'member-open',
+    ...member,
+    incarnation: 1,
+    attachment: 1,
+    node: 'n1',
+    nodeIncarnation: 1,
+    credit: 5,
+  } as const
+  lone.apply(open, insert(key, incarnation, 'a'), insert(key, incarnation, 'b'))
+  lone.apply({ type: 'member-bind', ...member, sequence: 2, packetId: 7, released: false })
+  expect(lone.apply(open)).toMatchObject([{ owed: [{ sequence: 1 }, { sequence: 2 }] }])
+  expect(lone.apply({ ...open, isUpToDate: true })).toMatchObject([{ owed: [] }])
+  expect(lone.apply({ ...open, connection: '2', isUpToDate: true })).toMatchObject([{ owed: [{ packetId: 7 }] }])
+})
+
 test('an ordered group keeps its order, and a long backlog of one member does not delay another', () => {
   const lone = new Lone()
   const ordered = inboxStart(TENANT, groupInbox({ tenant: TENANT, group: 'g', filter: 'f', ordered: true }))

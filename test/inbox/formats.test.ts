@@ -496,6 +496,10 @@ frozen<Command>(
       },
       '010001 01 057400633100 01 0178 02 8280808010 0304 01 07 02 09 05 06',
     ],
+    'member-open that has missed nothing': [
+      { ...commands['member-open'][0], isListedOrdered: true, isUpToDate: true },
+      '0100010e057400633100026332027832ac0202026e3103 9083808030',
+    ],
     'member-trim with a demand': [
       {
         type: 'member-trim',

@@ -6,7 +6,7 @@ import { conflict } from '../errors.ts'
 import { DELIVERY_WINDOWS } from '../features.ts'
 import { HeldQos0 } from '../held-qos0.ts'
 import type { Command, MemberDemand, MemberTrimCommand, Response } from '../store/command.ts'
-import { forMember } from '../store/group-entries.ts'
+import { ASSIGN_MAX, forMember } from '../store/group-entries.ts'
 import { unqueuedEntry } from '../store/queue-entry-codec.ts'
 import { isOrderedGroup, isTransientMember, parseStart } from '../store/schema.ts'
 import { AckTimeout, NO_TIMEOUT } from './ack-timeout.ts'
@@ -201,9 +201,20 @@ export class GroupFeed implements Feed, WatchingFeed {
    * Called when delivery to the client starts, and whenever notifications of new assignments may have been missed.
    */
   resync(): void {
+    this.#proposeOpen(false)
+  }
+
+  /** Repeats the registration of an open member, as after a second SUBSCRIBE, without fetching its entries again. */
+  rejoin(): void {
+    this.#proposeOpen(this.#state === 'open' && this.#reportsDemand)
+  }
+
+  #proposeOpen(isUpToDate: boolean): void {
     if (this.#state === 'closed' || this.#state === 'silent') return
     const { incarnation, attachment = 0 } = this.member
-    this.#credit = Math.min(this.#limit, this.#wantedCredit(this.#scheduler.nowMs()))
+    // One entry is fetched ahead. Without a response to its first PUBACK, a client that uses Nagle's algorithm holds
+    // the others for 40 ms.
+    if (!isUpToDate) this.#credit = Math.min(this.#limit + 1, this.#wantedCredit(this.#scheduler.nowMs()))
     const command: Command = {
       type: 'member-open',
       ...this.#names(),
@@ -215,6 +226,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     }
     this.#openedOrdered = this.isListedOrdered
     if (this.#openedOrdered) command.isListedOrdered = true
+    if (isUpToDate) command.isUpToDate = true
     this.#proposals++
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       this.#proposals--
@@ -237,7 +249,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   renew(): void {
     if (this.#openedOrdered === null || this.#openedOrdered === this.isListedOrdered) return
-    this.resync()
+    this.rejoin()
     if (this.#consumer.inFlight.size > 0) this.#watchClient()
   }
 
@@ -302,10 +314,17 @@ export class GroupFeed implements Feed, WatchingFeed {
     do this.#takeFetched(nowMs)
     while (this.#deliver(nowMs) && this.#state === 'open')
     if (this.#state !== 'open') return
-    const { length } = this.#acknowledged
-    const isHalf = length >= TRIM_MIN && length >= this.#known.size / 2
-    if (length > 0 && (isHalf || length >= Math.min(TRIM_MAX, this.#credit / 4))) this.#trim()
+    if (this.#isTrimDue()) this.#trim()
     this.#checkLater()
+  }
+
+  /** Whether acknowledged entries are deleted without waiting for the timer, so that the group assigns more. */
+  #isTrimDue(): boolean {
+    const { length } = this.#acknowledged
+    if (length === 0) return false
+    // A commit costs as much as hundreds of entries, so a member that has enough of them waits for a full batch.
+    if (this.#window.fetched.length >= ASSIGN_MAX) return length >= ASSIGN_MAX
+    return (length >= TRIM_MIN && length >= this.#known.size / 2) || length >= Math.min(TRIM_MAX, this.#credit / 4)
   }
 
   tick(): void {

@@ -7,6 +7,8 @@ const PERIOD_MS_MIN = 50
 const PERIOD_MS_MAX = 1_000
 /** When the consumer slows down, the window halves in this many ms. */
 const HALF_LIFE_MS = 500
+/** A consumer without a known rate that takes this many entries in a part of a period would go on at that rate. */
+const SAMPLE_MIN = 16
 
 /**
  * Sizes the window between a node and a queue's range: how many entries a feed takes ahead of its consumer. The size
@@ -15,13 +17,19 @@ const HALF_LIFE_MS = 500
 export class StorageWindow {
   #periodMs = PERIOD_MS_MIN
   #startMs = Number.NEGATIVE_INFINITY
+  /** When the period's first entry was consumed. */
+  #firstMs = 0
   #count = 0
   #peak = 0
 
   /** Counts entries that were acknowledged or skipped. */
   consumed(count: number, nowMs: number): void {
     this.#advance(nowMs)
+    if (this.#count === 0) this.#firstMs = nowMs
     this.#count += count
+    if (this.#peak < SAMPLE_MIN && this.#count >= SAMPLE_MIN) {
+      this.#peak = SAMPLE_MIN * Math.min(PERIODS, this.#periodMs / (nowMs - this.#firstMs))
+    }
   }
 
   committed(tookMs: number): void {

@@ -97,6 +97,8 @@ const ALLOWANCES = [undefined, 'reserve', 'any', 'none'] as const
 const DROP_POLICY_FLAGS = { oldest: 0, newest: 1, refuse: 4 } as const
 /** Added to the credit of a `member-open`, which is below it (feature gate `subscription-settings`). */
 const LISTED_ORDERED = 2 ** 32
+/** Added to the same credit (feature gate `delivery-windows`). */
+const UP_TO_DATE = 2 ** 33
 /**
  * Added to the length of the list in a `trim` that has a lag report after it, and in a `member-trim` that ends with the
  * member's demand (feature gate `delivery-windows`).
@@ -245,7 +247,9 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
       writer.varint(command.attachment)
       writer.text(command.node)
       writer.varint(command.nodeIncarnation)
-      return writer.varint(command.credit + (command.isListedOrdered ? LISTED_ORDERED : 0))
+      return writer.varint(
+        command.credit + (command.isListedOrdered ? LISTED_ORDERED : 0) + (command.isUpToDate ? UP_TO_DATE : 0),
+      )
     case 'member-close':
       return
     case 'member-trim':
@@ -571,9 +575,13 @@ function readMemberTrim(reader: RecordReader): Pick<MemberTrimCommand, 'sequence
   return { sequences, demand: { credit: reader.varint(), progress: readProgress(reader), returned: reader.varints() } }
 }
 
-function readCredit(reader: RecordReader): { credit: number; isListedOrdered?: true } {
-  const credit = reader.varint()
-  return credit < LISTED_ORDERED ? { credit } : { credit: credit - LISTED_ORDERED, isListedOrdered: true }
+function readCredit(reader: RecordReader): { credit: number; isListedOrdered?: true; isUpToDate?: true } {
+  const value = reader.varint()
+  return {
+    credit: value % LISTED_ORDERED,
+    ...(value % UP_TO_DATE >= LISTED_ORDERED && { isListedOrdered: true }),
+    ...(value >= UP_TO_DATE && { isUpToDate: true }),
+  }
 }
 
 function readDedup(reader: RecordReader, hasFloor: boolean): Dedup {

@@ -330,6 +330,8 @@ export interface MemberOpenCommand extends Member {
    * Makes a `$share` group's queue ordered, until a member opens without it (feature gate `subscription-settings`).
    */
   isListedOrdered?: true
+  /** The connection has missed no assignment, so the response need not list them (feature gate `delivery-windows`). */
+  isUpToDate?: true
 }
 
 export interface MemberTrimCommand extends Member {

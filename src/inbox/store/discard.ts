@@ -6,16 +6,16 @@
  * then gets a PUBREL, without which it would take a later message with that packet id for a duplicate.
  */
 
+import type { Assigned } from './assignments.ts'
 import type { DiscardCommand, Member, Response } from './command.ts'
 import { assignAll, returnEntries } from './group-assign.ts'
-import { type Assigned, assignedTo, assignmentsOf, type GroupContext, isOnline } from './group-entries.ts'
+import { assignedTo, assignmentsOf, type GroupContext, isOnline } from './group-entries.ts'
 import { backlogPrefix } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import { isReleased, qosOf, RELEASED_VALUE } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
 import { isTransientMember, PART_RETURNED, partStart, sequenceKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
-import { createRecordReader } from './wire.ts'
 
 /** One command of a purge reads at most this many entries in flight, and about this many bytes. It reads no others. */
 export const STEP_ENTRIES_MAX = 4_096
@@ -100,9 +100,8 @@ class Deletion {
 
   #deleteFromGroup(opened: GroupContext, sequence: number): void {
     for (const member of opened.group.members) {
-      const bound = member.assigned === 0 ? undefined : assignmentsOf(opened, member).get(sequence)
-      if (bound === undefined) continue
-      const packetId = bound.length === 0 ? 0 : createRecordReader(bound).varint()
+      const packetId = member.assigned === 0 ? undefined : assignmentsOf(opened, member).packetId(sequence)
+      if (packetId === undefined) continue
       return this.#unassign(opened, member, { sequence, packetId })
     }
     if (!this.#remove(sequence)) return

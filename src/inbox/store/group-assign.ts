@@ -3,10 +3,10 @@
  * describes the data model.
  */
 
+import type { Assigned } from './assignments.ts'
 import { chooseLeastLoaded, endHandoverIfDone, totalCapacity } from './group-demand.ts'
 import {
   ASSIGN_MAX,
-  type Assigned,
   assignEntry,
   assignedTo,
   assignmentsOf,

@@ -4,21 +4,18 @@
  */
 
 import type { FeedEntry } from '../contract.ts'
+import type { Assigned, Assignments } from './assignments.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
-import { decodeEntry, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
+import { decodeEntry } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
 import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf } from './schema.ts'
-import type { SequenceTable } from './sequence-table.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
-import { createRecordReader } from './wire.ts'
 
 /**
  * Maximum number of queued messages that are assigned to the members of a shared subscription in one step. This bounds
  * the work per Raft log entry. The rest are assigned when the next acknowledgement arrives.
  */
 export const ASSIGN_MAX = 1_024
-
-const NOTHING: Uint8Array = Buffer.alloc(0)
 
 export interface GroupContext {
   inbox: InboxState
@@ -54,9 +51,7 @@ export function assignEntry(txn: InboxTxn, opened: GroupContext, member: GroupMe
   const { inbox, queue } = opened
   const value = txn.entry(inbox, queue.incarnation, sequence)
   if (value === undefined) return false
-  const assignments = assignmentsOf(opened, member)
-  if (value.length <= SHORT_LIVED_BYTES_MAX) assignments.putShortLived(sequence, NOTHING)
-  else assignments.put(sequence, NOTHING)
+  assignmentsOf(opened, member).add(sequence, value.length, opened.group.followsDemand === true)
   member.assigned++
   txn.effects.push({
     type: 'assigned',
@@ -77,24 +72,11 @@ export function forMember(entry: FeedEntry, { options }: Pick<GroupMember, 'opti
   return entry
 }
 
-export interface Assigned {
-  sequence: number
-  /**
-   * The packet id under which the queued message is being delivered with QoS 2, or 0 if that delivery has not begun.
-   */
-  packetId: number
-}
-
 export function assignedTo(opened: GroupContext, member: GroupMember): Assigned[] {
-  if (member.assigned === 0) return []
-  const rows = assignmentsOf(opened, member).all()
-  return rows.map(({ sequence, value }) => ({
-    sequence,
-    packetId: value.length === 0 ? 0 : createRecordReader(value).varint(),
-  }))
+  return member.assigned === 0 ? [] : assignmentsOf(opened, member).all()
 }
 
-export function assignmentsOf({ inbox, queue }: GroupContext, member: GroupMember): SequenceTable {
+export function assignmentsOf({ inbox, queue }: GroupContext, member: GroupMember): Assignments {
   return inbox.assignments(queue.incarnation, member.inbox)
 }
 

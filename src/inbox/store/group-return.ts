@@ -48,8 +48,8 @@ export function endReturned(txn: InboxTxn, opened: GroupContext, sequence: numbe
 }
 
 function takeFrom(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequence: number): boolean {
-  // An assignment with a value has a QoS 2 packet id, and must be completed.
-  if (member.assigned > 0 && assignmentsOf(opened, member).get(sequence)?.length === 0) {
+  // A QoS 2 delivery that has begun must be completed.
+  if (member.assigned > 0 && assignmentsOf(opened, member).packetId(sequence) === 0) {
     assignmentsOf(opened, member).delete(sequence)
     member.assigned--
     return true

@@ -17,20 +17,13 @@
  * members, so they require the feature gate `transient-members`.
  */
 
-import { BinaryWriter } from '../../base/binary.ts'
 import type { FeedEntry } from '../contract.ts'
+import type { Assigned } from './assignments.ts'
 import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
 import { admit } from './fencing.ts'
 import { assignAll, isOrdered, returnEntries, setListedOrdered } from './group-assign.ts'
 import { beginHandover, recordDemand } from './group-demand.ts'
-import {
-  type Assigned,
-  assignedTo,
-  assignmentsOf,
-  forMember,
-  type GroupContext,
-  onlineMembers,
-} from './group-entries.ts'
+import { assignedTo, assignmentsOf, forMember, type GroupContext, onlineMembers } from './group-entries.ts'
 import { rebalanceBacklogs } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import { endReturned, returnListed } from './group-return.ts'
@@ -156,6 +149,7 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   if (command.incarnation < member.incarnation || command.attachment < member.attachment) return 'conflict'
   setListedOrdered(txn, opened, command.isListedOrdered === true)
   const wasOffline = member.connection === ''
+  const isUpToDate = command.isUpToDate === true && member.connection === command.connection
   if (member.connection !== command.connection) {
     returnEntries(txn, opened, member)
     if (opened.group.followsDemand) {
@@ -171,7 +165,7 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   opened.inbox.reportsHolders = true
   member.credit = command.credit
   if (wasOffline) rebalanceBacklogs(txn, opened, onlineMembers(opened.group), member)
-  const owed = assignedTo(opened, member).map((each) => assignedEntry(txn, opened, member, each))
+  const owed = isUpToDate ? [] : assignedTo(opened, member).map((each) => assignedEntry(txn, opened, member, each))
   assignAll(txn, opened)
   return { type: 'opened', owed: owed.filter((entry) => entry !== null) }
 }
@@ -208,9 +202,9 @@ function doneOrEnded(endedIncarnation: number | null): Response {
 export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response {
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
-  endEntries(txn, found.opened, found.member, command.sequences)
+  const unassigned = endEntries(txn, found.opened, found.member, command.sequences)
   if (command.demand !== undefined) {
-    for (const sequence of command.sequences) endReturned(txn, found.opened, sequence)
+    for (const sequence of unassigned) endReturned(txn, found.opened, sequence)
     returnListed(txn, found.opened, found.member, command.demand.returned)
     recordDemand(found.opened, found.member, command.demand, command.sequences)
   }
@@ -226,10 +220,8 @@ export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bi
   if (found === null) return 'conflict'
   const { opened, member } = found
   const assignments = assignmentsOf(opened, member)
-  if (assignments.get(command.sequence) === undefined) return 'none'
-  const writer = new BinaryWriter(16)
-  writer.varint(command.packetId)
-  assignments.put(command.sequence, writer.finish())
+  if (assignments.packetId(command.sequence) === undefined) return 'none'
+  assignments.bind(command.sequence, command.packetId)
   if (command.released) txn.releaseEntry(opened.inbox, opened.queue, command.sequence)
   return 'done'
 }
@@ -258,26 +250,35 @@ function assignedEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember,
 }
 
 /**
- * Deletes the messages that a member has fully acknowledged from a shared subscription's queue. Skips messages that are
- * not assigned to this member.
+ * Deletes the messages that a member has fully acknowledged from a shared subscription's queue. Returns those that it
+ * skipped, because they are not assigned to this member.
  *
- * Each message must first be read to learn its size. These reads are batched, because single reads would cost more than
- * all other work for a message (bench: `persistent-shared`).
+ * A message outside the blocks of `assignments.ts` must first be read to learn its size. These reads are batched,
+ * because single reads would cost more than all other work for a message (bench: `persistent-shared`).
  */
-function endEntries(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequences: readonly number[]): void {
+function endEntries(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequences: readonly number[]): number[] {
   const { inbox, queue } = opened
   const assignments = assignmentsOf(opened, member)
   const averageBytes = Math.max(1, queue.bytes) / Math.max(1, queue.messages)
   const step = Math.min(READ_ENTRIES_MAX, Math.ceil(READ_BYTES / averageBytes))
+  const isAssigned = (sequence: number): boolean => assignments.packetId(sequence) !== undefined
+  const skipped: number[] = []
   for (let from = 0; from < sequences.length; from += step) {
     const part = sequences.slice(from, from + step)
-    assignments.load(part)
-    inbox.entries(queue.incarnation).load(part.filter((sequence) => assignments.get(sequence) !== undefined))
-    for (const sequence of part) {
-      if (assignments.get(sequence) === undefined) continue
-      assignments.delete(sequence)
+    const sizes = part.map((sequence) => assignments.takeFromBlock(sequence))
+    const others = part.filter((_, i) => sizes[i] === 0)
+    assignments.load(others)
+    inbox.entries(queue.incarnation).load(others.filter(isAssigned))
+    for (let i = 0; i < part.length; i++) {
+      const sequence = part[i]!
+      if (sizes[i] === 0 && !isAssigned(sequence)) {
+        skipped.push(sequence)
+        continue
+      }
+      if (sizes[i] === 0) assignments.delete(sequence)
       member.assigned--
-      txn.removeEntry(inbox, queue, sequence)
+      txn.removeEntry(inbox, queue, sequence, sizes[i] || null)
     }
   }
+  return skipped
 }

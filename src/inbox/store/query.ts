@@ -9,6 +9,7 @@ import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
 import { getMany } from '../../kv/range/boundary.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription, PersistentMembers } from '../contract.ts'
+import { lastAssigned } from './assignments.ts'
 import type { InboxQueryResult, InboxRef, Location, Query } from './command.ts'
 import { isFeedRevoked } from './discard.ts'
 import { exportPage, exportScan } from './export.ts'
@@ -144,18 +145,9 @@ function locate({ key, incarnation }: InboxRef, reader: Reader): Location {
   const group = isGroupStart(key) ? reader.get(withKind(key, KIND_GROUP)) : undefined
   const online = group === undefined ? [] : decodeGroup(group).members.filter(({ connection }) => connection !== '')
   const receivers = online.map(({ inbox, node, assigned }) => {
-    return { inbox, node, after: assigned === 0 ? 0 : lastSequence(reader, assignedPrefix(key, incarnation, inbox)) }
+    return { inbox, node, after: assigned === 0 ? 0 : lastAssigned(reader, assignedPrefix(key, incarnation, inbox)) }
   })
   return { receivers, queue }
-}
-
-function lastSequence(reader: Reader, prefix: Buffer): number {
-  const cursor = reader.cursor({ start: prefix, end: after(prefix) })
-  try {
-    return cursor.seekBefore() ? sequenceOf(cursor.key) : 0
-  } finally {
-    cursor.close()
-  }
 }
 
 /** Every CONNECT of a clean session runs this, so all records are fetched in one read (benchmark: `connect`). */

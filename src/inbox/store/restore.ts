@@ -5,7 +5,6 @@
  * from it. A repeated part therefore changes nothing, even after its messages were delivered. Restored entries are
  * never dropped to meet a queue's limits.
  */
-import { BinaryWriter } from '../../base/binary.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { Response, RestoreCommand, RestoredEntry, RestoredSession, RestoreOutcome } from './command.ts'
@@ -252,9 +251,7 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
     }
     store(txn, inbox, queue, value)
     queue.window = queue.tail
-    const writer = new BinaryWriter(16)
-    writer.varint(packetId)
-    assignmentsOf(opened, member).put(queue.tail, writer.finish())
+    assignmentsOf(opened, member).bind(queue.tail, packetId)
     member.assigned++
   }
   assignAll(txn, opened)

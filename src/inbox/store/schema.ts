@@ -26,7 +26,7 @@ import { damaged } from './wire.ts'
  *                            | 0x10 incarnation u64 BE | 0x01 sequence u64 BE             -> queue entry
  *                                                      | 0x02 filter                      -> subscription
  *                                                      | 0x03 publisher                   -> deduplication marks
- *                                                      | 0x04 member 0x00 sequence u64 BE -> entry assigned to a member
+ *                                                      | 0x04 member 0x00 row u64 BE      -> see `assignments.ts`
  *                                                      | 0x05 sequence u64 BE             -> publisher of a returned entry
  *                                                      | 0x05 member 0x00 sequence u64 BE -> publisher of a backlog entry
  *     start of the range     | 0x00 | 0x00                                                -> head of the time index

@@ -3,6 +3,7 @@ import { compareBytes, equalKeys } from '../../kv/engine/bytes.ts'
 import type { Bounds, Cursor, Write } from '../../kv/engine/engine.ts'
 import { getMany } from '../../kv/range/boundary.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
+import { Assignments } from './assignments.ts'
 import type { CountEffect, Effect, Fenced, QueueChange } from './command.ts'
 import { decodeGroup, encodeGroup, type SharedGroupRecord } from './group-record.ts'
 import { groupHolders, type Holder, sessionHolders } from './holders.ts'
@@ -163,7 +164,7 @@ export class InboxState {
    */
   #incarnation = 0
   #entries: SequenceTable | null = null
-  #assignments: Map<string, SequenceTable> | null = null
+  #assignments: Map<string, Assignments> | null = null
 
   constructor(reader: Reader, writes: Write[], key: Uint8Array, name: string) {
     this.#reader = reader
@@ -218,6 +219,7 @@ export class InboxState {
   deleteQueue(): void {
     this.reportsHolders = true
     this.queue.set(null)
+    this.#assignments = null
     if (this.restoreMark.get() !== null) this.restoreMark.set(null)
   }
 
@@ -231,16 +233,14 @@ export class InboxState {
     return this.#entries
   }
 
-  /**
-   * Returns the messages of a shared subscription's queue that are assigned to `member`, keyed by sequence number. The
-   * stored value is the packet id for a QoS 2 delivery, and is empty otherwise.
-   */
-  assignments(incarnation: number, member: string): SequenceTable {
+  assignments(incarnation: number, member: string): Assignments {
     this.#select(incarnation)
     this.#assignments ??= new Map()
     let table = this.#assignments.get(member)
     if (table === undefined) {
-      table = new SequenceTable(this.#reader, this.#writes, assignedPrefix(this.key, incarnation, member))
+      table = new Assignments(
+        new SequenceTable(this.#reader, this.#writes, assignedPrefix(this.key, incarnation, member)),
+      )
       this.#assignments.set(member, table)
     }
     return table
@@ -258,6 +258,7 @@ export class InboxState {
   }
 
   commit(writes: Write[]): void {
+    if (this.#assignments !== null) for (const assignments of this.#assignments.values()) assignments.flush()
     this.queue.commit(writes)
     this.#session?.commit(writes)
     this.#will?.commit(writes)
@@ -369,13 +370,16 @@ export class InboxTxn {
     inbox.entries(incarnation).delete(sequence)
   }
 
-  /** Deletes one queue entry and updates the queue's counters. Returns false if the entry does not exist. */
-  removeEntry(inbox: InboxState, queue: QueueState, sequence: number): boolean {
+  /**
+   * Deletes one queue entry and updates the queue's counters. Returns false if the entry does not exist.
+   * @param knownBytes the size of an entry that is known to exist, which saves reading it
+   */
+  removeEntry(inbox: InboxState, queue: QueueState, sequence: number, knownBytes: number | null = null): boolean {
     if (queue.head === sequence) queue.head++
-    const value = this.entry(inbox, queue.incarnation, sequence)
-    if (value === undefined) return false
+    const bytes = knownBytes ?? this.entry(inbox, queue.incarnation, sequence)?.length
+    if (bytes === undefined) return false
     this.deleteEntry(inbox, queue.incarnation, sequence)
-    this.addUsage(queue, -1, -value.length)
+    this.addUsage(queue, -1, -bytes)
     return true
   }
 

@@ -5,6 +5,7 @@ import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../kv/range/verify.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'
+import { assignedIn } from './assignments.ts'
 import { decodeNode } from './fencing.ts'
 import { decodeGroup, type SharedGroupRecord } from './group-record.ts'
 import { decodePresenceRecord, type PresenceRecord } from './presence-record.ts'
@@ -284,11 +285,11 @@ class Verifier {
         return
       case PART_ASSIGNED: {
         const member = name.toString('utf8', 0, name.indexOf(0))
-        records.assigned.set(member, (records.assigned.get(member) ?? 0) + 1)
+        const assigned = assignedIn(readU64(name, name.length - 8), value)
+        records.assigned.set(member, (records.assigned.get(member) ?? 0) + assigned.length)
         const entries = partStart(records.start, readU64(rest, 1), PART_ENTRY)
-        const entry = this.#reader.get(sequenceKey(entries, readU64(name, name.length - 8)))
         return demand(
-          entry !== undefined,
+          assigned.every(({ sequence }) => this.#reader.get(sequenceKey(entries, sequence)) !== undefined),
           `Shared subscription member "${member}" is assigned a message that is not in the queue`,
         )
       }
