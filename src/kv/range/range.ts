@@ -1,6 +1,7 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { compareBytes, within } from '../engine/bytes.ts'
+import { DamageError } from '../engine/damage.ts'
 import type { Write } from '../engine/engine.ts'
 import type { ApplyResult } from './apply-result.ts'
 import { BoundedReader, writeWithin } from './boundary.ts'
@@ -101,6 +102,9 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   dispute: string | null = null
   #merge: MergeState
   #children: readonly RangeDescriptor[] = []
+  #isDamaged = false
+  /** Called when a read halts this replica because it met damage. */
+  onUnreadable: () => void = () => {}
   /**
    * The range's key boundaries and replicas as requests see them. A split shows here only after it is written to the
    * storage engine, because the new range cannot serve requests before then.
@@ -186,6 +190,30 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   /** Stops the range from applying entries and serving requests. */
   halt(reason: string): void {
     this.#halted ??= reason
+  }
+
+  /** Halts a replica whose data is wrong. It then refuses even stale reads, and clients retry on another replica. */
+  haltDamaged(reason: string): void {
+    this.halt(reason)
+    this.#isDamaged = true
+  }
+
+  /** Halts the replica after a read of its data has failed, so that it is rebuilt. */
+  haltUnreadable({ message }: Error): void {
+    if (this.#isDamaged) return
+    this.haltDamaged(`its data cannot be read: ${message}`)
+    this.onUnreadable()
+  }
+
+  /** Returns the result of `read`. If that meets damage, halts the replica and returns `fallback`. */
+  unlessDamaged<Result>(read: () => Result, fallback: Result): Result {
+    try {
+      return read()
+    } catch (error) {
+      if (!(error instanceof DamageError)) throw error
+      this.haltUnreadable(error)
+      return fallback
+    }
   }
 
   /**
@@ -286,7 +314,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
     try {
       return entry.type === 'commands' ? this.#mutate(entry, nowMs) : this.#applyMergeEntry(entry, nowMs, right)
     } catch (error) {
-      this.#halted = `entry ${this.#applied.index + 1} cannot be applied: ${error instanceof Error ? error.message : error}`
+      if (error instanceof DamageError) this.haltUnreadable(error)
+      this.#halted ??= `entry ${this.#applied.index + 1} cannot be applied: ${error instanceof Error ? error.message : error}`
       return this.#emptyOutcome(runs, this.#haltedError(error))
     }
   }
@@ -348,12 +377,13 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
 
   due(nowMs: number, limit: number): Command[] {
     if (this.#halted !== null || this.#merge.frozen !== null) return []
-    return this.#coprocessor.due(this.#dueReader(), Math.max(nowMs, this.#applied.nowMs), limit, this.#descriptor)
+    const timeMs = Math.max(nowMs, this.#applied.nowMs)
+    return this.unlessDamaged(() => this.#coprocessor.due(this.#dueReader(), timeMs, limit, this.#descriptor), [])
   }
 
   nextDueMs(): number | null {
     if (this.#halted !== null || this.#merge.frozen !== null) return null
-    return this.#coprocessor.nextDueMs(this.#dueReader(), this.#descriptor)
+    return this.unlessDamaged(() => this.#coprocessor.nextDueMs(this.#dueReader(), this.#descriptor), null)
   }
 
   #dueReader(): Reader {
@@ -552,7 +582,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
 
   #haltedError(cause?: unknown): BrokerError {
     const message = `Range "${this.#descriptor.id}" is halted: ${this.#halted}`
-    return new BrokerError('RANGE_HALTED', message, { cause })
+    const isReplaced = this.#isDamaged && this.#descriptor.replicas.length > 1
+    return new BrokerError(isReplaced ? 'REPLICA_GONE' : 'RANGE_HALTED', message, { cause })
   }
 
   #frozenError(): BrokerError {

@@ -375,7 +375,7 @@ export class Applier {
    * Also rechecks when the range's next timer is due.
    */
   #observe(outcome: ErasedResult): void {
-    this.#notifyObserver(outcome)
+    this.#range.unlessDamaged(() => this.#notifyObserver(outcome), undefined)
     const { watcher } = this.#group
     if (outcome.child !== null) watcher?.split?.(outcome.child.descriptor)
     if (outcome.merged !== null) watcher?.merged?.(outcome.merged)

@@ -53,11 +53,12 @@ export class Queries {
       if (cause instanceof BrokerError) return cause
       return new BrokerError('INVALID_ARGUMENT', 'A read request to a range replica failed unexpectedly', { cause })
     }
-    if (!this.#group.singleVoter) this.#range.halt(`its data cannot be read: ${cause.message}`)
-    if (this.#corruptionLogged) return cause
+    if (!this.#group.singleVoter) this.#range.haltUnreadable(cause)
+    const error = this.#group.singleVoter ? cause : this.#range.check(-1, [])!
+    if (this.#corruptionLogged) return error
     this.#corruptionLogged = true
     const { id } = this.#range.latest
     this.#log.error({ range: id, err: cause }, `Cannot read stored data of range "${id}": ${cause.message}`)
-    return cause
+    return error
   }
 }

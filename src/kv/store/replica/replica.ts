@@ -84,6 +84,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#applyCost = new ApplyCost(context.clock)
     this.applier = new Applier(this, owner, this.#proposals, this.#scheduled, context.merges, this.#applyCost)
     group.log.snapshotMeta = () => this.snapshot()
+    range.onUnreadable = () => context.outvoted(this.id)
     if (owner.coprocessor.erases !== undefined) {
       this.logEraser = new LogEraser(group, owner.coprocessor, context.clock, () => context.runQueue.wake(this))
       this.logEraser.resume(range.applied.index)
