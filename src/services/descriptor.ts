@@ -1,4 +1,5 @@
 /** What a stored service declares, and what the node gives it. docs/contributing.md describes how to add one. */
+
 import type { BackupStage } from '../admin/backup/stage.ts'
 import type { NodeNames } from '../admin/node-names.ts'
 import type { UsageMeter } from '../admin/tenants/quota-sync.ts'
@@ -17,6 +18,7 @@ import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
 import type { Engine } from '../kv/engine/engine.ts'
+import type { Mender } from '../kv/mend/mend.ts'
 import type { Setting } from '../kv/meta/index.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
 import type { ErasedCoprocessor } from '../kv/store/erased-types.ts'
@@ -45,6 +47,12 @@ export interface StoredKeySpace {
   name: Exclude<ServiceName, 'cluster'>
   /** Returns the verifier of one range. It can read other key spaces through `engine`. */
   verifier(engine: Engine): ServiceVerifier
+  /** Names a record for operators, by its tenant and its topic or client id. It may throw if the key is malformed. */
+  nameRecord(key: Uint8Array): string
+  /** Needed if the service's records depend on each other: see `kv/mend`. */
+  mend?: Mender
+  /** With `deferring`: rewrites an encoded batch of commands, so that it is safe to apply after a lost log entry. */
+  afterLostEntry?(batch: Uint8Array): Uint8Array
   /** The lowest key that holds user data. By default, all keys do. */
   userDataStart?: Uint8Array
   /** The state machine, if it defers its writes. `check` then applies the Raft log before it verifies a range. */

@@ -93,6 +93,13 @@ export class BanList {
    * not loaded the ban records.
    */
   match(subject: BanSubject): BanKind | null {
+    const { generation } = this
+    const kind = this.#match(subject)
+    // A read that meets a damaged ban replaces it, possibly by a ban that the read has already passed.
+    return generation === this.generation ? kind : this.match(subject)
+  }
+
+  #match(subject: BanSubject): BanKind | null {
     if (!this.#hasBans || !this.#records.loaded) return null
     const nowMs = this.#clock.now()
     const clusterWide = this.#scope('')?.match(subject, nowMs) ?? null
@@ -115,6 +122,7 @@ export class BanList {
     const known = this.#scopes.get(tenant)
     if (known !== undefined) return known
     if (this.#records.count('bans', tenant) === 0) return null
+    const { generation } = this
     const scope = new Scope()
     let after: RecordPosition | null = null
     do {
@@ -122,7 +130,7 @@ export class BanList {
       for (const record of page.records) scope.add(record)
       after = page.next
     } while (after !== null)
-    this.#scopes.set(tenant, scope)
+    if (generation === this.generation) this.#scopes.set(tenant, scope)
     return scope
   }
 

@@ -80,6 +80,7 @@ export class BoundClientIds implements ClientIdBindings {
 
   #scan(index: NameIndex, after: RecordPosition | null): void {
     const { records, next } = this.#records.scan({ table: 'users', after, limit: PAGE })
+    if (index !== this.#next) return // The read met damage, which began another rebuild.
     for (const record of records) addUser(index, record)
     if (next !== null) {
       this.#cancelScan = this.#clock.after(1, () => this.#scan(index, next))

@@ -22,7 +22,7 @@ export interface FirstUserOptions {
   requireLimitsGate?: () => Promise<void>
 }
 
-const MARKER: RecordKey = { table: 'markers', tenant: '', name: 'first-user' }
+export const FIRST_USER_MARKER: RecordKey = { table: 'markers', tenant: '', name: 'first-user' }
 const RETRY_MS = 100
 /** At 500 messages a second, this queue holds half an hour. */
 const BACKEND_LIMITS = { queueMessagesMax: 1_000_000, queueBytesMax: 1024 ** 3 }
@@ -46,7 +46,9 @@ export function checkFirstUser(options: FirstUserOptions): string[] {
 
 /** True if `record` is the first user, or the role for back ends, as it was created. Only that write has the same version as the marker. */
 export function isUnchangedFirstUser(records: Pick<RecordStore, 'get'>, record: StoredRecord): boolean {
-  return (record.table === 'users' || record.table === 'roles') && records.get(MARKER)?.version === record.version
+  return (
+    (record.table === 'users' || record.table === 'roles') && records.get(FIRST_USER_MARKER)?.version === record.version
+  )
 }
 
 export class FirstUser {
@@ -101,7 +103,7 @@ export class FirstUser {
     if (this.#isBusy) return this.#retry(name)
     this.#isBusy = true
     try {
-      if (this.#records.get(MARKER) === null) await this.#create(name)
+      if (this.#records.get(FIRST_USER_MARKER) === null) await this.#create(name)
       this.#onSettled()
     } catch (error) {
       if (this.#clock.monotonic() >= this.#warnMs) {
@@ -114,7 +116,7 @@ export class FirstUser {
   }
 
   async #create(name: string): Promise<void> {
-    const marker: RecordWrite = { ...MARKER, value: Buffer.from('{}'), expected: 0 }
+    const marker: RecordWrite = { ...FIRST_USER_MARKER, value: Buffer.from('{}'), expected: 0 }
     const user = userWrite(name, this.#options, Math.floor(this.#clock.now()))
     const roles = roleWrites(user.tenant, this.#options).filter((role) => this.#records.get(role) === null)
     if (roles.length > 0) await this.#options.requireLimitsGate?.()

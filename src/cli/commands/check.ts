@@ -16,6 +16,11 @@ const PROGRESS_MS = 2_000
 /** Number of records checked between two reads of the clock. The clock decides whether to print a progress line. */
 const PROGRESS_STEPS = 10_000
 
+const REMEDY = [
+  'To repair unreadable records, start the node: it copies them from other replicas, or else rebuilds or drops them.',
+  'If it does not start, or the damage remains, run `flockmq salvage DIRECTORY FILE` and restore FILE into a new directory.',
+]
+
 interface Damage {
   /** The column family of the damaged record. */
   family: string
@@ -132,6 +137,7 @@ function formatText({ path, hostId }: DataDirectory, found: Findings): string {
   }
   const { damaged, damage } = found
   if (damaged > damage.length) lines.push(`  and ${damaged - damage.length} more`)
+  if (damaged > 0) lines.push(...REMEDY)
   lines.push(damaged === 0 ? 'no damage' : `${damaged} damaged`)
   return `${lines.join('\n')}\n`
 }

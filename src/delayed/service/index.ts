@@ -1,6 +1,7 @@
 import type { RunningService, ServiceDescriptor } from '../../services/descriptor.ts'
 import { DELAYED_GATE } from '../index.ts'
 import { DelayedService } from '../node.ts'
+import { mendDelayed, nameDelayed } from '../store/mend.ts'
 import { verifyDelayed } from '../store/verify.ts'
 import { DelayedAdmin } from './admin.ts'
 import { DELAYED_BACKUP } from './backup.ts'
@@ -10,7 +11,12 @@ import { delayedRoutes } from './routes.ts'
 
 export const delayedService = {
   gates: [DELAYED_GATE],
-  keySpace: { name: 'delayed', verifier: () => (reader, _boundary, report) => verifyDelayed(reader, report) },
+  keySpace: {
+    name: 'delayed',
+    nameRecord: nameDelayed,
+    mend: mendDelayed,
+    verifier: () => (reader, _boundary, report) => verifyDelayed(reader, report),
+  },
   backup: DELAYED_BACKUP,
   open(context) {
     const { ranges, ledIds, settings, clock } = context

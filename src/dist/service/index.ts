@@ -1,10 +1,11 @@
 import type { MetricSink } from '../../base/metrics.ts'
 import type { ServiceDescriptor } from '../../services/descriptor.ts'
 import type { DistService } from '../index.ts'
+import { nameRoute } from '../store/mend.ts'
 import { verifyDist } from '../store/verify.ts'
 
 export const distService = {
-  keySpace: { name: 'dist', verifier: () => verifyDist },
+  keySpace: { name: 'dist', nameRecord: nameRoute, verifier: () => verifyDist },
   open: ({ dist }) => ({ collect: (sink) => collect(sink, dist) }),
 } satisfies ServiceDescriptor
 

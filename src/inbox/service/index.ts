@@ -3,6 +3,8 @@ import { engineReader } from '../../kv/range/boundary.ts'
 import type { ServiceDescriptor } from '../../services/descriptor.ts'
 import type { InboxStats } from '../contract.ts'
 import { INBOX_FEATURES } from '../features.ts'
+import { mendInboxes, withoutAcknowledgements } from '../mend/index.ts'
+import { nameInboxRecord } from '../mend/names.ts'
 import { inboxCoprocessor } from '../store/coprocessor.ts'
 import { verifyInbox } from '../store/verify.ts'
 import { routeCheck } from './route-check.ts'
@@ -11,6 +13,9 @@ export const inboxService = {
   gates: INBOX_FEATURES,
   keySpace: {
     name: 'inbox',
+    nameRecord: nameInboxRecord,
+    mend: mendInboxes,
+    afterLostEntry: withoutAcknowledgements,
     verifier: (engine) => (reader, boundary, report) =>
       verifyInbox(reader, boundary, report, routeCheck(engineReader(engine, 'dist'))),
     // Lower keys hold node records and session deadlines.

@@ -21,7 +21,7 @@ import type { InboxState, InboxTxn } from './transaction.ts'
 export const STEP_ENTRIES_MAX = 4_096
 const STEP_BYTES_MAX = 16 * 1024 * 1024
 /** The value of `QueueState.trim` or `GroupMember.credit` from a deletion until the next connection. */
-const REVOKED = Number.MAX_SAFE_INTEGER
+export const REVOKED = Number.MAX_SAFE_INTEGER
 
 /** Whether a session's connection has lost its feed. Its trims would subtract the deleted entries a second time. */
 export function isFeedRevoked(queue: QueueState | null): boolean {

@@ -62,6 +62,11 @@ export class LocalRecords implements RecordReader {
   /** Switches to a newly opened replica, or to none. */
   attach(reader: Reader | null): void {
     this.#reader = reader
+    this.invalidate()
+  }
+
+  /** Notifies the listeners that any record may have changed. A read that replaces a damaged record does that too. */
+  invalidate(): void {
     for (const listener of this.#listeners) listener(null)
   }
 

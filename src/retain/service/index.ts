@@ -1,8 +1,9 @@
 import type { ServiceDescriptor } from '../../services/descriptor.ts'
+import { mendRetained, nameRetained } from '../store/mend.ts'
 import { verifyRetain } from '../store/verify.ts'
 
 export const retainService = {
-  keySpace: { name: 'retain', verifier: () => verifyRetain },
+  keySpace: { name: 'retain', nameRecord: nameRetained, mend: mendRetained, verifier: () => verifyRetain },
   open: ({ retain, ledIds }) => ({
     collect: (sink) => {
       const { topics, bytes } = retain.stats(ledIds('retain'))

@@ -39,7 +39,7 @@ export interface ChangeParts {
 /** Maximum compare-and-set attempts for one change. Nodes that start together conflict, as each stores its streams. */
 const ATTEMPTS_MAX = 16
 const ID_LENGTH = 12
-const ROUTE_OPTIONS = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
+export const ROUTE_OPTIONS = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
 export class StreamChanges {
   readonly #parts: ChangeParts

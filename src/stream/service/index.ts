@@ -1,11 +1,13 @@
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../../services/descriptor.ts'
 import { STREAM_MARKS_GATE, STREAM_PREFIX_GATE, STREAMS_GATE, STREAMS_SECTION } from '../catalog/records.ts'
 import { StreamService } from '../node.ts'
+import { nameStreamRecord } from '../store/mend.ts'
 import { verifyStreams } from '../store/verify.ts'
 import { StreamAdmin } from './admin.ts'
 import { STREAM_BACKUP } from './backup.ts'
 import { FieldQueries } from './field-queries.ts'
 import { StreamHistory } from './history.ts'
+import { mendStreams } from './mend.ts'
 import { ReaderSearch } from './reader-search.ts'
 import { STREAM_READERS_SERVICE, streamReadersServer } from './readers-rpc.ts'
 import { StreamReceiver } from './receiver.ts'
@@ -13,7 +15,7 @@ import { streamRoutes } from './routes.ts'
 
 export const streamService = {
   gates: [STREAMS_GATE, STREAM_MARKS_GATE, STREAM_PREFIX_GATE],
-  keySpace: { name: 'stream', verifier: () => verifyStreams },
+  keySpace: { name: 'stream', nameRecord: nameStreamRecord, mend: mendStreams, verifier: () => verifyStreams },
   sections: [{ name: STREAMS_SECTION }],
   backup: STREAM_BACKUP,
   open(context) {

@@ -1,0 +1,76 @@
+import { type Mend, under } from '../../kv/mend/mend.ts'
+import { publisherIn } from '../store/group-entries.ts'
+import { decodeGroup, encodeGroup, type GroupMember } from '../store/group-record.ts'
+import type { QueueState } from '../store/records.ts'
+import {
+  KIND_GROUP,
+  ownerNameOf,
+  PART_ASSIGNED,
+  PART_ENTRY,
+  PART_RETURNED,
+  parseStart,
+  partStart,
+  sequenceKey,
+  sequenceOf,
+  withKind,
+} from '../store/schema.ts'
+import { storedSubscriptions } from './routes.ts'
+
+/** Rebuilds a shared subscription's members and counts. An entry whose assignment is lost is assigned again. */
+export function mendGroup(mend: Mend, start: Buffer, queue: QueueState): void {
+  const prefixOf = (part: number) => partStart(start, queue.incarnation, part)
+  const group = mend.read('inbox', withKind(start, KIND_GROUP), decodeGroup) ?? {
+    members: subscribersOf(mend, start),
+    turn: 0,
+    returned: 0,
+  }
+  const members = new Map(
+    group.members.map((member) => [member.inbox, Object.assign(member, { assigned: 0, waiting: 0 })]),
+  )
+  const placed = new Set<number>()
+  group.returned = 0
+  for (const part of [PART_ASSIGNED, PART_RETURNED]) {
+    for (const { key } of mend.rows('inbox', under(prefixOf(part)))) {
+      const sequence = sequenceOf(key)
+      const name = Buffer.from(key.subarray(prefixOf(part).length, -9)).toString()
+      const member = members.get(name)
+      if (
+        (name !== '' && member === undefined) ||
+        !mend.reader('inbox').get(sequenceKey(prefixOf(PART_ENTRY), sequence))
+      ) {
+        mend.set('inbox', key, null)
+        continue
+      }
+      placed.add(sequence)
+      queue.window = Math.max(queue.window, sequence)
+      if (part === PART_RETURNED) group.returned++
+      if (member !== undefined) member[part === PART_RETURNED ? 'waiting' : 'assigned']++
+    }
+  }
+  const handedOut = { start: prefixOf(PART_ENTRY), end: sequenceKey(prefixOf(PART_ENTRY), queue.window + 1) }
+  for (const { key, value } of mend.rows('inbox', handedOut)) {
+    if (placed.has(sequenceOf(key))) continue
+    mend.set('inbox', sequenceKey(prefixOf(PART_RETURNED), sequenceOf(key)), Buffer.from(publisherIn(value)))
+    group.returned++
+  }
+  mend.set('inbox', withKind(start, KIND_GROUP), encodeGroup(group))
+}
+
+function subscribersOf(mend: Mend, start: Buffer): GroupMember[] {
+  const { tenant, inbox: name } = parseStart(start)
+  const offline = {
+    connection: '',
+    attachment: 0,
+    node: '',
+    nodeIncarnation: 0,
+    credit: 0,
+    assigned: 0,
+    waiting: 0,
+    waitsFrom: 0,
+  }
+  const members: GroupMember[] = []
+  storedSubscriptions(mend, under(Buffer.from(`${tenant}\0`)), ({ inbox }, incarnation, { filter, options }) => {
+    if (filter === ownerNameOf(name)) members.push({ inbox, incarnation, options, ...offline })
+  })
+  return members
+}

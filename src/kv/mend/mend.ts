@@ -1,0 +1,136 @@
+import { equalKeys, FIRST_KEY, overlaps, within } from '../engine/bytes.ts'
+import type { Damage } from '../engine/damage.ts'
+import type { Batch, Bounds, Family, Write } from '../engine/engine.ts'
+import { rowsOf } from '../engine/scan.ts'
+import type { RangeDescriptor, Reader, ServiceName } from '../range/coprocessor.ts'
+import { PendingWritesReader } from '../range/pending-writes-reader.ts'
+import { afterPrefix } from '../range/schema.ts'
+import { LATE_KEY } from '../snapshot/index.ts'
+
+/** Damage that affects records, as opposed to a whole file. */
+export type RecordDamage = Damage & { family: Family }
+
+export interface Row {
+  key: Uint8Array
+  value: Uint8Array
+}
+
+/**
+ * Makes a service's records consistent again after some were lost: it rebuilds what other records imply, and corrects
+ * the counters. It must be idempotent, and cheap if none of its records is affected.
+ */
+export type Mender = (mend: Mend) => void
+
+/** One transaction that replaces damaged records. Its reads skip the damage and see its own writes. */
+export class Mend {
+  readonly writes: Batch['writes'] = []
+  /** The ranges of this store. The first mender fills it. */
+  readonly ranges: RangeDescriptor[] = []
+  /** The cluster time of the latest stored write. The first mender sets it. */
+  nowMs = 0
+  readonly #lost: readonly RecordDamage[]
+  readonly #affected: RecordDamage[]
+  readonly #stored: (family: Family) => Reader
+  readonly #readers = new Map<Family, PendingWritesReader>()
+
+  /** @param earlier damage that was replaced before, and whose counters are to be checked again */
+  constructor(stored: (family: Family) => Reader, lost: readonly RecordDamage[], earlier: readonly RecordDamage[]) {
+    this.#stored = stored
+    this.#lost = lost
+    this.#affected = [...lost, ...earlier]
+    for (const damage of lost) {
+      const { family, key, start = FIRST_KEY, end = LATE_KEY } = damage
+      const readable = [...this.rows(family, damage)]
+      this.write(family, key === undefined ? { type: 'deleteRange', start, end } : { type: 'delete', key })
+      for (const row of readable) this.write(family, { type: 'put', ...row })
+    }
+  }
+
+  /** Whether any key within `bounds` is damaged, or was. */
+  affects(family: Family, bounds: Bounds = {}): boolean {
+    return this.#affected.some((each) => each.family === family && overlaps(each, bounds))
+  }
+
+  /** Has the later menders check the records within `bounds`, although they are not damaged. */
+  recheck(family: Family, { start, end }: Bounds): void {
+    this.#affected.push({ family, start, end, reason: '' })
+  }
+
+  /** Returns the damage within `bounds` that this transaction replaces. */
+  lost(family: Family, bounds: Bounds = {}): RecordDamage[] {
+    return this.#lost.filter((each) => each.family === family && overlaps(each, bounds))
+  }
+
+  /** Whether `key` is absent, but may have existed before the damage. */
+  mayHaveLost(family: Family, key: Uint8Array): boolean {
+    const isCovered = this.#lost.some((each) => each.family === family && within(key, each))
+    return isCovered && this.reader(family).get(key) === undefined
+  }
+
+  /** Returns the distinct results of `ownerOf` for the readable keys in and next to the damage, except null. */
+  owners<Owner extends string>(family: Family, ownerOf: (key: Uint8Array) => Owner | null): Owner[] {
+    const owners = new Set<Owner | null>()
+    const cursor = this.reader(family).cursor()
+    try {
+      for (const damage of this.#affected.filter((each) => each.family === family)) {
+        if (damage.start !== undefined && cursor.seekBefore(damage.start)) owners.add(ownerOf(cursor.key))
+        for (let found = cursor.seek(damage.start ?? FIRST_KEY); found; ) {
+          owners.add(ownerOf(cursor.key))
+          found = within(cursor.key, damage) && cursor.next()
+        }
+      }
+    } finally {
+      cursor.close()
+    }
+    return [...owners].filter((owner) => owner !== null)
+  }
+
+  rangesOf(service: ServiceName): RangeDescriptor[] {
+    return this.ranges.filter((range) => range.service === service)
+  }
+
+  reader(family: Family): PendingWritesReader {
+    let reader = this.#readers.get(family)
+    if (reader === undefined) this.#readers.set(family, (reader = new PendingWritesReader(this.#stored(family))))
+    return reader
+  }
+
+  read<Value>(family: Family, key: Uint8Array, decode: (bytes: Uint8Array) => Value): Value | null {
+    const bytes = this.reader(family).get(key)
+    return bytes === undefined ? null : decode(bytes)
+  }
+
+  /** Iterates over copies of the rows within `bounds`. It does not see the writes that are made meanwhile. */
+  *rows(family: Family, { start, end }: Bounds = {}): Generator<Row, void> {
+    for (const { key, value } of rowsOf(this.reader(family).cursor({ start, end }))) {
+      yield { key: new Uint8Array(key), value: new Uint8Array(value) }
+    }
+  }
+
+  /** Stores `value`, or deletes the key if it is null. Writes nothing if that would change nothing. */
+  set(family: Family, key: Uint8Array, value: Uint8Array | null): void {
+    const stored = this.reader(family).get(key)
+    if (value === null) {
+      if (stored !== undefined) this.write(family, { type: 'delete', key })
+    } else if (stored === undefined || !equalKeys(stored, value)) this.write(family, { type: 'put', key, value })
+  }
+
+  /** Stores `value` if the key may have been lost. */
+  restore(family: Family, key: Uint8Array, value: Uint8Array): void {
+    if (this.mayHaveLost(family, key)) this.write(family, { type: 'put', key, value })
+  }
+
+  clear(family: Family, bounds: Bounds): void {
+    for (const { key } of this.rows(family, bounds)) this.write(family, { type: 'delete', key })
+  }
+
+  write(family: Family, write: Write): void {
+    this.writes.push({ family, write })
+    this.reader(family).add(0, [write])
+  }
+}
+
+/** Returns the bounds of the keys that start with `prefix`. */
+export function under(prefix: Uint8Array): Bounds {
+  return { start: prefix, end: afterPrefix(new Uint8Array(prefix)) }
+}

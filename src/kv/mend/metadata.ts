@@ -1,0 +1,164 @@
+/** Rebuilds the bookkeeping of the meta range: the cluster's identity, its key spaces, revisions and counts. */
+import { unreachable } from '../../base/assert.ts'
+import type { NodeId } from '../../base/ids.ts'
+import { isKeySpace } from '../../base/key-spaces.ts'
+import { encodeFirstVoters, KEY_SPACES_SECTION } from '../controller/key-space-record.ts'
+import type { ClusterRecord, MetaChange, Setting } from '../meta/contract.ts'
+import { GATE_HOLD } from '../meta/coprocessor.ts'
+import {
+  clusterKey,
+  clusterValue,
+  GATES,
+  gateKey,
+  gateValue,
+  goneKey,
+  goneValue,
+  memberKey,
+  memberValue,
+  originKey,
+  originValue,
+  readRecord,
+  readTotals,
+  recordsEnd,
+  recordsStart,
+  settingBounds,
+  settingKey,
+  settingValue,
+  totalsKey,
+  totalsValue,
+} from '../meta/schema.ts'
+import type { MetaState } from '../meta/state.ts'
+import { appliedKey, decodeApplied } from '../range/schema.ts'
+import { RECORD_TABLES } from '../records/contract.ts'
+import {
+  countKey,
+  decodeRecord,
+  decodeRecordKey,
+  kindOfKey,
+  numberValue,
+  recordBounds,
+  revisionKey,
+} from '../records/schema.ts'
+import { type Mend, under } from './mend.ts'
+
+export interface MetadataSources {
+  storeId: NodeId
+  /** The cluster as the node's files name it. */
+  cluster: Pick<ClusterRecord, 'id' | 'name'> | null
+  /** The metadata that the node has in memory. It is empty before the store has opened. */
+  remembered: MetaState
+}
+
+export function restoreMetadata(mend: Mend, { storeId: store, cluster, remembered }: MetadataSources): void {
+  if (mend.lost('cluster').length === 0) return
+  for (const change of remembered.changes()) restoreChange(mend, change)
+  if (cluster !== null)
+    mend.restore('cluster', clusterKey, clusterValue({ ...cluster, founder: store, foundedMs: mend.nowMs }))
+  for (const { service } of mend.ranges) {
+    if (isKeySpace(service)) {
+      restoreSetting(mend, {
+        section: KEY_SPACES_SECTION,
+        name: service,
+        value: encodeFirstVoters([{ store, incarnation: 0 }]),
+      })
+    } else restoreChange(mend, { type: 'origin', origin: { service, store, created: true } })
+  }
+  // Gates whose keys are unknown open again when the node registers.
+  for (const { key } of mend.lost('cluster', GATES)) if (key) mend.restore('cluster', key, gateValue())
+  if (mend.lost('cluster', settingBounds(GATE_HOLD.section, GATE_HOLD.name)).some(({ key }) => key)) {
+    restoreSetting(mend, { ...GATE_HOLD, value: new Uint8Array(0) })
+  }
+}
+
+/** Stores a setting if it may have been lost. */
+export function restoreSetting(mend: Mend, setting: Omit<Setting, 'version'>): void {
+  restoreChange(mend, { type: 'setting', setting: { version: 1, ...setting } })
+}
+
+export function settingsOf(mend: Mend, section: string): Setting[] {
+  const changes = Array.from(mend.rows('cluster', settingBounds(section, '')), ({ key, value }) =>
+    readRecord(key, value),
+  )
+  return changes.flatMap((change) => (change.type === 'setting' ? change.setting : []))
+}
+
+function restoreChange(mend: Mend, change: MetaChange): void {
+  switch (change.type) {
+    case 'cluster':
+      return mend.restore('cluster', clusterKey, clusterValue(change.cluster))
+    case 'origin':
+      return mend.restore('cluster', originKey(change.origin.service), originValue(change.origin))
+    case 'setting':
+      return mend.restore(
+        'cluster',
+        settingKey(change.setting.section, change.setting.name),
+        settingValue(change.setting),
+      )
+    case 'gate':
+      return mend.restore('cluster', gateKey(change.gate), gateValue())
+    case 'member':
+      return mend.restore('cluster', memberKey(change.member.host), memberValue(change.member))
+    case 'gone':
+      return mend.restore('cluster', goneKey(change.gone.host), goneValue(change.gone))
+    case 'setting-removed':
+      return
+    default:
+      unreachable(change)
+  }
+}
+
+/** Must run after the menders that restore settings and records. */
+export function recountMetadata(mend: Mend, { remembered }: MetadataSources): void {
+  if (!mend.affects('cluster')) return
+  const [range] = mend.rangesOf('cluster')
+  // An entry raises the revision by at most one, so the applied index is not below a lost revision.
+  const index = (range && mend.read('meta', appliedKey('cluster', range.id), decodeApplied)?.index) ?? 1
+  const stored = mend.read('cluster', totalsKey, readTotals)
+  const totals = { revision: stored?.revision ?? (remembered.revision || index), settings: 0, bytes: 0 }
+  for (const { key, value } of mend.rows('cluster', { start: recordsStart, end: recordsEnd })) {
+    const change = readRecord(key, value)
+    if (change.type !== 'setting') continue
+    totals.revision = Math.max(totals.revision, change.setting.version)
+    totals.settings++
+    totals.bytes += key.length + change.setting.value.length
+  }
+  mend.set('cluster', totalsKey, totalsValue(totals))
+  if (mend.affects('cluster', { start: revisionKey })) recountRecords(mend, index)
+}
+
+function recountRecords(mend: Mend, revisionMin: number): void {
+  let revision = revisionMin
+  for (const table of RECORD_TABLES) {
+    const counts = new Map<string | undefined, number>()
+    for (const { key, value } of mend.rows('cluster', recordBounds(table))) {
+      const { tenant, version } = decodeRecord(decodeRecordKey(key), value)
+      revision = Math.max(revision, version)
+      for (const scope of [undefined, tenant]) counts.set(scope, (counts.get(scope) ?? 0) + 1)
+    }
+    mend.clear('cluster', under(countKey(table)))
+    for (const [tenant, count] of counts) mend.set('cluster', countKey(table, tenant), numberValue(count))
+  }
+  if (mend.reader('cluster').get(revisionKey) === undefined) mend.set('cluster', revisionKey, numberValue(revision))
+}
+
+/** The kinds of metadata, by the first byte of their keys. */
+const KINDS = [
+  null,
+  'identity of the cluster',
+  'origin of service',
+  'setting',
+  'feature gate',
+  'member',
+  'removed node',
+]
+
+export function nameMetadata(key: Uint8Array): string {
+  if (kindOfKey(key) === 'record') {
+    const { table, tenant, name } = decodeRecordKey(key)
+    const kind = table === 'audit' ? 'audit entry' : table.slice(0, -1)
+    return `${kind} ${JSON.stringify(name)} of ${tenant === '' ? 'the cluster' : `tenant ${JSON.stringify(tenant)}`}`
+  }
+  const kind = KINDS[key[0]!]
+  if (!kind) return 'counter of the cluster metadata'
+  return key.length === 1 ? kind : `${kind} ${JSON.stringify(Buffer.from(key).toString('utf8', 1).replace('\0', '/'))}`
+}

@@ -1,0 +1,52 @@
+import { denyLostPermissions } from '../../auth/mend.ts'
+import { mendConnectors } from '../../connectors/manager/mend.ts'
+import type { Damage } from '../../kv/engine/damage.ts'
+import type { Family } from '../../kv/engine/engine.ts'
+import type { Mend } from '../../kv/mend/mend.ts'
+import { type MetadataSources, nameMetadata, recountMetadata, restoreMetadata } from '../../kv/mend/metadata.ts'
+import { mendRanges, nameLogRecord, nameRangeRecord, type RangeMendOptions } from '../../kv/mend/ranges.ts'
+import type { RecordTable } from '../../kv/records/contract.ts'
+import { SERVICES } from '../../services/index.ts'
+
+/** What a node knows without its database. */
+export interface MendSources extends MetadataSources, Pick<RangeMendOptions, 'nowMs' | 'running'> {
+  emptyTables: readonly RecordTable[]
+}
+
+const KEY_SPACES = SERVICES.flatMap(({ keySpace }) => keySpace ?? [])
+const NAMERS: Partial<Record<Family, (key: Uint8Array) => string>> = {
+  raft: nameLogRecord,
+  meta: nameRangeRecord,
+  cluster: nameMetadata,
+  ...Object.fromEntries(KEY_SPACES.map(({ name, nameRecord }) => [name, nameRecord])),
+}
+const NAME_LENGTH_MAX = 400
+
+/** Runs the menders of all stored data. */
+export function mendNode(mend: Mend, sources: MendSources): void {
+  const afterLostEntry = Object.fromEntries(KEY_SPACES.map((each) => [each.name, each.afterLostEntry]))
+  mendRanges(mend, { ...sources, afterLostEntry })
+  restoreMetadata(mend, sources)
+  denyLostPermissions(mend, sources.emptyTables)
+  mendConnectors(mend)
+  for (const keySpace of KEY_SPACES) keySpace.mend?.(mend)
+  recountMetadata(mend, sources)
+}
+
+/** Names the damaged record, or the ends of the damaged span, by tenant, topic or client id. */
+export function nameDamage({ family, key, start, end }: Omit<Damage, 'reason'>): string {
+  if (family === null) return 'a file of the database'
+  if (key !== undefined) return nameRecord(family, key)
+  const from = start?.length ? nameRecord(family, start) : 'start'
+  return `records of "${family}" between the ${from} and the ${end === undefined ? 'end' : nameRecord(family, end)}`
+}
+
+function nameRecord(family: Family, key: Uint8Array): string {
+  // The bound of a span may be the successor of a key, or no key at all.
+  for (const candidate of [key, key.subarray(0, -1)]) {
+    try {
+      return NAMERS[family]!(candidate).slice(0, NAME_LENGTH_MAX)
+    } catch {}
+  }
+  return `key ${JSON.stringify(Buffer.from(key).toString('utf8', 0, NAME_LENGTH_MAX))}`
+}
