@@ -21,6 +21,7 @@ const THREADS = [
 const PROCESSES = {
   'loadgen/fleet/main': 'src/loadgen/fleet/main.ts',
   'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts',
+  'node/repair/probe-main': 'src/node/repair/probe-main.ts',
   'node/workers/main': 'src/node/workers/main.ts',
 }
 /** The only packages whose code may be copied into build/, each with its reason. */

@@ -29,6 +29,8 @@ tests:
       - { series: 'flockmq_range_leader{instance="a", range="dist-1"}', values: 1x120 }
       - { series: 'flockmq_range_leader{instance="b", range="dist-1"}', values: 0x120 }
       - { series: 'flockmq_range_halted{instance="a", range="dist-1"}', values: 0x120 }
+      - { series: 'flockmq_damage_unrepaired{instance="a"}', values: 0x120 }
+      - { series: 'flockmq_damage_last_found_timestamp_seconds{instance="a"}', values: 0x120 }
       - { series: 'flockmq_range_silent_replicas{instance="a", range="dist-1"}', values: 0x120 }
       - { series: 'flockmq_range_lag_entries{instance="a", range="dist-1", store="b"}', values: 50x120 }
       - { series: 'flockmq_store_disk_bytes{instance="a"}', values: 100000000000x120 }
@@ -161,6 +163,8 @@ tests:
       - { series: 'flockmq_range_leader{instance="a", range="dist-1"}', values: 0x120 }
       - { series: 'flockmq_range_leader{instance="b", range="dist-1"}', values: 0x120 }
       - { series: 'flockmq_range_halted{instance="a", range="dist-1"}', values: 1x120 }
+      - { series: 'flockmq_damage_unrepaired{instance="a"}', values: 1x120 }
+      - { series: 'flockmq_damage_last_found_timestamp_seconds{instance="a"}', values: 1x120 }
       - { series: 'flockmq_range_silent_replicas{instance="a", range="dist-1"}', values: 1x120 }
       - { series: 'flockmq_range_lag_entries{instance="a", range="dist-1", store="b"}', values: 50000x120 }
       - { series: 'flockmq_store_disk_bytes{instance="a"}', values: 100000000000x120 }
@@ -207,6 +211,8 @@ tests:
           - { labels: '{alertname="FlockmqConnectionsShed"}', value: 1 }
           - { labels: '{alertname="FlockmqRangeWithoutLeader"}', value: 1 }
           - { labels: '{alertname="FlockmqRangeHalted"}', value: 1 }
+          - { labels: '{alertname="FlockmqDamageFound"}', value: 1 }
+          - { labels: '{alertname="FlockmqDamageUnrepaired"}', value: 1 }
           - { labels: '{alertname="FlockmqReplicaSilent"}', value: 1 }
           - { labels: '{alertname="FlockmqReplicaLags"}', value: 1 }
           - { labels: '{alertname="FlockmqDiskFull"}', value: 1 }

@@ -82,6 +82,19 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} halted its replica of {{ $labels.range }}'
           do: The replica failed to apply an entry or found corruption. See /readyz on that node, or stop it and run `flockmq check`.
+      - alert: FlockmqDamageFound
+        expr: time() - (flockmq_damage_last_found_timestamp_seconds > 0) < 86400
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} found damage in its data directory in the last 24 hours'
+          do: Run `flockmq status` on that node, which shows the damage and the state of the repair. Check the disk.
+      - alert: FlockmqDamageUnrepaired
+        expr: flockmq_damage_unrepaired == 1
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.instance }} has damage that is not repaired'
+          do: Run `flockmq status` on that node, which shows what the repair waits for. Take a backup.
       - alert: FlockmqReplicaSilent
         expr: flockmq_range_silent_replicas > 0
         for: 5m

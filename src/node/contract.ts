@@ -29,7 +29,7 @@ export interface NodeContext {
   /** Stops the node after a failed disk write. If this is absent, the error is logged and the process exits. */
   onDiskFailure?: (error: Error) => void
   /** Set if this process is a worker, which serves client connections for the node `parent`. */
-  worker?: { index: number; parent: NodeId; handoff: Handoff }
+  worker?: { index: number; parent: NodeId; handoff: Handoff; damaged(detail: string): void }
 }
 
 /** The context that a running node gives its modules. Its log level can be changed at run time. */
@@ -42,6 +42,10 @@ export interface ServingContext extends NodeContext {
    * files.
    */
   configSource?: ConfigSource
+  /** Called when the node has restarted its modules for a repair. */
+  restarted?: (node: RunningNode) => void
+  /** Receives a handler for uncaught errors, which returns true if the error is damage that the node will repair. */
+  catchDamage?: (handler: (error: unknown) => boolean) => void
 }
 
 export interface ConfigSource {
@@ -75,6 +79,13 @@ export interface RunningNode {
    * worker.
    */
   worker: WorkerControl | null
+}
+
+/** The modules of a node, from one start to their stop. A repair replaces them within the process. */
+export interface NodeRun extends RunningNode {
+  /** Returns the configuration in effect, including reloads. */
+  configuration(): LoadedConfig
+  stopped: Promise<void>
 }
 
 /** The parts of a worker that its main process controls. */

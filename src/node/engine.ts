@@ -1,18 +1,15 @@
-import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
 import { makePrivate } from '../base/io/private-files.ts'
-import { syncDirectory } from '../base/io/sync-directory.ts'
-import { StateFile } from '../cluster/underlay/shell/state-file.ts'
 import type { Config } from '../config/index.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import { MemoryEngine } from '../kv/engine/memory/engine.ts'
-import { unreplicatedRanges } from '../kv/store/lifecycle/bootstrap.ts'
-import { CLUSTER_FILE, type NodeContext } from './contract.ts'
+import type { NodeContext } from './contract.ts'
 
 type DiskEngine = 'rocksdb' | 'lmdb'
 /** The store's configuration, and the node's memory limit if it serves clients. */
-type StoreOptions = Config['store'] & { processBytesMax?: number }
+export type StoreOptions = Config['store'] & { processBytesMax?: number }
 
 /**
  * The file whose presence shows which storage engine wrote a store directory. Each engine creates it when first opened.
@@ -26,91 +23,21 @@ export function storePath(dataPath: string): string {
   return join(dataPath, 'store')
 }
 
-/** An open engine, and whether its disk has lost writes. */
-export interface OpenedEngine {
-  engine: Engine
-  /** True if the disk has lost acknowledged writes. */
-  lossy: boolean
-  /**
-   * When the disk is found to have lost writes, a marker file records that until the damaged replicas are dropped. This
-   * method deletes the marker. Call it once their removal is durable.
-   */
-  settled(): void
-}
-
-/** A storage engine's error is recognized as data loss if its message contains this text. */
-const LOSS = '--accept-loss'
 /**
  * The name of a file that marks the data directory as having lost acknowledged writes. It stays until the affected
  * replicas are dropped, so that a crash in between cannot hide the loss.
  */
-const LOSSY_FILE = 'lossy'
-
-/**
- * Opens the storage engine. If the disk has lost acknowledged writes, the node starts only when other nodes can rebuild
- * its replicas, or when the operator has accepted the loss. A rebuild is impossible if this node has the only replica
- * of a range, or has never had a peer.
- */
-export async function openServedEngine(options: StoreOptions, context: NodeContext): Promise<OpenedEngine> {
-  const path = storePath(context.dataPath)
-  const mark = join(path, LOSSY_FILE)
-  let refused: unknown = null
-  if (!existsSync(mark) && hasLostStore(options, context)) {
-    context.log.error(
-      { path },
-      'Database missing: this node does not vote until its replicas are rebuilt from the other nodes',
-    )
-    mkdirSync(path, { recursive: true, mode: 0o700 })
-    writeMarker(mark)
-  }
-  if (!existsSync(mark)) {
-    try {
-      const engine = await openEngine(options, context, { shrink: true })
-      const lossy = 'lost' in engine && (engine.lost as number) > 0
-      if (lossy) writeMarker(mark)
-      return { engine, lossy, settled: () => rmSync(mark, { force: true }) }
-    } catch (error) {
-      const isLoss = error instanceof BrokerError && error.message.includes(LOSS)
-      if (!isLoss || !hadPeers(context)) throw error
-      refused = error
-      writeMarker(mark)
-    }
-  }
-  const engine = await openEngine({ ...options, acceptLoss: true }, context)
-  const alone = unreplicatedRanges(engine, context.hostId)
-  if (!options.acceptLoss && alone.length > 0) {
-    await engine.close()
-    throw refused ?? lossRefusal(path, alone)
-  }
-  return { engine, lossy: true, settled: () => rmSync(mark, { force: true }) }
-}
-
-/** Whether this node's cluster has ever had another member. */
-function hadPeers({ dataPath }: NodeContext): boolean {
-  return new StateFile(join(dataPath, CLUSTER_FILE)).read()?.cluster?.lonely === false
-}
-
-function lossRefusal(path: string, alone: readonly string[]): BrokerError {
-  const reason = `it has lost acknowledged writes, and no other node has a replica of ${alone.join(', ')}; restore the data directory from a backup, or use ${LOSS} to start without those writes`
-  return refusal(path, reason)
-}
+export const LOSSY_FILE = 'lossy'
 
 /** Throws if an earlier start found that the store in `path` has lost writes, and did not finish handling that. */
 export function refuseIfLossy(path: string): void {
   if (existsSync(join(path, LOSSY_FILE)))
-    throw refusal(path, `it has lost acknowledged writes; use ${LOSS} to start without them`)
+    throw refusal(path, 'it has lost acknowledged writes; use --accept-loss to start without them')
 }
 
-/** Whether a member of a cluster has no database. Its node id is outside the store, and may have voted and acknowledged. */
-function hasLostStore({ engine }: StoreOptions, context: NodeContext): boolean {
-  const path = storePath(context.dataPath)
-  const hasDatabase = [...Object.values(MARKER_FILES), 'durable'].some((file) => existsSync(join(path, file)))
-  return engine !== 'memory' && !hasDatabase && hadPeers(context)
-}
-
-function writeMarker(mark: string): void {
-  writeFileSync(mark, '', { mode: 0o600, flush: true })
-  syncDirectory(dirname(mark))
+/** Whether a store directory has any trace of a database. */
+export function hasDatabase(path: string): boolean {
+  return [...Object.values(MARKER_FILES), 'durable'].some((file) => existsSync(join(path, file)))
 }
 
 /**
@@ -120,12 +47,12 @@ function writeMarker(mark: string): void {
 export async function openEngine(
   options: StoreOptions,
   context: NodeContext,
-  { shrink = false } = {},
+  { shrink = false, tolerant = false } = {},
 ): Promise<Engine> {
   if (options.engine === 'memory') return new MemoryEngine()
   const path = storePath(context.dataPath)
   const { acceptLoss, hangMs } = options
-  const shared = { path, acceptLoss, hangMs, fatal: (error: Error) => exitOnDiskFailure(error, context) }
+  const shared = { path, acceptLoss, tolerant, hangMs, fatal: (error: Error) => exitOnDiskFailure(error, context) }
   if (!acceptLoss) refuseIfLossy(path)
   const kind = await chooseEngine(options.engine, path, context)
   const warn = (message: string) => context.log.warn({ path }, message)

@@ -1,3 +1,4 @@
+import { DamageError } from '../kv/engine/damage.ts'
 import type { Bounds, Engine, Family } from '../kv/engine/engine.ts'
 import { settingBounds } from '../kv/meta/schema.ts'
 import { engineReader } from '../kv/range/boundary.ts'
@@ -15,6 +16,15 @@ const TABLES = ['users', 'roles', 'tokens', 'bans'] as const
  * must not be wiped to join another cluster.
  */
 export function hasStoredData(engine: Engine): boolean {
+  try {
+    return findsData(engine)
+  } catch (error) {
+    if (error instanceof DamageError) return true
+    throw error
+  }
+}
+
+function findsData(engine: Engine): boolean {
   const meta = engineReader(engine, 'cluster')
   if (TABLES.some((table) => readNumber(meta, countKey(table)) > 0)) return true
   return SERVICES.some(

@@ -1,45 +1,86 @@
-import { systemClock } from '../base/clock.ts'
+import { type Clock, systemClock } from '../base/clock.ts'
 import { authProviders } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
 import { eventLevel } from '../telemetry/logging.ts'
-import type { RunningNode, ServingContext } from './contract.ts'
-import { openServedEngine } from './engine.ts'
+import type { NodeRun, RunningNode, ServingContext } from './contract.ts'
 import { httpEnvironment } from './http-environment.ts'
 import { startPlugins } from './plugins.ts'
+import { openStore } from './repair/open-store.ts'
+import { NodeSupervisor } from './repair/supervisor.ts'
 import { shutdownBudget } from './shutdown-budget.ts'
 
 /**
- * Starts the modules of a node: the plugins, the storage engine, then everything that depends on them. They stop in
- * reverse order, so that no module outlives its dependencies.
- * @param pluginObjects plugins that the caller has already loaded, keyed by the name used in `config.plugins`
+ * Starts a node, which repairs its data directory if that is or becomes damaged.
+ * @param objects plugins that the caller has already loaded, keyed by the name used in `config.plugins`
  */
 export async function startNode(
   config: Config,
   context: ServingContext,
-  pluginObjects?: ReadonlyMap<string, unknown>,
+  objects?: ReadonlyMap<string, unknown>,
 ): Promise<RunningNode> {
-  const stops: (() => Promise<void>)[] = []
-  const budget = shutdownBudget(context.clock ?? systemClock, config.node.stopSecondsMax, context.worker !== undefined)
+  const sources = { objects, kept: new Map() }
+  const node = new NodeSupervisor(config, context, (...run) => startModules(...run, sources))
+  await node.start()
+  return node
+}
+
+type PluginSources = Pick<Parameters<typeof startPlugins>[0], 'objects' | 'kept'>
+
+/**
+ * Starts the modules of a node: the plugins, the storage engine, then everything that depends on them. They stop in
+ * reverse order, so that no module outlives its dependencies.
+ */
+async function startModules(
+  config: Config,
+  outer: ServingContext,
+  supervisor: NodeSupervisor,
+  sources: PluginSources,
+): Promise<NodeRun> {
+  const { repair } = supervisor
+  const { clock, stopped, end } = clockOfRun(outer.clock ?? systemClock)
+  const context = { ...outer, clock }
+  const stops: (() => Promise<void>)[] = [async () => end()]
+  const budget = shutdownBudget(clock, config.node.stopSecondsMax, context.worker !== undefined)
   const stop = async () => {
     // Stop every module, even if stopping an earlier one fails.
     const errors: unknown[] = []
     for (const stopOne of stops.splice(0).reverse()) await stopOne().catch((error: unknown) => errors.push(error))
     if (errors.length > 0) throw errors[0]
   }
+  let failure: unknown
   try {
-    const plugins = await loadPlugins(config, context, pluginObjects)
-    stops.push(() => plugins.stop(budget.msFor('plugins')))
+    const plugins = await loadPlugins(config, outer, sources)
+    stops.push(() => plugins.stop(budget.msFor('plugins'), supervisor.continuesAfter(failure)))
     const { processBytesMax } = config.mqtt.limits
-    const opening = openServedEngine({ ...config.store, processBytesMax }, context)
+    const opening = openStore({ ...config.store, processBytesMax }, context, repair)
     await threadStarts(opening)
     // Import the rest of the node while the storage thread starts, because both are slow.
     const [served, { assemble }] = await Promise.all([opening, import('./node.ts')])
-    stops.push(() => served.engine.close())
-    return await assemble({ config, context, plugins, served, stops, stop, budget })
+    stops.push(() => served.close())
+    const assembly = { config, context, plugins, served, stops, stop, budget, repair, restarts: supervisor }
+    return { ...(await assemble(assembly)), stopped }
   } catch (error) {
-    await stop()
+    failure = error
+    await stop().catch((cause: unknown) => context.log.debug({ err: cause }, 'Cannot stop after a failed start'))
     throw error
   }
+}
+
+/** Returns a clock whose timers do nothing after `end`, so that no retry of a stopped module runs beside its successor. */
+function clockOfRun(outer: Clock): { clock: Clock; stopped: Promise<void>; end: () => void } {
+  let hasEnded = false
+  let end = () => {}
+  const stopped = new Promise<void>((resolve) => {
+    end = () => {
+      hasEnded = true
+      resolve()
+    }
+  })
+  const clock: Clock = {
+    ...outer,
+    after: (delayMs, callback) => outer.after(delayMs, () => hasEnded || callback()),
+  }
+  return { clock, stopped, end }
 }
 
 /** Resolves when the storage thread has been spawned, or when an engine without a thread has opened. */
@@ -55,13 +96,13 @@ async function threadStarts(opening: Promise<unknown>): Promise<void> {
 function loadPlugins(
   config: Config,
   { log, clock = systemClock }: ServingContext,
-  objects: ReadonlyMap<string, unknown> | undefined,
+  sources: PluginSources,
 ): ReturnType<typeof startPlugins> {
   const certificates = (name: string) => config.mqtt.listeners[name]!.tls
   return startPlugins({
     ...config.plugins,
     listeners: authProviders(config),
-    objects,
+    ...sources,
     tenants: config.tenants,
     folder: process.cwd(),
     certificates: (name) => ({

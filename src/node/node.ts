@@ -27,16 +27,20 @@ import { brokerAccess } from './broker-access.ts'
 import { busyTime } from './busy-time.ts'
 import { waitForAdmission } from './cluster-admission.ts'
 import { ClusterNode, exitOnClusterRejection } from './cluster-node.ts'
-import type { ListenerInfo, RunningNode, ServingContext } from './contract.ts'
+import type { ListenerInfo, NodeRun, ServingContext } from './contract.ts'
 import { recordAddresses } from './data-dir/address-book.ts'
 import { ClockFile } from './data-dir/clock-file.ts'
 import { StoredIncarnations } from './data-dir/incarnations.ts'
-import { exitOnDiskFailure, type OpenedEngine } from './engine.ts'
+import { exitOnDiskFailure } from './engine.ts'
 import { connectionsBeside, openFilesMax, storeFilesWithin } from './fd-limit.ts'
 import { hasStoredData } from './has-data.ts'
 import { apiTokens, mqttOptions } from './options.ts'
 import type { startPlugins } from './plugins.ts'
 import { RangeNode, type RangeNodeOptions } from './range-node.ts'
+import type { Restarts } from './repair/driver.ts'
+import type { OpenedEngine } from './repair/open-store.ts'
+import type { Repair } from './repair/repair.ts'
+import { DamageWatch } from './repair/watch.ts'
 import { type Services, startServices } from './services.ts'
 import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
@@ -72,6 +76,8 @@ export interface Assembly {
   context: ServingContext
   plugins: Awaited<ReturnType<typeof startPlugins>>
   served: OpenedEngine
+  repair: Repair
+  restarts: Restarts
   /** The shutdown steps of the node. Each module that starts appends its stop function. */
   stops: (() => Promise<void>)[]
   stop(): Promise<void>
@@ -79,7 +85,7 @@ export interface Assembly {
 }
 
 /** The parts of a node that exist before its services start. */
-interface NodeCore extends Pick<Assembly, 'config' | 'context' | 'plugins'> {
+interface NodeCore extends Pick<Assembly, 'config' | 'context' | 'plugins' | 'repair'> {
   cluster: ClusterNode
   ranges: RangeNode
   clock: ClusterClock
@@ -108,11 +114,11 @@ interface HttpParts {
  * Starts a node's components in this order: cluster membership, the storage services, the MQTT server and the HTTP
  * server. Then announces this node to the other nodes.
  */
-export async function assemble(assembly: Assembly): Promise<RunningNode> {
-  const { config, context, plugins, served, stops, budget } = assembly
+export async function assemble(assembly: Assembly): Promise<Omit<NodeRun, 'stopped'>> {
+  const { config, context, plugins, served, stops, budget, repair } = assembly
   const { log, hostId } = context
   const { engine, lossy, settled } = served
-  const clock = openClusterClock(context, stops)
+  const clock = openClusterClock(assembly)
   plugins.events.useClock(civilClock(clock))
   let connections = () => 0
   let isOverloaded = () => false
@@ -135,13 +141,15 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
   stops.push(async () => stopRecording())
 
   const busyMs = busyTime()
-  const ranges = openRanges(config, context, cluster, served, {
+  const ranges = openRanges(assembly, cluster, {
     clock,
     filesMax: () => storeFilesWithin(filesMax, ownConnections()),
     usage: () => ({ busyMs: busyMs(), connections: connections(), isOverloaded: isOverloaded() }),
   })
+  // The services close the ranges, unless they fail to start.
+  stops.push(async () => ranges.abandon())
   connectPlugins(plugins, ranges, log)
-  const core = { config, context, plugins, cluster, ranges, clock }
+  const core = { config, context, plugins, cluster, ranges, clock, repair }
   const clientsLog = rateLimitedLogger(cluster.withNodeNames(log), clock)
   const bans = new BanList(ranges.records, civilClock(clock), cluster.overlay.keys)
   const services = startNodeServices(core, clientsLog, bans)
@@ -151,12 +159,13 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
     stops.push(async () => stopPolling())
   }
   ranges.start()
+  watchDamage(assembly, core)
   // The disk has lost writes, and a marker in the data directory remembers that across restarts. Clear the marker only
   // after the first synced write, which deletes the affected replicas.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
   const base = { config, cluster, ranges, services, plugins, clock, log }
-  const { pool: workers, handoff, retired } = openWorkers(base, context, lossy)
+  const { pool: workers, handoff, retired } = openWorkers(base, context, lossy, repair)
   const serving = { ...base, workers }
   const audit = openAudit(serving)
   stops.push(() => audit.stop(budget.msFor('records')))
@@ -193,10 +202,10 @@ export async function assemble(assembly: Assembly): Promise<RunningNode> {
  * HTTP server. Then announces this node to the other nodes.
  */
 async function serve(
-  { context, stops, stop, budget }: Assembly,
+  { context, stops, stop, budget, repair }: Assembly,
   parts: NodeParts & { clock: ClusterClock },
   started: StartedParts,
-): Promise<RunningNode> {
+): Promise<Omit<NodeRun, 'stopped'>> {
   const { config, cluster, ranges, services, plugins, mqtt, workers, clock } = parts
   const { bans, audit, connectors, trafficRoutes, listening, retired, clientsLog } = started
   const isWorker = context.worker !== undefined
@@ -216,8 +225,9 @@ async function serve(
   const metrics: MetricSource[] = [
     ...(workers === null ? traffic : [new NodeMetrics(traffic, workers)]),
     ...cluster.sources,
+    ...(isWorker ? [] : [repair]),
   ]
-  const health = () => healthOf(parts)
+  const health = () => healthOf(parts, repair)
   const status = () => ({
     name: config.node.name,
     hostId: context.hostId,
@@ -229,6 +239,7 @@ async function serve(
     health: health(),
     tolerance: ranges.readiness.tolerance(),
     balancing: ranges.balanceController.progress(),
+    damage: repair.status(),
   })
   cluster.control.serving = true
   const { left, depart } = leaveSignalOf(cluster)
@@ -279,7 +290,14 @@ async function serve(
   const worker = isWorker
     ? workerControl({ ...parts, mqtt: mqtt!, listening, logLevels, health, statistics, usage })
     : null
-  return { listeners, health, metrics, messagePath, admitted, left, reload: () => reloader.reload(), stop, worker }
+  const reloading = { reload: () => reloader.reload(), configuration: () => reloader.current }
+  return { listeners, health, metrics, messagePath, admitted, left, stop, worker, ...reloading }
+}
+
+function watchDamage({ served: { engine }, restarts, stops }: Assembly, core: NodeCore): void {
+  if (!engine.persistent) return
+  const watch = new DamageWatch({ ...core, engine, restarts })
+  stops.push(async () => watch.stop())
 }
 
 /** Returns null if this node has no mqtt role. */
@@ -314,10 +332,8 @@ async function createFirstUser({ config, context, ranges, clock }: NodeCore, sto
 
 /** Opens this node's store of range replicas and connects it to the cluster. */
 function openRanges(
-  config: Config,
-  context: ServingContext,
+  { config, context, served: { engine, lossy }, repair }: Assembly,
   cluster: ClusterNode,
-  { engine, lossy }: OpenedEngine,
   { clock, filesMax, usage }: Required<Pick<RangeNodeOptions, 'clock' | 'filesMax' | 'usage'>>,
 ): RangeNode {
   const { log } = context
@@ -326,6 +342,7 @@ function openRanges(
     cluster,
     engine,
     lossy,
+    repair: engine.persistent ? repair : undefined,
     clock,
     random: systemRandom,
     log: cluster.withNodeNames(log),
@@ -344,7 +361,7 @@ function openRanges(
 
 /** Starts the MQTT core and the registered services on this node. */
 function startNodeServices(
-  { config, context, plugins, cluster, ranges, clock }: NodeCore,
+  { config, context, plugins, cluster, ranges, clock, repair }: NodeCore,
   clientsLog: Logger,
   bans: BanList,
 ): Services {
@@ -359,7 +376,7 @@ function startNodeServices(
     ranges,
     matches: hasMatchingRole(config.node.roles),
     packetBytesMax: config.mqtt.limits.packetBytesMax,
-    incarnations: new StoredIncarnations(context.dataPath),
+    incarnations: new StoredIncarnations(context.dataPath, repair.record),
     leases: ranges.leasePorts('inbox'),
     others: {
       peers: cluster.peers,
@@ -407,11 +424,9 @@ async function startHttp(
  * Opens the clock that is synchronized across the cluster. A part that handles only calendar times gets its `civilClock`.
  * Certificates and JWTs are checked against the machine's own time (`wallClock`).
  */
-function openClusterClock(
-  { dataPath, log, clock = systemClock }: ServingContext,
-  stops: Assembly['stops'],
-): ClusterClock {
-  const file = new ClockFile(dataPath, clock, log)
+function openClusterClock({ context, stops, repair }: Assembly): ClusterClock {
+  const { dataPath, log, clock = systemClock } = context
+  const file = new ClockFile(dataPath, clock, log, (name) => repair.reportFile(name))
   stops.push(() => file.close())
   return file.clock
 }
@@ -436,10 +451,10 @@ function apiOptions(config: Config): Pick<ApiOptions, 'host' | 'port' | 'tls' | 
   return { host, port, tls, tokens: apiTokens(config), probesOnly: !config.node.roles.includes('api') }
 }
 
-function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts): Health {
+function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repair: Repair): Health {
   const { ready, reasons } = services.health()
   const waiting = cluster.health()
-  const all = [...cluster.clocks(), ...waiting, ...reasons, ...(workers?.health() ?? [])]
+  const all = [...repair.health(), ...cluster.clocks(), ...waiting, ...reasons, ...(workers?.health() ?? [])]
   all.push(...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
   if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0 && !workers?.starting, all)
   const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }

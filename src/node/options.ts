@@ -13,6 +13,8 @@ import { heapBytesMax } from './memory-limits.ts'
 const tlsProgram = fileURLToPath(new URL('../mqtt/listener/tls-offload/main.js', import.meta.url))
 /** Path of the program that a worker runs. */
 export const workerProgram = fileURLToPath(new URL('./workers/main.js', import.meta.url))
+/** Path of the program that tries a store after repeated crashes. */
+export const probeProgram = fileURLToPath(new URL('./repair/probe-main.js', import.meta.url))
 
 /** Derives the options of the MQTT server from the configuration. */
 export function mqttOptions(config: Config): MqttOptions {

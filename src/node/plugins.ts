@@ -45,6 +45,8 @@ export interface PluginHostOptions extends AuthProvidersOptions {
   subBrokers?: readonly string[]
   /** Plugins and plugin factories by name. A name that is listed here is not loaded as a module. */
   objects?: ReadonlyMap<string, unknown> | undefined
+  /** Collects the user's plugins that keep running while the node restarts for a repair, and supplies them afterwards. */
+  kept?: Map<string, unknown>
   /** Event sinks by name. */
   sinks?: { readonly [name: string]: SinkOptions }
   /** The `tenants` section of the configuration. */
@@ -77,7 +79,7 @@ export interface Plugins extends AuthProviders, MetricSource {
   serve(broker: BrokerAccess): void
   /** Changes the minimum level of the events that are logged. */
   logEvents(level: EventLevel): void
-  stop(msMax?: number): Promise<void>
+  stop(msMax?: number, isRestart?: boolean): Promise<void>
 }
 
 /** Every tenant's settings are refreshed from the settings plugin within this period. */
@@ -93,13 +95,18 @@ const STOP_MS_MAX = 5_000
  * because the broker must not run without the configured rules.
  */
 export async function startPlugins(options: PluginHostOptions): Promise<Plugins> {
-  const { clock, logger, objects } = options
+  const { clock, logger, objects, kept } = options
   const created: Stoppable[] = []
+  const earlier = new Map(kept)
   const load: Load = async <Plugin>(kind: PluginKind, specifier: string) => {
+    const name = `${kind} ${specifier}`
+    if (earlier.has(name)) return earlier.get(name) as Plugin
     const plugin = objects?.has(specifier)
       ? await adoptPlugin<Plugin>(kind, specifier, { clock, logger }, () => objects.get(specifier))
       : await loadPlugin<Plugin>(kind, specifier, options.folder, { clock, logger })
     created.push(plugin as Stoppable)
+    // A sub-broker is started with access to the modules, so it stops and starts with them.
+    if (kind !== 'sub-broker') kept?.set(name, plugin)
     return plugin
   }
   try {
@@ -194,8 +201,14 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
       log.setLevel(level)
       endLog = events.add(log)
     },
-    stop(msMax) {
-      stopped ??= stopAll([...auth.providers, ...subBrokers.values(), ...eventPlugins, ...sinks], clock, msMax)
+    stop(msMax, isRestart = false) {
+      const running = new Set(isRestart ? options.kept?.values() : [])
+      const all = [...auth.providers, ...subBrokers.values(), ...eventPlugins, ...sinks]
+      stopped ??= stopAll(
+        all.filter((plugin) => !running.has(plugin)),
+        clock,
+        msMax,
+      )
       endRefresh()
       quotas.stop()
       return stopped

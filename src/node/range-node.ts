@@ -41,6 +41,7 @@ import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { SHORT_LOGS, StoreLinks } from '../kv/remote/store-links.ts'
 import { CHECKSUM_MAJORITY } from '../kv/store/health/checksum-vote.ts'
+import type { RepairPort } from '../kv/store/lifecycle/repair-port.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
 import { STORE_HEARTBEATS } from '../kv/store/store-heartbeats.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
@@ -65,6 +66,7 @@ export interface RangeNodeOptions {
   engine: Engine
   /** True if this node's disk has lost writes that the node had already acknowledged. */
   lossy: boolean
+  repair?: RepairPort | undefined
   /** While a disk write has been in flight for longer than this many ms, the node reports that its disk is stalled. */
   hangMs: number
   /** The bandwidth limit for outgoing snapshots. Default 256 MiB/s. */
@@ -117,6 +119,7 @@ export class RangeNode implements MetricSource {
   /** The users, roles, API tokens, bans and audit entries of the cluster. */
   readonly records: RecordStore
   readonly balanceController: BalanceController
+  readonly catalog: RangeCatalog
   readonly readiness: Readiness
   readonly metadata: MetadataCopy
   readonly timeline: TimelineKeeper
@@ -171,9 +174,9 @@ export class RangeNode implements MetricSource {
       clock,
     })
     for (const name of KEY_SPACE_NAMES) this.#keySpaces.set(name, this.#createKeySpace(name, defer))
-    const catalog = this.#createCatalog()
-    this.readiness = this.#createReadiness(catalog)
-    this.balanceController = this.#createBalanceController(catalog)
+    this.catalog = this.#createCatalog()
+    this.readiness = this.#createReadiness(this.catalog)
+    this.balanceController = this.#createBalanceController(this.catalog)
     this.#metaBootstrap = this.#createMetaBootstrap()
     this.#unwatch = this.#watchMembership()
   }
@@ -393,6 +396,7 @@ export class RangeNode implements MetricSource {
       fatal,
       pressureLimits,
       lossy,
+      repair: this.#options.repair,
       clock,
       observeTime: (timeMs) => clock.observeEntry(timeMs),
       elected: (range) => this.#establishClock(range),

@@ -36,6 +36,10 @@ export class ConfigReloader implements NodeConfiguration {
     this.#current = source.initial
   }
 
+  get current(): LoadedConfig {
+    return this.#current
+  }
+
   describe(): RunningConfig {
     const { config } = this.#current
     const level = this.#log.level as LogLevel

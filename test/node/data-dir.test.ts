@@ -177,5 +177,6 @@ test('incarnations increase across restarts, and a damaged file prevents the sta
   const later = new StoredIncarnations(path)
   expect([later.next(), later.next()]).toEqual([3, 4])
   writeFileSync(join(path, 'incarnation'), 'x')
-  expect(() => later.next()).toThrow('damaged')
+  expect(() => new StoredIncarnations(path).next()).toThrow('damaged')
+  expect(later.next()).toBe(5)
 })

@@ -11,7 +11,7 @@ import type { SilentNode } from '../../rpc/generated/node.ts'
 import type { ServiceClient } from '../../rpc/index.ts'
 import { SLOT_MS } from '../../telemetry/history.ts'
 import type { NodeNames } from '../node-names.ts'
-import type { NodeStatus } from '../node-service/status.ts'
+import type { DamageStatus, NodeStatus } from '../node-service/status.ts'
 import type { StoreInfo } from '../ranges/stores.ts'
 import { type ClusterHealth, clusterHealth, type NodeCondition } from './cluster-health.ts'
 import { type MergedHistory, mergeHistories } from './history.ts'
@@ -34,6 +34,7 @@ export interface NodeOverview extends NodeCondition, Pick<Member, 'address' | 's
   self: boolean
   /** Why the node did not respond, or null if it did. */
   error: string | null
+  damage: DamageStatus | null
   connections: number | null
   /**
    * The statistics that the node reports about itself. Null if it did not respond, or if its release does not report
@@ -120,6 +121,7 @@ export class Monitor {
       decommissioning: store?.decommissioning ?? false,
       error: null,
       health: null,
+      damage: typeof status === 'string' ? null : (status.damage ?? null),
       connections: null,
       unreachable: null,
       vitals: null,

@@ -19,6 +19,7 @@ export function statusToProto(status: NodeStatus): proto.NodeStatus {
     health: { ...health, degraded: health.degraded ?? null, draining: health.draining === true },
     tolerance,
     balancing,
+    damage: status.damage ?? null,
   }
 }
 
@@ -31,6 +32,7 @@ export function statusFromProto(status: proto.NodeStatus): NodeStatus {
     health: { ready, degraded: degraded ?? undefined, reasons: [...reasons], ...(draining ? { draining } : {}) },
     tolerance: tolerance === null ? undefined : { ...tolerance, limitedBy: [...tolerance.limitedBy] },
     balancing: balancing === null ? undefined : { ...balancing, pending: [...balancing.pending] },
+    damage: status.damage ?? undefined,
   }
 }
 

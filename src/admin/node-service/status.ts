@@ -4,13 +4,17 @@ import type { FailureTolerance } from '../../kv/controller/availability.ts'
 import type * as proto from '../../rpc/generated/node.ts'
 
 /** A node's status, as `GET /status` shows it. Nodes of older releases omit the optional fields. */
-export interface NodeStatus extends Omit<proto.NodeStatus, 'cluster' | 'health' | 'tolerance' | 'balancing'> {
+export interface NodeStatus
+  extends Omit<proto.NodeStatus, 'cluster' | 'health' | 'tolerance' | 'balancing' | 'damage'> {
   cluster: ClusterSummary
 
   health: Omit<Health, 'degraded'> & { degraded?: boolean | undefined }
   tolerance?: FailureTolerance | undefined
   balancing?: BalancingProgress | undefined
+  damage?: DamageStatus | undefined
 }
+
+export type DamageStatus = proto.DamageStatus
 
 export interface ClusterSummary extends Omit<proto.ClusterSummary, 'stopped'> {
   /**

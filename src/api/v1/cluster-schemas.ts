@@ -21,6 +21,11 @@ const TOLERANCE = object({
   limitedBy: list(TEXT, 'The ranges that are closest to losing their quorum, at most 10.'),
   rangesWithoutQuorum: COUNT,
 })
+const DAMAGE = object({
+  state: field('string', '`waiting`, `rebuilding`, `repaired` or `last-copy`.'),
+  summary: TEXT,
+  findings: list(object({ at: TEXT, kind: TEXT, detail: TEXT }), 'The latest 20 findings, oldest first.'),
+})
 const BALANCING = object({
   finished: field(
     'boolean',
@@ -41,7 +46,7 @@ export const STATUS = partial(
     listeners: list(object({ name: TEXT, type: TEXT, address: TEXT })),
     health: partial({ ready: FLAG, reasons: REASONS }, { degraded: FLAG, draining: FLAG }),
   },
-  { tolerance: TOLERANCE, balancing: BALANCING },
+  { tolerance: TOLERANCE, balancing: BALANCING, damage: DAMAGE },
 )
 
 const NODE = {
@@ -110,6 +115,7 @@ export const OVERVIEW = object({
       decommissioning: FLAG,
       error: orNull('string', 'Why the node did not respond, or null if it did.'),
       health: nullable(object({ ready: FLAG, reasons: REASONS }), 'null if the node did not respond.'),
+      damage: nullable(DAMAGE, 'null unless the node reports damage to its data directory, repaired or not.'),
       connections: orNull('integer', 'null if the node did not respond.'),
       unreachable: nullable(TEXTS, 'The ids of the nodes that this node cannot reach, or null if unknown.'),
       vitals: nullable(

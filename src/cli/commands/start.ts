@@ -45,7 +45,7 @@ async function runNode(
   process.stdout.removeAllListeners('error').on('error', () => {})
   // An IPC channel means that `startDaemon` spawned this process and redirected its output to the log file.
   if (process.send !== undefined) startLogRotation(join(dataDir.path, LOG_FILE))
-  watchCrashes(log)
+  const catchDamage = watchCrashes(log)
   let started: (node: RunningNode) => void = () => {}
   const running = new Promise<RunningNode>((resolve) => {
     started = resolve
@@ -55,11 +55,13 @@ async function runNode(
   for (const warning of warnings) log.warn({}, `Configuration: ${warning}`)
   const { startNode } = await import('../../node/index.ts')
   const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version(), refuse, configSource }
-  const starting = startNode(config, context)
+  const publish = ({ listeners }: RunningNode) =>
+    dataDir.lock.publish(listeners.find(({ name }) => name === 'api')?.address ?? '')
+  const starting = startNode(config, { ...context, catchDamage, restarted: publish })
   const node = await Promise.race([starting, stopRequested])
   if (node !== 'stop') {
     started(node)
-    dataDir.lock.publish(node.listeners.find(({ name }) => name === 'api')?.address ?? '')
+    publish(node)
     if ((await Promise.race([node.admitted(), stopRequested])) !== 'stop') {
       announce(node, config, { log, path: dataDir.path, startedMs })
       await notifyParent({ type: 'ready', pid: process.pid })
@@ -121,14 +123,22 @@ async function reload(node: RunningNode, signal: NodeJS.Signals, log: Logger): P
   log.info({ signal }, 'SIGHUP ignored: the configuration has not changed')
 }
 
-/** Logs an uncaught error and exits. Such an error is a bug, after which the process state cannot be trusted. */
-function watchCrashes(log: Logger): void {
+/**
+ * Logs an uncaught error and exits. Such an error is a bug, after which the process state cannot be trusted. Returns a
+ * function that sets a handler for damage, which the node survives by restarting its modules.
+ */
+function watchCrashes(log: Logger): (handler: (error: unknown) => boolean) => void {
+  let survives = (_error: unknown) => false
   const crash = (error: unknown) => {
+    if (survives(error)) return
     log.error({ err: error }, 'Uncaught error: exiting')
     process.exit(EXIT.failed)
   }
   process.on('uncaughtException', crash)
   process.on('unhandledRejection', crash)
+  return (handler) => {
+    survives = handler
+  }
 }
 
 interface StartFacts {

@@ -6,6 +6,7 @@ import { getJson } from '../api-client.ts'
 import { findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
+import { formatLine } from '../table.ts'
 import { type NodeFlags, requireHolder, type Target } from '../target.ts'
 
 type NodeStatus = Result<'GET /status'>
@@ -72,7 +73,7 @@ function formatStatus({ pid, api, ready, degraded, reasons, details }: Status): 
 
 /** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */
 export function formatDetails(reasons: Health['reasons'], details: Partial<NodeStatus>): string {
-  const { cluster, tolerance, balancing, listeners = [] } = details
+  const { cluster, tolerance, balancing, damage, listeners = [] } = details
   const lines = reasons.map(({ part, message }) => `  ${part}: ${message}`)
   if (cluster !== undefined) {
     const { name, id, members, alive, stopped = 0 } = cluster
@@ -81,6 +82,10 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
   }
   if (tolerance !== undefined && cluster?.id !== null) lines.push(`  tolerates  ${formatTolerance(tolerance)}`)
   if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
+  if (damage !== undefined) {
+    lines.push(`  damage     ${damage.state}: ${damage.summary}`)
+    for (const { at, kind, detail } of damage.findings) lines.push(`             ${at} ${kind}: ${formatLine(detail)}`)
+  }
   for (const { name, type, address } of listeners) lines.push(`  listening  ${name} (${type}) ${address}`)
   return lines.map((line) => `${line}\n`).join('')
 }

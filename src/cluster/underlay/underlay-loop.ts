@@ -157,6 +157,17 @@ export class UnderlayLoop implements UnderlayPort {
     return self
   }
 
+  /** See {@link Underlay.predecessor}. */
+  get predecessor(): MemberRecord | null {
+    return this.#running?.core.predecessor ?? null
+  }
+
+  /** The state that was last passed to the state file. */
+  get saved(): SavedState {
+    assert(this.#saved !== null, 'The underlay has no state before it has started')
+    return this.#saved
+  }
+
   get cluster(): ClusterIdentity | null {
     return this.#running?.core.cluster ?? null
   }

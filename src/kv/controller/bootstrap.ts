@@ -29,6 +29,17 @@ export interface MetaBootstrapOptions {
   log: Logger
 }
 
+/** The cluster has registered a later start of this node, so its data directory is an old copy. */
+export class SupersededError extends BrokerError {
+  /** The incarnation of that start, with which the meta range's refusal ends. */
+  readonly incarnation: number
+
+  constructor(message: string) {
+    super('CONFLICT', message)
+    this.incarnation = Number(/\d+$/.exec(message)?.[0] ?? 0)
+  }
+}
+
 const RETRY_MS = 1_000
 /** The meta range is never split, so any key routes to it. */
 const ANY_KEY = new Uint8Array(1)
@@ -112,6 +123,7 @@ export class MetaBootstrap {
     const { reason, detail } = answer
     if (reason === 'not-founded') return false
     const message = `Cannot join the cluster: ${detail}`
+    if (reason === 'superseded') throw new SupersededError(message)
     throw new BrokerError(reason === 'gone' ? 'NOT_AUTHORIZED' : 'CONFLICT', message)
   }
 

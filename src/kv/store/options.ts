@@ -8,6 +8,7 @@ import type { StreamLimits } from '../range/client-sessions.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { PressureLimits } from './health/admission.ts'
 import type { InitialRanges } from './lifecycle/bootstrap.ts'
+import type { RepairPort } from './lifecycle/repair-port.ts'
 import type { StoreLimits } from './limits.ts'
 import type { WatchReplicas } from './replica-observer.ts'
 import type { Packet } from './transport/packet.ts'
@@ -32,6 +33,7 @@ export interface StoreOptions {
    * from other nodes. It keeps a replica only if no other node has a copy of that range. Default false.
    */
   lossy?: boolean
+  repair?: RepairPort | undefined
   /** Schedules an iteration of the store loop. Default setImmediate. */
   defer?: (callback: () => void) => void
   /**

@@ -2,6 +2,7 @@ import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isKeySpace } from '../../base/key-spaces.ts'
 import { FIRST_KEY, overlaps, subtract } from '../engine/bytes.ts'
+import { DamageError } from '../engine/damage.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import { NO_CONFIG, type RaftLimits, type ReplicaId } from '../raft/index.ts'
 import type { RangeChild } from '../range/apply-result.ts'
@@ -73,6 +74,8 @@ export class ReplicaSet implements ReplicaOwner {
    * prevent recreating a replica under its old id, which could let it vote twice in one term.
    */
   readonly #tombstones = new Map<string, ReplicaTombstone>()
+  /** The postponed deletions of removed replicas: see `RepairPort.keepsData`. */
+  readonly #erasures: (() => void)[] = []
 
   constructor(
     coprocessor: ErasedCoprocessor,
@@ -129,10 +132,18 @@ export class ReplicaSet implements ReplicaOwner {
           absorption: null,
         })
       } else if (lossy && hasOtherVoters(each.descriptor, storeId)) damaged.push({ ...each, reason: LOSS })
-      else this.#openRange(each)
+      else {
+        try {
+          this.#openRange(each)
+        } catch (error) {
+          if (!hasOtherVoters(each.descriptor, storeId)) throw error
+          damaged.push({ ...each, reason: (error as Error).message })
+        }
+      }
     }
     for (const { descriptor, reason } of damaged) {
       const own = descriptor.replicas.find(({ store }) => store === storeId)
+      if (reason !== LOSS) this.#context.repair?.report({ kind: 'replica', range: descriptor.id, detail: reason })
       this.#dropUntrusted(descriptor, own?.replica ?? 0, reason)
     }
     for (const each of uninitialized) {
@@ -140,9 +151,28 @@ export class ReplicaSet implements ReplicaOwner {
       else this.#openUninitialized(each)
     }
     for (const localReplica of this.#initialized.values()) {
-      this.observer.opened(localReplica.descriptor, localReplica.range.reader)
+      this.#loadObserver(localReplica)
       this.#context.runQueue.wake(localReplica)
     }
+  }
+
+  /** Halts a replica whose data the observer cannot read, so that the node still starts and serves its other ranges. */
+  #loadObserver({ id, descriptor, range }: Replica): void {
+    try {
+      this.observer.opened(descriptor, range.reader)
+    } catch (error) {
+      if (!(error instanceof DamageError) || !hasOtherVoters(descriptor, this.#context.storeId)) throw error
+      range.halt(error.message)
+      this.#context.outvoted(id)
+    }
+  }
+
+  replicasChanged(): void {
+    this.#context.repair?.replicasChanged()
+  }
+
+  eraseRemoved(): void {
+    for (const erase of this.#erasures.splice(0)) erase()
   }
 
   /**
@@ -183,6 +213,7 @@ export class ReplicaSet implements ReplicaOwner {
     const gone = this.tombstone(descriptor.id)
     if (gone !== null && gone.absorption !== null) return 0
     if (gone !== null && gone.replica >= own.replica) return own.replica
+    if (this.#erasures.length > 0) return 0
     // The first voters of a key space create their own replicas, and need no snapshot: see `joinFirstRange`.
     const { version, confVersion } = descriptor.epoch
     if (isKeySpace(descriptor.service) && version === 1 && confVersion === 1) return 0
@@ -324,6 +355,7 @@ export class ReplicaSet implements ReplicaOwner {
     if (!descriptor.replicas.some(({ replica, store }) => replica === to && store === this.#context.storeId)) {
       return { refused: 'the snapshot predates the target replica' }
     }
+    if (this.#erasures.length > 0) return { refused: 'the store is damaged' }
     if (!localReplica.group.wants(snapshot, term)) {
       // Raft has declined the snapshot, which normally means that the replica needs none. An empty replica does need
       // one, as it may have deleted its data for a newer snapshot. In that case, report this snapshot as too old.
@@ -398,6 +430,7 @@ export class ReplicaSet implements ReplicaOwner {
     })
     const localReplica = new Replica(range, group, this, this.#context)
     this.#initialized.set(id, localReplica)
+    this.replicasChanged()
     group.watcher = this.#watch?.(watched(localReplica, this.#context)) ?? null
     return localReplica
   }
@@ -441,17 +474,29 @@ export class ReplicaSet implements ReplicaOwner {
     const message = 'Replica dropped: it will be rebuilt from the other replicas'
     this.#context.log.error({ range: descriptor.id, reason }, message)
     const { log } = RangeLog.begin(this.#context.engine, descriptor.id, 0, 0)
-    this.#erase(descriptor, log, { replica, absorption: null })
+    this.#erase(descriptor, log, { replica, absorption: null }, reason !== LOSS && this.#context.repair !== undefined)
   }
 
   /**
    * Deletes a replica's data, metadata and log.
    * @param gone the tombstone to store as a record of the deletion, or null to store none
    */
-  #erase({ id, start: from, end: to }: Bounds & { id: string }, log: RangeLog, gone: ReplicaTombstone | null): void {
+  #erase(
+    { id, start: from, end: to }: Bounds & { id: string },
+    log: RangeLog,
+    gone: ReplicaTombstone | null,
+    keep = this.#context.repair?.keepsData,
+  ): void {
     if (gone !== null) this.#tombstones.set(id, gone)
+    const erase = () => this.#eraseNow(id, { start: from, end: to }, log, gone)
+    // After a crash, a replica that was kept opens again and learns of its removal. That is unsafe if it has lost writes.
+    // The keys of a merged range are about to be reused.
+    if (keep && gone?.absorption === null) this.#erasures.push(erase)
+    else erase()
+  }
+
+  #eraseNow(id: string, bounds: Bounds, log: RangeLog, gone: ReplicaTombstone | null): void {
     const writes: FamilyWrite[] = []
-    const bounds = { start: from, end: to }
     // Delete this replica's data, except for the keys that another local replica has taken over in a range split or
     // merge.
     for (const { start = FIRST_KEY, end = LATE_KEY } of subtract(bounds, this.#covering(bounds))) {
@@ -469,6 +514,7 @@ export class ReplicaSet implements ReplicaOwner {
     if (wasOpen && notifyObserver && localReplica instanceof Replica) this.observer.closed(localReplica.descriptor)
     this.#uninitialized.delete(localReplica.id)
     this.#context.heartbeats.closed(localReplica)
+    this.replicasChanged()
   }
 
   #isInstalling(range: string): boolean {

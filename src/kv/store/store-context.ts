@@ -8,6 +8,7 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { BatchScheduler } from './batch-scheduler.ts'
 import type { FreeSpaceMonitor } from './health/admission.ts'
 import type { MergeLoop } from './lifecycle/merge-loop.ts'
+import type { RepairPort } from './lifecycle/repair-port.ts'
 import type { Snapshots } from './lifecycle/snapshots.ts'
 import type { StoreLimits } from './limits.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
@@ -26,6 +27,7 @@ export interface StoreContext {
    * they are dropped and rebuilt from other nodes. The exception is a range with no other voter to rebuild from.
    */
   readonly lossy: boolean
+  readonly repair: RepairPort | undefined
   readonly decodeAlways: boolean
   readonly elected: ((range: RangeDescriptor) => void) | undefined
   readonly engine: Engine

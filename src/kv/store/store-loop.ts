@@ -71,8 +71,8 @@ export class StoreLoop implements BatchListener {
       streamLimits: options.streamLimits ?? {},
       raftLimits: options.raftLimits ?? {},
       isOpen,
-      // The replica may be in the middle of applying entries.
-      outvoted: (range) => void clock.after(0, () => this.#ticker.replaceHalted(range)),
+      outvoted: (range) => this.#onDamaged(range),
+      repair: options.repair,
       lossy: options.lossy ?? false,
       decodeAlways: options.decodeAlways ?? false,
       elected: options.elected,
@@ -130,6 +130,13 @@ export class StoreLoop implements BatchListener {
     for (const replica of this.registry.replicas()) replica.abort(this.#state.failure)
     for (const resolve of this.#idle.splice(0)) resolve()
     this.#options.fatal?.(error)
+  }
+
+  #onDamaged(range: string): void {
+    const { repair, clock } = this.#options
+    repair?.report({ kind: 'replica', range, detail: this.registry.replica(range)?.halted ?? 'it is damaged' })
+    // The replica may be in the middle of applying entries.
+    clock.after(0, () => this.#ticker.replaceHalted(range))
   }
 
   #iterate(): void {

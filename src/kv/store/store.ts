@@ -12,6 +12,7 @@ import type { ErasedCoprocessor } from './erased-types.ts'
 import { collectStore, healthOf, type RangeStats, statsOf } from './health/metrics.ts'
 import type { InitialRanges } from './lifecycle/bootstrap.ts'
 import type { ReplicaChange } from './lifecycle/replica-change.ts'
+import { retireVoters } from './lifecycle/retirement.ts'
 import { LocalTransport } from './local-transport.ts'
 import type { OpenOptions, ServeOptions, StoreOptions } from './options.ts'
 import type { ReplicaRegistry } from './replica-registry.ts'
@@ -128,6 +129,27 @@ export class Store implements MetricSource {
   reset(): Promise<void> {
     for (const service of this.#registry.services.values()) service.reset()
     return this.flushed()
+  }
+
+  /** See {@link retireVoters}. */
+  retireVoters(successorOf: (range: string) => string | null): void {
+    if (this.#context.state.phase === 'open') retireVoters(this.#context, this.#registry, successorOf)
+  }
+
+  /** Deletes the data of the replicas that were removed while `RepairPort.keepsData` was true. */
+  eraseRemoved(): void {
+    if (this.#context.state.phase !== 'open') return
+    for (const service of this.#registry.services.values()) service.eraseRemoved()
+  }
+
+  /** Returns the latest descriptor of each initialized replica, even if it is not on disk yet. */
+  descriptors(): RangeDescriptor[] {
+    return Array.from(this.#registry.initializedReplicas(), ({ range }) => range.latest)
+  }
+
+  /** Whether writes that need space are being rejected. */
+  get isFull(): boolean {
+    return this.#context.freeSpace.lastingRefusal !== null
   }
 
   /** Resolves when all writes collected so far are on disk. */

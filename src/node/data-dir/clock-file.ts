@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs'
 import { rename, writeFile } from 'node:fs/promises'
 import { uptime } from 'node:os'
 import { join } from 'node:path'
+import { crc32 } from 'node:zlib'
 import type { Clock } from '../../base/clock.ts'
 import { CHECKPOINT_MS, type ClockCheckpoint, type MachineTime, resumeClock } from '../../base/clock-checkpoint.ts'
 import { ClusterClock } from '../../base/cluster-clock.ts'
@@ -25,10 +26,10 @@ export class ClockFile {
   #isQueued = false
   #isFailing = false
 
-  constructor(dataPath: string, system: Clock, log: Logger) {
+  constructor(dataPath: string, system: Clock, log: Logger, damaged?: (file: string) => void) {
     this.#file = join(dataPath, FILE)
     this.#log = log
-    const saved = this.#read()
+    const saved = this.#read(damaged)
     this.clock = new ClusterClock(system, saved === null ? null : resumeClock(saved, this.#machineTime(system)))
     this.#unwatch = [this.clock.watch(() => this.#save()), this.clock.watchTimeline(() => this.#save())]
     this.#tick()
@@ -63,7 +64,8 @@ export class ClockFile {
     // restart. Read the cluster's time first. If the process pauses between the two readings, the restored clock is
     // then slightly behind, never ahead.
     const checkpoint: ClockCheckpoint = { ...this.clock.state(), ...this.#machineTime(this.clock.system) }
-    const text = JSON.stringify({ ...checkpoint, timeline: checkpoint.timeline && timelineToJson(checkpoint.timeline) })
+    const fields = { ...checkpoint, timeline: checkpoint.timeline && timelineToJson(checkpoint.timeline) }
+    const text = JSON.stringify({ ...fields, checksum: checksumOf(fields) })
     try {
       await writeFile(`${this.#file}.new`, `${text}\n`, { mode: 0o600, flush: true })
       await rename(`${this.#file}.new`, this.#file)
@@ -75,13 +77,14 @@ export class ClockFile {
     }
   }
 
-  #read(): ClockCheckpoint | null {
+  #read(damaged?: (file: string) => void): ClockCheckpoint | null {
     try {
       return parseCheckpoint(readFileSync(this.#file, 'utf8'))
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
       const message = 'Cannot read the clock checkpoint: taking the time from other nodes, or else from the wall clock'
       this.#log.warn({ file: this.#file, err: error }, message)
+      damaged?.(FILE)
       return null
     }
   }
@@ -92,7 +95,9 @@ export class ClockFile {
 }
 
 function parseCheckpoint(text: string): ClockCheckpoint {
-  const checkpoint = JSON.parse(text) as ClockCheckpoint
+  // Earlier releases ignore the checksum, and write none.
+  const { checksum, ...checkpoint } = JSON.parse(text) as ClockCheckpoint & { checksum?: number }
+  if (checksum !== undefined && checksum !== checksumOf(checkpoint)) throw new Error('Checksum mismatch')
   const { rank, timeMs, uptimeMs, wallMs, bootId, offsets, outageMs = 0 } = checkpoint
   const isValid =
     [rank, timeMs, uptimeMs, outageMs].every((value) => Number.isSafeInteger(value) && value >= 0) &&
@@ -102,6 +107,11 @@ function parseCheckpoint(text: string): ClockCheckpoint {
     offsets.every((offset) => Number.isSafeInteger(offset?.untilMs) && Number.isSafeInteger(offset?.offsetMs))
   if (!isValid) throw new Error('A field of the clock checkpoint file is missing or has the wrong type')
   return { ...checkpoint, timeline: timelineFromJson(checkpoint.timeline) ?? undefined }
+}
+
+/** A wrong time could expire sessions and messages in the whole cluster. A wrong boot id only looks like a reboot. */
+function checksumOf(fields: object): number {
+  return crc32(JSON.stringify({ ...fields, bootId: undefined }))
 }
 
 function readBootId(): string {

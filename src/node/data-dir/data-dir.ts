@@ -17,6 +17,7 @@ import { makePrivate } from '../../base/io/private-files.ts'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
 import { dataDirectoryError } from './errors.ts'
 import { acquireLock, type DirectoryLock, KERNEL_LOCK_FILE, LOCK_FILE } from './lock.ts'
+import { readRecord } from './node-record.ts'
 
 /** A data directory that this process has locked until `lock.release()`. */
 export interface DataDirectory {
@@ -27,7 +28,7 @@ export interface DataDirectory {
 
 export const FORMAT = 1
 export const LOG_FILE = 'flockmq.log'
-const FORMAT_FILE = 'flockmq.json'
+export const FORMAT_FILE = 'flockmq.json'
 /**
  * Entries that a data directory may contain before `flockmq.json` exists: files that are created earlier, and the
  * `lost+found` of a mount point.
@@ -57,7 +58,7 @@ export function openDataDirectory(directory: string): DataDirectory {
  */
 export function openExistingDataDirectory(directory: string): DataDirectory {
   const path = resolve(directory)
-  if (!existsSync(join(path, FORMAT_FILE))) {
+  if (!existsSync(join(path, FORMAT_FILE)) && readRecord(path) === null) {
     throw new BrokerError('NOT_FOUND', `"${path}" is not a data directory: it has no file ${FORMAT_FILE}`)
   }
   const opened = openDataDirectory(path)
@@ -101,7 +102,7 @@ export function prepareDataDirectory(directory: string): string {
     throw dataDirectoryError(path, error)
   }
   const foreign = names.filter((name) => !NEUTRAL.has(name))
-  if (foreign.length > 0 && !foreign.includes(FORMAT_FILE)) {
+  if (foreign.length > 0 && !foreign.includes(FORMAT_FILE) && readRecord(path) === null) {
     throw new BrokerError(
       'STORAGE_FAILED',
       `Cannot use the data directory "${path}": it contains other files (${foreign.slice(0, 3).join(', ')}` +
@@ -126,12 +127,12 @@ function makeDirectory(path: string): void {
   }
 }
 
-/** Reads the node id from `flockmq.json`. Returns null if that file does not exist yet. */
+/** Reads the node id from the checksummed copy of `flockmq.json`, or else from that file. Returns null without both. */
 export function readFormat(path: string): NodeId | null {
   const file = join(path, FORMAT_FILE)
   let text: string
   try {
-    text = readFileSync(file, 'utf8')
+    text = readRecord(path)?.identity || readFileSync(file, 'utf8')
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
     throw dataDirectoryError(path, error)

@@ -15,6 +15,7 @@ import { join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import { dataDirectoryError } from './errors.ts'
 import { isLocked, tryLock } from './file-lock.ts'
+import { readRecord } from './node-record.ts'
 import { pidNamespace, processStartTime } from './process-start-time.ts'
 
 /** The process that holds a data directory, as recorded in the pid file. */
@@ -210,6 +211,8 @@ function refuseIfHeld(directory: string, own: LockHolder): void {
   // holds that lock, which proves that the writer has exited.
   if (holder?.namespace !== undefined && own.namespace !== undefined) return
   if (holder && isAlive(holder)) throw inUse(directory)
+  // The last node here took the kernel lock and did not stop cleanly, so an unreadable pid file is its damaged one.
+  if (own.namespace !== undefined && (readRecord(directory)?.uncleanStarts ?? 0) > 0) return
   const age = holder === null ? ageMs(join(directory, LOCK_FILE)) : Number.POSITIVE_INFINITY
   if (age < YOUNG_MS) throw startInProgress(directory)
 }

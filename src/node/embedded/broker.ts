@@ -51,6 +51,10 @@ export async function startEmbedded(config: BrokerConfig = {}): Promise<Broker> 
     refuse: fail,
     onDiskFailure: fail,
     configSource,
+    restarted: ({ messagePath }: RunningNode): void => {
+      lock.publish(addresses.api!)
+      messages.moveTo(messagePath)
+    },
   }
   const node = await startNode(loaded.config, context, loaded.plugins).catch((error: unknown) => {
     close()

@@ -22,6 +22,7 @@ const PAGE = { messagesMax: 256, bytesMax: 256 * 1024 }
  * remembers the latest live message, so that it does not deliver an older retained message afterwards.
  */
 const LIVE_TOPICS_MAX = 10_000
+const RESUBSCRIBE_MS = 1_000
 const EXPIRY_SECONDS_MAX = 0xffff_fffe
 
 const isText = (value: unknown) => typeof value === 'string'
@@ -58,18 +59,37 @@ const PUBLISH_RULES: OptionRules = {
  * ACLs do not apply. The tenant's settings and quotas apply to publishes, as they do in the HTTP API.
  */
 export class EmbeddedMessages {
-  readonly #path: MessagePath
+  #path: MessagePath
   readonly #log: Logger
-  readonly #publisher: ApiPublisher
+  readonly #packetBytesMax: number
+  #publisher: ApiPublisher
+  readonly #subscriptions = new Map<InternalSubscriber, { tenant: TenantId; filter: string }>()
   /** The `reject` functions of the calls that are still pending. */
   readonly #pending = new Set<(error: Error) => void>()
   #isClosed = false
 
   constructor(path: MessagePath, packetBytesMax: number, log: Logger) {
-    const { router, settings, hlc, clock } = path
+    this.#packetBytesMax = packetBytesMax
     this.#path = path
     this.#log = log
-    this.#publisher = new ApiPublisher({ router, settings, hlc, clock, packetBytesMax })
+    this.#publisher = new ApiPublisher({ ...path, packetBytesMax })
+  }
+
+  /** Continues on a node that has restarted for a repair. Pending calls fail, and subscriptions are made again. */
+  moveTo(path: MessagePath): void {
+    for (const reject of this.#pending) reject(new BrokerError('UNAVAILABLE', 'The broker restarted for a repair'))
+    this.#pending.clear()
+    this.#path = path
+    this.#publisher = new ApiPublisher({ ...path, packetBytesMax: this.#packetBytesMax })
+    for (const subscriber of this.#subscriptions.keys()) this.#resubscribe(path, subscriber)
+  }
+
+  #resubscribe(path: MessagePath, subscriber: InternalSubscriber): void {
+    const wanted = this.#subscriptions.get(subscriber)
+    if (wanted === undefined || this.#isClosed) return
+    path.table.subscribe(wanted.tenant, wanted.filter, subscriber, SUBSCRIPTION, (error) => {
+      if (error) path.clock.after(RESUBSCRIBE_MS, () => this.#resubscribe(path, subscriber))
+    })
   }
 
   /** Makes all further publish and subscribe calls fail, and stops delivering messages to subscription handlers. */
@@ -131,7 +151,8 @@ export class EmbeddedMessages {
       void deliver(message)
     })
     const unsubscribe = () => {
-      if (isActive && !this.#isClosed) table.unsubscribe(tenant, filter, subscriber)
+      if (isActive && !this.#isClosed) this.#path.table.unsubscribe(tenant, filter, subscriber)
+      this.#subscriptions.delete(subscriber)
       isActive = false
     }
     try {
@@ -148,6 +169,7 @@ export class EmbeddedMessages {
       throw error
     }
     liveTimestamps = null
+    this.#subscriptions.set(subscriber, { tenant, filter })
     return unsubscribe
   }
 

@@ -2,6 +2,7 @@
  * Sets up worker processes (`node.workers`). Covers both the main process, which supervises the workers, and the broker
  * node inside each worker.
  */
+
 import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import type { Health } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
@@ -12,6 +13,7 @@ import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { ServingContext, WorkerControl } from '../contract.ts'
 import { connectionsWithin, openFilesMax } from '../fd-limit.ts'
 import { mqttOptions, workerProgram } from '../options.ts'
+import type { Repair } from '../repair/repair.ts'
 import { forgetWorker, retiredWorkers, retireWorker, retireWorkers } from '../workers/directories.ts'
 import type { WorkerReport } from '../workers/messages.ts'
 import { WorkerPool } from '../workers/pool.ts'
@@ -38,6 +40,7 @@ export function openWorkers(
   parts: Omit<NodeParts, 'mqtt' | 'workers'>,
   context: ServingContext,
   lossy: boolean,
+  repair: Pick<Repair, 'report'>,
 ): NodeWorkers {
   const { config, cluster, ranges, clock, log } = parts
   const { dataPath, worker, hostId, version } = context
@@ -67,6 +70,7 @@ export function openWorkers(
     dataPath,
     connectionsPerProcessMax: connectionsWithin(openFilesMax(), Number.POSITIVE_INFINITY),
     seed: () => (cluster.underlay.cluster?.founding === false ? cluster.addresses.gossip : null),
+    damaged: (detail) => repair.report({ kind: 'worker', detail }),
     retire: (index) => {
       retireWorker(dataPath, index)
       own = retiredWorkers(dataPath)

@@ -110,6 +110,7 @@ class WorkerNode {
       worker: {
         index,
         parent,
+        damaged: (detail) => send({ type: 'damaged', detail }),
         handoff: {
           role: 'adopts',
           register: (listener, accept) => void this.#listeners.set(listener, accept),

@@ -40,6 +40,7 @@ export type WorkerCommand =
 export type WorkerRequest = { type: 'metrics' } | { type: 'reload'; config: Config }
 
 export type WorkerMessage =
+  | { type: 'damaged'; detail: string }
   | { type: 'report'; report: WorkerReport }
   | { type: 'connections'; updates: AcceptUpdate[] }
   | { type: 'duplicate'; listener: string }

@@ -50,6 +50,8 @@ export interface WorkerPoolOptions {
   seed(): string | null
   /** Deletes a worker's data directory, and has the worker's node id removed from the cluster. */
   retire(index: number): void
+  /** Called when a worker has ended because its data directory is damaged. It restarts with an empty one. */
+  damaged?(detail: string): void
   clock: Clock
   log: LeveledLogger
 }
@@ -76,6 +78,8 @@ export class WorkerPool {
    * handles them itself, and refuses them.
    */
   draining = false
+  /** The workers whose data directory is to be replaced before they restart. */
+  readonly #damaged = new Set<number>()
   readonly #options: WorkerPoolOptions
   #config: Config
   readonly #credits = new Map<string, AcceptCredit>()
@@ -245,7 +249,8 @@ export class WorkerPool {
     const { index } = worker
     worker.startPoll = this.#polls
     try {
-      if (worker.failedStarts >= FAILED_STARTS_MAX) {
+      if (this.#damaged.delete(index)) this.#options.retire(index)
+      else if (worker.failedStarts >= FAILED_STARTS_MAX) {
         log.warn({ worker: index }, 'Worker failed to start repeatedly: retrying with an empty worker data directory')
         worker.failedStarts = 0
         this.#options.retire(index)
@@ -273,6 +278,10 @@ export class WorkerPool {
     for (const connection of unsent) this.dispatch(connection)
     if (this.#stopped) return
     for (const credit of this.#credits.values()) credit.review()
+    // SIGBUS means that a mapped file was cut, or cannot be read.
+    const damage = process?.damage ?? (cause === 'SIGBUS' ? 'it crashed with SIGBUS' : null)
+    if (damage !== null || cause === 'SIGSEGV' || cause === 'SIGABRT') this.#damaged.add(index)
+    if (damage !== null) this.#options.damaged?.(`Worker ${index}: ${damage}`)
     worker.restarts++
     worker.failedStarts = process?.report?.started ? 0 : worker.failedStarts + 1
     if (this.#polls - worker.startPoll >= STABLE_POLLS) worker.recentExits = 0

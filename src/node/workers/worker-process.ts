@@ -57,6 +57,8 @@ export class WorkerProcess implements CreditHolder {
   missedPolls = 0
   /** The number of connections that the worker was given or has accepted, and that have not closed. */
   load = 0
+  /** The first damage that the worker has found in its data directory, or null. */
+  damage: string | null = null
   readonly ended: Promise<void>
   readonly #child: ChildProcess
   readonly #options: WorkerProcessOptions
@@ -195,6 +197,11 @@ export class WorkerProcess implements CreditHolder {
   #receive(message: WorkerMessage, handle: ServerHandle | undefined): void {
     if (message.type === 'duplicate') return handle && this.#options.duplicated(message.listener, handle)
     if (this.#hasEnded) return
+    if (message.type === 'damaged') {
+      if (this.damage === null) this.send({ type: 'stop' })
+      this.damage ??= message.detail
+      return
+    }
     if (message.type === 'response') return this.#requests.get(message.id)?.(message.samples)
     if (message.type === 'report') {
       this.report = message.report

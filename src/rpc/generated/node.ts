@@ -113,6 +113,25 @@ export interface NodeStatus {
   tolerance: FailureTolerance | null
   /** Absent if the node runs an older release that does not report it. */
   balancing: BalancingProgress | null
+  /** Absent if the node has never found damage in its data directory. */
+  damage: DamageStatus | null
+}
+
+/** The damage that a node has found in its data directory, and the state of the repair. */
+export interface DamageStatus {
+  /** `waiting`, `rebuilding`, `repaired` or `last-copy`. */
+  state: string
+  summary: string
+  /** The latest 20 findings, oldest first. */
+  findings: readonly DamageFinding[]
+}
+
+/** One finding of damage. */
+export interface DamageFinding {
+  /** The time, in ISO 8601. */
+  at: string
+  kind: string
+  detail: string
 }
 
 /** The cluster as one node sees it. */

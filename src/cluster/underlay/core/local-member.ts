@@ -20,6 +20,8 @@ interface Challenge {
  */
 export class LocalMember {
   record: MemberRecord
+  /** The record with the highest incarnation that gossip has shown of an earlier process of this node. */
+  predecessor: MemberRecord | null = null
   readonly #context: Context
   #challenge: Challenge | null = null
   #challengedAtMs = Number.NEGATIVE_INFINITY
@@ -32,6 +34,12 @@ export class LocalMember {
 
   get id(): NodeId {
     return this.record.id
+  }
+
+  /** Notes a gossiped record that has this node's id. */
+  observe(record: MemberRecord): void {
+    if (record.generation >= this.record.generation) return
+    if (record.incarnation > (this.predecessor?.incarnation ?? -1)) this.predecessor = record
   }
 
   change(address: Address, metadata: Metadata): void {

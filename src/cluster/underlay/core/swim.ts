@@ -413,6 +413,7 @@ export class Swim {
       this.#table.alive(record, now)
       return null
     }
+    this.own.observe(record)
     const own = this.own.record
     // No refutation is needed if this is just one of our own earlier announcements, gossiped back to us.
     if (record.generation === own.generation && record.incarnation <= own.incarnation) return null
@@ -453,6 +454,7 @@ export class Swim {
     const { record, state, incarnation } = message
     const { id } = record
     if (id === this.own.id) {
+      this.own.observe(record)
       return state === 'alive' ? this.#alive(record, sender, now) : this.#selfAccused(incarnation, sender)
     }
     const member = this.#table.get(id)

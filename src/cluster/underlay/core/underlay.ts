@@ -141,6 +141,11 @@ export class Underlay {
     return this.#forming.cluster
   }
 
+  /** The latest record that other nodes have of an earlier process of this node, if they have sent one. */
+  get predecessor(): MemberRecord | null {
+    return this.#swim?.own.predecessor ?? null
+  }
+
   /** This node's member record. */
   get self(): MemberRecord {
     return this.#swim?.own.record ?? this.#record

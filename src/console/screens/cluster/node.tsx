@@ -67,8 +67,18 @@ function NodeDetails({ node }: { node: ClusterNode }): VNode {
       )}
       {node.draining && health && <DrainProgress node={node} />}
       {node.decommissioning && <DecommissionProgress node={node} />}
+      {node.damage && (
+        <Notice tone={node.damage.state === 'repaired' ? 'info' : 'warn'}>
+          <Text value={node.damage.summary} max={1000} />
+          {node.damage.findings.map(({ at, detail }) => (
+            <div key={at + detail}>
+              <Time value={at} />: <Text value={detail} max={1000} />
+            </div>
+          ))}
+        </Notice>
+      )}
       {health?.reasons
-        .filter(({ part }) => !(node.draining && part === 'node'))
+        .filter(({ part }) => part !== 'damage' && !(node.draining && part === 'node'))
         .map(({ message }) => (
           <Notice key={message} tone="warn">
             <Text value={message} max={1000} />

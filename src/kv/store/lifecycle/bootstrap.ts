@@ -187,6 +187,8 @@ function withLog(
   const { id, service } = descriptor
   const log = RangeLog.open(engine, id)
   if (log !== null) return { descriptor, applied: stored, log }
+  // A replica with peers always had a log. With a new one, it would forget its votes.
+  assert(descriptor.replicas.length === 1, `Range "${id}" has no log`)
   const applied = { ...stored, index: Math.max(FIRST_INDEX, stored.index) }
   meta.push({ type: 'put', key: appliedKey(service, id), value: encodeApplied(applied) })
   const begun = RangeLog.begin(engine, id, applied.index, FIRST_TERM)

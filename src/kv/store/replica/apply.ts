@@ -27,6 +27,8 @@ import type { ScheduledCommands } from './scheduled-commands.ts'
  * that splits or merges a range, or removes a replica.
  */
 export interface ReplicaOwner {
+  /** Called when a change of the range's replicas has been applied. */
+  replicasChanged(): void
   readonly coprocessor: ErasedCoprocessor
   readonly observer: RangeObserver<unknown>
   beginChild(child: RangeChild): Write[]
@@ -324,6 +326,7 @@ export class Applier {
     })
     this.#addToBatch(entry, outcome, { committed: true, waits: false, proposal: null }, writeBatch)
     this.#changes.committed(entry)
+    this.#owner.replicasChanged()
     if (!replicas.some(({ replica }) => replica === group.replica)) this.#removed = true
   }
 

@@ -2,6 +2,8 @@ import { unreachable } from '../../../base/assert.ts'
 import { setBounded } from '../../../base/bounded-map.ts'
 import type { Message, ReplicaId } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
+import { findRollback } from '../lifecycle/rollback.ts'
+import { Replica } from '../replica/replica.ts'
 import type { ReplicaHandle } from '../replica/replica-handle.ts'
 import type { ReplicaRegistry } from '../replica-registry.ts'
 import type { ReplicaOpenListener, StoreContext } from '../store-context.ts'
@@ -93,6 +95,7 @@ export class RaftRouter implements ReplicaOpenListener {
     // decide this, because an idle group has no writes by which to notice the slow disk.
     if (message.type === 'timeout-now' && this.#context.batches.isSlow) return
     if (message.type === 'timeout-now' && localReplica.halted !== null) return
+    if (localReplica instanceof Replica) this.#checkRollback(localReplica, message)
     localReplica.group.step({ type: 'message', message })
     this.#context.runQueue.wake(localReplica)
   }
@@ -125,6 +128,14 @@ export class RaftRouter implements ReplicaOpenListener {
     // Respond to the heartbeat, but with ReadIndex round number 0, which confirms no round. This replica has no data
     // yet, so it must not count towards the quorum for a linearizable read or a lease.
     this.#outbox.send(store, { type: 'raft', range, message: { type: 'heartbeat-answer', from, to, term, round: 0 } })
+  }
+
+  #checkRollback(replica: Replica, message: Message): void {
+    const { repair } = this.#context
+    const finding = repair === undefined ? null : findRollback(replica, message)
+    if (finding === null) return
+    replica.range.halt(finding.detail)
+    repair?.report(finding)
   }
 
   #onDescriptor(from: string, descriptor: RangeDescriptor): void {

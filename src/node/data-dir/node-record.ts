@@ -1,0 +1,79 @@
+import { readFileSync } from 'node:fs'
+import { rename, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { crc32 } from 'node:zlib'
+import type { SavedState } from '../../cluster/underlay/shell/state-file.ts'
+
+export const RECORD_FILE = 'node.json'
+const FORMAT = 1
+
+/**
+ * What a node must know about itself when its store or another file is damaged. Earlier releases neither read nor update
+ * this record, so its counters are lower bounds.
+ */
+export interface NodeRecord {
+  /** The text of `flockmq.json`. */
+  identity: string
+  /** The content of `cluster.json`, with the incarnation at which the node last started. */
+  membership: SavedState | null
+  /** The number in the file `incarnation`. */
+  leaseIncarnation: number
+  /** The gossip generations of the latest starts, newest first. A start that has not recorded its own has a 0. */
+  generations: number[]
+  /** A write batch that was durable in the store. */
+  batch: number
+  /** The services with a range whose only voter is on this node. Null if unknown. */
+  lastCopies: string[] | null
+  /** Whether any local replica has a voter on another node. */
+  hasReplicated: boolean
+  /** The number of consecutive starts that were followed by neither a clean stop nor a long uptime. */
+  uncleanStarts: number
+  /**
+   * - `damaged`: the store is damaged, and still in use.
+   * - `condemned`: it is to be set aside before it is opened again.
+   * - `rebuilding`: it has been set aside, and the new one is not verified yet.
+   * - `kept`: it was damaged as a last copy, and stays in use.
+   */
+  phase: 'sound' | 'damaged' | 'condemned' | 'rebuilding' | 'kept'
+  /** True if the store has committed writes that the other nodes have lost. */
+  isWitness: boolean
+  /** The latest findings, oldest first. */
+  findings: { at: string; kind: string; detail: string }[]
+  /** The number of findings of each kind. */
+  counts: Record<string, number>
+}
+
+export function emptyRecord(): NodeRecord {
+  return {
+    identity: '',
+    membership: null,
+    leaseIncarnation: 0,
+    generations: [],
+    batch: 0,
+    lastCopies: null,
+    hasReplicated: false,
+    uncleanStarts: 0,
+    phase: 'sound',
+    isWitness: false,
+    findings: [],
+    counts: {},
+  }
+}
+
+/** Returns null if the file is missing or damaged, or has another format. */
+export function readRecord(dataPath: string): NodeRecord | null {
+  try {
+    const { format, checksum, record } = JSON.parse(readFileSync(join(dataPath, RECORD_FILE), 'utf8'))
+    return format === FORMAT && checksum === crc32(JSON.stringify(record)) ? record : null
+  } catch {
+    return null
+  }
+}
+
+/** Replaces the file atomically. Calls must not overlap. */
+export async function writeRecord(dataPath: string, record: NodeRecord): Promise<void> {
+  const text = JSON.stringify({ format: FORMAT, checksum: crc32(JSON.stringify(record)), record })
+  const file = join(dataPath, RECORD_FILE)
+  await writeFile(`${file}.new`, `${text}\n`, { mode: 0o600, flush: true })
+  await rename(`${file}.new`, file)
+}

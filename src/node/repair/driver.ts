@@ -1,0 +1,202 @@
+import type { Clock } from '../../base/clock.ts'
+import { overlaps } from '../../kv/engine/bytes.ts'
+import type { Engine } from '../../kv/engine/engine.ts'
+import { compareEpochs } from '../../kv/range/boundary.ts'
+import type { ClusterNode } from '../cluster-node.ts'
+import type { NodeContext } from '../contract.ts'
+import type { RangeNode } from '../range-node.ts'
+import {
+  type DamageReport,
+  decodeDamageReport,
+  encodeDamageReport,
+  hasTurn,
+  type RepairView,
+  rangeObstacle,
+  soundVoters,
+  storeObstacle,
+  votersOf,
+} from './plan.ts'
+import type { Repair } from './repair.ts'
+import { deleteReplaced, storesAside } from './set-aside.ts'
+
+/** How a running node has its supervisor restart it. */
+export interface Restarts {
+  /** Restarts the node with a new store. */
+  replaceStore(): void
+  /** Reports that other nodes know a later start of this node, with this incarnation, than its data directory does. */
+  rolledBack(incarnation: number): void
+}
+
+export interface RepairParts {
+  repair: Repair
+  restarts: Restarts
+  context: NodeContext
+  cluster: ClusterNode
+  ranges: RangeNode
+  engine: Engine
+  clock: Clock
+}
+
+/** The gossip key of a node's {@link DamageReport}. Older releases ignore it. */
+const REPORT = 'damage'
+const TICK_MS = 250
+/** A condition must hold for this many ticks, so that gossip can show what happened elsewhere at the same time. */
+const SETTLE_TICKS = 4
+/** A retirement that takes longer gives its turn to other nodes. */
+const RETIRING_TICKS_MAX = 80
+
+/** Takes a running node through a repair: removes its voters, has its store replaced, and verifies the new one. */
+export class RepairDriver {
+  readonly #parts: RepairParts
+  /** The replicas that were compared with the other nodes', as `RANGE/REPLICA`. */
+  readonly #verified = new Set<string>()
+  #step: DamageReport['step'] = 'blocked'
+  #stepTicks = 0
+  #rebuiltTicks = 0
+  #published = ''
+  #isBusy = false
+  #isStopped = false
+  #cancelTimer: (() => void) | null = null
+
+  constructor(parts: RepairParts) {
+    this.#parts = parts
+  }
+
+  /** Starts the ticks if there is anything to repair. */
+  wake(): void {
+    const { repair, clock } = this.#parts
+    if (this.#isStopped || !['damaged', 'rebuilding'].includes(repair.record.phase)) return
+    this.#cancelTimer ??= clock.after(TICK_MS, () => {
+      this.#cancelTimer = null
+      if (repair.record.phase === 'damaged') this.#retire(this.#view())
+      else if (repair.record.phase === 'rebuilding' && !this.#isBusy) void this.#checkRebuilt(this.#view())
+      this.wake()
+    })
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#cancelTimer?.()
+  }
+
+  #retire(view: RepairView): void {
+    const { repair, ranges, restarts } = this.#parts
+    const obstacle = repair.hasLastCopy ? 'it holds a last copy' : storeObstacle(view)
+    repair.obstacle = obstacle ?? (hasTurn(view) ? null : 'another node is repaired first')
+    this.#advance(obstacle === null, hasTurn(view))
+    this.#publish()
+    // A range without a leader may have no better copy than the one that was kept.
+    if (!repair.keepsData && view.leaderless.length === 0) ranges.store.eraseRemoved()
+    if (this.#step !== 'retiring') return
+    const voting = view.ranges.filter((range) => votersOf(range).includes(view.self))
+    if (voting.length === 0 && obstacle === null) return restarts.replaceStore()
+    ranges.store.retireVoters((id) => {
+      const range = voting.find((each) => each.id === id)
+      if (range === undefined || rangeObstacle(view, range) !== null) return null
+      const voters = soundVoters(view, range)
+      return voters[this.#stepTicks % voters.length]!
+    })
+  }
+
+  #advance(isPossible: boolean, isTurn: boolean): void {
+    const before = this.#step
+    this.#stepTicks++
+    if (before === 'retiring') {
+      if (this.#stepTicks > RETIRING_TICKS_MAX || this.#parts.repair.hasLastCopy) this.#step = 'blocked'
+    } else if (!isPossible) this.#step = 'blocked'
+    else this.#step = before === 'ready' && isTurn && this.#stepTicks >= SETTLE_TICKS ? 'retiring' : 'ready'
+    if (this.#step === before) return
+    this.#stepTicks = 0
+    if (this.#step === 'retiring') this.#parts.repair.keepData()
+  }
+
+  #publish(): void {
+    const { ranges, engine, cluster } = this.#parts
+    const found = engine.damage?.found ?? []
+    // A last copy is served around its damage, and is the source for any other replica.
+    const damaged = ranges.store.ranges().filter(({ descriptor, halted }) => {
+      if (halted !== null) return true
+      if (votersOf(descriptor).length === 1) return false
+      return found.some((damage) => damage.family === descriptor.service && overlaps(damage, descriptor))
+    })
+    const report = encodeDamageReport({ step: this.#step, ranges: damaged.map(({ descriptor }) => descriptor.id) })
+    if (report !== this.#published) cluster.overlay.keys.set(REPORT, Buffer.from(report))
+    this.#published = report
+  }
+
+  async #checkRebuilt(view: RepairView): Promise<void> {
+    const { repair, context } = this.#parts
+    this.#isBusy = true
+    try {
+      repair.obstacle = this.#missing(view)
+      this.#rebuiltTicks = repair.obstacle === null ? this.#rebuiltTicks + 1 : 0
+      if (this.#rebuiltTicks >= SETTLE_TICKS) await this.#finish()
+      else await this.#freeSpace(view)
+    } catch (error) {
+      context.log.debug({ err: error }, 'Cannot finish the repair yet: retrying')
+    } finally {
+      this.#isBusy = false
+    }
+  }
+
+  /** Returns what the cluster lacks to be as safe as before the damage, or null. */
+  #missing({ self, leaderless, ranges: led }: RepairView): string | null {
+    const { ranges, context } = this.#parts
+    if (leaderless.length > 0) {
+      const [path] = storesAside(context.dataPath, 'replaced')
+      const remedy = path === undefined ? '' : `; if no other node has its data, run \`flockmq salvage ${path} FILE\``
+      return `${leaderless[0]} has no leader${remedy}`
+    }
+    if (!ranges.registered) return 'this node has not rejoined yet'
+    const local = new Set(ranges.store.ranges().map(({ descriptor }) => descriptor.id))
+    const absent = led.find(({ id, replicas }) => !local.has(id) && replicas.some(({ store }) => store === self))
+    if (absent !== undefined) return `${absent.id} is being copied`
+    const weak = led.find((range) => votersOf(range).length < 3)
+    if (weak === undefined) return null
+    const isSettled = ranges.balanceController.progress().finished && led.every((range) => votersOf(range).length !== 2)
+    return isSettled ? null : `${weak.id} lacks voters`
+  }
+
+  async #finish(): Promise<void> {
+    const { repair, ranges, context } = this.#parts
+    const isCurrent = () => !this.#isStopped && repair.record.phase === 'rebuilding'
+    for (const { descriptor, replica } of ranges.store.ranges()) {
+      const name = `${descriptor.id}/${replica}`
+      if (this.#verified.has(name)) continue
+      repair.obstacle = `${descriptor.id} is being verified`
+      this.#verified.add(name)
+    }
+    if (isCurrent()) await deleteReplaced(context.dataPath)
+    if (!isCurrent()) return
+    repair.record.phase = 'sound'
+    repair.obstacle = null
+    context.log.info({ replicas: this.#verified.size }, 'Repair finished: the store is rebuilt and verified')
+    await repair.save()
+  }
+
+  /** Deletes the old store early if the disk cannot hold both, and every range has two undamaged voters elsewhere. */
+  async #freeSpace(view: RepairView): Promise<void> {
+    const { ranges, context } = this.#parts
+    if (!ranges.store.isFull || view.leaderless.length > 0) return
+    if (view.ranges.some((range) => soundVoters(view, range).length < 2)) return
+    if (storesAside(context.dataPath, 'replaced').length === 0) return
+    await deleteReplaced(context.dataPath)
+    context.log.warn({}, 'Disk almost full: deleted the damaged store before its replacement is verified')
+  }
+
+  #view(): RepairView {
+    const { cluster, ranges, context } = this.#parts
+    const { ranges: unled, gaps } = ranges.catalog.leaderless()
+    const local = new Map(ranges.store.ranges().map(({ descriptor }) => [descriptor.id, descriptor]))
+    const alive = cluster.underlay.members().filter(({ state }) => state === 'alive')
+    return {
+      self: context.hostId,
+      ranges: ranges.storeReports.ranges().map(({ descriptor }) => {
+        const own = local.get(descriptor.id)
+        return own !== undefined && compareEpochs(own, descriptor) > 0 ? own : descriptor
+      }),
+      leaderless: [...unled.map(({ id }) => id), ...gaps],
+      peers: new Map(alive.map(({ id }) => [id, decodeDamageReport(cluster.overlay.keys.get(id, REPORT))])),
+    }
+  }
+}

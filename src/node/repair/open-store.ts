@@ -1,0 +1,106 @@
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { syncDirectory } from '../../base/io/sync-directory.ts'
+import { DamagedStoreError } from '../../kv/engine/damage.ts'
+import type { Engine } from '../../kv/engine/engine.ts'
+import { unreplicatedRanges } from '../../kv/store/lifecycle/bootstrap.ts'
+import type { NodeContext } from '../contract.ts'
+import { hasDatabase, LOSSY_FILE, openEngine, type StoreOptions, storePath } from '../engine.ts'
+import { linkedBatch, linkMarker } from './marker-link.ts'
+import type { Finding, Repair } from './repair.ts'
+import { setAside } from './set-aside.ts'
+
+/** An open engine, and whether its disk has lost writes. */
+export interface OpenedEngine {
+  engine: Engine
+  /** True if the disk has lost acknowledged writes. */
+  lossy: boolean
+  /** Deletes the file that marks the store as lossy. Call it once the removal of the affected replicas is durable. */
+  settled(): void
+  /** Closes the engine, and records the clean stop. */
+  close(): Promise<void>
+}
+
+/** After this many unclean starts in a row, the store is tried in a child process first. */
+const UNCLEAN_STARTS_MAX = 2
+
+/** Damage that prevents a start, and that the engine does not see. */
+export class UnusableStoreError extends DamagedStoreError {
+  readonly finding: Finding['kind']
+
+  constructor(finding: Finding['kind'], path: string, reason: string) {
+    super('unreadable', `Cannot open the database in "${path}": ${reason}`)
+    this.finding = finding
+  }
+}
+
+/** Opens the store of a starting node, or a new one if it is condemned. Rejects with `DamagedStoreError` at damage. */
+export async function openStore(options: StoreOptions, context: NodeContext, repair: Repair): Promise<OpenedEngine> {
+  const { record } = repair
+  const { dataPath } = context
+  const path = storePath(dataPath)
+  const mark = join(path, LOSSY_FILE)
+  if (options.engine === 'memory') {
+    const engine = await openEngine(options, context)
+    return { engine, lossy: false, settled() {}, close: () => engine.close() }
+  }
+  if (record.phase === 'condemned') await replaceStore(context, repair)
+  const wasLossy = existsSync(mark)
+  if (!wasLossy && !hasDatabase(path) && repair.hadPeers) throw new UnusableStoreError('store', path, 'it is missing')
+  if (record.uncleanStarts >= UNCLEAN_STARTS_MAX && context.worker === undefined) {
+    const { probeStore } = await import('./probe.ts')
+    const signal = await probeStore({ ...options, acceptLoss: false }, context)
+    if (signal !== null) throw new UnusableStoreError('crash', path, `it crashes the storage engine with ${signal}`)
+    record.uncleanStarts = 0
+  }
+  record.uncleanStarts++
+  record.generations = [0, ...record.generations.slice(0, 3)]
+  await repair.save()
+
+  const known = wasLossy ? 0 : Math.max(record.batch, linkedBatch(dataPath))
+  // Accepting a loss may destroy data, so a store that the other nodes can rebuild is set aside instead.
+  const acceptLoss = wasLossy || (options.acceptLoss && repair.hasLastCopy)
+  const engine = await openEngine({ ...options, acceptLoss }, context, {
+    shrink: !wasLossy,
+    tolerant: repair.hasOnlyLastCopies,
+  })
+  try {
+    const isOlder = engine.durable() < known
+    const reason = `it ends at batch ${engine.durable()}, but batch ${known} was durable`
+    const remedy = 'use --accept-loss to start without the lost writes'
+    if (isOlder && repair.hadPeers && !acceptLoss)
+      throw new UnusableStoreError('rollback', path, `${reason}; ${remedy}`)
+    if (wasLossy && !options.acceptLoss && unreplicatedRanges(engine, context.hostId).length > 0) {
+      throw new UnusableStoreError('store', path, `it has lost acknowledged writes; ${remedy}`)
+    }
+    if (isOlder) repair.report({ kind: 'lost', detail: `The store has lost its latest writes: ${reason}` })
+    const lossy = wasLossy || (isOlder && repair.hadPeers) || ('lost' in engine && (engine.lost as number) > 0)
+    if (lossy) markLossy(path)
+    record.batch = engine.durable()
+    if (lossy || isOlder) await repair.save()
+    linkMarker(dataPath)
+    const close = async () => {
+      record.batch = engine.durable()
+      record.uncleanStarts = 0
+      await Promise.all([repair.save(), engine.close()])
+    }
+    return { engine, lossy, settled: () => rmSync(mark, { force: true }), close }
+  } catch (error) {
+    await engine.close()
+    throw error
+  }
+}
+
+async function replaceStore({ dataPath, log }: NodeContext, repair: Repair): Promise<void> {
+  markLossy(storePath(dataPath))
+  const path = setAside(dataPath, repair.record.identity, repair.record.isWitness)
+  syncDirectory(storePath(dataPath))
+  log.warn({ path }, 'Damaged store set aside: this node does not vote until the other nodes have rebuilt its replicas')
+  await repair.replaced()
+}
+
+function markLossy(path: string): void {
+  mkdirSync(path, { recursive: true, mode: 0o700 })
+  writeFileSync(join(path, LOSSY_FILE), '', { mode: 0o600, flush: true })
+  syncDirectory(path)
+}

@@ -1,0 +1,68 @@
+/** Decides from gossip when a damaged store may be given up. Stale input is safe, because Raft removes the voters. */
+import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
+
+/** What a node with a damaged store gossips. */
+export interface DamageReport {
+  /** `ready`: only the turn of another node can delay it. `retiring`: its voters are being removed. */
+  step: 'blocked' | 'ready' | 'retiring'
+  ranges: readonly string[]
+}
+
+type Range = Pick<RangeDescriptor, 'id' | 'replicas'>
+
+export interface RepairView {
+  self: string
+  /** The ranges that have a leader. */
+  ranges: readonly Range[]
+  /** The ranges without a leader, and the services that have keys in no known range. */
+  leaderless: readonly string[]
+  /** The other live nodes, each with its report if it has damage. */
+  peers: ReadonlyMap<string, DamageReport | null>
+}
+
+export function votersOf({ replicas }: Range): string[] {
+  return replicas.flatMap(({ store, role }) => (role === 'voter' ? [store] : []))
+}
+
+/** Returns the other live voters of a range whose replica is not known to be damaged. */
+export function soundVoters({ peers }: RepairView, range: Range): string[] {
+  return votersOf(range).filter((store) => peers.has(store) && !peers.get(store)?.ranges.includes(range.id))
+}
+
+/** Returns why a range cannot do without this node's replica, or null. */
+export function rangeObstacle(view: RepairView, range: Range): string | null {
+  const voters = votersOf(range)
+  const live = voters.filter((store) => view.peers.has(store))
+  if (2 * live.length <= voters.length) return `${range.id} has no quorum without this node`
+  return soundVoters(view, range).length === 0 ? `${range.id} has no undamaged voter on another node` : null
+}
+
+/** Returns why the other nodes cannot rebuild this node's store now, or null. */
+export function storeObstacle(view: RepairView): string | null {
+  if (view.leaderless.length > 0) return `${view.leaderless[0]} has no leader`
+  const own = view.ranges.filter(({ replicas }) => replicas.some(({ store }) => store === view.self))
+  return own.map((range) => rangeObstacle(view, range)).find((obstacle) => obstacle !== null) ?? null
+}
+
+/** Damaged nodes take turns, in the order of their ids. */
+export function hasTurn({ self, peers }: RepairView): boolean {
+  return ![...peers].some(([id, report]) => report?.step === 'retiring' || (report?.step === 'ready' && id < self))
+}
+
+/** Keeps a report below the 16 KiB maximum of a gossiped value. */
+const RANGES_MAX = 512
+
+export function encodeDamageReport({ step, ranges }: DamageReport): string {
+  return JSON.stringify({ step, ranges: ranges.slice(0, RANGES_MAX) })
+}
+
+/** Returns null for a missing or malformed report. */
+export function decodeDamageReport(bytes: Uint8Array | null): DamageReport | null {
+  if (bytes === null) return null
+  try {
+    const { step, ranges } = JSON.parse(Buffer.from(bytes).toString())
+    return Array.isArray(ranges) ? { step, ranges } : null
+  } catch {
+    return null
+  }
+}

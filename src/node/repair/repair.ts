@@ -1,0 +1,241 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import type { DamageStatus } from '../../admin/node-service/status.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { HealthReason } from '../../base/health.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { Damage } from '../../kv/engine/damage.ts'
+import type { RepairPort } from '../../kv/store/lifecycle/repair-port.ts'
+import type { NodeContext } from '../contract.ts'
+import { readAddresses } from '../data-dir/address-book.ts'
+import { emptyRecord, type NodeRecord, RECORD_FILE, readRecord, writeRecord } from '../data-dir/node-record.ts'
+import { storesAside } from './set-aside.ts'
+import { membershipFile, restoreSmallFiles } from './small-files.ts'
+
+/** The kinds of finding, as docs/damage.md describes them, and whether each calls for a new store. */
+const REPLACES_STORE = {
+  store: true,
+  record: true,
+  replica: true,
+  rollback: true,
+  witness: true,
+  crash: true,
+  file: false,
+  worker: false,
+  lost: false,
+} as const
+
+export interface Finding {
+  kind: keyof typeof REPLACES_STORE
+  detail: string
+  /** The range whose local replica is affected, if that is known. */
+  range?: string
+}
+
+const LISTED_MAX = 20
+const DETAIL_LENGTH_MAX = 500
+/** Maximum number of findings in one store that are logged, and recognized when they are reported again. */
+const REMEMBERED_MAX = 10_000
+/** If the store cannot be set aside within this time, the replicas that the leaders have removed are rebuilt in place. */
+const KEEP_MS = 30_000
+
+/**
+ * The one entry point for damage to a node's data directory. It records each finding and the phase of the repair, and
+ * outlives the node's restarts within a process. `RepairDriver` and `NodeSupervisor` act on the phase.
+ */
+export class Repair implements RepairPort, MetricSource {
+  readonly record: NodeRecord
+  /** What the repair is waiting for, or null. */
+  obstacle: string | null = null
+  /** Called after each finding and each change of the local replicas, possibly in the middle of a read. */
+  onChange: () => void = () => {}
+  readonly #context: NodeContext
+  readonly #clock: Clock
+  readonly #seen = new Set<string>()
+  #hadPeers = false
+  /** Stands in for `record.lastCopies` in a data directory of an earlier release. */
+  #seemsReplicated = false
+  #keepsUntilMs = 0
+  #hasWitness: boolean
+  /** Whether a last copy has lost data since the process started. */
+  #hasLoss = false
+  #saved: Promise<void> = Promise.resolve()
+  #isSaveQueued = false
+
+  constructor(context: NodeContext, clock: Clock) {
+    const { dataPath } = context
+    this.#context = context
+    this.#clock = clock
+    const stored = readRecord(dataPath)
+    const record = stored ?? emptyRecord()
+    this.record = record
+    this.#hasWitness = storesAside(dataPath, 'witness').length > 0
+    if (record.phase === 'damaged' && record.lastCopies?.length) record.phase = 'kept'
+    if (record.phase === 'sound' && storesAside(dataPath, 'replaced').length > 0) record.phase = 'rebuilding'
+    if (record.phase === 'damaged') this.keepData()
+    if (stored === null && existsSync(join(dataPath, RECORD_FILE))) this.reportFile(RECORD_FILE)
+  }
+
+  /** Restores the small files of the data directory. Call it before each start. */
+  restoreFiles(): void {
+    const { dataPath } = this.#context
+    for (const name of restoreSmallFiles(dataPath, this.record)) this.reportFile(name)
+    this.#hadPeers = membershipFile(dataPath).read()?.cluster?.lonely === false
+    const members = readAddresses(dataPath)
+    // Workers, whose names end in their number, have no voters. Two nodes have one voter per range.
+    const nodes = members.filter(({ name }) => !/\/\d+$/.test(name))
+    this.#seemsReplicated = this.#hadPeers && (members.length === 0 || nodes.length >= 2)
+  }
+
+  report({ kind, detail: text, range }: Finding): void {
+    const { record } = this
+    const { log, worker } = this.#context
+    const detail = (range === undefined ? text : `Replica of ${range}: ${text}`).slice(0, DETAIL_LENGTH_MAX)
+    if (worker !== undefined) return worker.damaged(detail)
+    if (this.#seen.has(detail)) return
+    if (kind === 'file' || kind === 'worker') {
+      log.error({ kind, detail }, 'Damage found')
+      log.info({ kind }, 'Repair finished')
+    } else if (this.#seen.size < REMEMBERED_MAX) {
+      this.#seen.add(detail)
+      log.error({ kind, detail }, 'Damage found')
+    }
+    const at = new Date(this.#clock.now()).toISOString()
+    record.findings = [...record.findings, { at, kind, detail }].slice(-LISTED_MAX)
+    record.counts[kind] = (record.counts[kind] ?? 0) + 1
+    if (kind === 'witness') record.isWitness = this.#hasWitness = true
+    if (kind === 'lost') this.#hasLoss = true
+    if (kind === 'lost' && record.phase === 'sound') record.phase = 'kept'
+    if (REPLACES_STORE[kind] && record.phase !== 'damaged' && record.phase !== 'condemned') {
+      record.phase = 'damaged'
+      this.keepData()
+    }
+    void this.save()
+    this.onChange()
+  }
+
+  reportFile(name: string): void {
+    this.report({ kind: 'file', detail: `The file ${name} was damaged, missing or outdated, and has been rewritten` })
+  }
+
+  replicasChanged(): void {
+    this.onChange()
+  }
+
+  /** Whether the cluster had ever had another member when this node started. */
+  get hadPeers(): boolean {
+    return this.#hadPeers
+  }
+
+  /** Whether this node is the only voter of any range. It is known without the store. */
+  get hasLastCopy(): boolean {
+    const { lastCopies, membership } = this.record
+    if (this.#context.worker !== undefined) return false
+    if (!this.#hadPeers && membership?.cluster?.lonely !== false) return true
+    return lastCopies === null ? !this.#seemsReplicated : lastCopies.length > 0
+  }
+
+  get hasOnlyLastCopies(): boolean {
+    return this.hasLastCopy && !this.record.hasReplicated
+  }
+
+  /** Whether no other node has a voter for the damaged records. */
+  isLastCopy({ family }: Pick<Damage, 'family'>): boolean {
+    return this.hasOnlyLastCopies || (this.record.lastCopies?.includes(family ?? '') ?? false)
+  }
+
+  get keepsData(): boolean {
+    const { phase, isWitness } = this.record
+    if (phase !== 'damaged') return phase === 'condemned'
+    return !this.hasLastCopy && (isWitness || this.#clock.monotonic() < this.#keepsUntilMs)
+  }
+
+  /** Keeps the data of removed replicas for a while, because the store is about to be set aside. */
+  keepData(): void {
+    this.#keepsUntilMs = this.#clock.monotonic() + KEEP_MS
+  }
+
+  /** Decides that the next start sets the store aside. */
+  condemn(): Promise<void> {
+    this.record.phase = 'condemned'
+    return this.save()
+  }
+
+  /** Records that the store has been set aside. */
+  replaced(): Promise<void> {
+    const fresh: Partial<NodeRecord> = {
+      phase: 'rebuilding',
+      batch: 0,
+      lastCopies: [],
+      uncleanStarts: 0,
+      isWitness: false,
+    }
+    Object.assign(this.record, fresh)
+    this.#seen.clear()
+    this.obstacle = null
+    return this.save()
+  }
+
+  /** Resolves when the record is written. A failure is only logged, because a node must also run on a full disk. */
+  save(): Promise<void> {
+    if (this.#isSaveQueued) return this.#saved
+    this.#isSaveQueued = true
+    const { dataPath, log } = this.#context
+    this.#saved = this.#saved
+      .then(() => {
+        this.#isSaveQueued = false
+        return writeRecord(dataPath, this.record)
+      })
+      .catch((error: unknown) => log.warn({ err: error, file: RECORD_FILE }, 'Cannot write the node record'))
+    return this.#saved
+  }
+
+  /** Returns undefined if no damage was ever found. */
+  status(): DamageStatus | undefined {
+    const { findings, phase } = this.record
+    return findings.length === 0 && phase === 'sound' ? undefined : { ...this.#describe(), findings }
+  }
+
+  health(): HealthReason[] {
+    return this.#isUnrepaired() ? [{ part: 'damage', message: this.#describe().summary }] : []
+  }
+
+  collect(sink: MetricSink): void {
+    const { counts, findings } = this.record
+    for (const kind of Object.keys(REPLACES_STORE)) {
+      const help = 'Findings of damage in the data directory, including those before a restart'
+      sink.counter('flockmq_damage_found_total', help, counts[kind] ?? 0, { kind })
+    }
+    sink.gauge('flockmq_damage_unrepaired', '1 while damage is not repaired', Number(this.#isUnrepaired()))
+    const lastMs = findings.length === 0 ? 0 : Date.parse(findings.at(-1)!.at)
+    sink.gauge('flockmq_damage_last_found_timestamp_seconds', 'When damage was last found, or 0', lastMs / 1000)
+  }
+
+  #isUnrepaired(): boolean {
+    const { phase } = this.record
+    return (phase === 'kept' ? this.#hasLoss : phase !== 'sound') || this.#witness() !== undefined
+  }
+
+  #witness(): string | undefined {
+    return this.#hasWitness ? storesAside(this.#context.dataPath, 'witness')[0] : undefined
+  }
+
+  #describe(): Omit<DamageStatus, 'findings'> {
+    const { phase } = this.record
+    const obstacle = this.obstacle === null ? '' : `: ${this.obstacle}`
+    if (phase === 'rebuilding') {
+      return { state: 'rebuilding', summary: `The damaged store is being rebuilt from the other nodes${obstacle}` }
+    }
+    if (phase === 'kept' || (phase === 'damaged' && this.hasLastCopy)) {
+      const summary =
+        'Damage was found in a last copy, whose undamaged records are served: take a backup, and check the disk'
+      return { state: 'last-copy', summary }
+    }
+    if (phase !== 'sound')
+      return { state: 'waiting', summary: `The store is damaged, and waits to be rebuilt${obstacle}` }
+    const witness = this.#witness()
+    if (witness === undefined) return { state: 'repaired', summary: 'Damage was found and repaired: check the disk' }
+    const summary = `The cluster has lost acknowledged writes: recover them with \`flockmq salvage ${witness} FILE\`, then delete that directory`
+    return { state: 'last-copy', summary }
+  }
+}

@@ -1,0 +1,111 @@
+import { atNextPeriod } from '../../base/aligned-timer.ts'
+import { describeDamage } from '../../kv/engine/damage.ts'
+import { RepairDriver, type RepairParts } from './driver.ts'
+import { markerInode } from './marker-link.ts'
+import { votersOf } from './plan.ts'
+
+const CHECK_MS = 2_000
+/** The interval at which the store's batch number is recorded. A start counts as clean once it has lasted this long. */
+const CHECKPOINT_MS = 600_000
+
+/** Watches a running node for damage, keeps its node record current, and runs the {@link RepairDriver}. */
+export class DamageWatch {
+  readonly #parts: RepairParts
+  readonly #driver: RepairDriver
+  readonly #unwatch: (() => void)[] = []
+  #inode: number | null = null
+  #recorded = ''
+  #checkpointMs: number
+  #isStopped = false
+  #cancelCheck = () => {}
+  #cancelUpdate: (() => void) | null = null
+
+  constructor(parts: RepairParts) {
+    const { repair, cluster, engine, clock } = parts
+    this.#parts = parts
+    this.#driver = new RepairDriver(parts)
+    this.#checkpointMs = clock.monotonic()
+    const changed = () => {
+      this.#cancelUpdate ??= clock.after(0, () => {
+        this.#cancelUpdate = null
+        this.#update()
+      })
+    }
+    repair.record.generations[0] = cluster.underlay.self.generation
+    repair.onChange = changed
+    this.#unwatch.push(cluster.underlay.on(changed))
+    const unsubscribe = engine.damage?.subscribe((damage) =>
+      repair.report({ kind: damage.family === null ? 'store' : 'record', detail: describeDamage(damage) }),
+    )
+    if (unsubscribe !== undefined) this.#unwatch.push(unsubscribe)
+    this.#update()
+    void this.#check()
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#parts.repair.onChange = () => {}
+    for (const unwatch of this.#unwatch) unwatch()
+    this.#cancelCheck()
+    this.#cancelUpdate?.()
+    this.#driver.stop()
+    this.#recordReplicas()
+    this.#recordMembership()
+  }
+
+  #update(): void {
+    this.#recordReplicas()
+    this.#recordMembership()
+    this.#checkPredecessor()
+    this.#driver.wake()
+  }
+
+  #recordReplicas(): void {
+    const { repair, ranges, engine, context } = this.#parts
+    const local = ranges.store.descriptors()
+    const sole = local.filter((range) => votersOf(range).every((store) => store === context.hostId))
+    repair.record.lastCopies = [...new Set(sole.map(({ service }) => service))]
+    repair.record.hasReplicated = sole.length < local.length
+    if (engine.damage !== undefined) engine.damage.tolerant = repair.hasOnlyLastCopies
+  }
+
+  #recordMembership(): void {
+    const { repair, cluster } = this.#parts
+    const { record } = repair
+    // Later incarnations reach `cluster.json` in the background, so the copy could be ahead of that file.
+    record.membership = { ...cluster.underlay.saved, incarnation: cluster.incarnation }
+    const text = JSON.stringify(record)
+    if (text !== this.#recorded) void repair.save()
+    this.#recorded = text
+  }
+
+  /** Detects a rollback of the whole data directory: gossip remembers a start that the directory does not. */
+  #checkPredecessor(): void {
+    const { repair, cluster, restarts } = this.#parts
+    const { predecessor } = cluster.underlay
+    if (predecessor === null || predecessor.incarnation < cluster.incarnation) return
+    // A known start may have raised its incarnation just before a crash, without saving it.
+    const { generations } = repair.record
+    if (!generations.includes(predecessor.generation) && generations[1] !== 0)
+      restarts.rolledBack(predecessor.incarnation)
+  }
+
+  /** An engine does not notice that its directory is gone, because it keeps its files open. */
+  async #check(): Promise<void> {
+    const { repair, context, engine, clock } = this.#parts
+    const inode = await markerInode(context.dataPath)
+    if (this.#isStopped) return
+    this.#inode ??= inode
+    if (inode !== null && inode !== this.#inode) {
+      repair.report({ kind: 'store', detail: 'Files of the store were deleted or replaced while the node was running' })
+    }
+    if (clock.monotonic() - this.#checkpointMs >= CHECKPOINT_MS) {
+      this.#checkpointMs = clock.monotonic()
+      repair.record.uncleanStarts = 0
+      repair.record.batch = engine.durable()
+    }
+    this.#recordMembership()
+    this.#checkPredecessor()
+    this.#cancelCheck = atNextPeriod(clock, CHECK_MS, () => void this.#check())
+  }
+}

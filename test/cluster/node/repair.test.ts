@@ -1,0 +1,137 @@
+/** Real nodes repair their data directories, and never give up a last copy. */
+import { cpSync, existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { connectAsync } from 'mqtt'
+import { expect, test } from 'vitest'
+import type { DamageStatus, NodeStatus } from '../../../src/admin/node-service/status.ts'
+import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
+
+type Nodes = [NodeProcess, NodeProcess, NodeProcess]
+const SLOW = { timeout: 600_000 }
+const WAIT_MS = 180_000
+
+async function start(fleet: Fleet, engine: string): Promise<Nodes> {
+  const nodes = (await fleet.star(3, ['--set', `store.engine=${engine}`])) as Nodes
+  await fleet.replicated(3)
+  return nodes
+}
+
+async function retain(node: NodeProcess, prefix: string): Promise<void> {
+  const client = await connectAsync(`mqtt://${node.listener('tcp')}`)
+  for (let i = 0; i < 10; i++) await client.publishAsync(`${prefix}/${i}`, 'x', { qos: 1, retain: true })
+  await client.endAsync()
+}
+
+async function expectRetained(node: NodeProcess, count: number): Promise<void> {
+  const client = await connectAsync(`mqtt://${node.listener('tcp')}`)
+  const topics = new Set<string>()
+  client.on('message', (topic) => topics.add(topic))
+  await client.subscribeAsync('#', { qos: 1 })
+  await eventually(async () => topics.size === count, `${count} retained messages`)
+  await client.endAsync()
+}
+
+/** Waits for a state, after at least `count` findings, and returns the kinds of all findings. */
+async function reaches(node: NodeProcess, state: string, count = 1): Promise<string[]> {
+  let damage: DamageStatus | undefined
+  const isReached = async () => {
+    damage = ((await node.get('/api/v1/status').catch(() => ({}))) as Partial<NodeStatus>).damage
+    return damage?.state === state && damage.findings.length >= count
+  }
+  await eventually(isReached, `${node.name} is ${state}`, WAIT_MS).catch((cause: unknown) => {
+    throw new Error(`${JSON.stringify(damage)}\n${node.allOutput}`, { cause })
+  })
+  return damage!.findings.map(({ kind }) => kind)
+}
+
+/** Copies a directory, and returns a function that rolls it back to the copy. */
+function snapshot(node: NodeProcess, path: string): () => void {
+  const copy = `${node.data}-copy-${path}`
+  cpSync(`${node.data}/${path}`, copy, { recursive: true })
+  return () => {
+    rmSync(`${node.data}/${path}`, { recursive: true })
+    cpSync(copy, `${node.data}/${path}`, { recursive: true })
+  }
+}
+
+test('three running nodes that are damaged at once repair themselves in turn', SLOW, async () => {
+  await using(async (fleet) => {
+    const nodes = await start(fleet, 'lmdb')
+    await retain(nodes[0], 'a')
+    for (const node of nodes) rmSync(`${node.data}/store/durable`)
+    for (const node of nodes) expect(await reaches(node, 'repaired')).toContain('store')
+    await fleet.replicated(3)
+    for (const node of nodes) {
+      await expectRetained(node, 10)
+      expect(existsSync(`${node.data}/damaged`)).toBe(false)
+      expect(node.output).toMatch(/Damage found.*Damaged store set aside.*Repair finished/s)
+    }
+    expect((await nodes[0].run('status')).stdout).toMatch(/damage +repaired: .*\n +\S+ store: /)
+    expect(await nodes[0].metric('flockmq_damage_unrepaired')).toBe(0)
+    expect((await nodes[0].kill('SIGTERM'))!.code).toBe(0)
+  })
+})
+
+test('a stopped node recovers from rollbacks and from the loss of its small files', SLOW, async () => {
+  await using(async (fleet) => {
+    const [a, , c] = await start(fleet, 'rocksdb')
+    await c.kill('SIGTERM')
+    const [rollBackAll, rollBackStore] = [snapshot(c, ''), snapshot(c, 'store')]
+    for (const name of ['cluster.json', 'incarnation', 'clock.json']) writeFileSync(`${c.data}/${name}`, '\0')
+    rmSync(`${c.data}/flockmq.json`)
+    await c.start()
+    expect(await reaches(c, 'repaired')).toEqual(['file', 'file', 'file', 'file'])
+    await retain(c, 'a')
+
+    await c.kill()
+    rollBackStore()
+    await c.start()
+    expect((await reaches(c, 'repaired', 5))[4]).toBe('rollback')
+    await retain(a, 'b')
+
+    await c.kill()
+    rollBackAll()
+    await c.start()
+    expect(await reaches(c, 'repaired')).toContain('rollback')
+    await expectRetained(c, 20)
+    expect(a.output).not.toContain('Damage found')
+  })
+})
+
+test('a node that returns with writes that a rollback has cost the cluster keeps them', SLOW, async () => {
+  await using(async (fleet) => {
+    const [a, b, c] = await start(fleet, 'lmdb')
+    await b.kill('SIGTERM')
+    await c.kill('SIGTERM')
+    const rollBack = snapshot(c, '')
+    await c.start()
+    await retain(a, 'lost')
+    await Promise.all([a.kill('SIGTERM'), c.kill()])
+    rollBack()
+    await b.start()
+    for (const node of [a, c]) node.args = ['--seed', b.address, '--set', 'store.engine=lmdb']
+    await c.start()
+    await retain(b, 'later')
+    await a.start()
+    expect(await reaches(a, 'last-copy')).toContain('witness')
+    expect((await a.run('status')).stdout).toContain(`flockmq salvage ${a.data}/damaged/1`)
+    rmSync(`${a.data}/damaged/1`, { recursive: true })
+    await reaches(a, 'repaired')
+  })
+})
+
+test('a single node replaces a damaged worker, but not its own store', SLOW, async () => {
+  await using(async (fleet) => {
+    const node = fleet.add(['--set', 'store.engine=lmdb', '--set', 'node.workers=2'])
+    await node.start()
+    await retain(node, 'a')
+    rmSync(`${node.data}/workers/1/store`, { recursive: true })
+    expect(await reaches(node, 'repaired')).toEqual(['worker'])
+    await eventually(async () => existsSync(`${node.data}/workers/1/store/durable`), 'the worker has a new store')
+    await expectRetained(node, 10)
+    await node.kill('SIGTERM')
+    rmSync(`${node.data}/store/durable`)
+    const { code, stderr } = await node.ends()
+    expect([code, stderr]).toEqual([1, expect.stringMatching(/^flockmq: .*`flockmq salvage .*\n$/)])
+    expect(readdirSync(node.data)).not.toContain('damaged')
+  })
+})
