@@ -47,6 +47,10 @@ store:
   # Maximum bytes per second that this node sends to copy replicas to other nodes. Lower it if copies saturate
   # the network. (bytes from 1MiB to 1024GiB)
   #copyBytesPerSecond: 256MiB
+  # Time between the starts of two passes of the scrub, which reads all stored data and compares it with the
+  # other replicas. A pass over a large store takes longer, because its rate is limited. (an integer from 1000
+  # to 2592000000 ms)
+  #scrubIntervalMs: 60000
   # Duration after which a disk write counts as stalled. Until it completes, the node reports the stall in
   # /readyz, and requests that need its disk wait. (an integer from 100 to 600000 ms)
   #hangMs: 5000

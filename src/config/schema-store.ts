@@ -37,6 +37,15 @@ export const STORE_OPTIONS = {
     sentence:
       'Maximum bytes per second that this node sends to copy replicas to other nodes. Lower it if copies saturate the network.',
   },
+  scrubIntervalMs: {
+    type: 'integer',
+    default: 60_000,
+    min: 1_000,
+    max: 30 * 86_400_000,
+    unit: 'ms',
+    sentence:
+      'Time between the starts of two passes of the scrub, which reads all stored data and compares it with the other replicas. A pass over a large store takes longer, because its rate is limited.',
+  },
   hangMs: {
     type: 'integer',
     default: 5_000,

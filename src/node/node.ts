@@ -349,6 +349,7 @@ function openRanges(
     fatal,
     hangMs: config.store.hangMs,
     copyBytesPerSecond: config.store.copyBytesPerSecond,
+    scrubIntervalMs: config.store.scrubIntervalMs,
     filesMax,
     usage,
     clusterName: config.cluster.name,

@@ -42,6 +42,7 @@ import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { SHORT_LOGS, StoreLinks } from '../kv/remote/store-links.ts'
 import { CHECKSUM_MAJORITY } from '../kv/store/health/checksum-vote.ts'
 import type { RepairPort } from '../kv/store/lifecycle/repair-port.ts'
+import { SCRUB, SCRUB_INTERVAL_MS } from '../kv/store/scrub/contract.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
 import { STORE_HEARTBEATS } from '../kv/store/store-heartbeats.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
@@ -71,6 +72,8 @@ export interface RangeNodeOptions {
   hangMs: number
   /** The bandwidth limit for outgoing snapshots. Default 256 MiB/s. */
   copyBytesPerSecond?: number
+  /** The time between the starts of two passes of the scrub. Default one minute. */
+  scrubIntervalMs?: number
   /** Returns how many data files the engine may keep open. Default: no limit. */
   filesMax?: () => number
   /** Returns how busy the node has been, for the balancers. */
@@ -99,6 +102,7 @@ export const FEATURES: readonly string[] = [
   SPLIT_POINTS_GATE,
   STORE_HEARTBEATS,
   CHECKSUM_MAJORITY,
+  SCRUB,
   NODE_REGISTRY_GATE,
   CIVIL_TIME_GATE,
   BACKGROUND_DELETION,
@@ -401,6 +405,9 @@ export class RangeNode implements MetricSource {
       observeTime: (timeMs) => clock.observeEntry(timeMs),
       elected: (range) => this.#establishClock(range),
       send: this.#links.send,
+      scrubIntervalMs: this.#options.scrubIntervalMs ?? SCRUB_INTERVAL_MS,
+      isCache: (store) =>
+        isCache(store === cluster.underlay.self.id ? cluster.underlay.self : cluster.underlay.member(store as NodeId)),
       snapshotBytesPerSecond: this.#options.copyBytesPerSecond,
       isOpen: (gate) => this.meta.state.isOpen(gate),
       stores: () => this.storeReports.stores(),
@@ -597,6 +604,11 @@ function rolesOf(host: MemberRecord): readonly string[] {
  */
 function mayBootstrap({ underlay }: RangeCluster): boolean {
   return underlay.cluster?.founding === true || underlay.cluster?.lonely === true
+}
+
+/** Whether a member is known never to hold voters, like a worker. Its replicas are only read caches. */
+function isCache(member: MemberRecord | null): boolean {
+  return member !== null && (parentOf(member) !== undefined || !isStateful(identityOf(member).roles))
 }
 
 function votersOf({ replicas }: RangeDescriptor): string {

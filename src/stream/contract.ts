@@ -77,6 +77,8 @@ export interface PartitionRead {
   reverse?: boolean
   /** Asks for each record's `stamp`. Only for a forward read. */
   stamps?: boolean
+  /** Marks a read for a backup, which the leader verifies with other replicas. An older release ignores it. */
+  isExport?: boolean
   messagesMax: number
   /** A page that is not empty may exceed this by one record. */
   bytesMax: number
@@ -137,7 +139,7 @@ export interface StreamStore {
     done: (error: Error | null, outcome: AppendOutcome | null) => void,
   ): void
   /** Returns one status per partition. */
-  status(stream: StreamRef): Promise<PartitionStatus[]>
+  status(stream: StreamRef, options?: Pick<PartitionRead, 'isExport'>): Promise<PartitionStatus[]>
   /** Returns the offset of the first record at or after a time, or the next offset if there is none. */
   seek(stream: StreamRef, partition: number, timeMs: number): Promise<number>
   read(stream: StreamRef, partition: number, read: PartitionRead): Promise<PartitionPage>

@@ -100,11 +100,11 @@ export class StreamStoreClient implements StreamStore {
     this.#held.push({ key, command, done })
   }
 
-  async status(stream: StreamRef): Promise<PartitionStatus[]> {
+  async status(stream: StreamRef, options: Pick<PartitionRead, 'isExport'> = {}): Promise<PartitionStatus[]> {
     const names = namesOf(stream)
     if (!(await this.#space.confirm())) throw this.#notFound(stream)
     return Promise.all(
-      names.map(async (name) => this.#found(stream, await read(this.#ranges, { type: 'status', name }))),
+      names.map(async (name) => this.#found(stream, await read(this.#ranges, { type: 'status', name, ...options }))),
     )
   }
 
@@ -118,6 +118,7 @@ export class StreamStoreClient implements StreamStore {
 
   async read(stream: StreamRef, partition: number, request: PartitionRead): Promise<PartitionPage> {
     const wanted = checkRead(request)
+    if (request.isExport) wanted.isExport = true
     if (request.stamps && !wanted.reverse) wanted.slotsPerMs = slotsPerMs(stream.partitions)
     const name = await this.#open(stream, partition)
     const scan = wanted.reverse ? undefined : this.#scans.get(name + wanted.start)

@@ -100,6 +100,34 @@ const packets: EachType<Packet> = {
   ],
   checksum: [{ type: 'checksum', range: 'r1', index: 9, hash: 0xdeadbeef }, '01000802723109effdb6f50d'],
   'replicated-index': [{ type: 'replicated-index', range: 'r1', index: 300 }, '01000a027231ac02'],
+  'scrub-request': [
+    {
+      type: 'scrub-request',
+      range: 'r1',
+      term: 3,
+      round: 4,
+      index: 300,
+      urgent: true,
+      segment: {
+        spans: [
+          { start: Uint8Array.of(1), end: Uint8Array.of(2) },
+          { start: Uint8Array.of(3), end: undefined },
+        ],
+        recordsMax: 8,
+        bytesMax: 9,
+      },
+    },
+    '010014027231000304ac02010201010101020103000809',
+  ],
+  'scrub-vote': [
+    { type: 'scrub-vote', range: 'r1', term: 3, round: 4, vote: { records: 5, hash: 0xdeadbeef }, restMs: 6 },
+    '0100140272310103040005deadbeef06',
+  ],
+  'scrub-verdict': [
+    { type: 'scrub-verdict', range: 'r1', replica: 2, verdict: { type: 'outvoted', index: 9 } },
+    '01001402723102020109',
+  ],
+  'scrub-wanted': [{ type: 'scrub-wanted', range: 'r1', urgent: true }, '0100140272310301'],
   damaged: [{ type: 'damaged', range: 'r1', replica: 2 }, '01000902723102'],
   'store-heartbeat': [{ type: 'store-heartbeat', round: 2 ** 49, revision: 0 }, '01000b808080808080800100'],
   'store-heartbeat-answer': [

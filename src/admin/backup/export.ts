@@ -16,6 +16,8 @@ import { TimeConverter } from './times.ts'
 const READS_MAX = 32
 const CATCH_UP_MS_MAX = 2_000
 const CATCH_UP_POLL_MS = 10
+/** After the first page, a node relies on its last comparison of the meta range for this long. A large one takes seconds. */
+const META_VERIFIED_MS = 30_000
 
 /**
  * Reads the stored state of a running cluster as pages of backup records. It keeps no state between pages and every
@@ -38,6 +40,7 @@ export class BackupExport {
     const { format, meta, clock } = parts
     const given = after === null ? null : decodeCursor(format, after)
     await this.#catchUp()
+    await parts.verifyMeta?.(given === null ? 0 : META_VERIFIED_MS)
     const cluster = this.#checkCluster(given)
     await requireCivilSettled(clock)
     const encoder = new RecordEncoder(format)

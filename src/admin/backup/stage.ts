@@ -81,6 +81,8 @@ export interface ExportParts {
   meta: MetaAccess['local']
   metaRanges: MetaAccess['meta']
   records: Pick<RecordStore, 'sync' | 'get' | 'scan' | 'write'>
+  /** Compares this node's replica of the meta range with the others, unless that was done within `ageMsMax`. */
+  verifyMeta?(ageMsMax: number): Promise<void>
   exporters: { inbox: Pick<InboxExporter, 'page'>; retain: Pick<RetainExporter, 'page'> }
   clock: Clock
 }

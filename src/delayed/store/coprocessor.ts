@@ -69,6 +69,7 @@ export const delayedCoprocessor: DelayedCoprocessor = {
   grows: (command) => command.type === 'add' || command.type === 'restore',
   mutate: (commands, reader, { nowMs }) => new Entry(reader, nowMs).run(commands),
   query,
+  isExport: (request) => request.type === 'export',
   alignSplitKey,
   due: () => [],
   nextDueMs: () => null,

@@ -49,6 +49,7 @@ export const inboxCoprocessor: InboxCoprocessor = {
   mutate,
   query,
   scanOf,
+  isExport: (request) => request.type === 'export',
   due: dueCommands,
   nextDueMs: nextDue,
   merge: mergeIndexes,

@@ -47,7 +47,7 @@ export function joinHashes(left: number, right: number): number {
   return murmurStep(left, right) >>> 0
 }
 
-function hashBytes(hash: number, bytes: Uint8Array): number {
+export function hashBytes(hash: number, bytes: Uint8Array): number {
   let h = murmurStep(hash, bytes.length)
   const words = bytes.length & ~3
   if (words >= COPIED_BYTES_MIN) {

@@ -1,4 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
+import { hashText, murmurStep } from '../../base/hash.ts'
 import type { Write } from '../engine/engine.ts'
 import type { Run } from './entry.ts'
 import { holds, type Interval, type Intervals, intersect, join, NO_INTERVALS, without } from './intervals.ts'
@@ -83,6 +84,27 @@ export class ClientSessions {
 
   get size(): number {
     return this.#streams.size
+  }
+
+  /** Hashes the senders' highest applied sequence numbers. The order of the senders differs between replicas, and has no effect. */
+  hash(): number {
+    let sum = 0
+    for (const [name, { mark }] of this.#streams)
+      if (mark.number > 0) sum = (sum + murmurStep(hashText(name), mark.number)) | 0
+    return sum
+  }
+
+  /** Returns the records in which those numbers are stored. */
+  *marks(): Iterable<{ key: Uint8Array; value: Uint8Array }> {
+    for (const { key, mark } of this.#streams.values()) if (mark.number > 0) yield { key, value: encodeMark(mark) }
+  }
+
+  /** Returns the first and the last key of each sender's cached responses. */
+  *responseKeys(): Iterable<[Uint8Array, Uint8Array]> {
+    for (const [name, { answers }] of this.#streams) {
+      const keyOf = ({ first }: CachedResponses) => answersKey(this.#service, this.#range, name, first)
+      if (answers.length > 0) yield [keyOf(answers[0]!), keyOf(answers.at(-1)!)]
+    }
   }
 
   /** At startup, loads the highest command number that one node has had applied here. It is used to drop retries. */

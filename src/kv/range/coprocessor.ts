@@ -59,6 +59,8 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
   query(query: Query, reader: Reader, context: QueryContext): QueryResult
   /** Returns the keys that a query will scan, so that cold data can be prefetched from disk. Null means no prefetch. */
   scanOf?(query: Query): Scan | null
+  /** Whether a query reads for a backup. The leader then compares what it has read with other replicas before it responds. */
+  isExport?(query: Query): boolean
   /**
    * Returns up to `limit` timed commands, such as session expiries or delayed wills, whose time has come. The leader
    * proposes them like any other commands. The same command can be proposed twice: before it has been applied, or by

@@ -103,7 +103,15 @@ export class DeferredWrites implements Reader {
   cursor(bounds: Bounds = {}): Cursor {
     this.#scanBudget -= this.#data.size
     if (this.#scanBudget < 0) this.stop()
-    const below = this.#below.cursor(bounds)
+    return this.#withDeferred(this.#below.cursor(bounds), bounds)
+  }
+
+  /** Lays all unstored writes over a cursor of the storage engine. Unlike {@link cursor}, it never stops the deferring. */
+  over(stored: Cursor, bounds: Bounds): Cursor {
+    return this.#withDeferred(this.#below.over(stored, bounds), bounds)
+  }
+
+  #withDeferred(below: Cursor, bounds: Bounds): Cursor {
     const writes = this.#data.writes().filter(({ key }) => within(key, bounds))
     if (writes.length === 0) return below
     const sorted = writes.map((write) => ({ key: write.key, value: valueAfter(write) ?? null }))

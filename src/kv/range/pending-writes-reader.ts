@@ -74,10 +74,15 @@ export class PendingWritesReader implements Reader {
   }
 
   cursor(bounds: Bounds = {}): Cursor {
-    if (this.#entries.length === 0) return this.#below.cursor(bounds)
+    return this.over(this.#below.cursor(bounds), bounds)
+  }
+
+  /** Lays the pending writes over a cursor of the storage engine. */
+  over(stored: Cursor, bounds: Bounds): Cursor {
+    if (this.#entries.length === 0) return stored
     this.#index()
     this.#sorted ??= this.#all().sort((a, b) => compareBytes(a.key, b.key))
-    return new OverlayCursor(this.#below.cursor(bounds), this.#sorted, this.#deleted.slice(), bounds)
+    return new OverlayCursor(stored, this.#sorted, this.#deleted.slice(), bounds)
   }
 
   #index(): void {

@@ -98,8 +98,9 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   #descriptor: RangeDescriptor
   #applied: AppliedState
   #halted: string | null = null
-  /** Why the replicas cannot tell which of them is right, or null. The range then applies entries, but serves nothing. */
-  dispute: string | null = null
+  /** The {@link dispute} about the checksum of the writes, and the one about the stored data. Each ends on its own. */
+  writeDispute: string | null = null
+  dataDispute: string | null = null
   #merge: MergeState
   #children: readonly RangeDescriptor[] = []
   #isDamaged = false
@@ -180,6 +181,11 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   /** The reason why the range has stopped applying entries, or null if it is running. */
   get halted(): string | null {
     return this.#halted
+  }
+
+  /** Why the replicas cannot tell which of them is right, or null. The range then applies entries, but serves nothing. */
+  get dispute(): string | null {
+    return this.writeDispute ?? this.dataDispute
   }
 
   /** The progress of this range's merge with a neighbour, as of the last applied log entry. */
@@ -367,8 +373,8 @@ export class Range<Command, Response, Query, QueryResult, Effect> {
   }
 
   /** Runs a query against the committed state. */
-  query(query: Query, nowMs: number, closedMs?: number): QueryResult {
-    return this.#coprocessor.query(query, this.#visibleReader(), {
+  query(query: Query, nowMs: number, closedMs?: number, reader: Reader = this.#visibleReader()): QueryResult {
+    return this.#coprocessor.query(query, reader, {
       nowMs,
       closedMs,
       boundary: this.#published.descriptor,

@@ -4,8 +4,10 @@ import { FrameWriter, readFrame } from '../raft/index.ts'
 import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../snapshot/index.ts'
+import type { ScrubPacket } from '../store/scrub/contract.ts'
 import type { FollowedRange, Packet } from '../store/transport/packet.ts'
 import { decodeMergeRequest, decodeMergeResponse, encodeMergeRequest, encodeMergeResponse } from './merge-codec.ts'
+import { decodeScrub, encodeScrub } from './scrub-codec.ts'
 
 /**
  * The format version of the frame in which one store sends packets to another, once per loop iteration. A frame is the
@@ -24,6 +26,7 @@ import { decodeMergeRequest, decodeMergeResponse, encodeMergeRequest, encodeMerg
  *     10 replicated-index    range id, log index that all replicas have (feature-gated; see `store-links.ts`)
  *     11 store-heartbeat     round, revision (feature-gated, like 12; see `store/store-heartbeats.ts`)
  *     12 its answer          round, revision, 0 or 1 + the number of ranges, and each one's id, replica id and term
+ *     20 the scrub's packets range id, and the fields in `scrub-codec.ts` (feature-gated)
  */
 const VERSION = 1
 const KINDS = {
@@ -39,6 +42,7 @@ const KINDS = {
   'replicated-index': 10,
   'store-heartbeat': 11,
   'store-heartbeat-answer': 12,
+  scrub: 20,
 } as const
 const NAME_BYTES_MAX = 255
 
@@ -80,6 +84,11 @@ export function decodePackets(frame: Uint8Array): Packet[] {
 }
 
 function encodeOther(bytes: BinaryWriter, packet: Exclude<Packet, { type: 'raft' }>): void {
+  if (isScrub(packet)) {
+    bytes.u8(KINDS.scrub)
+    bytes.text(packet.range)
+    return encodeScrub(bytes, packet)
+  }
   bytes.u8(KINDS[packet.type])
   if (packet.type === 'descriptor') bytes.bytes(encodeDescriptor(packet.descriptor))
   else if (packet.type === 'snapshot') {
@@ -101,6 +110,10 @@ function encodeOther(bytes: BinaryWriter, packet: Exclude<Packet, { type: 'raft'
       bytes.varint(packet.hash)
     } else bytes.varint(packet.type === 'replicated-index' ? packet.index : packet.replica)
   }
+}
+
+function isScrub(packet: Packet): packet is ScrubPacket {
+  return packet.type.startsWith('scrub-')
 }
 
 function encodeFollowed(bytes: BinaryWriter, ranges: readonly FollowedRange[] | null): void {
@@ -141,6 +154,8 @@ function decodeOther(cursor: BinaryReader): Packet {
       return { type: 'damaged', range: cursor.name(NAME_BYTES_MAX), replica: cursor.positive() }
     case KINDS['replicated-index']:
       return { type: 'replicated-index', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive() }
+    case KINDS.scrub:
+      return decodeScrub(cursor, cursor.name(NAME_BYTES_MAX))
     case KINDS.checksum:
       return { type: 'checksum', range: cursor.name(NAME_BYTES_MAX), index: cursor.positive(), hash: cursor.varint() }
     case KINDS['store-heartbeat']:

@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import type { TokenBucket } from '../../base/token-bucket.ts'
+import { FIRST_KEY } from '../engine/bytes.ts'
 import type { Cursor } from '../engine/engine.ts'
 import { Packer, type Pair } from './chunker.ts'
 import type {
@@ -38,6 +39,11 @@ export interface SenderOptions {
   limits: SnapshotLimits
   checksum: Checksum
   nowMs: number
+  /**
+   * Whether the data is verified beyond `key`, or all of it if `key` is null. The sender waits for that, so a receiver
+   * cannot complete an unverified snapshot. Default: always.
+   */
+  isVerified?: (key: Uint8Array | null) => boolean
 }
 
 /**
@@ -59,6 +65,7 @@ export class SnapshotSender {
   readonly #bucket: TokenBucket
   readonly #limits: SnapshotLimits
   readonly #checksum: Checksum
+  readonly #isVerified: (key: Uint8Array | null) => boolean
   readonly #packer: Packer
   readonly #last: { key: Uint8Array; value: Uint8Array }[] = []
   #stage: 'offer' | 'chunks' | 'ended' = 'offer'
@@ -70,8 +77,11 @@ export class SnapshotSender {
   /** Whether the snapshot's receiver has responded at all. */
   #answered = false
   #recordsDone = false
+  #dataDone = false
+  #wasHeld = false
 
-  constructor({ offer, source, bucket, limits, checksum, nowMs }: SenderOptions) {
+  constructor({ offer, source, bucket, limits, checksum, nowMs, isVerified = () => true }: SenderOptions) {
+    this.#isVerified = isVerified
     this.#offer = offer
     this.#source = source
     this.#bucket = bucket
@@ -110,11 +120,15 @@ export class SnapshotSender {
    * after a response arrives or {@link waitMs} has elapsed.
    */
   next(nowMs: number): SnapshotMessage | null {
+    // The receiver has nothing to respond to while the sender waits for the verification.
+    if (this.#wasHeld) this.#lastActivityMs = nowMs
+    this.#wasHeld = this.#isHeld
     if (this.outcome === null && nowMs - this.#lastActivityMs >= this.#silenceMsMax)
       this.cancel('timed out waiting for the receiver')
     const cancel = this.#cancel
     this.#cancel = null
     if (this.outcome !== null) return cancel
+    if (this.#wasHeld) return null
     if (this.#stage === 'offer') {
       this.#stage = 'chunks'
       return this.#offer
@@ -128,19 +142,27 @@ export class SnapshotSender {
     // Round the delay up to whole ms. A timer for a fraction of a ms could fire before the deadline and be rescheduled
     // endlessly.
     const silenceMs = left <= 0 ? 0 : Math.ceil(left)
+    if (this.#isHeld) return silenceMs
     if (this.#stage === 'offer') return 0
     if (this.#stage === 'ended' || this.#sent >= this.#credit) return silenceMs
     return Math.min(silenceMs, this.#bucket.waitMs(nowMs, ANY_TOKENS))
+  }
+
+  get #isHeld(): boolean {
+    if (this.outcome !== null) return false
+    const { data } = this.#source
+    return !this.#isVerified(this.#dataDone ? null : data.valid ? data.key : FIRST_KEY)
   }
 
   get #silenceMsMax(): number {
     return this.#answered ? this.#limits.silenceMsMax : this.#limits.answerMsMax
   }
 
-  #nextChunk(nowMs: number): SnapshotMessage {
+  #nextChunk(nowMs: number): SnapshotMessage | null {
     const { stream } = this.#offer
     const bytes = this.#packer.chunk()
     if (bytes === null) {
+      if (this.#isHeld) return null
       this.#stage = 'ended'
       const last = this.#last
       const checksum = checksumOfLast(last, this.#sum, this.#checksum)
@@ -168,7 +190,8 @@ export class SnapshotSender {
         return { of: 'record', key: records.key, value: records.value }
       } else this.#last.push({ key: records.key.slice(), value: records.value.slice() })
     }
-    if (!data.next()) return null
+    this.#dataDone ||= !data.next()
+    if (this.#dataDone) return null
     return { of: 'data', key: data.key, value: data.value }
   }
 

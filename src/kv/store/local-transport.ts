@@ -5,6 +5,7 @@ import { cutFor } from '../range/boundary.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { rejectIfNeedsSpace } from './health/admission.ts'
 import type { ReplicaSet } from './replica-set.ts'
+import { executeVerified } from './scrub/verified-query.ts'
 import type { StoreContext } from './store-context.ts'
 
 /** Passes requests to the range replicas on this node, by direct calls without serialization. */
@@ -67,14 +68,27 @@ export class LocalTransport implements RangeTransport<unknown, unknown, unknown,
     }
   }
 
+  #isExport(query: unknown): boolean {
+    try {
+      return this.#replicas.coprocessor.isExport?.(query) ?? false
+    } catch {
+      // An invalid query fails when it is executed.
+      return false
+    }
+  }
+
   #query(request: QueryRequest<unknown>, answer: QueryCallback<unknown>): void {
     const { state, clock, runQueue } = this.#context
     const refusal = state.refusal()
     if (refusal !== null) return answer(refusal, null)
     const replica = this.#replicas.initializedReplica(request.range)
     if (replica === undefined) return answer(this.#notFound(`"${request.range}"`, request.key), null)
-    const run = (error: BrokerError | null) =>
-      error ? answer(error, null) : replica.queries.execute(request, clock.now(), answer)
+    const run = (error: BrokerError | null) => {
+      if (error !== null) answer(error, null)
+      else if (!replica.group.singleReplica && this.#isExport(request.query))
+        executeVerified(replica, request, clock.now(), answer)
+      else replica.queries.execute(request, clock.now(), answer)
+    }
     if (!request.linearizable || replica.read(run)) run(null)
     else runQueue.wake(replica)
   }

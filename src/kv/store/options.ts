@@ -58,6 +58,10 @@ export interface StoreOptions {
   stores?: () => readonly string[]
   /** Whether all nodes of the cluster support the named feature. By default none is supported. */
   isOpen?: (gate: string) => boolean
+  /** Whether a store's learners are only read caches, as on a worker. They never count in a dispute. Default: none is. */
+  isCache?: (store: string) => boolean
+  /** The time between the starts of two passes of the periodic scrub. Default: there is none. */
+  scrubIntervalMs?: number | undefined
   /** Total bandwidth limit for outgoing snapshots. Default 256 MiB/s. */
   snapshotBytesPerSecond?: number | undefined
 }

@@ -134,7 +134,7 @@ export class ReplicaSet implements ReplicaOwner {
       } else if (lossy && hasOtherVoters(each.descriptor, storeId)) damaged.push({ ...each, reason: LOSS })
       else {
         try {
-          this.#openRange(each)
+          this.#openRange(each).scrub.isFromDisk = !begins
         } catch (error) {
           if (!hasOtherVoters(each.descriptor, storeId)) throw error
           damaged.push({ ...each, reason: (error as Error).message })

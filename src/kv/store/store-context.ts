@@ -13,6 +13,7 @@ import type { Snapshots } from './lifecycle/snapshots.ts'
 import type { StoreLimits } from './limits.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { RunQueue } from './run-queue.ts'
+import type { ScrubBudget } from './scrub/budget.ts'
 import type { StoreHeartbeats } from './store-heartbeats.ts'
 import type { PacketOutbox } from './transport/outbox.ts'
 
@@ -42,6 +43,9 @@ export interface StoreContext {
   readonly snapshots: Snapshots
   readonly merges: MergeLoop
   readonly freeSpace: FreeSpaceMonitor
+  readonly scrubBudget: ScrubBudget
+  /** See `StoreOptions.isCache`. */
+  isCache(store: string): boolean
   /** Whether a feature gate is open. */
   isOpen(gate: string): boolean
   /** Called when the local replica of a range has halted, because its checksum differs from the majority's. */
@@ -60,6 +64,8 @@ export interface ReplicaOpenListener {
 export class StoreState {
   phase: 'open' | 'closing' | 'closed' | 'failed' = 'open'
   failure: BrokerError | null = null
+  /** A peer that scrubs proves that the scrub's feature gate is open, even if this node's record of that is damaged. */
+  hasScrubbingPeer = false
   readonly #storeId: string
 
   constructor(storeId: string) {

@@ -9,6 +9,9 @@ import type { StoreOptions } from './options.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
 import { ReplicaRegistry } from './replica-registry.ts'
 import { RunQueue } from './run-queue.ts'
+import { ScrubBudget } from './scrub/budget.ts'
+import { SCRUB } from './scrub/contract.ts'
+import { Scrubber } from './scrub/scrubber.ts'
 import { type StoreContext, StoreState } from './store-context.ts'
 import { StoreHeartbeats } from './store-heartbeats.ts'
 import { RaftTicker } from './ticker.ts'
@@ -31,6 +34,7 @@ import { PacketOutbox } from './transport/outbox.ts'
 export class StoreLoop implements BatchListener {
   readonly context: StoreContext
   readonly registry: ReplicaRegistry
+  readonly scrubber: Scrubber | null
   readonly #options: StoreOptions
   readonly #state: StoreState
   readonly #runQueue: RunQueue
@@ -70,7 +74,7 @@ export class StoreLoop implements BatchListener {
       limits: { ...STORE_LIMITS, ...options.limits },
       streamLimits: options.streamLimits ?? {},
       raftLimits: options.raftLimits ?? {},
-      isOpen,
+      isOpen: (gate) => isOpen(gate) || (gate === SCRUB && this.#state.hasScrubbingPeer),
       outvoted: (range) => this.#onDamaged(range),
       repair: options.repair,
       lossy: options.lossy ?? false,
@@ -88,8 +92,12 @@ export class StoreLoop implements BatchListener {
       snapshots: new Snapshots({ engine, log, clock, registry, outbox, runQueue, bytesPerSecond }),
       merges: new MergeLoop({ storeId, clock, registry, outbox, runQueue, stores }),
       freeSpace: new FreeSpaceMonitor(options),
+      scrubBudget: new ScrubBudget(clock),
+      isCache: options.isCache ?? (() => false),
     }
     this.#ticker = new RaftTicker(this.context, registry)
+    const { scrubIntervalMs } = options
+    this.scrubber = scrubIntervalMs === undefined ? null : new Scrubber(this.context, registry, scrubIntervalMs)
     this.#dueTimer = new DeadlineTimer(clock, () => this.#onDue(), 'wall')
   }
 
@@ -238,6 +246,8 @@ export class StoreLoop implements BatchListener {
 
   #stopTimers(): void {
     this.#ticker.stop()
+    this.scrubber?.stop()
+    for (const { scrub } of this.registry.initializedReplicas()) scrub.close()
     this.context.heartbeats.stop()
     this.#dueTimer.cancel()
     this.#batches.stop()

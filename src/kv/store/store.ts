@@ -192,6 +192,17 @@ export class Store implements MetricSource {
     })
   }
 
+  /**
+   * Reads the local replica of a range in full and compares it with the others, unless a pass ended within `ageMsMax`.
+   * Rejects with UNAVAILABLE if the replica differs, or after 10 s. The comparison then goes on, and a retry waits for it.
+   */
+  verify(range: string, ageMsMax = 0): Promise<void> {
+    return (
+      this.#registry.initializedReplica(range)?.scrub.verify(ageMsMax) ??
+      Promise.reject(this.#registry.notServed(range))
+    )
+  }
+
   ranges(): RangeStats[] {
     return Array.from(this.#registry.initializedReplicas(), (replica) => statsOf(replica))
   }
@@ -217,6 +228,7 @@ export class Store implements MetricSource {
   collect(sink: MetricSink): void {
     const { engine, snapshots, batches } = this.#context
     collectStore(sink, engine, this.ranges(), snapshots.counts, batches)
+    this.#loop.scrubber?.collect(sink)
   }
 
   /**

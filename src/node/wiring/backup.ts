@@ -3,6 +3,7 @@ import type { ExportParts } from '../../admin/backup/stage.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { backupRoutes } from '../../api/v1/backup.ts'
 import { restoreRoute } from '../../api/v1/restore.ts'
+import { BrokerError } from '../../base/errors.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import { backupFormat } from '../../services/backup.ts'
 import { version } from '../version.ts'
@@ -32,5 +33,11 @@ export function wireRestore(node: BackupWiring, connectors: ConnectorControl): A
 function exportParts({ ranges, services: { parts }, clock }: BackupWiring): ExportParts {
   const { meta, metaRanges, records } = ranges
   const exporters = { inbox: parts.inbox.exporter, retain: parts.retain.exporter }
-  return { format: backupFormat(), services: parts, meta, metaRanges, records, exporters, clock }
+  const verifyMeta = async (ageMsMax: number) => {
+    const local = ranges.store.ranges().find(({ descriptor }) => descriptor.service === 'cluster')
+    if (local === undefined)
+      throw new BrokerError('UNAVAILABLE', 'Cannot back up: this node has no copy of the cluster metadata yet')
+    await ranges.store.verify(local.descriptor.id, ageMsMax)
+  }
+  return { format: backupFormat(), verifyMeta, services: parts, meta, metaRanges, records, exporters, clock }
 }

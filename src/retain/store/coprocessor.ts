@@ -113,6 +113,7 @@ export const retainCoprocessor: RetainCoprocessor = {
   clampTimestamps,
   mutate: (commands, reader, context) => new Entry(reader, context).run(commands),
   query,
+  isExport: (request) => request.type === 'export',
   scanOf: (request) => (request.type === 'export' ? exportScan(request) : null),
   alignSplitKey,
   due,

@@ -46,7 +46,7 @@ export async function exportStreams(
   if (stream === undefined) return null
   const { id, name, filters, retentionMs, retentionBytes } = stream
   // The stream's partitions may be deleted, or not created yet.
-  const status = await store.status(stream).catch(nullIfNotFound)
+  const status = await store.status(stream, { isExport: true }).catch(nullIfNotFound)
   const nextOffsets = Array.from({ length: stream.partitions }, (_, at) => status?.[at]?.nextOffset ?? 0)
   const definition = { tenant: stream.tenant, name, id, filters: [...filters], retentionMs, retentionBytes }
   add({ type: 'stream', ...definition, nextOffsets })
@@ -60,7 +60,14 @@ async function addMessages(
   add: ExportStep['add'],
 ): Promise<StreamProgress> {
   const { offset: start, ends } = progress
-  const read = { filter: null, start, end: ends[0]!, messagesMax: READ_MESSAGES_MAX, bytesMax: BLOCK_BYTES }
+  const read = {
+    filter: null,
+    start,
+    end: ends[0]!,
+    messagesMax: READ_MESSAGES_MAX,
+    bytesMax: BLOCK_BYTES,
+    isExport: true,
+  }
   const page = await store.read(stream, stream.partitions - ends.length, read).catch(nullIfNotFound)
   if (page === null) return { ...progress, ends: [] }
   for (const { partition, offset, timeMs, message } of page.records) {

@@ -20,6 +20,8 @@ export const streamCoprocessor: StreamCoprocessor = {
   mutate,
   query,
   scanOf,
+  isExport: (request) =>
+    ('read' in request ? request.read.isExport : request.type === 'status' && request.isExport) === true,
   alignSplitKey,
   due: () => [],
   nextDueMs: () => null,

@@ -27,7 +27,7 @@ export type SentRead = Omit<PartitionRead, 'stamps'> & { slotsPerMs?: number }
 
 /** `read` and `seek` go to a partition's head. If it names a segment in another range, the segment's query follows. */
 export type StreamQuery = { name: PartitionName } & (
-  | { type: 'status' }
+  | { type: 'status'; isExport?: boolean }
   /** `prefetch` is the number of the segment that the read is expected to scan. Such a read skips the index. */
   | { type: 'read'; read: SentRead; prefetch: number | null }
   | { type: 'readSegment'; read: SentRead; prefetch: number | null; segment: Segment; fromMs: number }

@@ -29,10 +29,12 @@ async function setup(readMs: number, credit: number) {
   })
   const host = {
     descriptor: DESCRIPTOR,
-    group: { leads: true, term: 4, replica: 1, noteSnapshotBytes: (_bytes: number) => {} },
+    halted: null,
+    scrub: { audit: { checkMetadata: () => {} }, compare: () => ({ outcome: 'alone', cancel: () => {} }) },
+    group: { leads: true, config: { learners: [] }, term: 4, replica: 1, noteSnapshotBytes: (_bytes: number) => {} },
     snapshot: () => offerOf(1).snapshot,
   }
-  snapshots.request(host as SnapshotSourceReplica, 2, 's2')
+  snapshots.request(host as unknown as SnapshotSourceReplica, 2, 's2')
   snapshots.begin()
   snapshots.pump(emptyWriteBatch())
   snapshots.receive('s2', true, { type: 'credit', stream: 1, upTo: credit })

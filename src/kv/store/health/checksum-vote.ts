@@ -1,5 +1,7 @@
 import type { ErasedRange } from '../erased-types.ts'
+import type { RaftGroup } from '../replica/raft-group.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
+import { type Electorate, electorateOf, Majority } from './majority.ts'
 
 /**
  * Feature gate that lets every voter send its checksum. A replica of an older release takes any checksum for the
@@ -14,6 +16,7 @@ export interface VoteContext {
   readonly storeId: string
   readonly outbox: Pick<PacketOutbox, 'send'>
   isOpen(gate: string): boolean
+  isCache(store: string): boolean
 }
 
 /**
@@ -25,6 +28,7 @@ export interface VoteContext {
  */
 export class ChecksumVote {
   readonly #range: ErasedRange
+  readonly #group: Pick<RaftGroup, 'leaderStore'>
   readonly #context: VoteContext
   readonly #outvoted: () => void
   /** The checksums after the latest entries, by index modulo the length. */
@@ -36,8 +40,9 @@ export class ChecksumVote {
   #hasSent = false
   #disputedRounds = 0
 
-  constructor(range: ErasedRange, context: VoteContext, outvoted: () => void) {
+  constructor(range: ErasedRange, group: Pick<RaftGroup, 'leaderStore'>, context: VoteContext, outvoted: () => void) {
     this.#range = range
+    this.#group = group
     this.#context = context
     this.#outvoted = outvoted
     this.#firstIndex = range.applied.index
@@ -46,12 +51,12 @@ export class ChecksumVote {
 
   /** The reason for a dispute that has outlasted a round. Most are decided within a round trip, and need no operator. */
   get lastingDispute(): string | null {
-    return this.#disputedRounds > 0 ? this.#range.dispute : null
+    return this.#disputedRounds > 0 ? this.#range.writeDispute : null
   }
 
   /** Called at every periodic check. An idle range is compared again only while it is disputed. */
   round(leads: boolean): void {
-    const { applied, dispute } = this.#range
+    const { applied, writeDispute: dispute } = this.#range
     this.#hasSent = false
     if (dispute !== null) this.#disputedRounds++
     if (leads && applied.index > this.#index) this.#begin(applied.index)
@@ -63,6 +68,15 @@ export class ChecksumVote {
     if (index < this.#index) return
     if (index > this.#index) this.#begin(index)
     this.#votes.set(from, hash)
+    this.#count(false)
+  }
+
+  /** Drops the vote of a replica that knows that it is damaged, which ends a dispute with it. */
+  withdraw(from: string, replica: number): void {
+    const isMember = this.#range.latest.replicas.some((each) => each.store === from && each.replica === replica)
+    if (!isMember || this.#range.writeDispute === null || !this.#votes.delete(from)) return
+    this.#range.writeDispute = null
+    this.#disputedRounds = 0
     this.#count(false)
   }
 
@@ -88,9 +102,10 @@ export class ChecksumVote {
     }
     const hash = this.#votes.get(storeId)
     if (hash === undefined || halted !== null) return
-    const voters = latest.replicas.filter(({ role }) => role === 'voter').map(({ store }) => store)
+    const electorate = electorateOf(latest, this.#context.isCache)
+    const counts = electorate.voters.includes(storeId) || electorate.witnesses.includes(storeId)
     const allVote = this.#context.isOpen(CHECKSUM_MAJORITY)
-    if (!this.#hasSent && (isLeadersRound || (allVote && voters.includes(storeId)))) {
+    if (!this.#hasSent && (isLeadersRound || (allVote && counts))) {
       this.#hasSent = true
       for (const { store } of latest.replicas) {
         if (store !== storeId) outbox.send(store, { type: 'checksum', range: latest.id, index, hash })
@@ -98,21 +113,21 @@ export class ChecksumVote {
     }
     // Without the feature gate only the leader votes, because older replicas could not end a dispute.
     const others = [...this.#votes.keys()].filter((store) => store !== storeId)
-    this.#decide(hash, allVote ? voters : others.slice(0, 1))
+    this.#decide(hash, allVote ? electorate : { voters: others.slice(0, 1), witnesses: [] })
   }
 
-  #decide(own: number, voters: readonly string[]): void {
-    const hashes = voters.flatMap((store) => this.#votes.get(store) ?? [])
-    const majority = hashes.find((hash) => 2 * hashes.filter((each) => each === hash).length > voters.length)
+  #decide(own: number, electorate: Electorate): void {
+    const votes = this.#votes
+    const { winner: majority, differ } = Majority.decide({ votes, leader: this.#group.leaderStore, ...electorate })
     if (majority === undefined) {
-      if (hashes.every((hash) => hash === own)) return
-      this.#range.dispute = `its replicas differ after entry ${this.#index}, and no checksum has a majority; start the missing voters, or recover the range`
+      if (!differ && electorate.voters.every((store) => (votes.get(store) ?? own) === own)) return
+      this.#range.writeDispute = `its replicas differ after entry ${this.#index}, and no checksum has a majority; start the missing voters, or recover the range`
       return
     }
-    this.#range.dispute = null
+    this.#range.writeDispute = null
     this.#disputedRounds = 0
     if (majority === own) return
-    this.#range.halt(`its checksum differs from the majority's after entry ${this.#index}`)
+    this.#range.haltDamaged(`its checksum differs from the majority's after entry ${this.#index}`)
     this.#outvoted()
   }
 }

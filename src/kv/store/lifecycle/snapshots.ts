@@ -2,6 +2,8 @@ import { crc32 } from 'node:zlib'
 import type { Clock } from '../../../base/clock.ts'
 import type { Logger } from '../../../base/logging.ts'
 import { TokenBucket } from '../../../base/token-bucket.ts'
+import { STRICT } from '../../engine/damage.ts'
+import { isReadFailure } from '../../engine/disk/errors.ts'
 import type { Engine } from '../../engine/engine.ts'
 import type { ReplicaId } from '../../raft/index.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
@@ -17,12 +19,15 @@ import {
 } from '../../snapshot/index.ts'
 import type { ReplicaHandle } from '../replica/replica-handle.ts'
 import type { RunQueue } from '../run-queue.ts'
+import type { ReplicaScrub } from '../scrub/replica-scrub.ts'
+import { SnapshotCheck } from '../scrub/snapshot-check.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
 import type { WriteBatch } from '../write-batch.ts'
 
 /** A replica that can be the source of a snapshot. */
 export interface SnapshotSourceReplica extends ReplicaHandle {
   readonly descriptor: RangeDescriptor
+  readonly scrub: ReplicaScrub
   snapshot(): SnapshotOffer['snapshot'] | null
 }
 
@@ -101,6 +106,7 @@ interface Outgoing {
 
 interface Sending extends Outgoing {
   sender: SnapshotSender
+  check: SnapshotCheck
 }
 
 interface Incoming {
@@ -200,10 +206,11 @@ export class Snapshots {
   begin(): void {
     for (const [stream, outgoing] of this.#outgoing) {
       if (outgoing.sender !== null || !this.#mayStart(outgoing)) continue
-      outgoing.sender = this.#open(stream, outgoing)
-      if (outgoing.sender === null) this.#outgoing.delete(stream)
+      const sending = this.#open(stream, outgoing)
+      if (sending === null) this.#outgoing.delete(stream)
       else {
-        this.#sending.set(stream, { ...outgoing, sender: outgoing.sender })
+        outgoing.sender = sending.sender
+        this.#sending.set(stream, sending)
         this.#options.runQueue.schedule()
       }
     }
@@ -243,8 +250,8 @@ export class Snapshots {
     return waitMs === Number.POSITIVE_INFINITY ? null : Math.ceil(Math.max(1, waitMs, this.#restUntilMs - nowMs))
   }
 
-  #open(stream: number, { source, to, term }: Outgoing): SnapshotSender | null {
-    const { engine, clock } = this.#options
+  #open(stream: number, { source, to, store, term }: Outgoing): Sending | null {
+    const { engine, clock, runQueue } = this.#options
     const snapshot = source.group.leads && source.group.term === term ? source.snapshot() : null
     // A snapshot is built from the data on disk. The Raft configuration on disk may not yet list the follower that is
     // to receive it. In that case, report the snapshot as failed, so that Raft retries later.
@@ -255,18 +262,23 @@ export class Snapshots {
     const { descriptor } = source
     const { start, end, service, id } = descriptor
     const prefix = recordsPrefix(service, id)
-    const records = engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) })
-    const cursors = { data: engine.cursor(service, { start, end }), records }
+    // Only the last copy may be sent without its damaged records.
+    const reading = source.group.singleVoter ? undefined : STRICT
+    const records = engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) }, reading)
+    const cursors = { data: engine.cursor(service, { start, end }, reading), records }
     const offer: SnapshotOffer = { type: 'offer', stream, from: source.group.replica, to, term, snapshot, descriptor }
     const nowMs = clock.monotonic()
-    return new SnapshotSender({
+    const check = new SnapshotCheck(source, to, () => runQueue.schedule())
+    const sender = new SnapshotSender({
       offer,
       source: cursors,
       bucket: this.#bucket,
       limits: this.#limits,
       checksum: crc32,
       nowMs,
+      isVerified: (key) => check.allows(key),
     })
+    return { source, to, store, term, sender, check }
   }
 
   /** Lets the snapshots take turns to send one message, until none has any or the time is up. */
@@ -288,22 +300,30 @@ export class Snapshots {
   }
 
   /** Sends a snapshot's next message. Returns false if none is due. */
-  #send({ source, store, sender, term }: Sending, nowMs: number): boolean {
+  #send({ source, store, sender, term, check }: Sending, nowMs: number): boolean {
     if (!source.group.leads || source.group.term !== term) sender.cancel('the leader has changed')
-    const message = sender.next(nowMs)
+    if (check.failure !== null) sender.cancel(check.failure)
+    const message = nextMessage(sender, source, nowMs)
     if (message === null) return false
     this.#options.outbox.send(store, { type: 'snapshot', service: source.service, toSender: false, message })
     source.group.noteSnapshotBytes(sender.sentBytes)
     return true
   }
 
-  #finish(stream: number, { source, to, store, sender }: Sending): void {
+  #finish(stream: number, { source, to, store, sender, check }: Sending): void {
+    check.close()
     this.#outgoing.delete(stream)
     this.#sending.delete(stream)
     const arrived = sender.outcome !== 'failed'
     this.counts[arrived ? 'sent' : 'failed']++
     const fields = { range: source.id, host: store, reason: sender.reason }
     if (!arrived) this.#options.log.warn(fields, `Failed to send a snapshot to node ${store}`)
+    if (sender.outcome === 'installed' && check.lacksWitness) {
+      this.#options.log.info(
+        { range: source.id, host: store },
+        'Snapshot sent unverified: no other replica could confirm its data',
+      )
+    }
     source.group.step({ type: 'snapshot-report', id: to, arrived, index: sender.index })
     this.#options.runQueue.wake(source)
   }
@@ -349,5 +369,17 @@ export class Snapshots {
     const fields = { range: offer.descriptor.id, host: from, reason: receiver.reason }
     if (!installed) this.#options.log.warn(fields, `Failed to receive a snapshot from node ${from}`)
     admission.ended(installed ? 'installed' : 'emptied')
+  }
+}
+
+/** Returns the sender's next message. A read that meets damage cancels the snapshot. */
+function nextMessage(sender: SnapshotSender, source: SnapshotSourceReplica, nowMs: number): SnapshotMessage | null {
+  try {
+    return sender.next(nowMs)
+  } catch (error) {
+    if (!isReadFailure(error)) throw error
+    source.scrub.voter.damaged(`its data cannot be read: ${error.message}`)
+    sender.cancel(error.message)
+    return sender.next(nowMs)
   }
 }

@@ -12,6 +12,7 @@ import type { ChecksumVote } from '../health/checksum-vote.ts'
 import type { MergingReplica } from '../lifecycle/merge.ts'
 import type { MergeLoop } from '../lifecycle/merge-loop.ts'
 import { PendingChanges, replicasOf } from '../lifecycle/replica-change.ts'
+import type { ReplicaScrub } from '../scrub/replica-scrub.ts'
 import type { Completion, WriteBatch } from '../write-batch.ts'
 import type { ApplyCost } from './apply-cost.ts'
 import type { Checkpointer } from './checkpointer.ts'
@@ -42,6 +43,7 @@ type ApplyingReplica = ReplicaHandle &
   MergingReplica & {
     readonly range: ErasedRange
     readonly checksums: ChecksumVote
+    readonly scrub: ReplicaScrub
     readonly checkpointer: Checkpointer
     readonly logEraser: LogEraser | null
   }
@@ -371,6 +373,7 @@ export class Applier {
     if (outcome.merge !== null) this.#group.keepAwake(isMerging(outcome.merge))
     this.#uncompleted.push({ outcome, ...state })
     this.#replica.checksums.applied()
+    this.#replica.scrub.voter.applied()
   }
 
   /**

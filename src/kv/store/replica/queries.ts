@@ -2,6 +2,7 @@ import { BrokerError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/logging.ts'
 import type { QueryCallback, QueryRequest } from '../../client/transport.ts'
 import { isReadFailure } from '../../engine/disk/errors.ts'
+import type { Reader } from '../../range/coprocessor.ts'
 import type { ErasedRange } from '../erased-types.ts'
 import type { LoadStats } from './load-stats.ts'
 import type { Proposals } from './proposals.ts'
@@ -30,14 +31,14 @@ export class Queries {
     this.#log = log
   }
 
-  execute(request: QueryRequest<unknown>, nowMs: number, answer: QueryCallback<unknown>): void {
+  execute(request: QueryRequest<unknown>, nowMs: number, answer: QueryCallback<unknown>, reader?: Reader): void {
     const error = this.#range.checkQuery(request.epochVersion, request.key, request.linearizable)
     // A replica that has halted (stopped applying its log) still serves non-linearizable reads from its applied state.
     if (error !== null && (error.code !== 'RANGE_HALTED' || request.linearizable)) return answer(error, null)
     this.#loadStats.queries++
     let found: unknown
     try {
-      found = this.#range.query(request.query, nowMs, this.#proposals.closedMs(nowMs))
+      found = this.#range.query(request.query, nowMs, this.#proposals.closedMs(nowMs), reader)
     } catch (cause) {
       return answer(this.#failed(cause), null)
     }

@@ -1,5 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 import { BrokerError } from '../../../base/errors.ts'
+import { equalKeys } from '../../engine/bytes.ts'
 import type { Engine, Write } from '../../engine/engine.ts'
 import { rowsOf } from '../../engine/scan.ts'
 import {
@@ -127,6 +128,18 @@ export class RangeLog implements LogStorage {
 
   firstIndex(): number {
     return this.#compacted.index + 1
+  }
+
+  /** The index of the first entry that is written to disk. */
+  get firstStoredIndex(): number {
+    return Math.max(this.#settled.index, this.#compacted.index) + 1
+  }
+
+  /** Whether a stored record has the key, term and size of the entry at `index`. Throws if it cannot be decoded. */
+  matches(index: number, key: Uint8Array, value: Uint8Array): boolean {
+    if (!equalKeys(key, entryKey(this.#range, index))) return false
+    const entry = decodeLogEntry(index, value)
+    return entry.term === this.term(index) && entryBytes(entry) === this.#sizes[index - this.firstIndex()]
   }
 
   lastIndex(): number {

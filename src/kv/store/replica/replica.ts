@@ -8,6 +8,7 @@ import type { MergeProposal } from '../../range/range.ts'
 import type { ErasedCoprocessor, ErasedRange } from '../erased-types.ts'
 import { ChecksumVote } from '../health/checksum-vote.ts'
 import { Merger, type MergingReplica } from '../lifecycle/merge.ts'
+import { ReplicaScrub } from '../scrub/replica-scrub.ts'
 import type { StoreContext } from '../store-context.ts'
 import type { WriteBatch } from '../write-batch.ts'
 import { Applier, type ReplicaOwner } from './apply.ts'
@@ -48,6 +49,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly queries: Queries
   readonly applier: Applier
   readonly checksums: ChecksumVote
+  readonly scrub: ReplicaScrub
   readonly checkpointer: Checkpointer
   /** Null if the service never erases data. */
   readonly logEraser: LogEraser | null = null
@@ -80,7 +82,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#scheduled = new ScheduledCommands(range, group)
     this.queries = new Queries(range, group, this.#proposals, this.loadStats, context.log)
     this.checkpointer = new Checkpointer(this, range.deferred, range.applied.index, context)
-    this.checksums = new ChecksumVote(range, context, () => context.outvoted(this.id))
+    this.checksums = new ChecksumVote(range, group, context, () => context.outvoted(this.id))
+    this.scrub = new ReplicaScrub(this, context)
     this.#applyCost = new ApplyCost(context.clock)
     this.applier = new Applier(this, owner, this.#proposals, this.#scheduled, context.merges, this.#applyCost)
     group.log.snapshotMeta = () => this.snapshot()
@@ -114,7 +117,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   }
 
   get halted(): string | null {
-    return this.range.halted ?? this.checksums.lastingDispute
+    return this.range.halted ?? this.range.dataDispute ?? this.checksums.lastingDispute
   }
 
   get appliedMs(): number {
@@ -248,6 +251,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   abort(error: BrokerError): void {
     this.#closed = error
     this.#pendingPersists.close()
+    this.scrub.close()
     this.checkpointer.close()
     this.logEraser?.close()
     this.merger.leadershipLost(error)

@@ -1,6 +1,7 @@
 import type { Message, ReplicaId } from '../../raft/index.ts'
 import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import type { SnapshotMessage } from '../../snapshot/index.ts'
+import type { ScrubPacket } from '../scrub/contract.ts'
 
 /** A message between stores. It may be lost, delayed or duplicated. */
 export type Packet =
@@ -33,6 +34,7 @@ export type Packet =
   | { type: 'damaged'; range: string; replica: ReplicaId }
   /** The leader reports that every replica has the log up to `index`, so followers can compact their logs that far. */
   | { type: 'replicated-index'; range: string; index: number }
+  | ScrubPacket
   | StoreHeartbeat
   | StoreHeartbeatResponse
   /**

@@ -6,6 +6,7 @@ import { findRollback } from '../lifecycle/rollback.ts'
 import { Replica } from '../replica/replica.ts'
 import type { ReplicaHandle } from '../replica/replica-handle.ts'
 import type { ReplicaRegistry } from '../replica-registry.ts'
+import type { ScrubPacket } from '../scrub/contract.ts'
 import type { ReplicaOpenListener, StoreContext } from '../store-context.ts'
 import type { PacketOutbox } from './outbox.ts'
 import type { Packet } from './packet.ts'
@@ -61,6 +62,11 @@ export class RaftRouter implements ReplicaOpenListener {
         return this.#context.merges.receive(from, packet)
       case 'checksum':
         return this.#registry.initializedReplica(packet.range)?.checksums.receive(from, packet.index, packet.hash)
+      case 'scrub-request':
+      case 'scrub-vote':
+      case 'scrub-verdict':
+      case 'scrub-wanted':
+        return this.#onScrub(from, packet)
       case 'replicated-index':
         return this.#registry.initializedReplica(packet.range)?.group.learnReplicatedIndex(packet.index)
       case 'store-heartbeat':
@@ -74,6 +80,15 @@ export class RaftRouter implements ReplicaOpenListener {
       default:
         return unreachable(packet)
     }
+  }
+
+  #onScrub(from: string, packet: ScrubPacket): void {
+    this.#context.state.hasScrubbingPeer = true
+    const localReplica = this.#registry.initializedReplica(packet.range)
+    if (localReplica !== undefined) return localReplica.scrub.receive(from, packet)
+    if (packet.type !== 'scrub-request') return
+    const { range, term, round } = packet
+    this.#outbox.send(from, { type: 'scrub-vote', range, term, round, vote: 'none', restMs: 0 })
   }
 
   #onRaftMessage(from: string, range: string, message: Message): void {
@@ -106,6 +121,7 @@ export class RaftRouter implements ReplicaOpenListener {
    */
   #onDamaged(from: string, range: string, replica: ReplicaId): void {
     const localReplica = this.#registry.initializedReplica(range)
+    localReplica?.checksums.withdraw(from, replica)
     if (localReplica === undefined || !localReplica.group.leads || localReplica.halted !== null) return
     const member = localReplica.range.latest.replicas.some((each) => each.replica === replica && each.store === from)
     if (member) this.#registry.evict(range, from)

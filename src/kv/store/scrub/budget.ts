@@ -1,0 +1,42 @@
+import type { Clock } from '../../../base/clock.ts'
+
+/** The periodic pass takes at most this share of the event loop, which includes waiting for the disk. */
+const TIME_SHARE = 0.035
+/** It also reads at most this many bytes per second, which is 181 GB a day. */
+export const SCRUB_BYTES_PER_SECOND = 2 * 2 ** 20
+/** The longest pause after one segment. A process that was suspended during a segment would otherwise rest for hours. */
+const REST_MS_MAX = 5_000
+
+/** Limits the rate of a store's periodic scrub, including its work for other leaders. */
+export class ScrubBudget {
+  /** The bytes that the store has hashed since it started, also for snapshots and backups. */
+  bytes = 0
+  readonly #clock: Pick<Clock, 'monotonic'>
+  /** The time at which all work so far is within the limits. */
+  #paidMs = Number.NEGATIVE_INFINITY
+  /** When this store may start its next segment. Later requests of other leaders do not move it, so they cannot starve it. */
+  #resumeMs = Number.NEGATIVE_INFINITY
+
+  constructor(clock: Pick<Clock, 'monotonic'>) {
+    this.#clock = clock
+  }
+
+  get restMs(): number {
+    return Math.ceil(Math.max(0, this.#paidMs - this.#clock.monotonic()))
+  }
+
+  /** Accounts for work that began at the monotonic time `startMs` and has just ended. */
+  spend(startMs: number, bytes: number): void {
+    const costMs = Math.max((this.#clock.monotonic() - startMs) / TIME_SHARE, (1_000 * bytes) / SCRUB_BYTES_PER_SECOND)
+    this.#paidMs = Math.max(this.#paidMs, startMs) + Math.min(costMs, REST_MS_MAX)
+  }
+
+  /** Delays the next segment that this store starts, by default until its own work is paid for. */
+  rest(restMs = this.restMs): void {
+    this.#resumeMs = Math.max(this.#resumeMs, this.#clock.monotonic() + Math.min(restMs, REST_MS_MAX))
+  }
+
+  allowsWithin(ms: number): boolean {
+    return this.#resumeMs < this.#clock.monotonic() + ms
+  }
+}
