@@ -34,6 +34,7 @@ import { StoredIncarnations } from './data-dir/incarnations.ts'
 import { exitOnDiskFailure } from './engine.ts'
 import { connectionsBeside, openFilesMax, storeFilesWithin } from './fd-limit.ts'
 import { hasStoredData } from './has-data.ts'
+import { LastCopy } from './mend/last-copy.ts'
 import { apiTokens, mqttOptions } from './options.ts'
 import type { startPlugins } from './plugins.ts'
 import { RangeNode, type RangeNodeOptions } from './range-node.ts'
@@ -114,7 +115,8 @@ interface HttpParts {
  * Starts a node's components in this order: cluster membership, the storage services, the MQTT server and the HTTP
  * server. Then announces this node to the other nodes.
  */
-export async function assemble(assembly: Assembly): Promise<Omit<NodeRun, 'stopped'>> {
+export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'>> {
+  const { assembly, lastCopy } = await withMending(given)
   const { config, context, plugins, served, stops, budget, repair } = assembly
   const { log, hostId } = context
   const { engine, lossy, settled } = served
@@ -159,6 +161,7 @@ export async function assemble(assembly: Assembly): Promise<Omit<NodeRun, 'stopp
     stops.push(async () => stopPolling())
   }
   ranges.start()
+  lastCopy?.attach(ranges)
   watchDamage(assembly, core)
   // The disk has lost writes, and a marker in the data directory remembers that across restarts. Clear the marker only
   // after the first synced write, which deletes the affected replicas.
@@ -292,6 +295,16 @@ async function serve(
     : null
   const reloading = { reload: () => reloader.reload(), configuration: () => reloader.current }
   return { listeners, health, metrics, messagePath, admitted, left, stop, worker, ...reloading }
+}
+
+/** Puts the engine that replaces the damaged records of a last copy between the store and the disk. */
+async function withMending(assembly: Assembly): Promise<{ assembly: Assembly; lastCopy: LastCopy | null }> {
+  const { config, context, served, stops, repair } = assembly
+  if (served.engine.damage === undefined || context.worker !== undefined) return { assembly, lastCopy: null }
+  const lastCopy = new LastCopy(served.engine, { ...context, clusterName: config.cluster.name, repair })
+  await lastCopy.open()
+  stops.push(() => lastCopy.recount())
+  return { assembly: { ...assembly, served: { ...served, engine: lastCopy.engine } }, lastCopy }
 }
 
 function watchDamage({ served: { engine }, restarts, stops }: Assembly, core: NodeCore): void {

@@ -6,6 +6,7 @@ import { escapeLines } from '../../base/escape.ts'
 import { makeStdoutPrivate } from '../../base/io/private-files.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { version } from '../../node/version.ts'
+import { apiRequestTo } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import type { ShowFlags } from '../output.ts'
 import { Progress } from '../progress.ts'
@@ -25,6 +26,7 @@ export interface BackupFlags extends ShowFlags {
 
 const SECRETS_NOTICE =
   'The backup holds secrets, unencrypted: messages, password hashes and the credentials of connectors. Keep it private.'
+const STATUS_MS_MAX = 5_000
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
 /** Backs up a running cluster. @param file `-` for standard output */
@@ -36,8 +38,9 @@ export async function createBackup(file: string, flags: BackupFlags): Promise<nu
   }
   const progress = new Progress(flags.quiet)
   const stopped = new AbortController()
+  const targets = await targetsOf(flags)
   const client = new PageClient({
-    targets: await targetsOf(flags),
+    targets,
     tenant,
     withHistory: flags.history !== false,
     retryMsMax: flags.timeout * 1000,
@@ -76,11 +79,22 @@ export async function createBackup(file: string, flags: BackupFlags): Promise<nu
     stop()
     progress.end()
   }
-  if (flags.json) output.write(formatJson(summary, 2))
-  else if (!flags.quiet)
-    output.write(escapeLines(`The backup is complete.\n${formatSummary(format, summary!)}${SECRETS_NOTICE}\n`))
+  const damaged = await lostRecords(targets[0]!)
+  const verdict = damaged.length === 0 ? 'The backup is complete.' : 'The backup holds all undamaged records.'
+  for (const { at, detail } of damaged)
+    printFailure(`Damaged at ${at}, and missing unless it was rebuilt or written again: ${detail}`)
+  if (flags.json) output.write(formatJson({ ...summary, ...(damaged.length > 0 && { damaged }) }, 2))
+  else if (!flags.quiet) output.write(escapeLines(`${verdict}\n${formatSummary(format, summary!)}${SECRETS_NOTICE}\n`))
   if (flags.json && !flags.quiet && file !== '-') printFailure(SECRETS_NOTICE)
   return EXIT.ok
+}
+
+/** Returns the latest damage that the node could not repair from a replica. A tenant's token may not see it. */
+async function lostRecords(target: Target): Promise<{ at: string; detail: string }[]> {
+  const status = await apiRequestTo(target, 'GET /status', { to: 'read the status', msMax: STATUS_MS_MAX }).catch(
+    () => null,
+  )
+  return status?.damage?.findings.flatMap(({ kind, at, detail }) => (kind === 'lost' ? { at, detail } : [])) ?? []
 }
 
 async function writeToStdout(chunks: AsyncIterable<Uint8Array>): Promise<void> {

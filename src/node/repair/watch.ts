@@ -34,9 +34,11 @@ export class DamageWatch {
     repair.record.generations[0] = cluster.underlay.self.generation
     repair.onChange = changed
     this.#unwatch.push(cluster.underlay.on(changed))
-    const unsubscribe = engine.damage?.subscribe((damage) =>
-      repair.report({ kind: damage.family === null ? 'store' : 'record', detail: describeDamage(damage) }),
-    )
+    const unsubscribe = engine.damage?.subscribe((damage) => {
+      // `LastCopy` replaces and reports the records that no other node has.
+      if (damage.family !== null && repair.isLastCopy(damage)) return
+      repair.report({ kind: damage.family === null ? 'store' : 'record', detail: describeDamage(damage) })
+    })
     if (unsubscribe !== undefined) this.#unwatch.push(unsubscribe)
     this.#update()
     void this.#check()

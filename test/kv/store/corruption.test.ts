@@ -5,13 +5,16 @@ import { readFailed } from '../../../src/kv/engine/disk/errors.ts'
 import { LoadStats } from '../../../src/kv/store/replica/load-stats.ts'
 import { Queries } from '../../../src/kv/store/replica/queries.ts'
 
+const RETRYABLE = new BrokerError('REPLICA_GONE', 'halted')
+
 function replica(singleVoter: boolean) {
   const reported: string[] = []
   const halted: string[] = []
   const log = { ...silentLogger, error: (_fields: object, text: string) => void reported.push(text) } as Logger
   const range = {
     latest: { id: 'r' },
-    halt: (reason: string) => void halted.push(reason),
+    haltUnreadable: ({ message }: Error) => void halted.push(message),
+    check: () => RETRYABLE,
     checkQuery: () => null,
     query: (cause: unknown) => {
       throw cause
@@ -36,7 +39,7 @@ test('a replica with corrupt data is halted, unless it is the only voter', () =>
   const damaged = readFailed(new Error('Corruption: block checksum mismatch'))
   for (const sole of [true, false]) {
     const { reported, halted, fail } = replica(sole)
-    for (let i = 0; i < 3; i++) expect(fail(damaged)).toBe(damaged)
+    for (let i = 0; i < 3; i++) expect(fail(damaged)).toBe(sole ? damaged : RETRYABLE)
     expect(reported).toEqual([expect.stringMatching(/^Cannot read stored data of range "r": .*Corruption/)])
     expect(new Set(halted).size).toBe(sole ? 0 : 1)
   }

@@ -1,0 +1,120 @@
+import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
+import { StateFile } from '../../cluster/underlay/shell/state-file.ts'
+import type { Damage } from '../../kv/engine/damage.ts'
+import type { Bounds, Engine, Family } from '../../kv/engine/engine.ts'
+import { rowsOf } from '../../kv/engine/scan.ts'
+import { MendingEngine, type MendPolicy } from '../../kv/mend/engine.ts'
+import type { Mend, RecordDamage } from '../../kv/mend/mend.ts'
+import { MetaState } from '../../kv/meta/state.ts'
+import { recordBounds } from '../../kv/records/schema.ts'
+import { CLUSTER_FILE, type NodeContext } from '../contract.ts'
+import { storePath } from '../engine.ts'
+import type { RangeNode } from '../range-node.ts'
+import type { Repair } from '../repair/repair.ts'
+import { mendNode, nameDamage } from './records.ts'
+import { type MendState, readMendState, writeMendState } from './state-file.ts'
+
+export interface LastCopyOptions extends Pick<NodeContext, 'dataPath' | 'hostId' | 'log'> {
+  clusterName: string
+  repair: Pick<Repair, 'isLastCopy' | 'report'>
+}
+
+/** The records that the store loads into memory, and that must therefore be mended before it opens. */
+const LOADED: readonly [Family, Bounds][] = [
+  ['meta', {}],
+  ['raft', {}],
+  ['cluster', { end: recordBounds('users').start }],
+]
+const PERMISSION_TABLES = ['bans', 'roles', 'markers'] as const
+const UNCOUNTED_MAX = 1_000
+
+/** Keeps a node serving the ranges that it alone stores, whichever of their records are damaged. */
+export class LastCopy implements MendPolicy {
+  readonly engine: MendingEngine
+  readonly #options: LastCopyOptions
+  #state: MendState
+  #ranges: Pick<RangeNode, 'meta' | 'store'> | null = null
+
+  constructor(engine: Engine, options: LastCopyOptions) {
+    this.engine = new MendingEngine(engine, this)
+    this.#options = options
+    this.#state = readMendState(storePath(options.dataPath))
+  }
+
+  /** Must be called before the store opens. */
+  async open(): Promise<void> {
+    this.engine.damage?.subscribe((damage) => {
+      if (!this.isLastCopy(damage)) return
+      this.#options.repair.report({ kind: 'lost', detail: nameDamage(damage) })
+      // A write or a compaction may have found it, and not a read.
+      setImmediate(() => this.#ranges !== null && this.engine.replace(damage))
+    })
+    for (const [family, bounds] of LOADED) {
+      if (!this.isLastCopy({ family, ...bounds, reason: '' })) continue
+      for (const _ of rowsOf(this.engine.cursor(family, bounds)));
+    }
+    for (const damage of this.engine.damage?.found ?? []) {
+      if (this.isLastCopy(damage)) this.engine.replace(damage)
+    }
+    await this.recount()
+  }
+
+  /** From now on, lost records are restored from the node's memory where it has them. */
+  attach(ranges: Pick<RangeNode, 'meta' | 'store'>): void {
+    this.#ranges = ranges
+    const { records } = ranges.meta
+    const update = () => this.#save({ emptyTables: PERMISSION_TABLES.filter((table) => records.count(table) === 0) })
+    records.watch((changed) => {
+      if (records.loaded && !changed?.every(({ table }) => table === 'users' || table === 'audit')) update()
+    })
+    if (records.loaded) update()
+  }
+
+  /** Must be called after the store has closed. */
+  async recount(): Promise<void> {
+    this.#ranges = null
+    const bytesOf = (hex: string | undefined) => (hex === undefined ? undefined : Buffer.from(hex, 'hex'))
+    const spans = this.#state.uncounted
+      .map(({ family, start, end }) => ({ family, start: bytesOf(start), end: bytesOf(end), reason: '' }))
+      .filter((span) => this.isLastCopy(span))
+    if (spans.length > 0) await this.engine.recount(spans)
+    this.#save({ uncounted: [] })
+  }
+
+  isLastCopy(damage: Damage): boolean {
+    return damage.family !== null && this.#options.repair.isLastCopy(damage)
+  }
+
+  mend(mend: Mend): void {
+    const { dataPath, hostId, clusterName } = this.#options
+    const ranges = this.#ranges
+    const cluster = new StateFile(join(dataPath, CLUSTER_FILE)).read()?.cluster
+    mendNode(mend, {
+      storeId: hostId,
+      nowMs: Date.now(),
+      cluster: cluster ? { id: cluster.id, name: clusterName } : null,
+      remembered: ranges?.meta.state ?? new MetaState(),
+      running: ranges && ((service) => ranges.store.descriptors().filter((range) => range.service === service)),
+      emptyTables: this.#state.emptyTables,
+    })
+  }
+
+  replaced(lost: readonly RecordDamage[]): void {
+    const hexOf = (bytes: Uint8Array | undefined) => bytes && Buffer.from(bytes).toString('hex')
+    const spans = lost.map(({ family, start, end }) => ({ family, start: hexOf(start), end: hexOf(end) }))
+    this.#save({ uncounted: [...this.#state.uncounted, ...spans].slice(-UNCOUNTED_MAX) })
+    if (lost.some(({ family }) => family === 'cluster')) this.#ranges?.meta.records.invalidate()
+  }
+
+  #save(change: Partial<MendState>): void {
+    const state = { ...this.#state, ...change }
+    if (isDeepStrictEqual(state, this.#state)) return
+    this.#state = state
+    try {
+      writeMendState(storePath(this.#options.dataPath), state)
+    } catch (err) {
+      this.#options.log.warn({ err }, 'Cannot write the file mend.json in the store')
+    }
+  }
+}

@@ -1,0 +1,220 @@
+/**
+ * Damages each stored record of a single node in turn. `DAMAGE_ALL=1` also starts a node for each of them, instead of
+ * for a sample.
+ */
+import { cpSync, mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, expect, test, vi } from 'vitest'
+import { keyAfter, within } from '../../../src/kv/engine/bytes.ts'
+import { type Damage, DamageLog, damagedRecord } from '../../../src/kv/engine/damage.ts'
+import { type Engine, FAMILIES, type Family } from '../../../src/kv/engine/engine.ts'
+import { rowsOf } from '../../../src/kv/engine/scan.ts'
+import { MendingEngine } from '../../../src/kv/mend/engine.ts'
+import type { Row } from '../../../src/kv/mend/mend.ts'
+import { MetaState } from '../../../src/kv/meta/state.ts'
+import { openDataDirectory } from '../../../src/node/data-dir/data-dir.ts'
+import { mendNode, nameDamage } from '../../../src/node/mend/records.ts'
+import { DamagedEngine } from './damaged-engine.ts'
+import {
+  call,
+  NUMBERS,
+  PASSWORD_HASH,
+  PERSISTENT,
+  populate,
+  type SingleNode,
+  STAFF_RULES,
+  startSingle,
+  TENANT,
+  verify,
+  WAIT,
+} from './fixture.ts'
+
+type Stored = Row & { family: Family; name: string }
+
+let engine = new DamagedEngine()
+vi.mock('../../../src/kv/engine/lmdb/engine.ts', () => ({ LmdbEngine: { open: async () => engine } }))
+
+const directory = mkdtempSync(join(tmpdir(), 'flockmq-mend-'))
+afterAll(() => rmSync(directory, { recursive: true, force: true }))
+const original = join(directory, 'original')
+const first = await startSingle(original, 'lmdb')
+await populate(first)
+const crashed = recordsOf(engine)
+await first.stop()
+const stopped = recordsOf(engine)
+const batches = engine.durable()
+const { hostId, lock } = openDataDirectory(original)
+lock.release()
+
+function recordsOf(source: Engine): Stored[] {
+  return FAMILIES.flatMap((family) =>
+    Array.from(rowsOf(source.cursor(family, {})), ({ key, value }) => {
+      return { family, key: new Uint8Array(key), value: new Uint8Array(value), name: nameDamage({ family, key }) }
+    }),
+  )
+}
+
+async function load(records: Stored[]): Promise<void> {
+  engine = new DamagedEngine()
+  await engine.write({
+    writes: records.map(({ family, key, value }) => ({ family, write: { type: 'put', key, value } })),
+    sync: true,
+  })
+  while (engine.durable() < batches) await engine.write({ writes: [], sync: true })
+}
+
+/** With a damaged key or block, an engine knows only the neighbours. `count` is 0 if it knows the key. */
+function damageAt(records: Stored[], at: number, count: number): Damage {
+  const { family, key } = records[at]!
+  if (count === 0) return damagedRecord(family, key, 'test')
+  const [before, end] = [records[at - 1], records[at + count]].map((each) =>
+    each?.family === family ? each.key : undefined,
+  )
+  return { family, start: before && keyAfter(before), end, reason: 'test' }
+}
+
+const USER_DATA =
+  /^(queued message|retained message|delayed message|block of|subscription .* "[^$]\w+" of|user|role|ban|token|setting)/
+
+test.for([0, 1, 4, 1_000])(
+  'the store is consistent and keeps the rest, whichever records are lost (span of %i)',
+  async (count) => {
+    expect(new Set(stopped.map(({ family }) => family)).size).toBe(FAMILIES.length)
+    for (const records of [stopped, crashed]) {
+      for (const [at, { name }] of records.entries()) {
+        const damage = damageAt(records, at, count)
+        await load(records)
+        await engine.break(damage)
+        const replaced: Damage[] = []
+        const sources = {
+          storeId: hostId,
+          nowMs: Date.now(),
+          cluster: null,
+          remembered: new MetaState(),
+          running: null,
+          emptyTables: [],
+        }
+        const mending = new MendingEngine(engine, {
+          isLastCopy: () => true,
+          mend: (mend) => mendNode(mend, sources),
+          replaced: (lost) => replaced.push(...lost),
+        })
+        recordsOf(mending)
+        await mending.write({ writes: [], sync: true })
+        expect(replaced, name).toEqual([damage])
+        engine.damage = new DamageLog()
+        expect.soft(verify(engine).problems, name).toEqual([])
+        const intact = records.filter(
+          (each) => USER_DATA.test(each.name) && !(each.family === damage.family && within(each.key, damage)),
+        )
+        const changed = intact.filter(
+          ({ family, key, value }) => !Buffer.from(value).equals(engine.get(family, key) ?? Buffer.of()),
+        )
+        expect
+          .soft(
+            changed.map((each) => each.name),
+            name,
+          )
+          .toEqual([])
+      }
+    }
+  },
+)
+
+const SAMPLE = [
+  /^ban "client:mallory"/,
+  /^role "staff"/,
+  /^(session|queue state) of client "device"/,
+  /^descriptor of range "inbox/,
+  /^setting "streams/,
+]
+const positions = process.env.DAMAGE_ALL
+  ? [...stopped.keys()]
+  : SAMPLE.map((kind) => stopped.findIndex(({ name }) => kind.test(name)))
+const cases = positions.flatMap((at) => [
+  { at, name: stopped[at]!.name, part: 'value', isRunning: false },
+  { at, name: stopped[at]!.name, part: 'key', isRunning: false },
+  ...(process.env.DAMAGE_ALL ? [{ at, name: stopped[at]!.name, part: 'key', isRunning: true }] : []),
+])
+
+for (const { at, name, part, isRunning } of cases) {
+  test(`a ${isRunning ? 'running' : 'starting'} node serves around the ${part} of record ${at}, the ${name}`, async () => {
+    const data = mkdtempSync(join(directory, 'data-'))
+    cpSync(original, data, { recursive: true })
+    await load(stopped)
+    const damage = damageAt(stopped, at, part === 'key' ? 1 : 0)
+    if (!isRunning) await engine.break(damage)
+    const node = await startSingle(data, 'lmdb')
+    try {
+      if (isRunning) await engine.break(damage)
+      await expectDenials(node, name)
+      await expectService(node, name)
+      await call(node, 'GET', '/backup')
+      // A record that was overwritten before anything read it is not found.
+      const named = JSON.parse(await call(node, 'GET', '/status')).damage?.findings ?? []
+      expect(named).toMatchObject(engine.damage.found.map((found) => ({ kind: 'lost', detail: nameDamage(found) })))
+    } finally {
+      await node.stop()
+    }
+    const isFound = engine.damage.found.length > 0
+    engine.damage = new DamageLog()
+    if (isFound) expect(verify(engine).problems).toEqual([])
+  })
+}
+
+async function expectDenials(node: SingleNode, damaged: string): Promise<void> {
+  for (const banned of ['eve', 'mallory']) await expect(node.connect(banned)).rejects.toMatchObject({ code: 0x8a })
+  if (damaged.startsWith('ban')) {
+    const scope = damaged.includes('eve') ? '' : TENANT
+    for (const range of ['0.0.0.0/0', '::/0'])
+      await node.api('DELETE', `${scope}/bans/address/${encodeURIComponent(range)}`)
+  }
+  const publish = async (username: string, topic: string) => {
+    const client = await node.connect(`${username}-${topic}`, { username, password: 'password' })
+    await client.publishAsync(topic, '', { qos: 1 })
+  }
+  for (const user of ['alice', 'bob']) {
+    await expect(publish(user, 'secret')).rejects.toMatchObject({
+      code: damaged.startsWith(`user "${user}"`) ? 0x86 : 0x87,
+    })
+  }
+  if (damaged.startsWith('role "staff"')) await call(node, 'PUT', `${TENANT}/roles/staff`, { rules: STAFF_RULES })
+  if (damaged.startsWith('user "alice"'))
+    await call(node, 'POST', `${TENANT}/users`, { name: 'alice', passwordHash: PASSWORD_HASH, roles: ['all'] })
+  if (!damaged.startsWith('role "all"')) await publish('alice', 'open')
+}
+
+async function expectService(node: SingleNode, damaged: string): Promise<void> {
+  const topicsBut = (nameOf: (number: number) => string) =>
+    NUMBERS.filter((number) => !damaged.startsWith(nameOf(Number(number)))).map((number) => `t/${number}`)
+  const reader = await node.connect('reader')
+  await reader.subscribeAsync('t/#', { qos: 1 })
+  await vi.waitFor(() => expect(reader.received).toEqual(topicsBut((number) => `retained message "t/${number}"`)), WAIT)
+
+  const publisher = await node.connect('writer')
+  await publisher.publishAsync('t/2', 'new', { qos: 2, retain: true })
+  await publisher.publishAsync('$delayed/3000/later/4', 'new', { qos: 1 })
+  expect(await call(node, 'GET', `${TENANT}/retained/message?topic=t/2`)).toMatch(/new|bmV3/)
+  for (const [clientId, queue] of [
+    ['device', 'device'],
+    ['worker', '$share/g/t/#'],
+  ] as const) {
+    // No other record names the worker's user, so only an operator can hand over its rebuilt session.
+    if (damaged.startsWith(`session of client "${clientId}"`) && clientId === 'worker') {
+      await expect(node.connect(clientId, PERSISTENT)).rejects.toMatchObject({ code: 0x87 })
+      await call(node, 'PUT', `${TENANT}/settings`, { settings: { sessionOwner: 'client-id' } })
+    }
+    const { received } = await node.connect(clientId, PERSISTENT)
+    const queued = topicsBut((number) => `queued message ${number} of client "${queue}"`)
+    await vi.waitFor(() => expect(received, clientId).toEqual([...queued, 't/2']), WAIT)
+  }
+  const recorded = topicsBut((number) => `block of messages up to offset ${number - 1}`)
+  expect((await call(node, 'GET', `${TENANT}/streams/s/messages`)).match(/(?<="topic": ?")t\/\d/g)).toEqual([
+    ...recorded,
+    't/2',
+  ])
+  expect((await call(node, 'GET', `${TENANT}/delayed`)).match(/later\/\d/g)).toHaveLength(
+    damaged.startsWith('delayed message') ? 3 : 4,
+  )
+}
