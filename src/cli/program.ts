@@ -32,6 +32,7 @@ import { addLocalCluster } from './local-cluster/command.ts'
 import type { ShowFlags } from './output.ts'
 import { addQueues } from './queues/command.ts'
 import { addRules } from './rules/command.ts'
+import { addSalvage } from './salvage/command.ts'
 import { addStreams } from './streams/command.ts'
 import { checkTypedNames, EXACT } from './typed-names.ts'
 import { addRoles } from './users/roles.ts'
@@ -46,7 +47,7 @@ Exit codes:
   3  no running node was found
   4  status: the node is not ready; members: it is not in a cluster yet;
      ranges: a range has no leader, or none exists yet; explain: the list may be incomplete;
-     safe-to-stop: a quorum needs the node`
+     safe-to-stop: a quorum needs the node; salvage: the backup may be incomplete`
 
 /** The headings of `flockmq --help` with their commands, in display order. */
 const COMMAND_GROUPS = {
@@ -66,7 +67,7 @@ const COMMAND_GROUPS = {
     'passwd',
   ],
   'Cluster:': ['cluster', 'members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
-  'Backup:': ['backup', 'restore'],
+  'Backup:': ['backup', 'restore', 'salvage'],
   'Offline repair:': ['check', 'recover'],
   'Configuration and help:': ['config', 'import', 'completion', 'help'],
 }
@@ -106,6 +107,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addTokens(program, finish)
   addBackup(program, finish)
   addRestore(program, finish)
+  addSalvage(program, finish)
   addCheck(program, finish)
   addPasswd(program, finish)
   addConfig(program, finish)

@@ -139,13 +139,7 @@ export class DelayedStoreClient {
     position: Uint8Array | null,
   ): Promise<{ messages: DelayedMessage[]; next: Uint8Array | null }> {
     if (!(await this.#space.confirm())) return { messages: [], next: null }
-    // The byte 0xff never occurs in UTF-8, so it is past every tenant.
-    const [start, to] = tenant === null ? [Buffer.of(1), Buffer.of(0xff)] : [tenantStart(tenant), tenantEnd(tenant)]
-    const from = laterStart(position ?? start, start)!
-    if (to.compare(from) <= 0) return { messages: [], next: null }
-    const result = await this.#ranges.query(from, { type: 'export', from, to })
-    const { rows, next } = result as Extract<DelayedQueryResult, { type: 'export' }>
-    return { messages: rows.map(toMessage), next }
+    return await exportPage(this.#ranges, tenant, position)
   }
 
   /**
@@ -220,4 +214,18 @@ function parseId(text: string): Uint8Array {
 
 function countCancelled(outcomes: readonly CancelOutcome[]): number {
   return outcomes.filter((outcome) => outcome === 'cancelled').length
+}
+
+export async function exportPage(
+  ranges: Pick<DelayedRanges, 'query'>,
+  tenant: TenantId | null,
+  position: Uint8Array | null,
+): Promise<{ messages: DelayedMessage[]; next: Uint8Array | null }> {
+  // The byte 0xff never occurs in UTF-8, so it is past every tenant.
+  const [start, to] = tenant === null ? [Buffer.of(1), Buffer.of(0xff)] : [tenantStart(tenant), tenantEnd(tenant)]
+  const from = laterStart(position ?? start, start)!
+  if (to.compare(from) <= 0) return { messages: [], next: null }
+  const result = await ranges.query(from, { type: 'export', from, to })
+  const { rows, next } = result as Extract<DelayedQueryResult, { type: 'export' }>
+  return { messages: rows.map(toMessage), next }
 }

@@ -29,9 +29,9 @@ const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
 
 /** Reads stored sessions and queues in bulk. Use it only while the feature gate `backup` is open. */
 export class InboxExporter {
-  readonly #ranges: InboxRanges
+  readonly #ranges: Pick<InboxRanges, 'query'>
 
-  constructor(ranges: InboxRanges) {
+  constructor(ranges: Pick<InboxRanges, 'query'>) {
     this.#ranges = ranges
   }
 

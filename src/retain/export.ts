@@ -16,9 +16,9 @@ const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
  * `backup` indicates.
  */
 export class RetainExporter {
-  readonly #ranges: RetainRanges
+  readonly #ranges: Pick<RetainRanges, 'query'>
 
-  constructor(ranges: RetainRanges) {
+  constructor(ranges: Pick<RetainRanges, 'query'>) {
     this.#ranges = ranges
   }
 

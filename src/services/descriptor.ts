@@ -28,6 +28,7 @@ import type { Receiver, Router, RulesRow, TopicPrefix } from '../mqtt/index.ts'
 import type { createRetain } from '../retain/index.ts'
 import type { Peers, ServiceHost } from '../rpc/index.ts'
 import type { QuotaIndex, SettingsSource } from '../tenant/index.ts'
+import type { KeySpaceSalvage } from './salvage.ts'
 
 /** The members other than `open` need no running node, so offline commands such as `check` can use them. */
 export interface ServiceDescriptor {
@@ -45,6 +46,8 @@ export interface ServiceDescriptor {
 
 export interface StoredKeySpace {
   name: Exclude<ServiceName, 'cluster'>
+  /** How its data is read from a damaged store. Absent if a backup does not hold it. */
+  salvage?: KeySpaceSalvage
   /** Returns the verifier of one range. It can read other key spaces through `engine`. */
   verifier(engine: Engine): ServiceVerifier
   /** Names a record for operators, by its tenant and its topic or client id. It may throw if the key is malformed. */

@@ -60,9 +60,11 @@ const FIXTURES = RELEASES.flatMap((release) => [
   ...ENGINES.map((engine) => [`${engine} data directory`, release, engine] as const),
   ...(isFirst(release) ? [] : [['backup', release, BACKUP_ENGINE] as const]),
 ])
+const SALVAGED = ['salvaged data directory', '68417114', 'lmdb'] as const
 
-describe.each(FIXTURES)('the %s of release %s', (kind, release, engine) => {
-  const isBackup = kind === 'backup'
+describe.each([...FIXTURES, SALVAGED])('the %s of release %s', (kind, release, engine) => {
+  const isSalvaged = kind === SALVAGED[0]
+  const isBackup = kind === 'backup' || isSalvaged
   const current = new Installation('.')
   let data: string
   let node: RunningNode
@@ -77,13 +79,20 @@ describe.each(FIXTURES)('the %s of release %s', (kind, release, engine) => {
     }
     node = await current.start(data)
     await node.ready()
-    if (isBackup) await current.output(['restore', backupOf(release), '--data', data])
+    if (isBackup) await current.output(['restore', isSalvaged ? await salvage() : backupOf(release), '--data', data])
     publisher = await Client.connect(node.mqttPort, 'new-publisher', { clean: true })
   })
   afterAll(async () => {
     await killAll()
     rmSync(data, { recursive: true, force: true })
   })
+
+  async function salvage(): Promise<string> {
+    const old = mkdtempSync(join(data, 'old-'))
+    execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', old])
+    await current.output(['salvage', old, `${old}.backup`])
+    return `${old}.backup`
+  }
 
   async function resume(clientId: string, options?: ConnectOptions): Promise<Client> {
     const client = await Client.connect(node.mqttPort, clientId, options)
@@ -220,7 +229,9 @@ describe.each(FIXTURES)('the %s of release %s', (kind, release, engine) => {
   test.runIf(hasStreams(release) && !isBackup)('a delayed message is still pending', async () => {
     const { messages } = await node.call<{ messages: { id: string }[] }>('GET', '/tenants/default/delayed')
     expect(messages).toMatchObject([{ topic: 'later', qos: 1 }])
-    expect(await node.call('GET', `/tenants/default/delayed/${messages[0]!.id}`)).toMatchObject({ payload: 'pending' })
+    expect(await node.call('GET', `/tenants/default/delayed/${messages[0]!.id}`)).toMatchObject({
+      payload: 'pending',
+    })
   })
 
   describe.runIf(hasRules(release))('the tenant with rules', () => {

@@ -1,4 +1,5 @@
 import { CIVIL_TIME_GATE, requireCivilSettled } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { BACKUP_GATE, type ExportPosition } from '../../inbox/index.ts'
 import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
@@ -6,7 +7,7 @@ import { TENANT_SECTION } from '../tenants/records.ts'
 import { type BackupCursor, decodeCursor, encodeCursor } from './cursor.ts'
 import { type BackupRecord, BLOCK_BYTES, BLOCK_RECORDS_MAX, RecordEncoder } from './format/index.ts'
 import type { BackupPage } from './pages.ts'
-import type { BackupScope, BackupStage, ExportParts } from './stage.ts'
+import type { BackupFormat, BackupScope, BackupStage, ExportParts } from './stage.ts'
 import { TimeConverter } from './times.ts'
 
 /**
@@ -45,13 +46,8 @@ export class BackupExport {
     await requireCivilSettled(clock)
     const encoder = new RecordEncoder(format)
     const isCivil = meta.state.isOpen(CIVIL_TIME_GATE)
-    const times = new TimeConverter(format, clock)
-    const hooks = format.stages.flatMap(({ onExport }) => onExport ?? [])
-    const add = (stored: BackupRecord) => {
-      let record = stored
-      for (const hook of hooks) record = hook(record, clock)
-      encoder.add(isCivil ? times.toCivil(record) : record)
-    }
+    const convert = toBackupRecord(format, clock, isCivil)
+    const add = (stored: BackupRecord) => encoder.add(convert(stored))
     // One storage read can add many records. To leave space for them, the page is full at half of its maximum count.
     const isFull = () => encoder.bytes >= BLOCK_BYTES || encoder.count >= BLOCK_RECORDS_MAX / 2
     let stage = given === null ? this.#stageFrom(0) : format.stages.find(({ name }) => name === given.stage)
@@ -108,5 +104,20 @@ export class BackupExport {
       throw new BrokerError('INVALID_ARGUMENT', 'Cannot continue the backup: it was begun in another cluster')
     }
     return state.cluster.id
+  }
+}
+
+/** Returns a function that applies the export hooks of all stages to a stored record, and converts its times. */
+export function toBackupRecord(
+  format: BackupFormat,
+  clock: Clock,
+  isCivil: boolean,
+): (stored: BackupRecord) => BackupRecord {
+  const times = new TimeConverter(format, clock)
+  const hooks = format.stages.flatMap(({ onExport }) => onExport ?? [])
+  return (stored) => {
+    let record = stored
+    for (const hook of hooks) record = hook(record, clock)
+    return isCivil ? times.toCivil(record) : record
   }
 }

@@ -14,7 +14,7 @@ import { printFailure } from '../report-error.ts'
 import { formatJson } from '../table.ts'
 import { checkedUrl, type Target, targetOf } from '../target.ts'
 import { discoverApis, PageClient } from './page-client.ts'
-import { formatProgress, formatSummary } from './summary.ts'
+import { formatProgress, formatSummary, SECRETS_NOTICE } from './summary.ts'
 
 export interface BackupFlags extends ShowFlags {
   tenant?: string
@@ -24,8 +24,6 @@ export interface BackupFlags extends ShowFlags {
   quiet?: boolean
 }
 
-const SECRETS_NOTICE =
-  'The backup holds secrets, unencrypted: messages, password hashes and the credentials of connectors. Keep it private.'
 const STATUS_MS_MAX = 5_000
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const
 

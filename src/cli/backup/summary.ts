@@ -8,6 +8,11 @@ import type {
 import type { BackupContents } from '../../admin/backup/scope.ts'
 import { formatBytes, formatTable } from '../table.ts'
 
+export const SECRETS_NOTICE =
+  'The backup holds secrets, unencrypted: messages, password hashes and the credentials of connectors. Keep it private.'
+/** The start of the source in the header of a salvaged backup. */
+export const SALVAGE_SOURCE = 'flockmq salvage'
+
 /** The commands list the record types of the services between these two groups of core types. */
 const LISTED_FIRST: readonly string[] = ['session', 'subscription', 'group', 'queued', 'retained']
 const LISTED_LAST: readonly string[] = ['setting', 'row', 'connector', 'connectorQueue']
@@ -39,6 +44,7 @@ export function formatContents(header: BackupHeader, contents: BackupContents): 
   const { tenants, hasMoreTenants, clusterWide, tokens, moreTokens } = contents
   const wide = Object.entries(clusterWide).flatMap(([kind, count]) => (count > 0 ? [`${kind}: ${count}`] : []))
   const scope = formatTable([
+    ...(isSalvaged(header) ? [['salvaged', 'may lack data or have outdated permissions: see its report']] : []),
     ['scope in the header', header.tenant === null ? 'whole cluster' : `tenant ${header.tenant}`],
     ['tenants', `${tenants.join(', ') || 'none'}${hasMoreTenants ? ' and more' : ''}`],
     ['cluster-wide records', wide.join(', ') || 'none'],
@@ -52,4 +58,8 @@ export function formatContents(header: BackupHeader, contents: BackupContents): 
   ])
   const rest = moreTokens === 0 ? '' : `and ${moreTokens} more, none with more access than the last\n`
   return `${scope}\n${formatTable([['ROLE', 'SCOPE', 'TOKEN'], ...rows])}${rest}`
+}
+
+export function isSalvaged({ source }: BackupHeader): boolean {
+  return source.startsWith(SALVAGE_SOURCE)
 }

@@ -6,7 +6,7 @@ import { describeFileError } from '../../base/io/text-file.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { Progress } from '../progress.ts'
-import { formatContents, formatProgress, formatSummary } from './summary.ts'
+import { formatContents, formatProgress, formatSummary, isSalvaged } from './summary.ts'
 
 /** Checks a backup without a running node. @param file `-` for standard input */
 export async function verify(file: string, flags: { json?: boolean; quiet?: boolean }): Promise<number> {
@@ -25,7 +25,7 @@ export async function verify(file: string, flags: { json?: boolean; quiet?: bool
     })
     .finally(() => progress.end())
   const contents = collector.result()
-  const text = () =>
-    `The backup is complete and intact.\n${formatSummary(format, summary)}\n${formatContents(summary.header, contents)}`
+  const verdict = isSalvaged(summary.header) ? 'The file is intact.' : 'The backup is complete and intact.'
+  const text = () => `${verdict}\n${formatSummary(format, summary)}\n${formatContents(summary.header, contents)}`
   return show(flags, summary, text)
 }

@@ -8,6 +8,7 @@ import { DELAYED_BACKUP } from './backup.ts'
 import { delayedOutlet } from './outlet.ts'
 import { DelayedPrefix } from './prefix.ts'
 import { delayedRoutes } from './routes.ts'
+import { DELAYED_SALVAGE } from './salvage.ts'
 
 export const delayedService = {
   gates: [DELAYED_GATE],
@@ -15,6 +16,7 @@ export const delayedService = {
     name: 'delayed',
     nameRecord: nameDelayed,
     mend: mendDelayed,
+    salvage: DELAYED_SALVAGE,
     verifier: () => (reader, _boundary, report) => verifyDelayed(reader, report),
   },
   backup: DELAYED_BACKUP,

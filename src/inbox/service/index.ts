@@ -8,6 +8,7 @@ import { nameInboxRecord } from '../mend/names.ts'
 import { inboxCoprocessor } from '../store/coprocessor.ts'
 import { verifyInbox } from '../store/verify.ts'
 import { routeCheck } from './route-check.ts'
+import { INBOX_SALVAGE } from './salvage.ts'
 
 export const inboxService = {
   gates: INBOX_FEATURES,
@@ -15,6 +16,7 @@ export const inboxService = {
     name: 'inbox',
     nameRecord: nameInboxRecord,
     mend: mendInboxes,
+    salvage: INBOX_SALVAGE,
     afterLostEntry: withoutAcknowledgements,
     verifier: (engine) => (reader, boundary, report) =>
       verifyInbox(reader, boundary, report, routeCheck(engineReader(engine, 'dist'))),

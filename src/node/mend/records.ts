@@ -41,7 +41,7 @@ export function nameDamage({ family, key, start, end }: Omit<Damage, 'reason'>):
   return `records of "${family}" between the ${from} and the ${end === undefined ? 'end' : nameRecord(family, end)}`
 }
 
-function nameRecord(family: Family, key: Uint8Array): string {
+export function nameRecord(family: Family, key: Uint8Array): string {
   // The bound of a span may be the successor of a key, or no key at all.
   for (const candidate of [key, key.subarray(0, -1)]) {
     try {

@@ -1,9 +1,16 @@
 import type { ServiceDescriptor } from '../../services/descriptor.ts'
 import { mendRetained, nameRetained } from '../store/mend.ts'
 import { verifyRetain } from '../store/verify.ts'
+import { RETAIN_SALVAGE } from './salvage.ts'
 
 export const retainService = {
-  keySpace: { name: 'retain', nameRecord: nameRetained, mend: mendRetained, verifier: () => verifyRetain },
+  keySpace: {
+    name: 'retain',
+    nameRecord: nameRetained,
+    mend: mendRetained,
+    salvage: RETAIN_SALVAGE,
+    verifier: () => verifyRetain,
+  },
   open: ({ retain, ledIds }) => ({
     collect: (sink) => {
       const { topics, bytes } = retain.stats(ledIds('retain'))

@@ -12,10 +12,17 @@ import { ReaderSearch } from './reader-search.ts'
 import { STREAM_READERS_SERVICE, streamReadersServer } from './readers-rpc.ts'
 import { StreamReceiver } from './receiver.ts'
 import { streamRoutes } from './routes.ts'
+import { STREAM_SALVAGE } from './salvage.ts'
 
 export const streamService = {
   gates: [STREAMS_GATE, STREAM_MARKS_GATE, STREAM_PREFIX_GATE],
-  keySpace: { name: 'stream', nameRecord: nameStreamRecord, mend: mendStreams, verifier: () => verifyStreams },
+  keySpace: {
+    name: 'stream',
+    nameRecord: nameStreamRecord,
+    mend: mendStreams,
+    salvage: STREAM_SALVAGE,
+    verifier: () => verifyStreams,
+  },
   sections: [{ name: STREAMS_SECTION }],
   backup: STREAM_BACKUP,
   open(context) {

@@ -48,7 +48,7 @@ export class DurableMarker {
     const isNew = !existsSync(path)
     this.#file = openSync(path, isNew ? 'w+' : 'r+', 0o600)
     if (isNew) syncDirectory(dirname(path))
-    const slots = [0, 1].map((slot) => this.#read(slot))
+    const slots = [0, 1].map((slot) => readSlot(this.#file, slot))
     for (const [slot, number] of slots.entries()) {
       if (number === null || (this.number !== null && number < this.number)) continue
       this.number = number
@@ -88,12 +88,24 @@ export class DurableMarker {
   close(): void {
     closeSync(this.#file)
   }
+}
 
-  #read(slot: number): number | null {
-    const bytes = Buffer.alloc(SLOT_BYTES)
-    if (readSync(this.#file, bytes, 0, SLOT_BYTES, slot * SLOT_DISTANCE) < SLOT_BYTES) return null
-    if (bytes.readUInt32LE(8) !== MAGIC || bytes.readUInt32LE(12) !== crc32(bytes.subarray(0, 12))) return null
-    return Number(bytes.readBigUInt64LE(0))
+function readSlot(file: number, slot: number): number | null {
+  const bytes = Buffer.alloc(SLOT_BYTES)
+  if (readSync(file, bytes, 0, SLOT_BYTES, slot * SLOT_DISTANCE) < SLOT_BYTES) return null
+  if (bytes.readUInt32LE(8) !== MAGIC || bytes.readUInt32LE(12) !== crc32(bytes.subarray(0, 12))) return null
+  return Number(bytes.readBigUInt64LE(0))
+}
+
+/** Returns the number in a marker, or null if it is missing or damaged. It changes nothing. */
+export function readDurable(path: string): number | null {
+  if (!statSync(path, { throwIfNoEntry: false })?.isFile()) return null
+  const file = openSync(path, 'r')
+  try {
+    const numbers = [0, 1].flatMap((slot) => readSlot(file, slot) ?? [])
+    return numbers.length === 0 ? null : Math.max(...numbers)
+  } finally {
+    closeSync(file)
   }
 }
 

@@ -21,6 +21,8 @@ const READ_BYTES = 1024 * 1024
  */
 export const TAG = {
   comparator: 1,
+  log: 2,
+  lastSequence: 4,
   compactCursor: 5,
   deletedFile: 6,
   minLog: 10,
@@ -185,16 +187,20 @@ export class Manifest {
  */
 const EDIT_FORMAT = binaryFormat('a version edit', null, 10, Number.POSITIVE_INFINITY)
 
-interface Edit {
+export interface Edit {
   family: number
   name: string | null
   dropped: boolean
   deleted: number[]
   added: [number, File][]
+  /** The first write-ahead log that this family needs, and the first that any needs. */
+  log?: number
+  minLog?: number
+  lastSequence?: number
 }
 
 /** Parses one MANIFEST record, which RocksDB calls a version edit. Returns null if it has an unknown tag. */
-function readEdit(record: Buffer): Edit | null {
+export function readEdit(record: Buffer): Edit | null {
   const reader = new BinaryReader(record, EDIT_FORMAT)
   const edit: Edit = { family: 0, name: null, dropped: false, deleted: [], added: [] }
   while (!reader.done) {
@@ -204,6 +210,9 @@ function readEdit(record: Buffer): Edit | null {
       edit.deleted.push(reader.varint())
     } else if (tag === TAG.newFile4) edit.added.push(readNewFile(reader))
     else if (tag === TAG.family) edit.family = reader.varint()
+    else if (tag === TAG.log) edit.log = reader.varint()
+    else if (tag === TAG.minLog) edit.minLog = reader.varint()
+    else if (tag === TAG.lastSequence) edit.lastSequence = reader.varint()
     else if (tag === TAG.familyAdd) edit.name = reader.bytes().toString('latin1')
     else if (tag === TAG.comparator || (tag & TAG.ignorable) !== 0) reader.bytes()
     else if (tag === TAG.compactCursor) {

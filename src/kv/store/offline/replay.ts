@@ -25,9 +25,7 @@ export function readerWithLog(
     // An entry on the disk of a range's only replica is committed, whatever the stored commit index says.
     const last = descriptor.replicas.length === 1 ? log.lastIndex() : Math.min(log.hardState.commit, log.lastIndex())
     if (last <= applied.index) return stored
-    const merge = storedMerge(engine, descriptor)
-    const range = new Range({ coprocessor, descriptor, applied, stored, codec: RESPONSE_CODEC, merge })
-    loadStreams(engine, range)
+    const range = openRange(engine, { descriptor, applied }, coprocessor)
     for (const { type, data } of log.entries(applied.index + 1, last + 1, Number.POSITIVE_INFINITY)) {
       if (type === 'empty') {
         range.applyNothing()
@@ -42,4 +40,17 @@ export function readerWithLog(
     // The log or the range's metadata is damaged, which their own verifiers report.
     return stored
   }
+}
+
+/** Loads the state machine of a stored range. */
+export function openRange(
+  engine: Engine,
+  { descriptor, applied }: { descriptor: RangeDescriptor; applied: AppliedState },
+  coprocessor: ErasedCoprocessor,
+): Range<unknown, unknown, unknown, unknown, unknown> {
+  const stored = engineReader(engine, descriptor.service)
+  const merge = storedMerge(engine, descriptor)
+  const range = new Range({ coprocessor, descriptor, applied, stored, codec: RESPONSE_CODEC, merge })
+  loadStreams(engine, range)
+  return range
 }

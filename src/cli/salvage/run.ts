@@ -1,0 +1,140 @@
+import { randomUUID } from 'node:crypto'
+import { createReadStream, mkdtempSync, rmSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
+import {
+  type BackupSummary,
+  BLOCK_BYTES,
+  type RecordFormat,
+  verifyBackup,
+  writeBackup,
+  writeBackupFile,
+} from '../../admin/backup/format/index.ts'
+import { escapeLines } from '../../base/escape.ts'
+import { describeFileError } from '../../base/io/text-file.ts'
+import { Scratch } from '../../kv/engine/salvage/scratch.ts'
+import { Findings } from '../../node/salvage/findings.ts'
+import { salvageStore } from '../../node/salvage/salvage.ts'
+import { openScratchEngine } from '../../node/salvage/scratch-engine.ts'
+import { version } from '../../node/version.ts'
+import { formatSummary, SALVAGE_SOURCE, SECRETS_NOTICE } from '../backup/summary.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { show } from '../output.ts'
+import { Progress } from '../progress.ts'
+import { formatBytes } from '../table.ts'
+import { checkOutputs, findStore, setAsideIn } from './paths.ts'
+import { Report } from './report.ts'
+
+const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
+
+interface SalvageFlags {
+  scratch?: string
+  quiet?: boolean
+  json?: boolean
+}
+
+interface Job {
+  store: string
+  file: string
+  format: RecordFormat
+  findings: Findings
+  /** Shows the progress, and throws if the command was interrupted. */
+  step(verb: string, bytes: number): void
+}
+
+export async function salvage(directory: string, file: string, flags: SalvageFlags): Promise<number> {
+  try {
+    return await run(directory, file, flags)
+  } catch (error) {
+    const { syscall, path = file } = error as NodeJS.ErrnoException
+    if (syscall === undefined) throw error
+    throw new CommandError(EXIT.failed, `Cannot salvage "${directory}": "${path}": ${describeFileError(error)}`)
+  }
+}
+
+async function run(directory: string, file: string, flags: SalvageFlags): Promise<number> {
+  const store = findStore(directory)
+  const [reportPath, scratchParent] = [`${file}.report.txt`, flags.scratch ?? dirname(file)]
+  checkOutputs([directory, store], [file, reportPath], scratchParent)
+  const format = (await import('../../services/backup.ts')).backupFormat()
+  const progress = new Progress(flags.quiet)
+  const stopped = new AbortController()
+  const stop = (): void => stopped.abort(new CommandError(EXIT.failed, 'Interrupted: no backup was written'))
+  const step = (verb: string, bytes: number): void => {
+    stopped.signal.throwIfAborted()
+    progress.update(() => `${verb} ${formatBytes(bytes)}`)
+  }
+  for (const signal of STOP_SIGNALS) process.once(signal, stop)
+  const report = new Report(reportPath)
+  try {
+    const findings = new Findings((finding) => report.add(finding))
+    for (const each of setAsideIn(directory)) {
+      findings.add('uncertain', `the store that was set aside in "${each}" may have more: salvage it separately`)
+    }
+    const result = await write({ store, file, format, findings, step }, scratchParent).finally(() => progress.end())
+    // A supervisor may have started the node meanwhile.
+    findStore(directory)
+    const { isComplete: complete } = findings
+    const summary = `${verdictOf(complete, result)}\n${formatSummary(format, result)}`
+    report.finish(escapeLines(summary))
+    const json = {
+      complete,
+      ...result,
+      report: resolve(reportPath),
+      findingCounts: report.counts,
+      findings: report.kept,
+    }
+    show(flags, json, () => `${summary}${report.excerpt()}The report is in ${reportPath}.\n${SECRETS_NOTICE}\n`)
+    return complete ? EXIT.ok : EXIT.notReady
+  } catch (error) {
+    for (const path of [file, reportPath]) rmSync(path, { force: true })
+    throw error
+  } finally {
+    report.close()
+    for (const signal of STOP_SIGNALS) process.off(signal, stop)
+  }
+}
+
+type Result = BackupSummary & { lastWrite: string | null }
+
+function verdictOf(isComplete: boolean, { lastWrite, counts }: Result): string {
+  const time = lastWrite === null ? '' : ` The last write that was found is from ${lastWrite}.`
+  if (isComplete) return `The backup has all the data of the directory.${time}`
+  if (Object.values(counts).every((count) => count === 0)) return 'The backup is EMPTY: no record could be salvaged.'
+  return `The backup has what could be read, and may be INCOMPLETE.${time}`
+}
+
+/** Writes the backup, and reads it back, because the output may be on the failing disk. */
+async function write({ store, file, format, findings, step }: Job, scratchParent: string): Promise<Result> {
+  const path = mkdtempSync(join(scratchParent, 'flockmq-salvage-'))
+  try {
+    const engine = await openScratchEngine(path)
+    try {
+      const { lastWrite, records } = await salvageStore(
+        store,
+        new Scratch(engine, (bytes) => step('Copied', bytes)),
+        findings,
+      )
+      const header = {
+        id: randomUUID(),
+        createdAtMs: Date.now(),
+        source: `${SALVAGE_SOURCE} ${version()}`,
+        tenant: null,
+      }
+      await writeBackupFile(file, withSteps(writeBackup(format, header, records(header)), step))
+      const source = createReadStream(file, { highWaterMark: BLOCK_BYTES })
+      return { lastWrite, ...(await verifyBackup(format, source, ({ bytes }) => step('Verified', bytes))) }
+    } finally {
+      await engine.close()
+    }
+  } finally {
+    rmSync(path, { recursive: true, force: true })
+  }
+}
+
+async function* withSteps(chunks: AsyncIterable<Buffer>, step: Job['step']): AsyncGenerator<Buffer> {
+  let bytes = 0
+  for await (const chunk of chunks) {
+    step('Written', (bytes += chunk.length))
+    yield chunk
+  }
+}

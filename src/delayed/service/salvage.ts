@@ -1,0 +1,18 @@
+import { isValidTopicName } from '../../base/topic.ts'
+import type { KeySpaceSalvage } from '../../services/salvage.ts'
+import { delayedCoprocessor } from '../store/coprocessor.ts'
+import { decodeRecord, ID_BYTES, PART, parseKey } from '../store/schema.ts'
+import { exportPage } from '../store-client.ts'
+
+export const DELAYED_SALVAGE: KeySpaceSalvage = {
+  label: 'delayed messages',
+  coprocessor: delayedCoprocessor,
+  recognizes(key, value) {
+    const { part, suffix } = parseKey(key)
+    return part === PART.message && suffix.length === ID_BYTES && isValidTopicName(decodeRecord(value).message.topic)
+  },
+  open({ ranges, verify }) {
+    verify()
+    return { delayed: { exportPage: exportPage.bind(null, ranges) } }
+  },
+}

@@ -1,0 +1,54 @@
+import { subtract } from '../../kv/engine/bytes.ts'
+import type { Bounds } from '../../kv/engine/engine.ts'
+import type { Scratch } from '../../kv/engine/salvage/scratch.ts'
+import { afterPrefix, servicePrefix } from '../../kv/range/schema.ts'
+import { applyLogs, storedRanges, unappliedSpan } from '../../kv/store/offline/apply-logs.ts'
+import type { VerifiedRange } from '../../kv/store/offline/verify.ts'
+import type { KeySpaceSalvage } from '../../services/salvage.ts'
+import type { Findings } from './findings.ts'
+import { describeLoss } from './names.ts'
+
+/**
+ * Applies the Raft logs of a key space, and reports the keys that they cannot bring up to date.
+ * @param exists whether the cluster is known to have created the key space
+ */
+export async function updateRanges(
+  scratch: Scratch,
+  { coprocessor, label }: Pick<KeySpaceSalvage, 'coprocessor' | 'label'>,
+  findings: Findings,
+  exists: boolean,
+): Promise<VerifiedRange[]> {
+  const family = coprocessor.service
+  const report = ({ start, end }: Bounds, problem: string): void => {
+    findings.add('uncertain', `${start || end ? describeLoss({ family, first: start, last: end }) : label}: ${problem}`)
+    if (family === 'cluster') findings.warnOfAccess()
+  }
+  const failures = new Map<string, string>()
+  await applyLogs(scratch, coprocessor, ({ descriptor }, reason) => failures.set(descriptor.id, reason))
+  const ranges = storedRanges(scratch.engine, family)
+  for (const range of ranges) {
+    const { id } = range.descriptor
+    const start = servicePrefix(`${family}\0${id}`)
+    const failure =
+      failures.get(id) ?? (findings.affects('raft', unappliedSpan(range)) ? 'its end is unreadable' : null)
+    if (failure !== null) report(range.descriptor, `the latest changes may be missing (Raft log of ${id}: ${failure})`)
+    else if (findings.affects('meta', { start, end: afterPrefix(start) })) {
+      report(range.descriptor, `the latest changes may be missing or repeated (the state of range ${id} is damaged)`)
+    }
+  }
+  for (const gap of exists || ranges.length > 0
+    ? subtract(
+        {},
+        ranges.map(({ descriptor }) => descriptor),
+      )
+    : []) {
+    report(gap, 'some or all may be missing, because their range is on other nodes or its state is lost')
+  }
+  return ranges
+}
+
+/** Whether another node may have a later state of the range. The learners of the meta range include a node's workers. */
+export function isShared({ descriptor: { replicas, service } }: VerifiedRange, self: string | null): boolean {
+  const stores = replicas.filter(({ role }) => role === 'voter' || service !== 'cluster')
+  return stores.length > 1 || (self !== null && stores[0]?.store !== self)
+}
