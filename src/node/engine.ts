@@ -55,8 +55,7 @@ export async function openEngine(
   const shared = { path, acceptLoss, tolerant, hangMs, fatal: (error: Error) => exitOnDiskFailure(error, context) }
   if (!acceptLoss) refuseIfLossy(path)
   const kind = await chooseEngine(options.engine, path, context)
-  const warn = (message: string) => context.log.warn({ path }, message)
-  const engine = await (kind === 'rocksdb' ? openRocks(shared, options) : openLmdb({ ...shared, shrink, warn }))
+  const engine = await (kind === 'rocksdb' ? openRocks(shared, options) : openLmdb({ ...shared, shrink }))
   if (!makePrivate(path)) {
     context.log.warn(
       { path },

@@ -48,7 +48,7 @@ async function openCopy(store: string, scratch: string, open: (dataPath: string)
   copyDurableMarker(store, copy)
   if (existsSync(join(store, 'lmdb/data.mdb'))) {
     const { openReadOnly } = await import('../kv/engine/lmdb/read-only.ts')
-    return await openReadOnly(store, copy)
+    return await openReadOnly(store)
   }
   if (existsSync(join(store, 'rocksdb'))) {
     const { copyToScratch } = await import('../kv/engine/rocksdb/scratch-copy.ts')

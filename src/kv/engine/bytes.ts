@@ -1,5 +1,5 @@
 import { fnvStep } from '../../base/hash.ts'
-import type { Bounds } from './engine.ts'
+import type { Bounds } from './families.ts'
 
 /** Keys are ordered like RocksDB's default comparator: by unsigned bytes, with a prefix before its extensions. */
 

@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import { keyAfter } from './bytes.ts'
-import type { Bounds, Family } from './engine.ts'
+import type { Bounds, Family } from './families.ts'
 
 /** A part of the database that cannot be read. Records within the bounds may be missing. */
 export interface Damage extends Bounds {

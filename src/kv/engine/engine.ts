@@ -1,5 +1,7 @@
-import { KEY_SPACE_NAMES } from '../../base/key-spaces.ts'
 import type { DamageLog, ReadOptions } from './damage.ts'
+import type { Bounds, Family } from './families.ts'
+
+export { type Bounds, FAMILIES, type Family } from './families.ts'
 
 /**
  * The key-value storage beneath the ranges: ordered keys in column families, written in atomic, numbered batches.
@@ -62,16 +64,6 @@ export interface Engine {
 
 /** Feature gate for LMDB's pending deletions, whose keys an older release would show again after a restart. */
 export const BACKGROUND_DELETION = 'background-deletion'
-
-/** The column families of the storage engine. Do not reorder them: the disk format depends on the positions. */
-export const FAMILIES = ['raft', 'meta', 'dist', 'inbox', 'retain', 'cluster', ...KEY_SPACE_NAMES] as const
-export type Family = (typeof FAMILIES)[number]
-
-/** A key range with an inclusive start and an exclusive end. An undefined bound is unlimited. */
-export interface Bounds {
-  start?: Uint8Array | undefined
-  end?: Uint8Array | undefined
-}
 
 /** A request for the first keys of [start, end), limited by their number and by the total size of their values. */
 export interface Scan {

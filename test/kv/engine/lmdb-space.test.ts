@@ -183,7 +183,7 @@ describe('erasure', () => {
     expect(hasSecret(crashed)).toBe(false)
   })
 
-  test('stops with a warning at a damaged page, and the engine keeps working', async () => {
+  test('is not prevented by a damaged page', async () => {
     const path = newDirectory(MEMORY)
     const first = await open(path)
     await write(first.engine, puts(100, Buffer.alloc(1_000, SECRET)))
@@ -193,11 +193,12 @@ describe('erasure', () => {
     const pageBytes = data.readUInt32LE(48)
     data[leaf - (leaf % pageBytes) + 3] = 0x55
     writeFileSync(dataOf(path), data)
-    const warn = vi.fn()
-    const { engine } = await open(path, { warn })
-    await write(engine, [deleteRange(200, 300)])
-    await expect.poll(() => warn.mock.calls, POLL).toEqual([[expect.stringContaining('the LMDB file is damaged')]])
-    await write(engine, [put(200, Buffer.from('more'))])
+    const { engine, settled } = await open(path)
+    expect(engine.damage.found).toEqual([{ family: null, reason: expect.stringMatching(/page \d+ is damaged/) }])
+    expect(rowsOf(engine)).toHaveLength(100)
+    await write(engine, [deleteRange(0, 100)])
+    await settled()
+    expect(hasSecret(path)).toBe(false)
   })
 })
 

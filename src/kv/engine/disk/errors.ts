@@ -1,11 +1,24 @@
 import { BrokerError } from '../../../base/errors.ts'
-import { DamageError } from '../damage.ts'
+import { DamagedStoreError, DamageError } from '../damage.ts'
 
 /** Returns the error for a database that cannot be opened. */
 export function openFailed(path: string, cause: Error): BrokerError {
   const { code, message } = cause as Error & { code?: string }
   const reason = code === 'LEVEL_LOCKED' ? 'another process has it open' : message
-  return new BrokerError('STORAGE_FAILED', `Cannot open the database in "${path}": ${reason}`, { cause })
+  return storageFailed(`Cannot open the database in "${path}": ${reason}`, cause)
+}
+
+/** Returns an error with the code STORAGE_FAILED, which is a DamagedStoreError if the cause is damage. */
+export function storageFailed(message: string, cause: Error): BrokerError {
+  const kind = damageKindOf(cause)
+  if (kind === undefined) return new BrokerError('STORAGE_FAILED', message, { cause })
+  return new DamagedStoreError(kind, message, { cause })
+}
+
+/** An error from another thread keeps its fields, but not its class. */
+export function damageKindOf(error: unknown): DamagedStoreError['kind'] | undefined {
+  const { kind, code } = error as { kind?: DamagedStoreError['kind']; code?: string }
+  return code === 'LEVEL_CORRUPTION' || error instanceof DamageError ? 'unreadable' : kind
 }
 
 const readFailures = new WeakSet<object>()
@@ -23,15 +36,4 @@ export function readFailed(cause: unknown): BrokerError {
  */
 export function isReadFailure(error: unknown): error is BrokerError {
   return error instanceof DamageError || (error instanceof BrokerError && readFailures.has(error))
-}
-
-/**
- * Runs a read of the database. Anything that the read throws is wrapped in the error that {@link readFailed} creates.
- */
-export function guardRead<Result>(read: () => Result): Result {
-  try {
-    return read()
-  } catch (cause) {
-    throw readFailed(cause)
-  }
 }

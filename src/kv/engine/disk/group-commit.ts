@@ -2,6 +2,7 @@ import type { Clock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import type { HealthReason } from '../../../base/health.ts'
 import type { Batch } from '../engine.ts'
+import { storageFailed } from './errors.ts'
 import type { GroupWriteResult } from './storage-worker.ts'
 import type { Share } from './value-dedup.ts'
 import { type InternalPut, type WriteGroup, WriteGroupPool } from './write-group.ts'
@@ -163,7 +164,7 @@ export class GroupCommit {
   /** Rejects all pending and future writes, because the disk or the writer failed. */
   fail(cause: Error): void {
     if (this.#failure !== null) return
-    this.#failure = new BrokerError('STORAGE_FAILED', `Cannot write to the database: ${cause.message}`, { cause })
+    this.#failure = storageFailed(`Cannot write to the database: ${cause.message}`, cause)
     const failed = [...(this.#inFlight === null ? [] : [this.#inFlight]), ...this.#queue.splice(0)]
     this.#inFlight = null
     for (const call of this.#calls.splice(0)) call()

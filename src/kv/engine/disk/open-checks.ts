@@ -1,3 +1,4 @@
+import { DamagedStoreError } from '../damage.ts'
 import { decodeNumber, FORMAT, FORMAT_KEY, LAST_BATCH_KEY } from './layout.ts'
 
 /**
@@ -17,16 +18,20 @@ export function checkOpened(
     )
   }
   if (!acceptLoss && known === null && number > 0) {
-    throw new Error(
+    throw new DamagedStoreError(
+      'lost-writes',
       `"${markerPath}" is missing or damaged, so writes after storage batch ${number} may be lost; use --accept-loss to start anyway`,
     )
   }
   const lost = Math.max(0, (known ?? 0) - number)
-  if (!acceptLoss && lost > 0) {
-    const found = number === 0 ? 'is empty' : `ends at batch ${number}`
-    throw new Error(
-      `batch ${known} was durable, but the database ${found}: its log is damaged and acknowledged writes are lost; use --accept-loss to start without them`,
-    )
-  }
+  if (!acceptLoss && lost > 0) throw lostWrites(known!, number === 0 ? 'is empty' : `ends at batch ${number}`)
   return { format, number, lost }
+}
+
+/** @param found what the database does instead of containing the batch `known` */
+export function lostWrites(known: number, found: string): DamagedStoreError {
+  return new DamagedStoreError(
+    'lost-writes',
+    `batch ${known} was durable, but the database ${found}: its log is damaged and acknowledged writes are lost; use --accept-loss to start without them`,
+  )
 }

@@ -1,5 +1,7 @@
 import type { MessagePort } from 'node:worker_threads'
+import type { DamagedStoreError } from '../damage.ts'
 import { DurableMarker } from './durable-marker.ts'
+import { damageKindOf } from './errors.ts'
 import { FORMAT, FORMAT_KEY } from './layout.ts'
 import { checkOpened } from './open-checks.ts'
 
@@ -80,7 +82,8 @@ export interface GroupWriteResult {
 export type Reply =
   | ({ type: 'opened' } & Opened)
   | ({ type: 'written' } & GroupWriteResult)
-  | { type: 'failed'; message: string }
+  | { type: 'failed'; message: string; kind: DamagedStoreError['kind'] | undefined }
+  | { type: 'notice'; notice: unknown }
   | { type: 'closed' }
 
 /**
@@ -128,6 +131,8 @@ export class StorageWorker {
     this.#written = number
     this.#durable = number
     if (known !== number) marker.write(number)
+    // After a loss, the other slot still has a higher number.
+    if (lost > 0) marker.write(number)
     this.#marker = marker
     this.#post({ type: 'opened', number, lost })
   }
@@ -143,7 +148,7 @@ export class StorageWorker {
     } catch (error) {
       this.#failed = true
       if (this.#markerTimer !== null) clearTimeout(this.#markerTimer)
-      this.#post({ type: 'failed', message: (error as Error).message })
+      this.#post({ type: 'failed', message: (error as Error).message, kind: damageKindOf(error) })
     }
   }
 

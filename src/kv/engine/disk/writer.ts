@@ -12,6 +12,8 @@ export interface WriterSetup {
   acceptLoss: boolean
   /** The `workerData` fields that only the RocksDB or only the LMDB storage thread needs. */
   data: object
+  /** Receives what the storage thread reports besides its replies. */
+  onNotice?(notice: unknown): void
 }
 
 /** Called once when the disk or the worker fails, even if no write is pending. */
@@ -47,7 +49,9 @@ export class WorkerWriter {
       sharedBuffer: this.#sharedBuffer,
       ...data,
     })
-    this.#worker.on('message', (reply: Reply) => this.#handleReply(reply))
+    this.#worker.on('message', (reply: Reply) =>
+      reply.type === 'notice' ? setup.onNotice?.(reply.notice) : this.#handleReply(reply),
+    )
     this.#worker.on('error', (error) => this.#fail(error))
     this.#worker.on('exit', () => this.#fail(new Error('the storage worker exited')))
   }
@@ -81,7 +85,10 @@ export class WorkerWriter {
       const closed = this.#reply('closed')
       const exited = once(this.#worker, 'exit')
       this.#worker.postMessage({ type: 'close' })
-      await closed
+      await closed.catch(async (error: unknown) => {
+        await this.#worker.terminate()
+        throw error
+      })
       await exited
     }
     await this.#worker.terminate()
@@ -99,7 +106,7 @@ export class WorkerWriter {
   #handleReply(reply: Reply): void {
     const waiting = this.#waiting
     this.#waiting = null
-    if (reply.type === 'failed') this.#fail(new Error(reply.message), waiting)
+    if (reply.type === 'failed') this.#fail(Object.assign(new Error(reply.message), { kind: reply.kind }), waiting)
     else waiting?.resolve(reply)
   }
 

@@ -1,5 +1,6 @@
 import { statfsSync } from 'node:fs'
 import { diskSpace } from '../disk/disk-space.ts'
+import { HOLES_KEY, Holes } from '../disk/holes.ts'
 import {
   BATCH_HEADER_BYTES,
   DELETE,
@@ -12,15 +13,17 @@ import {
   writesOf,
 } from '../disk/layout.ts'
 import type { BatchWriter } from '../disk/storage-worker.ts'
+import { FAMILIES } from '../engine.ts'
+import { LayoutError } from './data-file.ts'
 import { DELETIONS_KEY, RangeDeleter } from './deletions.ts'
-import type { Environment } from './environment.ts'
-import { withoutExit } from './exit-barrier.ts'
+import type { InternalKeys } from './internal-keys.ts'
 import { NODE_KEY } from './layout.ts'
-import { readPages } from './pages.ts'
+import { pagesOf } from './pages.ts'
 import { Scrubber } from './scrubber.ts'
 import { SIGNAL } from './signals.ts'
-import { SizeMarker } from './size-marker.ts'
-import type { Tree } from './tree.ts'
+import type { StoreFile } from './store-file.ts'
+import type { Writing } from './writable-file.ts'
+import { WriteObstacle } from './write-guard.ts'
 
 const MIB = 1024 * 1024
 /** The free space that a background transaction needs, as the size of a group that needs as much. */
@@ -39,50 +42,27 @@ export interface LmdbWriterOptions {
  * continues pending deletions and scrubs the file, for at most half of the time.
  */
 export class LmdbBatchWriter implements BatchWriter {
-  readonly #environment: Environment['environment']
-  readonly #internal: Environment['internal']
-  readonly #databases: Environment['databases']
-  readonly #trees: readonly Tree[]
-  readonly #path: string
-  readonly #length: SizeMarker
-  readonly #signals: Int32Array
-  readonly #deleter: RangeDeleter
-  readonly #scrubber: Scrubber
+  readonly #store: StoreFile
+  readonly #options: LmdbWriterOptions
+  #scrubber: Scrubber
   #timer: NodeJS.Timeout | undefined
-  #nextNode: number
-  syncs = 0
 
-  constructor(
-    { path, signals, scrubDelayMs }: LmdbWriterOptions,
-    { environment, internal, databases, trees }: Environment,
-  ) {
-    this.#path = path
-    this.#length = new SizeMarker(path)
-    this.#environment = environment
-    this.#internal = internal
-    this.#databases = databases
-    this.#trees = trees
-    this.#signals = signals
-    this.#deleter = new RangeDeleter(trees, this.getInternal(DELETIONS_KEY))
-    this.#scrubber = new Scrubber({
-      path,
-      environment,
-      internal,
-      delayMs: scrubDelayMs,
-      commit: (work) => this.#commit(work),
-      onDamage: () => Atomics.store(signals, SIGNAL.scrubFailed, 1),
-    })
-    // Keys that exceed LMDB's length limit are stored in a tree whose nodes are numbered. Load the next unused node
-    // number. It is at least 1, because 0 is the root.
-    this.#nextNode = Math.max(1, decodeNumber(this.getInternal(NODE_KEY)))
+  constructor(store: StoreFile, options: LmdbWriterOptions) {
+    this.#store = store
+    this.#options = options
+    this.#scrubber = new Scrubber(store, options.path, options.scrubDelayMs)
+  }
+
+  get syncs(): number {
+    return this.#store.commits
   }
 
   getInternal(key: Uint8Array): Uint8Array | undefined {
-    return this.#internal.get(Buffer.from(key))
+    return this.#store.getInternal(key)
   }
 
   putInternal(key: Uint8Array, value: Uint8Array): void {
-    this.#commit(() => this.#putInternal(key, value))
+    this.#commit(({ keys }) => keys.put(Buffer.from(key), value))
   }
 
   /** Continues the background work of the last run. A crash cannot leave a transaction half done. */
@@ -96,8 +76,7 @@ export class LmdbBatchWriter implements BatchWriter {
   close(): void {
     clearTimeout(this.#timer)
     this.#scrubber.close()
-    this.#length.close()
-    void this.#environment.close()
+    this.#store.current.close()
   }
 
   /**
@@ -107,7 +86,7 @@ export class LmdbBatchWriter implements BatchWriter {
   writeGroup(group: Uint8Array, first: number): void {
     try {
       if (!this.#hasSpace(group.length)) throw new Error('no space left on device')
-      this.#commitGroup(group, first)
+      this.#commit((writing) => this.#applyGroup(writing, group, first))
     } catch (error) {
       // Nothing may be written after a failed write.
       clearTimeout(this.#timer)
@@ -116,53 +95,77 @@ export class LmdbBatchWriter implements BatchWriter {
     this.#schedule(0)
   }
 
-  #commitGroup(group: Uint8Array, first: number): void {
+  #applyGroup({ keys, tree }: Writing, group: Uint8Array, first: number): void {
+    const { signals } = this.#options
     const view = viewOf(group)
-    this.#commit(() => {
-      this.#deleter.begin(Atomics.load(this.#signals, SIGNAL.mayDefer) === 1)
-      if (Atomics.load(this.#signals, SIGNAL.erases) === 1) this.#scrubber.request()
-      const node = this.#nextNode
-      let number = first
-      for (let at = 0; at < group.length; number++) {
-        const end = at + view.getUint32(at, true)
-        for (const write of writesOf(group, at + BATCH_HEADER_BYTES, end)) this.#apply(write)
-        at = end
+    const deleter = new RangeDeleter(
+      tree,
+      this.getInternal(DELETIONS_KEY),
+      Atomics.load(signals, SIGNAL.mayDefer) === 1,
+    )
+    const holes = new Holes(this.getInternal(HOLES_KEY))
+    if (Atomics.load(signals, SIGNAL.erases) === 1) this.#scrubber.request(keys)
+    // The trie node 0 is the root.
+    const firstNode = Math.max(1, decodeNumber(this.getInternal(NODE_KEY)))
+    let nextNode = firstNode
+    const newNode = () => nextNode++
+    let number = first
+    for (let at = 0; at < group.length; number++) {
+      const end = at + view.getUint32(at, true)
+      for (const write of writesOf(group, at + BATCH_HEADER_BYTES, end)) {
+        const { type, family, key, value } = write
+        if (type === PUT) {
+          deleter.exempt(family, key)
+          tree(family).put(key, value, newNode)
+        } else if (type === DELETE) tree(family).delete(key)
+        else deleter.delete({ family, start: key, end: value })
+        if (holes.list.length > 0) fillHoles(holes, write)
       }
-      if (this.#nextNode !== node) this.#putInternal(NODE_KEY, encodeNumber(this.#nextNode))
-      this.#putInternal(LAST_BATCH_KEY, encodeNumber(number - 1))
-      this.#storeDeletions()
-    })
+      at = end
+    }
+    if (nextNode !== firstNode) keys.put(NODE_KEY, encodeNumber(nextNode))
+    keys.put(LAST_BATCH_KEY, encodeNumber(number - 1))
+    storeChange(keys, DELETIONS_KEY, deleter.end())
+    storeChange(keys, HOLES_KEY, holes.takeChange())
   }
 
-  /** Schedules a step of background work. An error in it ends the thread, which fails the engine. */
+  /**
+   * Schedules a step of background work. Damage suspends that work until the next group. Any other error ends the thread,
+   * which fails the engine.
+   */
   #schedule(ms: number): void {
-    if (this.#timer !== undefined || !(this.#deleter.hasPending || this.#scrubber.hasWork)) return
+    if (this.#timer !== undefined || !this.#hasWork()) return
     this.#timer = setTimeout(() => {
       this.#timer = undefined
+      if (!this.#hasWork()) return
       const startedMs = performance.now()
-      const waitMs = this.#step()
-      this.#schedule(Math.max(waitMs, performance.now() - startedMs))
+      try {
+        this.#schedule(Math.max(this.#step(), performance.now() - startedMs))
+      } catch (error) {
+        if (!(error instanceof WriteObstacle || error instanceof LayoutError || error instanceof RangeError))
+          throw error
+        this.#store.reportDamage(error.message)
+      }
     }, ms)
+  }
+
+  #hasWork(): boolean {
+    if (Atomics.load(this.#options.signals, SIGNAL.rewrite) === 1) return false
+    return this.#scrubber.hasWork || this.getInternal(DELETIONS_KEY) !== undefined
   }
 
   /** Returns the least time in ms until the next step. */
   #step(): number {
     if (!this.#hasSpace(BACKGROUND_GROUP_BYTES)) return NO_SPACE_RETRY_MS
+    const deletions = this.getInternal(DELETIONS_KEY)
     // Deletions come first, because a pass of the scrubber clears only what was deleted before it began.
-    if (!this.#deleter.hasPending) return this.#scrubber.step()
-    this.#commit(() => {
-      this.#deleter.begin(true)
-      this.#deleter.advance()
-      this.#storeDeletions()
+    if (deletions === undefined) return this.#scrubber.step()
+    this.#store.tryCommit(({ keys, tree }) => {
+      const deleter = new RangeDeleter(tree, deletions, true)
+      deleter.advance()
+      storeChange(keys, DELETIONS_KEY, deleter.end())
     })
     return 0
-  }
-
-  #storeDeletions(): void {
-    const value = this.#deleter.end()
-    if (value === null) return
-    if (value.length === 0) this.#internal.removeSync(DELETIONS_KEY)
-    else this.#putInternal(DELETIONS_KEY, value)
   }
 
   /**
@@ -173,26 +176,28 @@ export class LmdbBatchWriter implements BatchWriter {
    */
   #hasSpace(bytes: number): boolean {
     const needed = MIB + Math.min(64 * bytes, 16 * MIB + 4 * bytes)
-    const { freeBytes } = diskSpace(this.#path, statfsSync(this.#path))
-    return freeBytes >= needed || readPages(this.#environment, this.#databases).freeBytes >= needed
+    const { path } = this.#options
+    return (
+      diskSpace(path, statfsSync(path)).freeBytes >= needed || pagesOf(this.#store.current.state).freeBytes >= needed
+    )
   }
 
-  #apply({ type, family, key, value }: Write): void {
-    const tree = this.#trees[family]!
-    if (type === PUT) {
-      this.#deleter.exempt(family, key)
-      tree.put(key, value, () => this.#nextNode++)
-    } else if (type === DELETE) tree.delete(key)
-    else this.#deleter.delete({ family, start: key, end: value })
+  #commit(work: (writing: Writing) => void): void {
+    const before = this.#store.current
+    this.#store.commit(work)
+    if (this.#store.current === before) return
+    this.#scrubber.close()
+    this.#scrubber = new Scrubber(this.#store, this.#options.path, this.#options.scrubDelayMs)
   }
+}
 
-  #putInternal(key: Uint8Array, value: Uint8Array): void {
-    this.#internal.putSync(Buffer.from(key), Buffer.from(value))
-  }
+function fillHoles(holes: Holes, { type, family, key, value }: Write): void {
+  if (type === PUT) holes.onPut(FAMILIES[family]!, key)
+  else holes.onDelete(FAMILIES[family]!, key, type === DELETE ? undefined : value)
+}
 
-  #commit(work: () => void): void {
-    withoutExit(this.#signals, () => this.#environment.transactionSync(work))
-    this.#length.record()
-    this.syncs++
-  }
+/** @param value null if it is unchanged, and empty if the key is to be deleted */
+function storeChange(keys: InternalKeys, key: Buffer, value: Buffer | null): void {
+  if (value?.length === 0) keys.remove(key)
+  else if (value !== null) keys.put(key, value)
 }

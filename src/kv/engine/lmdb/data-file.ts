@@ -16,8 +16,8 @@
  */
 import { closeSync, fdatasyncSync, openSync, readSync, writeSync } from 'node:fs'
 
-const MAGIC = 0xbeefc0de
-const VERSION = 2
+export const MAGIC = 0xbeefc0de
+export const VERSION = 2
 const META_PAGES = 2
 const META_BYTES = 256
 const PAGE_KIND = { branch: 1, leaf: 2 }
@@ -132,6 +132,15 @@ export class DataFile {
     const tail = { at: value.at + value.bytes, bytes: pages.bytes - this.#headerBytes - value.bytes }
     if (tail.bytes < 0) throw new LayoutError(`the value at byte ${value.at} is damaged`)
     return { transaction: this.#word(bytes, at + this.#wordBytes), value, tail }
+  }
+
+  /** Throws unless the header of a value's pages confirms their position and number. */
+  confirm({ value, tail }: Overflow): void {
+    const at = value.at - this.#headerBytes
+    const header = this.read({ at, bytes: this.#headerBytes })
+    const isFirst = header.length === this.#headerBytes && this.#word(header, 0) * this.pageBytes === at
+    if (!isFirst || at + header.readUInt32LE(this.#headerBytes - 4) * this.pageBytes !== tail.at + tail.bytes)
+      throw new LayoutError(`the value at byte ${value.at} is damaged`)
   }
 
   rootOf(tree: Buffer): number | null {

@@ -26,35 +26,25 @@ const TRANSACTION_KEYS_MAX = 10_000
 const TRANSACTION_MS_MAX = 50
 const HEADER_BYTES = 9
 
-/** Executes range deletions. All methods must be called in an LMDB write transaction, after {@link begin}. */
+/** Executes the range deletions of one LMDB write transaction. */
 export class RangeDeleter {
-  readonly #trees: readonly Tree[]
-  #pending: Deletion[]
+  readonly #tree: (family: number) => Tree
+  readonly #pending: Deletion[]
+  readonly #mayDefer: boolean
+  readonly #deadlineMs = performance.now() + TRANSACTION_MS_MAX
   #changed = false
-  #mayDefer = false
-  #keysLeft = 0
-  #deadlineMs = 0
-
-  constructor(trees: readonly Tree[], stored: Uint8Array | undefined) {
-    this.#trees = trees
-    this.#pending = decodeDeletions(stored)
-  }
-
-  get hasPending(): boolean {
-    return this.#pending.length > 0
-  }
+  #keysLeft = TRANSACTION_KEYS_MAX
 
   /** @param mayDefer whether this transaction may leave new pending deletions */
-  begin(mayDefer: boolean): void {
+  constructor(tree: (family: number) => Tree, stored: Uint8Array | undefined, mayDefer: boolean) {
+    this.#tree = tree
+    this.#pending = decodeDeletions(stored)
     this.#mayDefer = mayDefer
-    this.#keysLeft = TRANSACTION_KEYS_MAX
-    this.#deadlineMs = performance.now() + TRANSACTION_MS_MAX
   }
 
   /** Returns the new value of DELETIONS_KEY, or null if it is unchanged. An empty value means that none is pending. */
   end(): Buffer | null {
     if (!this.#changed) return null
-    this.#changed = false
     return encodeDeletions(this.#pending)
   }
 
@@ -81,7 +71,7 @@ export class RangeDeleter {
       const rest = this.#run(this.#pending[0]!, true)
       if (rest === null) this.#pending.shift()
       else this.#pending[0] = rest
-    } while (this.hasPending && !this.#isSpent())
+    } while (this.#pending.length > 0 && !this.#isSpent())
   }
 
   #defer({ family, start, end }: Deletion): void {
@@ -92,16 +82,12 @@ export class RangeDeleter {
 
   /** Deletes keys of a range. Returns the remaining part, or null if all are deleted. */
   #run({ family, start, end }: Deletion, mayStop: boolean): Deletion | null {
-    const tree = this.#trees[family]!
+    const tree = this.#tree(family)
     for (let from = start; compareBytes(from, end) < 0; ) {
-      const keys: Uint8Array[] = []
-      const walk = tree.walk({ start: from, end }, { values: false })
-      for (let row = walk.next(); row !== null && keys.length < KEYS_PER_STEP; row = walk.next()) keys.push(row.key)
-      walk.close()
-      for (const key of keys) tree.delete(key)
-      this.#keysLeft -= keys.length
-      if (keys.length < KEYS_PER_STEP) break
-      from = keyAfter(keys.at(-1)!)
+      const { deleted, rest } = tree.deleteFirst({ start: from, end }, KEYS_PER_STEP)
+      this.#keysLeft -= deleted
+      if (rest === null) break
+      from = rest
       if (mayStop && this.#isSpent()) return { family, start: from, end }
     }
     return null

@@ -1,14 +1,14 @@
 import { mkdir, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { RootDatabase, Transaction } from 'lmdb'
 import { systemClock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { trackMappedDatabase } from '../../../base/io/process-memory.ts'
+import { DamagedStoreError, DamageLog, type ReadOptions } from '../damage.ts'
 import { countFirst } from '../disk/count.ts'
 import { DiskEngine } from '../disk/disk-engine.ts'
 import { DiskMonitor } from '../disk/disk-monitor.ts'
 import { diskSpace } from '../disk/disk-space.ts'
-import { guardRead, openFailed, readFailed } from '../disk/errors.ts'
+import { openFailed } from '../disk/errors.ts'
 import { type DiskEngineOptions, GroupCommit } from '../disk/group-commit.ts'
 import type { Opened } from '../disk/storage-worker.ts'
 import { FAMILY_INDEXES } from '../disk/write-group.ts'
@@ -20,21 +20,16 @@ import {
   type Cursor,
   type Engine,
   type EngineStats,
-  FAMILIES,
   type Family,
 } from '../engine.ts'
 import { erasedBy } from '../erasure.ts'
-import { LmdbCursor } from './cursor.ts'
-import { DELETIONS_KEY, type Deletion, decodeDeletions, deletionAt } from './deletions.ts'
-import type { Environment } from './environment.ts'
 import { delayExit } from './exit-barrier.ts'
 import { FreeSpace } from './free-space.ts'
-import { type Pages, readPages } from './pages.ts'
+import { type Pages, pagesOf } from './pages.ts'
 import { loadEnvironment } from './platform.ts'
-import { openShrunk } from './shrink.ts'
 import { newSignals, SIGNAL } from './signals.ts'
-import { checkNotTruncated } from './size-marker.ts'
-import type { Tree } from './tree.ts'
+import { Snapshots } from './snapshots.ts'
+import type { Notice } from './store-file.ts'
 
 export interface LmdbOptions extends DiskEngineOptions {
   /**
@@ -45,7 +40,6 @@ export interface LmdbOptions extends DiskEngineOptions {
   shrink?: boolean
   /** The time from a write that erases data to the scrubbing of the file. Default 10,000 ms. */
   scrubDelayMs?: number
-  warn?: (message: string) => void
 }
 
 /**
@@ -54,11 +48,10 @@ export interface LmdbOptions extends DiskEngineOptions {
  */
 const MAP_BYTES_MIN = 1024 ** 3
 const MAP_BYTES_MAX = 16 * 1024 ** 3
-const NO_DELETIONS: readonly Deletion[] = []
 
 /**
- * The disk engine for platforms without a RocksDB binary. It has one LMDB environment and a writer thread. Reads run on
- * the caller's thread, from the page cache.
+ * The disk engine for platforms without a RocksDB binary. Only its storage thread uses LMDB. Reads run on the caller's
+ * thread, which parses and checks the file's pages itself.
  *
  * Every batch is synced before it becomes readable, even with `sync: false`, because an unsynced LMDB could lose all
  * its data in a crash.
@@ -69,113 +62,100 @@ export class LmdbEngine extends DiskEngine implements Engine {
    * is set.
    */
   readonly lost: number
-  readonly #environment: RootDatabase
-  readonly #internal: Environment['internal']
+  readonly damage: DamageLog
+  readonly #snapshots: Snapshots
   readonly #signals: Int32Array
   readonly #stopDelayingExit: () => void
   readonly #freeSpace: FreeSpace
-  readonly #trees: readonly Tree[]
   readonly #writer: WorkerWriter
   readonly #monitor: DiskMonitor<Pages>
   protected readonly commit: GroupCommit
-  readonly #cursors = new Set<LmdbCursor>()
+  readonly #cursors = new Set<Cursor>()
   readonly #untrack = trackMappedDatabase()
   #isOpen: (gate: string) => boolean = () => false
-  /** False if no deletion is pending, and the group in flight cannot leave one. Reads then need not check for them. */
-  #mayHaveDeletions = true
   #released = false
 
-  private constructor({ options, environment, internal, trees, signals, freeSpace, writer, monitor, opened }: Parts) {
+  private constructor({ options, damage, snapshots, signals, stopDelayingExit, writer, opened }: Parts) {
     super()
-    this.#environment = environment
-    this.#internal = internal
-    this.#signals = signals
-    this.#stopDelayingExit = delayExit(signals)
-    this.#freeSpace = freeSpace
-    this.#trees = trees
-    this.#writer = writer
-    this.#monitor = monitor
     const { hangMs, fatal, clock = systemClock } = options
+    this.damage = damage
+    this.#snapshots = snapshots
+    this.#signals = signals
+    this.#stopDelayingExit = stopDelayingExit
+    this.#writer = writer
+    this.#freeSpace = new FreeSpace(pagesOf(snapshots.latest.source.state))
+    const readUsage = () => {
+      const pages = pagesOf(snapshots.latest.source.state)
+      this.#freeSpace.update(pages)
+      return pages
+    }
+    this.#monitor = new DiskMonitor(options.path, clock, readUsage, readUsage())
     this.commit = new GroupCommit({
       writer,
       clock,
       number: opened.number,
       hangMs,
-      fatal,
-      begin: (batches) => this.#beginGroup(batches),
-      onWritten: (group) => {
-        environment.resetReadTxn()
-        this.#mayHaveDeletions &&= internal.doesExist(DELETIONS_KEY)
-        monitor.onWritten(group.used)
+      fatal: (error) => {
+        const isAbandonedRewrite = error instanceof DamagedStoreError && Atomics.load(signals, SIGNAL.closing) === 1
+        if (!isAbandonedRewrite) fatal?.(error)
       },
+      begin: (batches) => this.#beginGroup(batches),
+      onWritten: (group) => this.#monitor.onWritten(group.used),
     })
     this.lost = opened.lost
+    for (const hole of snapshots.latest.holes.list) damage.report(hole)
   }
 
   /** Opens or creates the database. Rejects with STORAGE_FAILED and the reason if it cannot be used. */
   static async open(options: LmdbOptions): Promise<LmdbEngine> {
-    const { acceptLoss = false, clock = systemClock, scrubDelayMs = 10_000 } = options
-    const openEnvironment = await loadEnvironment()
+    const { acceptLoss = false, shrink = false, scrubDelayMs = 10_000 } = options
+    await loadEnvironment()
+    const path = join(options.path, 'lmdb')
+    const signals = newSignals()
+    const damage = new DamageLog(options.tolerant)
+    const snapshots = new Snapshots(path, signals, damage)
+    const stopDelayingExit = delayExit(signals)
     try {
-      const path = join(options.path, 'lmdb')
       await mkdir(path, { recursive: true, mode: 0o700 })
       const mapBytes = options.mapBytes ?? (await defaultMapBytes(path))
-      checkNotTruncated(path)
-      const open = (directory: string) => openEnvironment(directory, { mapBytes, families: FAMILIES })
-      const { environment, internal, databases, trees } = options.shrink ? await openShrunk(path, open) : open(path)
-      try {
-        let engine: LmdbEngine | null = null
-        const signals = newSignals()
-        const setup = {
-          worker: new URL('./worker.js', import.meta.url),
-          markerPath: join(options.path, 'durable'),
-          acceptLoss,
-          data: { path, mapBytes, signals, scrubDelayMs },
-        }
-        const { writer, opened } = await WorkerWriter.open(setup, (error) => {
-          if (engine !== null) engine.commit.fail(error)
-        })
-        const freeSpace = new FreeSpace(readPages(environment, databases))
-        const readUsage = () => {
-          if (Atomics.exchange(signals, SIGNAL.scrubFailed, 0) === 1)
-            options.warn?.('Cannot erase deleted data from the disk: the LMDB file is damaged; replace this node')
-          const pages = readPages(environment, databases)
-          freeSpace.update(pages)
-          return pages
-        }
-        const monitor = new DiskMonitor(options.path, clock, readUsage, readUsage())
-        await monitor.start()
-        engine = new LmdbEngine({ options, environment, internal, trees, signals, freeSpace, writer, monitor, opened })
-        return engine
-      } catch (error) {
-        await environment.close()
-        throw error
+      let engine: LmdbEngine | null = null
+      const setup = {
+        worker: new URL('./worker.js', import.meta.url),
+        markerPath: join(options.path, 'durable'),
+        acceptLoss,
+        data: { path, mapBytes, signals, scrubDelayMs, shrink },
+        onNotice: (notice: Notice) => ('damage' in notice ? damage.report(notice.damage) : snapshots.onCommit(notice)),
       }
+      const { writer, opened } = await WorkerWriter.open(setup, (error) => engine?.commit.fail(error))
+      engine = new LmdbEngine({ options, damage, snapshots, signals, stopDelayingExit, writer, opened })
+      await engine.#monitor.start()
+      return engine
     } catch (cause) {
+      stopDelayingExit()
+      snapshots.close()
       throw openFailed(options.path, cause as Error)
     }
   }
 
-  get(family: Family, key: Uint8Array): Uint8Array | undefined {
+  get(family: Family, key: Uint8Array, options?: ReadOptions): Uint8Array | undefined {
     if (this.#released) throw new BrokerError('CLOSED', 'Cannot read: the storage engine is closed')
-    try {
-      if (deletionAt(this.#deletions(), FAMILY_INDEXES[family], key) !== undefined) return undefined
-      return this.#treeOf(family).get(key)
-    } catch (cause) {
-      throw readFailed(cause)
-    }
+    return this.#snapshots.forReading().get(family, key, options)
   }
 
-  cursor(family: Family, bounds: Bounds): Cursor {
+  cursor(family: Family, bounds: Bounds, options?: ReadOptions): Cursor {
     if (this.#released) throw new BrokerError('CLOSED', 'Cannot read: the storage engine is closed')
-    const transaction = guardRead(() => this.#environment.useReadTransaction())
-    const deleted = guardRead(() => this.#deletions(transaction)).filter(
-      (each) => each.family === FAMILY_INDEXES[family],
-    )
-    const state = { transaction, deleted }
-    const cursor = new LmdbCursor(this.#treeOf(family), state, bounds, (closed) => void this.#cursors.delete(closed))
+    const snapshot = this.#snapshots.forReading()
+    const release = this.#snapshots.hold()
+    const cursor = snapshot.cursor(family, bounds, options, () => {
+      this.#cursors.delete(cursor)
+      release()
+    })
     this.#cursors.add(cursor)
     return cursor
+  }
+
+  async verifyFiles(bytesMax: number): Promise<boolean> {
+    return this.#released || this.#snapshots.audit(bytesMax)
   }
 
   write(batch: Batch): Promise<void> {
@@ -193,13 +173,14 @@ export class LmdbEngine extends DiskEngine implements Engine {
   }
 
   bytes(family: Family): number {
-    const counted = countFirst(this.cursor(family, {}))
+    const counted = countFirst(() => this.cursor(family, {}))
     return counted.all
       ? counted.bytes
       : Math.max(counted.bytes, this.#monitor.engineStats.familyBytes[FAMILY_INDEXES[family]]!)
   }
 
   protected async closeOnce(): Promise<void> {
+    Atomics.store(this.#signals, SIGNAL.closing, 1)
     await this.commit.close()
     this.#monitor.stop()
     await this.#writer.close()
@@ -207,8 +188,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
     this.#untrack()
     this.#stopDelayingExit()
     for (const cursor of this.#cursors) cursor.close()
-    // After a failed write, LMDB's state is unknown and closing it is unsafe: see `batch-writer.ts`.
-    if (!this.commit.failed) await this.#environment.close()
+    this.#snapshots.close()
   }
 
   /** Sets the signals for the group that is about to be sent to the storage thread. */
@@ -222,19 +202,8 @@ export class LmdbEngine extends DiskEngine implements Engine {
       }
     }
     const mayDefer = hasRanges && this.#isOpen(BACKGROUND_DELETION)
-    this.#mayHaveDeletions ||= mayDefer
     Atomics.store(this.#signals, SIGNAL.mayDefer, Number(mayDefer))
     Atomics.store(this.#signals, SIGNAL.erases, Number(erases))
-  }
-
-  /** Returns the pending deletions in a snapshot, or in the one that point reads currently use. */
-  #deletions(transaction?: Transaction): readonly Deletion[] {
-    if (!this.#mayHaveDeletions) return NO_DELETIONS
-    return decodeDeletions(this.#internal.get(DELETIONS_KEY, transaction && { transaction }))
-  }
-
-  #treeOf(family: Family): Tree {
-    return this.#trees[FAMILY_INDEXES[family]]!
   }
 }
 
@@ -247,12 +216,10 @@ async function defaultMapBytes(path: string): Promise<number> {
 
 interface Parts {
   options: LmdbOptions
-  environment: RootDatabase
-  internal: Environment['internal']
+  damage: DamageLog
+  snapshots: Snapshots
   signals: Int32Array
-  freeSpace: FreeSpace
-  trees: readonly Tree[]
+  stopDelayingExit: () => void
   writer: WorkerWriter
-  monitor: DiskMonitor<Pages>
   opened: Opened
 }

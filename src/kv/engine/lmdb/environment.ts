@@ -1,8 +1,7 @@
 import { type Database, open, type RootDatabase } from 'lmdb'
 import { INTERNAL_FAMILY } from './layout.ts'
-import { Tree } from './tree.ts'
 
-/** Maximum number of concurrent LMDB read transactions. Several cursors may share one transaction. */
+/** Maximum number of concurrent LMDB read transactions. */
 const READERS_MAX = 4_096
 /**
  * Makes each transaction read its free pages from the file. By default, lmdb 3.5.6 keeps their list in memory and saves
@@ -18,7 +17,6 @@ export interface Environment {
   internal: Database<Buffer, Buffer>
   /** One LMDB database per column family, in the order of FAMILIES. */
   databases: Database<Buffer, Buffer>[]
-  trees: Tree[]
 }
 
 /**
@@ -28,17 +26,16 @@ export interface Environment {
  * is off, because it would let a commit return before those syncs.
  *
  * `mapBytes` is the size of the memory map, which takes address space rather than memory. It should be large, so that
- * the map rarely has to grow during reads.
+ * the map rarely has to grow.
  * @param path the database directory
  */
 export function openEnvironment(
   path: string,
-  { mapBytes, families, readOnly = false }: { mapBytes: number; families: readonly string[]; readOnly?: boolean },
+  { mapBytes, families }: { mapBytes: number; families: readonly string[] },
 ): Environment {
   const binary = { keyEncoding: 'binary', encoding: 'binary', cache: false } as const
   const environment = open({
     path,
-    readOnly,
     noSubdir: false,
     mapSize: mapBytes,
     maxDbs: families.length + 2,
@@ -50,5 +47,5 @@ export function openEnvironment(
   })
   const database = (name: string) => environment.openDB<Buffer, Buffer>({ name, ...binary })
   const databases = families.map(database)
-  return { environment, internal: database(INTERNAL_FAMILY), databases, trees: databases.map((each) => new Tree(each)) }
+  return { environment, internal: database(INTERNAL_FAMILY), databases }
 }

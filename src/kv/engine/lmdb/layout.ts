@@ -1,5 +1,6 @@
 import { crc32 } from 'node:zlib'
 import { viewOf } from '../disk/layout.ts'
+import { checksum } from './checksum.ts'
 
 /**
  * The layout of keys and values in LMDB, which has one database per column family.
@@ -31,8 +32,10 @@ export const INTERNAL_FAMILY = 'own'
  * node number (u64 BE).
  */
 export const NODE_KEY = Buffer.from('node')
+/** This internal key holds the LMDB transaction at which the last complete pass began (u64 BE). */
+export const SCRUBBED_KEY = Buffer.from('scrubbed')
 
-const CRC_BYTES = 4
+export const CRC_BYTES = 4
 const NODE_BYTES = 6
 
 /**
@@ -68,7 +71,7 @@ export function endOf(node: number): Buffer {
 export function addChecksum(lmdbKey: Uint8Array, value: Uint8Array): Buffer {
   const bytes = Buffer.allocUnsafe(CRC_BYTES + value.length)
   bytes.set(value, CRC_BYTES)
-  bytes.writeUInt32LE(crc32(value, crc32(lmdbKey)))
+  bytes.writeInt32LE(checksum(value, 0, value.length, checksum(lmdbKey, 0, lmdbKey.length)))
   return bytes
 }
 

@@ -1,4 +1,5 @@
-import type { Database, RootDatabase } from 'lmdb'
+import { META_PAGES } from './page.ts'
+import type { State } from './state.ts'
 
 /** The page usage of the LMDB database file. */
 export interface Pages {
@@ -10,34 +11,11 @@ export interface Pages {
   fileBytes: number
 }
 
-interface TreeStats {
-  pageSize: number
-  treeBranchPageCount: number
-  treeLeafPageCount: number
-  overflowPages: number
-}
-
-interface EnvironmentStats extends TreeStats {
-  lastPageNumber: number
-  root: TreeStats
-  free: TreeStats
-}
-
-/** LMDB's two meta pages, which point to the roots of all trees. */
-const META_PAGES = 2
-
-/**
- * Returns how many bytes of the LMDB file each column family uses, and how many are free.
- * @param databases the LMDB database of each column family
- */
-export function readPages(environment: RootDatabase, databases: readonly Database[]): Pages {
-  const { pageSize, lastPageNumber, root, free } = environment.getStats() as EnvironmentStats
-  const families = databases.map((database) => used(database.getStats() as TreeStats) * pageSize)
-  const others = (lastPageNumber + 1 - META_PAGES - used(root) - used(free)) * pageSize
-  const freeBytes = Math.max(0, others - families.reduce((sum, bytes) => sum + bytes, 0))
-  return { familyBytes: families, freeBytes, fileBytes: (lastPageNumber + 1) * pageSize }
-}
-
-function used({ treeBranchPageCount, treeLeafPageCount, overflowPages }: TreeStats): number {
-  return treeBranchPageCount + treeLeafPageCount + overflowPages
+export function pagesOf({ pageBytes, lastPage, main, free, trees }: State): Pages {
+  const used = [main, free, ...trees].reduce((sum, { pages }) => sum + pages, META_PAGES)
+  return {
+    familyBytes: trees.map(({ pages }) => pages * pageBytes),
+    freeBytes: Math.max(0, lastPage + 1 - used) * pageBytes,
+    fileBytes: (lastPage + 1) * pageBytes,
+  }
 }

@@ -93,7 +93,9 @@ export class ScrubPass {
       // A value that replaces a longer one within a transaction reuses its pages.
       for (const node of page.nodes) {
         const overflow = file.overflowOf(page, node)
-        if (overflow !== null && overflow.transaction > this.#since) this.#clear(overflow.tail)
+        if (overflow === null || overflow.transaction <= this.#since) continue
+        file.confirm(overflow)
+        this.#clear(overflow.tail)
       }
       return null
     }

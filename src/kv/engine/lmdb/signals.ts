@@ -7,10 +7,14 @@ export const SIGNAL = {
   mayDefer: 0,
   /** The group deletes data that must also leave the disk. */
   erases: 1,
-  /** Set by the storage thread: the scrubber has found a damaged page and stopped. */
-  scrubFailed: 2,
+  /** A damaged page was found, so the next group first rewrites the file. */
+  rewrite: 2,
   /** The state of `exit-barrier.ts`. */
   transaction: 3,
+  /** The serial number of the oldest state that the engine still reads. */
+  oldestState: 4,
+  /** The engine is closing, and does not wait for a rewrite. */
+  closing: 5,
 } as const
 
 export function newSignals(): Int32Array {

@@ -1,5 +1,7 @@
 import { closeSync, existsSync, fstatSync, openSync, readFileSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
+import { DamagedStoreError } from '../damage.ts'
+import type { Meta } from './state.ts'
 
 /**
  * A file next to the LMDB database that records how long the database file must at least be. It detects a truncated
@@ -16,6 +18,11 @@ export class SizeMarker {
     this.#data = openSync(join(path, 'data.mdb'), 'r')
     const file = join(path, 'length')
     this.#file = openSync(file, existsSync(file) ? 'r+' : 'w+', 0o600)
+    this.record()
+  }
+
+  get bytes(): number {
+    return this.#recorded
   }
 
   record(): void {
@@ -36,14 +43,19 @@ export class SizeMarker {
 /**
  * Throws if the database file is truncated. Call it before LMDB opens the file.
  * @param path the database directory
+ * @param meta the file's latest meta page, which exposes a damaged marker
  */
-export function checkNotTruncated(path: string): void {
+export function checkNotTruncated(path: string, meta: Meta | undefined): void {
   const file = join(path, 'data.mdb')
   if (!existsSync(file) || !existsSync(join(path, 'length'))) return
   const recorded = readFileSync(join(path, 'length'))
   if (recorded.length < 8) return
   const { size } = statSync(file)
   if (size >= Number(recorded.readBigUInt64LE())) return
+  if (meta !== undefined && size >= (meta.lastPage + 1) * meta.pageBytes) return
   const needed = recorded.readBigUInt64LE()
-  throw new Error(`"${file}" is truncated: it has ${size} of ${needed} bytes, so acknowledged writes are lost`)
+  throw new DamagedStoreError(
+    'unreadable',
+    `"${file}" is truncated: it has ${size} of ${needed} bytes, so acknowledged writes are lost`,
+  )
 }

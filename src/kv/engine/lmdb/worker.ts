@@ -1,18 +1,10 @@
 import { parentPort, workerData } from 'node:worker_threads'
-import { type BatchWriter, StorageWorker, type StorageWorkerData } from '../disk/storage-worker.ts'
-import { LmdbBatchWriter, type LmdbWriterOptions } from './batch-writer.ts'
-import { openEnvironment } from './environment.ts'
+import { type Reply, StorageWorker } from '../disk/storage-worker.ts'
+import { LmdbBatchWriter } from './batch-writer.ts'
+import { StoreFile } from './store-file.ts'
 
-interface LmdbWorkerData extends StorageWorkerData, LmdbWriterOptions {
-  mapBytes: number
+if (parentPort !== null) {
+  const port = parentPort
+  const store = new StoreFile(workerData, (notice) => port.postMessage({ type: 'notice', notice } satisfies Reply))
+  new StorageWorker(port, new LmdbBatchWriter(store, workerData), workerData)
 }
-
-/**
- * Creates the batch writer of the LMDB worker thread. It opens the same path as the main thread, so both share one LMDB
- * environment.
- */
-function createBatchWriter(data: LmdbWorkerData): BatchWriter {
-  return new LmdbBatchWriter(data, openEnvironment(data.path, data))
-}
-
-if (parentPort !== null) new StorageWorker(parentPort, createBatchWriter(workerData), workerData)

@@ -16,6 +16,7 @@ import {
 } from '../disk/layout.ts'
 import type { BatchWriter } from '../disk/storage-worker.ts'
 import { FAMILIES } from '../engine.ts'
+import { corruptionOf } from './corruption.ts'
 import { withIterator } from './database.ts'
 import { PENDING_KEY, STATE_VERSION } from './layout.ts'
 
@@ -108,7 +109,7 @@ export class RocksBatchWriter implements BatchWriter {
 
   /**
    * Returns the stored keys that each deleteRange of a write batch covers, so that they can be deleted one by one.
-   * Returns null if one covers too many keys.
+   * Returns null if one covers too many keys, or a damaged block.
    */
   #expand(group: Uint8Array, from: number, to: number): Uint8Array[][] | null {
     const ranges: Uint8Array[][] = []
@@ -116,18 +117,23 @@ export class RocksBatchWriter implements BatchWriter {
       if (write.type !== DELETE_RANGE) continue
       const keysMax = isBulk(FAMILIES[write.family] ?? '') ? BULK_POINT_DELETES_MAX : POINT_DELETES_MAX
       const keys = this.#keysIn(write, keysMax + 1)
-      if (keys.length > keysMax) return null
+      if (keys === null || keys.length > keysMax) return null
       ranges.push(keys)
     }
     return ranges
   }
 
   /** Returns the stored keys that a deleteRange covers, but at most `keysMax`. */
-  #keysIn({ family, key, value }: Write, keysMax: number): Uint8Array[] {
+  #keysIn({ family, key, value }: Write, keysMax: number): Uint8Array[] | null {
     if (Buffer.compare(key, value) >= 0) return []
     const options = { column: this.#columnOf(family).column, values: false, gte: key, lt: value }
     return withIterator({ binding, database: this.#database }, options, (iterator) => {
-      return binding.iterator_nextv_sync(iterator, keysMax).rows.filter((_, i) => i % 2 === 0)
+      try {
+        return binding.iterator_nextv_sync(iterator, keysMax).rows.filter((_, i) => i % 2 === 0)
+      } catch (error) {
+        if (corruptionOf(error) === null) throw error
+        return null
+      }
     })
   }
 

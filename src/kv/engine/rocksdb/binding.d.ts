@@ -50,6 +50,7 @@ declare module 'rocksdb/binding.js' {
     reverse?: boolean
     values?: boolean
     fillCache?: boolean
+    ignoreRangeDeletions?: boolean
     highWaterMarkBytes?: number
   }
 

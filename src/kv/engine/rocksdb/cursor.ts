@@ -1,7 +1,7 @@
 import type Binding from 'rocksdb/binding.js'
 import type { Column, Database, IteratorOptions, NativeIterator } from 'rocksdb/binding.js'
 import { assert } from '../../../base/assert.ts'
-import { compareBytes, earlierEnd, laterStart } from '../bytes.ts'
+import { compareBytes, earlierEnd, keyAfter, laterStart } from '../bytes.ts'
 import { readFailed } from '../disk/errors.ts'
 import type { Bounds, Cursor } from '../engine.ts'
 
@@ -20,9 +20,20 @@ export interface CursorSource {
   column: Column
   /**
    * A value that many keys share is stored once, and those keys hold a reference to it. Returns the shared value if
-   * `stored` is such a reference, and otherwise `stored` itself.
+   * `stored` is such a reference, and otherwise `stored` itself. Returns undefined if the row is to be skipped.
    */
-  resolve(stored: Uint8Array): Uint8Array
+  resolve(key: Uint8Array, stored: Uint8Array): Uint8Array | undefined
+  /**
+   * Is called if the iterator fails at the start of `bounds`. Returns the next rows, or if there are none, the key from
+   * which the iterator may work again. `isScan` is false if the rows only serve a backward seek.
+   */
+  readAround(bounds: Bounds & { start: Uint8Array }, error: unknown, isScan: boolean): Detour
+  fillCache: boolean
+}
+
+export interface Detour {
+  rows: Uint8Array[]
+  end: Uint8Array | undefined
 }
 
 /**
@@ -39,6 +50,15 @@ export class RocksCursor implements Cursor {
   #rows: Uint8Array[] = []
   /** The index of the cursor's current key in the read-ahead array, in which keys and values alternate. */
   #at = 0
+  #value: Uint8Array = NOTHING
+  /** The target of the last seek. The next rows start there, or after the rows that were read ahead. */
+  #from: Uint8Array
+  /** True if the iterator has failed, and must seek before it can move. */
+  #isAstray = false
+  /** The number of coming reads that take a single row, because damage is near. */
+  #carefulReads = 0
+  #isScan = true
+  #isRetired = false
   #finished = false
   #rowsNext = ROWS_FIRST
   #state: 'fresh' | 'on' | 'off' | 'closed' = 'fresh'
@@ -47,6 +67,7 @@ export class RocksCursor implements Cursor {
     this.#source = source
     this.#bounds = bounds
     this.#released = released
+    this.#from = bounds.start ?? NOTHING
     this.#iterator = isEmpty(bounds) ? null : source.binding.iterator_init(source.database, optionsOf(source, bounds))
   }
 
@@ -59,16 +80,54 @@ export class RocksCursor implements Cursor {
   }
 
   get value(): Uint8Array {
-    return this.valid ? this.#source.resolve(this.#rows[this.#at + 1]!) : NOTHING
+    return this.valid ? this.#value : NOTHING
   }
 
   seek(key: Uint8Array): boolean {
-    assert(this.#state !== 'closed', 'A cursor was used after it was closed')
-    return this.#seek(laterStart(this.#bounds.start, key)!)
+    this.#beginMove(true)
+    return this.#seek(laterStart(this.#bounds.start, key)!) && (this.#resolve() || this.next())
   }
 
   seekBefore(key?: Uint8Array): boolean {
+    this.#beginMove(false)
+    for (let before = key; this.#moveBefore(before); before = this.key) if (this.#resolve()) return true
+    return false
+  }
+
+  next(): boolean {
+    this.#beginMove(true)
+    while (this.#step()) if (this.#resolve()) return true
+    return false
+  }
+
+  /** Releases the iterator of a database that is being replaced. The current row stays readable, and moves fail. */
+  retire(): void {
+    this.#isRetired = true
+    if (this.#iterator !== null) this.#source.binding.iterator_close(this.#iterator)
+    this.#iterator = null
+    this.#released(this)
+  }
+
+  close(): void {
+    if (this.#state === 'closed') return
+    this.#state = 'closed'
+    this.#rows = []
+    this.retire()
+  }
+
+  #beginMove(isScan: boolean): void {
     assert(this.#state !== 'closed', 'A cursor was used after it was closed')
+    if (this.#isRetired) throw readFailed(new Error('it was replaced during the scan, to remove a damaged file'))
+    this.#isScan = isScan
+  }
+
+  #resolve(): boolean {
+    const value = this.#source.resolve(this.#rows[this.#at]!, this.#rows[this.#at + 1]!)
+    this.#value = value ?? NOTHING
+    return value !== undefined
+  }
+
+  #moveBefore(key: Uint8Array | undefined): boolean {
     const { start, end } = this.#bounds
     const before = earlierEnd(end, key)
     if (this.#iterator === null || (start !== undefined && before !== undefined && compareBytes(start, before) >= 0)) {
@@ -81,25 +140,18 @@ export class RocksCursor implements Cursor {
     return this.#seekBefore(before)
   }
 
-  next(): boolean {
-    assert(this.#state !== 'closed', 'A cursor was used after it was closed')
+  #step(): boolean {
     if (this.#state === 'fresh') return this.#fill()
     if (this.#state === 'off') return false
     this.#at += 2
     return this.#at < this.#rows.length || this.#fill()
   }
 
-  close(): void {
-    if (this.#state === 'closed') return
-    this.#state = 'closed'
-    this.#rows = []
-    if (this.#iterator !== null) this.#source.binding.iterator_close(this.#iterator)
-    this.#iterator = null
-    this.#released(this)
-  }
-
   #seek(key: Uint8Array): boolean {
-    if (this.#iterator === null) return this.#invalidate()
+    if (this.#iterator === null || this.#isBeyond(key)) return this.#invalidate()
+    this.#from = key
+    this.#rows = []
+    this.#isAstray = false
     this.#source.binding.iterator_seek(this.#iterator, key)
     this.#finished = false
     this.#rowsNext = ROWS_FIRST
@@ -108,24 +160,34 @@ export class RocksCursor implements Cursor {
 
   /** Moves to the last key before `key` in this cursor's snapshot. */
   #seekBefore(key: Uint8Array): boolean {
-    const { binding, database, column } = this.#source
+    const { binding, database } = this.#source
     const lower = this.#bounds.start === undefined ? {} : { start: this.#bounds.start }
-    const backward = binding.iterator_init(database, { ...optionsOf({ column }, lower), reverse: true, values: false })
+    const backward = binding.iterator_init(database, {
+      ...optionsOf(this.#source, lower),
+      reverse: true,
+      values: false,
+    })
     try {
       binding.iterator_seek(backward, key)
       for (;;) {
-        const { rows, finished } = binding.iterator_nextv_sync(backward, 1)
-        const hint = rows[0]
+        const hint = this.#hint(backward)
         // Use `hint` only as the point from which to scan forward for the preceding key. It may be wrong, because it
         // came from a reverse iterator that sees newer data than this cursor's snapshot.
         const from = hint ?? this.#bounds.start ?? NOTHING
         if (this.#seek(from) && compareBytes(this.key, key) < 0) return this.#walkTo(key)
-        if (hint === undefined || finished) return this.#invalidate()
+        if (hint === undefined) return this.#invalidate()
       }
-    } catch (cause) {
-      throw readFailed(cause)
     } finally {
       binding.iterator_close(backward)
+    }
+  }
+
+  /** After an error there is no hint. The forward scan meets the same error, and handles it. */
+  #hint(backward: NativeIterator): Uint8Array | undefined {
+    try {
+      return this.#source.binding.iterator_nextv_sync(backward, 1).rows[0]
+    } catch {
+      return undefined
     }
   }
 
@@ -133,24 +195,70 @@ export class RocksCursor implements Cursor {
   #walkTo(key: Uint8Array | undefined): boolean {
     let last: Uint8Array
     do last = this.key
-    while (this.next() && (key === undefined || compareBytes(this.key, key) < 0))
+    while (this.#step() && (key === undefined || compareBytes(this.key, key) < 0))
     return this.#seek(last)
   }
 
   #fill(): boolean {
     if (this.#iterator === null || this.#finished) return this.#invalidate()
-    try {
-      const { rows, finished } = this.#source.binding.iterator_nextv_sync(this.#iterator, this.#rowsNext)
-      this.#rows = rows
-      this.#finished = finished
-    } catch (cause) {
-      throw readFailed(cause)
-    }
+    const count = this.#carefulReads-- > 0 ? 1 : this.#rowsNext
+    if (this.#isAstray || this.#read(this.#iterator, count) !== null) this.#recover()
     this.#rowsNext = Math.min(ROWS_MAX, this.#rowsNext * 4)
     this.#at = 0
     if (this.#rows.length === 0) return this.#invalidate()
     this.#state = 'on'
     return true
+  }
+
+  /** Returns the error if the read fails. */
+  #read(iterator: NativeIterator, count: number): unknown {
+    try {
+      const { rows, finished } = this.#source.binding.iterator_nextv_sync(iterator, count)
+      this.#rows = rows
+      this.#finished = finished
+      return null
+    } catch (error) {
+      return error
+    }
+  }
+
+  /** A failed read drops the good rows before the damage, so this reads a single row, or else reads around the damage. */
+  #recover(): void {
+    const last = this.#rows.at(-2)
+    this.#rows = []
+    this.#carefulReads = ROWS_MAX
+    this.#invalidate()
+    for (let start: Uint8Array | undefined = last ? keyAfter(last) : this.#from; start && !this.#isBeyond(start); ) {
+      const error = this.#readAt(this.#iterator!, start) === null ? null : this.#renewAt(start)
+      this.#isAstray = error !== null
+      if (error === null) return
+      const detour = this.#source.readAround({ start, end: this.#bounds.end }, error, this.#isScan)
+      this.#rows = detour.rows
+      if (detour.rows.length > 0) return
+      start = detour.end
+    }
+  }
+
+  #readAt(iterator: NativeIterator, key: Uint8Array): unknown {
+    this.#source.binding.iterator_seek(iterator, key)
+    return this.#read(iterator, 1)
+  }
+
+  /**
+   * An iterator that has failed may repeat the error when it returns to the intact block that it read before. If a
+   * new iterator can read `key`, the cursor continues with that one, and so leaves its snapshot.
+   */
+  #renewAt(key: Uint8Array): unknown {
+    const { binding, database } = this.#source
+    const fresh = binding.iterator_init(database, optionsOf(this.#source, this.#bounds))
+    const error = this.#readAt(fresh, key)
+    binding.iterator_close(error === null ? this.#iterator! : fresh)
+    if (error === null) this.#iterator = fresh
+    return error
+  }
+
+  #isBeyond(key: Uint8Array): boolean {
+    return this.#bounds.end !== undefined && compareBytes(key, this.#bounds.end) >= 0
   }
 
   #invalidate(): boolean {
@@ -159,12 +267,12 @@ export class RocksCursor implements Cursor {
   }
 }
 
-function optionsOf({ column }: { column: Column }, { start, end }: Bounds): IteratorOptions {
+function optionsOf({ column, fillCache }: CursorSource, { start, end }: Bounds): IteratorOptions {
   const options: IteratorOptions = {
     column,
     keyEncoding: 'buffer',
     valueEncoding: 'buffer',
-    fillCache: true,
+    fillCache,
     highWaterMarkBytes: READ_BYTES_MAX,
   }
   if (start !== undefined) options.gte = start

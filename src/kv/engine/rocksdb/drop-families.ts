@@ -2,13 +2,10 @@ import { existsSync, rmSync } from 'node:fs'
 import { open, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { BinaryWriter } from '../../../base/binary.ts'
-import { crc32c } from '../../../base/crc32c.ts'
 import { errorMessage } from '../../../base/errors.ts'
 import { KEY_SPACES } from '../../../base/key-spaces.ts'
+import { maskedChecksum } from './log-format.ts'
 import { BLOCK_BYTES, FRAGMENT, HEADER_BYTES, Manifest, TAG } from './manifest.ts'
-
-/** RocksDB stores a checksum rotated and with this number added. Source: util/crc32c.h. */
-const CRC_MASK_DELTA = 0xa282ead8
 
 /**
  * Lets a release that lacks the key spaces open the database, for as long as going back to one is possible. That ends
@@ -60,13 +57,17 @@ export async function dropFamilies(directory: string, names: readonly string[]):
   await manifest.refresh()
   const end = manifest.end()
   const ids = names.flatMap((name) => (manifest.filesOf(name).size === 0 ? (manifest.idOf(name) ?? []) : []))
-  if (end === null || ids.length === 0) return
+  if (end !== null && ids.length > 0) await appendEdits(end, ids.map(dropEdit))
+}
+
+/** Appends records to the MANIFEST of a closed database, unless it continues after `end`. */
+export async function appendEdits(end: { path: string; offset: number }, edits: readonly Uint8Array[]): Promise<void> {
   const file = await open(end.path, 'a')
   try {
     if ((await file.stat()).size !== end.offset) return
     let { offset } = end
-    for (const id of ids) {
-      const record = frameRecord(dropEdit(id), offset)
+    for (const edit of edits) {
+      const record = frameRecord(edit, offset)
       await file.appendFile(record)
       offset += record.length
     }
@@ -94,11 +95,9 @@ export function frameRecord(record: Uint8Array, offset: number): Buffer {
   ])
 }
 
-/** Layout: masked checksum of the type and payload u32 LE | payload length u16 LE | type u8 | payload. */
 function fragment(type: number, payload: Uint8Array): Buffer {
   const bytes = Buffer.concat([Buffer.alloc(HEADER_BYTES - 1), Uint8Array.of(type), payload])
-  const crc = crc32c(bytes.subarray(HEADER_BYTES - 1))
-  bytes.writeUInt32LE((((crc >>> 15) | (crc << 17)) + CRC_MASK_DELTA) >>> 0, 0)
+  bytes.writeUInt32LE(maskedChecksum(bytes.subarray(HEADER_BYTES - 1)), 0)
   bytes.writeUInt16LE(payload.length, 4)
   return bytes
 }

@@ -1,426 +1,218 @@
-import { mkdir, statfs } from 'node:fs/promises'
+import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import type Binding from 'rocksdb/binding.js'
-import type { Column, Columns, Database } from 'rocksdb/binding.js'
-import { type Clock, systemClock } from '../../../base/clock.ts'
-import { BrokerError } from '../../../base/errors.ts'
-import { KEY_SPACE_NAMES } from '../../../base/key-spaces.ts'
-import { DiskEngine } from '../disk/disk-engine.ts'
-import { DiskMonitor } from '../disk/disk-monitor.ts'
-import { diskSpace } from '../disk/disk-space.ts'
-import { openFailed, readFailed } from '../disk/errors.ts'
-import { type DiskEngineOptions, GroupCommit } from '../disk/group-commit.ts'
-import type { Opened } from '../disk/storage-worker.ts'
-import { isReference, sharedKeyOf } from '../disk/value-dedup.ts'
-import { WorkerWriter } from '../disk/writer.ts'
-import {
-  type Batch,
-  type Bounds,
-  type Cursor,
-  type Engine,
-  type EngineStats,
-  FAMILIES,
-  type Family,
-  type Scan,
-} from '../engine.ts'
-import { readFirst } from '../scan.ts'
-import { RocksCursor } from './cursor.ts'
-import { closeDatabase, openDatabase, readRows } from './database.ts'
-import { FamilyDropper } from './drop-families.ts'
-import { ERASURE_KEYS, Erasures } from './erasures.ts'
-import { type DatabaseFiles, NO_FILES, readDatabaseFiles } from './files.ts'
-import { INTERNAL_FAMILY, STATE_BYTES, STATE_FLUSHES, STATE_VERSION } from './layout.ts'
-import { LogLimit } from './log-limit.ts'
-import { Manifest } from './manifest.ts'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { errorMessage } from '../../../base/errors.ts'
+import type { HealthReason } from '../../../base/health.ts'
+import { DamagedStoreError, DamageLog, type ReadOptions } from '../damage.ts'
+import { readDurable } from '../disk/durable-marker.ts'
+import { openFailed } from '../disk/errors.ts'
+import type { Batch, Bounds, Cursor, Engine, EngineStats, Family, Scan } from '../engine.ts'
+import { corruptionOf } from './corruption.ts'
+import { FileCheck } from './file-check.ts'
+import { RocksInstance, type RocksOptions } from './instance.ts'
+import { MENDING_DIRECTORY } from './layout.ts'
+import { linkWithout } from './linked-copy.ts'
+import { buildMended, finishMending, installMended, mendedDirectory } from './mend.ts'
 import { loadBinding } from './platform.ts'
-import { freeLogPreallocation } from './preallocation.ts'
-import { Prefetcher } from './prefetcher.ts'
-import { FamilyCache, ReadCache } from './read-cache.ts'
-import { Reclaimer, runPassOnThread } from './reclaimer.ts'
-import { openOptions, type TuningOptions } from './tuning.ts'
-import { Usage } from './usage.ts'
-import { ValueGc } from './value-gc.ts'
-import { Writeback } from './writeback.ts'
 
-export interface RocksOptions extends DiskEngineOptions {
-  tuning?: TuningOptions
-  /**
-   * Extra bytes allowed before deduplicated values are garbage collected. A collection starts when their total size
-   * exceeds twice the size known to be in use, plus this amount. Default 64 MiB.
-   */
-  sharedSlackBytes?: number
-  /**
-   * Scans prefetch data from disk only if the column family's files are larger than this many bytes. Smaller families
-   * fit in the page cache and do not need it. Default 256 MiB.
-   */
-  prefetchFromBytes?: number
-}
+export type { RocksOptions }
 
-/** The default values of the RocksDB engine's options. */
-const READ_CACHE_BYTES = 32 * 1024 * 1024
-const PREFETCH_FROM_BYTES = 256 * 1024 * 1024
 /**
- * The largest batched read that uses the read cache. Such a batch is a lookup that tends to be repeated, like that of a
- * reconnecting client. Larger batches read queued messages once, and would evict useful entries.
+ * The RocksDB engine. It checks the files before RocksDB opens them. If it is tolerant, it also replaces a database that
+ * damage has made read-only: reads continue meanwhile, writes wait, and open cursors fail.
  */
-const CACHED_BATCH_KEYS_MAX = 2
-/** The size in bytes of the cache for deduplicated values, which are stored once and referenced by many keys. */
-const SHARED_CACHE_BYTES = 4 * 1024 * 1024
-/**
- * A read blocks while the storage thread is in the middle of a batch that it writes in several steps. This is the
- * longest time in ms that the read sleeps before it checks again whether the batch is complete.
- */
-const STEP_WAIT_MS = 1_000
-
-/** The RocksDB engine: one database and a writer thread. Reads run on the caller's thread. */
-export class RocksEngine extends DiskEngine implements Engine {
+export class RocksEngine implements Engine {
+  readonly persistent = true
+  readonly damage: DamageLog
   /**
    * The number of write batches that the disk has lost: they had been synced, but were missing at startup. The database
    * opens after such a loss only with `acceptLoss`, so this is otherwise 0.
    */
-  readonly lost: number
-  readonly #binding: typeof Binding
-  readonly #database: Database
-  readonly #columns: Columns
-  readonly #directory: string
-  readonly #writer: WorkerWriter
-  readonly #shared: Int32Array
-  readonly #monitor: DiskMonitor<DatabaseFiles>
-  readonly #usage: Usage
-  readonly #cache: ReadCache
-  protected readonly commit: GroupCommit
-  /**
-   * A cache of recently read deduplicated values, which are stored once and referenced by many keys. They are
-   * immutable, so it needs no invalidation.
-   */
-  readonly #sharedValues = new FamilyCache(SHARED_CACHE_BYTES)
-  readonly #valueGc: ValueGc
-  readonly #erasures: Erasures
-  readonly #reclaimer: Reclaimer
-  /** Set to 1 to end a running pass of the reclaimer. */
-  readonly #stopPass = new Int32Array(new SharedArrayBuffer(4))
-  readonly #writeback: Writeback
-  readonly #dropper: FamilyDropper
-  readonly #prefetcher: Prefetcher
-  readonly #prefetchFromBytes: number
-  readonly #cursors = new Set<RocksCursor>()
-  /** True once the database is closing or closed. A native read would then crash the process. */
-  #released = false
+  lost = 0
+  readonly #options: RocksOptions
+  /** These differ only during a replacement, when the writer has failed and rejects all writes in their order. */
+  #reader!: RocksInstance
+  #writer!: RocksInstance
+  #isOpen: ((gate: string) => boolean) | null = null
+  #mending: Promise<void> | null = null
+  /** Each repeats one of the writes that were rejected during a replacement. */
+  #retries: (() => void)[] = []
+  readonly #fileCheck: FileCheck
+  #filePass: AsyncGenerator<number> | null = null
+  #closing: Promise<void> | null = null
 
-  private constructor(parts: Parts) {
-    super()
-    this.#binding = parts.binding
-    this.#database = parts.database
-    this.#columns = parts.columns
-    this.#writer = parts.writer
-    this.#shared = parts.shared
-    this.#monitor = parts.monitor
-    const { binding, database, monitor } = parts
-    const cursor = (family: Family) => this.cursor(family, {})
-    this.#usage = new Usage({ binding, database, monitor, tuning: parts.options.tuning ?? {}, cursor })
-    this.#cache = new ReadCache(parts.options.tuning?.readCacheBytes ?? READ_CACHE_BYTES)
-    const { hangMs, fatal, path, tuning = {}, clock = systemClock } = parts.options
-    this.#directory = join(path, 'rocksdb')
-    this.#writeback = new Writeback({
-      folder: this.#directory,
-      clock,
-      oldestOutput: () => Number(binding.db_get_property(database, 'rocksdb.min-obsolete-sst-number-to-keep')),
-    })
-    this.#dropper = new FamilyDropper(path)
-    const logLimit = new LogLimit(tuning)
-    this.#prefetcher = new Prefetcher(binding.db_get_handle(database))
-    this.#prefetchFromBytes = parts.options.prefetchFromBytes ?? PREFETCH_FROM_BYTES
-    this.commit = new GroupCommit({
-      writer: parts.writer,
-      clock: parts.options.clock ?? systemClock,
-      number: parts.opened.number,
-      hangMs,
-      fatal,
-      share: (familyIndex, bytes) => this.#valueGc.add(familyIndex, bytes),
-      begin: (batches) => this.#cache.begin(batches),
-      onWritten: (group) => {
-        this.#cache.onWritten()
-        this.#usage.onWritten(group)
-        monitor.onWritten(group.used)
-        this.#writeback.wrote(group.used)
-        Atomics.or(this.#shared, STATE_FLUSHES, logLimit.onWritten(group))
-        if (group.sharedId > 0) this.#valueGc.onWritten(group.sharedId)
-        for (let i = 0; i < FAMILIES.length; i++) {
-          if (group.familyBytes[i] === 0) continue
-          this.#erasures.onWritten(FAMILIES[i]!, group.familyBytes[i]!)
-          this.#reclaimer.onWritten(FAMILIES[i]!)
-        }
-      },
-    })
-    this.#valueGc = new ValueGc(
-      {
-        binding,
-        database,
-        internal: this.#columns[INTERNAL_FAMILY]!,
-        clock: parts.options.clock ?? systemClock,
-        column: (familyIndex) => this.#column(FAMILIES[familyIndex]!),
-        remove: (keys) => this.commit.removeInternal(keys).then(() => this.#reclaimer.onWritten(INTERNAL_FAMILY)),
-        openCursors: () => this.#openCursors(),
-      },
-      parts.options.sharedSlackBytes,
-    )
-    this.#erasures = new Erasures({
-      clock,
-      rows: readRows(parts, { column: this.#columns[INTERNAL_FAMILY]!, ...ERASURE_KEYS }),
-      isEmpty: (family, span) => readFirst(this.cursor(family, span), () => true) === null,
-      fileBytes: (family) => monitor.engineStats.families[family]?.bytes ?? 0,
-      remove: (keys) => this.commit.removeInternal(keys),
-    })
-    const pass = { handle: binding.db_get_handle(database), directory: this.#directory, tuning }
-    this.#reclaimer = new Reclaimer({
-      clock,
-      tuning,
-      files: () => monitor.engineStats,
-      shared: this.#valueGc,
-      erasures: this.#erasures,
-      runPass: (family, urgent, spans) =>
-        runPassOnThread({ ...pass, family, spans, urgent, unused: this.#unusedKeySpaces(), stop: this.#stopPass }),
-    })
-    this.lost = parts.opened.lost
+  private constructor(options: RocksOptions) {
+    this.#options = options
+    this.damage = new DamageLog(options.tolerant)
+    this.#fileCheck = new FileCheck(join(options.path, 'rocksdb'), true)
   }
 
   /** Opens or creates the database. Rejects with STORAGE_FAILED and the reason if it cannot be used. */
   static async open(options: RocksOptions): Promise<RocksEngine> {
-    const { path, acceptLoss = false } = options
-    const directory = join(path, 'rocksdb')
-    const binding = await loadBinding()
+    const { path, acceptLoss } = options
+    await loadBinding()
+    const engine = new RocksEngine(options)
     try {
-      await mkdir(directory, { recursive: true, mode: 0o700 })
-      const tuning = { diskBytes: diskSpace(path, await statfs(path)).totalBytes, ...options.tuning }
-      const stored = await storedFamilies(directory)
-      const { database, columns } = await openDatabase(binding, directory, openOptions(tuning, stored))
-      const shared = new Int32Array(new SharedArrayBuffer(STATE_BYTES))
-      const setup = {
-        worker: new URL('./worker.js', import.meta.url),
-        markerPath: join(path, 'durable'),
-        acceptLoss,
-        data: { handle: binding.db_get_handle(database), state: shared, tuning },
-      }
-      try {
-        await freeLogPreallocation(binding, database, directory)
-        let engine: RocksEngine | null = null
-        const { writer, opened } = await WorkerWriter.open(setup, (error) => {
-          if (engine !== null) engine.commit.fail(error)
-        })
-        const monitor = watchFiles(path, options.clock ?? systemClock)
-        await monitor.start()
-        engine = new RocksEngine({
-          options: { ...options, tuning },
-          binding,
-          database,
-          columns,
-          writer,
-          shared,
-          monitor,
-          opened,
-        })
-        return engine
-      } catch (error) {
-        await closeDatabase(binding, database)
-        throw error
-      }
-    } catch (cause) {
-      throw openFailed(path, cause as Error)
+      finishMending(path)
+      await mkdir(join(path, 'rocksdb'), { recursive: true, mode: 0o700 })
+      const durable = readDurable(join(path, 'durable')) ?? 0
+      for await (const _ of new FileCheck(join(path, 'rocksdb'), false).pass(durable));
+    } catch (error) {
+      const isAccepted = acceptLoss && error instanceof DamagedStoreError && error.kind === 'lost-writes'
+      if (!isAccepted) throw openFailed(path, error as Error)
+      // The loss of an early log does not show in the number of the last batch.
+      engine.lost = 1
     }
+    engine.#use(await engine.#openInstance())
+    engine.lost = Math.max(engine.lost, engine.#writer.lost)
+    return engine
   }
 
-  get(family: Family, key: Uint8Array): Uint8Array | undefined {
-    const cache = this.#cache.of(family)
-    if (cache === undefined) return this.#getStored(family, key)
-    const known = cache.find(key)
-    if (known !== undefined) return known.value
-    const value = this.#getStored(family, key)
-    cache.keep(key, value)
-    return value
+  get(family: Family, key: Uint8Array, options?: ReadOptions): Uint8Array | undefined {
+    return this.#reader.get(family, key, options)
   }
 
-  getMany(family: Family, keys: readonly Uint8Array[]): (Uint8Array | undefined)[] {
-    const cache = keys.length <= CACHED_BATCH_KEYS_MAX ? this.#cache.of(family) : undefined
-    if (cache === undefined) return this.#getManyStored(family, keys)
-    const known = keys.map((key) => cache.find(key))
-    if (known.every((entry) => entry !== undefined)) return known.map(({ value }) => value)
-    const values = this.#getManyStored(family, keys)
-    for (let i = 0; i < keys.length; i++) if (known[i] === undefined) cache.keep(keys[i]!, values[i])
-    return values
+  getMany(family: Family, keys: readonly Uint8Array[], options?: ReadOptions): (Uint8Array | undefined)[] {
+    return this.#reader.getMany(family, keys, options)
   }
 
-  cursor(family: Family, bounds: Bounds): Cursor {
-    const source = {
-      binding: this.#binding,
-      database: this.#database,
-      column: this.#column(family),
-      resolve: this.#resolve,
-    }
-    const released = (cursor: RocksCursor) => void this.#cursors.delete(cursor)
-    const cursor = this.#readConsistent(() => new RocksCursor(source, bounds, released))
-    this.#cursors.add(cursor)
-    return cursor
+  cursor(family: Family, bounds: Bounds, options?: ReadOptions): Cursor {
+    return this.#reader.cursor(family, bounds, options)
   }
 
   prefetch(family: Family, scan: Scan): Promise<void> | null {
-    const inFiles = this.#monitor.engineStats.families[family]?.bytes ?? 0
-    return inFiles < this.#prefetchFromBytes ? null : this.#prefetcher.prefetch(family, scan)
+    return this.#reader.prefetch(family, scan)
   }
 
   write(batch: Batch): Promise<void> {
-    return this.commit.write(batch, this.#released ? undefined : this.#erasures.record(batch))
+    return new Promise((resolve, reject) => this.#write(batch, resolve, reject))
   }
 
-  /**
-   * Returns the total size of the values that are stored once and shared by many keys, and whether their garbage
-   * collection is running.
-   */
-  shared(): { bytes: number; sweeping: boolean } {
-    return { bytes: this.#valueGc.bytes, sweeping: this.#valueGc.running }
+  async verifyFiles(bytesMax: number): Promise<boolean> {
+    if (this.#mending !== null || this.#closing !== null) return true
+    const pass = (this.#filePass ??= this.#fileCheck.pass(this.durable()))
+    try {
+      for (let bytes = 0, step = await pass.next(); step.done !== true; step = await pass.next()) {
+        bytes += step.value
+        if (bytes >= bytesMax) return false
+      }
+    } catch (error) {
+      const isGone = (error as NodeJS.ErrnoException).code === 'ENOENT'
+      // The advice after the semicolon is meant for a start. After any other error, the next pass tries again.
+      const reason = isGone ? 'the directory "rocksdb" is missing' : errorMessage(error).split(';')[0]!
+      const isDamage = (isGone || error instanceof DamagedStoreError) && pass === this.#filePass
+      if (isDamage) this.damage.report({ family: null, reason: reason.replace(/^batch \d+ was durable, but /, '') })
+    }
+    this.#filePass = null
+    return true
   }
 
-  /** The sequence number of the last write batch that is visible to reads. */
+  between<Result>(work: () => Result): Promise<Result> {
+    return this.#writer.between(work)
+  }
+
+  durable(): number {
+    return this.#writer.durable()
+  }
+
   lastWritten(): number {
-    return this.commit.lastWritten
+    return this.#writer.lastWritten()
+  }
+
+  health(): HealthReason[] {
+    return this.#writer.health()
+  }
+
+  shared(): { bytes: number; sweeping: boolean } {
+    return this.#reader.shared()
   }
 
   stats(): EngineStats {
-    const { freeBytes, diskBytes, engineStats } = this.#monitor
-    const pressure = this.#usage.pressure(this.commit.oldestWriteMs)
-    return { freeBytes, diskBytes, compactionBytes: engineStats.compactionBytes, ...this.commit.counts, pressure }
-  }
-
-  reclaim(): void {
-    this.#reclaimer.hurry()
-  }
-
-  useGates(isOpen: (gate: string) => boolean): void {
-    this.#dropper.useGates(isOpen)
+    const stats = this.#reader.stats()
+    if (this.#mending !== null) stats.pressure!.stalled = true
+    return stats
   }
 
   bytes(family: Family): number {
-    return this.#usage.bytes(family)
+    return this.#reader.bytes(family)
   }
 
-  protected async closeOnce(): Promise<void> {
-    this.#valueGc.stop()
-    Atomics.store(this.#stopPass, 0, 1)
-    const passEnded = this.#reclaimer.stop()
-    await this.commit.close()
-    this.#monitor.stop()
-    await this.#writeback.stop()
-    await this.#prefetcher.close()
-    await passEnded
-    await this.#writer.close()
-    const unused = this.#unusedKeySpaces()
-    this.#released = true
-    for (const cursor of this.#cursors) cursor.close()
-    await closeDatabase(this.#binding, this.#database)
-    await this.#dropper.afterClose(unused)
+  reclaim(): void {
+    this.#writer.reclaim()
   }
 
-  /** Returns the families of the key spaces that this database has never stored. */
-  #unusedKeySpaces(): Family[] {
+  useGates(isOpen: (gate: string) => boolean): void {
+    this.#isOpen = isOpen
+    this.#writer.useGates(isOpen)
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#closeOnce()
+    return this.#closing
+  }
+
+  async #closeOnce(): Promise<void> {
+    if (this.#mending !== null) await this.#mending
+    await Promise.all([this.#endFilePass(), this.#writer.close(), this.#reader.close()])
+  }
+
+  #write(batch: Batch, resolve: () => void, reject: (error: unknown) => void): void {
+    this.#writer.write(batch).then(resolve, (error: unknown) => {
+      if (this.#mending === null) reject(error)
+      else this.#retries.push(() => this.#write(batch, resolve, reject))
+    })
+  }
+
+  #openInstance(): Promise<RocksInstance> {
+    return RocksInstance.open({ ...this.#options, fatal: (error) => this.#onFailure(error) }, this.damage)
+  }
+
+  #use(instance: RocksInstance): void {
+    this.#reader = instance
+    this.#writer = instance
+    if (this.#isOpen !== null) instance.useGates(this.#isOpen)
+  }
+
+  #onFailure(error: Error): void {
+    const corruption = corruptionOf(error)
+    if (corruption !== null) this.damage.report({ family: null, reason: corruption.reason })
+    const canMend = this.damage.tolerant && this.#mending === null && this.#closing === null
+    if (corruption !== null && canMend) this.#mending = this.#mend(corruption.table, error)
+    else this.#options.fatal?.(error)
+  }
+
+  async #mend(table: number, cause: Error): Promise<void> {
+    const { path, fatal } = this.#options
     try {
-      return this.commit.failed ? [] : KEY_SPACE_NAMES.filter((family) => this.#usage.isUnused(family))
-    } catch {
-      // A family that cannot be read may have data.
-      return []
+      await this.#endFilePass()
+      await buildMended(path, table, this.#writer)
+      // RocksDB's directory cannot be renamed while it is open, so a second copy serves the reads meanwhile.
+      const standInPath = join(path, MENDING_DIRECTORY, 'reading')
+      await linkWithout(mendedDirectory(path), join(standInPath, 'rocksdb'), [])
+      const standInOptions = { ...this.#options, path: standInPath, acceptLoss: true, fatal: undefined }
+      const standIn = await RocksInstance.open(standInOptions, this.damage)
+      this.#reader = standIn
+      await this.#writer.retire()
+      installMended(path)
+      const mended = await this.#openInstance()
+      this.#reader = mended
+      await standIn.retire()
+      finishMending(path)
+      // All rejected writes are queued by then.
+      await nextTurn()
+      this.#use(mended)
+    } catch (error) {
+      fatal?.(
+        new DamagedStoreError('unreadable', `${cause.message}; mending failed: ${errorMessage(error)}`, { cause }),
+      )
     }
+    this.#mending = null
+    for (const retry of this.#retries.splice(0)) retry()
   }
 
-  #getStored(family: Family, key: Uint8Array): Uint8Array | undefined {
-    const options = { column: this.#column(family) }
-    return this.#readConsistent(() => {
-      try {
-        const stored = this.#binding.db_get_many_sync(this.#database, [key], options)[0]
-        return stored === undefined ? undefined : this.#resolve(stored)
-      } catch (cause) {
-        throw readFailed(cause)
-      }
-    })
+  async #endFilePass(): Promise<void> {
+    const pass = this.#filePass
+    this.#filePass = null
+    await pass?.return(undefined)
   }
-
-  #getManyStored(family: Family, keys: readonly Uint8Array[]): (Uint8Array | undefined)[] {
-    const options = { column: this.#column(family) }
-    return this.#readConsistent(() => {
-      try {
-        return this.#binding.db_get_many_sync(this.#database, keys, options).map((stored, i) => {
-          if (stored === null) return this.#getStored(family, keys[i]!)
-          return stored === undefined ? undefined : this.#resolve(stored)
-        })
-      } catch (cause) {
-        throw readFailed(cause)
-      }
-    })
-  }
-
-  readonly #resolve = (stored: Uint8Array): Uint8Array => (isReference(stored) ? this.#getShared(stored) : stored)
-
-  #getShared(reference: Uint8Array): Uint8Array {
-    const key = sharedKeyOf(reference)
-    const known = this.#sharedValues.find(key)?.value
-    if (known !== undefined) return known
-    const options = { column: this.#columns[INTERNAL_FAMILY]! }
-    const value = this.#binding.db_get_many_sync(this.#database, [key], options)[0]
-    if (value === undefined)
-      throw readFailed(new Error('a key refers to a deduplicated value that is missing from the database'))
-    this.#sharedValues.keep(key, value)
-    return value
-  }
-
-  /**
-   * Records the database cursors that are open now. Returns a function that reports whether all of them have since
-   * been closed.
-   */
-  #openCursors(): () => boolean {
-    const open = [...this.#cursors]
-    return () => open.every((cursor) => !this.#cursors.has(cursor))
-  }
-
-  /**
-   * Runs a read so that it never sees a partly written batch. The storage thread writes some batches in several steps.
-   * The read waits while such a batch is being written, and is repeated if one started during the read (a seqlock).
-   */
-  #readConsistent<Result>(read: () => Result): Result {
-    if (this.#released) throw new BrokerError('CLOSED', 'Cannot read from the database: it has already been closed')
-    for (;;) {
-      const version = Atomics.load(this.#shared, STATE_VERSION)
-      if (version % 2 !== 0) {
-        Atomics.wait(this.#shared, STATE_VERSION, version, STEP_WAIT_MS)
-        continue
-      }
-      const result = read()
-      if (Atomics.load(this.#shared, STATE_VERSION) === version) return result
-      if (result instanceof RocksCursor) result.close()
-    }
-  }
-
-  #column(family: Family): Column {
-    return this.#columns[family]!
-  }
-}
-
-interface Parts {
-  options: RocksOptions
-  binding: typeof Binding
-  database: Database
-  columns: Columns
-  writer: WorkerWriter
-  shared: Int32Array
-  monitor: DiskMonitor<DatabaseFiles>
-  opened: Opened
-}
-
-/** Returns the families of a closed database. A new one has none, and RocksDB reports a damaged one when it opens. */
-async function storedFamilies(directory: string): Promise<DatabaseFiles['families']> {
-  const manifest = new Manifest(directory)
-  await manifest.refresh().catch(() => {})
-  return manifest.families() ?? {}
-}
-
-function watchFiles(path: string, clock: Clock): DiskMonitor<DatabaseFiles> {
-  const directory = join(path, 'rocksdb')
-  const manifest = new Manifest(directory)
-  return new DiskMonitor(path, clock, () => readDatabaseFiles(directory, manifest), NO_FILES)
 }

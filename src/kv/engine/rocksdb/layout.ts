@@ -7,6 +7,8 @@ export const INTERNAL_FAMILY = 'default'
  * is complete, so that the engine can finish it after a crash.
  */
 export const PENDING_KEY = Buffer.from('pending')
+/** The directory in the store for the scratch databases that damage makes necessary. */
+export const MENDING_DIRECTORY = 'mending'
 
 /**
  * The position in shared memory of a counter that keeps readers from seeing a half-applied write batch (a seqlock). The

@@ -65,6 +65,8 @@ export class Manifest {
   #names = new Map<number, string>()
   #files = new Map<number, Map<number, File>>()
   #broken = false
+  /** The number of the first write-ahead log that the database still needs. */
+  firstLog = 0
 
   constructor(directory: string) {
     this.#directory = directory
@@ -168,6 +170,7 @@ export class Manifest {
       this.#broken = true
       return
     }
+    this.firstLog = Math.max(this.firstLog, edit.minLog ?? 0)
     if (edit.dropped) {
       this.#names.delete(edit.family)
       this.#files.delete(edit.family)

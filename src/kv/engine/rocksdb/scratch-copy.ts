@@ -15,7 +15,11 @@ export async function copyToScratch(from: string, to: string): Promise<void> {
   await manifest.refresh().catch(() => {})
   for (const name of readdirSync(from)) {
     const isTable = name.endsWith('.sst')
-    if (isTable ? !manifest.has(Number.parseInt(name, 10)) : !/^(CURRENT|IDENTITY|MANIFEST-\d+|\d+\.log)$/.test(name))
+    if (
+      isTable
+        ? !manifest.has(Number.parseInt(name, 10))
+        : !/^(CURRENT|IDENTITY|lengths|MANIFEST-\d+|\d+\.log)$/.test(name)
+    )
       continue
     // Windows allows symbolic links only with a privilege.
     if (isTable && process.platform !== 'win32') symlinkSync(join(from, name), join(to, name))

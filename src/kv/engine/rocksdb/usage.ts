@@ -36,7 +36,7 @@ export class Usage {
    * which are compressed below level 1, plus an estimate of its memtables. Takes up to 50 us.
    */
   bytes(family: Family): number {
-    const counted = countFirst(this.#source.cursor(family))
+    const counted = countFirst(() => this.#source.cursor(family))
     if (counted.all) return counted.bytes
     const inFiles = this.#source.monitor.engineStats.families[family]?.bytes ?? 0
     const inMemory = Math.min(this.#written[FAMILIES.indexOf(family)]!, flushedBytes(this.#source.tuning, family))

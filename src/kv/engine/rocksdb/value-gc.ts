@@ -11,6 +11,7 @@ import {
   sharedFamilyIndexOf,
   sharedIdOf,
 } from '../disk/value-dedup.ts'
+import { corruptionOf } from './corruption.ts'
 import { withIterator } from './database.ts'
 
 export interface ValueGcSource {
@@ -26,6 +27,8 @@ export interface ValueGcSource {
    * waits for that before it deletes values, because those cursors might still read them.
    */
   openCursors(): () => boolean
+  /** Reports a damaged block. It may hide references, so the collection is abandoned. */
+  onDamage(reason: string): void
   clock: Clock
 }
 
@@ -83,10 +86,11 @@ export class ValueGc {
   constructor(source: ValueGcSource, slackBytes = SLACK_BYTES) {
     this.#source = source
     this.#slackBytes = slackBytes
-    this.#lastId = this.#findLastId()
+    // No id exceeds RocksDB's sequence number. The last stored id would be reused if damage had destroyed its value.
+    this.#lastId = source.binding.db_get_latest_sequence(source.database)
     this.#writtenId = this.#lastId
     this.#countTo = this.#lastId
-    if (this.#lastId === 0) this.#phase = 'idle'
+    if (!this.#hasValues()) this.#phase = 'idle'
     else this.#scheduleSlice()
   }
 
@@ -146,6 +150,20 @@ export class ValueGc {
   #slice(): void {
     this.#stopTimer = null
     if (this.#stopped) return
+    try {
+      this.#work()
+    } catch (error) {
+      const corruption = corruptionOf(error)
+      if (corruption === null) throw error
+      // Without a complete count, a later collection could overlook a family.
+      if (this.#phase === 'count') this.stop()
+      else this.#phase = 'idle'
+      this.#usedBytes = this.#bytes
+      this.#source.onDamage(corruption.reason)
+    }
+  }
+
+  #work(): void {
     if (this.#phase === 'count') this.#count()
     else if (this.#phase === 'mark') this.#mark()
     else if (this.#phase === 'wait' && this.#cursorsClosed()) this.#phase = 'remove'
@@ -243,12 +261,16 @@ export class ValueGc {
     return page !== undefined && (page[(id % PAGE_IDS) >> 3]! & (1 << (id & 7))) !== 0
   }
 
-  #findLastId(): number {
+  #hasValues(): boolean {
     const { binding, internal } = this.#source
-    const options = { column: internal, values: false, reverse: true, gte: SHARED_PREFIX, lt: SHARED_END }
+    const options = { column: internal, values: false, gte: SHARED_PREFIX, lt: SHARED_END }
     return withIterator(this.#source, options, (iterator) => {
-      const [key] = binding.iterator_nextv_sync(iterator, 1).rows
-      return key === undefined ? 0 : sharedIdOf(key)
+      try {
+        return binding.iterator_nextv_sync(iterator, 1).rows.length > 0
+      } catch {
+        // The count meets the same error, and reports it.
+        return true
+      }
     })
   }
 }

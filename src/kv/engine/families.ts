@@ -1,0 +1,11 @@
+import { KEY_SPACE_NAMES } from '../../base/key-spaces.ts'
+
+/** The column families of the storage engine. Do not reorder them: the disk format depends on the positions. */
+export const FAMILIES = ['raft', 'meta', 'dist', 'inbox', 'retain', 'cluster', ...KEY_SPACE_NAMES] as const
+export type Family = (typeof FAMILIES)[number]
+
+/** A key range with an inclusive start and an exclusive end. An undefined bound is unlimited. */
+export interface Bounds {
+  start?: Uint8Array | undefined
+  end?: Uint8Array | undefined
+}

@@ -1,0 +1,119 @@
+import { fstatSync } from 'node:fs'
+import { join } from 'node:path'
+import { DamageError, type DamageLog } from '../damage.ts'
+import { PageSet } from './page.ts'
+import { PageFile } from './page-source.ts'
+import { SIGNAL } from './signals.ts'
+import { fileDamage, Snapshot } from './snapshot.ts'
+import { isRolledBack, readMetas } from './state.ts'
+import type { Commit } from './store-file.ts'
+import { Survey } from './survey.ts'
+
+interface Held {
+  snapshot: Snapshot
+  serial: number
+  users: number
+}
+
+/** A survey holds a snapshot, and so makes the file grow. It is abandoned after this much growth. */
+const SURVEY_GROWTH_BYTES_MAX = 64 * 1024 * 1024
+
+/** The snapshots that the engine's thread reads. The storage thread preserves the pages of the oldest and all later. */
+export class Snapshots {
+  readonly #path: string
+  readonly #signals: Int32Array
+  readonly #log: DamageLog
+  /** The oldest is first, and the last is the latest. */
+  #held: Held[] = []
+  #isChecked = false
+  #audit: { survey: Survey; walk: Generator<void>; lastPage: number; release: () => void } | null = null
+
+  constructor(path: string, signals: Int32Array, log: DamageLog) {
+    this.#path = join(path, 'data.mdb')
+    this.#signals = signals
+    this.#log = log
+  }
+
+  get latest(): Snapshot {
+    return this.#held[this.#held.length - 1]!.snapshot
+  }
+
+  /** Returns the latest snapshot. An older copy of the file has valid pages, so each tick first rules that out. */
+  forReading(): Snapshot {
+    const { latest } = this
+    if (this.#isChecked) return latest
+    if (isRolledBack(latest.source.file, latest.source.state)) {
+      const damage = fileDamage('it was rolled back')
+      this.#log.report(damage)
+      throw new DamageError(damage)
+    }
+    this.#isChecked = true
+    setImmediate(() => (this.#isChecked = false))
+    return latest
+  }
+
+  onCommit({ state, serial, isNewFile, free: bits }: Commit): void {
+    const previous = isNewFile ? null : this.latest.source
+    const file = previous?.file ?? new PageFile(this.#path)
+    const free = bits === null ? (previous?.free ?? null) : { transaction: state.transaction, pages: new PageSet(bits) }
+    const onSurvey = () => this.#requestRewrite(file)
+    this.#held.push({ snapshot: new Snapshot({ file, state, free, log: this.#log, onSurvey }), serial, users: 0 })
+    if (isNewFile) Atomics.store(this.#signals, SIGNAL.rewrite, 0)
+    const grownBytes = (state.lastPage - (this.#audit?.lastPage ?? state.lastPage)) * state.pageBytes
+    if (isNewFile || grownBytes > SURVEY_GROWTH_BYTES_MAX) {
+      this.#audit?.walk.return(undefined)
+      this.#audit?.release()
+    }
+    this.#prune()
+  }
+
+  /** Keeps the latest snapshot readable until the returned function is called. */
+  hold(): () => void {
+    let held = this.#held.at(-1)
+    held!.users++
+    return () => {
+      if (held !== undefined && --held.users === 0 && held !== this.#held.at(-1)) this.#prune()
+      held = undefined
+    }
+  }
+
+  /** Continues a survey of the file. Returns true at its end. */
+  audit(bytesMax: number): boolean {
+    const { file, state } = this.latest.source
+    if (this.#audit === null) {
+      const survey = new Survey(file, state)
+      if (fstatSync(file.descriptor).nlink === 0) survey.problem ??= 'it was deleted or replaced'
+      if (readMetas(file).length < 2) survey.problem ??= 'a meta page is damaged'
+      if (isRolledBack(file, state)) survey.problem = 'it was rolled back'
+      this.#audit = { survey, walk: survey.walk(), lastPage: state.lastPage, release: this.hold() }
+    }
+    const { survey, walk, release } = this.#audit
+    for (let bytes = state.pageBytes; survey.problem === null && !walk.next().done; bytes += state.pageBytes)
+      if (bytes >= bytesMax && survey.problem === null) return false
+    this.#audit = null
+    release()
+    if (survey.problem === null) return true
+    this.#requestRewrite(file)
+    this.#log.report(fileDamage(survey.problem))
+    return true
+  }
+
+  close(): void {
+    for (const file of this.#files()) file.close()
+  }
+
+  #requestRewrite(file: PageFile): void {
+    if (file === this.latest.source.file) Atomics.store(this.#signals, SIGNAL.rewrite, 1)
+  }
+
+  #prune(): void {
+    const before = this.#files()
+    this.#held = this.#held.filter(({ users }, index, all) => users > 0 || index === all.length - 1)
+    if (before.size > 1) for (const file of before) if (!this.#files().has(file)) file.close()
+    Atomics.store(this.#signals, SIGNAL.oldestState, this.#held[0]!.serial)
+  }
+
+  #files(): Set<PageFile> {
+    return new Set(this.#held.map(({ snapshot }) => snapshot.source.file))
+  }
+}

@@ -1,0 +1,170 @@
+/**
+ * Checks RocksDB's files without RocksDB. Opening a database accepts some losses silently, and then deletes the files
+ * from which the data could be salvaged. An open database does not read its logs again, or the blocks in its cache.
+ */
+import { readdir, stat } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { crc32 } from 'node:zlib'
+import { BrokerError } from '../../../base/errors.ts'
+import { DamagedStoreError } from '../damage.ts'
+import { decodeNumber, LAST_BATCH_KEY } from '../disk/layout.ts'
+import { lostWrites } from '../disk/open-checks.ts'
+import { fileName, type KnownFiles, manifestNumber, numbersOf, readFileMarker } from './file-marker.ts'
+import { piecesOf, scanLog } from './log-format.ts'
+import { Manifest } from './manifest.ts'
+
+/** A write starts with its first sequence number u64 LE and its count u32 LE. */
+const WRITE_HEADER_BYTES = 12
+/** The write of a group ends with these bytes and the number of its last batch. */
+const NUMBER_PUT = Buffer.concat([Buffer.of(1, LAST_BATCH_KEY.length), LAST_BATCH_KEY, Buffer.of(8)])
+/** The tables of a larger family are left to scans, which find few of its blocks in the cache. */
+const HASHED_FAMILY_BYTES_MAX = 256 * 1024 * 1024
+
+export class FileCheck {
+  readonly #directory: string
+  /** What earlier passes saw of an open database: the CRC of each table, and the length of each log. */
+  readonly #seen: Map<string, number> | null
+
+  constructor(directory: string, isOpen: boolean) {
+    this.#directory = directory
+    this.#seen = isOpen ? new Map() : null
+  }
+
+  /**
+   * Yields the number of bytes after each read, and throws DamagedStoreError at the first damage.
+   * @param durable the number of a batch that is known to be durable
+   */
+  async *pass(durable: number): AsyncGenerator<number> {
+    const known = await readFileMarker(this.#directory)
+    const names = await readdir(this.#directory)
+    const isNew = !names.includes('CURRENT') && !names.some((name) => /\.(sst|log)$/.test(name))
+    if (isNew && this.#seen === null) return
+    for (const name of this.#seen?.keys() ?? []) if (!names.includes(name)) this.#seen?.delete(name)
+    const manifest = new Manifest(this.#directory)
+    await refresh(manifest)
+    // A later release may write records that are unknown here. RocksDB then has to judge the files.
+    if (manifest.end() === null && this.#seen === null) return
+    yield* this.#checkManifest(manifest, known, names)
+    yield* this.#checkTables(manifest)
+    const isCurrent = known?.manifest === manifestNumber(manifest.end()?.path ?? '')
+    yield* this.#checkLogs(manifest, [...numbersOf(names, 'log'), ...(isCurrent ? known.logs : [])], durable)
+  }
+
+  async *#checkManifest(manifest: Manifest, known: KnownFiles | null, names: string[]): AsyncGenerator<number> {
+    const path = manifest.end()?.path
+    if (path === undefined) throw unreadable('the MANIFEST is damaged')
+    let validBytes = 0
+    let hasGap = false
+    let isBroken = false
+    const record = (_: Buffer[], end: number) => (hasGap ? (isBroken = true) : (validBytes = end))
+    yield* scanLog(path, { record, gap: () => (hasGap = true) })
+    const number = manifestNumber(path)
+    if (known !== null && known.manifest >= number) {
+      isBroken ||= known.manifest > number || validBytes < known.manifestBytes
+    } else if (hasGap && this.#seen === null) {
+      // If a crash interrupted the record of a new table, the log from which the table was made still exists.
+      const [firstLog = Number.POSITIVE_INFINITY] = numbersOf(names, 'log')
+      isBroken ||= numbersOf(names, 'sst').some((table) => !manifest.has(table) && table < firstLog)
+    }
+    if (isBroken || validBytes === 0) throw unreadable(`${basename(path)} is truncated or damaged`)
+  }
+
+  async *#checkTables(manifest: Manifest): AsyncGenerator<number> {
+    for (const [family, { bytes: familyBytes }] of Object.entries(manifest.families() ?? {})) {
+      for (const [number, { bytes }] of [...manifest.filesOf(family)]) {
+        const name = fileName(number, 'sst')
+        try {
+          const { size } = await stat(join(this.#directory, name))
+          if (size !== bytes) throw unreadable(`${name} has ${size} of ${bytes} bytes`)
+          if (this.#seen !== null && familyBytes <= HASHED_FAMILY_BYTES_MAX) yield* this.#hash(name, this.#seen)
+        } catch (error) {
+          if (!isMissing(error)) throw error
+          await refresh(manifest)
+          if (manifest.has(number)) throw unreadable(`${name} is missing`)
+        }
+      }
+    }
+  }
+
+  async *#hash(name: string, seen: Map<string, number>): AsyncGenerator<number> {
+    let crc = 0
+    for await (const piece of piecesOf(join(this.#directory, name))) {
+      crc = crc32(piece, crc)
+      yield piece.length
+    }
+    const before = seen.get(name) ?? crc
+    seen.set(name, crc)
+    if (before !== crc) throw unreadable(`${name} has changed on the disk`)
+  }
+
+  /** RocksDB replays the logs up to their first gap. That is harmless only if no durable batch follows the gap. */
+  async *#checkLogs(manifest: Manifest, numbers: number[], durable: number): AsyncGenerator<number> {
+    const replay = new Replay()
+    const needed = [...new Set(numbers)].filter((number) => number >= manifest.firstLog).sort((a, b) => a - b)
+    for (const number of needed) {
+      const name = fileName(number, 'log')
+      const path = join(this.#directory, name)
+      try {
+        const { size } = await stat(path)
+        if (size < (this.#seen?.get(name) ?? 0)) throw lostWrites(durable, `has a truncated ${name}`)
+        this.#seen?.set(name, size)
+        yield* scanLog(path, replay)
+        // RocksDB begins a new log only after a write to the previous one.
+        if (size === 0 && number !== needed.at(-1)) replay.gap()
+      } catch (error) {
+        if (!isMissing(error)) throw error
+        await refresh(manifest)
+        if (number < manifest.firstLog || durable === 0) return
+        throw lostWrites(durable, `lacks ${name}`)
+      }
+    }
+    if (replay.last !== null && replay.last < durable) throw lostWrites(durable, `ends at batch ${replay.last}`)
+    if (replay.afterGap !== null && replay.afterGap <= durable)
+      throw lostWrites(durable, `has a gap before batch ${replay.afterGap}`)
+  }
+}
+
+/** Follows the batch numbers in the write-ahead log. */
+class Replay {
+  /** The last batch before the first gap, and the first after it. */
+  last: number | null = null
+  afterGap: number | null = null
+  #hasGap = false
+  #nextSequence: number | null = null
+
+  gap(): void {
+    this.#hasGap = true
+  }
+
+  record(fragments: Buffer[]): void {
+    const head = fragments.length === 1 ? fragments[0]! : Buffer.concat(fragments, WRITE_HEADER_BYTES)
+    if (head.length < WRITE_HEADER_BYTES) return
+    const sequence = head.readUIntLE(0, 6)
+    if (sequence > (this.#nextSequence ?? sequence)) this.gap()
+    this.#nextSequence = sequence + head.readUInt32LE(8)
+    const tail = fragments.length === 1 ? head : Buffer.concat(fragments.slice(-2))
+    if (!tail.subarray(-NUMBER_PUT.length - 8, -8).equals(NUMBER_PUT)) return
+    // A value at the end of another write could imitate a number, so numbers only grow.
+    const number = Math.max(decodeNumber(tail.subarray(-8)), this.last ?? 0)
+    if (!this.#hasGap) this.last = number
+    else if (number !== this.last) this.afterGap ??= number
+  }
+}
+
+async function refresh(manifest: Manifest): Promise<void> {
+  try {
+    await manifest.refresh()
+  } catch (error) {
+    const { syscall, code } = error as NodeJS.ErrnoException
+    const isDamage = error instanceof BrokerError || syscall === undefined || isMissing(error) || code === 'EISDIR'
+    throw isDamage ? unreadable('CURRENT or the MANIFEST is missing or damaged') : error
+  }
+}
+
+function isMissing(error: unknown): boolean {
+  return ['ENOENT', 'ENOTDIR', 'ENAMETOOLONG', 'EIO'].includes((error as NodeJS.ErrnoException).code ?? '')
+}
+
+function unreadable(message: string): DamagedStoreError {
+  return new DamagedStoreError('unreadable', message)
+}

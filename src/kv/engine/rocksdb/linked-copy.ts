@@ -1,0 +1,50 @@
+import { constants, copyFile, link, mkdir, readdir, readFile, rm, truncate } from 'node:fs/promises'
+import { join } from 'node:path'
+import { BinaryWriter } from '../../../base/binary.ts'
+import { keyAfter } from '../bytes.ts'
+import type { Span } from '../engine.ts'
+import { appendEdits } from './drop-families.ts'
+import { fileName, numbersOf } from './file-marker.ts'
+import { Manifest, TAG } from './manifest.ts'
+import { COLUMN_NAMES, type ColumnName } from './tuning.ts'
+
+export interface DroppedTable extends Span {
+  family: ColumnName
+}
+
+/**
+ * Builds a database in `to` from the one in `from`, without some of its tables. Older versions of their records
+ * reappear in it. The other tables are hard links. If `from` is open and replaces a file meanwhile, this rejects.
+ */
+export async function linkWithout(from: string, to: string, tables: readonly number[]): Promise<DroppedTable[]> {
+  await rm(to, { recursive: true, force: true })
+  await mkdir(to, { recursive: true, mode: 0o700 })
+  const copy = (name: string) => copyFile(join(from, name), join(to, name), constants.COPYFILE_FICLONE)
+  // The logs are listed before the MANIFEST is copied, so that none that it needs can vanish unnoticed.
+  const logs = numbersOf(await readdir(from), 'log')
+  await copy('CURRENT')
+  await copy((await readFile(join(to, 'CURRENT'), 'utf8')).trim())
+  const manifest = new Manifest(to)
+  await manifest.refresh()
+  const end = manifest.end()
+  if (end === null) throw new Error('the MANIFEST is damaged')
+  const dropped: DroppedTable[] = []
+  const edits: Uint8Array[] = []
+  for (const family of COLUMN_NAMES) {
+    for (const [number, { level, firstKey, lastKey }] of manifest.filesOf(family)) {
+      const name = fileName(number, 'sst')
+      if (!tables.includes(number)) {
+        await link(join(from, name), join(to, name)).catch(() => copy(name))
+        continue
+      }
+      const edit = new BinaryWriter(32)
+      for (const value of [TAG.deletedFile, level, number, TAG.family, manifest.idOf(family) ?? 0]) edit.varint(value)
+      edits.push(edit.view())
+      dropped.push({ family, start: firstKey, end: keyAfter(lastKey) })
+    }
+  }
+  for (const number of logs) if (number >= manifest.firstLog) await copy(fileName(number, 'log'))
+  await truncate(end.path, end.offset)
+  await appendEdits(end, edits)
+  return dropped
+}
