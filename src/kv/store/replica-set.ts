@@ -157,13 +157,12 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /** Halts a replica whose data the observer cannot read, so that the node still starts and serves its other ranges. */
-  #loadObserver({ id, descriptor, range }: Replica): void {
+  #loadObserver({ descriptor, range }: Replica): void {
     try {
       this.observer.opened(descriptor, range.reader)
     } catch (error) {
       if (!(error instanceof DamageError) || !hasOtherVoters(descriptor, this.#context.storeId)) throw error
-      range.halt(error.message)
-      this.#context.outvoted(id)
+      range.haltUnreadable(error)
     }
   }
 

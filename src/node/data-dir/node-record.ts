@@ -20,6 +20,8 @@ export interface NodeRecord {
   leaseIncarnation: number
   /** The gossip generations of the latest starts, newest first. A start that has not recorded its own has a 0. */
   generations: number[]
+  /** The latest known start of each other node that is a voter of a local range. */
+  peerStarts: Record<string, { generation: number; incarnation: number }>
   /** A write batch that was durable in the store. */
   batch: number
   /** The services with a range whose only voter is on this node. Null if unknown. */
@@ -49,6 +51,7 @@ export function emptyRecord(): NodeRecord {
     membership: null,
     leaseIncarnation: 0,
     generations: [],
+    peerStarts: {},
     batch: 0,
     lastCopies: null,
     hasReplicated: false,
@@ -64,7 +67,7 @@ export function emptyRecord(): NodeRecord {
 export function readRecord(dataPath: string): NodeRecord | null {
   try {
     const { format, checksum, record } = JSON.parse(readFileSync(join(dataPath, RECORD_FILE), 'utf8'))
-    return format === FORMAT && checksum === crc32(JSON.stringify(record)) ? record : null
+    return format === FORMAT && checksum === crc32(JSON.stringify(record)) ? { ...emptyRecord(), ...record } : null
   } catch {
     return null
   }

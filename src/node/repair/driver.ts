@@ -164,6 +164,7 @@ export class RepairDriver {
       const name = `${descriptor.id}/${replica}`
       if (this.#verified.has(name)) continue
       repair.obstacle = `${descriptor.id} is being verified`
+      await ranges.store.verify(descriptor.id)
       this.#verified.add(name)
     }
     if (isCurrent()) await deleteReplaced(context.dataPath)

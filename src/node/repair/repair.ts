@@ -47,6 +47,8 @@ export class Repair implements RepairPort, MetricSource {
   readonly record: NodeRecord
   /** What the repair is waiting for, or null. */
   obstacle: string | null = null
+  /** The name of a node that was rolled back unnoticed. A replica that differs from the majority may then be right. */
+  rolledBackPeer: string | null = null
   /** Called after each finding and each change of the local replicas, possibly in the middle of a read. */
   onChange: () => void = () => {}
   readonly #context: NodeContext
@@ -71,7 +73,8 @@ export class Repair implements RepairPort, MetricSource {
     this.record = record
     this.#hasWitness = storesAside(dataPath, 'witness').length > 0
     if (record.phase === 'damaged' && record.lastCopies?.length) record.phase = 'kept'
-    if (record.phase === 'sound' && storesAside(dataPath, 'replaced').length > 0) record.phase = 'rebuilding'
+    const isIdle = record.phase === 'sound' || record.phase === 'kept'
+    if (isIdle && storesAside(dataPath, 'replaced').length > 0) record.phase = 'rebuilding'
     if (record.phase === 'damaged') this.keepData()
     if (stored === null && existsSync(join(dataPath, RECORD_FILE))) this.reportFile(RECORD_FILE)
   }
@@ -112,6 +115,9 @@ export class Repair implements RepairPort, MetricSource {
     }
     void this.save()
     this.onChange()
+    if (kind === 'replica' && this.rolledBackPeer !== null) {
+      this.report({ kind: 'witness', detail: `The majority includes ${this.rolledBackPeer}, which was rolled back` })
+    }
   }
 
   reportFile(name: string): void {
@@ -172,6 +178,7 @@ export class Repair implements RepairPort, MetricSource {
     }
     Object.assign(this.record, fresh)
     this.#seen.clear()
+    this.rolledBackPeer = null
     this.obstacle = null
     return this.save()
   }

@@ -1,4 +1,6 @@
 import { atNextPeriod } from '../../base/aligned-timer.ts'
+import type { NodeId } from '../../base/ids.ts'
+import { identityOf } from '../../cluster/member-metadata.ts'
 import { describeDamage } from '../../kv/engine/damage.ts'
 import { RepairDriver, type RepairParts } from './driver.ts'
 import { markerInode } from './marker-link.ts'
@@ -57,6 +59,7 @@ export class DamageWatch {
 
   #update(): void {
     this.#recordReplicas()
+    this.#recordPeers()
     this.#recordMembership()
     this.#checkPredecessor()
     this.#driver.wake()
@@ -69,6 +72,25 @@ export class DamageWatch {
     repair.record.lastCopies = [...new Set(sole.map(({ service }) => service))]
     repair.record.hasReplicated = sole.length < local.length
     if (engine.damage !== undefined) engine.damage.tolerant = repair.hasOnlyLastCopies
+  }
+
+  /** A node whose new start repeats an incarnation has been rolled back, and has not noticed. */
+  #recordPeers(): void {
+    const { repair, cluster, ranges, context } = this.#parts
+    const before = repair.record.peerStarts
+    repair.record.peerStarts = {}
+    for (const id of new Set(ranges.store.descriptors().flatMap(votersOf))) {
+      const known = before[id]
+      if (known !== undefined) repair.record.peerStarts[id] = known
+      const member = id === context.hostId ? null : cluster.underlay.member(id as NodeId)
+      if (member === null || member.generation <= (known?.generation ?? 0)) continue
+      const { generation, incarnation } = member
+      repair.record.peerStarts[id] = { generation, incarnation }
+      if (incarnation > (known?.incarnation ?? 0)) continue
+      const node = identityOf(member).name
+      repair.rolledBackPeer = node
+      context.log.error({ node }, 'Another node runs on an old copy of its data directory: it may have lost writes')
+    }
   }
 
   #recordMembership(): void {

@@ -3,11 +3,12 @@ import { cpSync, existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
 import type { DamageStatus, NodeStatus } from '../../../src/admin/node-service/status.ts'
+import { startBroker } from '../../../src/index.ts'
 import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
 
 type Nodes = [NodeProcess, NodeProcess, NodeProcess]
 const SLOW = { timeout: 600_000 }
-const WAIT_MS = 180_000
+const WAIT_MS = 120_000
 
 async function start(fleet: Fleet, engine: string): Promise<Nodes> {
   const nodes = (await fleet.star(3, ['--set', `store.engine=${engine}`])) as Nodes
@@ -31,7 +32,11 @@ async function expectRetained(node: NodeProcess, count: number): Promise<void> {
 }
 
 /** Waits for a state, after at least `count` findings, and returns the kinds of all findings. */
-async function reaches(node: NodeProcess, state: string, count = 1): Promise<string[]> {
+async function reaches(
+  node: Pick<NodeProcess, 'name' | 'get' | 'allOutput'>,
+  state: string,
+  count = 1,
+): Promise<string[]> {
   let damage: DamageStatus | undefined
   const isReached = async () => {
     damage = ((await node.get('/api/v1/status').catch(() => ({}))) as Partial<NodeStatus>).damage
@@ -133,5 +138,54 @@ test('a single node replaces a damaged worker, but not its own store', SLOW, asy
     const { code, stderr } = await node.ends()
     expect([code, stderr]).toEqual([1, expect.stringMatching(/^flockmq: .*`flockmq salvage .*\n$/)])
     expect(readdirSync(node.data)).not.toContain('damaged')
+  })
+})
+
+test('an embedded node keeps its subscriptions and plugins through a repair', SLOW, async () => {
+  await using(async (fleet) => {
+    const [a] = (await fleet.star(2)) as Nodes
+    const data = `${a.data}-embedded`
+    let stops = 0
+    const auth = { authenticate: () => ({ type: 'reject' }), authorize: () => true, stop: async () => void stops++ }
+    const config = { node: { data }, store: { engine: 'rocksdb' }, cluster: { seeds: [a.address] }, plugins: { auth } }
+    const broker = await startBroker(config as Parameters<typeof startBroker>[0])
+    try {
+      const topics: string[] = []
+      await fleet.replicated(3)
+      await broker.subscribe('t', ({ topic }) => topics.push(topic))
+      rmSync(`${data}/store/durable`)
+      const get = async (path: string) => await (await fetch(broker.addresses.api + path)).json()
+      await reaches({ name: 'embedded', get, allOutput: '' }, 'repaired')
+      await eventually(async () => {
+        await broker.publish('t', 'x', { qos: 1 })
+        return topics.length > 0
+      }, 'the subscription receives again')
+      expect(stops).toBe(0)
+    } finally {
+      await broker.stop()
+    }
+    expect(stops).toBe(1)
+  })
+})
+
+test('after repeated unclean exits, a store is replaced only if it crashes a probe too', SLOW, async () => {
+  await using(async (fleet) => {
+    const [a] = (await fleet.star(2)) as Nodes
+    const preload = `${a.data}-preload.cjs`
+    writeFileSync(preload, '')
+    const node = fleet.add(['--seed', a.address, '--set', 'store.engine=lmdb'], ['env', `NODE_OPTIONS=-r ${preload}`])
+    const killTwice = async () => {
+      for (let i = 0; i < 2; i++) {
+        await node.kill()
+        await node.start()
+      }
+    }
+    await node.start()
+    await fleet.replicated(3)
+    await killTwice()
+    expect(node.allOutput).not.toContain('Damage found')
+    writeFileSync(preload, "if (process.argv[1]?.includes('probe-main')) process.kill(process.pid, 'SIGBUS')")
+    await killTwice()
+    expect(await reaches(node, 'repaired')).toEqual(['crash'])
   })
 })

@@ -150,7 +150,7 @@ export class RaftRouter implements ReplicaOpenListener {
     const { repair } = this.#context
     const finding = repair === undefined ? null : findRollback(replica, message)
     if (finding === null) return
-    replica.range.halt(finding.detail)
+    replica.range.haltDamaged(finding.detail)
     repair?.report(finding)
   }
 
