@@ -1,0 +1,78 @@
+/** The damage sweep (`npm run damage`). */
+import { availableParallelism } from 'node:os'
+import { Command, InvalidArgumentError, Option } from 'commander'
+import { LEADER_WINS_PRELOAD } from './leader-wins.ts'
+import { describePlan, ENGINES, FAULTS, KIND_NAMES, type Plan, planOf, ROLES, STATES } from './plan.ts'
+import { formatCounts, formatResult } from './report.ts'
+import { type Result, sweep } from './sweep.ts'
+
+interface Given extends Partial<Omit<Plan, 'seed'>> {
+  seeds: number
+  from: number
+  seed?: number[]
+  jobs: number
+  list?: true
+  leaderWins?: true
+}
+
+/** The number of seeds that are searched for plans that match the filters. */
+const SEARCH_MAX = 1_000_000
+
+function integer(text: string): number {
+  const number = Number(text)
+  if (!Number.isInteger(number) || number < 1) throw new InvalidArgumentError('It must be an integer above 0.')
+  return number
+}
+
+const command = new Command('damage')
+  .description('Damage the data directory of one of three real nodes, once per seed. Exits with 1 if a seed fails.')
+  .option('--seeds <count>', 'number of seeds to run', integer, 20)
+  .option('--from <seed>', 'first seed', integer, 1)
+  .option('--seed <seeds>', 'run only these seeds, separated by commas', (text) => text.split(',').map(integer))
+  .option('--jobs <count>', 'clusters that run at the same time', integer, Math.min(8, 3 * availableParallelism()))
+  .option('--list', 'list the plans without running them')
+  .option('--leader-wins', 'plant the rule "the leader wins", which fails with --kind record --state outage')
+for (const [name, values] of Object.entries({
+  engine: ENGINES,
+  kind: KIND_NAMES,
+  fault: FAULTS,
+  role: ROLES,
+  state: STATES,
+})) {
+  command.addOption(new Option(`--${name} <name>`, `skip seeds with another ${name}`).choices(values).conflicts('seed'))
+}
+const { seeds, from, seed, jobs, list, leaderWins, ...filters } = command.parse().opts<Given>()
+
+function selectPlans(): Plan[] {
+  const selected: Plan[] = []
+  for (let at = from; selected.length < seeds && at < from + SEARCH_MAX; at++) {
+    const plan = planOf(at)
+    if (Object.entries(filters).every(([name, value]) => plan[name as keyof Plan] === value)) selected.push(plan)
+  }
+  return selected
+}
+
+const print = (text: string) => new Promise((resolve) => process.stdout.write(`${text}\n`, resolve))
+const plans = seed?.map(planOf) ?? selectPlans()
+if (plans.length === 0) command.error('error: no seed matches all filters')
+if (list) {
+  await print(plans.map(describePlan).join('\n'))
+  process.exit(0)
+}
+
+const results: Result[] = []
+await sweep(plans, {
+  jobs,
+  preload: leaderWins && LEADER_WINS_PRELOAD,
+  onResult: (result) => {
+    results.push(result)
+    void print(formatResult(result))
+  },
+})
+const failed = results.filter(({ failure }) => failure !== null).map(({ plan }) => plan.seed)
+await print(
+  `\n${formatCounts(results)}\n\n${results.length} seeds, ${failed.length} failed, ${process.uptime().toFixed(0)} s`,
+)
+if (failed.length > 0) await print(`failed: ${failed.sort((a, b) => a - b).join(',')}`)
+// The requests of a failed seed may still be retrying.
+process.exit(failed.length > 0 ? 1 : 0)
