@@ -1,7 +1,7 @@
 import { assert } from '../../src/base/assert.ts'
 import type { Clock, Random } from '../../src/base/clock.ts'
 import { BrokerError } from '../../src/base/errors.ts'
-import type { Batch, Bounds, Cursor, Engine, EngineStats, Family } from '../../src/kv/engine/engine.ts'
+import type { Batch, Bounds, Cursor, Engine, EngineStats, Family, Write } from '../../src/kv/engine/engine.ts'
 import { type Image, MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 
 export interface SimulatedOptions {
@@ -101,6 +101,14 @@ export class SimulatedEngine implements Engine {
   /** Makes the next write batch fail, after which the simulated engine rejects all writes. */
   failNext(error: Error = new BrokerError('STORAGE_FAILED', 'The disk failed')): void {
     this.#failNext = error
+  }
+
+  /** Changes the stored data without a write batch, as a faulty disk does. The change survives a crash. */
+  corrupt(family: Family, write: Write): void {
+    const batch = { writes: [{ family, write }], sync: true }
+    const durable = new MemoryEngine(this.#images.pop())
+    for (const copy of [this.#memory, durable]) copy.apply(batch)
+    this.#images.push(durable.image())
   }
 
   /** Simulates a hung disk: no write batch completes until {@link resume} is called. */

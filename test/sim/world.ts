@@ -234,6 +234,11 @@ export class SimulatedProcess {
     return disk
   }
 
+  /** Empties the named disk of a process that is down. */
+  erase(name: string): void {
+    this.#disks.delete(name)
+  }
+
   /** Pauses the process, like SIGSTOP. Events are delayed but not lost. */
   pause(): void {
     if (!this.#alive || this.#held !== null) return

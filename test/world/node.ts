@@ -10,9 +10,10 @@ import type { Address, ClusterId } from '../../src/cluster/underlay/core/index.t
 import type { SavedState } from '../../src/cluster/underlay/shell/state-file.ts'
 import { UnderlayLoop } from '../../src/cluster/underlay/underlay-loop.ts'
 import { EventBus, ReservedTopics } from '../../src/events/index.ts'
+import type { Engine } from '../../src/kv/engine/engine.ts'
 import { MqttServer } from '../../src/mqtt/index.ts'
 import { syncPeersWithMembership } from '../../src/node/links.ts'
-import { RangeNode } from '../../src/node/range-node.ts'
+import { RangeNode, type RangeNodeOptions } from '../../src/node/range-node.ts'
 import { type Services, startServices } from '../../src/node/services.ts'
 import { ShutdownBudget } from '../../src/node/shutdown-budget.ts'
 import { noRedirect } from '../../src/plugin/index.ts'
@@ -39,6 +40,8 @@ const HANG_MS = 5_000
 export const STOP_SECONDS_MAX = 10
 const LINKS_LOOK_MS = 10
 
+export type Storage = Pick<RangeNodeOptions, 'engine' | 'lossy' | 'repair' | 'scrubIntervalMs'>
+
 /** One simulated machine, with the state that survives the end of its process. */
 export class Machine {
   readonly index: number
@@ -56,6 +59,8 @@ export class Machine {
   lives = 0
   /** Null while its process is down. */
   node: Node | null = null
+  /** Opens the disk at each start. */
+  storage = (engine: Engine): Storage => ({ engine, lossy: false })
   #disks = 1
 
   constructor(world: BrokerWorld, index: number, costs?: Costs) {
@@ -110,7 +115,7 @@ export class Node {
   readonly mqtt: MqttServer
   /** Whether {@link stop} has been called. */
   stopping = false
-  readonly #overlay: Overlay
+  readonly overlay: Overlay
   readonly #wires: BrokerWorld['wires']
   readonly #endListening: () => void
   readonly #endJoining: () => void
@@ -187,13 +192,12 @@ export class Node {
     )
     this.#endJoining = syncPeersWithMembership(this.gossip, this.peers)
     const overlay = new Overlay({ underlay: this.gossip, clock, random })
-    this.#overlay = overlay
+    this.overlay = overlay
     this.ranges = new RangeNode({
       cluster: { underlay: this.gossip, overlay, peers: this.peers, incarnation },
       clusterName: 'sim',
       replication: { dist: 3, inbox: 3, retain: 3 },
-      engine,
-      lossy: false,
+      ...machine.storage(engine),
       hangMs: HANG_MS,
       // The balancers start before the MQTT server exists.
       usage: () => ({
@@ -285,7 +289,7 @@ export class Node {
     // The machine stays up, so every peer learns that its connection has closed.
     this.#wires.reset(this.machine.rpcAddress)
     this.#endListening()
-    this.#overlay.stop()
+    this.overlay.stop()
     await this.gossip.stop()
   }
 

@@ -25,7 +25,7 @@ export const SETTINGS: Partial<TenantSettings> = {}
 /** The tenant that has presence turned on. */
 export const PRESENCE_TENANT = 'seen'
 
-/** Returns a logger that fails the run on any ERROR line. No injected fault may cause one. */
+/** Returns a logger whose lines go to the world. */
 export function watchLog(it: BrokerWorld, node: string): Logger {
   const say = (level: string) => (fields: object, message: string) => it.recordLog(level, node, fields, message)
   return {
@@ -35,7 +35,7 @@ export function watchLog(it: BrokerWorld, node: string): Logger {
     error: (fields, message) => {
       it.recordLog('error', node, fields, message)
       const { err } = fields as { err?: unknown }
-      it.world.fail(new Error(`${node}: ${message}`, { cause: err }))
+      it.onErrorLine(node, new Error(`${node}: ${message}`, { cause: err }))
     },
   }
 }

@@ -28,6 +28,10 @@ export class BrokerWorld {
   onStart: (node: Node) => void = () => {}
   /** Receives each node log line and each packet that clients send or receive. */
   onLogLine: (line: string) => void = () => {}
+  /** Called for each ERROR line. No injected fault may cause one, except for damage. */
+  onErrorLine = (_node: string, error: Error): void => this.world.fail(error)
+  /** Called if a node cannot start. Returns true if it has handled the error. */
+  onStartError: (machine: Machine, error: unknown) => boolean = () => false
   /** How long all nodes have been up and connected to each other, in ms. */
   metMs: () => number = () => Number.POSITIVE_INFINITY
   /** The last time at which that was not the case. */
@@ -61,7 +65,13 @@ export class BrokerWorld {
     const seeds = this.machines.filter((other) => other !== machine).map(({ gossipAddress }) => gossipAddress)
     // Only the first node bootstraps the cluster, and only on its original disk.
     const founds = machine.index === 0 && machine.disk === 'disk-1'
-    machine.node = new Node(this, machine, founds ? [] : seeds)
+    try {
+      machine.node = new Node(this, machine, founds ? [] : seeds)
+    } catch (error) {
+      machine.process.crash()
+      if (this.onStartError(machine, error)) return
+      throw error
+    }
     this.onStart(machine.node)
   }
 

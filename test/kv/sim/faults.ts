@@ -28,7 +28,8 @@ const ignore = (): void => {}
  * - `clock jump`: one store's clock moves by up to an hour in either direction.
  * - Membership changes, splits, merges, leadership transfers and false suspicions happen during all of these.
  *
- * Corrupt files and a completely full disk are not simulated here; see `test/durability` and `test/kv/engine`.
+ * Corrupt files and a completely full disk are not simulated here; see `test/world/damage`, `test/damage` and
+ * `test/durability`.
  */
 export class Faults {
   readonly counts: Partial<Record<Fault, number>> = {}

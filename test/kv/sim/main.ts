@@ -45,7 +45,7 @@ const command = new Command('sim')
   )
   .addArgument(
     new Argument('[world]', 'what to simulate')
-      .choices(['stores', 'broker', 'streams', 'rules', 'consumers', 'scale', 'overload'])
+      .choices(['stores', 'broker', 'streams', 'rules', 'consumers', 'damage', 'scale', 'overload'])
       .default('stores'),
   )
   .option('--seeds <count>', 'number of seeds to run', integer, 100)

@@ -2,8 +2,8 @@
 import type { Counts } from './run.ts'
 
 export interface Task {
-  /** Whether to simulate only stores, or whole brokers with the general workload or that of streams, rules or consumers. */
-  world: 'stores' | 'broker' | 'streams' | 'rules' | 'consumers'
+  /** Whether to simulate only stores, or whole brokers with the general workload or that of streams, rules, consumers or damage. */
+  world: 'stores' | 'broker' | 'streams' | 'rules' | 'consumers' | 'damage'
   seed: number
   /** The options for the run. */
   options: object
@@ -35,5 +35,6 @@ async function runIn(world: Task['world'], seed: number, options: object): Promi
   if (world === 'streams') return (await import('../../world/stream-check.ts')).runStreams(seed, options)
   if (world === 'rules') return (await import('../../world/rule-check.ts')).runRules(seed, options)
   if (world === 'consumers') return (await import('../../world/drop-check.ts')).runConsumers(seed, options)
+  if (world === 'damage') return (await import('../../world/damage/run.ts')).runDamage(seed, options)
   return (await import('./run.ts')).run(seed, options)
 }
