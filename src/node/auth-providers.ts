@@ -18,6 +18,8 @@ export interface AuthProvidersOptions extends AuthChoice {
 
 export interface AuthProviders {
   readonly auth: ListenerAuth
+  /** The providers that wrap a plugin of the user's. */
+  readonly userProviders: readonly GuardedAuth[]
   /** Gives the built-in auth plugin (`auth: builtin`) access to the users and roles that are stored in the cluster. */
   attachRecords(records: RecordReader): void
   /**
@@ -31,11 +33,13 @@ export interface AuthProviders {
  * Creates and starts the auth providers of a node and its listeners. Each provider exists once, except for one more
  * `file` provider for each listener with files of its own. `load` loads a module, and its caller stops the module if
  * the start fails.
+ * @param running the modules that were started before the node restarted for a repair
  */
 export async function startAuthProviders(
   options: AuthProvidersOptions,
   guard: GuardOptions,
   load: (specifier: string) => Promise<AuthPlugin>,
+  running: ReadonlySet<unknown> = new Set(),
 ): Promise<AuthProviders> {
   const { folder, listeners = [], tenantFromUser = true } = options
   // One checker for all providers keeps the limit on concurrent hashes a limit of the node.
@@ -51,7 +55,7 @@ export async function startAuthProviders(
       }
       const { plugin, trusted } = await chooseAuth(choice, guard, () => load(auth))
       const guarded = new GuardedAuth(plugin, { ...guard, trusted })
-      await start(guarded)
+      if (!running.has(plugin)) await start(guarded)
       providers.set(key, { plugin, trusted, guarded })
     }
     return providers.get(key)!.guarded
@@ -72,6 +76,7 @@ export async function startAuthProviders(
   const auth = new ListenerAuth({ fallback, own, passwords: checksPasswords ? passwords : null, tenantFromUser })
   return {
     auth,
+    userProviders: [...providers.values()].flatMap(({ trusted, guarded }) => (trusted ? [] : [guarded])),
     attachRecords(records) {
       for (const { plugin } of providers.values())
         if (plugin instanceof BuiltinAuth) auth.bindings = plugin.attach(records)

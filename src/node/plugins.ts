@@ -170,7 +170,8 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
     guard: guards.settings,
     logger,
   })
-  const providers = await startAuthProviders(options, guardOptions, (specifier) => load<AuthPlugin>('auth', specifier))
+  const loadAuth = (specifier: string) => load<AuthPlugin>('auth', specifier)
+  const providers = await startAuthProviders(options, guardOptions, loadAuth, new Set(options.kept?.values()))
   const { auth } = providers
 
   log.start()
@@ -202,7 +203,7 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
       endLog = events.add(log)
     },
     stop(msMax, isRestart = false) {
-      const running = new Set(isRestart ? options.kept?.values() : [])
+      const running = new Set(isRestart ? [...providers.userProviders, ...(options.kept?.values() ?? [])] : [])
       const all = [...auth.providers, ...subBrokers.values(), ...eventPlugins, ...sinks]
       stopped ??= stopAll(
         all.filter((plugin) => !running.has(plugin)),

@@ -10,6 +10,9 @@ import { UnusableStoreError } from './open-store.ts'
 import { Repair } from './repair.ts'
 import { skipIncarnations } from './small-files.ts'
 
+/** A restart waits this many times `node.stopSecondsMax` for the modules to stop, since exiting needs an operator. */
+const STOP_TIMEOUTS = 6
+
 /** Starts the modules of a node once. If it rejects, they have all stopped. */
 export type StartRun = (config: Config, context: ServingContext, supervisor: NodeSupervisor) => Promise<NodeRun>
 
@@ -224,9 +227,6 @@ export class NodeSupervisor implements RunningNode, Restarts {
     return new BrokerError('STORAGE_FAILED', `${errorMessage(cause)}. No other node can rebuild ${data}: ${remedy}`)
   }
 }
-
-/** A restart waits this many times `node.stopSecondsMax` for the modules to stop, since exiting needs an operator. */
-const STOP_TIMEOUTS = 6
 
 function isDamage(error: unknown): error is Error {
   if (error instanceof DamageError || error instanceof DamagedStoreError) return true
