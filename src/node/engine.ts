@@ -1,6 +1,6 @@
-import { existsSync } from 'node:fs'
+import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { BrokerError } from '../base/errors.ts'
+import { BrokerError, errorMessage } from '../base/errors.ts'
 import { makePrivate } from '../base/io/private-files.ts'
 import type { Config } from '../config/index.ts'
 import type { Engine } from '../kv/engine/engine.ts'
@@ -35,9 +35,14 @@ export function refuseIfLossy(path: string): void {
     throw refusal(path, 'it has lost acknowledged writes; use --accept-loss to start without them')
 }
 
-/** Whether a store directory has any trace of a database. */
+/** Whether a store directory has any trace of a database. Throws if it may not be read. */
 export function hasDatabase(path: string): boolean {
-  return [...Object.values(MARKER_FILES), 'durable'].some((file) => existsSync(join(path, file)))
+  const files = [...Object.values(MARKER_FILES), 'durable']
+  try {
+    return files.some((file) => statSync(join(path, file), { throwIfNoEntry: false }) !== undefined)
+  } catch (error) {
+    throw refusal(path, errorMessage(error))
+  }
 }
 
 /**

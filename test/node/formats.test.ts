@@ -12,6 +12,7 @@ import type { Address } from '../../src/cluster/underlay/index.ts'
 import * as reportCodec from '../../src/kv/controller/store-report-codec.ts'
 import { openDataDirectory } from '../../src/node/data-dir/data-dir.ts'
 import { StoredIncarnations } from '../../src/node/data-dir/incarnations.ts'
+import { emptyRecord, readRecord, writeRecord } from '../../src/node/data-dir/node-record.ts'
 import { decodeTimelineRecord, encodeTimelineRecord } from '../../src/node/timeline-keeper.ts'
 import type { TrafficRule } from '../../src/rpc/index.ts'
 import type { ServiceInstance } from '../../src/rpc/registry/contract.ts'
@@ -139,6 +140,17 @@ test('the files of a data directory keep the format that other builds read', () 
   opened.lock.release()
   expect(new StoredIncarnations(folder).next()).toBe(301)
   expect(readFileSync(join(folder, 'incarnation'), 'utf8')).toBe('301\n')
+  rmSync(folder, { recursive: true })
+})
+
+test('the node record keeps its format', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'flockmq-formats-'))
+  const record = { ...emptyRecord(), identity: 'i', leaseIncarnation: 3, batch: 7, lastCopies: ['inbox'] }
+  await writeRecord(folder, record)
+  expect(readFileSync(join(folder, 'node.json'), 'utf8')).toBe(
+    '{"format":1,"checksum":541240549,"record":{"identity":"i","membership":null,"leaseIncarnation":3,"generations":[],"peerStarts":{},"batch":7,"lastCopies":["inbox"],"heirs":{},"hasReplicated":false,"uncleanStarts":0,"phase":"sound","isWitness":false,"findings":[],"counts":{}}}\n',
+  )
+  expect(readRecord(folder)).toEqual(record)
   rmSync(folder, { recursive: true })
 })
 

@@ -161,7 +161,7 @@ export class ReplicaSet implements ReplicaOwner {
     try {
       this.observer.opened(descriptor, range.reader)
     } catch (error) {
-      if (!(error instanceof DamageError) || !hasOtherVoters(descriptor, this.#context.storeId)) throw error
+      if (!(error instanceof DamageError) || descriptor.replicas.length === 1) throw error
       range.haltUnreadable(error)
     }
   }

@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs'
 import { rename, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import type { SavedState } from '../../cluster/underlay/shell/state-file.ts'
+import { dataDirectoryError } from './errors.ts'
 
 export const RECORD_FILE = 'node.json'
 const FORMAT = 1
@@ -24,9 +25,11 @@ export interface NodeRecord {
   peerStarts: Record<string, { generation: number; incarnation: number }>
   /** A write batch that was durable in the store. */
   batch: number
-  /** The services with a range whose only voter is on this node. Null if unknown. */
+  /** The services with a range whose only voter is on this node, and that no learner can take over. Null if unknown. */
   lastCopies: string[] | null
-  /** Whether any local replica has a voter on another node. */
+  /** The other ranges whose only voter is on this node, each with the node that can take it over. */
+  heirs: Record<string, string>
+  /** Whether any local replica is not a last copy. */
   hasReplicated: boolean
   /** The number of consecutive starts that were followed by neither a clean stop nor a long uptime. */
   uncleanStarts: number
@@ -54,6 +57,7 @@ export function emptyRecord(): NodeRecord {
     peerStarts: {},
     batch: 0,
     lastCopies: null,
+    heirs: {},
     hasReplicated: false,
     uncleanStarts: 0,
     phase: 'sound',
@@ -70,6 +74,16 @@ export function readRecord(dataPath: string): NodeRecord | null {
     return format === FORMAT && checksum === crc32(JSON.stringify(record)) ? { ...emptyRecord(), ...record } : null
   } catch {
     return null
+  }
+}
+
+/** Returns the text of a small file, or '' if the file is missing or the disk cannot read it. */
+export function readSmallFile(file: string): string {
+  try {
+    return readFileSync(file, 'utf8')
+  } catch (error) {
+    if (['ENOENT', 'EIO'].includes((error as NodeJS.ErrnoException).code ?? '')) return ''
+    throw dataDirectoryError(dirname(file), error)
   }
 }
 

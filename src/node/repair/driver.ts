@@ -50,6 +50,8 @@ export class RepairDriver {
   readonly #parts: RepairParts
   /** The replicas that were compared with the other nodes', as `RANGE/REPLICA`. */
   readonly #verified = new Set<string>()
+  /** Unlike the node record, this remembers an heir after its promotion. */
+  readonly #heirs: Record<string, string> = {}
   #step: DamageReport['step'] = 'blocked'
   #stepTicks = 0
   #rebuiltTicks = 0
@@ -88,7 +90,12 @@ export class RepairDriver {
     // A range without a leader may have no better copy than the one that was kept.
     if (!repair.keepsData && view.leaderless.length === 0) ranges.store.eraseRemoved()
     if (this.#step !== 'retiring') return
-    const voting = view.ranges.filter((range) => votersOf(range).includes(view.self))
+    // A working learner of a range with one voter goes too, because a balancer could make it that voter.
+    const working = new Set(ranges.store.ranges().flatMap(({ descriptor, halted }) => (halted ? [] : [descriptor.id])))
+    const voting = view.ranges.filter((range) => {
+      const voters = votersOf(range)
+      return voters.includes(view.self) || (voters.length === 1 && working.has(range.id))
+    })
     if (voting.length === 0 && obstacle === null) return restarts.replaceStore()
     ranges.store.retireVoters((id) => {
       const range = voting.find((each) => each.id === id)
@@ -186,12 +193,13 @@ export class RepairDriver {
   }
 
   #view(): RepairView {
-    const { cluster, ranges, context } = this.#parts
+    const { repair, cluster, ranges, context } = this.#parts
     const { ranges: unled, gaps } = ranges.catalog.leaderless()
     const local = new Map(ranges.store.ranges().map(({ descriptor }) => [descriptor.id, descriptor]))
     const alive = cluster.underlay.members().filter(({ state }) => state === 'alive')
     return {
       self: context.hostId,
+      heirs: repair.record.phase === 'damaged' ? Object.assign(this.#heirs, repair.record.heirs) : {},
       ranges: ranges.storeReports.ranges().map(({ descriptor }) => {
         const own = local.get(descriptor.id)
         return own !== undefined && compareEpochs(own, descriptor) > 0 ? own : descriptor

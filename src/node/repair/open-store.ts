@@ -46,7 +46,7 @@ export async function openStore(options: StoreOptions, context: NodeContext, rep
   }
   if (record.phase === 'condemned') await replaceStore(context, repair)
   const wasLossy = existsSync(mark)
-  if (!wasLossy && !hasDatabase(path) && repair.hadPeers) throw new UnusableStoreError('store', path, 'it is missing')
+  if (!wasLossy && repair.hadPeers && !hasDatabase(path)) throw new UnusableStoreError('store', path, 'it is missing')
   if (record.uncleanStarts >= UNCLEAN_STARTS_MAX && context.worker === undefined) {
     const { probeStore } = await import('./probe.ts')
     const signal = await probeStore({ ...options, acceptLoss: false }, context)
@@ -59,7 +59,7 @@ export async function openStore(options: StoreOptions, context: NodeContext, rep
 
   const known = wasLossy ? 0 : Math.max(record.batch, linkedBatch(dataPath))
   // Accepting a loss may destroy data, so a store that the other nodes can rebuild is set aside instead.
-  const acceptLoss = wasLossy || (options.acceptLoss && repair.hasLastCopy)
+  const acceptLoss = wasLossy || (options.acceptLoss && repair.isSoleVoter)
   const engine = await openEngine({ ...options, acceptLoss }, context, {
     shrink: !wasLossy,
     tolerant: repair.hasOnlyLastCopies,

@@ -18,20 +18,30 @@ export interface RepairView {
   leaderless: readonly string[]
   /** The other live nodes, each with its report if it has damage. */
   peers: ReadonlyMap<string, DamageReport | null>
+  /** For the ranges whose only voter is or was on this node, the node that takes each over. */
+  heirs?: Readonly<Record<string, string>>
 }
 
 export function votersOf({ replicas }: Range): string[] {
   return replicas.flatMap(({ store, role }) => (role === 'voter' ? [store] : []))
 }
 
+/** A range that is being handed over needs only its heir. */
+function neededVoters({ self, heirs }: RepairView, range: Range): string[] {
+  const heir = heirs?.[range.id]
+  const voters = votersOf(range)
+  return heir !== undefined && voters.every((store) => store === self || store === heir) ? [heir] : voters
+}
+
 /** Returns the other live voters of a range whose replica is not known to be damaged. */
-export function soundVoters({ peers }: RepairView, range: Range): string[] {
-  return votersOf(range).filter((store) => peers.has(store) && !peers.get(store)?.ranges.includes(range.id))
+export function soundVoters(view: RepairView, range: Range): string[] {
+  const { peers } = view
+  return neededVoters(view, range).filter((store) => peers.has(store) && !peers.get(store)?.ranges.includes(range.id))
 }
 
 /** Returns why a range cannot do without this node's replica, or null. */
 export function rangeObstacle(view: RepairView, range: Range): string | null {
-  const voters = votersOf(range)
+  const voters = neededVoters(view, range)
   const live = voters.filter((store) => view.peers.has(store))
   if (2 * live.length <= voters.length) return `${range.id} has no quorum without this node`
   return soundVoters(view, range).length === 0 ? `${range.id} has no undamaged voter on another node` : null

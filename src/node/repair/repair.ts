@@ -8,7 +8,14 @@ import type { Damage } from '../../kv/engine/damage.ts'
 import type { RepairPort } from '../../kv/store/lifecycle/repair-port.ts'
 import type { NodeContext } from '../contract.ts'
 import { readAddresses } from '../data-dir/address-book.ts'
-import { emptyRecord, type NodeRecord, RECORD_FILE, readRecord, writeRecord } from '../data-dir/node-record.ts'
+import {
+  emptyRecord,
+  type NodeRecord,
+  RECORD_FILE,
+  readRecord,
+  readSmallFile,
+  writeRecord,
+} from '../data-dir/node-record.ts'
 import { storesAside } from './set-aside.ts'
 import { membershipFile, restoreSmallFiles } from './small-files.ts'
 
@@ -76,7 +83,11 @@ export class Repair implements RepairPort, MetricSource {
     const isIdle = record.phase === 'sound' || record.phase === 'kept'
     if (isIdle && storesAside(dataPath, 'replaced').length > 0) record.phase = 'rebuilding'
     if (record.phase === 'damaged') this.keepData()
-    if (stored === null && existsSync(join(dataPath, RECORD_FILE))) this.reportFile(RECORD_FILE)
+    if (stored === null && existsSync(join(dataPath, RECORD_FILE))) {
+      // This throws if the cause is not damage, such as a missing permission.
+      readSmallFile(join(dataPath, RECORD_FILE))
+      this.reportFile(RECORD_FILE)
+    }
   }
 
   /** Restores the small files of the data directory. Call it before each start. */
@@ -133,7 +144,7 @@ export class Repair implements RepairPort, MetricSource {
     return this.#hadPeers
   }
 
-  /** Whether this node is the only voter of any range. It is known without the store. */
+  /** Whether this node has a range that no other node can take over. It is known without the store. */
   get hasLastCopy(): boolean {
     const { lastCopies, membership } = this.record
     if (this.#context.worker !== undefined) return false
@@ -141,11 +152,16 @@ export class Repair implements RepairPort, MetricSource {
     return lastCopies === null ? !this.#seemsReplicated : lastCopies.length > 0
   }
 
+  /** Whether this node is the only voter of any range. Only a running store can hand such a range over. */
+  get isSoleVoter(): boolean {
+    return this.hasLastCopy || Object.keys(this.record.heirs).length > 0
+  }
+
   get hasOnlyLastCopies(): boolean {
     return this.hasLastCopy && !this.record.hasReplicated
   }
 
-  /** Whether no other node has a voter for the damaged records. */
+  /** Whether no other node can take over the damaged records. */
   isLastCopy({ family }: Pick<Damage, 'family'>): boolean {
     return this.hasOnlyLastCopies || (this.record.lastCopies?.includes(family ?? '') ?? false)
   }
@@ -173,6 +189,7 @@ export class Repair implements RepairPort, MetricSource {
       phase: 'rebuilding',
       batch: 0,
       lastCopies: [],
+      heirs: {},
       uncleanStarts: 0,
       isWitness: false,
     }

@@ -1,12 +1,12 @@
 /** Restores the small files of a data directory from their copies in the node record. */
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { mkdirSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type SavedState, StateFile } from '../../cluster/underlay/shell/state-file.ts'
 import { CLUSTER_FILE } from '../contract.ts'
 import { readAddresses } from '../data-dir/address-book.ts'
 import { FORMAT_FILE } from '../data-dir/data-dir.ts'
 import { INCARNATION_FILE, writeIncarnation } from '../data-dir/incarnations.ts'
-import type { NodeRecord } from '../data-dir/node-record.ts'
+import { type NodeRecord, readSmallFile } from '../data-dir/node-record.ts'
 
 /** A restored incarnation skips this many numbers, which the node may have used since they were last copied. */
 const INCARNATIONS_SKIPPED = 100
@@ -36,7 +36,7 @@ export function membershipFile(dataPath: string): StateFile {
 
 function restoreIdentity(dataPath: string, record: NodeRecord): boolean {
   const file = join(dataPath, FORMAT_FILE)
-  const text = readText(file)
+  const text = readSmallFile(file)
   record.identity ||= text
   if (text === record.identity) return false
   writeFileSync(`${file}.new`, record.identity, { mode: 0o600, flush: true })
@@ -51,7 +51,8 @@ function restoreMembership(dataPath: string, { membership: copy }: NodeRecord): 
   try {
     state = file.read()
   } catch {
-    // An unreadable file is restored like a missing one.
+    // This throws if the cause is not damage, such as a missing permission.
+    readSmallFile(join(dataPath, CLUSTER_FILE))
   }
   if (state === null || !mayFollow(state, copy)) {
     file.writeNow({ ...copy, incarnation: copy.incarnation + INCARNATIONS_SKIPPED })
@@ -77,16 +78,8 @@ function mayFollow(state: SavedState, copy: SavedState): boolean {
 }
 
 function restoreIncarnation(dataPath: string, { leaseIncarnation: copy }: NodeRecord): boolean {
-  const number = Number(readText(join(dataPath, INCARNATION_FILE)))
+  const number = Number(readSmallFile(join(dataPath, INCARNATION_FILE)))
   if (copy === 0 || (Number.isSafeInteger(number) && number >= copy)) return false
   writeIncarnation(dataPath, copy + INCARNATIONS_SKIPPED)
   return true
-}
-
-function readText(file: string): string {
-  try {
-    return readFileSync(file, 'utf8')
-  } catch {
-    return ''
-  }
 }

@@ -117,9 +117,9 @@ export class NodeSupervisor implements RunningNode, Restarts {
 
   /** An operator can give up a last copy, so that the node rejoins for the other ranges. */
   get #mayReplace(): boolean {
-    const { hasLastCopy, record } = this.repair
+    const { isSoleVoter, record } = this.repair
     return (
-      this.#context.worker === undefined && (!hasLastCopy || (this.#config.store.acceptLoss && record.hasReplicated))
+      this.#context.worker === undefined && (!isSoleVoter || (this.#config.store.acceptLoss && record.hasReplicated))
     )
   }
 
@@ -133,7 +133,7 @@ export class NodeSupervisor implements RunningNode, Restarts {
       void this.#run.left.then(this.#onLeft)
     } catch (error) {
       if (!isDamage(error) || isNewStore) throw error
-      if (!this.#mayReplace && repair.hasLastCopy) throw this.#lastCopyError(error)
+      if (!this.#mayReplace && repair.isSoleVoter) throw this.#lastCopyError(error)
       // The option that an engine's message recommends is only for a last copy.
       const detail = error.message.replace(/; use --accept-loss.*/, '')
       repair.report({ kind: error instanceof UnusableStoreError ? error.finding : 'store', detail })
@@ -148,7 +148,7 @@ export class NodeSupervisor implements RunningNode, Restarts {
       ...this.#context,
       onDiskFailure: (error) => {
         if (this.#survives(error)) return
-        const isLost = isDamage(error) && this.repair.hasLastCopy
+        const isLost = isDamage(error) && this.repair.isSoleVoter
         exitOnDiskFailure(isLost ? this.#lastCopyError(error) : error, this.#context)
       },
       refuse: (error) => {
@@ -166,7 +166,8 @@ export class NodeSupervisor implements RunningNode, Restarts {
     if (this.#isRestarting) return isDamage(error) || (error instanceof BrokerError && error.code === 'STORAGE_FAILED')
     if (!isDamage(error) || this.#isStopped) return false
     this.repair.report({ kind: 'store', detail: error.message })
-    if (this.repair.hasLastCopy || this.#context.worker !== undefined) return false
+    const isNeeded = this.#hasFailed ? this.repair.isSoleVoter : this.repair.hasLastCopy
+    if (isNeeded || this.#context.worker !== undefined) return false
     if (this.#hasFailed) void this.repair.condemn()
     this.#hasFailed = true
     this.#restart()
@@ -221,9 +222,10 @@ export class NodeSupervisor implements RunningNode, Restarts {
   }
 
   #lastCopyError(cause: unknown): BrokerError {
-    const { hasReplicated, lastCopies } = this.repair.record
-    const data = hasReplicated ? `its ${lastCopies!.join(', ')} data` : 'its data'
-    const remedy = `run \`flockmq salvage ${this.#context.dataPath} FILE\` to save what is readable, or restore a backup`
+    const { hasReplicated, lastCopies, heirs } = this.repair.record
+    const data = hasReplicated && lastCopies?.length ? `its ${lastCopies.join(', ')} data` : 'its data'
+    const other = Object.keys(heirs).length > 0 ? 'run `flockmq recover` on the other node' : 'restore a backup'
+    const remedy = `run \`flockmq salvage ${this.#context.dataPath} FILE\` to save what is readable, or ${other}`
     return new BrokerError('STORAGE_FAILED', `${errorMessage(cause)}. No other node can rebuild ${data}: ${remedy}`)
   }
 }

@@ -2,11 +2,15 @@ import { atNextPeriod } from '../../base/aligned-timer.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { identityOf } from '../../cluster/member-metadata.ts'
 import { describeDamage } from '../../kv/engine/damage.ts'
+import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import { RepairDriver, type RepairParts } from './driver.ts'
+import { heirOf } from './heirs.ts'
 import { markerInode } from './marker-link.ts'
 import { votersOf } from './plan.ts'
 
 const CHECK_MS = 2_000
+/** A learner still counts as an heir for this long after it has stopped responding, or after this node's start. */
+const HEIR_GRACE_MS = 60_000
 /** The interval at which the store's batch number is recorded. A start counts as clean once it has lasted this long. */
 const CHECKPOINT_MS = 600_000
 
@@ -15,6 +19,9 @@ export class DamageWatch {
   readonly #parts: RepairParts
   readonly #driver: RepairDriver
   readonly #unwatch: (() => void)[] = []
+  readonly #startedMs: number
+  /** When each heir last responded. */
+  readonly #heirSeenMs = new Map<string, number>()
   #inode: number | null = null
   #recorded = ''
   #checkpointMs: number
@@ -26,7 +33,7 @@ export class DamageWatch {
     const { repair, cluster, engine, clock } = parts
     this.#parts = parts
     this.#driver = new RepairDriver(parts)
-    this.#checkpointMs = clock.monotonic()
+    this.#startedMs = this.#checkpointMs = clock.monotonic()
     const changed = () => {
       this.#cancelUpdate ??= clock.after(0, () => {
         this.#cancelUpdate = null
@@ -69,9 +76,27 @@ export class DamageWatch {
     const { repair, ranges, engine, context } = this.#parts
     const local = ranges.store.descriptors()
     const sole = local.filter((range) => votersOf(range).every((store) => store === context.hostId))
-    repair.record.lastCopies = [...new Set(sole.map(({ service }) => service))]
-    repair.record.hasReplicated = sole.length < local.length
+    repair.record.heirs = this.#heirsOf(sole.filter(({ replicas }) => replicas.length > 1))
+    const last = sole.filter(({ id }) => repair.record.heirs[id] === undefined)
+    repair.record.lastCopies = [...new Set(last.map(({ service }) => service))]
+    repair.record.hasReplicated = last.length < local.length
     if (engine.damage !== undefined) engine.damage.tolerant = repair.hasOnlyLastCopies
+  }
+
+  #heirsOf(sole: readonly RangeDescriptor[]): Record<string, string> {
+    const { repair, ranges, cluster, clock } = this.#parts
+    const ids = new Set(sole.map(({ id }) => id))
+    const heirs: Record<string, string> = {}
+    for (const stats of ids.size === 0 ? [] : ranges.store.ranges()) {
+      const { id, replicas } = stats.descriptor
+      if (!ids.has(id)) continue
+      const current = heirOf(stats, cluster.underlay)
+      if (current !== null) this.#heirSeenMs.set(current, clock.monotonic())
+      const heir = current ?? repair.record.heirs[id]
+      if (heir === undefined || !replicas.some(({ store }) => store === heir)) continue
+      if (clock.monotonic() - (this.#heirSeenMs.get(heir) ?? this.#startedMs) < HEIR_GRACE_MS) heirs[id] = heir
+    }
+    return heirs
   }
 
   /** A node whose new start repeats an incarnation has been rolled back, and has not noticed. */
@@ -128,6 +153,7 @@ export class DamageWatch {
       repair.record.uncleanStarts = 0
       repair.record.batch = engine.durable()
     }
+    if (repair.isSoleVoter) this.#recordReplicas()
     this.#recordMembership()
     this.#checkPredecessor()
     this.#cancelCheck = atNextPeriod(clock, CHECK_MS, () => void this.#check())

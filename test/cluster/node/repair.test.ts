@@ -1,9 +1,20 @@
 /** Real nodes repair their data directories, and never give up a last copy. */
-import { cpSync, existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  closeSync,
+  cpSync,
+  existsSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs'
 import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
 import type { DamageStatus, NodeStatus } from '../../../src/admin/node-service/status.ts'
 import { startBroker } from '../../../src/index.ts'
+import { readRecord } from '../../../src/node/data-dir/node-record.ts'
 import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
 
 type Nodes = [NodeProcess, NodeProcess, NodeProcess]
@@ -18,7 +29,7 @@ async function start(fleet: Fleet, engine: string): Promise<Nodes> {
 
 async function retain(node: NodeProcess, prefix: string): Promise<void> {
   const client = await connectAsync(`mqtt://${node.listener('tcp')}`)
-  for (let i = 0; i < 10; i++) await client.publishAsync(`${prefix}/${i}`, 'x', { qos: 1, retain: true })
+  for (let i = 0; i < 10; i++) await client.publishAsync(`${prefix}/${i}`, `payload-${i}`, { qos: 1, retain: true })
   await client.endAsync()
 }
 
@@ -73,6 +84,37 @@ test('three running nodes that are damaged at once repair themselves in turn', S
     expect((await nodes[0].run('status')).stdout).toMatch(/damage +repaired: .*\n +\S+ store: /)
     expect(await nodes[0].metric('flockmq_damage_unrepaired')).toBe(0)
     expect((await nodes[0].kill('SIGTERM'))!.code).toBe(0)
+  })
+})
+
+/** Flips a bit in the stored record of a retained message on LMDB, and in its Raft entry if the file has that. */
+function flip(node: NodeProcess, payload: string): void {
+  const path = `${node.data}/store/lmdb/data.mdb`
+  const bytes = readFileSync(path)
+  const file = openSync(path, 'r+')
+  expect(bytes.includes(payload)).toBe(true)
+  for (let at = bytes.indexOf(payload); at >= 0; at = bytes.indexOf(payload, at + 1)) {
+    writeSync(file, Uint8Array.of(bytes[at]! ^ 1), 0, 1, at)
+  }
+  closeSync(file)
+}
+
+test.each([2, 3])('the one good copy of a range among %i nodes wins', SLOW, async (count) => {
+  await using(async (fleet) => {
+    const nodes = await fleet.star(count, ['--set', 'store.engine=lmdb', '--set', 'store.scrubIntervalMs=2000'])
+    await fleet.replicated(count === 3 ? 3 : 1)
+    await retain(nodes[0]!, 'a')
+    const isBalanced = async () => ((await nodes[0]!.get('/api/v1/status')) as NodeStatus).balancing!.finished
+    await eventually(isBalanced, 'the balancers rest', WAIT_MS)
+    const isCopied = async () => nodes.every(({ data }) => readRecord(data)?.lastCopies?.length === 0)
+    await eventually(isCopied, 'no node has a last copy')
+    const leads = await Promise.all(nodes.map((node) => node.metric('flockmq_range_leader', '"retain-1"')))
+    const good = nodes[leads.indexOf(0)]!
+    const damaged = nodes.filter((node) => node !== good)
+    for (const [i, node] of damaged.entries()) flip(node, `payload-${i}`)
+    for (const node of damaged) expect(await reaches(node, 'repaired')).not.toContain('lost')
+    await expectRetained(damaged[0]!, 10)
+    expect(good.output).not.toContain('Damage found')
   })
 })
 
