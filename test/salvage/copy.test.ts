@@ -132,6 +132,12 @@ describe.each(['rocksdb', 'lmdb'] as const)('%s', (kind) => {
     expect(halved.wrong).toBeLessThan(0.7 * (await copyWith(fileWith('<0 27 101>'), () => null)).wrong)
   })
 
+  test.runIf(kind === 'rocksdb')('corrects a flipped bit in a compression dictionary', async () => {
+    const inDictionary: Change = (bytes) => flip(bytes, bytes.indexOf('37a430ec', 0, 'hex') + 20)
+    const found = await copyWith(fileWith('rocksdb.compression_dict'), inDictionary)
+    expect(found).toEqual({ ...EXACT, damage: [expect.stringContaining('corrected')] })
+  })
+
   test.runIf(kind === 'lmdb')('needs no meta or branch page', async () => {
     const file = join(path, 'lmdb/data.mdb')
     const recovered = { ...EXACT, damage: expect.arrayContaining([expect.stringContaining('page')]) }

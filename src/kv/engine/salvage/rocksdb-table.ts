@@ -39,6 +39,8 @@ export class Table {
   readonly #codecs: Codecs
   #dataEnd = Number.POSITIVE_INFINITY
   #dictionary: Block | null = null
+  /** Where the dictionary should be. Without it, no compressed block can be read. */
+  #listedDictionary: Block | null = null
 
   constructor(path: string, codecs: Codecs) {
     this.#path = path
@@ -76,7 +78,7 @@ export class Table {
 
   *#dataBlocks(file: SourceFile, listener: TableListener): Generator<{ at: number; entries: TableEntry[] | null }> {
     const scanner = new BlockScanner(file, this.#codecs)
-    const dictionary = bodyOf(file, this.#dictionary)
+    const dictionary = this.#readDictionary(file, scanner, listener)
     let at = 0
     let failures = 0
     const correct = (to: number): TableEntry[] | null => {
@@ -93,6 +95,14 @@ export class Table {
       at = afterBlock(block)
     }
     if (at < this.#dataEnd) yield { at, entries: correct(this.#dataEnd) }
+  }
+
+  #readDictionary(file: SourceFile, scanner: BlockScanner, listener: TableListener): Buffer {
+    const listed = this.#listedDictionary
+    if (this.#dictionary !== null || listed === null) return bodyOf(file, this.#dictionary)
+    const found = scanner.corrected(listed.at, afterBlock(listed))
+    if (found !== null) listener.corrected(listed.at)
+    return found?.body ?? NOTHING
   }
 
   #decode(body: Buffer, isCompressed: boolean, dictionary: Buffer): TableEntry[] | null {
@@ -129,6 +139,12 @@ export class Table {
     if (ENTRY_TYPES.includes(type)) return
     const named = new Map([...rowsIn(body)].map(({ key, value }) => [key.toString(), value]))
     if (named.has('rocksdb.properties')) this.hasAllDeletions ||= !named.has('rocksdb.range_del')
+    const handle = named.get('rocksdb.compression_dict')
+    if (handle !== undefined) {
+      const reader = new BinaryReader(handle, ROCKSDB_FORMAT)
+      const at = reader.varint()
+      this.#listedDictionary = { kind: 'dictionary', at, end: at + reader.varint() }
+    }
     const name = named.get('rocksdb.column.family.name')?.toString()
     if (name === undefined) return
     const numberOf = (key: string): number => new BinaryReader(named.get(key)!, ROCKSDB_FORMAT).varint()
