@@ -31,9 +31,9 @@ afterEach(async () => {
 /** The subscriber stays connected and acknowledges nothing, so the last messages are only in the Raft log. */
 async function fill(node: RunningNode): Promise<void> {
   await node.ready()
-  await (await Client.connect(node.mqttPort, 'device')).subscribe('queue', 1)
   const publisher = await Client.connect(node.mqttPort, 'publisher', { clean: true })
   for (const name of ['a', 'b', 'c']) await publisher.publish(`state/${name}`, `state of ${name}`, { retain: true })
+  await (await Client.connect(node.mqttPort, 'device')).subscribe('queue', 1)
   for (const payload of PAYLOADS) await publisher.publish('queue', payload)
 }
 

@@ -1,5 +1,5 @@
 /** Compares the copy of a damaged database with a model of what was written. */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -155,5 +155,24 @@ describe.each(['rocksdb', 'lmdb'] as const)('%s', (kind) => {
     }
     expect(await copyWith(file, zeroPages(8, ''))).toMatchObject(recovered)
     expect(await copyWith(file, zeroPages(1, 'retain/'))).toMatchObject(recovered)
+  })
+
+  // This test changes the database, so it is the last.
+  test.runIf(kind === 'lmdb')('reports damage that the engine has already cut out', async () => {
+    const file = fileWith('<0 27 101>')
+    const bytes = readFileSync(file)
+    const size = bytes.readUInt32LE(48)
+    for (let at = 0; at < bytes.length; at += size) {
+      if (bytes.subarray(at, at + size).includes('<0 27 101>')) bytes.fill(0, at, at + size)
+    }
+    writeFileSync(file, bytes)
+    const engine = await LmdbEngine.open({ path, tolerant: true })
+    await engine.write({
+      writes: [{ family: 'inbox', write: { type: 'delete', key: keyOf('inbox', 2_351) } }],
+      sync: true,
+    })
+    await engine.close()
+    expected.delete(text(keyOf('inbox', 2_351)))
+    expect(await copy()).toMatchObject({ isComplete: false, damage: [] })
   })
 })

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { type BackupRecord, type BackupSource, verifyBackup, writeBackup } from '../../src/admin/backup/format/index.ts'
+import { DurableMarker } from '../../src/kv/engine/disk/durable-marker.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Scratch } from '../../src/kv/engine/salvage/scratch.ts'
 import { Findings } from '../../src/node/salvage/findings.ts'
@@ -92,4 +93,12 @@ test('rebuilds a lost session around its messages, and names a lost ban', async 
   expect(report).toMatch(/^rebuilt session "queue-v5" in tenant default/m)
   expect(report).toMatch(/^missing 1 of the \d bans/m)
   expect(report).toMatch(/^uncertain .*ban .*banned/m)
+})
+
+test('reports a store that is older than its data directory', async () => {
+  const store = unpack(LATEST, 'lmdb')
+  const outside = new DurableMarker(join(store, '../durable'))
+  outside.write(10_000)
+  outside.close()
+  expect((await salvage(store)).report).toMatch(/^uncertain .*the store is an older copy/m)
 })

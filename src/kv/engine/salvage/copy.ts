@@ -2,6 +2,7 @@ import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerError } from '../../../base/errors.ts'
 import { readDurable } from '../disk/durable-marker.ts'
+import { HOLES_KEY, Holes } from '../disk/holes.ts'
 import { decodeNumber, FORMAT, FORMAT_KEY, LAST_BATCH_KEY } from '../disk/layout.ts'
 import type { Classifier, CopyFindings } from './contract.ts'
 import { copyLmdb } from './lmdb-copy.ts'
@@ -33,6 +34,7 @@ export async function copyStore(
   if (isLmdb) await copyLmdb(join(store, 'lmdb'), { scratch, findings, classify, durable })
   else await copyRocksDb(rocksDbIn(store), scratch, findings)
   await scratch.flush()
+  reportHoles(scratch.engine.get(STAGING, HOLES_KEY), findings)
   const [format, number] = [FORMAT_KEY, LAST_BATCH_KEY].map((key) => scratch.engine.get(STAGING, key))
   if (format?.length === 4 && Buffer.from(format).readUInt32BE() > FORMAT) {
     // In LMDB this value has no checksum, so it may be the damage itself.
@@ -45,6 +47,17 @@ export async function copyStore(
     findings.unknown(`the last ${durable - decodeNumber(number)} of ${durable} batches of writes are lost`)
   }
   return durable === null || number?.length !== 8 ? null : Math.max(durable, decodeNumber(number))
+}
+
+/** Reports the damage that the engine has already cut out of its files. */
+function reportHoles(stored: Uint8Array | undefined, findings: CopyFindings): void {
+  try {
+    for (const { family, key, start, end } of new Holes(stored).list) {
+      if (family !== null && family !== STAGING) findings.lost({ family, first: key ?? start, last: key ?? end })
+    }
+  } catch {
+    findings.unknown('the list of earlier damage is unreadable')
+  }
 }
 
 /** A crash while the engine replaces its database by a mended copy can leave only that copy. */

@@ -2,18 +2,24 @@ import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
 
 const SECTOR_BYTES = 512
 const WINDOW_BYTES = 256 * 1024
+/** The reasons for a failed open that the operator can remove. After any other, the file counts as empty. */
+const REMEDIABLE = ['EACCES', 'EPERM', 'EBUSY', 'EMFILE', 'ENFILE']
 
 /** A read-only file on a failing disk. A sector that cannot be read counts as zeros, which no checksum accepts. */
 export class SourceFile {
-  readonly size: number
-  readonly #fd: number
+  readonly size: number = 0
+  readonly #fd: number = -1
   #window: Buffer = Buffer.alloc(0)
   #windowAt = 0
 
   constructor(path: string) {
-    this.#fd = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK)
-    const stats = fstatSync(this.#fd)
-    this.size = stats.isFile() ? stats.size : 0
+    try {
+      this.#fd = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK)
+      const stats = fstatSync(this.#fd)
+      this.size = stats.isFile() ? stats.size : 0
+    } catch (error) {
+      if (REMEDIABLE.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+    }
   }
 
   /** Returns a new buffer, which is shorter than `length` if the file ends earlier. */
@@ -44,7 +50,7 @@ export class SourceFile {
   }
 
   close(): void {
-    closeSync(this.#fd)
+    if (this.#fd >= 0) closeSync(this.#fd)
   }
 
   #fill(bytes: Buffer, at: number): boolean {
