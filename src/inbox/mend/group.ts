@@ -1,8 +1,10 @@
 import { type Mend, under } from '../../kv/mend/mend.ts'
 import { publisherIn } from '../store/group-entries.ts'
 import { decodeGroup, encodeGroup, type GroupMember } from '../store/group-record.ts'
+import { readSession } from '../store/query.ts'
 import type { QueueState } from '../store/records.ts'
 import {
+  inboxStart,
   KIND_GROUP,
   ownerNameOf,
   PART_ASSIGNED,
@@ -14,7 +16,10 @@ import {
   sequenceOf,
   withKind,
 } from '../store/schema.ts'
+import { FIRST_WINDOW } from '../store/session.ts'
 import { storedSubscriptions } from './routes.ts'
+
+const OFFLINE = { connection: '', node: '', nodeIncarnation: 0 }
 
 /** Rebuilds a shared subscription's members and counts. An entry whose assignment is lost is assigned again. */
 export function mendGroup(mend: Mend, start: Buffer, queue: QueueState): void {
@@ -56,21 +61,16 @@ export function mendGroup(mend: Mend, start: Buffer, queue: QueueState): void {
   mend.set('inbox', withKind(start, KIND_GROUP), encodeGroup(group))
 }
 
+/** Returns the persistent sessions that subscribe to the group. Those that are connected keep receiving. */
 function subscribersOf(mend: Mend, start: Buffer): GroupMember[] {
   const { tenant, inbox: name } = parseStart(start)
-  const offline = {
-    connection: '',
-    attachment: 0,
-    node: '',
-    nodeIncarnation: 0,
-    credit: 0,
-    assigned: 0,
-    waiting: 0,
-    waitsFrom: 0,
-  }
   const members: GroupMember[] = []
   storedSubscriptions(mend, under(Buffer.from(`${tenant}\0`)), ({ inbox }, incarnation, { filter, options }) => {
-    if (filter === ownerNameOf(name)) members.push({ inbox, incarnation, options, ...offline })
+    if (filter !== ownerNameOf(name)) return
+    const session = readSession(mend.reader('inbox'), inboxStart(tenant, inbox))
+    const { connection, node, nodeIncarnation } = session?.attached ? session : OFFLINE
+    const counts = { attachment: 0, credit: FIRST_WINDOW, assigned: 0, waiting: 0, waitsFrom: 0 }
+    members.push({ inbox, incarnation, options, connection, node, nodeIncarnation, ...counts })
   })
   return members
 }

@@ -35,7 +35,8 @@ export function nameInboxRecord(key: Uint8Array): string {
 
 function kindOf(key: Uint8Array, start: Buffer): string {
   const prefix = partStart(start, 0, PART_FILTER)
-  if (isEntryKey(key, start)) return `queued message ${sequenceOf(key.subarray(0, prefix.length + 8))}`
+  // The bound of a span may be shorter or longer than a key.
+  if (isEntryKey(key, start)) return `queued message ${sequenceOf(Buffer.concat([key], prefix.length + 8))}`
   const isFilter = key[start.length] === KIND_PARTS && key[prefix.length - 1] === PART_FILTER
   return isFilter ? `subscription ${JSON.stringify(textOf(key, prefix))}` : (KINDS[key[start.length]!] ?? 'queue state')
 }

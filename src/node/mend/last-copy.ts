@@ -33,22 +33,22 @@ const UNCOUNTED_MAX = 1_000
 export class LastCopy implements MendPolicy {
   readonly engine: MendingEngine
   readonly #options: LastCopyOptions
-  #state: MendState
+  #state!: MendState
   #ranges: Pick<RangeNode, 'meta' | 'store'> | null = null
 
   constructor(engine: Engine, options: LastCopyOptions) {
     this.engine = new MendingEngine(engine, this)
     this.#options = options
-    this.#state = readMendState(storePath(options.dataPath))
   }
 
   /** Must be called before the store opens. */
   async open(): Promise<void> {
+    this.#state = await readMendState(storePath(this.#options.dataPath))
     this.engine.damage?.subscribe((damage) => {
       if (!this.isLastCopy(damage)) return
-      this.#options.repair.report({ kind: 'lost', detail: nameDamage(damage) })
+      this.#report(damage)
       // A write or a compaction may have found it, and not a read.
-      setImmediate(() => this.#ranges !== null && this.engine.replace(damage))
+      setImmediate(() => this.#ranges !== null && this.isLastCopy(damage) && this.engine.replace(damage))
     })
     for (const [family, bounds] of LOADED) {
       if (!this.isLastCopy({ family, ...bounds, reason: '' })) continue
@@ -104,7 +104,13 @@ export class LastCopy implements MendPolicy {
     const hexOf = (bytes: Uint8Array | undefined) => bytes && Buffer.from(bytes).toString('hex')
     const spans = lost.map(({ family, start, end }) => ({ family, start: hexOf(start), end: hexOf(end) }))
     this.#save({ uncounted: [...this.#state.uncounted, ...spans].slice(-UNCOUNTED_MAX) })
+    for (const damage of lost) this.#report(damage)
     if (lost.some(({ family }) => family === 'cluster')) this.#ranges?.meta.records.invalidate()
+  }
+
+  /** Reporting a finding again has no effect. */
+  #report(damage: Damage): void {
+    this.#options.repair.report({ kind: 'lost', detail: nameDamage(damage) })
   }
 
   #save(change: Partial<MendState>): void {

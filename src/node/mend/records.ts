@@ -20,7 +20,7 @@ const NAMERS: Partial<Record<Family, (key: Uint8Array) => string>> = {
   cluster: nameMetadata,
   ...Object.fromEntries(KEY_SPACES.map(({ name, nameRecord }) => [name, nameRecord])),
 }
-const NAME_LENGTH_MAX = 400
+const NAME_LENGTH_MAX = 220
 
 /** Runs the menders of all stored data. */
 export function mendNode(mend: Mend, sources: MendSources): void {
@@ -37,16 +37,19 @@ export function mendNode(mend: Mend, sources: MendSources): void {
 export function nameDamage({ family, key, start, end }: Omit<Damage, 'reason'>): string {
   if (family === null) return 'a file of the database'
   if (key !== undefined) return nameRecord(family, key)
-  const from = start?.length ? nameRecord(family, start) : 'start'
-  return `records of "${family}" between the ${from} and the ${end === undefined ? 'end' : nameRecord(family, end)}`
+  const from = start?.length ? nameBound(family, start) : 'start'
+  return `records of "${family}" between the ${from} and the ${end === undefined ? 'end' : nameBound(family, end)}`
+}
+
+export /** The bound of a span is often the successor of a key, which is that key with a zero byte. */
+function nameBound(family: Family, bound: Uint8Array): string {
+  return nameRecord(family, bound.at(-1) === 0 ? bound.subarray(0, -1) : bound)
 }
 
 export function nameRecord(family: Family, key: Uint8Array): string {
-  // The bound of a span may be the successor of a key, or no key at all.
-  for (const candidate of [key, key.subarray(0, -1)]) {
-    try {
-      return NAMERS[family]!(candidate).slice(0, NAME_LENGTH_MAX)
-    } catch {}
+  try {
+    return NAMERS[family]!(key).slice(0, NAME_LENGTH_MAX)
+  } catch {
+    return `key ${JSON.stringify(Buffer.from(key).toString('utf8', 0, NAME_LENGTH_MAX))}`
   }
-  return `key ${JSON.stringify(Buffer.from(key).toString('utf8', 0, NAME_LENGTH_MAX))}`
 }

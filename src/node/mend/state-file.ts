@@ -1,6 +1,7 @@
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
+import { readBoundedFile } from '../../base/io/bounded-read.ts'
 import type { Family } from '../../kv/engine/engine.ts'
 import type { RecordTable } from '../../kv/records/contract.ts'
 
@@ -12,11 +13,13 @@ export interface MendState {
 }
 
 const FILE = 'mend.json'
+const BYTES_MAX = 4 * 1024 * 1024
 
 /** Returns the stored state. If the file is missing or damaged, nothing is known to be empty. */
-export function readMendState(storePath: string): MendState {
+export async function readMendState(storePath: string): Promise<MendState> {
   try {
-    const { state, checksum } = JSON.parse(readFileSync(join(storePath, FILE), 'utf8')) as {
+    const bytes = await readBoundedFile(join(storePath, FILE), BYTES_MAX)
+    const { state, checksum } = JSON.parse(bytes.toString()) as {
       state: MendState
       checksum: number
     }

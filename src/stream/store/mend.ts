@@ -124,6 +124,8 @@ export function nameStreamRecord(key: Uint8Array): string {
   const { name, rest } = parseKey(key)
   const { tenant, id } = streamOf(name)
   const isBlock = rest[0] === AREA.segments && rest[NUMBER_BYTES + 1] === SEGMENT_PART.block
-  const record = isBlock ? `block of messages up to offset ${numberOf(key) - 1}` : 'index'
+  // The bound of a span may be shorter or longer than a key.
+  const end = numberOf(Buffer.concat([rest], 2 * (NUMBER_BYTES + 1)))
+  const record = isBlock ? `block of messages up to offset ${end - 1}` : 'index'
   return `${record} of partition ${name.charCodeAt(name.length - 1)} of the stream with id ${JSON.stringify(id)} of tenant ${JSON.stringify(tenant)}`
 }

@@ -10,6 +10,10 @@ export class DamagedEngine extends MemoryEngine {
   damage = new DamageLog()
   #broken: Damage | null = null
 
+  get isBroken(): boolean {
+    return this.#broken !== null
+  }
+
   async break(damage: Damage): Promise<void> {
     const { family, start = new Uint8Array(0), end = LATE_KEY } = damage
     const written = super.write({

@@ -2,10 +2,10 @@
  * Damages each stored record of a single node in turn. `DAMAGE_ALL=1` also starts a node for each of them, instead of
  * for a sample.
  */
-import { cpSync, mkdtempSync, rmSync } from 'node:fs'
+import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, expect, test, vi } from 'vitest'
+import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { keyAfter, within } from '../../../src/kv/engine/bytes.ts'
 import { type Damage, DamageLog, damagedRecord } from '../../../src/kv/engine/damage.ts'
 import { type Engine, FAMILIES, type Family } from '../../../src/kv/engine/engine.ts'
@@ -33,7 +33,14 @@ import {
 type Stored = Row & { family: Family; name: string }
 
 let engine = new DamagedEngine()
-vi.mock('../../../src/kv/engine/lmdb/engine.ts', () => ({ LmdbEngine: { open: async () => engine } }))
+vi.mock('../../../src/kv/engine/lmdb/engine.ts', () => ({
+  LmdbEngine: {
+    open: async ({ path }: { path: string }) => {
+      mkdirSync(path, { recursive: true })
+      return engine
+    },
+  },
+}))
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-mend-'))
 afterAll(() => rmSync(directory, { recursive: true, force: true }))
@@ -62,6 +69,12 @@ async function load(records: Stored[]): Promise<void> {
     sync: true,
   })
   while (engine.durable() < batches) await engine.write({ writes: [], sync: true })
+}
+
+function startCopy(): Promise<SingleNode> {
+  const data = mkdtempSync(join(directory, 'data-'))
+  cpSync(original, data, { recursive: true })
+  return startSingle(data, 'lmdb')
 }
 
 /** With a damaged key or block, an engine knows only the neighbours. `count` is 0 if it knows the key. */
@@ -140,28 +153,107 @@ const cases = positions.flatMap((at) => [
 
 for (const { at, name, part, isRunning } of cases) {
   test(`a ${isRunning ? 'running' : 'starting'} node serves around the ${part} of record ${at}, the ${name}`, async () => {
-    const data = mkdtempSync(join(directory, 'data-'))
-    cpSync(original, data, { recursive: true })
     await load(stopped)
     const damage = damageAt(stopped, at, part === 'key' ? 1 : 0)
     if (!isRunning) await engine.break(damage)
-    const node = await startSingle(data, 'lmdb')
+    const node = await startCopy()
     try {
       if (isRunning) await engine.break(damage)
       await expectDenials(node, name)
       await expectService(node, name)
       await call(node, 'GET', '/backup')
-      // A record that was overwritten before anything read it is not found.
+      await vi.waitFor(() => expect(engine.isBroken).toBe(false), WAIT)
       const named = JSON.parse(await call(node, 'GET', '/status')).damage?.findings ?? []
-      expect(named).toMatchObject(engine.damage.found.map((found) => ({ kind: 'lost', detail: nameDamage(found) })))
+      // A running node may delete the span before anything reads it.
+      if (!isRunning || named.length > 0) expect(named).toMatchObject([{ kind: 'lost', detail: nameDamage(damage) }])
     } finally {
       await node.stop()
     }
-    const isFound = engine.damage.found.length > 0
     engine.damage = new DamageLog()
-    if (isFound) expect(verify(engine).problems).toEqual([])
+    expect(verify(engine).problems).toEqual([])
   })
 }
+
+test('after a crash, a damaged log entry costs only its own message', async () => {
+  await load(stopped)
+  let node = await startCopy()
+  const device = await node.connect('device', PERSISTENT)
+  await device.subscribeAsync('live/#', { qos: 1 })
+  const publisher = await node.connect('writer')
+  device.handleMessage = () => {}
+  // Messages for a connected client stay in the log alone until the next checkpoint.
+  let sent = 0
+  const { records, lost } = await vi.waitFor(async () => {
+    const lost = `live/${sent + 2}.`
+    for (const _ of NUMBERS) await publisher.publishAsync(`live/${++sent}.`, '', { qos: 1 })
+    const records = recordsOf(engine)
+    const copies = records.filter(({ value }) => Buffer.from(value).includes(lost))
+    expect(copies.map(({ family }) => family)).toEqual(['raft'])
+    return { records, lost: records.indexOf(copies[0]!) }
+  }, WAIT)
+  await node.stop()
+  await load(records)
+  await engine.break(damageAt(records, lost, 0))
+  node = await startCopy()
+  onTestFinished(node.stop)
+  const { received } = await node.connect('device', PERSISTENT)
+  await vi.waitFor(() => expect(received.slice(-2)).toEqual([`live/${sent - 2}.`, `live/${sent}.`]), WAIT)
+})
+
+test.for([
+  'session of client "device"',
+  'queue state of client "device"',
+  'queue state of client "$share',
+  'member list',
+])('connected clients keep receiving after the loss of the %s', async (kind) => {
+  await load(stopped)
+  const node = await startCopy()
+  onTestFinished(node.stop)
+  const clients = await Promise.all(
+    ['device', 'worker'].map((id) => node.connect(id, { ...PERSISTENT, reconnectPeriod: 20 })),
+  )
+  await vi.waitFor(
+    () => expect(recordsOf(engine).filter(({ name }) => /^queued.*(device|share)/.test(name))).toEqual([]),
+    WAIT,
+  )
+  const { family, key } = stopped.find(({ name }) => name.startsWith(kind))!
+  await engine.break(damagedRecord(family, key, 'test'))
+  const publisher = await node.connect('writer')
+  for (const topic of ['t/4', 't/5']) {
+    await publisher.publishAsync(topic, '', { qos: 1 })
+    for (const { received } of clients) await vi.waitFor(() => expect(received).toContain(topic), WAIT)
+  }
+})
+
+test.for(process.env.DAMAGE_ALL ? FAMILIES : (['meta', 'cluster'] as const))(
+  'a node starts, denies and can be backed up without any record of %s',
+  async (family) => {
+    await load(stopped)
+    await engine.break({ family, reason: 'test' })
+    const node = await startCopy()
+    onTestFinished(node.stop)
+    await expect(node.connect('mallory')).rejects.toMatchObject({ code: 0x8a })
+    if (family === 'cluster') await vi.waitFor(() => call(node, 'DELETE', '/bans/address/0.0.0.0%2F0'), WAIT)
+    await call(node, 'GET', '/backup')
+    const publisher = await node.connect('writer')
+    await publisher.publishAsync('t/4', 'new', { qos: 2, retain: true })
+    await publisher.publishAsync('$delayed/3000/later/4', 'new', { qos: 1 })
+    expect(await call(node, 'GET', `${TENANT}/streams/s/messages`)).toContain('t/4')
+    if (family === 'inbox') return
+    const { received } = await node.connect('device', PERSISTENT)
+    await vi.waitFor(() => expect(received).toEqual(['t/1', 't/2', 't/3', 't/4']), WAIT)
+  },
+)
+
+test('a node that had no bans admits clients after losing all its metadata', async () => {
+  engine = new DamagedEngine()
+  const data = join(directory, 'open')
+  await (await startSingle(data, 'lmdb')).stop()
+  await engine.break({ family: 'cluster', reason: 'test' })
+  const node = await startSingle(data, 'lmdb')
+  onTestFinished(node.stop)
+  expect((await node.connect('device', PERSISTENT)).connected).toBe(true)
+})
 
 async function expectDenials(node: SingleNode, damaged: string): Promise<void> {
   for (const banned of ['eve', 'mallory']) await expect(node.connect(banned)).rejects.toMatchObject({ code: 0x8a })

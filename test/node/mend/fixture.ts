@@ -34,6 +34,7 @@ export async function startSingle(data: string, engine: string): Promise<SingleN
     `node.data=${data}`,
     `store.engine=${engine}`,
     'api.tokens.test.token=a-token-for-the-tests',
+    'store.scrubIntervalMs=1000',
     'api.tokens.test.role=admin',
     ...['host=127.0.0.1', 'port=0', 'auth=builtin'].map((each) => `mqtt.listeners.users.${each}`),
   ]

@@ -1,0 +1,97 @@
+import { randomBytes } from 'node:crypto'
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import mqtt, { type IClientOptions } from 'mqtt'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { ANY_PORTS, endAll, runCli, spawnCli } from '../../cli/run-cli.ts'
+
+const WAIT = { timeout: 60_000, interval: 20 }
+const COUNT = 500
+
+async function start(data: string, engine: string) {
+  const cli = await spawnCli(['start', '--data', data, '--set', `store.engine=${engine}`, ...ANY_PORTS])
+  await cli.waitFor(/^ready /m)
+  const port = /^listening {2}tcp .*:(\d+)$/m.exec(cli.stdout)![1]
+  const connect = (options: IClientOptions = {}) => {
+    const client = mqtt.connect(`mqtt://127.0.0.1:${port}`, { reconnectPeriod: 0, ...options })
+    onTestFinished(() => void client.end(true))
+    const received = new Map<string, string>()
+    client.on('error', () => {}).on('message', (topic, payload) => received.set(topic, payload.toString()))
+    return Object.assign(client, { received })
+  }
+  const stop = async () => {
+    cli.kill('SIGTERM')
+    expect(await cli.finished).toMatchObject({ code: 0 })
+  }
+  return { cli, connect, stop }
+}
+
+/** Flips a bit in every copy of `text` in the data files. */
+function flip(directory: string, text: string): void {
+  let copies = 0
+  for (const name of readdirSync(directory).filter((each) => /\.sst$|^data\.mdb$/.test(each))) {
+    const bytes = readFileSync(join(directory, name))
+    for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text), copies++) bytes[at]! ^= 1
+    writeFileSync(join(directory, name), bytes)
+  }
+  expect(copies).toBeGreaterThan(0)
+}
+
+// RocksDB has one checksum for each block of records.
+test.for([
+  { engine: 'lmdb', lostMax: 1, names: [/queued message 251 of client .*device/, /retained message .*r\/250/] },
+  {
+    engine: 'rocksdb',
+    lostMax: 200,
+    names: [/between the queued message \d+ of client .*device/, /between the retained message/],
+  },
+])(
+  '$engine: a node with a damaged queued and retained message serves the others',
+  async ({ engine, lostMax, names }) => {
+    const directory = mkdtempSync(join(tmpdir(), 'flockmq-mend-'))
+    onTestFinished(async () => {
+      await endAll()
+      rmSync(directory, { recursive: true, force: true })
+    })
+    const data = join(directory, 'data')
+    let node = await start(data, engine)
+    const session = { clientId: 'device', clean: false }
+    const subscriber = node.connect(session)
+    await subscriber.subscribeAsync('q/#', { qos: 1 })
+    await subscriber.endAsync()
+    const topics = ['q', 'r'].flatMap((level) => Array.from({ length: COUNT }, (_, number) => `${level}/${number}`))
+    const sent = new Map(topics.map((topic) => [topic, randomBytes(150).toString('base64')]))
+    let publisher = node.connect()
+    const publish = (topic: string) =>
+      publisher.publishAsync(topic, sent.get(topic)!, { qos: 1, retain: topic[0] === 'r' })
+    await Promise.all(topics.map(publish))
+    await node.stop()
+    // A start moves RocksDB's write-ahead log into table files.
+    if (engine === 'rocksdb') await (await start(data, engine)).stop()
+    for (const topic of ['q/250', 'r/250']) flip(join(data, 'store', engine), sent.get(topic)!.slice(50, 58))
+
+    const checked = await runCli(['check', data])
+    expect(checked).toMatchObject({ code: 1, stdout: expect.stringContaining('flockmq salvage') })
+    node = await start(data, engine)
+    const backup = await runCli(['backup', join(directory, 'backup'), '--data', data])
+    expect(backup).toMatchObject({ code: 0, stdout: expect.stringContaining('holds all undamaged records') })
+    for (const output of [checked.stdout, backup.stderr, node.cli.stdout + node.cli.stderr]) {
+      for (const name of names) expect(output).toMatch(name)
+    }
+
+    publisher = node.connect()
+    for (const topic of ['q/250', 'r/250']) await publish(topic)
+    const device = node.connect(session)
+    await device.subscribeAsync('r/#', { qos: 1 })
+    // These are the last of the queue and of the retained topics.
+    await vi.waitFor(
+      () => expect([...device.received.keys()]).toEqual(expect.arrayContaining(['q/250', 'r/250', 'r/99'])),
+      WAIT,
+    )
+    expect(device.received.size).toBeGreaterThanOrEqual(2 * (COUNT - lostMax + 1))
+    for (const [topic, payload] of device.received) expect(payload).toBe(sent.get(topic))
+    await node.stop()
+    expect(await runCli(['check', data])).toMatchObject({ code: 0 })
+  },
+)
