@@ -72,7 +72,7 @@ function NodeDetails({ node }: { node: ClusterNode }): VNode {
           <Text value={node.damage.summary} max={1000} />
           {node.damage.findings.map(({ at, detail }) => (
             <div key={at + detail}>
-              <Time value={at} />: <Text value={detail} max={1000} />
+              <Time at={at} />: <Text value={detail} max={1000} />
             </div>
           ))}
         </Notice>
