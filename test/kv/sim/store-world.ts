@@ -4,7 +4,9 @@ import type { RangeDescriptor, Reader } from '../../../src/kv/range/coprocessor.
 import { decodeEntry } from '../../../src/kv/range/entry.ts'
 import { FIRST_INDEX } from '../../../src/kv/range/range.ts'
 import { appliedKey, decodeApplied, mergeKey, recordOf } from '../../../src/kv/range/schema.ts'
+import { CHECKSUM_MAJORITY } from '../../../src/kv/store/health/checksum-vote.ts'
 import { decodeState, rangeOfKey } from '../../../src/kv/store/replica/raft-schema.ts'
+import { SCRUB } from '../../../src/kv/store/scrub/contract.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { RESPONSE_CODEC } from '../../../src/kv/store/transport/response-codec.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
@@ -96,11 +98,19 @@ export class StoreWorld {
           ...(electionTicks === null ? {} : { electionTicks, quiesceTicks: electionTicks * 1.5 }),
         },
         decodeAlways: seed % 2 === 0,
+        ...(seed % 100 >= 50 && {
+          scrubIntervalMs: 1_000,
+          isOpen: (gate: string) => gate === SCRUB || gate === CHECKSUM_MAJORITY,
+        }),
       },
       codec: plan.codec,
       clientDatagrams: plan.clientDatagrams,
       starting: (store, engine) => this.#starting(store, engine),
-      sending: (from, to, packets) => this.#guard(() => this.consensus.sent(from, to, packets)),
+      sending: (from, to, packets) =>
+        this.#guard(() => {
+          checkNoFalseAlarm(packets)
+          this.consensus.sent(from, to, packets)
+        }),
       altering: (packets) => (this.damagesNext ? packets.map((packet) => this.#damaged(packet)) : packets),
       fatal: (store) => this.diskFailed(store),
     })
@@ -376,5 +386,13 @@ export class StoreWorld {
     disk.unsynced.push(batch)
     if (batch.sync) for (const each of disk.unsynced.splice(0)) disk.durable.apply(each)
     this.descriptors.persisted(store, disk.persisted, disk.persisted.apply(batch))
+  }
+}
+
+/** No fault of this simulation damages stored data silently, so the scrub must find no difference. */
+function checkNoFalseAlarm(packets: readonly Packet[]): void {
+  for (const packet of packets) {
+    if (packet.type !== 'scrub-verdict' || packet.verdict.type === 'passed') continue
+    throw new Violation(`Scrub: a replica of ${packet.range} is ${packet.verdict.type} without damage`)
   }
 }

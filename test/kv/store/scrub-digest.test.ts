@@ -27,6 +27,14 @@ test('the digest is frozen, because releases compare it', () => {
   expect(hash).toMatchInlineSnapshot(`2711374153`)
 })
 
+test('a segment that runs out of time equals one with that many records', () => {
+  const reader = readerOf(Array.from({ length: 80 }, (_, i) => i))
+  const spans = [{ start: FIRST_KEY }]
+  const cut = hashSegment(reader.cursor(), { spans, recordsMax: 100, bytesMax: 1e6 }, 0, () => true)
+  expect(cut.records).toBeLessThan(80)
+  expect(cut).toEqual(digestOf(reader, spans, cut.records))
+})
+
 test('a missing or extra key that changes what a query reads also changes the digest of its recorded spans', () => {
   const key = fc.nat(9)
   const moves = fc.array(fc.tuple(fc.constantFrom('get', 'seek', 'seekBefore', 'next'), key), {

@@ -96,16 +96,16 @@ describe('the periodic pass', () => {
     expect(it.members()).toHaveLength(2)
   })
 
-  test('leaves an idle group asleep, and reads at most 2 MiB a second', async () => {
+  test('leaves an idle group asleep, and reads at most 1.5 MiB a second', async () => {
     const it = await setup({ values: 100 })
     await it.world.runUntil(() => it.metric(it.follower, 'bytes_total') > 0, 60_000)
     it.sent.length = 0
     await it.world.run(3_000)
-    expect(it.metric(it.follower, 'bytes_total')).toBeLessThan(7.5 * 2 ** 20)
-    await it.world.run(65_000)
+    expect(it.metric(it.follower, 'bytes_total')).toBeLessThan(6 * 2 ** 20)
+    await it.world.run(66_000)
     for (const name of it.members()!) {
       expect(it.metric(name, 'passes_total')).toBe(2)
-      expect(it.metric(name, 'age_seconds')).toBeLessThan(10)
+      expect(it.metric(name, 'age_seconds')).toBeLessThan(12)
     }
     expect(it.sent.filter(({ packet }) => packet.type === 'raft')).toEqual([])
   })
@@ -157,6 +157,16 @@ describe('the periodic pass', () => {
     await it.damage(it.follower, key === null ? { type: 'deleteRange', ...marks } : { type: 'delete', key }, family)
     await it.untilRemoved(it.follower, 70_000)
     expect(it.members()).toHaveLength(2)
+  })
+
+  test('leaves the last good copy to win if two replicas find their own damage', async () => {
+    const it = await setup({ values: 0 })
+    for (const name of [it.leader, it.follower])
+      await it.damage(name, { type: 'delete', key: entryKey(RANGE, 3) }, 'raft')
+    await it.world.runUntil(() => it.members()?.length === 1, 120_000)
+    await it.world.resolve(it.cluster.store(it.third).change(RANGE, [{ store: 's4', role: 'learner' }]))
+    await it.world.runUntil(() => it.hasRecord('s4'))
+    expect(await it.read()).toBe('x')
   })
 
   test('only reads while the feature gate is closed', async () => {

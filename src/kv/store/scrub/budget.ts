@@ -2,8 +2,8 @@ import type { Clock } from '../../../base/clock.ts'
 
 /** The periodic pass takes at most this share of the event loop, which includes waiting for the disk. */
 const TIME_SHARE = 0.035
-/** It also reads at most this many bytes per second, which is 181 GB a day. */
-export const SCRUB_BYTES_PER_SECOND = 2 * 2 ** 20
+/** It also reads at most this many bytes per second, which is 136 GB a day. */
+export const SCRUB_BYTES_PER_SECOND = 1.5 * 2 ** 20
 /** The longest pause after one segment. A process that was suspended during a segment would otherwise rest for hours. */
 const REST_MS_MAX = 5_000
 

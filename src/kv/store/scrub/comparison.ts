@@ -9,6 +9,8 @@ import type { OwnVote, ScrubVoter } from './voter.ts'
 /** A segment is hashed without interruption, in a few ms. One that is awaited is larger, to save round trips. */
 const PERIODIC_SEGMENT = { recordsMax: 2_048, bytesMax: 512 * 1024 }
 const URGENT_SEGMENT = { recordsMax: 8_192, bytesMax: 4 * 1024 * 1024 }
+/** The leader ends a segment after this long, for all replicas. A cold disk or many tombstones make records slow to read. */
+const SEGMENT_MS_MAX = 15
 /** The timeouts of a segment's attempts, in ms. The last one repeats. */
 const TIMEOUTS_MS = [1_000, 2_000, 4_000]
 /** A snapshot or query stops waiting for a running replica's vote on one segment after this long. */
@@ -118,11 +120,14 @@ export class Comparison implements Verification {
       own: null,
     }
     this.#round = round
+    const own = request.index === range.applied.index ? voter.hashNow(request, SEGMENT_MS_MAX) : null
+    if (own !== null && typeof own === 'object' && own.next !== null) request.segment.recordsMax = own.records
     for (const store of asked) context.outbox.send(store, request)
     const timeoutMs = range.dataDispute === null ? TIMEOUTS_MS[this.#attempts] : undefined
     this.#after(timeoutMs ?? TIMEOUTS_MS.at(-1)!, () => this.#conclude(round, true))
-    voter.hash(request, (vote) => this.#ownVote(round, vote))
     this.#stepMs = context.clock.monotonic() - startMs
+    if (own === null) voter.hash(request, (vote) => this.#ownVote(round, vote))
+    else this.#ownVote(round, own)
   }
 
   /** Returns false if the vote is not for this comparison's current round. */

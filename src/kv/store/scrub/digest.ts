@@ -9,6 +9,8 @@ import type { Digest, KeySpan, Segment } from './contract.ts'
 
 /** From this size on, a value is hashed by the native CRC-32, whose call costs more than it saves on a shorter one. */
 const NATIVE_BYTES_MIN = 512
+/** The time limit is checked once in this many records. */
+const CLOCK_RECORDS = 32
 
 export interface HashedSegment extends Digest {
   bytes: number
@@ -16,13 +18,22 @@ export interface HashedSegment extends Digest {
   next: Uint8Array | null
 }
 
-/** Counts and hashes the records of a segment, and closes the cursor. */
-export function hashSegment(cursor: Cursor, { spans, recordsMax, bytesMax }: Segment, seed: number): HashedSegment {
+/**
+ * Counts and hashes the records of a segment, and closes the cursor.
+ * @param cursor a new cursor, whose bounds should start with the first span, which saves a seek
+ * @param isLate ends the segment early, with the same result as if `recordsMax` had been reached
+ */
+export function hashSegment(
+  cursor: Cursor,
+  { spans, recordsMax, bytesMax }: Segment,
+  seed: number,
+  isLate = () => false,
+): HashedSegment {
   let records = 0
   let bytes = 0
   let hash = seed
   try {
-    cursor.seek(spans[0]!.start)
+    cursor.next()
     for (const { start, end } of spans) {
       if (cursor.valid && compareBytes(cursor.key, start) < 0) cursor.seek(start)
       for (; cursor.valid && (end === undefined || compareBytes(cursor.key, end) < 0); cursor.next()) {
@@ -30,7 +41,7 @@ export function hashSegment(cursor: Cursor, { spans, recordsMax, bytesMax }: Seg
         hash = hashBytes(hash, key)
         hash = value.length < NATIVE_BYTES_MIN ? hashBytes(hash, value) : murmurStep(hash, crc32(value))
         bytes += key.length + value.length
-        if (++records >= recordsMax || bytes >= bytesMax)
+        if (++records >= recordsMax || bytes >= bytesMax || (records % CLOCK_RECORDS === 0 && isLate()))
           return { records, hash: hash >>> 0, bytes, next: keyAfter(key) }
       }
     }

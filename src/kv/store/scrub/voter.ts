@@ -38,6 +38,11 @@ export class ScrubVoter {
     this.applied()
   }
 
+  /** Hashes a segment at the applied index, but ends it after `msMax`. */
+  hashNow(request: HashRequest, msMax: number): OwnVote {
+    return this.#vote(request, this.#context.clock.monotonic() + msMax)
+  }
+
   /** Called after each applied entry. */
   applied(): void {
     if (this.#waiting.length === 0) return
@@ -76,14 +81,14 @@ export class ScrubVoter {
     this.#context.outvoted(range.latest.id)
   }
 
-  #vote({ index, segment, urgent }: HashRequest): OwnVote {
+  #vote({ index, segment, urgent }: HashRequest, untilMs = Number.POSITIVE_INFINITY): OwnVote {
     const { range, group } = this.#replica
     const { clock, scrubBudget } = this.#context
     if (range.halted !== null) return 'none'
     if (index < range.applied.index) return 'missed'
     const startMs = clock.monotonic()
-    const whole = this.#read(segment, VERIFY)
-    const hashed = whole ?? (group.singleVoter ? this.#read(segment, AROUND_DAMAGE) : null)
+    const whole = this.#read(segment, VERIFY, untilMs)
+    const hashed = whole ?? (group.singleVoter ? this.#read(segment, AROUND_DAMAGE, untilMs) : null)
     if (hashed === null) return 'none'
     scrubBudget.bytes += hashed.bytes
     if (!urgent) scrubBudget.spend(startMs, hashed.bytes)
@@ -93,7 +98,7 @@ export class ScrubVoter {
   }
 
   /** Returns null at damage, which the engine has then reported. */
-  #read(segment: Segment, options: ReadOptions): HashedSegment | null {
+  #read(segment: Segment, options: ReadOptions, untilMs: number): HashedSegment | null {
     const { range, group } = this.#replica
     const { service, start, end } = range.latest
     const from = segment.spans[0]!.start
@@ -102,7 +107,12 @@ export class ScrubVoter {
     const seed = from.length === 0 ? murmurStep(range.applied.hash, range.streams.hash()) : 0
     try {
       const stored = this.#context.engine.cursor(service, bounds, options)
-      return hashSegment(range.deferred.over(stored, bounds), segment, seed)
+      return hashSegment(
+        range.deferred.over(stored, bounds),
+        segment,
+        seed,
+        () => this.#context.clock.monotonic() >= untilMs,
+      )
     } catch (error) {
       if (!isReadFailure(error)) throw error
       if (!group.singleVoter) this.#halt(`its data cannot be read: ${error.message}`)
