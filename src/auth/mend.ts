@@ -28,14 +28,8 @@ const UNKNOWN_BANS = 'Bans were lost to disk damage: create them again, then del
  */
 export function denyLostPermissions(mend: Mend, emptyTables: readonly RecordTable[]): void {
   const tenantsOf = (table: RecordTable) => (emptyTables.includes(table) ? [] : tenantsWithLoss(mend, table))
-  const ban = (tenant: string, value: string, reason: string) =>
-    encodeBan({ tenant: tenant || null, kind: 'address', value, reason, createdMs: mend.nowMs, expiresMs: null })
-  for (const key of lostKeys(mend, 'bans')) restore(mend, key, ban('', ALL_ADDRESSES[0]!, KNOWN_BAN).value)
-  for (const tenant of tenantsOf('bans') ?? ['']) {
-    for (const each of ALL_ADDRESSES.map((range) => ban(tenant, range, UNKNOWN_BANS))) {
-      mend.set('cluster', recordKey(each), recordValue(1, each.value))
-    }
-  }
+  for (const key of lostKeys(mend, 'bans')) restore(mend, key, addressBan(mend, '', ALL_ADDRESSES[0]!, KNOWN_BAN).value)
+  for (const tenant of tenantsOf('bans') ?? ['']) banEveryone(mend, tenant, UNKNOWN_BANS)
 
   const denial = encodeRole({
     tenant: DEFAULT_TENANT,
@@ -54,6 +48,18 @@ export function denyLostPermissions(mend: Mend, emptyTables: readonly RecordTabl
 
   // Without its marker, a first user that was deleted would be created again.
   if (tenantsOf('markers')?.length !== 0) restore(mend, FIRST_USER_MARKER, Buffer.from('{}'))
+}
+
+/** Bans all addresses in a tenant, or in the cluster if `tenant` is empty. */
+export function banEveryone(mend: Mend, tenant: string, reason: string): void {
+  for (const ban of ALL_ADDRESSES.map((range) => addressBan(mend, tenant, range, reason))) {
+    mend.set('cluster', recordKey(ban), recordValue(1, ban.value))
+  }
+  mend.recheck('cluster', recordBounds('bans'))
+}
+
+function addressBan({ nowMs }: Mend, tenant: string, value: string, reason: string): ReturnType<typeof encodeBan> {
+  return encodeBan({ tenant: tenant || null, kind: 'address', value, reason, createdMs: nowMs, expiresMs: null })
 }
 
 function restore(mend: Mend, key: RecordKey, value: Uint8Array): void {

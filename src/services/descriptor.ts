@@ -66,6 +66,8 @@ export interface StoredSection {
   name: string
   /** True if the nodes rebuild the section from their configuration files, so that it does not count as user data. */
   isDerived?: true
+  /** True if a setting can restrict its tenant's clients. They are then banned if damage destroys its last copy. */
+  restricts?: true
   /** Throws if a setting is damaged. `check` reports the message of the error. */
   verify?(setting: Setting): void
 }

@@ -64,6 +64,7 @@ export function goneKey(host: string): Uint8Array {
   return named(GONE, host)
 }
 
+export const SETTINGS = { start: Buffer.from([SETTING]), end: Buffer.from([SETTING + 1]) }
 export const GATES = { start: Buffer.from([GATE]), end: Buffer.from([GATE + 1]) }
 export const MEMBERS = { start: Buffer.from([MEMBER]), end: Buffer.from([MEMBER + 1]) }
 

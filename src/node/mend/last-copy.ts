@@ -13,6 +13,7 @@ import { storePath } from '../engine.ts'
 import type { RangeNode } from '../range-node.ts'
 import type { Repair } from '../repair/repair.ts'
 import { mendNode, nameDamage } from './records.ts'
+import { RESTRICTING_SECTIONS } from './restrictions.ts'
 import { type MendState, readMendState, writeMendState } from './state-file.ts'
 
 export interface LastCopyOptions extends Pick<NodeContext, 'dataPath' | 'hostId' | 'log'> {
@@ -64,7 +65,14 @@ export class LastCopy implements MendPolicy {
   attach(ranges: Pick<RangeNode, 'meta' | 'store'>): void {
     this.#ranges = ranges
     const { records } = ranges.meta
-    const update = () => this.#save({ emptyTables: PERMISSION_TABLES.filter((table) => records.count(table) === 0) })
+    const update = () =>
+      this.#save({
+        emptyTables: PERMISSION_TABLES.filter((table) => records.count(table) === 0),
+        emptySections: RESTRICTING_SECTIONS.filter((section) => !ranges.meta.state.settings.get(section)?.size),
+      })
+    ranges.meta.follow(({ type }) => {
+      if (records.loaded && (type === 'setting' || type === 'setting-removed')) update()
+    })
     records.watch((changed) => {
       if (records.loaded && !changed?.every(({ table }) => table === 'users' || table === 'audit')) update()
     })
@@ -97,6 +105,7 @@ export class LastCopy implements MendPolicy {
       remembered: ranges?.meta.state ?? new MetaState(),
       running: ranges && ((service) => ranges.store.descriptors().filter((range) => range.service === service)),
       emptyTables: this.#state.emptyTables,
+      emptySections: this.#state.emptySections,
     })
   }
 

@@ -7,10 +7,12 @@ import { type MetadataSources, nameMetadata, recountMetadata, restoreMetadata } 
 import { mendRanges, nameLogRecord, nameRangeRecord, type RangeMendOptions } from '../../kv/mend/ranges.ts'
 import type { RecordTable } from '../../kv/records/contract.ts'
 import { SERVICES } from '../../services/index.ts'
+import { denyLostRestrictions } from './restrictions.ts'
 
 /** What a node knows without its database. */
 export interface MendSources extends MetadataSources, Pick<RangeMendOptions, 'nowMs' | 'running'> {
   emptyTables: readonly RecordTable[]
+  emptySections?: readonly string[]
 }
 
 const KEY_SPACES = SERVICES.flatMap(({ keySpace }) => keySpace ?? [])
@@ -30,6 +32,8 @@ export function mendNode(mend: Mend, sources: MendSources): void {
   denyLostPermissions(mend, sources.emptyTables)
   mendConnectors(mend)
   for (const keySpace of KEY_SPACES) keySpace.mend?.(mend)
+  // A node that has its settings in memory has restored them all.
+  if (sources.remembered.revision === 0) denyLostRestrictions(mend, sources.emptySections ?? [])
   recountMetadata(mend, sources)
 }
 

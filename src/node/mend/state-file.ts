@@ -8,6 +8,8 @@ import type { RecordTable } from '../../kv/records/contract.ts'
 export interface MendState {
   /** The tables of permissions that have no records. Damage to them then need not deny anything. */
   emptyTables: RecordTable[]
+  /** The same for the sections of settings that restrict clients. */
+  emptySections: string[]
   /** The spans whose counters must be checked while the store is closed. Their bounds are hexadecimal. */
   uncounted: { family: Family; start: string | undefined; end: string | undefined }[]
 }
@@ -25,7 +27,7 @@ export async function readMendState(storePath: string): Promise<MendState> {
     }
     if (checksum === crc32(JSON.stringify(state))) return state
   } catch {}
-  return { emptyTables: [], uncounted: [] }
+  return { emptyTables: [], emptySections: [], uncounted: [] }
 }
 
 /** Overwrites the file in place, so that a failed write leaves no outdated state behind. */

@@ -16,7 +16,7 @@ import { RulesStep, ruleHost } from './step.ts'
 export const rulesService = {
   gates: [RULES_GATE],
   sections: [
-    { name: RULES_SECTION, verify: checkList },
+    { name: RULES_SECTION, restricts: true, verify: checkList },
     { name: CONFIGURED_SECTION, verify: checkList, isDerived: true },
   ],
   backup: RULES_BACKUP,

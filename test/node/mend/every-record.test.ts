@@ -141,6 +141,7 @@ const SAMPLE = [
   /^(session|queue state) of client "device"/,
   /^descriptor of range "inbox/,
   /^setting "streams/,
+  /^setting "rules/,
 ]
 const positions = process.env.DAMAGE_ALL
   ? [...stopped.keys()]
@@ -159,6 +160,8 @@ for (const { at, name, part, isRunning } of cases) {
     const node = await startCopy()
     try {
       if (isRunning) await engine.break(damage)
+      if (!isRunning && /^setting "(rules|tenants)/.test(name))
+        await expect(node.connect('anyone')).rejects.toMatchObject({ code: 0x8a })
       await expectDenials(node, name)
       await expectService(node, name)
       await call(node, 'GET', '/backup')
@@ -257,8 +260,7 @@ test('a node that had no bans admits clients after losing all its metadata', asy
 
 async function expectDenials(node: SingleNode, damaged: string): Promise<void> {
   for (const banned of ['eve', 'mallory']) await expect(node.connect(banned)).rejects.toMatchObject({ code: 0x8a })
-  if (damaged.startsWith('ban')) {
-    const scope = damaged.includes('eve') ? '' : TENANT
+  for (const scope of /^(ban|setting)/.test(damaged) ? ['', TENANT] : []) {
     for (const range of ['0.0.0.0/0', '::/0'])
       await node.api('DELETE', `${scope}/bans/address/${encodeURIComponent(range)}`)
   }
