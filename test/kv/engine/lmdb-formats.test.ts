@@ -1,6 +1,9 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { damagedRecord } from '../../../src/kv/engine/damage.ts'
+import { HOLES_KEY, Holes } from '../../../src/kv/engine/disk/holes.ts'
+import { CHECKSUM_KEY, internalChecksum } from '../../../src/kv/engine/lmdb/state.ts'
 import { DataFile, type Meta } from '../../../src/kv/engine/lmdb/data-file.ts'
 import { DELETIONS_KEY, decodeDeletions, encodeDeletions } from '../../../src/kv/engine/lmdb/deletions.ts'
 import { SCRUBBED_KEY } from '../../../src/kv/engine/lmdb/layout.ts'
@@ -43,3 +46,12 @@ frozen(
   { encode: null, decode: decodeMeta },
   { '64 bits': [META, metaPage(8)], '32 bits': [META, metaPage(4)] },
 )
+
+test('the records about damage keep their bytes', () => {
+  const stored = '{"holes":[{"family":"retain","reason":"why","key":"aw==","start":"aw==","end":"awA="}],"sources":["file"]}'
+  const holes = new Holes()
+  holes.add(damagedRecord('retain', Buffer.from('k'), 'why'), 'file')
+  expect([HOLES_KEY, holes.encode(), CHECKSUM_KEY].map(String)).toEqual(['holes', stored, 'checksum'])
+  expect(new Holes(Buffer.from(stored)).list).toEqual(holes.list)
+  expect(internalChecksum(7, [[Buffer.from('number'), Buffer.of(1)]]).toString('hex')).toBe('000000000000000700000000c995dae9')
+})

@@ -59,6 +59,8 @@ interface GroupRequest {
   sync: boolean
 }
 
+type Port = Pick<MessagePort, 'postMessage' | 'on' | 'close'>
+
 type Request = GroupRequest | { type: 'close' }
 
 /** The state of the database when the storage worker opened it. */
@@ -83,7 +85,7 @@ export type Reply =
   | ({ type: 'opened' } & Opened)
   | ({ type: 'written' } & GroupWriteResult)
   | { type: 'failed'; message: string; kind: DamagedStoreError['kind'] | undefined }
-  | { type: 'notice'; notice: unknown }
+  | { type: 'notices' }
   | { type: 'closed' }
 
 /**
@@ -98,7 +100,7 @@ const MARKER_SYNC_MS = 100
 const SYNCS_PER_MARKER_SYNC = 10
 
 export class StorageWorker {
-  readonly #port: MessagePort
+  readonly #port: Port
   readonly #writer: BatchWriter
   readonly #sharedBuffer: Uint8Array
   #marker: DurableMarker | null = null
@@ -110,7 +112,7 @@ export class StorageWorker {
   #markerTimer: NodeJS.Timeout | null = null
   #failed = false
 
-  constructor(port: MessagePort, writer: BatchWriter, setup: StorageWorkerData) {
+  constructor(port: Port, writer: BatchWriter, setup: StorageWorkerData) {
     this.#port = port
     this.#writer = writer
     this.#sharedBuffer = setup.sharedBuffer

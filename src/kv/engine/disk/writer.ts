@@ -49,9 +49,10 @@ export class WorkerWriter {
       sharedBuffer: this.#sharedBuffer,
       ...data,
     })
-    this.#worker.on('message', (reply: Reply) =>
-      reply.type === 'notice' ? setup.onNotice?.(reply.notice) : this.#handleReply(reply),
-    )
+    this.#worker.on('message', (reply: Reply & { notices?: unknown[] }) => {
+      for (const notice of reply.notices ?? []) setup.onNotice?.(notice)
+      if (reply.type !== 'notices') this.#handleReply(reply)
+    })
     this.#worker.on('error', (error) => this.#fail(error))
     this.#worker.on('exit', () => this.#fail(new Error('the storage worker exited')))
   }

@@ -38,14 +38,16 @@ export const SCRUBBED_KEY = Buffer.from('scrubbed')
 export const CRC_BYTES = 4
 const NODE_BYTES = 6
 
+export type Allocate = (bytes: number) => Buffer
+
 /**
  * Long keys are split into chunks, which are stored in the numbered nodes of a tree. Returns the LMDB key for one chunk
  * in the tree node `node`.
  * @param key the chunk, at most CHUNK_BYTES long
  */
-export function lmdbKeyOf(node: number, key: Uint8Array): Buffer {
+export function lmdbKeyOf(node: number, key: Uint8Array, allocate: Allocate = Buffer.allocUnsafe): Buffer {
   const start = prefixBytes(node)
-  const lmdbKey = Buffer.allocUnsafe(start + key.length)
+  const lmdbKey = allocate(start + key.length)
   lmdbKey[0] = node === ROOT ? 1 : 2
   if (node !== ROOT) lmdbKey.writeUIntBE(node, 1, NODE_BYTES)
   lmdbKey.set(key, start)
@@ -68,8 +70,8 @@ export function endOf(node: number): Buffer {
   return node === ROOT ? Buffer.from([2]) : lmdbKeyOf(node + 1, NOTHING)
 }
 
-export function addChecksum(lmdbKey: Uint8Array, value: Uint8Array): Buffer {
-  const bytes = Buffer.allocUnsafe(CRC_BYTES + value.length)
+export function addChecksum(lmdbKey: Uint8Array, value: Uint8Array, allocate: Allocate = Buffer.allocUnsafe): Buffer {
+  const bytes = allocate(CRC_BYTES + value.length)
   bytes.set(value, CRC_BYTES)
   bytes.writeInt32LE(checksum(value, 0, value.length, checksum(lmdbKey, 0, lmdbKey.length)))
   return bytes

@@ -30,6 +30,9 @@ export class Leaf {
   /** What the open write transaction has removed from this leaf. */
   removedItems = 0
   removedBytes = 0
+  /** The position whose neighbours that transaction checked last. Appends repeat it. */
+  checkedGap = -1
+  #lastFound = -1
   #lastIntact = 0
   #earlierIntact = 0
 
@@ -59,13 +62,15 @@ export class Leaf {
   search(key: Uint8Array): number {
     let low = 0
     let high = this.items.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
+    // Appends and the deletions of a queue are at the last position, or just after it.
+    for (let guesses = this.#lastFound < 0 ? 0 : 2; low < high; guesses--) {
+      const middle = guesses > 0 ? Math.max(low, Math.min(high - 1, this.#lastFound)) : (low + high) >>> 1
       const item = this.items[middle]!
       if ((typeof item === 'number' ? this.page.compare(item, key) : compareBytes(item.start, key)) < 0)
         low = middle + 1
       else high = middle
     }
+    this.#lastFound = low
     return low
   }
 

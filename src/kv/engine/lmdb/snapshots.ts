@@ -3,9 +3,10 @@ import { join } from 'node:path'
 import { DamageError, type DamageLog } from '../damage.ts'
 import { PageSet } from './page.ts'
 import { PageFile } from './page-source.ts'
+import { SCRUB_DUE_KEY } from './scrubber.ts'
 import { SIGNAL } from './signals.ts'
 import { fileDamage, Snapshot } from './snapshot.ts'
-import { isRolledBack, readMetas } from './state.ts'
+import { getInternal, isRolledBack, readMetas, type State } from './state.ts'
 import type { Commit } from './store-file.ts'
 import { Survey } from './survey.ts'
 
@@ -17,6 +18,8 @@ interface Held {
 
 /** A survey holds a snapshot, and so makes the file grow. It is abandoned after this much growth. */
 const SURVEY_GROWTH_BYTES_MAX = 64 * 1024 * 1024
+/** It also delays the erasure of purged data, which commits once a second while it waits. */
+const SURVEY_ERASURE_COMMITS_MAX = 30
 
 /** The snapshots that the engine's thread reads. The storage thread preserves the pages of the oldest and all later. */
 export class Snapshots {
@@ -26,7 +29,7 @@ export class Snapshots {
   /** The oldest is first, and the last is the latest. */
   #held: Held[] = []
   #isChecked = false
-  #audit: { survey: Survey; walk: Generator<void>; lastPage: number; release: () => void } | null = null
+  #audit: { survey: Survey; walk: Generator<void>; state: State; release: () => void } | null = null
 
   constructor(path: string, signals: Int32Array, log: DamageLog) {
     this.#path = join(path, 'data.mdb')
@@ -59,10 +62,9 @@ export class Snapshots {
     const onSurvey = () => this.#requestRewrite(file)
     this.#held.push({ snapshot: new Snapshot({ file, state, free, log: this.#log, onSurvey }), serial, users: 0 })
     if (isNewFile) Atomics.store(this.#signals, SIGNAL.rewrite, 0)
-    const grownBytes = (state.lastPage - (this.#audit?.lastPage ?? state.lastPage)) * state.pageBytes
-    if (isNewFile || grownBytes > SURVEY_GROWTH_BYTES_MAX) {
-      this.#audit?.walk.return(undefined)
-      this.#audit?.release()
+    if (this.#audit !== null && (isNewFile || isHeldTooLong(this.#audit.state, state))) {
+      this.#audit.walk.return(undefined)
+      this.#audit.release()
     }
     this.#prune()
   }
@@ -85,7 +87,7 @@ export class Snapshots {
       if (fstatSync(file.descriptor).nlink === 0) survey.problem ??= 'it was deleted or replaced'
       if (readMetas(file).length < 2) survey.problem ??= 'a meta page is damaged'
       if (isRolledBack(file, state)) survey.problem = 'it was rolled back'
-      this.#audit = { survey, walk: survey.walk(), lastPage: state.lastPage, release: this.hold() }
+      this.#audit = { survey, walk: survey.walk(), state, release: this.hold() }
     }
     const { survey, walk, release } = this.#audit
     for (let bytes = state.pageBytes; survey.problem === null && !walk.next().done; bytes += state.pageBytes)
@@ -116,4 +118,10 @@ export class Snapshots {
   #files(): Set<PageFile> {
     return new Set(this.#held.map(({ snapshot }) => snapshot.source.file))
   }
+}
+
+function isHeldTooLong(held: State, latest: State): boolean {
+  if ((latest.lastPage - held.lastPage) * latest.pageBytes > SURVEY_GROWTH_BYTES_MAX) return true
+  const commits = latest.transaction - held.transaction
+  return commits > SURVEY_ERASURE_COMMITS_MAX && getInternal(latest, SCRUB_DUE_KEY) !== undefined
 }

@@ -3,6 +3,7 @@
  * engine's internal keys and the lists of free pages. `data-file.ts` draws their layout.
  */
 import { fstatSync } from 'node:fs'
+import { asBuffer } from '../../../base/binary.ts'
 import { FIRST_KEY } from '../bytes.ts'
 import { DamagedStoreError } from '../damage.ts'
 import { decodeNumber, encodeNumber } from '../disk/layout.ts'
@@ -166,7 +167,7 @@ function readInternal(file: PageFile, state: State): void {
 }
 
 export function getInternal(state: State | null, key: Uint8Array): Uint8Array | undefined {
-  return state?.internal.get(String.fromCharCode(...key))
+  return state?.internal.get(asBuffer(key).toString('latin1'))
 }
 
 /** Returns the value of CHECKSUM_KEY. It does not depend on the order of the rows. */

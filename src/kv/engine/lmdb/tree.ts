@@ -2,6 +2,7 @@ import type { Database } from 'lmdb'
 import { compareBytes, FIRST_KEY } from '../bytes.ts'
 import type { Span } from '../engine.ts'
 import {
+  type Allocate,
   addChecksum,
   CHUNK_BYTES,
   decodeNode,
@@ -13,6 +14,22 @@ import {
   stripChecksum,
 } from './layout.ts'
 import type { WriteGuard } from './write-guard.ts'
+
+const SCRATCH_BYTES = 64 * 1024
+const CACHED_VIEW_BYTES_MAX = 2_048
+
+/** Returns an allocator whose results share their memory. LMDB copies a key or value before the next is needed. */
+function scratch(): Allocate {
+  const memory = Buffer.alloc(SCRATCH_BYTES)
+  const views = new Array<Buffer | undefined>(CACHED_VIEW_BYTES_MAX + 1)
+  return (bytes) => {
+    if (bytes <= CACHED_VIEW_BYTES_MAX) return (views[bytes] ??= memory.subarray(0, bytes))
+    return bytes <= SCRATCH_BYTES ? memory.subarray(0, bytes) : Buffer.allocUnsafe(bytes)
+  }
+}
+
+const scratchKey = scratch()
+const scratchValue = scratch()
 
 /**
  * Writes one column family in LMDB, with keys of any length. See `layout.ts` for the trie that stores long keys. All
@@ -37,11 +54,11 @@ export class Tree {
       node = child ?? newNode()
       if (child === null) this.#write(link, encodeNode(node))
     }
-    this.#write(lmdbKeyOf(node, rest), value)
+    this.#write(lmdbKeyOf(node, rest, scratchKey), value)
   }
 
   delete(key: Uint8Array, node: number = ROOT): void {
-    if (key.length < CHUNK_BYTES) return this.remove(lmdbKeyOf(node, key), true)
+    if (key.length < CHUNK_BYTES) return this.remove(lmdbKeyOf(node, key, scratchKey), true)
     const link = lmdbKeyOf(node, key.subarray(0, CHUNK_BYTES))
     const child = this.#follow(link)
     if (child === null) return
@@ -111,6 +128,6 @@ export class Tree {
 
   #write(lmdbKey: Buffer, value: Uint8Array): void {
     this.#guard?.access(lmdbKey)
-    this.#database.putSync(lmdbKey, addChecksum(lmdbKey, value))
+    this.#database.putSync(lmdbKey, addChecksum(lmdbKey, value, scratchValue))
   }
 }

@@ -70,9 +70,9 @@ export class WritableFile {
       keys.seal(state.transaction + 1)
     }
     withoutExit(this.#signals, () => environment.transactionSync(transact))
-    this.#length.record()
     this.serial = (this.serial + 1) | 0
     this.reload()
+    if (this.state.lastPage !== state.lastPage) this.#length.record()
     if (this.state.transaction !== state.transaction + 1)
       throw new DamagedStoreError('lost-writes', 'data.mdb has lost the transaction that was just written')
   }
@@ -140,14 +140,16 @@ export class WritableFile {
     return true
   }
 
-  /** Protects the current state, which readers may still use after the next commit. */
+  /** Protects the previous state if it is still read. LMDB preserves it until this commit, and so does a new reader. */
   #pin(): void {
     const { environment } = this.#native
     this.#unpin()
+    if (Atomics.load(this.#signals, SIGNAL.oldestState) === this.serial) return
     if (this.#pins.length >= PINS_MAX) this.#pins.pop()!.transaction.done()
     try {
       environment.resetReadTxn()
-      this.#pins.push({ serial: this.serial, transaction: environment.useReadTransaction() })
+      this.#pins.push({ serial: this.serial - 1, transaction: environment.useReadTransaction() })
+      environment.resetReadTxn()
     } catch (error) {
       throw new WriteObstacle(`its lock file is damaged (${(error as Error).message})`)
     }

@@ -28,9 +28,6 @@ export class WriteGuard {
   readonly #family: number
   readonly #tree: CheckedTree
   readonly #rebalanced = new Set<object>()
-  /** The position whose neighbours were checked last. Appends repeat it. */
-  #gapLeaf: Leaf | null = null
-  #gapIndex = 0
 
   constructor(family: number, source: PageSource, root: Slot) {
     this.#family = family
@@ -81,13 +78,12 @@ export class WriteGuard {
 
   /** Checks the records on both sides of the position before `index`. */
   #checkGap(leaf: Leaf, index: number): void {
-    if (leaf === this.#gapLeaf && index === this.#gapIndex) return
+    if (index === leaf.checkedGap) return
     const before = index > 0 ? leaf : sound(this.#tree.sibling(leaf, -1))
     if (before !== null) this.#checkRecord(before, (before === leaf ? index : before.items.length) - 1)
     const after = index < leaf.items.length ? leaf : sound(this.#tree.sibling(leaf, 1))
     if (after !== null) this.#checkRecord(after, after === leaf ? index : 0)
-    this.#gapLeaf = leaf
-    this.#gapIndex = index
+    leaf.checkedGap = index
   }
 
   #checkRecord(leaf: Leaf, index: number): void {

@@ -13,7 +13,7 @@ export const BLOCK_BYTES = 32 * 1024
 export const HEADER_BYTES = 7
 /** The fragment types of a record in RocksDB's log format, which the MANIFEST file uses. */
 export const FRAGMENT = { full: 1, first: 2, last: 4 } as const
-/** The maximum number of bytes read from the MANIFEST file at a time. */
+/** The number of bytes read from the MANIFEST file at a time, unless a record is longer. */
 const READ_BYTES = 1024 * 1024
 /**
  * The tags of RocksDB's MANIFEST records (version edits) that are used here or have a special encoding. Source: RocksDB
@@ -80,10 +80,12 @@ export class Manifest {
     const file = await open(join(this.#directory, name), 'r')
     try {
       const { size } = await file.stat()
-      while (this.#offset < size) {
-        const bytes = Buffer.alloc(Math.min(READ_BYTES, size - this.#offset))
+      for (let length = READ_BYTES; this.#offset < size; ) {
+        const bytes = Buffer.alloc(Math.min(length, size - this.#offset))
         const { bytesRead } = await file.read(bytes, 0, bytes.length, this.#offset)
-        if (this.#take(bytes.subarray(0, bytesRead)) === 0) break
+        if (this.#take(bytes.subarray(0, bytesRead)) > 0) continue
+        if (this.#offset + length >= size) break
+        length *= 2
       }
     } finally {
       await file.close()
