@@ -1,25 +1,23 @@
 import { statfsSync } from 'node:fs'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { trackMappedDatabase, unreclaimableBytes } from '../../src/base/io/process-memory.ts'
-import { LmdbEngine } from '../../src/kv/engine/lmdb/engine.ts'
+import { openEnvironment } from '../../src/kv/engine/lmdb/environment.ts'
 import { MemoryGuard } from '../../src/mqtt/memory-guard.ts'
 import { newDirectory } from '../kv/engine/disk-engine.ts'
 
 const MIB = 1024 * 1024
 const TMPFS = 0x01021994
 
-test('the pages of an LMDB file that was read do not count towards the memory limit', async ({ skip }) => {
+test('the pages of an LMDB file that was read do not count towards the memory limit', ({ skip }) => {
   const path = newDirectory()
   if (process.platform !== 'linux' || statfsSync(path).type === TMPFS)
     skip('This needs Linux and a directory on a disk')
-  const engine = await LmdbEngine.open({ path })
-  onTestFinished(() => engine.close())
-  const value = new Uint8Array(4 * MIB).fill(1)
-  const keys = Array.from({ length: 40 }, (_, n) => Uint8Array.of(n))
-  for (const key of keys) {
-    await engine.write({ writes: [{ family: 'stream', write: { type: 'put', key, value } }], sync: true })
-  }
-  for (const key of keys) expect(engine.get('stream', key)?.length).toBe(value.length)
+  const { environment, internal } = openEnvironment(path, { mapBytes: 1024 * MIB, families: [] })
+  onTestFinished(() => environment.close())
+  const value = Buffer.alloc(4 * MIB, 1)
+  const keys = Array.from({ length: 40 }, (_, n) => Buffer.of(n))
+  for (const key of keys) internal.putSync(key, value)
+  for (const key of keys) expect(internal.get(key)?.length).toBe(value.length)
   const guard = new MemoryGuard(Number.POSITIVE_INFINITY, { monotonic: () => 0 })
   expect(guard.check(process.memoryUsage.rss() - 150 * MIB)).toBeNull()
   expect(guard.check(16 * MIB)).toBe('its memory is above mqtt.limits.processBytesMax')

@@ -103,7 +103,8 @@ describe.each(['lmdb', 'rocksdb'] as const)('%s', (kind) => {
       check(engine, model, random)
       for (const damage of engine.damage.found)
         if (damage.family !== null) await write(engine, batchOf(damage.family, [erasureOf(damage)]))
-      for (const family of USED) expect(damageIn(() => [...rowsOf(engine.cursor(family, {}, VERIFY))])?.reason).toBeUndefined()
+      for (const family of USED)
+        expect(damageIn(() => [...rowsOf(engine.cursor(family, {}, VERIFY))])?.reason).toBeUndefined()
       expect(check(engine, model, random)).toBe(0)
     } catch (error) {
       if (!(error instanceof DamagedStoreError)) throw new Error(`${file} of ${size} bytes ${action}`, { cause: error })
@@ -181,7 +182,7 @@ describe('lmdb', () => {
     await put('new')
     expect(check(engine, model, seededRandom(1))).toBe(0)
     expect(damageIn(() => [...rowsOf(engine.cursor('retain', {}))])).toBeNull()
-    expect(engine.damage.found.filter(({ family }) => family !== null)).toHaveLength(1)
+    expect(engine.damage.found).toHaveLength(1)
     expect([...rowsOf(old)]).toHaveLength([...rowsOf(model.cursor('inbox', {}))].length)
   })
 
@@ -240,6 +241,25 @@ describe('rocksdb', () => {
     expect(check(await open(), model, seededRandom(1))).toBe(lost)
     expect(existsSync(join(path, 'mending'))).toBe(false)
   })
+
+  test.each(['meta', 'default'])(
+    'restarts with a damaged table of %s until a compaction removes it',
+    async (family) => {
+      const { path, model, open, write } = copyOf('rocksdb')
+      const manifest = new Manifest(join(path, 'rocksdb'))
+      await manifest.refresh()
+      const table = join(path, 'rocksdb', fileName(Math.min(...manifest.filesOf(family).keys()), 'sst'))
+      flip(table, 12)
+      const random = seededRandom(1)
+      // Each start adds a table.
+      while (existsSync(table)) {
+        const engine = await open()
+        for (const _ of [1, 2]) await write(engine, someBatch(random, 'meta', 30))
+        await engine.close()
+      }
+      expect(check(await open(), model, random)).toBeLessThanOrEqual(12)
+    },
+  )
 
   test('fails such a write as damage unless it is tolerant', async () => {
     const { path, open } = copyOf('rocksdb')

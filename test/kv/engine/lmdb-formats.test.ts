@@ -3,11 +3,11 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { damagedRecord } from '../../../src/kv/engine/damage.ts'
 import { HOLES_KEY, Holes } from '../../../src/kv/engine/disk/holes.ts'
-import { CHECKSUM_KEY, internalChecksum } from '../../../src/kv/engine/lmdb/state.ts'
 import { DataFile, type Meta } from '../../../src/kv/engine/lmdb/data-file.ts'
 import { DELETIONS_KEY, decodeDeletions, encodeDeletions } from '../../../src/kv/engine/lmdb/deletions.ts'
 import { SCRUBBED_KEY } from '../../../src/kv/engine/lmdb/layout.ts'
 import { SCRUB_DUE_KEY } from '../../../src/kv/engine/lmdb/scrubber.ts'
+import { CHECKSUM_KEY, internalChecksum } from '../../../src/kv/engine/lmdb/state.ts'
 import { frozen } from '../../formats.ts'
 import { newDirectory } from './disk-engine.ts'
 
@@ -48,10 +48,13 @@ frozen(
 )
 
 test('the records about damage keep their bytes', () => {
-  const stored = '{"holes":[{"family":"retain","reason":"why","key":"aw==","start":"aw==","end":"awA="}],"sources":["file"]}'
+  const stored =
+    '{"holes":[{"family":"retain","reason":"why","key":"aw==","start":"aw==","end":"awA="}],"sources":["file"]}'
   const holes = new Holes()
   holes.add(damagedRecord('retain', Buffer.from('k'), 'why'), 'file')
   expect([HOLES_KEY, holes.encode(), CHECKSUM_KEY].map(String)).toEqual(['holes', stored, 'checksum'])
   expect(new Holes(Buffer.from(stored)).list).toEqual(holes.list)
-  expect(internalChecksum(7, [[Buffer.from('number'), Buffer.of(1)]]).toString('hex')).toBe('000000000000000700000000c995dae9')
+  expect(internalChecksum(7, [[Buffer.from('number'), Buffer.of(1)]]).toString('hex')).toBe(
+    '000000000000000700000000c995dae9',
+  )
 })

@@ -101,7 +101,8 @@ export class Snapshot {
     const survey = new Survey(file, state)
     this.#places = survey.places()
     onSurvey?.()
-    if (survey.problem !== null && !isSuspect) log.report(fileDamage(survey.problem))
+    const hasLoss = this.#places.some((places) => places.some(({ isLost }) => isLost))
+    if (survey.problem !== null && !isSuspect && !hasLoss) log.report(fileDamage(survey.problem))
     return this.#places
   }
 }

@@ -96,7 +96,7 @@ export class Snapshots {
     release()
     if (survey.problem === null) return true
     this.#requestRewrite(file)
-    this.#log.report(fileDamage(survey.problem))
+    if (!survey.isLeftToScans) this.#log.report(fileDamage(survey.problem))
     return true
   }
 

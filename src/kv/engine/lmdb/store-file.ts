@@ -18,6 +18,8 @@ import { WriteObstacle } from './write-guard.ts'
 const STARTUP_PAGES_MAX = 8_192
 /** If a transaction meets more damaged records than this, the file is rewritten. */
 const EXCISIONS_MAX = 16
+/** Damage in a larger file is reported before the rewrite, so that a node that has replicas need not wait for it. */
+const QUICK_REWRITE_PAGES_MAX = 32_768
 
 export interface StoreFileOptions {
   path: string
@@ -56,9 +58,9 @@ export class StoreFile {
     if (found !== null) {
       const { file, state, problem } = found
       // Older releases can leave inexact lists of free pages, so in their files only a lost record counts as damage.
-      if (problem !== null && state.hasChecksum) notify({ damage: fileDamage(problem) })
+      const shouldReport = state.hasChecksum
       if (problem !== null || (options.shrink && isWorthShrinking(options.path, state)))
-        this.#rewrite(found, problem, () => file.close())
+        this.#rewrite(found, { problem, shouldReport }, () => file.close())
       else file.close()
     }
     this.current = new WritableFile(options, 0)
@@ -84,9 +86,10 @@ export class StoreFile {
       obstacle = this.#attempt(work)
     }
     if (obstacle === undefined) return
-    if (obstacle !== null) this.#notify({ damage: fileDamage(obstacle.message) })
     const old = this.current
-    this.#rewrite(old, obstacle?.message ?? 'a page is damaged', () => old.close())
+    this.#rewrite(old, { problem: obstacle?.message ?? 'a page is damaged', shouldReport: obstacle !== null }, () =>
+      old.close(),
+    )
     this.current = new WritableFile(this.#options, (old.serial + 1) | 0)
     this.#publish(true)
     const again = this.#attempt(work)
@@ -136,12 +139,22 @@ export class StoreFile {
     return obstacle === undefined
   }
 
-  /** @param problem null if the file is only to shrink, which may fail */
-  #rewrite({ file, state }: { file: PageFile; state: State }, problem: string | null, close: () => void): void {
+  /**
+   * `problem` is null if the file is only to shrink, which may fail. With `shouldReport` it is reported, unless the
+   * lost records name it more precisely.
+   */
+  #rewrite(
+    { file, state }: { file: PageFile; state: State },
+    { problem, shouldReport }: { problem: string | null; shouldReport: boolean },
+    close: () => void,
+  ): void {
     const { path } = this.#options
     try {
       const snapshot = new Snapshot({ file, state, free: null, log: new DamageLog(), isSuspect: true })
-      for (const damage of writeCopy(snapshot, this.#options)) this.#notify({ damage })
+      const unnamed = shouldReport && problem !== null ? [fileDamage(problem)] : []
+      if (state.lastPage > QUICK_REWRITE_PAGES_MAX) for (const damage of unnamed) this.#notify({ damage })
+      const lost = writeCopy(snapshot, this.#options)
+      for (const damage of lost.length > 0 ? lost : unnamed) this.#notify({ damage })
       close()
       installCopy(path)
     } catch (cause) {

@@ -28,6 +28,8 @@ export class Survey {
   readonly #contested = new Set<number>()
   /** The first damage that was found. */
   problem: string | null
+  /** True if a scan will report that damage too, with the keys that it affects. */
+  isLeftToScans = false
 
   constructor(file: PageFile, state: State) {
     this.#state = state
@@ -75,6 +77,8 @@ export class Survey {
   *#visit(slot: Slot, counts: { entries: number; leaves: number; pages: number }): Generator<void> {
     const found = this.#load(slot)
     yield
+    const hasLoss = found instanceof Leaf && found.items.some((item) => typeof item !== 'number')
+    if (this.problem === null) this.isLeftToScans = hasLoss || (found === null && slot.depth === 1)
     if (found === null || (found instanceof Leaf && !found.isSound)) this.problem ??= `page ${slot.number} is damaged`
     if (found === null || !this.#claim(slot.number)) return
     counts.pages++
@@ -90,7 +94,10 @@ export class Survey {
       const { first, pages } = found.page.overflowOf(item)
       counts.pages += pages
       if (found.canRemove(item)) for (let page = first; page < first + pages; page++) this.#claim(page)
-      else this.problem ??= `a value of page ${slot.number} is damaged`
+      else if (this.problem === null) {
+        this.problem = `a value of page ${slot.number} is damaged`
+        this.isLeftToScans = true
+      }
       yield
     }
   }

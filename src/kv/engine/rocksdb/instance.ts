@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import type Binding from 'rocksdb/binding.js'
 import type { Column, Columns, Database, OpenOptions } from 'rocksdb/binding.js'
 import { type Clock, systemClock } from '../../../base/clock.ts'
-import { BrokerError } from '../../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import { KEY_SPACE_NAMES } from '../../../base/key-spaces.ts'
 import { type Damage, DamageError, type DamageLog, damagedRecord, type ReadOptions, STRICT } from '../damage.ts'
 import { DiskEngine } from '../disk/disk-engine.ts'
@@ -185,7 +185,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     )
     this.#erasures = new Erasures({
       clock,
-      rows: readRows(parts, { column: this.#columns[INTERNAL_FAMILY]!, ...ERASURE_KEYS }),
+      rows: readErasures(parts),
       isEmpty: (family, span) => this.#isEmpty(family, span),
       fileBytes: (family) => monitor.engineStats.families[family]?.bytes ?? 0,
       remove: (keys) => this.commit.removeInternal(keys),
@@ -217,15 +217,14 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
         worker: new URL('./worker.js', import.meta.url),
         markerPath: join(path, 'durable'),
         acceptLoss,
-        data: { handle: binding.db_get_handle(database), state: shared, tuning },
+        data: { handle: binding.db_get_handle(database), state: shared, tuning, tolerant: damage.tolerant },
       }
       try {
-        await freeLogPreallocation(binding, database, directory)
+        // A compaction may have met damage already. The database can still be read, and the first write reports that.
+        await freeLogPreallocation(binding, database, directory).catch(unlessDamage)
         const column = columns[INTERNAL_FAMILY]!
         const holes = new Holes(binding.db_get_many_sync(database, [HOLES_KEY], { column })[0])
         for (const hole of holes.list) damage.report(hole)
-        // This read must not fail once the writer has started.
-        readRows({ binding, database }, { column, ...ERASURE_KEYS })
         let engine: RocksInstance | null = null
         const { writer, opened } = await WorkerWriter.open(setup, (error) => {
           if (engine !== null) engine.commit.fail(error)
@@ -544,7 +543,17 @@ interface Parts {
 
 type CursorPolicy = Pick<CursorSource, 'resolve' | 'readAround' | 'fillCache'>
 
-/** Damage must not keep a database from closing. */
+/** If their records are damaged, only later compactions remove the deleted data from the disk. */
+function readErasures(parts: Parts): Uint8Array[] {
+  try {
+    return readRows(parts, { column: parts.columns[INTERNAL_FAMILY]!, ...ERASURE_KEYS })
+  } catch (error) {
+    parts.damage.report({ family: null, reason: corruptionOf(error)?.reason ?? errorMessage(error) })
+    return []
+  }
+}
+
+/** Rethrows an error, unless a damaged table caused it. */
 function unlessDamage(error: unknown): void {
   if (corruptionOf(error) === null) throw error
 }
