@@ -246,40 +246,30 @@ describe('a disk that has lost data', () => {
     return { node, tables: tables.sort((a, b) => statSync(b).size - statSync(a).size) }
   }
 
-  test('thoroughly corrupted SST files are reported, and the node does not start', async () => {
+  test('thoroughly corrupted SST files are reported, and the failed start names a remedy', async () => {
     const { node, tables } = await tabled()
     for (const path of tables) damageBytes(path, 1_000, 4_000)
-    const free = ['log.level=error', 'cluster.port=0', 'rpc.port=0'].flatMap((text) => ['--set', text])
-    const start = await runCli(['start', '--data', node.data, ...free])
-    expect([start.code, start.stdout]).toEqual([1, ''])
-    expect(start.stderr).toMatch(/^flockmq: Cannot read the database: Corruption: block checksum mismatch.*\.sst/)
     const check = await runCli(['check', node.data])
     expect(check.code).toBe(1)
-    expect(check.stderr + check.stdout).toContain('Corruption: block checksum mismatch')
+    expect(check.stderr + check.stdout).toContain('checksum mismatch')
+    await expect(node.start()).rejects.toThrow(/checksum mismatch.*`flockmq salvage /)
   })
 
-  test('one corrupted block is reported, and its data is never served', async () => {
+  test('one corrupted block is reported, and only its data is not served', async () => {
     const { node, tables } = await tabled()
     for (const path of tables) damageBytes(path, statSync(path).size >> 1, 10_000_000)
-    const payloadsRead: string[] = []
-    let reported = ''
-    try {
-      await node.start()
-      payloadsRead.push(...(await takeAll(node, payloadOf(200))))
-      // Other sessions keep working.
-      const other = await talk(node, 'other')
-      expect(await publish(other.talker, 1, 'fine', 'elsewhere')).toBe(0x10)
-      reported = node.output
-      await node.stop()
-    } catch (error) {
-      reported = (error as Error).message
-    }
-    expect(reported).toMatch(/Corruption: block checksum mismatch/)
-    expect(payloadsRead.length).toBeLessThan(200)
-    for (const each of payloadsRead) expect(each).toBe(payloadOf(Number.parseInt(each, 10)))
     const check = await runCli(['check', node.data])
     expect(check.code).toBe(1)
-    expect(check.stderr + check.stdout).toContain('Corruption: block checksum mismatch')
+    expect(check.stderr + check.stdout).toContain('checksum mismatch')
+    await node.start()
+    const payloadsRead = await takeAll(node, payloadOf(200))
+    const other = await talk(node, 'other')
+    expect(await publish(other.talker, 1, 'fine', 'elsewhere')).toBe(0x10)
+    expect(node.output).toMatch(/Damage found kind=lost .*queued message \d+ of client/)
+    await node.stop()
+    expect(payloadsRead.length).toBeLessThan(200)
+    expect(payloadsRead.length).toBeGreaterThanOrEqual(200 - 2 * tables.length)
+    for (const each of payloadsRead) expect(each).toBe(payloadOf(Number.parseInt(each, 10)))
   })
 })
 

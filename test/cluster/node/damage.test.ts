@@ -37,7 +37,7 @@ async function recordsOn(node: NodeProcess): Promise<number> {
   return new Set(stdout.match(/reading-\d+-\d+/g)).size
 }
 
-test('a leader that has silently lost a table file is outvoted and rebuilt', { timeout: 400_000 }, async () => {
+test('a leader whose MANIFEST was cut is rebuilt', { timeout: 400_000 }, async () => {
   await using(async (fleet) => {
     const [a, b, c] = await start(fleet, 'rocksdb')
     await a.run('balancers', 'off', 'leader-spread')
@@ -50,10 +50,9 @@ test('a leader that has silently lost a table file is outvoted and rebuilt', { t
     const manifest = `${directory}/${readFileSync(`${directory}/CURRENT`, 'utf8').trim()}`
     truncateSync(manifest, statSync(manifest).size - 1)
     await c.start()
+    await eventually(async () => c.output.includes('Repair finished'), 'the node repairs itself', 120_000)
     await lead(c)
     await publish(c, 1)
-    await eventually(async () => c.allOutput.includes("differs from the majority's"), 'the leader is outvoted')
-    await eventually(async () => (await c.metric('flockmq_range_halted')) === 0, 'its replica is removed')
     expect(await recordsOn(c)).toBe(301)
     expect(a.allOutput + b.allOutput).not.toContain('Range halted')
   })
