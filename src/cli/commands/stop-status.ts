@@ -84,7 +84,8 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
   if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
   if (damage !== undefined) {
     lines.push(`  damage     ${damage.state}: ${damage.summary}`)
-    for (const { at, kind, detail } of damage.findings) lines.push(`             ${at} ${kind}: ${formatLine(detail).trimEnd()}`)
+    for (const { at, kind, detail } of damage.findings)
+      lines.push(`             ${at} ${kind}: ${formatLine(detail).trimEnd()}`)
   }
   for (const { name, type, address } of listeners) lines.push(`  listening  ${name} (${type}) ${address}`)
   return lines.map((line) => `${line}\n`).join('')
