@@ -135,7 +135,9 @@ export class BadBlocks {
     // Each probe needs a new iterator, because one that has failed may repeat its error at an intact block.
     const probe = (gte: Uint8Array, ignoreRangeDeletions: boolean) => {
       try {
-        withIterator(source, { ...options, gte, ignoreRangeDeletions }, (it) => source.binding.iterator_nextv_sync(it, 1))
+        withIterator(source, { ...options, gte, ignoreRangeDeletions }, (it) =>
+          source.binding.iterator_nextv_sync(it, 1),
+        )
         return false
       } catch (error) {
         return corruptionOf(error)?.reason === reason
