@@ -29,7 +29,15 @@ export const LAYERS: readonly (readonly string[])[] = [
   ['cli'],
 ]
 /** The broker's modules that the console may import. At run time they import only each other. */
-const SHARED_WITH_CONSOLE = ['src/api-client/client.ts', 'src/base/api-roles.ts', 'src/base/stray-characters.ts']
+const SHARED_WITH_CONSOLE = [
+  'src/api-client/client.ts',
+  'src/base/api-roles.ts',
+  'src/base/field-path.ts',
+  'src/base/held-value.ts',
+  'src/base/mean.ts',
+  ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/base/payload/${name}.ts`),
+  'src/base/stray-characters.ts',
+]
 /** Folders that others may import only through their index.ts. */
 const SERVICES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
 

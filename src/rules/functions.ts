@@ -5,7 +5,7 @@
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/binary.ts'
 import { Fault } from './errors.ts'
-import { toJson } from './json.ts'
+import { mergeDigits, toJson } from './json.ts'
 import {
   areEqual,
   asKey,
@@ -228,7 +228,7 @@ export const FUNCTIONS: Table = {
     overload(['map', 'map'], 'map', (work, _, base, fields) => {
       const merged = newMap()
       for (const map of [base, fields]) for (const key of keysOf(map, work)) setField(merged, key, map[key]!, work)
-      return merged
+      return mergeDigits(merged, base, fields)
     }),
   ],
 }

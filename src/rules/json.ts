@@ -1,42 +1,54 @@
 /** Reads and writes JSON within the limits of rules. Integers above 2^53 keep all their digits in both directions. */
 import { asBuffer } from '../base/binary.ts'
 import { errorMessage } from '../base/errors.ts'
+import { type Json, readJson } from '../base/payload/json.ts'
+import { isExact, isLongInteger } from '../base/payload/numbers.ts'
 import { RULE_LIMITS } from './contract.ts'
 import { Fault } from './errors.ts'
 import { finite, keysOf, type Value, type ValueMap } from './values.ts'
 import { COST, tooLong, type Work } from './work.ts'
 
-/** A shorter integer is always exact as a double. */
+/** A number with fewer digits is always exact as a double. */
 const LONG_DIGITS = 16
 /** Converting between digits and a bigint takes more than linear time. */
 const DIGITS_MAX = 80
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g
 
-export function parseJson(text: string, work: Work): Value {
-  work.spend(text.length)
-  const { cost, hasLongDigits } = survey(text)
+/**
+ * The text of each decimal that a double would round, by its map or list and its key. An expression that reads one gets
+ * the double, but a rule that only passes it on does not alter it.
+ */
+const longDecimals = new WeakMap<object, Map<string, string>>()
+
+export function parseJson(payload: string, work: Work): Value {
+  work.spend(payload.length)
+  const { cost, hasLongDigits } = survey(payload)
   work.spend(cost)
-  let value: Value
+  let json: Json
   try {
-    value = JSON.parse(text)
+    json = readJson(payload, () => work.spend(payload.length + cost))
   } catch (error) {
+    if (error instanceof Fault) throw error
     work.spend(2 * COST.fault)
     throw new Fault('the payload is not JSON', null, errorMessage(error))
   }
+  const value = json.value as Value
   if (!hasLongDigits) return value
-  // JSON.parse has rounded any long integer. A second parse, with those in quotes, has their digits at the same places.
-  work.spend(text.length)
+  // Long numbers are rounded. A second parse, with those in quotes, has their digits at the same places.
+  work.spend(json.text.length)
   let count = 0
-  const quoted = text.replace(STRING_OR_NUMBER, (token) => {
+  const quoted = json.text.replace(STRING_OR_NUMBER, (token) => {
     work.spend(COST.step)
-    if (token.length < LONG_DIGITS || !/^-?\d+$/.test(token) || Number.isSafeInteger(Number(token))) return token
-    if (token.length > DIGITS_MAX) throw new Fault(`the payload has an integer of more than ${DIGITS_MAX} digits`)
+    if (token.length < LONG_DIGITS || token[0] === '"' || isExact(token)) return token
+    if (token.length > DIGITS_MAX && isLongInteger(token))
+      throw new Fault(`the payload has an integer of more than ${DIGITS_MAX} digits`)
+    work.spend(COST.key)
     count++
     return `"${token}"`
   })
   if (count === 0) return value
-  work.spend(2 * cost + count * COST.key)
-  return restoreIntegers(value, JSON.parse(quoted))
+  work.spend(2 * cost)
+  return restoreDigits(value, JSON.parse(quoted))
 }
 
 /** Checks the depth and estimates the cost of parsing, before any value is built. */
@@ -51,7 +63,7 @@ function survey(text: string): { cost: number; hasLongDigits: boolean } {
       if (++digits === LONG_DIGITS) hasLongDigits = true
       continue
     }
-    digits = 0
+    if (char !== '.') digits = 0
     if (char === '"') {
       for (at++; at < text.length && text[at] !== '"'; at++) if (text[at] === '\\') at++
     } else if (char === ',') cost += COST.step / 2
@@ -66,14 +78,28 @@ function survey(text: string): { cost: number; hasLongDigits: boolean } {
   return { cost, hasLongDigits }
 }
 
-function restoreIntegers(rounded: Value, quoted: Value): Value {
-  if (typeof rounded === 'number') return typeof quoted === 'string' ? BigInt(quoted) : rounded
+function restoreDigits(rounded: Value, quoted: Value): Value {
+  if (typeof rounded === 'number') return typeof quoted === 'string' && isLongInteger(quoted) ? BigInt(quoted) : rounded
   if (typeof rounded !== 'object' || rounded === null) return rounded
-  if (Array.isArray(rounded)) return rounded.map((item, index) => restoreIntegers(item, (quoted as Value[])[index]!))
   // Each key is an own property already, so assigning to `__proto__` changes no prototype.
-  const map = rounded as Record<string, Value>
-  for (const key of Object.keys(map)) map[key] = restoreIntegers(map[key]!, (quoted as ValueMap)[key]!)
-  return map
+  const members = rounded as Record<string, Value>
+  for (const key of Array.isArray(rounded) ? rounded.keys() : Object.keys(members)) {
+    const text = (quoted as ValueMap)[key]!
+    members[key] = restoreDigits(members[key]!, text)
+    if (typeof members[key] === 'number' && typeof text === 'string') setDigits(members, String(key), text)
+  }
+  return rounded
+}
+
+function setDigits(container: object, key: string, text: string): void {
+  longDecimals.set(container, (longDecimals.get(container) ?? new Map<string, string>()).set(key, text))
+}
+
+/** Passes the digits of long decimals on to `merged`, which has the fields of `base` and then those of `added`. */
+export function mergeDigits(merged: ValueMap, base: ValueMap, added: ValueMap): ValueMap {
+  for (const [key, text] of longDecimals.get(base) ?? []) if (!Object.hasOwn(added, key)) setDigits(merged, key, text)
+  for (const [key, text] of longDecimals.get(added) ?? []) setDigits(merged, key, text)
+  return merged
 }
 
 /** Writes a value as JSON. Bytes become base64 text, as in the connectors' envelope. */
@@ -91,11 +117,15 @@ export function toJson(value: Value, work: Work): string {
   }
   const keys = Array.isArray(value) ? null : keysOf(value as ValueMap, work)
   const count = (keys ?? (value as Value[])).length
+  const decimals = longDecimals.get(value)
   let text = ''
   for (let index = 0; index < count; index++) {
     if (index > 0) text += ','
-    if (keys === null) text += toJson((value as Value[])[index]!, work)
-    else text += `${toJson(keys[index]!, work)}:${toJson((value as ValueMap)[keys[index]!]!, work)}`
+    const key = keys === null ? index : keys[index]!
+    if (keys !== null) text += `${toJson(key, work)}:`
+    const digits = decimals?.get(String(key))
+    if (digits !== undefined) work.spend(COST.step + digits.length)
+    text += digits ?? toJson((value as ValueMap)[key]!, work)
     if (text.length > RULE_LIMITS.valueBytes) throw tooLong(null)
   }
   return keys === null ? `[${text}]` : `{${text}}`

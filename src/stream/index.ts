@@ -13,7 +13,7 @@ export {
   STREAMS_OPTION,
   STREAMS_PER_TENANT_MAX,
 } from './definition.ts'
-export { fieldsCsvHeader, fieldsCsvRows, formatCsv, guardCell } from './fields/csv.ts'
+export { CsvDialect, type CsvOptions, FieldsCsv } from './fields/csv.ts'
 export { parseEvery } from './fields/intervals.ts'
 export { type Field, isReservedName, parseFields } from './fields/names.ts'
 export type { FieldRow, FieldTotals, Gap, IntervalRow, ValueRow } from './fields/rows.ts'

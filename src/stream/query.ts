@@ -37,6 +37,8 @@ export interface StreamQueryPage {
   records: StreamRecord[]
   /** Null on the last page. */
   next: string | null
+  /** Set if records after the cursor of a forward query were gone. */
+  gap?: true
 }
 
 type Source = Pick<StreamStore, 'seek' | 'read'>
@@ -49,11 +51,14 @@ export async function queryStream(store: Source, stream: StreamRef, query: Strea
   validate(query)
   const { filter, reverse, limit, cursor } = query
   const spans = cursor === null ? await seekSpans(store, stream, query) : parseCursor(cursor, stream, query)
+  let hasGap = false
   const read = async (span: Span, messages: number, bytes: number) => {
     const { partition, start } = span
     const end = span.end === OPEN_END ? null : span.end
     const bounds = { messagesMax: Math.min(messages, READ_MESSAGES_MAX), bytesMax: Math.min(bytes, READ_BYTES_MAX) }
-    span.add(await store.read(stream, partition, { filter, start, end, reverse, ...bounds }))
+    const page = await store.read(stream, partition, { filter, start, end, reverse, ...bounds })
+    hasGap ||= cursor !== null && !reverse && page.firstOffset > start
+    span.add(page)
   }
   const open = spans.filter((span) => !span.isFinished)
   const share = (total: number) => Math.min(total, Math.ceil((2 * total) / open.length))
@@ -82,7 +87,8 @@ export async function queryStream(store: Source, stream: StreamRef, query: Strea
     bytes += recordBytes(record)
   }
   for (const span of open) span.unread()
-  return { records, next: open.every((span) => span.isFinished) ? null : formatCursor(spans, stream, query) }
+  const next = open.every((span) => span.isFinished) ? null : formatCursor(spans, stream, query)
+  return hasGap ? { records, next, gap: true } : { records, next }
 }
 
 function validate({ filter, fromMs, toMs, limit }: StreamQuery): void {

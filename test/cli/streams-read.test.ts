@@ -140,6 +140,36 @@ test('intervals have statistics, and CSV keeps the hour that repeats in autumn',
   expect(none).toMatchObject({ code: 0, stdout: expect.stringMatching(/^time,topic,messages,.*\n$/), stderr: '' })
 })
 
+test('a heater that reports on change has a time-weighted mean, per day and per month', async () => {
+  const report = (timeMs: number, w: number) => ({
+    timeMs,
+    topic: 'h',
+    payload: `{"w":${w},"on":"${w ? 'ON' : 'OFF'}"}`,
+  })
+  const messages = () => [report(at('00:00') - 40 * DAY_MS, 0), report(at('06:00'), 2000), report(at('08:00'), 0)]
+  await loadHistory(
+    { program: await builtMain(), api: broker.api },
+    { name: 'h', filters: ['h'], retentionMs: 36_500 * DAY_MS, messages },
+  )
+  const read = 'read h --time-zone Europe/Berlin --fields w,on'
+  const [day, months, unweighted, plain] = await Promise.all([
+    cli(`${read} --every 1d --steps --from 2025-10-26 --to 2025-10-27 --decimal-comma`),
+    cli(`${read} --every 1mo --steps --from 2025-10-01 --to 2025-12-01`),
+    cli(`${read} --every 1y --convert --from 2025-10-01`),
+    cli('read s --filter meter --csv --delimiter ; --decimal-comma'),
+  ])
+  expect(day.stdout).toMatch(/^\ufefftime;topic;messages;/)
+  expect(parse(day.stdout, { columns: true, delimiter: ';' })).toMatchObject([
+    { w_mean: '160', on_mean: '0,08', on_held_ms: '90000000' },
+  ])
+  expect(linesOf(months.stdout)).toMatchObject([
+    { time: '2025-10-01T00:00:00.000+02:00', messages: 2, w: { mean: expect.closeTo(4000 / 745, 9) } },
+    { time: '2025-11-01T00:00:00.000+01:00', messages: 0, w: { mean: 0, heldMs: 30 * DAY_MS } },
+  ])
+  expect(linesOf(unweighted.stdout)).toMatchObject([{ w: { mean: 1000 }, on: { mean: 0.5 } }])
+  expect(plain.stdout).toContain('Z;meter;7,5;utf8;')
+})
+
 test('--limit and --last count rows, and the warnings cover only those', async () => {
   const [first, last, intervals] = await Promise.all([
     cli('read s --filter bulk/# --fields n --limit 2'),
@@ -180,6 +210,7 @@ test('a purge shows and deletes the times of its zone', async () => {
 
 test.each([
   ['--every 1h --last 3', '--last cannot be used with --every'],
+  ['--steps', 'add an interval'],
   ['--every 5', 'with a unit'],
   ['--fields time,temp', 'write payload.time'],
   ['--fields temp, hum', 'without spaces'],
@@ -212,13 +243,15 @@ test.each([
   ['temp', ' -21.5\n', 'The payload is a bare number: use --fields payload'],
   ['temp', 'ON', 'The payload is not a JSON object: --fields payload shows it'],
   ['payload', '21,5', 'The payload is text. A number has a decimal point and no unit, as in 21.5'],
-  ['temp', '{"temp":"21.5"}', 'It is a string, which is listed without --every'],
+  ['temp', '{"temp":"21.5"}', expect.stringContaining('Add --convert')],
+  ['payload', '0012345678', 'It is an id, which is listed without --every'],
+  ['temp', '{"temp":"hot"}', 'It is a string, which is listed without --every'],
   ['payload', '{"temp":1,"time":2}', 'One payload has these: --fields temp,payload.time'],
   ['temp;hum', '{"temp":1,"hum":2}', 'One payload has these: --fields temp,hum'],
   ['temp', '{"temp":null,"hum":2}', null],
   ['temp', '', null],
 ])('the hint for %s in %j', (name, payload, hint) => {
-  expect(hintFor(parseFields(name)[0]!, payload)).toBe(hint)
+  expect(hintFor(parseFields(name)[0]!, payload)).toEqual(hint)
 })
 
 const FAULTS: Record<string, (response: ServerResponse) => void> = {

@@ -91,7 +91,7 @@ export function addStreams(program: Command, finish: (exitCode: number) => void)
     .option(...YES)
     .option(...EXACT)
     .action(async (name, flags) => finish(await update(name, flags)))
-  withSelection(
+  withReadOptions(
     addNamed(
       'read',
       "Print a stream's messages, their fields, or statistics per interval, as JSON lines or CSV, oldest first.",
@@ -100,22 +100,9 @@ export function addStreams(program: Command, finish: (exitCode: number) => void)
       "telemetry --fields 'temp,battery.volts,topic[1]' --from -1h",
       "telemetry --filter 'site/+/+/state' --fields temp,hum --every 1h --from -7d --csv",
       'telemetry --filter sensors/kitchen/temperature --every 1d --time-zone Europe/Berlin',
+      'telemetry --filter heater/power --every 1mo --steps --csv --decimal-comma',
     ),
-  )
-    .option('--fields <names>', 'print these fields, such as temp,hum; `payload` is the whole payload', addFields)
-    .option(
-      '--every <interval>',
-      'print count, minimum, mean, maximum and last value per topic and interval, such as 1h',
-      checkedBy(parseEvery),
-    )
-    .option('--limit <n>', 'print only the oldest N messages, or N rows with --every', integerFrom(1))
-    .addOption(
-      new Option('--last <n>', 'print only the newest N messages; not with --every')
-        .argParser(integerFrom(1))
-        .conflicts('limit'),
-    )
-    .addOption(new Option('--csv', 'print CSV').conflicts('json'))
-    .action(async (name, flags) => finish(await readStream(name, flags)))
+  ).action(async (name, flags) => finish(await readStream(name, flags)))
   addNamed('readers', 'List the clients that read a stream, with their lag.', 'telemetry', 'telemetry --watch')
     .option('--limit <n>', 'maximum number of readers', integerFrom(1), 1000)
     .option(...WATCH)
@@ -145,6 +132,41 @@ function withSelection(command: Command): Command {
       '--time-zone <zone>',
       'zone of times and days: a name such as Europe/Berlin, an offset, or local (default: UTC)',
     )
+}
+
+function withReadOptions(command: Command): Command {
+  return withSelection(command)
+    .option('--fields <names>', 'print these fields, such as temp,hum; `payload` is the whole payload', addFields)
+    .option(
+      '--every <interval>',
+      'print count, minimum, mean, maximum and last value per topic and interval, such as 1h, 1d, 1mo or 1y',
+      checkedBy(parseEvery),
+    )
+    .option('--steps', 'with --every: hold each value until the next, and weight the mean by time; implies --convert')
+    .option('--convert', 'with --every: count true and ON as 1, false and OFF as 0, and numbers in quotes')
+    .option('--limit <n>', 'print only the oldest N messages, or N rows with --every', integerFrom(1))
+    .addOption(
+      new Option('--last <n>', 'print only the newest N messages; not with --every')
+        .argParser(integerFrom(1))
+        .conflicts('limit'),
+    )
+    .addOption(new Option('--csv', 'print CSV').conflicts('json'))
+    .addOption(
+      csvOption('--decimal-comma', 'print CSV with decimal commas and semicolons, as for a German spreadsheet'),
+    )
+    .addOption(
+      csvOption('--delimiter <name>', 'print CSV with this delimiter: comma or semicolon').argParser(parseDelimiter),
+    )
+}
+
+function csvOption(flags: string, description: string): Option {
+  return new Option(flags, description).implies({ csv: true }).conflicts('json')
+}
+
+function parseDelimiter(text: string): string {
+  if (text === ',' || text === 'comma') return 'comma'
+  if (text === ';' || text === 'semicolon') return 'semicolon'
+  throw new InvalidArgumentError('It must be comma or semicolon.')
 }
 
 /** Returns a parser that checks a value as the node will, and keeps its text. */

@@ -52,7 +52,8 @@ export class FieldQuery {
   }
 
   async *#request({ from, to, limit }: Range): AsyncGenerator<readonly FieldRow[]> {
-    const { tenant, filter, timeZone, fields, every, last, limit: rowsMax = Number.POSITIVE_INFINITY } = this.#flags
+    const { tenant, filter, timeZone, fields, every, steps, convert, last } = this.#flags
+    const rowsMax = this.#flags.limit ?? Number.POSITIVE_INFINITY
     const tally = this.#tally
     // The node does not limit intervals, so their query is cancelled after the last row that is wanted.
     const nodeLimit = every === undefined ? (last ?? limit) : null
@@ -60,7 +61,7 @@ export class FieldQuery {
     const events = apiEvents(targetOf(this.#flags), ROUTE, {
       to: 'read a stream',
       params: { tenant, name: this.#name },
-      query: { filter, from, to, timeZone, fields, every, limit: nodeLimit, order },
+      query: { filter, from, to, timeZone, fields, every, steps, convert, limit: nodeLimit, order },
     })
     const isFirst = tally.rows === 0
     // A reopened query begins with the rows that share the time of the last printed one.

@@ -1,7 +1,9 @@
 /** The warnings that close a query of fields: which values were missing or no numbers, and what was probably meant. */
 
-import { tryParseJson } from '../../base/json-tokens.ts'
 import { nearest } from '../../base/nearest.ts'
+import { PayloadFields, valueAt } from '../../base/payload/fields.ts'
+import { tryReadJson } from '../../base/payload/json.ts'
+import { isId } from '../../base/payload/numbers.ts'
 import { type Field, type FieldRow, type FieldTotals, type Gap, isReservedName } from '../../stream/index.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError } from '../exit.ts'
@@ -31,7 +33,7 @@ interface Leaf {
 
 export async function warnOfFields(stream: string, flags: SelectionFlags, tally: RowTally): Promise<void> {
   for (const gap of tally.gaps) printFailure(`warning: ${GAP_WARNINGS[gap]}`)
-  const { last, messages } = tally
+  const { lastWithMessages: last, messages } = tally
   if (last === null) return
   const hasIntervals = !('values' in last)
   let sample: Promise<string | null> | undefined
@@ -39,7 +41,7 @@ export async function warnOfFields(stream: string, flags: SelectionFlags, tally:
     const field = tally.fields[index]!
     const counts = describeCounts(totals, hasIntervals)
     if (counts === '') continue
-    if (totals.missing + totals.invalid < messages) {
+    if (totals.missing + totals.invalid < messages || tally.held.has(index)) {
       printFailure(`warning: field ${field.name} was ${counts} of ${formatCount(messages)}`)
       continue
     }
@@ -79,19 +81,22 @@ async function fetchPayload(name: string, flags: SelectionFlags, { topic, time }
 export function hintFor(field: Field, payload: string): string | null {
   if (field.source !== 'payload' || payload.trim() === '') return null
   const isWhole = field.path.length === 0
-  const json = parseContainer(payload)
-  if (json === null) {
-    if (Number.isFinite(Number(payload))) return isWhole ? null : 'The payload is a bare number: use --fields payload'
+  const reader = new PayloadFields([field.path, []])
+  reader.load(payload)
+  const value = reader.value(0)
+  if (Number.isNaN(reader.number(0, false)) && Number.isFinite(reader.number(0, true)))
+    return 'Add --convert to count booleans, ON, OFF and numbers in quotes, or --steps to weight them by time too'
+  if (typeof value === 'string' && isId(value)) return 'It is an id, which is listed without --every'
+  const json = tryReadJson(payload)?.value
+  if (!isContainer(json)) {
+    if (Number.isFinite(reader.number(1, false)))
+      return isWhole ? null : 'The payload is a bare number: use --fields payload'
     return isWhole
       ? 'The payload is text. A number has a decimal point and no unit, as in 21.5'
       : 'The payload is not a JSON object: --fields payload shows it'
   }
-  const own = field.path.reduce<unknown>(
-    (at, key) => (isContainer(at) && Object.hasOwn(at, key) ? at[key] : undefined),
-    json,
-  )
-  if (typeof own === 'string' || typeof own === 'boolean')
-    return `It is ${typeof own === 'string' ? 'a string' : 'a boolean'}, which is listed without --every`
+  const own = valueAt(json, field.path)
+  if (typeof own === 'string') return 'It is a string, which is listed without --every'
   const leaves = leavesOf(json, '', 1, []).filter(({ value }) => value !== null)
   if (own === null || leaves.length === 0) return null
   const guess = own === undefined ? guessAmong(leaves, field.name, field.path.at(-1)!) : undefined
@@ -131,11 +136,6 @@ function nameOf(prefix: string, key: string, isIndex: boolean): string {
   if (!/^[\p{L}\p{N}_-]+$/u.test(key)) return `${prefix || 'payload'}${key.includes('"') ? `['${key}']` : `["${key}"]`}`
   if (prefix !== '') return `${prefix}.${key}`
   return isReservedName(key) ? `payload.${key}` : key
-}
-
-function parseContainer(text: string): Record<string, unknown> | null {
-  const json = tryParseJson(text)
-  return isContainer(json) ? json : null
 }
 
 function isContainer(value: unknown): value is Record<string, unknown> {

@@ -12,7 +12,7 @@ const LAST_BYTES_MAX = 256 * 1024 * 1024
  * @param isReversed whether the pages and their lines come newest first
  */
 export async function printPages(pages: AsyncIterable<string[]>, header: string, isReversed: boolean): Promise<void> {
-  let before = header
+  let before = process.stdout.isTTY ? header.replace(/^\uFEFF/, '') : header
   for await (const lines of isReversed ? await reversed(pages) : pages) {
     const text = before + lines.join('')
     before = ''

@@ -1,6 +1,6 @@
 /** `streams read` with `--fields` or `--every`. The node computes the rows, and this prints them as they arrive. */
 import { fstatSync } from 'node:fs'
-import { type FieldRow, fieldsCsvHeader, fieldsCsvRows, parseFields } from '../../stream/index.ts'
+import { type FieldRow, FieldsCsv, parseFields } from '../../stream/index.ts'
 import { usageError } from '../exit.ts'
 import { Progress } from '../progress.ts'
 import { formatJson } from '../table.ts'
@@ -18,8 +18,9 @@ export async function readFields(name: string, flags: ReadFlags): Promise<void> 
   const fields = parseFields(flags.fields ?? 'payload')
   const names = fields.map((field) => field.name)
   const tally = new RowTally(fields)
-  const format = flags.csv ? fieldsCsvRows : jsonLinesOf(names)
-  const header = flags.csv ? fieldsCsvHeader(names, hasIntervals) : ''
+  const csv = flags.csv ? new FieldsCsv(fields, flags) : null
+  const format = csv ? (rows: readonly FieldRow[]) => csv.rows(rows) : jsonLinesOf(names)
+  const header = csv?.header() ?? ''
   await printPages(pagesOf(name, flags, tally, format), header, flags.last !== undefined)
   await warnOfFields(name, flags, tally)
 }

@@ -9,6 +9,10 @@ export class RowTally {
   rows = 0
   messages = 0
   last: FieldRow | null = null
+  /** The last row that counts a message. With steps, others only hold a value. */
+  lastWithMessages: FieldRow | null = null
+  /** The indexes of the fields that held a value in some row. */
+  readonly held = new Set<number>()
   /** The number of rows that have the time of the last one. */
   rowsAtLast = 0
 
@@ -21,9 +25,11 @@ export class RowTally {
     for (const row of rows) {
       this.rowsAtLast = row.time === this.last?.time ? this.rowsAtLast + 1 : 1
       this.last = row
+      if ('values' in row || row.messages > 0) this.lastWithMessages = row
       this.rows++
       this.messages += 'values' in row ? 1 : row.messages
       for (const [index, total] of this.totals.entries()) {
+        if ('fields' in row && row.fields[index]!.heldMs) this.held.add(index)
         total.missing += 'values' in row ? Number(row.values[index] === null) : row.fields[index]!.missing
         total.invalid += 'values' in row ? 0 : row.fields[index]!.invalid
       }

@@ -1,6 +1,7 @@
 /** The options with which `read` and `purge` select messages. */
 import { BrokerError } from '../../base/errors.ts'
 import { parseTimeZone, type TimeZone } from '../../base/time-zone.ts'
+import type { CsvOptions } from '../../stream/index.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'
 
@@ -11,9 +12,11 @@ export interface SelectionFlags extends TenantFlags {
   timeZone?: string
 }
 
-export interface ReadFlags extends SelectionFlags {
+export interface ReadFlags extends SelectionFlags, CsvOptions {
   fields?: string
   every?: string
+  steps?: boolean
+  convert?: boolean
   limit?: number
   last?: number
   csv?: boolean
@@ -37,16 +40,22 @@ function localZoneName(): string {
 }
 
 /**
- * Runs `work`, and replaces the error by which a node of an earlier release refuses a route or `timeZone`.
+ * Runs `work`, and replaces the error by which a node of an earlier release refuses a route or a parameter.
  * @param options the options that need this release, or null if none was given
  */
 export async function needingRelease<Result>(options: string | null, work: () => Promise<Result>): Promise<Result> {
   try {
     return await work()
   } catch (error) {
-    const isUnknown = error instanceof CommandError && /^Unknown path |unknown field "timeZone"/.test(error.message)
-    if (options === null || !isUnknown) throw error
+    const lacking = error instanceof CommandError && options !== null ? lackingIn(error.message, options) : null
+    if (lacking === null) throw error
     const advice = 'upgrade it, or select an upgraded node with --api'
-    throw new CommandError(EXIT.failed, `The node runs an earlier release, which lacks ${options}: ${advice}`)
+    throw new CommandError(EXIT.failed, `The node runs an earlier release, which lacks ${lacking}: ${advice}`)
   }
+}
+
+function lackingIn(refusal: string, options: string): string | null {
+  if (/unknown field "(steps|convert)"/.test(refusal)) return '--steps and --convert'
+  if (refusal.includes('months and years are not supported')) return 'intervals of months and years'
+  return /^Unknown path |unknown field "timeZone"/.test(refusal) ? options : null
 }

@@ -1,5 +1,7 @@
-/** JSON that stays text. `JSON.parse` only validates it, because parsing would round numbers to 53 bits. */
-import { decodeText, depthChange, tokenEnd, tryParseJson } from '../../base/json-tokens.ts'
+/** JSON that stays text. Its parsed form is not used, because that rounds numbers to 53 bits. */
+import { isUtf8 } from 'node:buffer'
+import { tryReadJson } from '../../base/payload/json.ts'
+import { depthChange, tokenEnd } from '../../base/payload/tokens.ts'
 
 /** PostgreSQL parses JSON recursively. Its default stack holds about ten times this depth. */
 const DEPTH_MAX = 1_000
@@ -16,10 +18,10 @@ export class JsonText {
   readonly text: string
   #children: Map<string, JsonText> | null = null
 
-  /** Returns null unless the bytes are valid JSON in UTF-8, after an optional byte order mark. */
+  /** Returns null unless the payload is JSON. */
   static parse(bytes: Buffer): JsonText | null {
-    const text = decodeText(bytes)
-    return text === null || tryParseJson(text) === undefined ? null : new JsonText(text.trim())
+    const json = isUtf8(bytes) ? tryReadJson(bytes.toString()) : null
+    return json === null ? null : new JsonText(json.text.trim())
   }
 
   static of(value: unknown): JsonText {

@@ -1,6 +1,7 @@
 /** Converts values to the input that a column's type accepts, and a column's values to one bound array. */
 import { isUtf8 } from 'node:buffer'
-import { withoutByteOrderMark } from '../../base/json-tokens.ts'
+import { tryReadJson, unframed, withoutTerminator } from '../../base/payload/json.ts'
+import { HEX_ID, isExact } from '../../base/payload/numbers.ts'
 import { utf8Length, writeUtf8 } from '../../base/utf8.ts'
 import { type TimeType, timeOfIso, timeOfNumber, timeOfText } from './device-time.ts'
 import { JsonText } from './json-text.ts'
@@ -34,10 +35,9 @@ export function cellOf(value: Value, type: CellType): Cell {
   const { group } = type
   if (value === null) return null
   if (Buffer.isBuffer(value)) {
-    if (group !== 'bytes' && !isUtf8(value)) throw new Error('is not valid UTF-8; use a bytea column')
     if (group === 'bytes') return value
-    const bytes = withoutNul(group === 'text' ? value : withoutByteOrderMark(value))
-    return type.timeType === null ? bytes : textOf(bytes.toString(), type)
+    if (!isUtf8(value)) throw new Error('is not valid UTF-8; use a bytea column')
+    return group === 'text' && !value.includes(0) ? value : textOfPayload(value.toString(), type)
   }
   if (group === 'json') return value instanceof JsonText ? value.text : JSON.stringify(value)
   const text = value instanceof JsonText ? textOfJson(value, type) : textOf(value, type)
@@ -65,7 +65,16 @@ export function arrayParameter(cells: readonly Cell[], group: TypeGroup): Buffer
   return array
 }
 
-function withoutNul<Text extends string | Buffer>(text: Text): Text {
+function textOfPayload(payload: string, type: CellType): string {
+  if (type.group === 'text') return withoutNul(withoutTerminator(payload))
+  const text = withoutNul(unframed(payload))
+  if ((type.group === 'json' || type.group === 'number') && HEX_ID.test(text.trim()))
+    throw new Error('is a hexadecimal id; use a text column')
+  if (type.group === 'json') return tryReadJson(text)?.text ?? text
+  return type.timeType === null ? text : textOf(text, type)
+}
+
+function withoutNul(text: string): string {
   if (text.includes('\0')) throw new Error('has a NUL character; use a bytea column')
   return text
 }
@@ -101,7 +110,9 @@ function textOfJson(value: JsonText, cellType: CellType): string {
 
 /** Rewrites a whole number such as `21.0` or `1e3`, which the integer types would refuse. A fraction is never rounded. */
 function integerOf(text: string): string {
-  return /e/i.test(text) && Number.isSafeInteger(Number(text)) ? String(Number(text)) : text.replace(/\.0+$/, '')
+  return /e/i.test(text) && isExact(text) && Number.isSafeInteger(Number(text))
+    ? String(Number(text))
+    : text.replace(/\.0+$/, '')
 }
 
 function arrayLiteral(array: JsonText, type: CellType, dimension: number): string {

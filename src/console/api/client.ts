@@ -117,12 +117,15 @@ interface DownloadOptions {
   filename?: string
 }
 
-/** Saves a download as a file, and resolves with its name and size. */
+/** The number of a download's last bytes that its caller gets. */
+const TAIL_BYTES = 1024
+
+/** Saves a download as a file, and resolves with its name, its size and, unless it went to `file`, its last text. */
 export async function download<Name extends Operation>(
   name: Name,
   input: Input<Name>,
   { signal, onProgress, file, bytesMax = Number.POSITIVE_INFINITY, filename: chosenName }: DownloadOptions = {},
-): Promise<{ filename: string; bytes: number }> {
+): Promise<{ filename: string; bytes: number; tail?: string }> {
   const response = await send(name, input, signal)
   let bytes = 0
   const tooLarge = new Error(`The file would exceed ${formatBytes(bytesMax)}, so nothing was saved.`)
@@ -158,5 +161,5 @@ export async function download<Name extends Operation>(
   Object.assign(document.createElement('a'), { href: url, download: filename }).click()
   // Revoke the URL only after a delay, because the browser starts the download asynchronously after the click.
   setTimeout(() => URL.revokeObjectURL(url), 60_000)
-  return { filename, bytes }
+  return { filename, bytes, tail: await blob.slice(-TAIL_BYTES).text() }
 }

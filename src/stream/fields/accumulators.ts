@@ -3,6 +3,7 @@
  *
  *     messages, then for each field: count, invalid, min, max, last, sum, compensation
  */
+import { roundingError, roundMean } from '../../base/mean.ts'
 import type { FieldStatistics } from './rows.ts'
 
 const [COUNT, INVALID, MIN, MAX, LAST, SUM, COMPENSATION, FIELD_DOUBLES] = [0, 1, 2, 3, 4, 5, 6, 7]
@@ -65,8 +66,7 @@ export class Accumulators {
       const min = cells[at + MIN]!
       const max = cells[at + MAX]!
       const quotient = (cells[at + SUM]! + cells[at + COMPENSATION]!) / count / scaleOf(cells, at)
-      // Rounding can put the quotient just outside the values.
-      const mean = Math.min(max, Math.max(min, withoutNoise(quotient, Math.max(-min, max)))) + 0
+      const mean = roundMean(quotient, min, max)
       fields.push({ count, min, mean, max, last: cells[at + LAST]!, missing, invalid })
     }
     return fields
@@ -94,19 +94,8 @@ function addNumber(cells: Float64Array, at: number, value: number): void {
     cells[at + COMPENSATION]! *= SCALE
   }
   const term = value * scale
-  const before = cells[at + SUM]!
-  const sum = before + term
-  cells[at + COMPENSATION]! += Math.abs(before) >= Math.abs(term) ? before - sum + term : term - sum + before
-  cells[at + SUM] = sum
-}
-
-/**
- * Rounds a mean at the 15th digit of the largest value. Later digits come from the binary form of decimal values, as in
- * 52.199999999999996. The digits before the decimal point are always kept.
- */
-function withoutNoise(mean: number, largest: number): number {
-  const decimals = 14 - Math.floor(Math.log10(largest))
-  return decimals >= 1 && decimals <= 100 ? Number(mean.toFixed(decimals)) : mean
+  cells[at + COMPENSATION]! += roundingError(cells[at + SUM]!, term)
+  cells[at + SUM]! += term
 }
 
 function scaleOf(cells: Float64Array, at: number): number {

@@ -1,8 +1,8 @@
 /** Reads the fields of messages. This is the hot path of a query (bench/streams): each payload is parsed at most once. */
+import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../../base/binary.ts'
-import { decodeText, tryParseJson } from '../../base/json-tokens.ts'
 import type { Message } from '../../base/message.ts'
-import { ExactJson } from './exact-json.ts'
+import { BINARY, converted, PayloadFields } from '../../base/payload/fields.ts'
 import type { Field } from './names.ts'
 import type { FieldTotals, FieldValue } from './rows.ts'
 
@@ -12,14 +12,6 @@ export const PARSED_BYTES_MAX = 1024 * 1024
 export const PARSED_NODES_MAX = 32_768
 /** Longer text is truncated. A cell of a spreadsheet holds 32,767 characters. */
 export const VALUE_LENGTH_MAX = 32_000
-
-/** Also covers numbers that JSON does not allow, such as `+21.5`, `007` and `.5`. */
-const DECIMAL = /^[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i
-/** Binary formats such as Protocol Buffers are often valid UTF-8, but have control characters. */
-const BINARY = /[^\P{Cc}\t\r\n]/u
-const INDEX = /^\d/
-/** Stands for any field of a payload that is too large to parse. */
-const UNREAD = Symbol('unread')
 
 /** The MQTT 5 properties that are fields. */
 export interface FieldProperties {
@@ -36,29 +28,34 @@ export class FieldReader {
   readonly #tenant: string
   readonly #decodeProperties: DecodeProperties
   readonly #readsPayload: boolean
-  readonly #exact: ExactJson
+  readonly #payload: PayloadFields
+  readonly #converts: boolean
+  /** Set if the current payload is too large to parse. */
   #isUnread = false
-  /** The current payload as text, or null if it is binary, and as JSON, or undefined if it is not JSON. */
-  #text: string | null = null
-  #json: unknown
   #properties: FieldProperties | null = null
 
-  constructor(fields: readonly Field[], tenant: string, decodeProperties: DecodeProperties) {
+  /** @param converts whether booleans, ON and OFF, and numbers in quotes count as numbers */
+  constructor(fields: readonly Field[], tenant: string, decodeProperties: DecodeProperties, converts = false) {
     this.#fields = fields
     this.#tenant = tenant
     this.#decodeProperties = decodeProperties
     this.#readsPayload = fields.some(({ source }) => source === 'payload')
-    this.#exact = new ExactJson(fields.map((field) => (field.source === 'payload' ? field.path : [])))
+    this.#converts = converts
+    this.#payload = new PayloadFields(fields.map((field) => (field.source === 'payload' ? field.path : [])))
   }
 
   /** Sets one item of `numbers` per field: a finite number, null if the field is missing, or NaN if it is invalid. */
   readNumbers(message: Message, numbers: (number | null)[]): void {
     this.#load(message)
     for (let index = 0; index < this.#fields.length; index++) {
-      const value = this.#read(this.#fields[index]!, message)
-      // Adding 0 turns -0 into 0, as JSON does.
-      if (typeof value === 'number' && Number.isFinite(value)) numbers[index] = value + 0
-      else numbers[index] = value === null ? null : Number.NaN
+      const field = this.#fields[index]!
+      if (field.source === 'payload') {
+        numbers[index] = this.#isUnread ? Number.NaN : this.#payload.number(index, this.#converts)
+        continue
+      }
+      const value = this.#attribute(field, message)
+      if (value === null || typeof value === 'number') numbers[index] = value
+      else numbers[index] = this.#converts ? converted(value) : Number.NaN
     }
   }
 
@@ -67,11 +64,16 @@ export class FieldReader {
     this.#load(message)
     const values: FieldValue[] = []
     for (let index = 0; index < this.#fields.length; index++) {
-      const found = this.#read(this.#fields[index]!, message)
+      const field = this.#fields[index]!
       const total = totals[index]!
-      if (found === null) total.missing++
-      if (found === UNREAD) total.invalid++
-      let value = found === null || found === UNREAD ? null : this.#show(found, index)
+      if (field.source === 'payload' && this.#isUnread) {
+        total.invalid++
+        values.push(null)
+        continue
+      }
+      let value = field.source === 'payload' ? this.#payload.value(index) : this.#attribute(field, message)
+      if (value === null) total.missing++
+      if (value === BINARY) value = `base64:${asBuffer(message.payload).toString('base64', 0, VALUE_LENGTH_MAX)}`
       if (typeof value === 'string' && value.length > VALUE_LENGTH_MAX) {
         total.truncated++
         value = `${value.slice(0, VALUE_LENGTH_MAX - 1).replace(/\p{Surrogate}$/u, '')}…`
@@ -85,17 +87,12 @@ export class FieldReader {
     this.#properties = null
     if (!this.#readsPayload) return
     this.#isUnread = payload.length > PARSED_NODES_MAX && isTooCostly(payload)
-    if (this.#isUnread) return
-    this.#text = decodeText(asBuffer(payload))
-    this.#json = this.#text === null ? undefined : tryParseJson(this.#text)
+    if (!this.#isUnread) this.#payload.load(isUtf8(payload) ? asBuffer(payload).toString() : null)
   }
 
   /** Returns null if the field is missing. */
-  #read(field: Field, message: Message): unknown {
+  #attribute(field: Exclude<Field, { source: 'payload' }>, message: Message): FieldValue {
     switch (field.source) {
-      case 'payload':
-        if (this.#isUnread) return UNREAD
-        return field.path.length === 0 ? this.#wholePayload(message) : valueAt(this.#json, field.path)
       case 'level':
         return message.topic.split('/', field.level + 1)[field.level] ?? null
       case 'clientId':
@@ -112,23 +109,6 @@ export class FieldReader {
         return null
     }
   }
-
-  #wholePayload({ payload }: Message): unknown {
-    if (this.#json !== undefined) return this.#json
-    if (this.#text === null || BINARY.test(this.#text)) return payload
-    if (this.#text === '') return null
-    const trimmed = this.#text.trim()
-    return DECIMAL.test(trimmed) ? Number(trimmed) : this.#text
-  }
-
-  #show(value: unknown, index: number): FieldValue {
-    if (typeof value === 'string' || typeof value === 'boolean') return value
-    if (typeof value === 'number' && Math.abs(value) <= Number.MAX_SAFE_INTEGER) return value + 0
-    if (value instanceof Uint8Array) return `base64:${asBuffer(value).toString('base64', 0, VALUE_LENGTH_MAX)}`
-    const text = this.#json === undefined ? this.#text!.trim() : this.#exact.textAt(this.#text!, index)
-    // A number such as 1e308 was written as a float, and loses nothing as one.
-    return Number.isFinite(value) && /[.e]/i.test(text) ? (value as number) : text
-  }
 }
 
 function isTooCostly(payload: Uint8Array): boolean {
@@ -139,16 +119,4 @@ function isTooCostly(payload: Uint8Array): boolean {
     if (byte === 0x5b || byte === 0x7b || byte === 0x3a) nodes++
   }
   return nodes > PARSED_NODES_MAX
-}
-
-function valueAt(json: unknown, path: readonly string[]): unknown {
-  let value = json
-  for (let step = 0; step < path.length; step++) {
-    const key = path[step]!
-    if (typeof value !== 'object' || value === null || !Object.hasOwn(value, key)) return null
-    // The `length` of an array is an own property, but no member.
-    if (Array.isArray(value) && !INDEX.test(key)) return null
-    value = (value as Record<string, unknown>)[key]
-  }
-  return value
 }

@@ -2,6 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Jump, Stream, StreamRecord, StreamStore } from '../contract.ts'
 import { inGroups } from '../query.ts'
 import { BOUNDS_ONLY, nextSpan, offsetsBetween, partitionsFor, Span } from '../span.ts'
+import { readableFromMs } from '../store/retention.ts'
 import type { Gap } from './rows.ts'
 
 /** The bounds of one read of a partition. */
@@ -13,12 +14,12 @@ const ROUND_BYTES = 8 * READ_BYTES_MAX
 /** Only very large records fill this. Other inputs then drop their pages, and read them again when they are due. */
 const BUFFERED_BYTES_MAX = 8 * 1024 * 1024
 /**
- * Records in this last part of their retention may expire unread. Otherwise a long query from the start of a
- * stream would often fail, because the retention is always at work there.
+ * Records in this last part of their retention may expire unread, which is reported as a gap. Otherwise a long query
+ * from the start of a stream would often fail, because the retention is always at work there.
  */
 const EXPIRING_PART = 0.01
 /**
- * This oldest part of a partition's offsets may expire unread too, which is reported as a gap. A partition at its size
+ * This oldest part of a partition's offsets may expire unread too. A partition at its size
  * limit can drop its oldest segment at any moment, and that holds up to an eighth of its records' bytes.
  */
 const OLDEST_PART = 0.25
@@ -38,7 +39,9 @@ export interface RecordSelection {
 interface Bounds {
   start: number
   end: number
-  /** The records below this offset may expire unread. */
+  /** The records below this offset were too old to be read when the query began. */
+  expiredEnd: number
+  /** The records below this offset are about to expire. */
   expiringEnd: number
   /** The query fails if the retention deletes an unread record at or above this offset. */
   oldestEnd: number
@@ -98,7 +101,11 @@ export class RecordMerge {
     return this.#due === null
   }
 
-  /** The next record. If it is null and the merge is not finished, call {@link read}. */
+  get needsRead(): boolean {
+    return this.#due !== null && this.#due.first === null
+  }
+
+  /** The next record, or null if the merge is finished or needs a {@link read}. */
   get first(): StreamRecord | null {
     return this.#due === null ? null : this.#due.first
   }
@@ -142,16 +149,18 @@ export class RecordMerge {
     const seek = (timeMs: number) => this.#store.seek(this.#stream, partition, timeMs)
     // The end comes first: a record that is appended after the seek of the start may be older than `fromMs`.
     const { firstOffset, nextOffset, jumps } = await this.#store.read(this.#stream, partition, BOUNDS_ONLY)
+    const expiredMs = Math.ceil(readableFromMs(this.#stream, nowMs))
     const expiringMs = Math.ceil(nowMs - this.#stream.retentionMs * (1 - EXPIRING_PART))
-    const [start, end, expiringEnd] = await Promise.all([
+    const [start, end, expiredEnd, expiringEnd] = await Promise.all([
       fromMs === null ? firstOffset : seek(fromMs),
       toMs === null ? nextOffset : seek(toMs),
+      (fromMs ?? 0) < expiredMs ? seek(expiredMs) : 0,
       (fromMs ?? 0) < expiringMs ? seek(expiringMs) : 0,
     ])
     let oldestEnd = firstOffset + Math.ceil(OLDEST_PART * offsetsBetween(firstOffset, nextOffset, jumps))
     for (const jump of jumps ?? [])
       if (jump.start < oldestEnd) oldestEnd += offsetsBetween(Math.max(firstOffset, jump.start), jump.end)
-    return { start, end: Math.min(end, nextOffset), expiringEnd, oldestEnd, jumps }
+    return { start, end: Math.min(end, nextOffset), expiredEnd, expiringEnd, oldestEnd, jumps }
   }
 
   async #read(input: Input, isFirst: boolean): Promise<void> {
@@ -166,8 +175,8 @@ export class RecordMerge {
     })
     if (page.nextOffset < end) throw incomplete(`partition ${partition} lost its newest messages. Repeat the query.`)
     // What expires before the first read, or ahead of a read in reverse, only makes the result begin later.
-    if (isFirst) bounds.oldestEnd = Math.max(bounds.oldestEnd, page.firstOffset)
-    if (!this.#reverse) await this.#checkGap(input, page.firstOffset)
+    if (isFirst || this.#reverse) bounds.oldestEnd = Math.max(bounds.oldestEnd, page.firstOffset)
+    if (!this.#reverse || page.done) await this.#checkGap(input, page.firstOffset)
     input.add(page)
     if (this.#inputs.reduce((sum, { bytes }) => sum + bytes, 0) <= BUFFERED_BYTES_MAX) return
     for (const other of this.#inputs) if (other !== input) other.unread()
@@ -177,6 +186,7 @@ export class RecordMerge {
   async #checkGap({ partition, start, end, bounds }: Input, pageStart: number): Promise<void> {
     const gapStart = Math.max(start, bounds.expiringEnd)
     const gapEnd = Math.min(pageStart, end)
+    if (Math.max(start, bounds.expiredEnd) < Math.min(gapEnd, bounds.expiringEnd)) this.gaps.add('expired')
     if (gapEnd <= gapStart) return
     // A page also skips a lost segment, which the partition still lists.
     const { firstOffset } = await this.#store.read(this.#stream, partition, BOUNDS_ONLY)

@@ -20,7 +20,7 @@ export interface IntervalRow {
 
 export type FieldRow = ValueRow | IntervalRow
 
-/** Each message is in one of `count`, `missing` and `invalid`. The other members are null if `count` is 0. */
+/** Each message is in one of `count`, `missing` and `invalid`. The other members are null if there was no number. */
 export interface FieldStatistics {
   count: number
   min: number | null
@@ -29,6 +29,8 @@ export interface FieldStatistics {
   last: number | null
   missing: number
   invalid: number
+  /** With steps, for how long the field had a value. */
+  heldMs?: number
 }
 
 /** Why a query left out messages: the retention deleted the oldest while it ran, or a recovery had lost them. */

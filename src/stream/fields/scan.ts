@@ -6,7 +6,7 @@ import type { StreamRecord } from '../contract.ts'
 import { recordBytes } from '../span.ts'
 import { Aggregator, type MemoryBudget } from './aggregator.ts'
 import type { FieldReader } from './field-reader.ts'
-import { intervalAt } from './intervals.ts'
+import { type Every, intervalAt } from './intervals.ts'
 import type { Field } from './names.ts'
 import type { RecordMerge } from './record-merge.ts'
 import type { FieldRow, FieldTotals, Gap, IntervalRow } from './rows.ts'
@@ -14,13 +14,13 @@ import type { FieldRow, FieldTotals, Gap, IntervalRow } from './rows.ts'
 /** A step ends once it has handled this many bytes of records and rows, which takes about a millisecond. */
 export const STEP_BYTES = 128 * 1024
 /** The bytes that are charged for each field of a record or row, and for putting one topic in order. */
-const FIELD_BYTES = 64
+export const FIELD_BYTES = 64
 const SORT_BYTES = 256
 
 export interface ScanOptions {
   fields: readonly Field[]
   /** Null gives one row per message. */
-  everyMs: number | null
+  every: Every | null
   /** Maximum rows. With intervals it must be infinite. */
   limit: number
   zone: TimeZone
@@ -71,8 +71,7 @@ export class FieldScan {
     this.#aggregator = new Aggregator(options.fields.length, fits)
     this.#numbers = options.fields.map(() => null)
     this.#offsetsDue = merge.offsetsLeft
-    const fields = options.fields.map(({ name }) => ({ name, missing: 0, invalid: 0, truncated: 0 }))
-    this.totals = { messages: 0, rows: 0, passes: 1, fields }
+    this.totals = newTotals(options.fields)
   }
 
   /** The kinds of gaps that the reads so far have met. */
@@ -82,14 +81,14 @@ export class FieldScan {
 
   /** Does one step, with at most one read of records. Returns its rows, which may be none, or null after the last. */
   async step(): Promise<FieldRow[] | null> {
-    const { everyMs, limit } = this.#options
+    const { every, limit } = this.#options
     if (this.totals.rows >= limit) return null
     if (this.#merge.isFinished && this.#interval === null) return null
-    if (this.#needsRead) await this.#merge.read()
+    if (this.#merge.needsRead) await this.#merge.read()
     const rows: FieldRow[] = []
     this.#bytesLeft = STEP_BYTES
-    if (everyMs === null) this.#listValues(rows)
-    else this.#aggregate(everyMs, rows)
+    if (every === null) this.#listValues(rows)
+    else this.#aggregate(every, rows)
     return rows
   }
 
@@ -109,10 +108,6 @@ export class FieldScan {
     return { fraction, messages: this.#messagesRead }
   }
 
-  get #needsRead(): boolean {
-    return !this.#merge.isFinished && this.#merge.first === null
-  }
-
   #listValues(rows: FieldRow[]): void {
     const { totals } = this
     const { zone, limit } = this.#options
@@ -130,22 +125,22 @@ export class FieldScan {
     }
   }
 
-  #aggregate(everyMs: number, rows: FieldRow[]): void {
-    while (this.#bytesLeft > 0 && !this.#needsRead) {
+  #aggregate(every: Every, rows: FieldRow[]): void {
+    while (this.#bytesLeft > 0 && !this.#merge.needsRead) {
       const record = this.#merge.first
       const interval = this.#interval
       if (interval === null) {
         if (record === null) return
-        this.#interval = this.#openInterval(record, everyMs)
+        this.#interval = this.#openInterval(record, every)
       } else if (interval.isRead) this.#finishPass(interval, rows)
       else if (record === null || record.timeMs >= interval.endMs) interval.isRead = true
       else this.#add(record, interval)
     }
   }
 
-  #openInterval({ timeMs }: StreamRecord, everyMs: number): OpenInterval {
+  #openInterval({ timeMs }: StreamRecord, every: Every): OpenInterval {
     const { zone } = this.#options
-    const { startMs, endMs } = intervalAt(toCivil(this.#clock, timeMs), everyMs, zone)
+    const { startMs, endMs } = intervalAt(toCivil(this.#clock, timeMs), every, zone)
     const clusterEndMs = toCluster(this.#clock, asCivil(endMs))
     assert(clusterEndMs > timeMs, 'An interval must contain the record that opens it')
     return {
@@ -177,7 +172,8 @@ export class FieldScan {
     }
     const row = this.#aggregator.takeRow(interval.time)
     if (row !== null) {
-      this.#count(row)
+      countRow(this.totals, row)
+      this.#bytesLeft -= row.topic.length + 2 * FIELD_BYTES * (1 + row.fields.length)
       rows.push(row)
     } else if (this.#aggregator.endPass()) {
       this.#offsetsDue += interval.offsetsLeft - this.#merge.offsetsLeft
@@ -191,15 +187,18 @@ export class FieldScan {
     this.#bytesLeft -= recordBytes(record) + FIELD_BYTES * this.#numbers.length
     this.#merge.shift()
   }
+}
 
-  #count({ topic, messages, fields }: IntervalRow): void {
-    const { totals } = this
-    totals.rows++
-    totals.messages += messages
-    for (let index = 0; index < fields.length; index++) {
-      totals.fields[index]!.missing += fields[index]!.missing
-      totals.fields[index]!.invalid += fields[index]!.invalid
-    }
-    this.#bytesLeft -= topic.length + 2 * FIELD_BYTES * (1 + fields.length)
+export function newTotals(fields: readonly Field[]): ScanTotals {
+  const counts = fields.map(({ name }) => ({ name, missing: 0, invalid: 0, truncated: 0 }))
+  return { messages: 0, rows: 0, passes: 1, fields: counts }
+}
+
+export function countRow(totals: ScanTotals, { messages, fields }: IntervalRow): void {
+  totals.rows++
+  totals.messages += messages
+  for (let index = 0; index < fields.length; index++) {
+    totals.fields[index]!.missing += fields[index]!.missing
+    totals.fields[index]!.invalid += fields[index]!.invalid
   }
 }

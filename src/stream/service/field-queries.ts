@@ -10,9 +10,10 @@ import { isValidTopicName, topicMatches } from '../../base/topic.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
 import type { Stream } from '../contract.ts'
 import { FieldReader } from '../fields/field-reader.ts'
+import { HeldScan } from '../fields/held-scan.ts'
 import { parseEvery } from '../fields/intervals.ts'
-import { parseFields } from '../fields/names.ts'
-import { RecordMerge, type RecordSource } from '../fields/record-merge.ts'
+import { type Field, parseFields } from '../fields/names.ts'
+import { RecordMerge, type RecordSelection, type RecordSource } from '../fields/record-merge.ts'
 import type { FieldRow } from '../fields/rows.ts'
 import { FieldScan } from '../fields/scan.ts'
 import { parseSelection, type Selection } from './selection.ts'
@@ -29,13 +30,23 @@ export interface FieldSelection extends Omit<Selection, 'after'> {
   topic?: string | string[]
   fields?: string
   every?: string
+  steps?: boolean
+  convert?: boolean
   order?: 'oldest' | 'newest'
   limit?: number
 }
 
 /** A running query. It holds its slot and its memory until it is closed. */
 export interface FieldQuery {
-  start: { from: string | null; to: string; fields: string[]; everyMs: number | null; timeZone: string }
+  start: {
+    from: string | null
+    to: string
+    fields: string[]
+    everyMs: number | null
+    everyMonths?: number
+    timeZone: string
+  }
+  fields: readonly Field[]
   scan: Pick<FieldScan, 'progress' | 'totals' | 'gaps'>
   /** Waits for the query's turn, and does one step. Returns its rows, which may be none, or null after the last. */
   next(): Promise<FieldRow[] | null>
@@ -67,7 +78,7 @@ export class FieldQueries {
     { holder, checkpoint }: Pick<ApiRequest, 'holder' | 'checkpoint'>,
   ): Promise<FieldQuery> {
     const clock = this.#clock
-    const { fields, everyMs, limit, reverse } = parseShape(selection)
+    const { fields, every, steps, converts, limit, reverse } = parseShape(selection)
     const { records, zone, from, to } = await parseSelection(selection, clock)
     const filters = narrow(records.filter, selection.topic)
 
@@ -89,15 +100,26 @@ export class FieldQueries {
       for (const share of [slot, ...loans]) share.release()
     }
     try {
-      const merge = await RecordMerge.open(this.#store, stream, { ...records, filters, reverse }, clock.now())
-      const reader = new FieldReader(fields, stream.tenant, decodeForwarded)
-      const scan = new FieldScan(merge, reader, clock, { fields, everyMs, limit, zone }, fits)
+      const openMerge = (part: Partial<RecordSelection>) =>
+        RecordMerge.open(this.#store, stream, { ...records, filters, reverse, ...part }, clock.now())
+      const openEarlier = (filter: string | null) =>
+        openMerge({ filters: [filter], fromMs: null, toMs: records.fromMs, reverse: true })
+      const merge = await openMerge({})
+      const nowMs = civilNow(clock)
+      const reader = new FieldReader(fields, stream.tenant, decodeForwarded, converts)
+      const held = { fields, zone, filters, openEarlier, fromMs: from, toMs: Math.min(to ?? nowMs, nowMs) }
+      const scan =
+        steps && every !== null
+          ? new HeldScan(merge, reader, clock, { ...held, every }, fits)
+          : new FieldScan(merge, reader, clock, { fields, every, limit, zone }, fits)
       // A long duration back from now can lie before any date that can be formatted.
       const start = {
         from: from === null ? null : zone.format(Math.max(0, from)),
-        to: zone.format(Math.max(0, to ?? civilNow(clock))),
+        to: zone.format(Math.max(0, to ?? nowMs)),
         fields: fields.map(({ name }) => name),
-        everyMs,
+        ...(every === null || typeof every === 'number'
+          ? { everyMs: every }
+          : { everyMs: null, everyMonths: every.months }),
         timeZone: zone.name,
       }
       const next = async () => {
@@ -105,7 +127,7 @@ export class FieldQueries {
         if (failure !== null) throw failure
         return scan.step()
       }
-      return { start, scan, next, close }
+      return { start, fields, scan, next, close }
     } catch (error) {
       close()
       throw error
@@ -113,14 +135,18 @@ export class FieldQueries {
   }
 }
 
-function parseShape({ fields, every, order, limit }: FieldSelection) {
+function parseShape({ fields, every, steps = false, convert = steps, order, limit }: FieldSelection) {
   if (fields === undefined && every === undefined)
     throw invalid('Give "fields", such as temp,hum, or an interval in "every", such as 1h')
   if (every !== undefined && (limit !== undefined || order === 'newest'))
     throw invalid('"limit" and "order" do not apply to intervals: select them with "from" and "to"')
+  if (every === undefined && (steps || convert))
+    throw invalid('"steps" and "convert" apply to statistics: give an interval in "every", such as 1h')
   return {
+    steps,
+    converts: convert,
     fields: parseFields(fields ?? 'payload'),
-    everyMs: every === undefined ? null : parseEvery(every),
+    every: every === undefined ? null : parseEvery(every),
     limit: limit ?? Number.POSITIVE_INFINITY,
     reverse: order === 'newest',
   }

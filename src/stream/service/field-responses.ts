@@ -3,7 +3,7 @@ import type { SinkOf } from '../../api/define-route.ts'
 import { problemOfError } from '../../api/problems.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../../base/logging.ts'
-import { fieldsCsvHeader, fieldsCsvRows } from '../fields/csv.ts'
+import type { FieldsCsv } from '../fields/csv.ts'
 import type { Gap } from '../fields/rows.ts'
 import type { FieldQuery } from './field-queries.ts'
 import type { FIELD_EVENTS } from './schemas.ts'
@@ -59,16 +59,17 @@ export async function sendEvents(
  * CSV has no comment that could keep a connection alive. The last bytes are therefore held back, and released one at a
  * time while there are no rows. Only when they run out is an empty line sent, which then falls between two rows.
  */
-export async function* csvChunks(query: FieldQuery, clock: Clock): AsyncGenerator<Uint8Array> {
-  let held = Buffer.from(fieldsCsvHeader(query.start.fields, query.start.everyMs !== null))
+export async function* csvChunks(query: FieldQuery, csv: FieldsCsv, clock: Clock): AsyncGenerator<Uint8Array> {
+  let held = Buffer.from(csv.header())
   let keepaliveDueMs = clock.monotonic()
   for (let rows = await query.next(); rows !== null; rows = await query.next()) {
-    if (rows.length > 0) held = Buffer.concat([held, Buffer.from(fieldsCsvRows(rows))])
+    if (rows.length > 0) held = Buffer.concat([held, Buffer.from(csv.rows(rows))])
     if (held.length <= RESERVE_BYTES && clock.monotonic() < keepaliveDueMs) continue
     const length = Math.max(1, held.length - RESERVE_BYTES)
     yield held.length === 0 ? Buffer.from('\n') : held.subarray(0, length)
     held = held.subarray(length)
     keepaliveDueMs = clock.monotonic() + KEEPALIVE_MS
   }
+  held = Buffer.concat([held, Buffer.from(csv.footer(query.scan.gaps))])
   if (held.length > 0) yield held
 }

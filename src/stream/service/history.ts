@@ -29,13 +29,13 @@ export class StreamHistory {
     stream: Stream,
     { reverse, limit, ...selection }: Selection & { reverse: boolean; limit: number },
     checkpoint: () => Promise<void>,
-  ): Promise<{ messages: RecordOutput[]; next: string | null }> {
+  ): Promise<{ messages: RecordOutput[]; next: string | null; gap?: true }> {
     const { records: selected, zone } = await parseSelection(selection, this.#clock)
     const query = { ...selected, reverse, limit, cursor: selection.after || null }
-    const { records, next } = await queryStream(this.#store, stream, query)
+    const { records, ...rest } = await queryStream(this.#store, stream, query)
     const messages: RecordOutput[] = []
     for (const record of records) if (messages.push(this.#show(record, zone)) % SHOW_BATCH === 0) await checkpoint()
-    return { messages, next }
+    return { messages, ...rest }
   }
 
   async count(

@@ -5,6 +5,7 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
+import { FieldsCsv } from '../fields/csv.ts'
 import { FIELDS_MAX } from '../fields/names.ts'
 import type { StreamAdmin } from './admin.ts'
 import { type FieldQueries, TOPICS_MAX } from './field-queries.ts'
@@ -46,7 +47,15 @@ const FIELD_SELECTION = {
     'string',
     `Up to ${FIELDS_MAX} names, as in temp,payload.a[0],topic[1]. With \`every\`, the default is payload.`,
   ),
-  every: field('string', 'The length of an interval, from 10ms to 366d. Without it, each message is a row.'),
+  every: field(
+    'string',
+    'The length of an interval, from 10ms to 366d, or calendar months or years such as 1mo. Without it, each message is a row.',
+  ),
+  steps: field('boolean', "With `every`, a value holds until the topic's next one, and the mean is weighted by time."),
+  convert: field(
+    'boolean',
+    'With `every`, booleans, ON, OFF and quoted numbers count as numbers. Default: as `steps`.',
+  ),
   order: ORDER,
   limit: Type.Integer({ minimum: 1, description: 'Maximum rows. Not with `every`.' }),
 }
@@ -176,12 +185,23 @@ function fieldRoutes({ admin, fields, clock, log }: StreamServices) {
       tag,
       summary: "Download fields of a stream's messages, or their statistics per topic and interval, as CSV.",
       concurrent: true,
-      query: FIELD_SELECTION,
-      result: { description: 'CSV in UTF-8, with a header. If the query fails midway, the connection is broken.' },
+      query: {
+        ...FIELD_SELECTION,
+        decimalComma: field('boolean', 'Writes 21.5 as 21,5.'),
+        delimiter: choice(['comma', 'semicolon'], {
+          type: 'string',
+          description: 'Default: semicolon with `decimalComma`, otherwise comma.',
+        }),
+      },
+      result: {
+        description:
+          'CSV in UTF-8, with a header. If messages are left out, the last row begins with INCOMPLETE. If the query fails midway, the connection is broken.',
+      },
       download: async (request) => {
         const query = await fields.open(await admin.find(request.params), request.query, request)
         const filename = `${request.params.name}.csv`
-        return { body: csvChunks(query, clock), type: 'text/csv; charset=utf-8', filename, close: query.close }
+        const body = csvChunks(query, new FieldsCsv(query.fields, request.query), clock)
+        return { body, type: 'text/csv; charset=utf-8', filename, close: query.close }
       },
     }),
   ]

@@ -74,6 +74,9 @@ export const RECORDS = object({
     }),
   ),
   next: NEXT,
+  ...optional({
+    gap: field('boolean', 'True if messages after the cursor have expired or are lost. Only with the oldest first.'),
+  }),
 })
 
 const ROW = {
@@ -85,7 +88,7 @@ const VALUE_ROW = object({
   ...ROW,
   values: list(
     field(['number', 'string', 'boolean', 'null']),
-    'One per field, and null if it is missing. Objects, arrays and integers beyond 2^53 are given as their JSON text.',
+    'One per field, and null if it is missing. Objects, arrays, ids and numbers that a double would round are given as their text.',
   ),
 })
 
@@ -94,13 +97,19 @@ const INTERVAL_ROW = object({
   messages: field('integer'),
   fields: list(
     object({
-      count: field('integer', 'Messages in which the field is a number. If it is 0, the next four are null.'),
+      count: field(
+        'integer',
+        'Messages in which the field is a number. If it is 0, the next four are null, unless `steps` holds an earlier value.',
+      ),
       min: orNull('number'),
       mean: orNull('number'),
       max: orNull('number'),
       last: orNull('number'),
       missing: field('integer', 'Messages in which the field is absent or null.'),
       invalid: field('integer', 'Messages in which the field is not a number.'),
+      ...optional({
+        heldMs: field('number', 'With `steps`, for how long the field had a value. `mean` covers this time.'),
+      }),
     }),
   ),
 })
@@ -111,6 +120,7 @@ export const FIELD_EVENTS = {
     to: field('string', 'The current time if the query has no `to`.'),
     fields: list(TEXT),
     everyMs: orNull('integer'),
+    ...optional({ everyMonths: field('integer', 'Set instead of `everyMs` for calendar months and years.') }),
     timeZone: TEXT,
   }),
   rows: object({

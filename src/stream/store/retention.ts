@@ -16,12 +16,12 @@ export function segmentBytesMax({ retentionBytes }: Head): number {
   return Math.min(Math.max(Math.floor(retentionBytes / SEGMENTS), SEGMENT_BYTES.min), SEGMENT_BYTES.max)
 }
 
-export function segmentMsMax({ retentionMs }: Head): number {
+export function segmentMsMax({ retentionMs }: Pick<Head, 'retentionMs'>): number {
   return Math.min(Math.max(Math.floor(retentionMs / SEGMENTS), SEGMENT_MS.min), SEGMENT_MS.max)
 }
 
 /** Returns the time of the oldest record that a read may return. */
-export function readableFromMs(head: Head, nowMs: number): number {
+export function readableFromMs(head: Pick<Head, 'retentionMs'>, nowMs: number): number {
   return nowMs - head.retentionMs - segmentMsMax(head) - LATE_MS
 }
 

@@ -1,5 +1,6 @@
 /** Drives a topic's chart in a browser against one node. */
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { FieldsCsv } from '../../../src/stream/index.ts'
 import { builtMain } from '../../build.ts'
 import { DAY_MS, type History, loadHistory, MINUTE_MS, type PastMessage, WEEK_MS } from '../../support/history.ts'
 import { sensorWeek } from '../../support/sensor-week.ts'
@@ -36,6 +37,10 @@ function oddMessages(): PastMessage[] {
       payload: `${i}`,
     })),
     ...Array.from({ length: 2000 }, (_, i) => at(2000, `odd/room${i}/state`, i)),
+    at(1900, 'odd/heater', '\ufeff{"w":"0","state":"OFF","t":nan}\0'),
+    at(900, 'odd/heater', { w: '2000', state: 'ON' }),
+    at(780, 'odd/heater', { w: '0', state: 'OFF' }),
+    at(700, 'odd/badge', '0012345'),
     ...[580, 560, 540, 520, 500, 300, 100, 80, 60, 40].map((ago) => at(ago, 'odd/slow', 5)),
     at(30, 'odd/air', { ts: 1, temp: 21, env: { pressure: [101_300] }, retired: 7 }),
     at(20, 'odd/air', { ts: 2, temp: 22, env: { pressure: [101_320] } }),
@@ -93,6 +98,39 @@ test('a slow device has a connected line, gaps at its outages, and a visible iso
   await chart.loaded(10)
   const isDrawn = async (share: number) => (await chart.bluePixels(share - 0.005, share + 0.005)) > 0
   expect(await Promise.all([0.05, 0.3, 0.5, 0.7, 0.85].map(isDrawn))).toEqual([true, false, true, false, true])
+})
+
+test('a heater is drawn as steps with a time-weighted mean, and downloaded for a German spreadsheet', async () => {
+  const view = { tenant: 'odd', topic: 'odd/heater', ...between(END_MS - 25 * HOUR_MS, END_MS) }
+  const chart = await open(view, { context: { locale: 'de-DE' } })
+  const { page } = chart
+  await chart.loaded(2)
+  expect((await chart.legend())[0]).toBe('w | 0 | 0 | 1,000 | 2,000 | 2 | 0 | 0')
+  await chart.button('Steps').click()
+  await page.getByText('Time-weighted mean').waitFor()
+  expect(await chart.legend()).toEqual(['w | 0 | 0 | 160 | 2,000 | 2 | 0 | 0', 'state | 0 | 0 | 0.08 | 1 | 2 | 0 | 0'])
+  // The heater is on from 0.4 to 0.48 of the width. A ramp would cross the middle of the lane.
+  await expect.poll(() => chart.bluePixels(0.45, 0.47, 0.08, 0.14), SLOW).toBeGreaterThan(10)
+  expect(await chart.bluePixels(0.42, 0.46, 0.2, 0.4)).toBe(0)
+  await harness.checkAccessibility(page)
+  expect((await chart.download(/^What the chart shows/))[1]).toContain(';odd/heater;0;0;0;0;0;0;0;0;300000;')
+
+  await chart.button('CSV').click()
+  await page.getByLabel('Interval', { exact: true }).selectOption('1mo')
+  const footer = JSON.stringify(new FieldsCsv([], {}).footer(new Set(['expired'])))
+  await chart.replaceBody(
+    'every=1mo',
+    `{ start(out) { out.enqueue(original); out.enqueue(new TextEncoder().encode(${footer})); out.close() } }`,
+  )
+  await chart.button(/^Statistics per month/).click()
+  await page.getByText('The saved file is incomplete.').waitFor()
+  await page.keyboard.press('Escape')
+
+  await page.evaluate("location.hash = '/topics?tenant=odd&topic=odd/badge'")
+  await page.getByText('No numbers to chart.').waitFor()
+  // A state gets steps by default, and has a value in a range without messages.
+  await page.evaluate("location.hash = '/topics?tenant=odd&topic=odd/heater&fields=state&range=1h'")
+  await expect.poll(chart.legend.bind(chart), SLOW).toEqual(['state | 0 | 0 | 0 | 0 | 0 | 0 | 0'])
 })
 
 test('shows progress, and never takes a response that was cut off as complete', async () => {

@@ -2,15 +2,9 @@ import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parseTimeZone } from '../../../src/base/time-zone.ts'
 import { parseRange } from '../../../src/console/screens/streams/range.ts'
-import {
-  defaultFields,
-  findFields,
-  parsePayload,
-  readField,
-  splitFields,
-} from '../../../src/console/screens/topics/chart/fields.ts'
+import { defaultFields, findFields, readerOf, splitFields } from '../../../src/console/screens/topics/chart/fields.ts'
 import { chooseInterval, timeTicks } from '../../../src/console/screens/topics/chart/intervals.ts'
-import { formatValue, valueTicks } from '../../../src/console/screens/topics/chart/lanes.ts'
+import { formatMean, formatValue, valueTicks } from '../../../src/console/screens/topics/chart/lanes.ts'
 import {
   defaultRange,
   parseChoice,
@@ -103,12 +97,26 @@ describe('intervals and ticks', () => {
     expect(valueTicks(15.5, 38.5, 5)).toEqual([15, 20, 25, 30, 35, 40])
     expect([101_300.25, 0.1 + 0.2, 1e21, null].map((each) => formatValue(each))).toEqual([
       '101,300.25',
-      '0.3',
+      '0.30000000000000004',
       '1e+21',
       '–',
     ])
   })
 })
+
+test('the text of a value identifies it', () => {
+  const identifies = (value: number) => Number(formatValue(value).replaceAll(',', '')) === value
+  fc.assert(fc.property(fc.double({ noNaN: true, noDefaultInfinity: true }), identifies))
+  expect([52.5200081, 1_798_000_000_000_001].map(formatValue)).toEqual(['52.5200081', '1,798,000,000,000,001'])
+})
+
+test.each([
+  [18, 21.123456, 25, '21.12'],
+  [52.5200081, 52.520008312345, 52.5200089, '52.52000831'],
+  [0, 0.99999123, 1, '0.9999912'],
+])('between %d and its maximum, the mean %d keeps enough digits', (min, mean, max, text) =>
+  expect(formatMean({ min, mean, max })).toBe(text),
+)
 
 describe('gaps', () => {
   test.each([
@@ -156,6 +164,7 @@ test('a snapshot that follows its tail equals one query, although messages becom
         topics: ['t'],
         fields: ['payload'],
         interval,
+        steps: false,
       }
       for (const stepMs of steps) {
         const nowMs = shown.toMs + stepMs
@@ -179,6 +188,7 @@ describe('fields', () => {
       ['a.b[0]', 'a.b.0'],
       ['payload.time', 'time'],
       ['payload["x y"]', 'x y'],
+      ['s', 's'],
     ])
     expect(defaultFields([...found.keys()])).toEqual(['a.b[0]', 'payload["x y"]'])
     expect([...findFields(' -2.5\n')]).toEqual([['payload', 'value']])
@@ -204,13 +214,15 @@ describe('fields', () => {
       if (path.some((key) => key.includes('"') && key.includes("'"))) return void expect(name).toBeUndefined()
       expect(parseFields(`${name},other`)[0]).toEqual({ name, source: 'payload', path })
       expect(splitFields(`${name},other`)).toEqual([name, 'other'])
-      expect(readField(parsePayload(payload), name!)).toBe(7)
+      const reader = readerOf([name!])
+      reader.load(payload)
+      expect(reader.value(0)).toBe(7)
     })
     fc.assert(agrees, { numRuns: 500 })
   })
 
   test('a live value that is missing or no number is counted, and is never zero', () => {
-    const messages = ['{"v":4}', '{"v":"5"}', '{"v":null}', '{}', '{"v":2}'].map((payload) => ({
+    const messages = ['{"v":4}', '{"v":"hot"}', '{"v":null}', '{}', '{"v":2}'].map((payload) => ({
       time: '2026-01-01T00:00:00Z',
       topic: 't',
       payload,

@@ -2,10 +2,10 @@
 import { parse } from 'csv-parse/sync'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
+import { ExactJson } from '../../../src/base/payload/exact-json.ts'
 import { parseSource } from '../../../src/connectors/postgres/sources.ts'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
-import { fieldsCsvHeader, fieldsCsvRows } from '../../../src/stream/fields/csv.ts'
-import { ExactJson } from '../../../src/stream/fields/exact-json.ts'
+import { FieldsCsv } from '../../../src/stream/fields/csv.ts'
 import {
   FieldReader,
   PARSED_BYTES_MAX,
@@ -17,6 +17,7 @@ import { messageOf } from '../store/harness.ts'
 
 const TIME = '2026-10-25T02:00:00.250+01:00'
 const INVALID = Number.NaN
+const csvOf = (list: string, query = {}) => new FieldsCsv(parseFields(list), query)
 
 function read(list: string, payload: string | Buffer) {
   const fields = parseFields(list)
@@ -73,6 +74,11 @@ test.each<[string, string | Buffer, number | null, unknown]>([
   ['payload', '21.5', 21.5, 21.5],
   ['payload', ' +021.50\r\n', 21.5, 21.5],
   ['payload', '\ufeff7', 7, 7],
+  ['payload', '007', 7, '007'],
+  ['payload', '12E3', 12_000, '12E3'],
+  ['payload', '1e3', 1000, 1000],
+  ['payload', '1.5E19', 1.5e19, 1.5e19],
+  ['payload', 'ON', INVALID, 'ON'],
   ['payload', '-0', 0, 0],
   ['payload', '', null, null],
   ['payload', 'null', null, null],
@@ -80,7 +86,7 @@ test.each<[string, string | Buffer, number | null, unknown]>([
   ['payload', '0x10', INVALID, '0x10'],
   ['payload', 'Infinity', INVALID, 'Infinity'],
   ['payload', '21,5', INVALID, '21,5'],
-  ['payload', '+18446744073709551615', 2 ** 64, '+18446744073709551615'],
+  ['payload', '+18446744073709551615', INVALID, '+18446744073709551615'],
   ['payload', Buffer.from([0x08, 0xff, 0x31]), INVALID, 'base64:CP8x'],
   ['payload', Buffer.from([0x0c, 0x31]), INVALID, 'base64:DDE='],
   ['t', Buffer.from([0x08, 0xff]), null, null],
@@ -91,7 +97,7 @@ test.each<[string, string | Buffer, number | null, unknown]>([
   ['t', '{"t":false}', INVALID, false],
   ['t', '{"t":1e308}', 1e308, 1e308],
   ['t', '{"t":1e999}', INVALID, '1e999'],
-  ['t', '{"t":1,"t":-9007199254740993}', -(2 ** 53), '-9007199254740993'],
+  ['t', '{"t":1,"t":-9007199254740993}', INVALID, '-9007199254740993'],
   ['t', '{"t": [9007199254740993, "]"] }', INVALID, '[9007199254740993, "]"]'],
   ['t.length', '{"t":[1]}', null, null],
   ['t[0]', '{"t":"ab"}', null, null],
@@ -139,7 +145,7 @@ test('the exact text of every path parses to the value at that path', () => {
 
 test("in CSV, users' text stays text, and an absent value is an empty cell", () => {
   const values = ['=A1', 'a;@b', 'x,"y"\nz', '\u001b[2J', -1, '-9007199254740993', false, null]
-  expect(parse(fieldsCsvRows([{ time: TIME, topic: '+cmd', values }]))).toEqual([
+  expect(parse(csvOf('a,b,c,d,e,f,g,h').rows([{ time: TIME, topic: '+cmd', values }]))).toEqual([
     [
       '2026-10-25 02:00:00',
       "'+cmd",
@@ -155,10 +161,21 @@ test("in CSV, users' text stays text, and an absent value is an empty cell", () 
     ],
   ])
   const fields = [{ count: 0, min: null, mean: null, max: null, last: null, missing: 2, invalid: 1 }]
-  expect(fieldsCsvRows([{ time: TIME, topic: 't', messages: 3, fields }])).toBe(
+  expect(csvOf('a', { every: '1h' }).rows([{ time: TIME, topic: 't', messages: 3, fields }])).toBe(
     `2026-10-25 02:00:00,t,3,0,,,,,2,1,${TIME}\n`,
   )
-  expect(parse(fieldsCsvHeader(['-x', '["a,b"]'], false))).toEqual([['time', 'topic', "'-x", '["a,b"]', 'time_iso']])
-  expect(fieldsCsvHeader(['time_iso'], false)).toBe('time,topic,payload.time_iso,time_iso\n')
-  expect(fieldsCsvHeader(['=x'], true)).toMatch(/^time,topic,messages,'=x_count,'=x_min,/)
+  expect(parse(csvOf('-x,["a,b"]').header())).toEqual([['time', 'topic', "'-x", '["a,b"]', 'time_iso']])
+  expect(csvOf('time_iso').header()).toBe('time,topic,payload.time_iso,time_iso\n')
+  expect(csvOf('=x', { every: '1h' }).header()).toMatch(/^time,topic,messages,'=x_count,'=x_min,/)
+})
+
+test.each([
+  [{ decimalComma: true }, `;1.5;-1242,654;1242,654;1.2.3;[1.5,-2];"a;b,'=c";1.10;`],
+  [{ delimiter: 'semicolon' }, `;1.5;-1242.654;1242.654;1.2.3;[1.5,-2];"a;b,'=c";1.10;`],
+  [{ decimalComma: true, delimiter: 'comma' }, ',1.5,"-1242,654","1242,654",1.2.3,"[1.5,-2]","a;b,=c",1.10,'],
+])('CSV with %j changes only the numbers of payloads', (options, cells) => {
+  const values = [-1242.654, '1242.654', '1.2.3', '[1.5,-2]', 'a;b,=c', '1.10']
+  expect(csvOf('a,b,c,d,e,clientId', options).rows([{ time: TIME, topic: '1.5', values }])).toBe(
+    `2026-10-25 02:00:00${cells}${TIME}\n`,
+  )
 })

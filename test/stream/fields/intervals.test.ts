@@ -26,6 +26,10 @@ test.each([
   ['Europe/Berlin', '6h', '2026-03-29T02:00Z', ['03-29T00:00+01:00 5', '03-29T06:00+02:00 6']],
   ['Europe/Berlin', '6h', '2026-10-25T02:00Z', ['10-25T00:00+02:00 7', '10-25T06:00+01:00 6']],
   ['Europe/Berlin', '1w', '2026-10-25T12:00Z', ['10-19T00:00+02:00 169', '10-26T00:00+01:00 168']],
+  ['Europe/Berlin', '1mo', '2026-09-30T22:00Z', ['10-01T00:00+02:00 745', '11-01T00:00+01:00 720']],
+  ['Asia/Tokyo', '1 month', '2028-02-29T14:59Z', ['02-01T00:00+09:00 696']],
+  ['Europe/Berlin', '3mo', '2026-12-31T12:00Z', ['10-01T00:00+02:00 2209', '01-01T00:00+01:00 2159']],
+  ['America/Lima', '1y', '2028-01-01T04:00Z', ['01-01T00:00-05:00 8760', '01-01T00:00-05:00 8784']],
   // Santiago skips a midnight, Havana repeats one, St. John's went back across one, and Apia skipped a day.
   ['America/Santiago', '1d', '2026-09-05T12:00Z', ['09-05T00:00-04:00 24', '09-06T01:00-03:00 23']],
   ['America/Havana', '1d', '2026-11-01T05:30Z', ['11-01T00:00-04:00 25', '11-02T00:00-05:00 24']],
@@ -56,7 +60,9 @@ test.each([
   const zone = parseTimeZone(name)
   const changeMs = Date.parse(change)
   expect(zone.offsetAt(changeMs - 1)).not.toBe(zone.offsetAt(changeMs))
-  const every = fc.constantFrom('10ms', '7s', '7m', '20m', '1h', '90m', '2h', '5h', '23h', '1d', '3d').map(parseEvery)
+  const every = fc
+    .constantFrom('10ms', '7s', '7m', '20m', '1h', '90m', '2h', '5h', '23h', '1d', '3d', '1mo', '1y')
+    .map(parseEvery)
   const minute = fc.oneof(fc.integer({ min: -150, max: 150 }), fc.integer({ min: -3_000, max: 3_000 }))
   fc.assert(
     fc.property(every, minute, fc.constantFrom(-1, 0), (everyMs, minutes, ms) => {
@@ -91,9 +97,11 @@ test('1m is a minute', () => {
 })
 
 test.each([
-  ['1M', 'months and years'],
-  ['3 months', 'months and years'],
-  ['1y', 'months and years'],
+  ['1M', '1mo for a month'],
+  ['5mo', 'whole years'],
+  ['0mo', 'whole years'],
+  ['1.5y', 'whole years'],
+  ['11y', 'up to 10y'],
   ['60', 'with a unit'],
   ['-1h', 'with a unit'],
   ['1.000s', 'ambiguous'],

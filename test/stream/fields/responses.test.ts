@@ -100,6 +100,12 @@ test('a gap is reported once, before the rows that follow it', async () => {
   expect(body).toContain('{"cause":"lost"}')
 })
 
+test('a download with a gap ends with a row that says so', async () => {
+  Object.assign(store, { records: 3, lostEnd: 2 })
+  const body = await text(await request('fields.csv?fields=v&decimalComma=true'))
+  expect(body).toMatch(/Z\nINCOMPLETE: the stream has lost messages in this time range;;;\n$/)
+})
+
 describe.each(['fields', 'fields.csv'])('%s', (route) => {
   test.each<[string, (response: IncomingMessage) => unknown]>([
     ['its client disconnects', (response) => response.destroy()],

@@ -118,7 +118,8 @@ test('the other routes read and write times in the zone too', async () => {
 test.each([
   ['', 'Give "fields"'],
   ['fields=a..b', 'Invalid field "a..b"'],
-  ['every=1M', 'months and years are not supported'],
+  ['every=1M', 'write 1mo for a month'],
+  ['fields=a&steps=true', 'give an interval'],
   ['every=1h&timeZone=Mars/Base', 'Invalid time zone "Mars/Base"'],
   ['every=1h&limit=5', 'do not apply to intervals'],
   ['every=1h&topic=a/%23', 'Invalid topic "a/#"'],

@@ -14,6 +14,7 @@ import { parseFields } from '../../../src/stream/fields/names.ts'
 import { RecordMerge, type RecordSelection } from '../../../src/stream/fields/record-merge.ts'
 import type { FieldRow, IntervalRow } from '../../../src/stream/fields/rows.ts'
 import { FieldScan, STEP_BYTES } from '../../../src/stream/fields/scan.ts'
+import { queryStream } from '../../../src/stream/query.ts'
 import { partitionName, segmentKey } from '../../../src/stream/store/schema.ts'
 import { messageOf, STREAM, StoreHarness } from '../store/harness.ts'
 
@@ -40,7 +41,7 @@ async function setUp(more: Partial<Stream> = {}) {
     const merge = await RecordMerge.open(harness.store, stream, selection, harness.nowMs)
     const fields = parseFields('v')
     const reader = new FieldReader(fields, 'acme', () => ({}))
-    const options = { fields, everyMs, limit: Infinity, zone: UTC }
+    const options = { fields, every: everyMs, limit: Infinity, zone: UTC }
     return new FieldScan(merge, reader, clock, options, (bytes) => bytes <= bytesMax)
   }
   return { harness, stream, append, fill, open }
@@ -229,7 +230,24 @@ test('a query fails if the retention overtakes it, unless the records were about
   await expect(drain(early)).rejects.toMatchObject({ code: 'CONFLICT', message: expect.stringContaining('incomplete') })
   expect(await drain(reverse)).toHaveLength(1_024)
   expect(await drain(late)).toMatchObject([{ topic: 'new', messages: 5 }, { topic: 't' }])
-  expect(await drain(await open())).toMatchObject([{ topic: 'new', messages: 5 }])
+  const after = await open()
+  expect(await drain(after)).toMatchObject([{ topic: 'new', messages: 5 }])
+  expect([reverse, late, after].map(({ gaps }) => [...gaps])).toEqual([['expired'], ['expired'], []])
+})
+
+test('records that are too old but not yet deleted are a gap only for a query that began in time', async () => {
+  const { harness, stream, fill, open } = await setUp({ retentionMs: HOUR_MS })
+  await fill(3_000, () => 't')
+  harness.nowMs += HOUR_MS - 1_000
+  await fill(5, () => 'new')
+  const query = { filter: null, fromMs: null, toMs: null, reverse: false, limit: 10 }
+  const pageAfter = (cursor: string | null) => queryStream(harness.store, stream, { ...query, cursor })
+  const [before, { next }] = [await open(), await pageAfter(null)]
+  harness.nowMs += HOUR_MS / 2
+  const scans = [before, await open(), await open({ everyMs: null, reverse: true })]
+  for (const scan of scans) await drain(scan)
+  expect(scans.map(({ gaps }) => [...gaps])).toEqual([['expired'], [], []])
+  expect([(await pageAfter(next)).gap, (await pageAfter(null)).gap]).toEqual([true, undefined])
 })
 
 test('at the size limit, the oldest messages may expire during a query, but not the others', async () => {

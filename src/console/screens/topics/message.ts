@@ -1,4 +1,5 @@
 /** Decodes payloads for display. */
+import { tryReadJson } from '../../../base/payload/json.ts'
 import type { Result } from '../../api/index.ts'
 
 export type Message = Result<'GET /tenants/{tenant}/retained/message'>
@@ -31,24 +32,16 @@ export function hexDump(bytes: Uint8Array): string {
   return rows.join('\n')
 }
 
-function parseJson(text: string | undefined): unknown {
-  try {
-    return JSON.parse(text?.replace(/^\uFEFF/, '') ?? '')
-  } catch {
-    // A parse error is expected here, because most payloads are not JSON.
-    return undefined
-  }
-}
-
 /** Indents JSON, or returns null for other text. It copies the tokens, because parsing would round large integers. */
 export function indentJson(text: string | undefined): string | null {
-  if (text === undefined || parseJson(text) === undefined) return null
+  const json = tryReadJson(text ?? '')
+  if (json === null) return null
   let depth = 0
   const newline = (change: number) => {
     depth += change
     return `\n${'  '.repeat(Math.min(depth, INDENT_MAX))}`
   }
-  const tokens = Array.from(text.matchAll(JSON_TOKEN), ([token]) => {
+  const tokens = Array.from(json.source.matchAll(JSON_TOKEN), ([token]) => {
     if (token === '{' || token === '[') return token + newline(1)
     if (token === '}' || token === ']') return newline(-1) + token
     return token === ',' ? token + newline(0) : token === ':' ? ': ' : token

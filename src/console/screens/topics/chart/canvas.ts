@@ -11,6 +11,8 @@ export interface Scene {
   series: readonly Series[]
   /** The series that stands out, while the user points at it in the legend. */
   focused: Series | undefined
+  /** The length of an interval if each is drawn as a level step, and otherwise null. */
+  stepMs: number | null
   /** Set if lines share a lane, and must differ by more than their colour. */
   hasMarkers: boolean
   /** The area of the lines, in CSS pixels. The value axis is left of it, and the time axis below. */
@@ -119,11 +121,20 @@ function drawLines({ ctx, bbox }: UPlot, scene: Scene, palette: { lines: string[
     ctx.fillStyle = palette.lines[series.style]!
     ctx.strokeStyle = palette.lines[series.style]!
     const opacity = scene.focused === undefined || scene.focused === series ? 1 : 0.15
-    for (const run of series.runs) drawRun(ctx, scene, series, run, opacity)
+    for (const run of series.runs) drawRun(ctx, scene, series, cornersOf(run, scene), opacity)
     ctx.strokeStyle = palette.surface
     if (scene.hasMarkers) drawMarkers(ctx, scene, series)
   }
   ctx.restore()
+}
+
+/** With steps, each point is repeated at the end of its interval. */
+function cornersOf(run: Point[], { stepMs, span }: Scene): Point[] {
+  if (stepMs === null) return run
+  return run.flatMap((point, i) => [
+    point,
+    { ...point, timeMs: run[i + 1]?.timeMs ?? Math.min(point.timeMs + stepMs, span.toMs) },
+  ])
 }
 
 function drawRun(ctx: CanvasRenderingContext2D, scene: Scene, { lane }: Series, run: Point[], opacity: number): void {
@@ -142,7 +153,7 @@ function drawRun(ctx: CanvasRenderingContext2D, scene: Scene, { lane }: Series, 
   ctx.lineWidth = 1.6
   ctx.stroke(line)
   const pixels = xOf(scene, run.at(-1)!.timeMs) - xOf(scene, run[0]!.timeMs)
-  if (pixels > 4 && pixels < DOT_SPACING * (run.length - 1)) return
+  if (pixels > 4 && (scene.stepMs !== null || pixels < DOT_SPACING * (run.length - 1))) return
   for (const { timeMs, mean } of run) {
     ctx.beginPath()
     ctx.arc(xOf(scene, timeMs), yOf(mean!), 2.6, 0, 2 * Math.PI)

@@ -1,4 +1,8 @@
 /** Finds the numeric fields of payloads, and names them as the API does. */
+import { parseFieldPath } from '../../../../base/field-path.ts'
+import { converted, PayloadFields } from '../../../../base/payload/fields.ts'
+import { tryReadJson, unframed } from '../../../../base/payload/json.ts'
+import { mayBeId, stateOf } from '../../../../base/payload/numbers.ts'
 
 /** The name of the whole payload, as for a bare number. */
 export const WHOLE_PAYLOAD = 'payload'
@@ -8,40 +12,41 @@ const NUMBERS_MAX = 256
 const DEPTH_MAX = 8
 /** The API's limit. */
 const NAME_LENGTH_MAX = 256
-const DECIMAL = /^\s*[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?\s*$/i
 const PLAIN_KEY = /^[\p{L}_][\p{L}\p{N}_-]*$/u
 /** Without the prefix `payload.`, these names mean a property of the message instead of a key of its payload. */
 const RESERVED = /^(payload|topic|clientId|tenant|time|qos|retain|contentType|responseTopic|userProperty)$/
-const STEP = /\.([^.[\]\s]+)|\[(\d+)\]|\["([^"]*)"\]|\['([^']*)'\]/gy
 const LIST_ITEM = /(?:\["[^"]*"\]|\['[^']*'\]|\[[^[\]]*\]|[^,])+/g
 /** Counters and identifiers, which a chart shows by default only if there is no other field. */
 const BOOKKEEPING = /(^|[._])(ts|t|time|timestamp|id|seq|serial|version)$/i
 
 type Path = readonly (string | number)[]
 
-/** Returns a payload's JSON value or bare number. Other text is returned as it is. */
-export function parsePayload(payload: string): unknown {
-  if (DECIMAL.test(payload)) return Number(payload)
-  try {
-    return JSON.parse(payload.replace(/^\uFEFF/, ''))
-  } catch {
-    // Many payloads are not JSON.
-    return payload
-  }
-}
-
-/** Maps the name of each numeric field to its name in links of earlier releases, which joined the keys with dots. */
+/**
+ * Maps the name of each field that can be charted to its name in links of earlier releases, which joined the keys with
+ * dots. Numbers come before states and quoted numbers. What may be an id is left out.
+ */
 export function findFields(payload: string): Map<string, string> {
-  const found = new Map<string, string>()
+  const numbers: Path[] = []
+  const others: Path[] = []
   const visit = (value: unknown, path: Path) => {
-    const name = Number.isFinite(value) ? nameOf(path) : null
-    if (name !== null) found.set(name, path.join('.') || 'value')
+    if (typeof value === 'number') numbers.push(path)
+    else if (others.length < NUMBERS_MAX && !Number.isNaN(converted(value))) others.push(path)
     if (typeof value !== 'object' || value === null || path.length >= DEPTH_MAX) return
     for (const [key, child] of Object.entries(value)) {
-      if (found.size < NUMBERS_MAX) visit(child, [...path, Array.isArray(value) ? Number(key) : key])
+      if (numbers.length < NUMBERS_MAX) visit(child, [...path, Array.isArray(value) ? Number(key) : key])
     }
   }
-  visit(parsePayload(payload), [])
+  visit(tryReadJson(payload)?.value ?? unframed(payload), [])
+  const paths = [...numbers, ...others]
+  const reader = new PayloadFields(paths.map((path) => path.map(String)))
+  reader.load(payload)
+  const found = new Map<string, string>()
+  for (const [at, path] of paths.entries()) {
+    const value = reader.value(at)
+    const isQuantity = Number.isFinite(reader.number(at, true)) && !(typeof value === 'string' && mayBeId(value))
+    const name = isQuantity ? nameOf(path) : null
+    if (name !== null) found.set(name, path.join('.') || 'value')
+  }
   return found
 }
 
@@ -57,16 +62,25 @@ function nameOf(path: Path): string | null {
   return name.length > NAME_LENGTH_MAX ? null : name
 }
 
-/** Returns the value of a field in a parsed payload, or undefined if it is absent. */
-export function readField(payload: unknown, field: string): unknown {
-  const path = field.replace(/^payload(?=$|[.[])/, '').replace(/^(?=[^.[])/, '.')
-  let value = payload
-  for (const [, name, index, quoted, singleQuoted] of path.matchAll(STEP)) {
-    const key = (name ?? index ?? quoted ?? singleQuoted)!
-    const hasKey = typeof value === 'object' && value !== null && Object.hasOwn(value, key)
-    value = hasKey ? (value as Record<string, unknown>)[key] : undefined
+/** Returns a reader for the fields with these names. A malformed name is taken for a key. */
+export function readerOf(fields: readonly string[]): PayloadFields {
+  const stepsOf = (name: string) => name.replace(/^payload(?=$|[.[])/, '').replace(/^(?=[^.[])/, '.')
+  return new PayloadFields(fields.map((name) => parseFieldPath(stepsOf(name), '', true) ?? [name]))
+}
+
+/** Whether each field is a boolean, ON or OFF in one of the messages. */
+export function areStates(fields: readonly string[], messages: readonly { payload?: string }[]): boolean {
+  const reader = readerOf(fields)
+  const states = new Set<number>()
+  for (const { payload = null } of messages) {
+    reader.load(payload)
+    for (const at of fields.keys()) if (stateOf(reader.value(at)) !== null) states.add(at)
   }
-  return value
+  return states.size === fields.length
+}
+
+export function hasBareId({ payload = '' }: { payload?: string }): boolean {
+  return mayBeId(unframed(payload).trim())
 }
 
 /** Splits a list of fields at the commas outside brackets and quotes. */

@@ -25,12 +25,12 @@ export function Figure({ empty, ...props }: FigureProps): VNode {
   const series = useMemo(() => seriesOf(snapshot), [snapshot])
   const [focused, setFocused] = useState<number | null>(null)
   const messages = messagesIn(snapshot)
-  const hasNumbers = series.some(({ total }) => total.count > 0)
+  const hasNumbers = series.some(({ total }) => total.mean !== null)
   const unit = interval.ms < 60_000 ? 'second' : 'minute'
   return (
     <div class="history-figure">
       <Plot {...props} series={series} focused={series[focused ?? -1]}>
-        {messages === 0 ? empty : !hasNumbers && <strong>These fields have no numbers in this time range</strong>}
+        {!hasNumbers && (messages === 0 ? empty : <strong>These fields have no numbers in this time range</strong>)}
       </Plot>
       <p class="history-caption">
         <span>
@@ -38,7 +38,8 @@ export function Figure({ empty, ...props }: FigureProps): VNode {
           <span class="nowrap">{plural(messages, 'message')}</span>
         </span>
         <span>
-          Mean per <strong>{interval.label}</strong>, with a band from min to max
+          {snapshot.steps ? 'Time-weighted mean' : 'Mean'} per <strong>{interval.label}</strong>, with a band from min
+          to max
         </span>
       </p>
       <Legend series={series} topics={topics} onFocus={setFocused} />

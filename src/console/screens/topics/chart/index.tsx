@@ -1,16 +1,16 @@
 /** The chart on a topic's page. Its whole state is in the route. */
 import type { VNode } from 'preact'
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
 import { can, useTenant } from '../../../api/index.ts'
 import { formatCount } from '../../../format.ts'
 import { href, setQuery, useRoute } from '../../../router.ts'
 import { formatZoned } from '../../../time-zone.ts'
-import { Badge, Button, Card, Loaded, Notice, Text } from '../../../ui/index.ts'
+import { Badge, Button, Card, Loaded, Notice, Segmented, Text } from '../../../ui/index.ts'
 import { records } from '../../streams/common.tsx'
 import { CustomRange, IgnoredParts, RangeSelect, ZoneButton } from '../../streams/time-range.tsx'
 import type { Message } from '../message.ts'
 import { FieldChoice } from './field-choice.tsx'
-import { defaultFields, WHOLE_PAYLOAD } from './fields.ts'
+import { areStates, defaultFields, hasBareId, WHOLE_PAYLOAD } from './fields.ts'
 import { Figure } from './figure.tsx'
 import { fieldsQuery, parseChoice } from './link.ts'
 import { StreamOffer } from './offer.tsx'
@@ -26,6 +26,13 @@ import { resetZoom, ZoomButtons, zoomTo } from './zoom.tsx'
 
 /** The horizontal padding of the plot in its card, on both sides together. */
 const PADDING_PIXELS = 24
+
+/** The number of messages that decide whether the fields are states. */
+const STATE_SAMPLE_SIZE = 25
+const DRAWINGS = [
+  ['lines', 'Lines'],
+  ['steps', 'Steps'],
+] as const
 
 const GAP_NOTICES = {
   expired: 'The stream deleted its oldest messages during the query, so the earliest intervals may be incomplete.',
@@ -86,19 +93,26 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
   const chosen = choice.fields.length > 0 ? choice.fields : defaults.current
   // Until a number has been seen, the whole payload is counted. That also lets the user download a topic of texts.
   const fields = chosen.length > 0 ? chosen : [WHOLE_PAYLOAD]
+  const examples = sample?.length ? sample : live
+  const hasStates = useMemo(() => areStates(fields, examples.slice(0, STATE_SAMPLE_SIZE)), [fields.join(), examples])
+  const draw = choice.draw ?? (hasStates ? 'steps' : 'lines')
+  const steps = draw === 'steps'
 
-  const stored = useStored(stream && isValid ? { stream, topics, fields, range, width } : null)
-  const seen = useLive(topic, stream ? null : live, fields, range, width)
+  const stored = useStored(stream && isValid ? { stream, topics, fields, steps, range, width } : null)
+  const seen = useLive(topic, stream ? null : live, { fields, steps }, range, width)
   const snapshot = stream ? stored.data : seen
   const { progress, error } = stored
   useEffect(() => setHasRows(stored.data !== undefined), [stored.data === undefined])
   const hasOnlyText =
-    chosen.length === 0 && (sample ?? live).length > 0 && !snapshot?.rows.some((row) => row.fields[0]!.count > 0)
+    chosen.length === 0 &&
+    examples.length > 0 &&
+    (examples.some(hasBareId) || !snapshot?.rows.some((row) => row.fields[0]!.mean !== null))
   const unrecorded = topics.filter((each) => (stream ? !records(stream, each) : each !== topic))
   const view = {
     ...query,
     ...fieldsQuery(chosen),
     tenant: useTenant(),
+    draw,
     tz: zone,
     stream: stream?.name,
     range: range.choice,
@@ -137,6 +151,9 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
         <div class="history-controls">
           {stream && <RangeSelect range={range} />}
           <ZoneButton zone={zone} />
+          {!hasOnlyText && (
+            <Segmented label="Draw as" value={draw} options={DRAWINGS} onChange={(next) => setQuery({ draw: next })} />
+          )}
           {!hasOnlyText && <ZoomButtons range={range} shown={snapshot} />}
         </div>
         {stream && <CustomRange range={range} />}
@@ -173,7 +190,7 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
         <div class="history-body">
           {hasOnlyText ? (
             <p class="topics-waiting muted">
-              <strong>No numbers to chart.</strong> The sampled payloads are neither numbers nor JSON with numbers.
+              <strong>No numbers to chart.</strong> The sampled payloads have only texts or ids.
             </p>
           ) : snapshot ? (
             <Figure
@@ -195,7 +212,17 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
 }
 
 function resetView(): void {
-  setQuery({ fields: null, field: null, compare: null, range: null, from: null, to: null, tz: null, unzoomed: null })
+  setQuery({
+    fields: null,
+    field: null,
+    compare: null,
+    draw: null,
+    range: null,
+    from: null,
+    to: null,
+    tz: null,
+    unzoomed: null,
+  })
 }
 
 function Loading({ fraction, messages }: Progress): VNode {

@@ -1,5 +1,6 @@
 /** Gives each field a horizontal lane with its own value axis, so that fields of any magnitude stay readable. */
 import type { Series } from './series.ts'
+import type { Statistics } from './snapshot.ts'
 
 export interface Lane {
   field: string
@@ -15,31 +16,35 @@ const PIXELS_PER_TICK = 23
 /** By the number of fields. */
 const HEIGHTS = [280, 280, 312, 372, 448]
 
-const PRECISE = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 15 })
-const SHORT = new Intl.NumberFormat('en-US', {
-  maximumSignificantDigits: 4,
-  maximumFractionDigits: 2,
-  roundingPriority: 'morePrecision',
-} as Intl.NumberFormatOptions)
+/** It writes the fewest digits that identify a double. */
+const PRECISE = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 21 })
 
 export function heightOf(fields: number): number {
   return HEIGHTS[fields]!
 }
 
-/** Formats a value as the device sent it. A computed value, such as a mean, is rounded. */
-export function formatValue(value: number | null, isComputed = false): string {
+/** Formats a value with all its digits, so that different values never look the same. */
+export function formatValue(value: number | null): string {
   if (value === null) return '–'
   const size = Math.abs(value)
-  if (size >= 1e15 || (size > 0 && size < 1e-6)) return value.toExponential(3).replace(/\.?0+e/, 'e')
-  const text = PRECISE.format(value)
-  return isComputed || /\.\d{7}/.test(text) ? SHORT.format(value) : text
+  return size > Number.MAX_SAFE_INTEGER || (size > 0 && size < 1e-6) ? value.toExponential() : PRECISE.format(value)
+}
+
+/** Rounds a mean to four digits or two decimals, or as many more as it takes to show its distance from `min` and `max`. */
+export function formatMean({ min, mean, max }: Pick<Statistics, 'min' | 'mean' | 'max'>): string {
+  if (mean === null || min === max) return formatValue(min)
+  const distance = Math.min(mean - min!, max! - mean)
+  if (mean === 0 || distance <= 0) return formatValue(mean)
+  const magnitudeOf = (value: number) => Math.floor(Math.log10(Math.abs(value)))
+  const lastPlace = Math.min(-2, magnitudeOf(distance) - 1)
+  return formatValue(Number(mean.toPrecision(Math.min(17, Math.max(4, magnitudeOf(mean) - lastPlace + 1)))))
 }
 
 export function lanesOf(fields: readonly string[], series: readonly Series[]): Lane[] {
   const laneHeight = heightOf(fields.length) / fields.length
   const pixels = laneHeight - TITLE_PIXELS
   return fields.map((field, at) => {
-    const totals = series.filter(({ lane, total }) => lane === at && total.count > 0).map(({ total }) => total)
+    const totals = series.filter(({ lane, total }) => lane === at && total.mean !== null).map(({ total }) => total)
     const top = at * laneHeight
     if (totals.length === 0) return { field, top, ticks: [], yOf: () => top }
     const values = valueTicks(
@@ -50,8 +55,7 @@ export function lanesOf(fields: readonly string[], series: readonly Series[]): L
     // Halving keeps the difference of the largest numbers finite.
     const [low, high] = [values[0]! / 2, values.at(-1)! / 2]
     const yOf = (value: number) => top + laneHeight - ((value / 2 - low) / (high - low)) * pixels
-    const labelOf = (value: number) => (PRECISE.format(value).length > 17 ? formatValue(value) : PRECISE.format(value))
-    return { field, top, yOf, ticks: values.map((value) => ({ y: yOf(value), label: labelOf(value) })) }
+    return { field, top, yOf, ticks: values.map((value) => ({ y: yOf(value), label: formatValue(value) })) }
   })
 }
 

@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import { formatCount } from '../../../format.ts'
 import { Scrollable, Text } from '../../../ui/index.ts'
 import { colourOf, MARKERS } from './canvas.ts'
-import { formatValue } from './lanes.ts'
+import { formatMean, formatValue } from './lanes.ts'
 import type { Series } from './series.ts'
 import { shortNames } from './siblings.ts'
 
@@ -73,7 +73,7 @@ export function Legend({ series, topics, onFocus }: LegendProps): VNode {
               </th>
               <td class="number history-last">{formatValue(total.last)}</td>
               <td class="number">{formatValue(total.min)}</td>
-              <td class="number">{formatValue(total.mean, total.min !== total.max)}</td>
+              <td class="number">{formatMean(total)}</td>
               <td class="number">{formatValue(total.max)}</td>
               <td class="number history-count">{formatCount(total.count)}</td>
               {problems(total.missing)}

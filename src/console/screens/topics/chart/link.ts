@@ -19,6 +19,8 @@ interface Choice {
   fields: string[]
   /** The page's topic, then those that are compared with it. */
   topics: string[]
+  /** Null if the link does not say how to draw the values. */
+  draw: 'lines' | 'steps' | null
   ignored: string[]
 }
 
@@ -34,7 +36,9 @@ export function parseChoice(query: LinkQuery, topic: string, known: ReadonlyMap<
   if (valid.length < compared.length) ignored.push('A topic to compare cannot contain a wildcard or U+0000.')
   if (fields.length > FIELDS_MAX) ignored.push(`A chart shows at most ${FIELDS_MAX} fields.`)
   if (topics.length > TOPICS_MAX) ignored.push(`A chart shows at most ${TOPICS_MAX} topics.`)
-  return { fields: fields.slice(0, FIELDS_MAX), topics: topics.slice(0, TOPICS_MAX), ignored }
+  const draw = query.draw === 'lines' || query.draw === 'steps' ? query.draw : null
+  if (query.draw && draw === null) ignored.push('A chart is drawn as “lines” or “steps”.')
+  return { draw, fields: fields.slice(0, FIELDS_MAX), topics: topics.slice(0, TOPICS_MAX), ignored }
 }
 
 export function fieldsQuery(fields: readonly string[]): Changes {

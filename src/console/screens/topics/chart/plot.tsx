@@ -34,7 +34,8 @@ export function Plot({ snapshot, series, focused, zone, width, onZoom, onReset, 
     const left = Math.ceil(12 + longest * CHARACTER_PIXELS)
     const area = { left, width: Math.max(width - left - RIGHT_PIXELS, 40), height: heightOf(lanes.length) }
     const span = { fromMs: snapshot.fromMs, toMs: Math.max(snapshot.toMs, snapshot.fromMs + 1) }
-    return { span, zone, lanes, series, focused, hasMarkers: snapshot.topics.length > 1, area }
+    const stepMs = snapshot.steps ? snapshot.interval.ms : null
+    return { span, zone, lanes, series, focused, stepMs, hasMarkers: snapshot.topics.length > 1, area }
   }, [snapshot, series, focused, zone, width])
   const { span, area } = scene
   const [cursorMs, setCursor] = useState<number | null>(null)

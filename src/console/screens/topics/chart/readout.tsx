@@ -4,7 +4,7 @@ import { formatOffset, formatZoned } from '../../../time-zone.ts'
 import { Text } from '../../../ui/index.ts'
 import { colourOf, type Scene, xOf } from './canvas.ts'
 import { type Span, unitOf } from './intervals.ts'
-import { formatValue } from './lanes.ts'
+import { formatMean, formatValue } from './lanes.ts'
 import { Swatch } from './legend.tsx'
 import { pointNear } from './series.ts'
 import { shortNames } from './siblings.ts'
@@ -69,7 +69,7 @@ export function Readout({ scene, snapshot: { topics, interval }, cursorMs, selec
               <span>
                 <Text max={40} value={topics.length > 1 ? `${field} · ${names[topics.indexOf(topic)]}` : field} />
               </span>
-              <strong>{point ? formatValue(point.mean, point.min !== point.max) : 'no data'}</strong>
+              <strong>{point ? formatMean(point) : 'no data'}</strong>
               <span class="muted">
                 {point && point.min !== point.max && `${formatValue(point.min)} to ${formatValue(point.max)}`}
                 {point &&

@@ -13,7 +13,7 @@ export interface Series {
   lane: number
   /** The index of the colour and marker. They identify the topic, or the field if there is only one topic. */
   style: number
-  /** The runs of intervals that a line connects. Each interval has at least one number. */
+  /** The runs of intervals that a line connects. Each interval has a number. */
   runs: Point[][]
   total: Statistics
 }
@@ -23,18 +23,21 @@ const NEIGHBOURS = 9
 /** A pause of more than this many periods is a gap. One lost message is not. */
 const PERIODS_MAX = 2.5
 
-export function seriesOf({ topics, fields, rows, interval }: Snapshot): Series[] {
+export function seriesOf({ topics, fields, rows, interval, steps }: Snapshot): Series[] {
   return fields.flatMap((field, lane) =>
     topics.map((topic, at) => {
       const all = rows.filter((row) => row.topic === topic).map((row) => ({ ...row.fields[lane]!, timeMs: row.timeMs }))
-      const runs = splitAtGaps(
-        all.filter(({ count }) => count > 0),
-        interval.ms,
-      )
+      const points = all.filter(({ mean }) => mean !== null)
+      const runs = steps ? splitAtEmpty(points, interval.ms) : splitAtGaps(points, interval.ms)
       const total = all.reduce<Statistics>(combine, NO_VALUES)
       return { topic, field, lane, style: topics.length > 1 ? at : lane, runs, total }
     }),
   )
+}
+
+/** With steps, an interval is empty only while the value is unknown. A change of the clock can lengthen one by half. */
+function splitAtEmpty(points: Point[], intervalMs: number): Point[][] {
+  return splitAfter(points, (i) => points[i + 1]!.timeMs - points[i]!.timeMs > 1.5 * intervalMs)
 }
 
 /** An empty interval is a gap only if the device would normally have sent something in it. */
@@ -53,6 +56,10 @@ export function splitAtGaps<Each extends Pick<Point, 'timeMs' | 'count'>>(
     const fillsEveryInterval = period === 1 && medianAround(counts, i) > PERIODS_MAX
     return fillsEveryInterval || steps[i]! > PERIODS_MAX * period
   }
+  return splitAfter(points, isGapAfter)
+}
+
+function splitAfter<Each>(points: Each[], isGapAfter: (index: number) => boolean): Each[][] {
   const runs: Each[][] = []
   for (const [i, point] of points.entries()) {
     if (i === 0 || isGapAfter(i - 1)) runs.push([])

@@ -1,6 +1,7 @@
 /** The rows that a chart shows, and how they continue live without counting a message twice. */
+import { HeldValue } from '../../../../base/held-value.ts'
 import type { Result } from '../../../api/index.ts'
-import { parsePayload, readField } from './fields.ts'
+import { readerOf } from './fields.ts'
 import type { Interval, Span } from './intervals.ts'
 
 type FieldEvents = Result<'GET /tenants/{tenant}/streams/{name}/fields'>
@@ -22,6 +23,8 @@ export interface Snapshot extends Span {
   topics: readonly string[]
   fields: readonly string[]
   interval: Interval
+  /** Set if each value holds until the next, and means are weighted by time. */
+  steps: boolean
   rows: readonly Row[]
   /** Why the node left messages out, if it did. */
   gap?: FieldEvents['gap']['cause']
@@ -65,32 +68,68 @@ export function messagesIn({ rows }: Snapshot): number {
 /** Returns the statistics of two sets of messages together. `b` is the later one. */
 export function combine(a: Statistics, b: Statistics): Statistics {
   const counts = { count: a.count + b.count, missing: a.missing + b.missing, invalid: a.invalid + b.invalid }
-  if (a.count === 0 || b.count === 0) return { ...(a.count === 0 ? b : a), ...counts }
-  const mean = a.mean! * (a.count / counts.count) + b.mean! * (b.count / counts.count)
-  return { ...counts, min: Math.min(a.min!, b.min!), mean, max: Math.max(a.max!, b.max!), last: b.last }
+  if (a.mean === null || b.mean === null) return { ...(a.mean === null ? b : a), ...counts }
+  const heldMs = (a.heldMs ?? 0) + (b.heldMs ?? 0)
+  const share = heldMs > 0 ? b.heldMs! / heldMs : b.count / counts.count
+  const mean = a.mean * (1 - share) + b.mean * share
+  const both = { ...counts, min: Math.min(a.min!, b.min!), mean, max: Math.max(a.max!, b.max!), last: b.last }
+  return b.heldMs === undefined ? both : { ...both, heldMs }
+}
+
+type LiveMessage = { time: string; topic: string; payload?: string }
+
+/** Returns the numbers of each message, oldest first. */
+function readingsOf(messages: readonly LiveMessage[], fields: readonly string[]) {
+  const reader = readerOf(fields)
+  const readings = messages.map(({ time, topic, payload = null }) => {
+    reader.load(payload)
+    return { atMs: Date.parse(time), topic, numbers: fields.map((_, at) => reader.number(at, true)) }
+  })
+  return readings.sort((a, b) => a.atMs - b.atMs)
 }
 
 /** Computes the rows of live messages in the browser, for a topic that no stream records. */
-export function aggregate(
-  messages: readonly { time: string; topic: string; payload?: string }[],
-  fields: readonly string[],
-  intervalMs: number,
-): Row[] {
+export function aggregate(messages: readonly LiveMessage[], fields: readonly string[], intervalMs: number): Row[] {
   const rows = new Map<number, Row>()
-  for (const { time, topic, payload = '' } of messages.toSorted((a, b) => a.time.localeCompare(b.time))) {
-    const timeMs = Math.floor(Date.parse(time) / intervalMs) * intervalMs
+  for (const { atMs, topic, numbers } of readingsOf(messages, fields)) {
+    const timeMs = Math.floor(atMs / intervalMs) * intervalMs
     const old = rows.get(timeMs)
-    const parsed = parsePayload(payload)
-    const next = fields.map((field, at) =>
-      combine(old?.fields[at] ?? NO_VALUES, statisticsOf(readField(parsed, field))),
-    )
+    const next = numbers.map((value, at) => combine(old?.fields[at] ?? NO_VALUES, statisticsOf(value)))
     rows.set(timeMs, { timeMs, topic, messages: (old?.messages ?? 0) + 1, fields: next })
   }
   return [...rows.values()]
 }
 
-function statisticsOf(value: unknown): Statistics {
-  if (value === undefined || value === null) return { ...NO_VALUES, missing: 1 }
-  if (typeof value !== 'number' || !Number.isFinite(value)) return { ...NO_VALUES, invalid: 1 }
+/** Like {@link aggregate}, with steps. Messages before the span give the values at its start. */
+export function aggregateSteps(
+  messages: readonly LiveMessage[],
+  fields: readonly string[],
+  intervalMs: number,
+  { fromMs, toMs }: Span,
+): Row[] {
+  const readings = readingsOf(messages, fields)
+  const values = fields.map(() => new HeldValue())
+  const rows: Row[] = []
+  let next = 0
+  const readUntil = (endMs: number) => {
+    const first = next
+    for (; next < readings.length && readings[next]!.atMs < endMs; next++) {
+      const { atMs, numbers } = readings[next]!
+      for (const [at, value] of values.entries()) value.add(atMs, numbers[at] ?? null)
+    }
+    return { messages: next - first, fields: values.map((value) => value.take(endMs, next - first)) }
+  }
+  readUntil(fromMs)
+  for (let timeMs = Math.floor(fromMs / intervalMs) * intervalMs; timeMs < toMs; timeMs += intervalMs) {
+    const row = readUntil(Math.min(timeMs + intervalMs, toMs))
+    if (row.messages > 0 || row.fields.some(({ heldMs }) => heldMs > 0))
+      rows.push({ timeMs, topic: readings[0]!.topic, ...row })
+  }
+  return rows
+}
+
+function statisticsOf(value: number | null): Statistics {
+  if (value === null) return { ...NO_VALUES, missing: 1 }
+  if (Number.isNaN(value)) return { ...NO_VALUES, invalid: 1 }
   return { ...NO_VALUES, count: 1, min: value, mean: value, max: value, last: value }
 }

@@ -4,7 +4,7 @@ import { useNow } from '../../../ui/index.ts'
 import type { TimeRange } from '../../streams/range.ts'
 import type { Message } from '../message.ts'
 import { chooseInterval } from './intervals.ts'
-import { aggregate, type Snapshot } from './snapshot.ts'
+import { aggregate, aggregateSteps, type Snapshot } from './snapshot.ts'
 
 const LENGTH_MS_MIN = 60_000
 const STRETCH_MS_MAX = 900_000
@@ -13,7 +13,7 @@ const STRETCH_MS_MAX = 900_000
 export function useLive(
   topic: string,
   messages: readonly Message[] | null,
-  fields: readonly string[],
+  { fields, steps }: Pick<Snapshot, 'fields' | 'steps'>,
   { bounds, isZoomed: hasZoom }: TimeRange,
   width: number,
 ): Snapshot | undefined {
@@ -24,14 +24,17 @@ export function useLive(
     // An old retained message would stretch the axis, and squeeze the new values into a corner.
     const isRecent = (ms: number, i: number) => i > 0 || (times[1] ?? ms) - ms < STRETCH_MS_MAX
     const isZoomed = hasZoom && bounds.from !== null && bounds.to !== null
-    const toMs = isZoomed ? Date.parse(bounds.to!) : Math.max(Date.now(), ...times) + 1
+    const nowMs = Math.max(Date.now(), ...times) + 1
+    const toMs = isZoomed ? Date.parse(bounds.to!) : nowMs
     const fromMs = isZoomed ? Date.parse(bounds.from!) : Math.min(toMs - LENGTH_MS_MIN, ...times.filter(isRecent))
     const interval = chooseInterval(toMs - fromMs, width)
-    const rows = aggregate(
-      messages.filter((_, i) => times[i]! >= fromMs && times[i]! < toMs),
-      fields,
-      interval.ms,
-    )
-    return { fromMs, countedFromMs: fromMs, toMs, topics: [topic], fields, interval, rows }
-  }, [messages, fields.join(), bounds.from, bounds.to, hasZoom, width, messages && second])
+    const rows = steps
+      ? aggregateSteps(messages, fields, interval.ms, { fromMs, toMs: Math.min(toMs, nowMs) })
+      : aggregate(
+          messages.filter((_, i) => times[i]! >= fromMs && times[i]! < toMs),
+          fields,
+          interval.ms,
+        )
+    return { fromMs, countedFromMs: fromMs, toMs, topics: [topic], fields, interval, steps, rows }
+  }, [messages, fields.join(), steps, bounds.from, bounds.to, hasZoom, width, messages && second])
 }

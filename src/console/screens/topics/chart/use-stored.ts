@@ -21,7 +21,7 @@ export interface Progress {
   messages: number
 }
 
-interface Source extends Pick<Snapshot, 'topics' | 'fields'> {
+interface Source extends Pick<Snapshot, 'topics' | 'fields' | 'steps'> {
   stream: Stream
   range: TimeRange
   width: number
@@ -50,7 +50,7 @@ export function useStored(source: Source | null): Stored {
   const [reported, report] = useState<Progress & { key?: string }>({ fraction: 0, messages: 0 })
   const load = async (signal: AbortSignal): Promise<Loaded> => {
     const { key, from, to, interval, lengthMs } = plan!
-    const { topics, fields } = source!
+    const { topics, fields, steps } = source!
     const startedAt = Date.now()
     const old = loaded.current?.key === key ? loaded.current : null
     // After an absence that is longer than the range, the tail would be longer than the range too.
@@ -64,7 +64,7 @@ export function useStored(source: Source | null): Stored {
       )
       loaded.current = {
         key,
-        snapshot: { ...result, countedFromMs: result.fromMs, topics, fields, interval },
+        snapshot: { ...result, countedFromMs: result.fromMs, topics, fields, steps, interval },
         loadedAt: startedAt,
         restUntil: 0,
         reloadAt: Date.now() + Math.max(RELOAD_FACTOR * (Date.now() - startedAt), RELOAD_MS_MIN),
@@ -87,7 +87,7 @@ export function useStored(source: Source | null): Stored {
   return { data: data?.snapshot, error, refresh, progress: isPending ? progress : null, isLive: endMs > Date.now() }
 }
 
-function planOf({ stream, topics, fields, range, width }: Source) {
+function planOf({ stream, topics, fields, steps, range, width }: Source) {
   const { bounds, zone } = range
   const lengthMs = presetMs(range)
   const endMs = bounds.to === null ? Date.now() : Date.parse(bounds.to)
@@ -95,17 +95,17 @@ function planOf({ stream, topics, fields, range, width }: Source) {
   const oldestMs = Math.min(stream.oldestAt ? Date.parse(stream.oldestAt) : endMs - 60_000, endMs - LENGTH_MS_MIN)
   const from = bounds.from ?? (stream.oldestAt || bounds.to ? new Date(oldestMs).toISOString() : '-1m')
   const interval = chooseInterval(lengthMs ?? endMs - (bounds.from ? Date.parse(bounds.from) : oldestMs), width)
-  const key = JSON.stringify([stream.tenant, stream.id, topics, fields, bounds, zone, interval.ms])
+  const key = JSON.stringify([stream.tenant, stream.id, topics, fields, steps, bounds, zone, interval.ms])
   return { key, from, to: bounds.to, interval, lengthMs }
 }
 
 async function queryRows(
-  { stream: { tenant, name }, topics, fields, range }: Source,
+  { stream: { tenant, name }, topics, fields, steps, range }: Source,
   times: { from: string; to: string | null; every: string },
   signal: AbortSignal,
   onProgress?: (progress: Progress) => void,
 ): Promise<Pick<Snapshot, 'fromMs' | 'toMs' | 'rows' | 'gap'>> {
-  const query = { ...times, topic: topics, fields: fields.join(','), timeZone: range.zone }
+  const query = { ...times, topic: topics, fields: fields.join(','), steps, convert: true, timeZone: range.zone }
   const result = { fromMs: 0, toMs: 0, rows: [] as Row[] }
   await readStream(
     'GET /tenants/{tenant}/streams/{name}/fields',

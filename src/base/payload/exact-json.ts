@@ -1,4 +1,4 @@
-import { depthChange, tokenEnd } from '../../base/json-tokens.ts'
+import { depthChange, tokenEnd } from './tokens.ts'
 
 interface PathNode {
   children: Map<string, PathNode>
@@ -7,7 +7,7 @@ interface PathNode {
   end: number
 }
 
-/** Finds the text of the values at several paths, in one pass over valid JSON. */
+/** Finds the text of the values at several paths, in one pass over a payload that was read as JSON. */
 export class ExactJson {
   readonly #root = newNode()
   readonly #leaves: PathNode[]
