@@ -682,6 +682,9 @@ tenants:
     #retainTopicsMax: 2000000
     # Maximum total size of retained messages, including their topics. (bytes from 0 to 1024GiB)
     #retainBytesMax: 1GiB
+    # Maximum values that rules with `changed` remember; 0 = none. Further topics are not filtered. (an
+    # integer from 0 to 100000000)
+    #changedTopicsMax: 2000000
     # Replays a stream to a client that subscribes to $stream/NAME. If false, such filters are ordinary ones.
     #streamReplay: true
     # Stores a message for $delayed/SECONDS/TOPIC and publishes it to TOPIC when due. If false, such topics

@@ -51,7 +51,7 @@ export const RULE_OPTIONS: OptionTable = {
   filter: { ...text('Topic filter that selects the messages.'), required: true },
   enabled: { type: 'boolean', default: true, sentence: 'Whether the rule runs.' },
   when: text('Condition under which the rule runs.'),
-  changed: text('Expression whose value must differ from that of the previous message on the topic.'),
+  changed: text('Expression whose value must differ from the last one for the same output topic.'),
   orEvery: {
     type: 'integer',
     default: null,

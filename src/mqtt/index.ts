@@ -34,6 +34,7 @@ export { type Publication, packetBytes } from './routing/publication.ts'
 export type { PublishCompletion, PublishContext } from './routing/publish-completion.ts'
 export { Router, type RouterParts } from './routing/router.ts'
 export type {
+  HeldOutputs,
   MessageCheck,
   Move,
   Output,

@@ -2,6 +2,7 @@ import type { Clock } from '../base/clock.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { Retain } from './contract.ts'
 import { RetainExporter } from './export.ts'
+import { LastValues } from './last-values.ts'
 import { RetainObserver } from './observer.ts'
 import type { RetainRanges } from './ranges.ts'
 import type { OtherNodes } from './remote-write-barrier.ts'
@@ -20,6 +21,7 @@ export type { RetainRanges } from './ranges.ts'
 export type { RetainRestorer } from './restore.ts'
 export { PAGE_MESSAGES_MAX, RetainServer } from './server.ts'
 export { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
+export { covers, type KnownValue, type LastValueResult, type LastValueStep, NO_VALUE } from './store/last-value.ts'
 export { topicKey } from './store/schema.ts'
 export { verifyRetain } from './store/verify.ts'
 export type { RetainedCount, RetainedLevels, RetainedTree } from './tree.ts'
@@ -41,13 +43,19 @@ export interface RetainOptions {
 /** Creates the `retain` service of one node: its ranges and its client. */
 export function createRetain(
   options: RetainOptions,
-): Retain & { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree } {
+): Retain & {
+  readonly exporter: RetainExporter
+  readonly restorer: RetainRestorer
+  readonly tree: RetainedTree
+  readonly lastValues: LastValues
+} {
   const { serve, clock, others } = options
   const observer = new RetainObserver()
   const ranges = serve(retainCoprocessor, observer, { commandBytes })
   return Object.assign(new RetainStoreClient(ranges, observer, clock, others), {
     exporter: new RetainExporter(ranges),
     restorer: new RetainRestorer(ranges),
+    lastValues: new LastValues(ranges, observer),
     tree: new RetainedTree(ranges),
   })
 }

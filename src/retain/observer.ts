@@ -1,13 +1,15 @@
 import type { TenantId } from '../base/ids.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
 import type { RetainStats } from './contract.ts'
-import { tenantOfStart, usageIndexStart } from './store/schema.ts'
+import { lastValueOwner, tenantOfStart, usageIndexStart } from './store/schema.ts'
 import { readAllUsage, type Usage, type UsageUpdate } from './store/usage-index.ts'
 
 interface RangeUsage {
   total: Usage
   /** The retained message usage of each tenant in this range. Tenants without retained messages are omitted. */
   tenants: Map<TenantId, Usage>
+  /** The same for the last values of rules, which `total` includes. */
+  lastValues: Map<TenantId, Usage>
 }
 
 /**
@@ -51,8 +53,17 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
 
   stats(led?: ReadonlySet<string>): RetainStats {
     const sum = { topics: 0, bytes: 0 }
-    for (const { total } of this.#held(led)) add(sum, total)
+    for (const { total, lastValues } of this.#held(led)) {
+      add(sum, total)
+      for (const { topics, bytes } of lastValues.values()) add(sum, { topics: -topics, bytes: -bytes })
+    }
     return sum
+  }
+
+  countLastValues(led: ReadonlySet<string>): number {
+    let count = 0
+    for (const { lastValues } of this.#held(led)) for (const { topics } of lastValues.values()) count += topics
+    return count
   }
 
   tenants(led?: ReadonlySet<string>): Map<TenantId, RetainStats> {
@@ -68,12 +79,16 @@ export class RetainObserver implements RangeObserver<UsageUpdate> {
   }
 
   #note(range: string, { total, tenants: changed, wasReset }: UsageUpdate): void {
-    const tenants = (wasReset ? undefined : this.#ranges.get(range)?.tenants) ?? new Map<TenantId, Usage>()
+    const known = wasReset ? undefined : this.#ranges.get(range)
+    const usage: RangeUsage = known ?? { total, tenants: new Map(), lastValues: new Map() }
+    usage.total = total
     for (const { tenant, topics, bytes } of changed) {
-      if (topics === 0) tenants.delete(tenantOfStart(tenant))
-      else tenants.set(tenantOfStart(tenant), { topics, bytes })
+      const name = tenantOfStart(tenant)
+      const usages = lastValueOwner(name) === null ? usage.tenants : usage.lastValues
+      if (topics === 0) usages.delete(name)
+      else usages.set(name, { topics, bytes })
     }
-    this.#ranges.set(range, { total, tenants })
+    this.#ranges.set(range, usage)
   }
 }
 

@@ -1,4 +1,4 @@
-import { crc32c } from '../base/crc32c.ts'
+import { compileMemory } from './changed.ts'
 import { InvalidRule, type MessageFields, type RuleDefinition, type RuleHost, type RuleSet } from './contract.ts'
 import { readDefinitions } from './definition.ts'
 import { Mistake } from './errors.ts'
@@ -79,14 +79,12 @@ function compileRule(
     enabled: definition.enabled !== false,
     when: expression('when', matched, ['bool']),
     changed: expression('changed', matched, KINDS),
-    // An edited rule gets new keys, so what the old one sent does not hold back its first output.
-    changedPrefix: `${name}/${crc32c(Buffer.from(JSON.stringify(definition)))}/`,
-    everyMs: (definition.orEvery ?? Number.POSITIVE_INFINITY) * 1_000,
     require: expression('require', matched, ['bool']),
     otherwise: action('otherwise', definition.otherwise, matched),
     set: action('set', set, matched),
     forEach: expression('forEach', afterSet, ['list']),
     publish: action('publish', definition.publish, { ...afterSet, hasItem: forEach !== undefined }),
+    memory: compileMemory(definition, matched),
     drop: definition.drop === true,
     builtIn: definition.builtIn === true,
     onlyMoves: onlyMoves(definition),

@@ -35,9 +35,6 @@ export const RULE_LIMITS = {
   outputCopies: 4,
   /** The work that the rules may do for one message. README.md defines the unit. */
   workPerMessage: 2_000_000,
-  /** The `changed` state of one publisher. */
-  changedEntries: 4_096,
-  changedBytes: 512 * 1024,
 } as const
 
 /** The fields of a message that `set`, `otherwise` and `publish` can give. Every other field is kept. */
@@ -117,19 +114,18 @@ export interface RuleContext {
   user: string
   /** The expressions' `time`. It is read only if a rule uses it, so it may be a getter. */
   readonly time: CivilMs
-  /** A time in ms that never goes back, for `orEvery`. It is read only by such a rule, so it may be a getter. */
-  readonly nowMs: number
-  /** The publisher's state, read only by a rule with `changed`. With null, every value counts as changed. */
-  readonly changed: ChangedMemory | null
 }
 
-/** The last value and time of each `changed` rule and topic. `ChangedState` in changed-state.ts implements it. */
-export interface ChangedMemory {
-  /** Whether `value` differs from the remembered one, or that one is at least `everyMs` old. */
-  isDue(key: string, value: string, nowMs: number, everyMs: number): boolean
-  remember(key: string, value: string, nowMs: number): void
-  /** Forgets entries, so that the next value of each counts as changed. */
-  forget(keys: readonly string[]): void
+/** What a rule with `changed` compares. The caller skips the rule's outputs if it remembers `value` under all `names`. */
+export interface Comparison {
+  ruleIndex: number
+  /** Empty if the message does not determine the output topic. */
+  names: readonly string[]
+  /** Stands for all names that the message could have had. If it has none, the caller forgets all of them. */
+  family: string | null
+  /** Null differs from every value. */
+  value: string | null
+  everyMs: number
 }
 
 export interface RuleOutput {
@@ -168,11 +164,8 @@ export interface RuleResult {
   /** Empty after a refusal. */
   outputs: readonly RuleOutput[]
   failures: readonly RuleFailure[]
-  /**
-   * The entries of the `changed` state that this message updated, or null. The updates are already applied, so that
-   * the next message in flight compares with them. If the publish fails, pass these to {@link ChangedMemory.forget}.
-   */
-  changedKeys: readonly string[] | null
+  /** One for each matching rule with `changed`, whether or not it has outputs. Empty after a refusal. */
+  comparisons: readonly Comparison[]
   /** The work done, in the unit of {@link RULE_LIMITS.workPerMessage}. A unit takes at most about 20 ns. */
   work: number
 }
@@ -185,7 +178,7 @@ export interface RuleCounters {
   skipped: number
   /** Messages that `set` changed. */
   modified: number
-  /** Outputs of `publish`. */
+  /** Outputs of `publish`. For a rule with `changed`, the caller counts them once it has compared. */
   published: number
   dropped: number
   setAside: number

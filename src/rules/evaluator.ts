@@ -7,7 +7,9 @@
 import { errorMessage } from '../base/errors.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../base/message.ts'
 import { topicMatches } from '../base/topic.ts'
+import { attempt, type CompiledMemory, comparisonOf } from './changed.ts'
 import {
+  type Comparison,
   newRuleCounters,
   RULE_LIMITS,
   type RuleContext,
@@ -37,9 +39,7 @@ export interface CompiledRule {
   enabled: boolean
   when: Expression | null
   changed: Expression | null
-  /** Followed by the topic, this is the rule's key in the `changed` state. */
-  changedPrefix: string
-  everyMs: number
+  memory: CompiledMemory | null
   require: Expression | null
   otherwise: CompiledFields | null
   set: CompiledFields | null
@@ -120,7 +120,11 @@ class Pass extends Scope {
   /** The bytes that further outputs may have. */
   #outputBytesLeft = RULE_LIMITS.outputBytes + RULE_LIMITS.outputCopies * this.message.payload.length
   #failures: RuleFailure[] | null = null
-  #changedKeys: string[] | null = null
+  /** The value of the current rule's `changed`, as JSON. */
+  #compared: string | null = null
+  #comparisons: Comparison[] | null = null
+  /** True if the message is a deletion that has passed a `require` without meeting it. */
+  #isUnchecked = false
   #step: RuleStep | null = null
   /** The trace has its own budget, so that it does not change the result. */
   #traceWork: Work | null = null
@@ -138,11 +142,16 @@ class Pass extends Scope {
       this.#step.message = this.message === before ? null : this.message
       this.#step.outputs = this.#outputs?.filter(({ ruleIndex }) => ruleIndex === index) ?? []
     }
-    if (this.#verdict === 'refuse') {
-      if (this.#changedKeys !== null) this.context.changed?.forget(this.#changedKeys)
-      this.#outputs = this.#changedKeys = null
+    if (this.#verdict === 'refuse') this.#outputs = this.#comparisons = null
+    if (this.#isUnchecked) {
+      // A refusal would also have discarded the outputs of the other rules.
+      this.#outputs &&= this.#outputs.filter(isDeletion)
+      for (const step of steps ?? NONE) step.outputs = step.outputs.filter(isDeletion)
     }
-    if (this.#outputs !== null) for (const { ruleIndex } of this.#outputs) counters[ruleIndex]!.published++
+    if (this.#outputs !== null) {
+      for (const { ruleIndex } of this.#outputs)
+        if (rules[ruleIndex]!.changed === null) counters[ruleIndex]!.published++
+    }
     return {
       verdict: this.#verdict,
       message: this.message,
@@ -150,7 +159,7 @@ class Pass extends Scope {
       reason: this.#reason,
       outputs: this.#outputs ?? NONE,
       failures: this.#failures ?? NONE,
-      changedKeys: this.#changedKeys,
+      comparisons: this.#comparisons ?? NONE,
       work: this.spent,
     }
   }
@@ -161,22 +170,31 @@ class Pass extends Scope {
     this.spent += 1 + (this.message.topic.length >> 1)
     if (!topicMatches(rule.filter, this.message.topic)) return 'no-match'
     counters.matched++
+    return rule.changed === null ? this.#act(rule, counters) : this.#compare(rule, counters)
+  }
 
-    let value: string | null = null
+  /** Runs a rule with `changed`. Its value counts even if the rule has no output, so that an alarm fires again. */
+  #compare(rule: CompiledRule, counters: RuleCounters): StepOutcome {
+    const first = this.#outputs?.length ?? 0
+    this.#compared = null
+    const outcome = this.#act(rule, counters)
+    if (outcome === 'skipped' && !this.isDeletion) this.#compared = attempt(this, () => this.#readChanged(rule))
+    this.#comparisons ??= []
+    this.#comparisons.push(comparisonOf(this, rule, this.#compared, this.#outputs?.slice(first) ?? NONE))
+    return outcome
+  }
+
+  #act(rule: CompiledRule, counters: RuleCounters): StepOutcome {
     try {
       const applies = rule.when === null || this.#read('when', rule.when)
+      if (applies !== false && this.isDeletion && rule.require !== null)
+        this.#isUnchecked ||= attempt(this, () => this.#read('require', rule.require!)) !== true
       if (applies === undefined) return this.#deleteCopies(rule)
       if (applies === false) {
         counters.skipped++
         return 'skipped'
       }
-      if (rule.changed !== null && !this.isDeletion) {
-        value = toJson(this.#read('changed', rule.changed) as Value, this)
-        if (!this.#isDue(rule, value)) {
-          counters.skipped++
-          return 'unchanged'
-        }
-      }
+      if (rule.changed !== null && !this.isDeletion) this.#compared = this.#readChanged(rule)
     } catch (fault) {
       this.#fail(rule, counters, fault)
       // A publisher must not get past a check, stamp or drop by using up the budget before its condition is evaluated.
@@ -203,7 +221,6 @@ class Pass extends Scope {
         // The rule's `drop` is skipped too, or a message that could not be republished would be lost.
         return this.#fail(rule, counters, fault)
       }
-      if (rule.changed !== null) this.#remember(rule, value)
     }
     if (!rule.drop) return 'applied'
     counters.dropped++
@@ -228,21 +245,10 @@ class Pass extends Scope {
     }
   }
 
-  #isDue(rule: CompiledRule, value: string): boolean {
-    const { changed, nowMs } = this.context
+  #readChanged(rule: CompiledRule): string {
+    const value = toJson(this.#read('changed', rule.changed!) as Value, this)
     this.spend(COST.output + value.length + this.message.topic.length)
-    return changed === null || changed.isDue(rule.changedPrefix + this.message.topic, value, nowMs, rule.everyMs)
-  }
-
-  /** Records the value that was published. After a deletion, which has none, the next value counts as changed. */
-  #remember(rule: CompiledRule, value: string | null): void {
-    const { changed } = this.context
-    if (changed === null) return
-    const key = rule.changedPrefix + this.message.topic
-    if (value === null) return changed.forget([key])
-    changed.remember(key, value, this.context.nowMs)
-    this.#changedKeys ??= []
-    this.#changedKeys.push(key)
+    return value
   }
 
   #meets(rule: CompiledRule, counters: RuleCounters): boolean {
@@ -302,7 +308,6 @@ class Pass extends Scope {
       if (rule.publish !== null) this.#publish(rule, rule.publish, true)
       if (this.message.topic !== original.topic && !rule.drop)
         this.#emit([{ message: this.message, rule: rule.name, ruleIndex: rule.index, item: MOVED_ITEM }])
-      if (rule.changed !== null) this.#remember(rule, null)
     } finally {
       this.replace(original)
     }
@@ -386,6 +391,10 @@ class Pass extends Scope {
 const ONE_ITEM: readonly Value[] = [null]
 /** The item of a deletion that follows a `set`. No item of the same rule can have it, because of the limit on outputs. */
 const MOVED_ITEM = RULE_LIMITS.outputsPerMessage - 1
+
+function isDeletion({ message }: RuleOutput): boolean {
+  return message.retain && message.payload.length === 0
+}
 
 function shorten(text: string, lengthMax: number): string {
   return text.length > lengthMax ? `${text.slice(0, lengthMax)}...` : text

@@ -8,7 +8,6 @@ import { isValidTopicName } from '../base/topic.ts'
 import { decodeForwarded, encodeForwarded } from '../mqtt/codec/index.ts'
 import type { Problem } from '../mqtt/index.ts'
 import { FIELD_BYTES_MAX } from '../mqtt/validation.ts'
-import { ChangedState } from './changed-state.ts'
 import type { RuleResult, RuleSet, RuleStep, StepOutcome } from './contract.ts'
 
 export interface Sample {
@@ -66,11 +65,12 @@ export type SampleCheck = (message: Message, isBuiltIn: boolean) => Problem | nu
 
 /** Publishes nothing and counts nothing. Throws INVALID_ARGUMENT if no client could send the sample. */
 export function testRules(set: RuleSet, sample: Sample, time: CivilMs, check: SampleCheck = () => null): TestResult {
-  const context = { user: sample.user ?? '', time, nowMs: 0, changed: new ChangedState() }
-  if (sample.previousPayload !== undefined) set.trace(messageOf(sample, sample.previousPayload), context)
+  const context = { user: sample.user ?? '', time }
   const { result: traced, steps } = set.trace(messageOf(sample, sample.payload ?? ''), context)
   const result = { ...traced }
   applyCheck(set, result, steps, check)
+  if (sample.previousPayload !== undefined)
+    skipUnchanged(set.trace(messageOf(sample, sample.previousPayload), context).result, result, steps)
   let leftBytes = SHOWN_BYTES_MAX
   const show = (message: Message): ShownMessage => {
     const bytes = message.payload.length + message.properties.length
@@ -95,6 +95,20 @@ export function testRules(set: RuleSet, sample: Sample, time: CivilMs, check: Sa
       message: message && show(message),
       outputs: outputs.map((output) => show(output.message)),
     })),
+  }
+}
+
+/** Removes the outputs of each rule with `changed` that published the same value for the previous message. */
+function skipUnchanged(previous: RuleResult, result: RuleResult, steps: RuleStep[]): void {
+  for (const { ruleIndex, names, value } of result.comparisons) {
+    const isOwn = (each: { ruleIndex: number }) => each.ruleIndex === ruleIndex
+    const before = previous.outputs.some(isOwn) ? previous.comparisons.find(isOwn) : undefined
+    const step = steps[ruleIndex]!
+    if (step.outcome !== 'applied' || value === null || value !== before?.value) continue
+    if (!names.every((name) => before.names.includes(name))) continue
+    step.outcome = 'unchanged'
+    step.outputs = []
+    result.outputs = result.outputs.filter((output) => !isOwn(output))
   }
 }
 

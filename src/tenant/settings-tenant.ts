@@ -36,6 +36,16 @@ export const TENANT_SETTINGS = {
     live: true,
     sentence: 'Maximum total size of retained messages, including their topics.',
   },
+  changedTopicsMax: {
+    type: 'integer',
+    default: 2_000_000,
+    min: 0,
+    max: 100_000_000,
+    unit: 'count',
+    live: true,
+    gate: 'changed-memory',
+    sentence: 'Maximum values that rules with `changed` remember; 0 = none. Further topics are not filtered.',
+  },
   streamReplay: {
     type: 'boolean',
     default: true,

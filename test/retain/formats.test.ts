@@ -3,10 +3,12 @@ import type { Message } from '../../src/base/message.ts'
 import {
   decodeCommands,
   encodeCommands,
+  type LastValueCommand,
   type RetainCommand,
   type RetainResponse,
 } from '../../src/retain/store/codec.ts'
 import type { RetainQuery, RetainQueryResult } from '../../src/retain/store/coprocessor.ts'
+import { type LastValue, type LastValueStep, readLastValue, writeLastValue } from '../../src/retain/store/last-value.ts'
 import * as schema from '../../src/retain/store/schema.ts'
 import { decodeHead, decodeUsage, encodeHead, encodeUsage } from '../../src/retain/store/usage-index.ts'
 import { type EachType, type Format, frozen, STRUCTURED } from '../formats.ts'
@@ -33,6 +35,10 @@ const commands: EachType<RetainCommand> = {
   clear: [{ type: 'clear', key, timestamp: TIMESTAMP }, '01010106740161016201084318bcfe56800000'],
   purge: [{ type: 'purge', from: key, olderThanSeconds: 300 }, '01010206740161016201ac02'],
   expire: [{ type: 'expire', deadlineMs: 1_700_000_000_000, key }, '01010380d095ffbc3106740161016201'],
+  'last-value': [
+    { type: 'last-value', key, step: { op: 'ensure', value: 'v' }, topicsMax: 2 },
+    '0101060674016101620102017603',
+  ],
   rebuild: [{ type: 'rebuild' }, '010104'],
   restore: [
     { type: 'restore', key, slot, replace: true },
@@ -43,6 +49,34 @@ frozen<RetainCommand>(
   'a command in the log',
   { encode: (command) => encodeCommands([command]), decode: (entry) => decodeCommands(entry)[0] },
   commands,
+)
+
+frozen<LastValueStep>(
+  'a step on a last value',
+  {
+    encode: (step) => encodeCommands([{ type: 'last-value', key, step, topicsMax: 2 }]),
+    decode: (entry) => (decodeCommands(entry)[0] as LastValueCommand).step,
+  },
+  {
+    claim: [
+      { op: 'claim', id: 'i', value: 'v', traits: 3, everyMs: 1_000 },
+      '01010606740161016201000176016903408f40000000000003',
+    ],
+    settle: [
+      { op: 'settle', id: 'i', value: 'v', last: 'v', traits: 3, isPending: true },
+      '0101060674016101620101017601690301760103',
+    ],
+  },
+)
+frozen<LastValue>(
+  'a last value on disk',
+  { encode: (record) => writeLastValue(record, 0), decode: readLastValue },
+  {
+    claimed: [
+      { value: 'v', traits: 3, publishedMs: 1, claims: [{ id: 'i', value: 'v', sinceMs: 2, isContested: true }] },
+      '03000000000000000041c20642000000000176033ff00000000000000101690176400000000000000001',
+    ],
+  },
 )
 
 frozen<Message>(
@@ -104,6 +138,10 @@ const responses: EachType<RetainResponse> = {
   purge: [
     { type: 'purge', cleared: 3, next: key },
     '0101090304747970650605707572676507636c65617265640403046e6578740706740161016201',
+  ],
+  'last-value': [
+    { type: 'last-value', result: { outcome: 'done', value: 'v', traits: 3, ageMs: 2 }, usage },
+    '010109030474797065060a6c6173742d76616c756506726573756c740904076f7574636f6d650604646f6e650576616c7565060176067472616974730403056167654d730402057573616765090206746f70696373040205627974657304ac02',
   ],
   none: [{ type: 'none' }, '01010901047479706506046e6f6e65'],
   restore: [

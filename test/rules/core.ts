@@ -33,7 +33,7 @@ const HOST: RuleHost = {
   topicProblem: (topic) => (topic.startsWith('$SYS') ? 'the topic is reserved' : null),
 }
 
-export const CONTEXT: RuleContext = { user: 'alice', time: asCivil(1_800_000_000_000), nowMs: 0, changed: null }
+export const CONTEXT: RuleContext = { user: 'alice', time: asCivil(1_800_000_000_000) }
 
 /** Compiles rules. The name defaults to `r0`, `r1` and so on, and the filter to `#`. */
 export function rulesOf(...rules: object[]): RuleSet {

@@ -1,7 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { Message } from '../../src/base/message.ts'
 import { decodeForwarded, encodeForwarded } from '../../src/mqtt/codec/index.ts'
-import { ChangedState } from '../../src/rules/changed-state.ts'
 import { compileRules, parseRules } from '../../src/rules/compile.ts'
 import { RULE_LIMITS, type RuleResult } from '../../src/rules/contract.ts'
 import { CONTEXT, EXAMPLE, messageOf, rulesOf, textOf } from './core.ts'
@@ -23,7 +22,7 @@ describe('the example', () => {
       `changes/site/berlin/d1/state ${textOf(input)}`,
     ])
     expect(rules.counters.map(({ matched, modified, published }) => `${matched}${modified}${published}`).join()).toBe(
-      '110,110,100,101,101',
+      '110,110,100,101,100',
     )
   })
 
@@ -186,44 +185,6 @@ describe('forEach', () => {
   })
 })
 
-describe('changed', () => {
-  const rule = { changed: 'payload', orEvery: '1m', publish: { topic: 'o' } }
-  function sender(...rules: object[]) {
-    const set = rulesOf(...rules)
-    const changed = new ChangedState()
-    const send = (payload: string, nowMs = 0, topic = 't', retain = false) =>
-      set.evaluate(messageOf(topic, payload, { retain }), { ...CONTEXT, nowMs, changed })
-    return { changed, send, sent: (...args: Parameters<typeof send>) => send(...args).outputs.length }
-  }
-
-  test('compares with the message before, also while that is in flight, for each topic', () => {
-    const { sent } = sender(rule)
-    expect(['1', '2', '1', '1', '1.0', '"1"'].map((payload) => sent(payload))).toEqual([1, 1, 1, 0, 0, 1])
-    expect([sent('"1"', 0, 'u'), sent('"1"', 59_999), sent('"1"', 60_000), sent('"1"', 60_001)]).toEqual([1, 0, 1, 0])
-  })
-
-  test('a retransmission is not suppressed after a failed publish, a refusal or a deletion', () => {
-    const { changed, send, sent } = sender(rule, { require: 'time < 0 || payload != 5' })
-    changed.forget(send('1').changedKeys!)
-    expect([sent('1'), sent('1'), sent('5'), sent('1')]).toEqual([1, 0, 0, 1])
-    expect([sent('', 0, 't', true), sent('1')]).toEqual([1, 1])
-  })
-
-  test('a rule that could not publish remembers nothing', () => {
-    const { sent } = sender({ changed: 'payload.v', publish: { topic: '{payload.to}' } })
-    expect([sent('{"v":1}'), sent('{"v":1,"to":"o"}')]).toEqual([0, 1])
-  })
-
-  test.each([
-    [RULE_LIMITS.changedEntries + 1, 'v'],
-    [3, 'v'.repeat(RULE_LIMITS.changedBytes / 5)],
-  ])('the state forgets the oldest of %i entries', (count, value) => {
-    const state = new ChangedState()
-    for (let key = 0; key < count; key++) state.remember(`${key}`, value, 0)
-    expect([state.isDue('0', value, 0, 1), state.isDue('1', value, 0, 1)]).toEqual([true, false])
-  })
-})
-
 describe('an empty retained message', () => {
   const deletion = (topic: string) => messageOf(topic, '', { retain: true })
 
@@ -247,6 +208,25 @@ describe('an empty retained message', () => {
     const result = run([rule], deletion('t'))
     expect(result).toMatchObject({ verdict: 'pass', failures: [], message: deletion('t') })
     expect(outputsOf(result)).toEqual(outputs)
+  })
+
+  const open = { publish: { topic: 'door', payload: "'open'", retain: false } }
+  const boss = { require: "user == 'boss'" }
+  test.each([
+    [[{ ...boss, ...open }], []],
+    [[boss, open], []],
+    [[open, boss], []],
+    [[{ ...boss, otherwise: { topic: 'bad' } }, open], []],
+    [[{ ...boss, when: 'payload.open' }, open], []],
+    [[{ require: 'payload.pin == 1' }, { ...open, forEach: '[1, 2]' }], []],
+    [[boss, { ...open, changed: 'user' }], []],
+    [[{ ...boss, publish: { topic: 'door', payload: "'open'" } }], ['door ']],
+    [[{ require: "user == 'alice'", ...open }], ['door open']],
+    [[{ ...boss, when: 'false' }, open], ['door open']],
+  ])('causes only deletions unless it meets `require`: %j', (rules, outputs) => {
+    const { result, steps } = rulesOf(...rules).trace(deletion('t'), CONTEXT)
+    expect([result.verdict, outputsOf(result)]).toEqual(['pass', outputs])
+    expect(steps.flatMap((step) => step.outputs)).toEqual(result.outputs)
   })
 })
 

@@ -1,8 +1,9 @@
+import type { TenantId } from '../../src/base/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { parseRules } from '../../src/rules/compile.ts'
 import { writeList } from '../../src/rules/service/lists.ts'
-import { listOf, RULES_GATE, RULES_SECTION } from '../../src/rules/service/records.ts'
+import { keyOf, listOf, RULES_GATE, RULES_SECTION } from '../../src/rules/service/records.ts'
 import { expectedOf } from '../chaos/rules/model.ts'
 import { type Call, RuleWorkload } from '../chaos/rules/workload.ts'
 import { TENANT } from '../chaos/streams/workload.ts'
@@ -91,12 +92,17 @@ export async function runRules(seed: number, options: RuleRunOptions = {}): Prom
 }
 
 /** Stores the rules as the API does, and waits until every node has them. */
-async function saveRules(it: BrokerWorld, rules: readonly object[]): Promise<void> {
+export async function saveRules(it: BrokerWorld, rules: readonly object[], tenant: string = TENANT): Promise<void> {
   const metas = it.up.map(
     ({ node }) => new MetaSettings({ meta: node!.ranges.metaRanges, local: node!.ranges.meta }, node!.clock),
   )
   await metas[0]!.requireGate(RULES_GATE, 'Cannot store rules yet')
-  await writeList(metas[0]!, { section: RULES_SECTION, tenant: TENANT, expected: 0 }, listOf(parseRules(rules)))
+  const expected = metas[0]!.state.setting(RULES_SECTION, keyOf(tenant))?.version ?? 0
+  await writeList(
+    metas[0]!,
+    { section: RULES_SECTION, tenant: tenant as TenantId, expected },
+    listOf(parseRules(rules)),
+  )
   await Promise.all(metas.map((meta) => meta.catchUp()))
 }
 

@@ -112,7 +112,7 @@ export class InboundPublisher {
       return true
     }
     message.timestamp = hlc.next(clock.now())
-    router.publish('connector', tenant, message, { ownQueues: this.#ownQueues, connection: this.#connector }).then(
+    router.publish('connector', tenant, message, { ownQueues: this.#ownQueues }).then(
       () => {
         pending.outcome = null
         this.#settle()

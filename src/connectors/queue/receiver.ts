@@ -60,8 +60,10 @@ export class ConnectorReceiver implements Receiver {
       const { inbox } = queue
       if (isOwnQueue(inbox, completion)) continue
       completion.matched++
-      if (this.#parts.inbox.connectors.isFull({ tenant, inbox })) this.#dropped(tenant, inbox, publication)
-      else this.#insert(tenant, publication.message(), queue, completion)
+      if (this.#parts.inbox.connectors.isFull({ tenant, inbox })) {
+        completion.isPartial = true
+        this.#dropped(tenant, inbox, publication)
+      } else this.#insert(tenant, publication.message(), queue, completion)
     }
   }
 
@@ -82,6 +84,7 @@ export class ConnectorReceiver implements Receiver {
       const result = results?.[0]
       if (result === 'full') this.#parts.inbox.connectors.markFull({ tenant, inbox })
       else if (result === 'absent') removeStaleRoutes(this.#parts, tenant, target, { inboxes: [queue], groups: [] })
+      completion.isPartial ||= result === 'full'
       const isRefused = result === 'full' && holdsBack(queue, message.qos, completion)
       const publisherWaits = settle(isRefused ? backlogFull(inbox) : error)
       if (error !== null) reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits)

@@ -145,7 +145,7 @@ export class HeldPublishes {
     this.hasForwarded = true
     const client = this.#client
     const { user } = client.session.identity!
-    const context = { dedup, source, sender: () => this.#sender(), user, connection: client }
+    const context = { dedup, source, sender: () => this.#sender(), user }
     const { router } = this.#services
     router.pass('client', client.tenant, message, context, done)
     router.ruleTime.throttle(client.tenant, this.#link)

@@ -4,6 +4,7 @@
  *
  * Hot path: a QoS 0 or 1 PUBLISH to clean sessions on this node allocates nothing here (bench: `pairs`, `fan-out`).
  */
+import { within } from '../../base/clock.ts'
 import type { BrokerError } from '../../base/errors.ts'
 import type { QoS } from '../../base/message.ts'
 import type { Permissions } from '../../plugin/index.ts'
@@ -79,9 +80,12 @@ export class Inbound implements PublishHandler {
     return this.#acksOrNull?.hasPendingPublishes ?? false
   }
 
-  /** See {@link PublishAcks.settled}. */
-  settled(timeoutMs: number): Promise<void> | null {
-    return this.#acksOrNull?.settled(timeoutMs) ?? null
+  /** Like {@link PublishAcks.settled}, but also waits for the held outputs of QoS 0 messages. */
+  settled(timeoutMs: number): Promise<unknown> | null {
+    const { router, clock } = this.#services
+    const acknowledged = this.#acksOrNull?.settled(timeoutMs) ?? null
+    const flushed = router.outputsFlushed(this.#client.tenant, this.#client.clientId)
+    return flushed === null ? acknowledged : Promise.all([acknowledged, within(clock, timeoutMs, flushed)])
   }
 
   /** See {@link PublishAcks.inheritRefusals}. */
@@ -201,7 +205,7 @@ export class Inbound implements PublishHandler {
     const link = this.#link
     if (isPlain) return router.pass('client', client.tenant, publication, { source: link }, done, slot)
     if (moved !== null) return router.passMoved(client.tenant, publication, moved, { source: link }, done)
-    const context = { source: link, user: client.session.identity!.user, connection: client }
+    const context = { source: link, user: client.session.identity!.user }
     router.pass('client', client.tenant, publication, context, done, slot)
     link.yieldIfExhausted()
     router.ruleTime.throttle(client.tenant, link)

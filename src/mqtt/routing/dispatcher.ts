@@ -1,7 +1,7 @@
 /** The last steps of the publish stage: quotas and receivers. Hot path (benchmarks: `pairs`, `shared`). */
 import { type BrokerError, QueueFull } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { Message } from '../../base/message.ts'
+import { type Message, messageBytes } from '../../base/message.ts'
 import type { MatchedGroup, MatchedPlugin, TopicEntry } from '../../dist/index.ts'
 import type { SubBrokerDispatcher } from '../../plugin/index.ts'
 import { deliverLocal } from './deliver.ts'
@@ -9,7 +9,7 @@ import type { Fanout } from './fanout.ts'
 import { fanoutExcess } from './fanout-limits.ts'
 import type { Origin } from './origins.ts'
 import { Publication, type PublicationSource } from './publication.ts'
-import { PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
+import { type DedupKey, PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
 import type { Retainer } from './retainer.ts'
 import type { Receiver } from './rows.ts'
 import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
@@ -28,6 +28,12 @@ export interface DispatcherParts extends SessionReceiverParts {
 /** Observes each message once, on the node where it is published. `source` is valid only during the call. */
 export interface MessageTap {
   observe(tenant: TenantId, topic: string, source: PublicationSource): void
+}
+
+/** One of several messages that are delivered together, with its identity. */
+export interface Keyed {
+  message: Message
+  dedup: DedupKey
 }
 
 interface Stage {
@@ -89,6 +95,49 @@ export class Dispatcher {
     if (reachesPublisher(refusal, completion)) completion.fail(refusal)
     else this.#deliver(tenant, publication, entry, completion, mayRetain, excess !== null)
     if (publication !== message) this.#spare = publication
+  }
+
+  /** Decides for each storage quota whether the messages fit it together. The result is for `PublishCompletion.fits`. */
+  fitTogether(tenant: TenantId, messages: readonly Keyed[]): PublishCompletion['fits'] {
+    const { totals } = this.#parts.table.quotas.of(tenant)
+    let fits: PublishCompletion['fits'] = null
+    for (const { storage } of this.#receivers) {
+      const bytes = this.#limitedBytes(tenant, storage, messages)
+      if (bytes === 0) continue
+      fits ??= {}
+      fits[storage!.quota] = totals[storage!.quota].fits(bytes)
+    }
+    return fits
+  }
+
+  /** Reserves storage for messages that are delivered later, and applies backpressure. Returns a function that ends both. */
+  reserve(tenant: TenantId, messages: readonly Keyed[], input: Message, completion: PublishCompletion): () => void {
+    const { totals } = this.#parts.table.quotas.of(tenant)
+    const shares = this.#receivers.flatMap(({ storage }) => {
+      if (storage === undefined || !completion.fits?.[storage.quota]) return []
+      return [{ total: totals[storage.quota], bytes: this.#limitedBytes(tenant, storage, messages) }]
+    })
+    let mustPause = false
+    for (const { total, bytes } of shares) mustPause = total.reserve(bytes) || mustPause
+    const heldBytes = messages.reduce((sum, { message }) => sum + messageBytes(message), messageBytes(input))
+    const ended = completion.storing(tenant, Math.max(1, messages.length), heldBytes, mustPause)
+    return () => {
+      for (const { total, bytes } of shares) total.reserve(-bytes)
+      // Reads resume only after the caller's deliveries have taken over the reservation.
+      queueMicrotask(ended)
+    }
+  }
+
+  /** Returns the bytes that the messages add to a receiver's quota, or 0 if that is unlimited. */
+  #limitedBytes(tenant: TenantId, storage: Receiver['storage'], messages: readonly Keyed[]): number {
+    if (storage === undefined || this.#parts.table.quotas.of(tenant).totals[storage.quota].limit === Infinity) return 0
+    let bytes = 0
+    for (const { message, dedup } of messages) {
+      const publication = this.#load(message)
+      bytes += storage.bytes(tenant, publication, this.#topics.match(tenant, message.topic), dedup)
+      this.#spare = publication
+    }
+    return bytes
   }
 
   /**
@@ -156,6 +205,7 @@ export class Dispatcher {
       for (const route of entry.plugins) this.#toSubBroker(tenant, publication.message(), route, completion)
     }
     completion.matched += fanout.targets.length + fanout.remotes.length
+    if (skipsQueues) completion.isPartial = true
     if (publication.retain && mayRetain) this.#retain(tenant, publication, completion)
     const receivers = fanout.transientOnly ? NO_RECEIVERS : this.#receivers
     for (let i = 0; i < receivers.length; i++) {
@@ -214,9 +264,14 @@ export class Dispatcher {
     const settle = completion.expect()
     const received = completion.early ? () => void settle(null) : undefined
     const stored = completion.storing(tenant, 1, publication.payloadBytes)
+    const isDeletion = publication.payloadBytes === 0
     void this.#stage.retainer
       .set(tenant, publication.message(), received)
-      .then(() => settle(null), settle)
+      .then((result) => {
+        // A message with a later timestamp has won. A deletion also has this result if there is nothing to delete.
+        if (result === 'unchanged' && !isDeletion) completion.isPartial = true
+        settle(null)
+      }, settle)
       .then(stored)
   }
 }

@@ -1,4 +1,5 @@
 import { BrokerError, MessageOverQuota } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
 import { countQueues, type TopicEntry } from '../../dist/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
@@ -21,7 +22,10 @@ export function fanoutExcess(settings: TenantSettings, entry: TopicEntry, payloa
 
 /** Returns an error if queueing `bytes` more would exceed the tenant's storage quota, and null otherwise. */
 export function queueExcess({ tenant, totals }: TenantQuotaUsage, bytes: number): BrokerError | null {
-  if (totals.persistentSessionBytes.fits(bytes)) return null
+  return totals.persistentSessionBytes.fits(bytes) ? null : queueQuotaError(tenant)
+}
+
+export function queueQuotaError(tenant: TenantId): BrokerError {
   return new BrokerError(
     'QUOTA_EXCEEDED',
     `Cannot queue a message: tenant "${tenant}" has reached its session storage quota`,

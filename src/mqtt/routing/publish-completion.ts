@@ -42,9 +42,10 @@ export interface PublishContext {
   ownQueues?: string
   /** The publisher's user name, for rules. Absent if the origin has none. */
   user?: string
-  /** The publisher's connection, with which rules keep their state. Without it, they start empty for each message. */
-  connection?: object
 }
+
+/** The quotas on stored bytes that the publisher's node enforces. */
+export type StorageQuota = 'persistentSessionBytes' | 'streamBytes'
 
 /**
  * Tracks the storage writes and deliveries that one publish waits for. If one fails, the client's later publishes must
@@ -63,6 +64,12 @@ export class PublishCompletion {
   readonly hasPublisher: boolean
   /** The identity of the message that is being handed to the receivers: the publish, or one of its outputs. */
   dedup: DedupKey
+  /** For a message with outputs: whether all of them together fit each quota that limits them. */
+  fits: Partial<Record<StorageQuota, boolean>> | null = null
+  /** True if a stream, a connector or the retained store did not take a message, and the publish goes on. */
+  isPartial = false
+  /** True if `done` waits for the writes although the publisher does not. */
+  isWatched = false
   readonly context: PublishContext
   readonly #backlog: TenantBackpressure
   #open = 1
@@ -92,7 +99,7 @@ export class PublishCompletion {
    * acknowledgement is waiting for it.
    */
   expect(): (error: Error | null) => boolean {
-    if (!this.waits || this.#open === 0) return ignore
+    if (!(this.waits || this.isWatched) || this.#open === 0) return ignore
     this.#open++
     let open = true
     return (error) => {
@@ -100,7 +107,7 @@ export class PublishCompletion {
       open = false
       if (error !== null) this.fail(error)
       this.close()
-      return true
+      return this.waits
     }
   }
 

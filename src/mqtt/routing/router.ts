@@ -77,7 +77,7 @@ export class Router {
     this.checkRuled = this.#rules.check
     this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
     this.#dispatcher = new Dispatcher(parts, this)
-    this.#rulings = new RulingRouter(this.#rules, this.#dispatcher, this.topics, this.retainer)
+    this.#rulings = new RulingRouter(this.#rules, this.#dispatcher, this)
   }
 
   /**
@@ -200,6 +200,11 @@ export class Router {
         message.timestamp = shiftTimestamp(message.timestamp, jumpMs)
       done(error)
     })
+  }
+
+  /** See `RulesRow.flushed`. */
+  outputsFlushed(tenant: TenantId, publisher: string): Promise<void> | null {
+    return this.#parts.rules?.flushed(tenant, publisher) ?? null
   }
 
   #clockOffsetMs(): number {

@@ -6,7 +6,7 @@ import type { TopicEntry } from '../../dist/index.ts'
 import type { Permissions } from '../../plugin/index.ts'
 import type { OriginName } from './origins.ts'
 import type { Publication } from './publication.ts'
-import type { PublishCompletion, PublishContext } from './publish-completion.ts'
+import type { DedupKey, PublishCompletion, PublishContext, StorageQuota } from './publish-completion.ts'
 
 /** The fields of a message on which its authorization depends. */
 export type Sent = Pick<Message, 'topic' | 'qos' | 'retain'>
@@ -63,6 +63,8 @@ export interface RulesRow {
   preview(tenant: TenantId, message: Message, user: string): Message[]
   /** Returns the effect of the rules on a topic that {@link matches}, if it is a move, and otherwise null. */
   move(tenant: TenantId, topic: string): Move | null
+  /** Resolves when the held outputs of a publisher that has disconnected are routed. Returns null if it has none. */
+  flushed(tenant: TenantId, publisher: string): Promise<void> | null
 }
 
 /** The effect of rules that change nothing but the topic, and in the same way for every message on it. */
@@ -87,8 +89,27 @@ export interface Ruling {
   outputs: readonly Output[]
   /** The reason for the publisher, if the message is refused. */
   refusal: string | null
-  /** Makes the rules forget the message, so that its retry has the same outputs. It is called if the publish fails. */
-  undo: (() => void) | null
+  /**
+   * Set if the rules decide later which outputs to publish. The message and the built-in outputs do not wait for that.
+   * It returns the function to call if those fail.
+   */
+  hold: ((held: HeldOutputs) => (error: Error) => void) | null
+}
+
+/** Outputs that have passed the quotas, and wait for the rules' decision. */
+export interface HeldOutputs {
+  readonly input: Message
+  readonly outputs: readonly Output[]
+  /** False if the input was accepted earlier, and is repeated only after a temporary failure. */
+  readonly hasPublisher: boolean
+  /** False if a receiver may have missed a routed output, although no failure is reported. */
+  readonly isComplete: boolean
+  /** Resolves with null when the outputs may be routed, or else with the error. */
+  awaitMatchLease(): Promise<Error | null>
+  /** Routes the wanted outputs and discards the rest. Call it once. `done` gets the outcome of their writes, at any QoS. */
+  route(isWanted: (output: Output) => boolean, done: (error: Error | null) => void): void
+  /** Allows the acknowledgement, or fails the publish. Only the first call counts. */
+  finish(error: Error | null): void
 }
 
 /** A further message that a rule publishes. `rule` and `item` identify it among the outputs of its input. */
@@ -108,6 +129,11 @@ export interface Output {
 export interface Receiver {
   /** True if the tenant's fan-out limits count these receivers, so that a message over a limit skips them. */
   readonly isQueue: boolean
+  /** The tenant's quota against which the stored copies count, and the bytes that a message adds to it. */
+  readonly storage?: {
+    quota: StorageQuota
+    bytes(tenant: TenantId, publication: Publication, entry: TopicEntry, dedup: DedupKey): number
+  }
   /** Returns an error if the publish must be refused. It is called before any subscriber has received the message. */
   refusal(
     tenant: TenantId,

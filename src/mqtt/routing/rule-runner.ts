@@ -73,7 +73,7 @@ export class RuleRunner {
 
   /** Returns what the rules made of a message, or the error for its publisher. */
   run(tenant: TenantId, input: Message, context: PublishContext): Ruling | BrokerError {
-    const { rules, metadata, clock, events, table } = this.#parts
+    const { rules, metadata, clock, events } = this.#parts
     const { publisher, topic, qos } = input
     if (metadata?.missing) {
       // A QoS 1 or 2 message is not lost, because its publisher retries.
@@ -84,13 +84,18 @@ export class RuleRunner {
     const ruling = rules!.apply(tenant, input, context, this.check)
     this.time.charge(tenant, clock.monotonic() - startMs)
     if (ruling.refusal !== null) {
-      ruling.undo?.()
       events.drop('rule-refused', tenant, publisher, topic, qos)
       return new MessageRefused(ruling.refusal)
     }
     if (ruling.message === null) events.drop('rule-dropped', tenant, publisher, topic, qos)
-    for (const { message } of ruling.outputs) table.quotas.of(tenant).receive(1, packetBytes(message))
+    for (const { message, isBuiltIn } of ruling.outputs)
+      if (ruling.hold === null || isBuiltIn) this.charge(tenant, message)
     return ruling
+  }
+
+  /** Counts an output against the tenant's inbound rates. {@link run} does so for those that are not held. */
+  charge(tenant: TenantId, output: Message): void {
+    this.#parts.table.quotas.of(tenant).receive(1, packetBytes(output))
   }
 
   /** Returns the messages that would be routed for this one. */

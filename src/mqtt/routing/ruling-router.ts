@@ -1,45 +1,60 @@
 /** Routes the results of the rules step. Hot path for topics that have a rule (benchmark: `rules`). */
+import { QueueFull } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { eventFailureReason } from '../../events/index.ts'
 import type { RetainResult } from '../../retain/index.ts'
-import type { Dispatcher } from './dispatcher.ts'
+import type { Dispatcher, Keyed } from './dispatcher.ts'
 import type { Origin } from './origins.ts'
 import { outputKey, separateTimestamps } from './outputs.ts'
 import { asOrdinary } from './owned-prefixes.ts'
-import type { PublishCompletion, PublishContext, Published } from './publish-completion.ts'
+import type { DedupKey, PublishCompletion, PublishContext, Published } from './publish-completion.ts'
 import type { Retainer } from './retainer.ts'
 import type { Output, Problem, Ruling } from './rows.ts'
 import type { RuleRunner } from './rule-runner.ts'
 import type { Topics } from './topics.ts'
+
+interface Stage {
+  readonly topics: Topics
+  readonly retainer: Retainer
+  awaitMatchLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void
+}
+
+/** The message as the rules left it, whose `output` is null, or one of its outputs. */
+interface Result extends Keyed {
+  output: Output | null
+  skipsQueues: boolean
+}
 
 export class RulingRouter {
   readonly #rules: RuleRunner
   readonly #dispatcher: Dispatcher
   readonly #topics: Topics
   readonly #retainer: Retainer
+  readonly #stage: Stage
 
-  constructor(rules: RuleRunner, dispatcher: Dispatcher, topics: Topics, retainer: Retainer) {
+  constructor(rules: RuleRunner, dispatcher: Dispatcher, stage: Stage) {
     this.#rules = rules
     this.#dispatcher = dispatcher
-    this.#topics = topics
-    this.#retainer = retainer
+    this.#topics = stage.topics
+    this.#retainer = stage.retainer
+    this.#stage = stage
   }
 
   /** Routes what the rules make of a message. All results share one acknowledgement, and meet no further rule. */
   pass(origin: Origin, tenant: TenantId, input: Message, context: PublishContext, done: Published): void {
     const ruling = this.#rules.run(tenant, input, context)
     if (ruling instanceof Error) return done(ruling, 0)
-    const { message, outputs, undo } = ruling
-    const completion = this.#dispatcher.begin(
-      origin,
-      tenant,
-      input,
-      context,
-      undo === null ? done : undoing(undo, done),
-    )
-    if (outputs.length > 0) this.#routeAll(origin, tenant, ruling, completion)
-    else if (message !== null) {
+    if (ruling.hold !== null) return this.#passHeld(origin, tenant, input, ruling, context, done)
+    const { message, outputs } = ruling
+    const completion = this.#dispatcher.begin(origin, tenant, input, context, done)
+    if (outputs.length > 0) {
+      const results = this.#resultsOf(tenant, ruling, completion.dedup)
+      completion.fits = this.#dispatcher.fitTogether(tenant, results.filter(isChecked))
+      const refusal = this.#check(tenant, results, completion)
+      if (refusal === null) this.#deliver(origin, tenant, results, completion)
+      else completion.fail(refusal)
+    } else if (message !== null) {
       const entry = this.#topics.match(tenant, message.topic)
       this.#dispatcher.route(tenant, this.#asOrdinary(tenant, message), entry, completion, true)
     }
@@ -50,34 +65,111 @@ export class RulingRouter {
   async retain(tenant: TenantId, message: Message): Promise<RetainResult> {
     const ruling = this.#rules.run(tenant, message, {})
     if (ruling instanceof Error) throw ruling
-    const messages = this.#messagesOf(tenant, ruling)
-    const writes = messages.map((each, i) => {
-      if (!each.retain) return null
-      const output = ruling.outputs[i - messages.length + ruling.outputs.length]
+    const results = this.#resultsOf(tenant, ruling, null).filter((result) => result.message.retain)
+    const store = ({ message: each, output }: Result) => {
       const write = this.#retainer.set(tenant, each)
       return output?.isBuiltIn ? write.catch((error: Error) => reportFailure(output, 'retain', error)) : write
+    }
+    const writes = results.filter((result) => ruling.hold === null || !isHeld(result)).map(store)
+    const held = new Promise<void>((resolve, reject) => {
+      if (ruling.hold === null) return resolve()
+      ruling.hold({
+        input: message,
+        outputs: ruling.outputs,
+        hasPublisher: true,
+        isComplete: false,
+        awaitMatchLease: async () => null,
+        route: (isWanted, routed) => {
+          const wanted = this.#release(tenant, results.filter(isHeld), isWanted)
+          Promise.all(wanted.map(store)).then(() => routed(null), routed)
+        },
+        finish: (error) => (error === null ? resolve() : reject(error)),
+      })
     })
-    const [first] = await Promise.all(writes)
+    const [first] = await Promise.all([...writes, held])
     return ruling.message?.retain ? (first as RetainResult) : 'unchanged'
   }
 
-  /** Routes a message and then its outputs. If one of them is refused, none is delivered. */
-  #routeAll(origin: Origin, tenant: TenantId, ruling: Ruling, completion: PublishCompletion): void {
-    const { dedup } = completion
-    const messages = this.#messagesOf(tenant, ruling)
-    const first = messages.length - ruling.outputs.length
-    const excesses: boolean[] = []
-    for (let i = 0; i < messages.length; i++) {
-      if (i >= first && ruling.outputs[i - first]!.isBuiltIn) continue
-      const checked = this.#dispatcher.check(tenant, messages[i]!, completion)
-      if (checked instanceof Error) return completion.fail(checked)
-      excesses[i] = checked
+  /** Routes a message now, and its outputs when the rules have decided. All are checked and reserved first. */
+  #passHeld(
+    sent: Origin,
+    tenant: TenantId,
+    input: Message,
+    ruling: Ruling,
+    context: PublishContext,
+    done: Published,
+  ): void {
+    // An output suppresses later ones, so it must be stored whatever the tenant's durability.
+    const origin: Origin = input.qos > 0 ? { ...sent, durability: 'commit' } : sent
+    const whole = this.#dispatcher.begin({ ...sent, durability: 'commit' }, tenant, input, context, done)
+    const [messageEnded, finish] = [whole.expect(), whole.expect()]
+    whole.close()
+    const first = this.#dispatcher.begin(origin, tenant, input, context, (error, matched) => {
+      whole.matched += matched
+      messageEnded(error)
+      if (error !== null) messageFailed(error)
+    })
+    const results = this.#resultsOf(tenant, ruling, first.dedup)
+    const [now, later] = [results.filter((result) => !isHeld(result)), results.filter(isHeld)]
+    first.fits = this.#dispatcher.fitTogether(tenant, results.filter(isChecked))
+    const refusal = this.#check(tenant, first.waits ? results : now, first)
+    if (refusal !== null) return whole.fail(refusal)
+
+    const endReservation = this.#dispatcher.reserve(tenant, later, input, first)
+    let second: PublishCompletion | null = null
+    const messageFailed = ruling.hold!({
+      input,
+      outputs: ruling.outputs,
+      hasPublisher: origin.isRefusable,
+      // A repeat skips clean sessions, and a queue that has the first attempt drops it.
+      get isComplete() {
+        return !context.dedup?.repeated && !second?.isPartial
+      },
+      awaitMatchLease: () => new Promise((resolve) => this.#stage.awaitMatchLease(tenant, { ...input }, resolve)),
+      route: (isWanted, routed) => {
+        endReservation()
+        second = this.#dispatcher.begin(origin, tenant, input, context, (error, matched) => {
+          whole.matched += matched
+          routed(error)
+        })
+        second.fits = first.fits
+        second.isWatched = true
+        const wanted = this.#release(tenant, later, isWanted)
+        // A queue may have filled up meanwhile. The message itself has been delivered by now.
+        const full = this.#check(tenant, wanted, second)
+        if (full === null) this.#deliver(origin, tenant, wanted, second)
+        else second.fail(full instanceof QueueFull ? Object.assign(full, { isUndelivered: false }) : full)
+        second.close()
+      },
+      finish,
+    })
+    this.#deliver(origin, tenant, now, first)
+    first.close()
+  }
+
+  /** Returns the wanted ones of the held outputs, and charges them to the tenant's rates. */
+  #release(tenant: TenantId, held: readonly Result[], isWanted: (output: Output) => boolean): Result[] {
+    const wanted = held.filter(({ output }) => isWanted(output!))
+    for (const { message } of wanted) this.#rules.charge(tenant, message)
+    return wanted
+  }
+
+  /** Returns the first refusal of any result. None may then be delivered. */
+  #check(tenant: TenantId, results: readonly Result[], completion: PublishCompletion): Error | null {
+    for (const result of results) {
+      if (!isChecked(result)) continue
+      const checked = this.#dispatcher.check(tenant, result.message, completion)
+      if (checked instanceof Error) return checked
+      result.skipsQueues = checked
     }
-    for (let i = 0; i < messages.length; i++) {
-      const output = i < first ? null : ruling.outputs[i - first]!
-      completion.dedup = output === null ? dedup : outputKey(dedup, output)
-      if (output?.isBuiltIn) this.#routeBuiltIn(origin, tenant, messages[i]!, output, completion)
-      else this.#dispatcher.deliverChecked(tenant, messages[i]!, completion, excesses[i]!)
+    return null
+  }
+
+  #deliver(origin: Origin, tenant: TenantId, results: readonly Result[], completion: PublishCompletion): void {
+    for (const { message, dedup, output, skipsQueues } of results) {
+      completion.dedup = dedup
+      if (output?.isBuiltIn) this.#routeBuiltIn(origin, tenant, message, output, completion)
+      else this.#dispatcher.deliverChecked(tenant, message, completion, skipsQueues)
     }
   }
 
@@ -104,12 +196,16 @@ export class RulingRouter {
   }
 
   /** Returns the message, unless it is dropped, and then the outputs. */
-  #messagesOf(tenant: TenantId, { message, outputs }: Ruling): Message[] {
+  #resultsOf(tenant: TenantId, { message, outputs }: Ruling, input: DedupKey): Result[] {
     const messages = message === null ? [] : [message]
     for (const output of outputs) messages.push(output.message)
     separateTimestamps(messages)
-    for (let i = 0; i < messages.length; i++) messages[i] = this.#asOrdinary(tenant, messages[i]!)
-    return messages
+    const first = messages.length - outputs.length
+    return messages.map((each, i) => {
+      const output = i < first ? null : outputs[i - first]!
+      const dedup = output === null ? input : outputKey(input, output)
+      return { message: this.#asOrdinary(tenant, each), dedup, output, skipsQueues: false }
+    })
   }
 
   #asOrdinary(tenant: TenantId, message: Message): Message {
@@ -121,9 +217,11 @@ function reportFailure(output: Output, field: Problem['field'], error: Error): v
   output.failed({ field, why: `the output failed: ${eventFailureReason(error)}` })
 }
 
-function undoing(undo: () => void, done: Published): Published {
-  return (error, matched) => {
-    if (error !== null) undo()
-    done(error, matched)
-  }
+/** A built-in output cannot fail its input, so it meets the quotas on its own. */
+function isChecked({ output }: Result): boolean {
+  return !output?.isBuiltIn
+}
+
+function isHeld({ output }: Result): boolean {
+  return output !== null && !output.isBuiltIn
 }

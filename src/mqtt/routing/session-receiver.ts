@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { type Clock, type Random, systemRandom } from '../../base/clock.ts'
-import { QueueFull } from '../../base/errors.ts'
+import { type BrokerError, QueueFull } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Message } from '../../base/message.ts'
@@ -12,7 +12,7 @@ import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import { CongestedQueues } from './congested-queues.ts'
 import { addCopyTargets, countCopies } from './copies.ts'
 import { hasOverlap } from './fanout.ts'
-import { queueExcess } from './fanout-limits.ts'
+import { queueExcess, queueQuotaError } from './fanout-limits.ts'
 import { GroupLimitUpdates } from './group-limit-updates.ts'
 import { Publication } from './publication.ts'
 import type { DedupKey, PublishCompletion } from './publish-completion.ts'
@@ -48,6 +48,7 @@ export interface SessionReceiverParts extends TopicsParts {
 /** Delivers messages to persistent sessions and shared subscriptions. */
 export class SessionReceiver implements Receiver {
   readonly isQueue = true
+  readonly storage = { quota: 'persistentSessionBytes', bytes: this.#queuedBytes.bind(this) } as const
   readonly #parts: SessionReceiverParts
   readonly #topics: Topics
   readonly #groups: GroupDelivery
@@ -64,13 +65,27 @@ export class SessionReceiver implements Receiver {
     this.#groups = new GroupDelivery({ table, node, settings, others, random, receipts, queuesServeAll })
   }
 
-  /** Refuses a QoS 1 or 2 publish for a queue that has the drop policy `refuse` and is known to be full. */
+  #queuedBytes(tenant: TenantId, publication: Publication, entry: TopicEntry): number {
+    if (publication.qos === 0) return 0
+    const sessions = countCopies(insertTargets(publication, entry, this.#copiesEach(tenant)))
+    const groups = entry.groups.filter(({ members }) => members.some(({ kind }) => kind === 'inbox'))
+    return (sessions + groups.length) * publication.payloadBytes
+  }
+
+  /**
+   * Refuses a QoS 1 or 2 publish whose outputs exceed the tenant's quota together, or that is for a queue that has the
+   * drop policy `refuse` and is known to be full.
+   */
   refusal(
     tenant: TenantId,
     publication: Publication,
     entry: TopicEntry,
     completion: PublishCompletion,
-  ): QueueFull | null {
+  ): BrokerError | null {
+    if (completion.fits?.persistentSessionBytes === false && completion.isRefusable) {
+      this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)
+      return queueQuotaError(tenant)
+    }
     const { fullQueues } = this.#parts.inbox
     if (publication.qos === 0 || fullQueues.size === 0 || !completion.hasPublisher) return null
     for (const matched of entry.inboxes) {
@@ -156,7 +171,8 @@ export class SessionReceiver implements Receiver {
     traffic.queuedBytes += bytes
     const use = this.#parts.table.quotas.of(tenant)
     use.charge(use.rates.persistentFanoutBytesPerSecond, bytes)
-    const full = publication.qos > 0 ? queueExcess(use, bytes) : null
+    const fits = publication.qos === 0 || completion.fits?.persistentSessionBytes
+    const full = fits === undefined ? queueExcess(use, bytes) : fits ? null : queueQuotaError(tenant)
     if (full !== null) {
       if (allowance === 'reserve') return this.#dropOrRetry(tenant, publication.message(), targets, dedup, full, settle)
       this.#parts.events.drop('quota', tenant, publication.publisher, publication.topic, publication.qos)

@@ -3,6 +3,7 @@ import type { BinaryReader, BinaryWriter } from '../../base/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
 import type { RetainLimits, RetainResult } from '../contract.ts'
+import { type LastValueResult, type LastValueStep, readStep, writeStep } from './last-value.ts'
 import { damaged, readSlot } from './schema.ts'
 import type { Usage } from './usage-index.ts'
 
@@ -12,7 +13,16 @@ export type RetainCommand =
   | PurgeCommand
   | ExpireCommand
   | RestoreCommand
+  | LastValueCommand
   | { type: 'rebuild' }
+
+/** A command on a rule's last value. It may be used only once the feature gate `changed-memory` is open. */
+export interface LastValueCommand {
+  type: 'last-value'
+  key: Uint8Array
+  step: LastValueStep
+  topicsMax: number
+}
 
 export interface SetCommand extends RetainLimits {
   type: 'set'
@@ -73,6 +83,7 @@ export type RetainResponse =
    */
   | { type: 'purge'; cleared: number; next: Uint8Array | null }
   | { type: 'restore'; outcome: RestoreOutcome }
+  | { type: 'last-value'; result: LastValueResult; usage: Usage }
   | { type: 'none' }
 
 /**
@@ -82,7 +93,7 @@ export type RetainResponse =
  *     version u8 | count varint | { op u8 | fields }
  */
 const BATCH_VERSION = 1
-const OPS = ['set', 'clear', 'purge', 'expire', 'rebuild', 'restore'] as const
+const OPS = ['set', 'clear', 'purge', 'expire', 'rebuild', 'restore', 'last-value'] as const
 
 export function encodeCommands(commands: readonly RetainCommand[]): Uint8Array {
   const writer = createEntryWriter()
@@ -115,6 +126,10 @@ function writeCommand(writer: BinaryWriter, command: RetainCommand): void {
     case 'expire':
       writer.varint(command.deadlineMs)
       return writer.bytes(command.key)
+    case 'last-value':
+      writer.bytes(command.key)
+      writeStep(writer, command.step)
+      return writeLimit(writer, command.topicsMax)
     case 'rebuild':
       return
     default:
@@ -167,6 +182,8 @@ function readCommand(reader: BinaryReader): RetainCommand {
       return { type, from: reader.bytes().slice(), olderThanSeconds: reader.varint() }
     case 'expire':
       return { type, deadlineMs: reader.varint(), key: reader.bytes().slice() }
+    case 'last-value':
+      return { type, key: reader.bytes().slice(), step: readStep(reader), topicsMax: readLimit(reader) }
     case 'rebuild':
       return { type }
     case undefined:
@@ -193,6 +210,8 @@ export function commandBytes(command: RetainCommand): number {
     case 'clear':
     case 'expire':
       return command.key.length + 64
+    case 'last-value':
+      return command.key.length + 128
     default:
       return 64
   }

@@ -14,6 +14,7 @@ import {
   decodeCommands,
   type ExpireCommand,
   encodeCommands,
+  type LastValueCommand,
   type PurgeCommand,
   type RestoreCommand,
   type RestoreOutcome,
@@ -22,6 +23,7 @@ import {
   type SetCommand,
 } from './codec.ts'
 import { type ExportQuery, type ExportResult, exportPage, exportScan } from './export.ts'
+import { stepLastValue } from './last-value.ts'
 import { LevelMatcher } from './levels.ts'
 import { TopicMatcher } from './matcher.ts'
 import {
@@ -109,7 +111,10 @@ export const retainCoprocessor: RetainCoprocessor = {
   version: 1,
   encode: encodeCommands,
   decode: decodeCommands,
-  grows: (command) => command.type === 'set' || command.type === 'restore',
+  grows: (command) =>
+    command.type === 'set' ||
+    command.type === 'restore' ||
+    (command.type === 'last-value' && command.step.op !== 'settle'),
   clampTimestamps,
   mutate: (commands, reader, context) => new Entry(reader, context).run(commands),
   query,
@@ -182,6 +187,8 @@ class Entry {
         return this.#clear(command)
       case 'restore':
         return { type: 'restore', outcome: this.#restore(command) }
+      case 'last-value':
+        return this.#stepLastValue(command)
       case 'purge':
         return this.#purge(command)
       case 'expire':
@@ -212,6 +219,14 @@ class Entry {
     }
     this.#put(key, stored, slot)
     return this.#response(key, 'stored')
+  }
+
+  #stepLastValue({ key, step, topicsMax }: LastValueCommand): RetainResponse {
+    const stored = this.#get(key)
+    const usage = this.#usageIndex.usage(key)
+    const { slot, result } = stepLastValue(stored, step, this.#context.nowMs, usage.topics >= topicsMax)
+    if (slot !== stored) this.#put(key, stored, slot)
+    return { type: 'last-value', result, usage: { topics: usage.topics, bytes: usage.bytes } }
   }
 
   #restore({ key, slot, replace }: RestoreCommand): RestoreOutcome {

@@ -3,6 +3,8 @@ import { type Mend, under } from '../../kv/mend/mend.ts'
 import {
   afterUsageIndex,
   headKey,
+  isCounted,
+  lastValueOwner,
   readSlot,
   slotBytes,
   tenantLength,
@@ -30,9 +32,9 @@ function rebuildIndex(mend: Mend, range: Bounds): void {
   const usages = new Map<string, Usage>()
   for (const { key, value } of mend.rows('retain', range)) {
     if (afterUsageIndex(key) !== null) continue
-    const { message, deadlineMs } = readSlot(value)
+    const { deadlineMs } = readSlot(value)
     if (mayLackDeadlines && deadlineMs !== Infinity) mend.set('retain', timeKey(index, deadlineMs, key), NO_BYTES)
-    if (!message) continue
+    if (!isCounted(value)) continue
     const tenant = Buffer.from(key).toString('latin1', 0, tenantLength(key))
     if (!usages.has(tenant)) usages.set(tenant, { topics: 0, bytes: 0 })
     for (const usage of [total, usages.get(tenant)!]) {
@@ -48,5 +50,7 @@ function rebuildIndex(mend: Mend, range: Bounds): void {
 
 export function nameRetained(key: Uint8Array): string {
   if (afterUsageIndex(key) !== null) return 'index of the retained messages'
+  const owner = lastValueOwner(tenantOf(key))
+  if (owner !== null) return `value that a rule of tenant ${JSON.stringify(owner)} remembers for "changed"`
   return `retained message ${JSON.stringify(topicOf(key))} of tenant ${JSON.stringify(tenantOf(key))}`
 }

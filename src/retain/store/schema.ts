@@ -11,6 +11,7 @@ import type { Bounds } from '../../kv/engine/engine.ts'
  * expires.
  *
  *     tenant 0x01 | level 0x01 level 0x01 ...                        -> slot: a message, or a tombstone
+ *     tenant "/changed" 0x01 | name 0x01                             -> slot: a rule's last value (`last-value.ts`)
  *     start of the range | 0x00 | 0x00                               -> head of the usage index
  *                        | 0x00 | 0x01 tenant 0x01                   -> the tenant's usage in this range
  *                        | 0x00 | 0x02 deadline ms u64 BE | slot key -> (empty)
@@ -33,6 +34,8 @@ const INDEX_TIME = 0x02
 
 const KIND_MESSAGE = 1
 const KIND_TOMBSTONE = 2
+const KIND_LAST_VALUE = 3
+const LAST_VALUE_SUFFIX = '/changed'
 const SLOT_HEAD_BYTES = 17
 
 /**
@@ -56,6 +59,16 @@ export function tenantStart(tenant: TenantId): Buffer {
  */
 export function topicKey(tenant: TenantId, topic: string): Buffer {
   return Buffer.from(`${escaped(tenant)}\x01${escaped(topic).replaceAll('/', '\x01')}\x01`)
+}
+
+/** Returns the name under which a tenant's last values are stored and counted. No real tenant has a `/` in its name. */
+export function lastValueTenant(tenant: TenantId): TenantId {
+  return `${tenant}${LAST_VALUE_SUFFIX}` as TenantId
+}
+
+/** The inverse of {@link lastValueTenant}. Returns null for a real tenant. */
+export function lastValueOwner(name: TenantId): TenantId | null {
+  return name.endsWith(LAST_VALUE_SUFFIX) ? (name.slice(0, -LAST_VALUE_SUFFIX.length) as TenantId) : null
 }
 
 export function levelBytes(level: string): Buffer {
@@ -164,6 +177,22 @@ export function tombstoneSlot(timestamp: number, deadlineMs: number): Buffer {
   return slot
 }
 
+export function lastValueSlot(body: Uint8Array, deadlineMs: number): Buffer {
+  const slot = Buffer.allocUnsafe(SLOT_HEAD_BYTES + body.length)
+  writeHead(slot, KIND_LAST_VALUE, 0, deadlineMs)
+  slot.set(body, SLOT_HEAD_BYTES)
+  return slot
+}
+
+export function slotBody(slot: Uint8Array): Uint8Array {
+  return slot.subarray(SLOT_HEAD_BYTES)
+}
+
+/** Whether the usage index counts a slot. */
+export function isCounted(slot: Uint8Array | undefined): boolean {
+  return slot !== undefined && slot[0] !== KIND_TOMBSTONE
+}
+
 function writeHead(slot: Buffer, kind: number, timestamp: number, deadlineMs: number): void {
   slot[0] = kind
   slot.writeDoubleBE(timestamp, 1)
@@ -174,7 +203,10 @@ function writeHead(slot: Buffer, kind: number, timestamp: number, deadlineMs: nu
 export function readSlot(value: Uint8Array): Slot {
   const bytes = asBuffer(value)
   const kind = bytes[0]
-  if (bytes.length < SLOT_HEAD_BYTES || (kind !== KIND_MESSAGE && kind !== KIND_TOMBSTONE)) {
+  if (
+    bytes.length < SLOT_HEAD_BYTES ||
+    (kind !== KIND_MESSAGE && kind !== KIND_TOMBSTONE && kind !== KIND_LAST_VALUE)
+  ) {
     throw damaged(`a stored record is truncated or has an unknown type (${kind})`)
   }
   return { message: kind === KIND_MESSAGE, timestamp: bytes.readDoubleBE(1), deadlineMs: bytes.readDoubleBE(9) }

@@ -8,6 +8,7 @@ import {
   afterUsageIndex,
   damaged,
   headKey,
+  isCounted,
   readSlot,
   slotBytes,
   tenantLength,
@@ -139,8 +140,8 @@ export class UsageIndex {
       if (after !== null) this.#index(key, after.deadlineMs, writes)
     }
     if (!this.knows(key)) return
-    const topics = (after?.message ? 1 : 0) - (before?.message ? 1 : 0)
-    const bytes = (after?.message ? slotBytes(key, to!) : 0) - (before?.message ? slotBytes(key, from!) : 0)
+    const topics = (isCounted(to) ? 1 : 0) - (isCounted(from) ? 1 : 0)
+    const bytes = (isCounted(to) ? slotBytes(key, to!) : 0) - (isCounted(from) ? slotBytes(key, from!) : 0)
     this.#count(key, topics, bytes)
   }
 
@@ -175,7 +176,7 @@ export class UsageIndex {
         const slot = readSlot(cursor.value)
         bytes += key.length
         this.#index(key, slot.deadlineMs, writes)
-        if (slot.message) this.#count(key, 1, slotBytes(key, cursor.value))
+        if (isCounted(cursor.value)) this.#count(key, 1, slotBytes(key, cursor.value))
         found = cursor.next()
       }
       this.#head.position = null

@@ -3,9 +3,11 @@ import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { attempt, demand, type VerifyReport, visitRecords } from '../../kv/range/verify.ts'
+import { readLastValue } from './last-value.ts'
 import {
   afterUsageIndex,
   headKey,
+  isCounted,
   readSlot,
   readSlotMessage,
   slotBytes,
@@ -58,11 +60,13 @@ export function verifyRetain(reader: Reader, boundary: Bounds, report: VerifyRep
         'The retained message is missing from the index of expiry times',
       )
     }
-    if (!message) return
-    readSlotMessage(key, value)
+    if (!isCounted(value)) return
+    if (message) readSlotMessage(key, value)
+    else readLastValue(value)
     const usage = usageOf(Buffer.from(key.subarray(0, tenantLength(key))).toString('latin1'))
     usage.topics++
     usage.bytes += slotBytes(key, value)
+    if (!message) return
     report.count(tenant, 'retained')
     report.count(tenant, 'retainedBytes', slotBytes(key, value))
   })

@@ -120,7 +120,7 @@ export class RuleCatalog {
   }
 
   /** Compiles the tenant's rules with `api` as its API list. The result has its own counters. */
-  build(tenant: TenantId, api: readonly ListedRule[]): Omit<TenantRules, 'failed'> {
+  build(tenant: TenantId, api: readonly ListedRule[]): Pick<TenantRules, 'set' | 'listed'> {
     const host = this.#parts.hostOf(tenant)
     const listed = [...this.stored(tenant, 'file'), ...api].map((entry) => ({ ...entry }))
     const builtIn = this.builtIn(tenant)
@@ -137,7 +137,11 @@ export class RuleCatalog {
       if (reason !== null) log.error({ tenant, rule: rule.name, reason }, 'Cannot run a stored rule')
     }
     const failed = statistics.attach(tenant, set)
-    return listed.length === 0 ? null : { set, listed, failed }
+    const { state } = this.#parts.local
+    const version = Object.values(SECTIONS)
+      .map((section) => state.setting(section, keyOf(tenant))?.version ?? 0)
+      .join()
+    return listed.length === 0 ? null : { set, listed, failed, version }
   }
 
   #forgetOldestBuiltIn(): void {

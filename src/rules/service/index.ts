@@ -6,7 +6,9 @@ import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '..
 import { RuleAdmin } from './admin.ts'
 import { checkList, RULES_BACKUP } from './backup.ts'
 import { RuleCatalog } from './catalog.ts'
+import { ChangeFilter } from './change-filter.ts'
 import { ConfiguredRules } from './configured.ts'
+import { ChangeMemory, MEMORY_GATE } from './memory.ts'
 import { CONFIGURED_SECTION, RULES_GATE, RULES_SECTION } from './records.ts'
 import { ruleRoutes } from './routes.ts'
 import { RULES_SERVICE, rulesServer } from './rpc.ts'
@@ -14,13 +16,13 @@ import { RuleStatistics } from './statistics.ts'
 import { RulesStep, ruleHost } from './step.ts'
 
 export const rulesService = {
-  gates: [RULES_GATE],
+  gates: [RULES_GATE, MEMORY_GATE],
   sections: [
     { name: RULES_SECTION, restricts: true, verify: checkList },
     { name: CONFIGURED_SECTION, verify: checkList, isDerived: true },
   ],
   backup: RULES_BACKUP,
-  open({ ranges, node, settings, clock, log }) {
+  open({ ranges, node, settings, retain, ledIds, clock, random, log }) {
     let router: Router | null = null
     const local = ranges.meta
     const meta = new MetaSettings({ meta: ranges.metaRanges, local }, clock)
@@ -30,8 +32,16 @@ export const rulesService = {
     const changed = () => router?.topics.invalidate()
     const catalog = new RuleCatalog({ local, log, statistics, hostOf, settingsOf, changed })
     const configured = new ConfiguredRules({ meta, local, catalog, node, clock, log, hostOf })
+    const memory = new ChangeMemory({
+      clock,
+      random,
+      step: (tenant, key, step) => retain.lastValues.step(tenant, key, step, settings.of(tenant).changedTopicsMax),
+      isOpen: () => ranges.isOpen(MEMORY_GATE),
+      catchUp: () => meta.catchUp(),
+    })
+    const changes = new ChangeFilter(memory, clock)
     return {
-      rules: new RulesStep((tenant) => catalog.of(tenant), clock),
+      rules: new RulesStep((tenant) => catalog.of(tenant), changes, clock),
       prefixes: [
         {
           kind: 'reserved',
@@ -52,6 +62,12 @@ export const rulesService = {
       },
       collect: (sink) => {
         statistics.collect(sink)
+        changes.collect(sink)
+        sink.gauge(
+          'flockmq_rule_remembered_values',
+          'Values that rules with `changed` remember, in ranges that this node leads',
+          retain.lastValues.count(ledIds('retain')),
+        )
         sink.gauge(
           'flockmq_rules_broken',
           'Stored rules that cannot run, counted by each process that needed them',
@@ -61,6 +77,7 @@ export const rulesService = {
       stop: () => {
         configured.stop()
         catalog.stop()
+        memory.stop()
       },
     } satisfies RunningService
   },

@@ -1,18 +1,26 @@
 /** The row that rules add to the publish stage. Hot path for topics that have a rule (benchmark: `rules`). */
+import { createHash } from 'node:crypto'
 import { type CivilMs, civilNow } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import type { MessageCheck, Move, Output, Problem, PublishContext, Router, RulesRow, Ruling } from '../../mqtt/index.ts'
-import { ChangedState } from '../changed-state.ts'
+import { NO_VALUE } from '../../retain/index.ts'
 import type { RuleContext, RuleFailure, RuleHost, RuleOutput, RuleResult, RuleSet } from '../contract.ts'
 import { isBuiltInName } from '../sparkplug.ts'
+import type { ChangeFilter } from './change-filter.ts'
+import type { Candidate } from './held-message.ts'
 
 const NO_OUTPUTS: readonly Output[] = []
+/** The traits of an output. One without a trait has not reached all receivers of one that has it. */
+const RELIABLE = 1
+const RETAINED = 2
 
 /** The rules of one tenant. */
 export interface RunningRules {
   readonly set: RuleSet
+  /** Identifies this state of the stored rules on every node. It differs even after an edit that restores an earlier one. */
+  readonly version: string
   /** Records when a rule failed, and the topic that was sent. */
   failed(failure: RuleFailure, topic: string): void
 }
@@ -24,9 +32,7 @@ export function ruleHost(router: Pick<Router, 'topics'>, tenant: TenantId): Rule
 /** The circumstances of the message that is being evaluated. Each is computed only if a rule reads it. */
 class Circumstances implements RuleContext {
   user = ''
-  connection: object | undefined
   readonly #clock: Clock
-  readonly #states = new WeakMap<object, ChangedState>()
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -35,26 +41,17 @@ class Circumstances implements RuleContext {
   get time(): CivilMs {
     return civilNow(this.#clock)
   }
-
-  get nowMs(): number {
-    return this.#clock.monotonic()
-  }
-
-  get changed(): ChangedState | null {
-    if (this.connection === undefined) return null
-    let state = this.#states.get(this.connection)
-    if (state === undefined) this.#states.set(this.connection, (state = new ChangedState()))
-    return state
-  }
 }
 
 export class RulesStep implements RulesRow {
   readonly #rulesOf: (tenant: TenantId) => RunningRules | null
   readonly #clock: Clock
   readonly #current: Circumstances
+  readonly #changes: ChangeFilter
 
   /** @param rulesOf returns null for a tenant without rules. Call `Topics.invalidate` when its results change. */
-  constructor(rulesOf: (tenant: TenantId) => RunningRules | null, clock: Clock) {
+  constructor(rulesOf: (tenant: TenantId) => RunningRules | null, changes: ChangeFilter, clock: Clock) {
+    this.#changes = changes
     this.#rulesOf = rulesOf
     this.#clock = clock
     this.#current = new Circumstances(clock)
@@ -64,22 +61,19 @@ export class RulesStep implements RulesRow {
     return this.#rulesOf(tenant)?.set.matches(topic) ?? false
   }
 
-  apply(tenant: TenantId, input: Message, { user = '', connection }: PublishContext, check: MessageCheck): Ruling {
+  apply(tenant: TenantId, input: Message, { user = '' }: PublishContext, check: MessageCheck): Ruling {
     const rules = this.#rulesOf(tenant)!
     const current = this.#current
     current.user = user
-    current.connection = connection
     const result = rules.set.evaluate(input, current)
     for (const failure of result.failures) rules.failed(failure, input.topic)
-    const { verdict, changedKeys } = result
-    const state = changedKeys === null ? null : current.changed
-    current.connection = undefined
-    const undo = state === null ? null : () => state.forget(changedKeys!)
+    const { verdict } = result
     const message = verdict === 'pass' || verdict === 'set-aside' ? result.message : null
     const problem = message === null || message === input ? null : check(tenant, message, false)
     const refusal = problem === null ? result.reason : this.#blame(rules, input, result, problem)
-    if (refusal !== null) return { message: null, outputs: NO_OUTPUTS, refusal, undo }
-    if (result.outputs.length === 0) return { message, outputs: NO_OUTPUTS, refusal, undo }
+    if (refusal !== null) return { message: null, outputs: NO_OUTPUTS, refusal, hold: null }
+    if (result.outputs.length + result.comparisons.length === 0)
+      return { message, outputs: NO_OUTPUTS, refusal, hold: null }
     const outputs: Output[] = []
     for (const made of result.outputs) {
       const output = new CountedOutput(rules, made, input.topic)
@@ -89,17 +83,28 @@ export class RulesStep implements RulesRow {
         continue
       }
       output.failed(why)
-      undo?.()
       const counters = rules.set.counters[made.ruleIndex]!
-      counters.published--
+      uncount(rules.set, made)
       // The rule drops the message in favour of this output, so acknowledging it would lose both.
       if (verdict === 'drop' && made.rule === result.rule) {
         counters.dropped--
         counters.refused++
-        return { message: null, outputs: NO_OUTPUTS, refusal: refusalBy(made.rule, why.why), undo }
+        return { message: null, outputs: NO_OUTPUTS, refusal: refusalBy(made.rule, why.why), hold: null }
       }
     }
-    return { message, outputs, refusal, undo }
+    // After a change of the rules, outputs without `changed` must not overtake those that are still held.
+    if (result.comparisons.length === 0 && !this.#changes.isHolding(tenant, input))
+      return { message, outputs, refusal, hold: null }
+    return { message, outputs, refusal, hold: this.#holder(tenant, candidatesOf(tenant, rules, result, outputs)) }
+  }
+
+  /** This is a separate method, so that {@link apply} allocates no closure context. */
+  #holder(tenant: TenantId, candidates: readonly Candidate[]): Ruling['hold'] {
+    return (held) => this.#changes.hold(tenant, held, candidates)
+  }
+
+  flushed(tenant: TenantId, publisher: string): Promise<void> | null {
+    return this.#changes.flushed(tenant, publisher)
   }
 
   preview(tenant: TenantId, input: Message, user: string): Message[] {
@@ -115,8 +120,7 @@ export class RulesStep implements RulesRow {
   }
 
   #trace(rules: RuleSet, input: Message, user: string): ReturnType<RuleSet['trace']> {
-    const clock = this.#clock
-    return rules.trace(input, { user, time: civilNow(clock), nowMs: clock.monotonic(), changed: null })
+    return rules.trace(input, { user, time: civilNow(this.#clock) })
   }
 
   /**
@@ -139,7 +143,7 @@ export class RulesStep implements RulesRow {
       input.topic,
     )
     counters[index]!.refused++
-    for (const { ruleIndex } of result.outputs) counters[ruleIndex]!.published--
+    for (const output of result.outputs) uncount(rules.set, output)
     return refusalBy(definitions[index]!.name, why)
   }
 }
@@ -166,6 +170,45 @@ class CountedOutput implements Output {
   failed({ field, why }: Problem): void {
     countError(this.#rules, this.#index, `publish.${field}`, why, this.#sentTopic)
   }
+}
+
+/** @param allowed those outputs of `result` that the tenant may publish */
+function candidatesOf(
+  tenant: TenantId,
+  rules: RunningRules,
+  result: RuleResult,
+  allowed: readonly Output[],
+): Candidate[] {
+  return result.comparisons.map(({ ruleIndex, names, family, value, everyMs }) => {
+    const rule = rules.set.definitions[ruleIndex]!.name
+    const counters = rules.set.counters[ruleIndex]!
+    const own = allowed.filter((output) => output.rule === rule)
+    const hasAll = own.length === result.outputs.filter((output) => output.rule === rule).length
+    const first = own[0]?.message
+    return {
+      rule,
+      keys: names.map((name) => digest(tenant, name)),
+      family: family && digest(tenant, family),
+      value: value === null || !hasAll ? NO_VALUE : digest(rules.version, value),
+      traits: (first?.qos ? RELIABLE : 0) | (first?.retain ? RETAINED : 0),
+      everyMs,
+      hasOutputs: own.length > 0,
+      count(isPublished) {
+        if (isPublished) counters.published += own.length
+        else counters.skipped++
+      },
+    }
+  })
+}
+
+/** Returns 132 bits of a hash, so that a record's size does not depend on its topic or value. */
+function digest(scope: string, text: string): string {
+  return createHash('sha256').update(`${scope}\0${text}`).digest('base64url').slice(0, 22)
+}
+
+/** Takes an output that is not published out of its rule's counters. */
+function uncount({ definitions, counters }: RuleSet, { ruleIndex }: RuleOutput): void {
+  if (definitions[ruleIndex]!.changed === undefined) counters[ruleIndex]!.published--
 }
 
 function countMoved(counters: RuleSet['counters'], ruleIndexes: readonly number[]): void {

@@ -19,6 +19,7 @@ const RECORD_OVERHEAD_BYTES = 56
 
 export class StreamReceiver implements Receiver {
   readonly isQueue = false
+  readonly storage = { quota: 'streamBytes', bytes: this.#storedBytes.bind(this) } as const
   readonly #parts: Parts
   readonly #recorder: StreamRecorder
 
@@ -40,7 +41,7 @@ export class StreamReceiver implements Receiver {
     if (
       streams.length === 0 ||
       !isRefusable(publication, completion) ||
-      this.#fits(tenant, publication, streams.length)
+      this.#fits(tenant, publication, streams.length, completion)
     )
       return null
     const stream = streams.find((matched) => this.#recorder.records(matched, publication.topic))
@@ -56,15 +57,10 @@ export class StreamReceiver implements Receiver {
     const { dedup } = completion
     const message = publication.message()
     // A message that `refusal` accepted is recorded, even if events published during its delivery used up the quota.
-    const fits = isRefusable(message, completion) || this.#fits(tenant, publication, streams.length)
+    const fits = isRefusable(message, completion) || this.#fits(tenant, publication, streams.length, completion)
     const { topic, payload } = message
     const use = this.#parts.quotas.of(tenant)
-    const bytes =
-      messageBytes(message) +
-      tenant.length +
-      topic.length +
-      RECORD_OVERHEAD_BYTES +
-      (dedup === null ? 0 : markBytes(tenant, dedup))
+    const bytes = recordBytes(tenant, message, dedup)
     for (let i = 0; i < streams.length; i++) {
       const stream = streams[i]!
       if (!this.#recorder.records(stream, topic)) continue
@@ -72,13 +68,26 @@ export class StreamReceiver implements Receiver {
       if (fits) {
         use.charge(use.rates.persistentFanoutBytesPerSecond, payload.length)
         this.#append(stream, { message, dedup }, use.totals.streamBytes, bytes, completion)
-      } else this.#overQuota(stream, message)
+      } else {
+        completion.isPartial = true
+        this.#overQuota(stream, message)
+      }
     }
   }
 
-  #fits(tenant: TenantId, { topic, properties, payloadBytes }: Publication, copies: number): boolean {
+  #storedBytes(tenant: TenantId, publication: Publication, { streams }: TopicEntry, dedup: Dedup | null): number {
+    const copies = streams.filter((stream) => this.#recorder.records(stream, publication.topic)).length
+    return copies * recordBytes(tenant, publication.message(), dedup)
+  }
+
+  #fits(
+    tenant: TenantId,
+    { topic, properties, payloadBytes }: Publication,
+    copies: number,
+    { fits }: PublishCompletion,
+  ): boolean {
     const bytes = topic.length + properties.length + payloadBytes
-    return this.#parts.quotas.of(tenant).totals.streamBytes.fits(copies * bytes)
+    return fits?.streamBytes ?? this.#parts.quotas.of(tenant).totals.streamBytes.fits(copies * bytes)
   }
 
   /** Appends one copy, and reserves its `bytes` in the quota until the partition's leader has counted them. */
@@ -115,6 +124,11 @@ export class StreamReceiver implements Receiver {
 
 function isRefusable({ qos }: Publication | Message, completion: PublishCompletion): boolean {
   return qos > 0 && completion.isRefusable
+}
+
+function recordBytes(tenant: TenantId, message: Message, dedup: Dedup | null): number {
+  const mark = dedup === null ? 0 : markBytes(tenant, dedup)
+  return messageBytes(message) + tenant.length + message.topic.length + RECORD_OVERHEAD_BYTES + mark
 }
 
 /** Estimates the size of the mark by which a partition recognizes a repeat of the message. */

@@ -45,14 +45,17 @@ const command = new Command('sim')
   )
   .addArgument(
     new Argument('[world]', 'what to simulate')
-      .choices(['stores', 'broker', 'streams', 'rules', 'consumers', 'damage', 'scale', 'overload'])
+      .choices(['stores', 'broker', 'streams', 'rules', 'changed', 'consumers', 'damage', 'scale', 'overload'])
       .default('stores'),
   )
   .option('--seeds <count>', 'number of seeds to run', integer, 100)
   .option('--from <seed>', 'first seed', integer, 1)
   .option('--seed <seed>', 'run only this seed', integer)
   .option('--nodes <count>', 'stores or nodes per run (default: derived from the seed; for scale, 6)', integer)
-  .option('--long', 'broker, streams, rules and consumers only: keep nodes offline for longer than a node lease')
+  .option(
+    '--long',
+    'broker, streams, rules, changed and consumers only: keep nodes offline for longer than a node lease',
+  )
   .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber', integer)
   .option('--rate <count>', 'scale only: the most messages per simulated second (default: no limit)', integer)
   .option(
@@ -70,8 +73,8 @@ const command = new Command('sim')
 const { seeds, from, seed, nodes, long, workers, scenario, devices, slowdown, presence, withoutAdmission, ...load } =
   command.opts<Given>()
 const world = command.processedArgs[0] as Task['world'] | 'scale' | 'overload'
-if (long && !['broker', 'streams', 'rules', 'consumers'].includes(world))
-  command.error('error: --long is for the worlds "broker", "streams", "rules" and "consumers"')
+if (long && !['broker', 'streams', 'rules', 'changed', 'consumers'].includes(world))
+  command.error('error: --long is for the worlds "broker", "streams", "rules", "changed" and "consumers"')
 for (const [name, value] of Object.entries({
   scenario,
   presence,

@@ -3,7 +3,7 @@ import type { Counts } from './run.ts'
 
 export interface Task {
   /** Whether to simulate only stores, or whole brokers with the general workload or that of streams, rules, consumers or damage. */
-  world: 'stores' | 'broker' | 'streams' | 'rules' | 'consumers' | 'damage'
+  world: 'stores' | 'broker' | 'streams' | 'rules' | 'changed' | 'consumers' | 'damage'
   seed: number
   /** The options for the run. */
   options: object
@@ -33,6 +33,7 @@ process.on('message', async ({ world, seed, options }: Task) => {
 async function runIn(world: Task['world'], seed: number, options: object): Promise<Counts> {
   if (world === 'broker') return (await (await import('../../world/run.ts')).run(seed, options)).counts
   if (world === 'streams') return (await import('../../world/stream-check.ts')).runStreams(seed, options)
+  if (world === 'changed') return (await import('../../world/changed-check.ts')).runChanged(seed, options)
   if (world === 'rules') return (await import('../../world/rule-check.ts')).runRules(seed, options)
   if (world === 'consumers') return (await import('../../world/drop-check.ts')).runConsumers(seed, options)
   if (world === 'damage') return (await import('../../world/damage/run.ts')).runDamage(seed, options)

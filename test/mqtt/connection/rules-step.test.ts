@@ -1,11 +1,15 @@
 /** The rules step under faults and load, with a virtual clock. test/mqtt/origins has what users see of it. */
 import { expect, test, vi } from 'vitest'
-import { systemClock } from '../../../src/base/clock.ts'
+import { systemClock, systemRandom } from '../../../src/base/clock.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { RuleTime } from '../../../src/mqtt/routing/rule-time.ts'
+import { LastValues } from '../../../src/retain/last-values.ts'
 import { compileRules, parseRules } from '../../../src/rules/compile.ts'
+import { ChangeFilter } from '../../../src/rules/service/change-filter.ts'
+import { ChangeMemory } from '../../../src/rules/service/memory.ts'
 import { RulesStep } from '../../../src/rules/service/step.ts'
+import { LocalRanges } from '../../retain/harness.ts'
 import { identityOf, messageOf } from '../session/values.ts'
 import { Harness, type HarnessOptions } from './harness.ts'
 
@@ -17,7 +21,20 @@ const NO_QUORUM = new BrokerError('NO_QUORUM', 'no quorum')
 async function start(rule: object, options: HarnessOptions = {}, isBuiltIn = false) {
   const definitions = parseRules([rule]).map((each) => (isBuiltIn ? { ...each, builtIn: true as const } : each))
   const set = compileRules(definitions, { tenant: TENANT, topicProblem: () => null })
-  const rules = new RulesStep(() => ({ set, failed() {} }), systemClock)
+  const ranges = new LocalRanges()
+  const values = new LastValues(ranges, ranges.observer)
+  const memory = new ChangeMemory({
+    clock: systemClock,
+    random: systemRandom,
+    step: (...args) => values.step(...args, Infinity),
+    isOpen: () => true,
+    catchUp: async () => true,
+  })
+  const rules = new RulesStep(
+    () => ({ set, version: '1', failed() {} }),
+    new ChangeFilter(memory, systemClock),
+    systemClock,
+  )
   const harness = await new Harness({ ...options, router: { rules, ...options.router } }).start()
   return { harness, counters: set.counters[0]! }
 }
@@ -34,6 +51,15 @@ test('the acknowledgement waits for an output, and after a failure `changed` sen
   }
   expect(codes).toEqual([0x83, 0, 0x10])
   expect(harness.inbox.inserted.map(({ message }) => message.topic)).toEqual(['out', 'out'])
+})
+
+test('a message that `changed` skips fails with the output that stands for it', async () => {
+  const { harness } = await start({ ...COPY, changed: 'text' })
+  await harness.subscriber('out', 1, { ...PERSISTENT, clientId: 'reader' })
+  const client = await harness.connect()
+  harness.inbox.insertError = NO_QUORUM
+  client.send(client.publishOf('in', 'same', { qos: 1 }), client.publishOf('in', 'same', { qos: 1 }))
+  expect([(await client.expect('puback')).reasonCode, (await client.expect('puback')).reasonCode]).toEqual([0x83, 0x83])
 })
 
 test('a refused QoS 2 publish is released before its PUBREC, and does not fail the next one in flight', async () => {

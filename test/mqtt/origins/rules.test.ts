@@ -3,6 +3,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import type { RawClient } from '../../conformance/client.ts'
 import type { ConnectFields, Received } from '../../conformance/wire.ts'
 import { rawConnect } from '../../support/raw-connect.ts'
+import { ORIGINS } from './origins.ts'
 import { Rig, type Tenant, WAIT } from './rig.ts'
 
 vi.setConfig({ testTimeout: 60_000 })
@@ -154,13 +155,127 @@ test('a repeated QoS 2 message adds no output to a queue or stream, even after t
   expect(messages.map(({ topic }) => topic).sort()).toEqual(topics.toSorted())
 })
 
-test('`changed` remembers per connection', async () => {
-  const tenant = await tenantWith([{ ...COPY, changed: 'text' }])
-  const first = await connect(tenant, PERSISTENT)
-  await first.publish('in/a', '1', { qos: 1 })
-  await first.publish('in/a', '1', { qos: 2 })
-  await (await connect(tenant)).publish('in/a', '1', { qos: 1 })
-  expect(await seen(tenant)).toEqual(['in/a 1', 'out/in/a 1', 'in/a 1', 'in/a 1', 'out/in/a 1'])
+describe('`changed`', () => {
+  const CHANGES = { name: 'c', filter: 'in/#', changed: 'text', publish: { topic: 'out' } }
+  const LEAK = { when: 'payload.leak', changed: 'payload.leak' }
+  const [wet, dry] = [{ leak: true }, { leak: false }]
+  const to = (topic: string) => ({ publish: { topic } })
+  const outputsOf = async (tenant: Tenant) => (await seen(tenant)).filter((line) => line.startsWith('out'))
+
+  // Each digit is the number of outputs of one message.
+  test.each<[string, object, unknown[], string]>([
+    ['a repeated value', {}, [1, 1, 2, 1, 1], '10110'],
+    ['three leaks', LEAK, [wet, wet, dry, wet, dry, dry, wet], '1001001'],
+    ['the same value while `when` is false', { ...LEAK, changed: "'x'" }, [dry, wet, dry, wet], '0100'],
+    ['a missing value', { when: 'has(payload.e)', changed: 'payload.e' }, [{ e: 1 }, {}, { e: 1 }, { e: 1 }], '1010'],
+    [
+      'two sensors',
+      { changed: 'payload[1]', ...to('out/door{payload[0]}') },
+      [
+        [1, 0],
+        [2, 0],
+        [1, 0],
+        [2, 1],
+        [1, 0],
+      ],
+      '11010',
+    ],
+    [
+      'the value in the topic',
+      { changed: 'payload.s', ...to("out/{payload['s']}") },
+      [{ s: 1 }, { s: 0 }, { s: 1 }, { s: 1 }],
+      '1110',
+    ],
+    [
+      'an all-clear without its topic',
+      { when: 'size(payload) > 0', changed: 'size(payload)', ...to('out/{payload[0]}') },
+      [[1], [2], [1], [], [2], [1], [1]],
+      '1100110',
+    ],
+    ['a list', { forEach: 'payload', ...to('out/{item}') }, [[1], [1], [], [1], [1, 2], [3], [1, 2]], '1001212'],
+  ])('with %s', async (_, rule, values, expected) => {
+    const payloads = values.map((value) => JSON.stringify(value))
+    const tenant = await tenantWith([{ ...CHANGES, ...rule }])
+    let [counts, total] = ['', 0]
+    for (const [i, payload] of payloads.entries()) {
+      await (await connect(tenant, { clientId: `c${i}` })).publish('in/a', payload, { qos: 1 })
+      const { length } = await outputsOf(tenant)
+      counts += length - total
+      total = length
+    }
+    expect(counts).toBe(expected)
+    expect(await tenant.api('GET', '/rules/c')).toMatchObject({ counters: { outputs: total, errors: 0 } })
+
+    const pipelined = await tenantWith([{ ...CHANGES, ...rule }])
+    const client = await pipelined.connect('device')
+    await Promise.all(payloads.map((payload) => client.publishAsync('in/a', payload, { qos: 1 })))
+    expect(await outputsOf(pipelined)).toEqual(await outputsOf(tenant))
+  })
+
+  test.each(ORIGINS)('shares its memory with $name', async ({ send }) => {
+    const tenant = await tenantWith([{ ...CHANGES, publish: { topic: 'out', retain: false } }])
+    const client = await connect(tenant)
+    await client.publish('in/a', 'ON', { qos: 1 })
+    for (const payload of ['ON', 'OFF']) {
+      await send(tenant, { topic: `in/${payload}`, payload })
+      await tenant.untilReceived(`in/${payload}`)
+    }
+    await client.publish('in/a', 'ON', { qos: 1 })
+    expect(await outputsOf(tenant)).toEqual(['out ON', 'out OFF', 'out ON'])
+  })
+
+  test('repeats a value at a higher QoS, with RETAIN, after a deletion, and after the rule was off', async () => {
+    const tenant = await tenantWith([CHANGES])
+    const client = await connect(tenant)
+    const kept = { qos: 1, retain: true } as const
+    for (const options of [{}, {}, { qos: 1 } as const, kept, {}, kept]) await client.publish('in/a', '1', options)
+    for (const payload of ['', '1']) await client.publish('in/a', payload, kept)
+    await tenant.api('PUT', '/retained/message', { topic: 'in/a', payload: '2' })
+    expect(await retained(tenant)).toEqual(['in/a 2', 'out 2'])
+    await client.publish('in/a', '2', kept)
+    await tenant.setRules({ ...CHANGES, enabled: false })
+    await tenant.setRules(CHANGES)
+    await client.publish('in/a', '2', kept)
+    expect(await outputsOf(tenant)).toEqual(['out 1', 'out 1', 'out 1', 'out ', 'out 1', 'out 2', 'out 2'])
+  })
+
+  test('remembers neither a refused message nor a failed output, nor more than its quota', async () => {
+    const rules = [
+      { ...CHANGES, ...to('out/{topic[1]}') },
+      { name: 'r', filter: 'in/#', require: 'qos < 2' },
+    ]
+    const tenant = await tenantWith(rules, { changedTopicsMax: 1, retainTopicsMax: 1 })
+    const client = await connect(tenant)
+    expect(await client.publish('in/a', '1', { qos: 2 })).toBe(0x99)
+    for (const topic of ['in/a', 'in/b', 'in/a', 'in/b']) await client.publish(topic, '1', { qos: 1 })
+    expect(await outputsOf(tenant)).toEqual(['out/a 1', 'out/b 1', 'out/b 1'])
+    for (let i = 0; i < 2; i++) expect(await client.publish('in/a', '2', { qos: 1, retain: true })).toBe(0x97)
+  })
+})
+
+describe.each(['streamBytesMax', 'persistentSessionBytesMax'])('outputs that exceed %s only together', (quota) => {
+  const split = { name: 'split', filter: 'in/#', forEach: '[1, 2, 3, 4]', publish: { topic: 'out/{item}' } }
+  const origins = ORIGINS.filter(({ kind }) => kind !== 'connector' && (kind !== 'qos0' || quota === 'streamBytesMax'))
+
+  test.each(origins.map((origin, i) => ({ ...origin, rule: i % 2 === 0 ? split : { ...split, changed: 'text' } })))(
+    'are not stored for $name',
+    async ({ send, kind, rule }) => {
+      const tenant = await tenantWith([rule], { [quota]: 100_000 })
+      if (quota === 'streamBytesMax')
+        await tenant.api('POST', '/streams', { name: 's', filters: ['out/#'], partitions: 1 })
+      const reader = await connect(tenant, { ...PERSISTENT, clientId: 'reader' })
+      await reader.subscribe('out/#', 1)
+      const outcome = await send(tenant, { topic: 'in/a', payload: 'x'.repeat(30_000) })
+      if (kind === 'client' || kind === 'api') {
+        expect([outcome, await seen(tenant)]).toEqual([kind === 'api' ? 'QUOTA_EXCEEDED' : '0x97', []])
+      } else await tenant.untilReceived('out/4')
+      expect(await (await connect(tenant)).publish('in/b', 'small', { qos: 1 })).toBe(0)
+      if (quota === 'streamBytesMax') {
+        const { messages } = await tenant.api<{ messages: unknown[] }>('GET', '/streams/s/messages')
+        expect(messages).toHaveLength(4)
+      } else expect(String((await reader.receive()).payload)).toBe('small')
+    },
+  )
 })
 
 describe('retained messages', () => {
@@ -252,11 +367,11 @@ describe('connectors', () => {
     return remote
   }
 
-  test('an output enters the queue of every connector but that of its input, and each has its own `changed`', async () => {
-    const tenant = await tenantWith([{ ...COPY, changed: 'text' }])
+  test('an output enters the queue of every connector but that of its input', async () => {
+    const tenant = await tenantWith([COPY])
     const [a, b] = [await bridge(tenant, 'a'), await bridge(tenant, 'b')]
     const send = (to: Tenant, topic: string) => rig.broker.publish(topic, 'same', { tenant: to.name, qos: 1 })
-    for (const [i, remote] of [a, a, a, b].entries()) {
+    for (const [i, remote] of [a, b].entries()) {
       await send(remote, 'in/x')
       await vi.waitFor(() => expect(tenant.countOf('in/x')).toBe(i + 1), WAIT)
     }

@@ -33,6 +33,11 @@ test('workers follow the file and the API, and their counters are added up', { t
     unreachable: [],
     rules: EXAMPLE_NAMES.map(() => ({ source: 'file', counters: { matched: 6 } })),
   })
+  const changes = async () => (await call('GET', `${RULES}/changes`)).body.counters.outputs
+  const before = await changes()
+  for (const [i, client] of [...clients, ...clients].entries())
+    await client.publishAsync('site/a/b/state', `{"temp":${(i >> 1) % 2}}`, { qos: 1 })
+  expect((await changes()) - before).toBe(6)
   const saved = await call('PUT', `${RULES}/never`, { filter: 'x', require: 'false' })
   expect(saved.body).toMatchObject({ names: [...EXAMPLE_NAMES, 'never'], unreachable: [] })
   expect(await publish('x')).toMatchObject(clients.map(() => ({ reason: { code: 0x99 } })))

@@ -1,0 +1,113 @@
+import { type Clock, type Random, randomName } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../base/ids.ts'
+import { type LastValueResult, type LastValueStep, NO_VALUE } from '../../retain/index.ts'
+
+export const MEMORY_GATE = 'changed-memory'
+
+const RETRY_MS = 1_000
+const RETRIES_PER_STEP = 4_096
+/** Maximum records that wait to be erased after a failed write. Their messages were not acknowledged. */
+const STALE_MAX = 100_000
+const ID_LENGTH = 12
+
+export type Claim = Extract<LastValueStep, { op: 'claim' }>
+export type Settlement = Extract<LastValueStep, { op: 'settle' }>
+
+export interface MemoryParts {
+  clock: Clock
+  random: Random
+  step(tenant: TenantId, key: string, step: LastValueStep): Promise<LastValueResult>
+  isOpen(): boolean
+  /** Brings this node's copy of the feature gates up to date. Resolves with false if it is still behind. */
+  catchUp(): Promise<boolean>
+}
+
+/** Returns the step that erases a record, unless it has this value. */
+export function erasure(value: string = NO_VALUE, id = ''): Settlement {
+  return { op: 'settle', id, value, last: NO_VALUE, traits: 0, isPending: false }
+}
+
+/** One process's access to the stored memory of `changed`. It handles the feature gate and failed writes. */
+export class ChangeMemory {
+  /** Set when a caller has stopped waiting for a response, and cleared by the next response. */
+  isDown = false
+  readonly #parts: MemoryParts
+  /** The records that may have an outdated value, each with the step that erases it. */
+  readonly #stale = new Map<string, { tenant: TenantId; step: Settlement }>()
+  #cancelRetry: (() => void) | null = null
+  #isStopped = false
+  /** The check of the feature gate that has not been sent yet, and the number of steps that wait for any such check. */
+  #nextGateCheck: Promise<boolean> | null = null
+  #awaitingGate = 0
+
+  constructor(parts: MemoryParts) {
+    this.#parts = parts
+  }
+
+  newId(): string {
+    return randomName(this.#parts.random, ID_LENGTH)
+  }
+
+  /** Resolves with null if the record cannot be read or trusted. Never rejects. */
+  async read(tenant: TenantId, key: string, step: Exclude<LastValueStep, Settlement>): Promise<LastValueResult | null> {
+    if (this.isDown || this.#awaitingGate > 0 || this.#stale.has(key) || !this.#parts.isOpen()) return null
+    try {
+      const result = await this.#parts.step(tenant, key, step)
+      this.isDown = false
+      return result
+    } catch {
+      return null
+    }
+  }
+
+  /** Resolves with the error if the step may not have been applied. The record is then erased as soon as possible. */
+  async settle(tenant: TenantId, key: string, step: Settlement): Promise<Error | null> {
+    try {
+      if (this.#parts.isOpen() || (await this.#hasOpened())) await this.#parts.step(tenant, key, step)
+      this.isDown = false
+      return null
+    } catch (error) {
+      // Only the first failure can have a claim to end, because a stale record is not claimed.
+      const id = this.#stale.get(key)?.step.id ?? (step.isPending ? '' : step.id)
+      if (this.#stale.size < STALE_MAX) this.#stale.set(key, { tenant, step: erasure(NO_VALUE, id) })
+      this.#retryLater()
+      return error as Error
+    }
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#cancelRetry?.()
+  }
+
+  /** Another node may already use the memory, so a shut gate is believed only after a linearizable read. */
+  async #hasOpened(): Promise<boolean> {
+    this.#nextGateCheck ??= Promise.resolve().then(() => {
+      this.#nextGateCheck = null
+      return this.#parts.catchUp()
+    })
+    this.#awaitingGate++
+    try {
+      if (await this.#nextGateCheck) return this.#parts.isOpen()
+      throw new BrokerError('UNAVAILABLE', "Cannot publish: this node is behind the cluster's settings; retry later")
+    } finally {
+      this.#awaitingGate--
+    }
+  }
+
+  #retryLater(): void {
+    if (this.#isStopped || this.#stale.size === 0) return
+    this.#cancelRetry ??= this.#parts.clock.after(RETRY_MS, () => void this.#retry())
+  }
+
+  async #retry(): Promise<void> {
+    const erasures = [...this.#stale].slice(0, RETRIES_PER_STEP).map(async ([key, stale]) => {
+      const error = await this.settle(stale.tenant, key, stale.step)
+      if (error === null && this.#stale.get(key) === stale) this.#stale.delete(key)
+    })
+    await Promise.all(erasures)
+    this.#cancelRetry = null
+    this.#retryLater()
+  }
+}
