@@ -154,6 +154,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   const core = { config, context, plugins, cluster, ranges, clock, repair }
   const clientsLog = rateLimitedLogger(cluster.withNodeNames(log), clock)
   const bans = new BanList(ranges.records, civilClock(clock), cluster.overlay.keys)
+  if (lossy || repair.record.phase === 'rebuilding') bans.assumeBans()
   const services = startNodeServices(core, clientsLog, bans)
   stops.push(() => services.stop(budget.msFor('services')))
   if (plugins.splitPoints !== null && context.worker === undefined) {

@@ -74,6 +74,16 @@ export class BanList {
     return !this.#records.loaded && this.#gossip.entries(HAS_BANS_KEY).length > 0
   }
 
+  /**
+   * Assumes that the cluster has bans until the records are loaded. A node that has lost its store calls this, because it
+   * may get a CONNECT before any gossip. Its workers receive the assumption through gossip.
+   */
+  assumeBans(): void {
+    if (this.#records.loaded) return
+    this.#hasBans = true
+    this.#gossip.set(HAS_BANS_KEY, Uint8Array.of(1))
+  }
+
   /** Resolves when this node's replica of the ban records is loaded, or after `msMax` at the latest. */
   whenLoaded(msMax: number): Promise<void> {
     return new Promise((resolve) => {
