@@ -60,6 +60,9 @@ if (list) {
   process.exit(0)
 }
 
+// An exit, unlike a signal's default action, lets the sweep end its nodes.
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
+
 const results: Result[] = []
 await sweep(plans, {
   jobs,

@@ -35,7 +35,7 @@ const TABLE = {
   MANIFEST: { pattern: /^store\/rocksdb\/MANIFEST/, weight: 5, engine: 'rocksdb', writtenAtStart: true },
   CURRENT: { pattern: /^store\/rocksdb\/CURRENT$/, weight: 2, engine: 'rocksdb', writtenAtStart: true },
   'data.mdb': { pattern: /^store\/lmdb\/data\.mdb$/, weight: 20, engine: 'lmdb' },
-  durable: { pattern: /^store\/durable$/, weight: 2 },
+  durable: { pattern: /^(store\/)?durable$/, weight: 2 },
   'store-other': { pattern: /^store\//, weight: 3 },
   worker: { pattern: /^workers\//, weight: 1, writtenAtStart: true },
   'flockmq.json': { pattern: /^flockmq\.json$/, weight: 1, faults: NO_ROLLBACK },

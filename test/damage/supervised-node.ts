@@ -1,4 +1,5 @@
-import { type CliProcess, spawnCli } from '../cli/run-cli.ts'
+import { builtMain } from '../build.ts'
+import { type CliProcess, spawnProgram } from '../cli/run-cli.ts'
 import { Violation } from '../kv/sim/violation.ts'
 import { retry } from './retry.ts'
 
@@ -6,6 +7,8 @@ import { retry } from './retry.ts'
 const RESTARTS_MAX = 5
 const REQUEST_MS_MAX = 35_000
 const STOP_MS_MAX = 60_000
+/** The launcher's heap sizes. These nodes do too little work to repay the optimizing compiler. */
+const V8_FLAGS = ['--max-semi-space-size=32', '--initial-heap-size=256', '--no-opt']
 
 export interface NodeOptions {
   name: string
@@ -52,7 +55,8 @@ export class SupervisedNode {
       `mqtt.listeners.tcp.port=${ports.mqtt}`,
       'mqtt.listeners.ws.port=0',
     ].flatMap((setting) => ['--set', setting])
-    const started = await spawnCli(['start', '--data', this.data, ...settings, ...args], preload ? { preload } : {})
+    const flags = [...V8_FLAGS, ...(preload ? ['--import', `data:text/javascript,${encodeURIComponent(preload)}`] : [])]
+    const started = spawnProgram([...flags, await builtMain(), 'start', '--data', this.data, ...settings, ...args])
     this.#processes.push(started)
     this.#current = started
     void started.finished.then(async ({ code }) => {

@@ -38,6 +38,11 @@ export async function sweep(plans: readonly Plan[], options: SweepOptions): Prom
 async function useCluster(pending: Plan[], ports: number[], { preload, onResult }: SweepOptions): Promise<void> {
   const { engine } = pending[0]!
   const cluster = new Cluster(engine, ports, preload)
+  const abandon = () => {
+    void cluster.stop()
+    cluster.remove()
+  }
+  process.once('exit', abandon)
   let failure: string | null = null
   for (let used = 0; used < SEEDS_PER_CLUSTER_MAX && failure === null; used++) {
     const at = pending.findIndex((each) => each.engine === engine)
@@ -58,6 +63,7 @@ async function useCluster(pending: Plan[], ports: number[], { preload, onResult 
     if (plan.kind === 'worker') break
   }
   await cluster.stop()
+  process.off('exit', abandon)
   if (failure === null) cluster.remove()
   else cluster.saveLogs()
 }
