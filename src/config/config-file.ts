@@ -2,10 +2,13 @@ import { yaml } from '../base/io/libraries.ts'
 import { describeFileError, readTextFileSync } from '../base/io/text-file.ts'
 import { parseYaml } from '../base/io/yaml-document.ts'
 import type { Path } from './keys.ts'
+import { reviewRuleYaml } from './rule-yaml.ts'
 
 /** A parsed configuration file. References such as `${NAME}` in its values are not expanded yet. */
 export interface ConfigFile {
   content: unknown
+  /** The places where YAML has probably altered a rule. */
+  warnings?: string[]
   /** True if `${NAME}` references in the values must be left as they are instead of being expanded. */
   isLiteral?: true
   /** Returns where a key is written in the configuration file, such as `my.yml:12`. */
@@ -45,7 +48,9 @@ export function readConfigFile(file: string): ConfigFile | string[] {
 
 /** Parses YAML or JSON that may contain `${NAME}` references. `file` is the file name shown in error messages. */
 export function parseConfigText(text: string, file: string): ConfigFile | string[] {
-  const { document, problems, lineAt } = parseYaml(hideBraces(text), { merge: true })
+  const parsed = parseYaml(hideBraces(text), { merge: true })
+  const { document, lineAt } = parsed
+  const { problems, warnings } = reviewRuleYaml(parsed, document.get('rules', true), text)
   if (problems.length > 0) return problems.map(({ line, message }) => `${file}:${line}: not valid YAML: ${message}`)
   yaml().visit(document, {
     Scalar: (_key, node) => {
@@ -67,6 +72,7 @@ export function parseConfigText(text: string, file: string): ConfigFile | string
   }
   return {
     content,
+    warnings: warnings.map(({ line, message }) => `rules (${file}:${line}): ${message}`),
     where(path) {
       const node = document.getIn(path, true)
       return yaml().isNode(node) && node.range ? `${file}:${lineAt(node.range[0])}` : file

@@ -107,9 +107,15 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
   const knowsDataDirectory = !Array.isArray(file) && !problems.some((problem) => problem.startsWith('node.data '))
   const result = { config, origins, hidden, ambiguous, knowsDataDirectory }
   if (only !== undefined) return { ...result, warnings: [], problems }
-  problems.push(...checkRuleList(config.rules, (path) => layers.where(path)))
+  const ofRules = checkRuleList(config.rules, (path) => layers.where(path))
+  problems.push(...ofRules.problems)
   const isIndependent = independentOf(problems)
-  const warnings = [...layers.warnings, ...moved, ...findWarnings(config, changed).filter(isIndependent)]
+  const warnings = [
+    ...layers.warnings,
+    ...moved,
+    ...ofRules.warnings,
+    ...findWarnings(config, changed).filter(isIndependent),
+  ]
   return { ...result, warnings, problems: [...problems, ...checkRules(config).filter(isIndependent)] }
 }
 

@@ -260,7 +260,10 @@ export class Layers {
       this.#problems.push(`${join(path)} (${file.where(path)}): must be ${allowed}`)
       return
     }
-    if (spec.verbatim) return void this.#verbatim.set(join(path), { list: value, file })
+    if (spec.verbatim) {
+      for (const warning of file.warnings ?? []) this.warnings.push(warning)
+      return void this.#verbatim.set(join(path), { list: value, file })
+    }
     for (const [index, entry] of value.entries()) {
       this.#entriesOf(path).add(String(index))
       this.#walkEntry(spec, entry, [...path, String(index)], file)

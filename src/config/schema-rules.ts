@@ -5,7 +5,7 @@ import { isMapping } from '../base/mapping.ts'
 import type { GroupOption, OptionTable, RecordsOption, StringOption } from '../base/option.ts'
 import { ReservedTopics } from '../events/index.ts'
 import { compileRules } from '../rules/compile.ts'
-import { InvalidRule, RULE_NAME_PATTERN, type RuleHost } from '../rules/contract.ts'
+import { describeWarning, InvalidRule, RULE_NAME_PATTERN, type RuleHost } from '../rules/contract.ts'
 import { readDefinitions } from '../rules/definition.ts'
 import { join, type Path } from './keys.ts'
 
@@ -93,12 +93,22 @@ export function rulesByTenant(list: readonly unknown[]): Map<unknown, { index: n
   return tenants
 }
 
-/** Returns one line for each rule with a mistake. `where` gives the file and line of a key. */
-export function checkRuleList(list: readonly unknown[], where: (path: Path) => string): string[] {
+/** Returns one line for each rule with a mistake, and for each likely one. `where` gives the file and line of a key. */
+export function checkRuleList(
+  list: readonly unknown[],
+  where: (path: Path) => string,
+): { problems: string[]; warnings: string[] } {
+  const warnings: string[] = []
   const line = (path: Path, problem: string) => `${join(path)} (${where(path)}): ${problem}`
   const check = (entries: readonly { index: number; rule: unknown }[]): string[] => {
     try {
-      compileRules(readDefinitions(entries.map(({ rule }) => rule)), OFFLINE_HOST)
+      const set = compileRules(readDefinitions(entries.map(({ rule }) => rule)), OFFLINE_HOST)
+      for (const [at, { name }] of set.definitions.entries()) {
+        for (const warning of set.warnings[at]!)
+          warnings.push(
+            line(['rules', String(entries[at]!.index), ...warning.field.split('.')], describeWarning(name, warning)),
+          )
+      }
       return []
     } catch (error) {
       if (!(error instanceof InvalidRule)) throw error
@@ -108,7 +118,7 @@ export function checkRuleList(list: readonly unknown[], where: (path: Path) => s
       return [line(['rules', ...path], new InvalidRule({ ...error.detail, index }).message)]
     }
   }
-  return [...rulesByTenant(list)].flatMap(([tenant, entries]) => {
+  const problems = [...rulesByTenant(list)].flatMap(([tenant, entries]) => {
     if (typeof tenant !== 'string' || !isTenantName(tenant)) {
       return [line(['rules', String(entries[0]!.index), 'tenant'], 'must be 1 to 64 letters, digits and _ . : @ -')]
     }
@@ -116,4 +126,5 @@ export function checkRuleList(list: readonly unknown[], where: (path: Path) => s
     const ofRules = ofList.length === 0 ? [] : entries.flatMap((entry) => check([entry]))
     return [...new Set([...ofRules, ...ofList])]
   })
+  return { problems, warnings }
 }

@@ -1,12 +1,20 @@
 import { compileMemory } from './changed.ts'
-import { InvalidRule, type MessageFields, type RuleDefinition, type RuleHost, type RuleSet } from './contract.ts'
+import {
+  InvalidRule,
+  type MessageFields,
+  type RuleDefinition,
+  type RuleHost,
+  type RuleSet,
+  type RuleWarning,
+} from './contract.ts'
 import { readDefinitions } from './definition.ts'
 import { Mistake } from './errors.ts'
 import { type CompiledRule, Evaluator } from './evaluator.ts'
 import { compileExpression, type Place } from './expression.ts'
 import type { CompiledFields } from './rewrite.ts'
-import { compileText, compileTopic, readsOnlyTopic } from './templates.ts'
+import { compileText, compileTopic, exampleTopic, readsOnlyTopic } from './templates.ts'
 import { KINDS, type Kind } from './values.ts'
+import { WARNINGS_MAX } from './work.ts'
 
 const ANY_TOPIC: RuleHost = { tenant: '', topicProblem: () => null }
 
@@ -18,6 +26,11 @@ export function parseRules(raw: unknown): RuleDefinition[] {
   const definitions = readDefinitions(raw)
   compileRules(definitions, ANY_TOPIC)
   return definitions
+}
+
+/** Returns {@link RuleSet.gated} for a list of rules. Throws {@link InvalidRule}. */
+export function gatedIn(raw: unknown): string | null {
+  return compileRules(readDefinitions(raw), ANY_TOPIC).gated
 }
 
 /** Compiles the result of {@link parseRules}. Throws {@link InvalidRule}, also for a literal topic that the host refuses. */
@@ -34,6 +47,10 @@ function compileRule(
   patterns: Place['patterns'],
 ): CompiledRule {
   const { name, filter, set, forEach } = definition
+  const warnings: RuleWarning[] = []
+  const findings: Place['findings'] = { slips: [], gated: null }
+  if (filter.startsWith('$') && host.topicProblem(exampleTopic(filter, 'x'), name) !== null)
+    warnings.push({ field: 'filter', position: null, message: 'messages on reserved topics meet no rule' })
 
   function field<Compiled>(
     path: string,
@@ -41,7 +58,10 @@ function compileRule(
     compile: (text: string) => Compiled,
   ): Compiled | null {
     try {
-      return text === undefined ? null : compile(text)
+      const compiled = text === undefined ? null : compile(text)
+      for (const { offset, message, hint } of findings.slips.splice(0))
+        warnings.push({ field: path, position: offset === null ? null : offset + 1, message: `${message}; ${hint}` })
+      return compiled
     } catch (error) {
       if (!(error instanceof Mistake)) throw error
       const position = error.offset === null ? null : error.offset + 1
@@ -70,8 +90,8 @@ function compileRule(
     }
   }
 
-  const matched: Place = { hasItem: false, levels: filter.endsWith('#') ? null : filter.split('/').length, patterns }
-  const afterSet: Place = set?.topic === undefined ? matched : { ...matched, levels: null }
+  const matched: Place = { hasItem: false, filter, patterns, findings }
+  const afterSet: Place = set?.topic === undefined ? matched : { ...matched, filter: '#' }
   return {
     name,
     index,
@@ -88,6 +108,8 @@ function compileRule(
     drop: definition.drop === true,
     builtIn: definition.builtIn === true,
     onlyMoves: onlyMoves(definition),
+    warnings: warnings.slice(0, WARNINGS_MAX),
+    gated: findings.gated,
   }
 }
 

@@ -85,6 +85,17 @@ export interface RuleProblem {
   hint: string | null
 }
 
+/** A rule runs, but probably not as its author meant. A warning has no text from a message. */
+export interface RuleWarning {
+  field: string
+  position: number | null
+  message: string
+}
+
+export function describeWarning(rule: string, { field, position, message }: RuleWarning): string {
+  return `Rule "${rule}", ${field}${position === null ? '' : `, position ${position}`}: ${message}`
+}
+
 /** A definition was refused. The message names the rule, the field, the position, the problem and the hint. */
 export class InvalidRule extends BrokerError {
   readonly detail: RuleProblem
@@ -161,6 +172,8 @@ export interface RuleResult {
   rule: string | null
   /** For `refuse`: the reason string, which names the rule and has no text from the message. */
   reason: string | null
+  /** The first warning of each rule that has one for this message. */
+  warnings: readonly { ruleIndex: number; warning: RuleWarning }[]
   /** Empty after a refusal. */
   outputs: readonly RuleOutput[]
   failures: readonly RuleFailure[]
@@ -184,6 +197,8 @@ export interface RuleCounters {
   setAside: number
   refused: number
   errors: number
+  /** Messages for which the rule had a warning. */
+  warnings: number
   lastError: RuleFailure | null
 }
 
@@ -214,6 +229,8 @@ export interface RuleStep {
   message: Message | null
   outputs: RuleOutput[]
   failure: RuleFailure | null
+  /** The warnings about the definition, and then those for this message. */
+  warnings: RuleWarning[]
 }
 
 /** The compiled rules of one tenant. `compileRules` in compile.ts builds it. */
@@ -221,6 +238,10 @@ export interface RuleSet {
   readonly definitions: readonly RuleDefinition[]
   /** The counters of each definition. An element may be replaced, to carry counts over from an earlier set. */
   readonly counters: RuleCounters[]
+  /** The warnings about each definition, which hold for all messages. */
+  readonly warnings: readonly (readonly RuleWarning[])[]
+  /** The first function or placeholder that needs the feature gate `rule-functions`, or null. */
+  readonly gated: string | null
   /** Whether the filter of any enabled rule matches. If not, {@link evaluate} would return the message as it is. */
   matches(topic: string): boolean
   /**
@@ -244,6 +265,7 @@ export function newRuleCounters(): RuleCounters {
     setAside: 0,
     refused: 0,
     errors: 0,
+    warnings: 0,
     lastError: null,
   }
 }

@@ -4,6 +4,7 @@ import { isMapping } from '../base/mapping.ts'
 import type { BooleanOption, IntegerOption } from '../base/option.ts'
 import { ambiguityOf, parseOption } from '../base/option-value.ts'
 import { isShared, isValidTopicFilter } from '../base/topic.ts'
+import { isLong } from './arithmetic.ts'
 import { InvalidRule, RULE_LIMITS, RULE_NAME_PATTERN, type RuleDefinition } from './contract.ts'
 import { suggest } from './errors.ts'
 import { isBuiltInName } from './sparkplug.ts'
@@ -14,8 +15,12 @@ type Reader = (raw: unknown, field: string, refuse: Refuse) => unknown
 
 const NAME = new RegExp(RULE_NAME_PATTERN)
 const PROPERTY_NAME_LENGTH_MAX = 256
+/** The decimal digits that every double holds. */
+const DOUBLE_DIGITS = 15
 
 const text: Reader = (raw, field, refuse) => {
+  if (typeof raw === 'number' && isLong(raw) && raw !== Number(raw.toPrecision(DOUBLE_DIGITS)))
+    return refuse(field, 'the number may have lost its last digits', 'put it in quotes')
   if (typeof raw === 'number' || typeof raw === 'boolean') return String(raw)
   if (typeof raw !== 'string')
     return refuse(field, 'must be text', 'in YAML, put quotes around text that begins with { or [')

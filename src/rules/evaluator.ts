@@ -22,6 +22,7 @@ import {
   type RuleSet,
   type RuleStep,
   type RuleVerdict,
+  type RuleWarning,
   type StepOutcome,
 } from './contract.ts'
 import { Fault, NO_PAYLOAD } from './errors.ts'
@@ -49,6 +50,8 @@ export interface CompiledRule {
   builtIn: boolean
   /** True if the rule only sets the topic, and reads nothing but the topic. */
   onlyMoves: boolean
+  warnings: readonly RuleWarning[]
+  gated: string | null
 }
 
 const NONE: readonly never[] = Object.freeze([])
@@ -68,12 +71,16 @@ const TRACED_LENGTH_MAX = 1_000
 export class Evaluator implements RuleSet {
   readonly definitions: readonly RuleDefinition[]
   readonly counters: RuleCounters[]
+  readonly warnings: RuleSet['warnings']
+  readonly gated: string | null
   readonly #rules: readonly CompiledRule[]
   readonly #host: RuleHost
 
   constructor(definitions: readonly RuleDefinition[], rules: readonly CompiledRule[], host: RuleHost) {
     this.definitions = definitions
     this.counters = rules.map(newRuleCounters)
+    this.warnings = rules.map(({ warnings }) => warnings)
+    this.gated = rules.find(({ gated }) => gated !== null)?.gated ?? null
     this.#rules = rules
     this.#host = host
   }
@@ -105,8 +112,16 @@ export class Evaluator implements RuleSet {
   }
 
   trace(message: Message, context: RuleContext): { result: RuleResult; steps: RuleStep[] } {
-    const steps = this.#rules.map(({ name }): RuleStep => {
-      return { rule: name, outcome: 'not-reached', values: [], message: null, outputs: [], failure: null }
+    const steps = this.#rules.map(({ name, warnings }): RuleStep => {
+      return {
+        rule: name,
+        outcome: 'not-reached',
+        values: [],
+        message: null,
+        outputs: [],
+        failure: null,
+        warnings: [...warnings],
+      }
     })
     const result = new Pass(this.#host, context, message).run(this.#rules, this.#rules.map(newRuleCounters), steps)
     return { result, steps }
@@ -116,6 +131,7 @@ export class Evaluator implements RuleSet {
 class Pass extends Scope {
   #verdict: RuleVerdict = 'pass'
   #reason: string | null = null
+  #warned: RuleResult['warnings'][number][] | null = null
   #outputs: RuleOutput[] | null = null
   /** The bytes that further outputs may have. */
   #outputBytesLeft = RULE_LIMITS.outputBytes + RULE_LIMITS.outputCopies * this.message.payload.length
@@ -136,6 +152,7 @@ class Pass extends Scope {
       const before = this.message
       this.#step = steps === null ? null : steps[index]!
       const outcome = this.#apply(rule, counters[index]!)
+      if (this.warnings !== null) this.#reportWarnings(index, counters[index]!, this.warnings)
       if (this.#verdict !== 'pass') last = rule.name
       if (this.#step === null) continue
       this.#step.outcome = outcome
@@ -157,6 +174,7 @@ class Pass extends Scope {
       message: this.message,
       rule: last,
       reason: this.#reason,
+      warnings: this.#warned ?? NONE,
       outputs: this.#outputs ?? NONE,
       failures: this.#failures ?? NONE,
       comparisons: this.#comparisons ?? NONE,
@@ -365,6 +383,14 @@ class Pass extends Scope {
     this.#outputBytesLeft -= bytes
     if (this.#outputs === null) this.#outputs = outputs
     else this.#outputs.push(...outputs)
+  }
+
+  #reportWarnings(ruleIndex: number, counters: RuleCounters, warnings: readonly RuleWarning[]): void {
+    counters.warnings++
+    this.#warned ??= []
+    this.#warned.push({ ruleIndex, warning: warnings[0]! })
+    this.#step?.warnings.push(...warnings)
+    this.warnings = null
   }
 
   #fail(rule: CompiledRule, counters: RuleCounters, thrown: unknown): StepOutcome {

@@ -3,14 +3,17 @@
  * is no loop, so each node runs at most once in an evaluation.
  */
 import { nearest } from '../base/nearest.ts'
+import { calculate, isOperand, type LongDecimal, type Operator, unwrapped } from './arithmetic.ts'
 import { RULE_LIMITS } from './contract.ts'
 import { Fault, Mistake, suggest } from './errors.ts'
-import { FUNCTIONS, METHODS, OPERATORS, type Overload } from './functions.ts'
-import { compilePattern, parseSyntax, type SyntaxNode } from './libraries.ts'
+import { FUNCTIONS, findItem, METHODS, OPERATORS, type Overload } from './functions.ts'
+import { compilePattern, literalValue, parseSyntax, type SyntaxNode } from './libraries.ts'
 import { PROPERTY_NAMES, type Scope, VARIABLES } from './scope.ts'
+import { bracketHint, findSlip, longerKeys } from './slips.ts'
 import {
   asKey,
   fieldOf,
+  isQuotedNumber,
   KINDS,
   type Kind,
   kindOf,
@@ -28,8 +31,10 @@ export type Expression<Result = Value> = (scope: Scope) => Result
 /** What the checker knows about the place of an expression in its rule. */
 export interface Place {
   hasItem: boolean
-  /** The number of levels of the topic, if the filter fixes it. */
-  levels: number | null
+  /** A filter that the topic is known to match. */
+  filter: string
+  /** Collects the rule's likely mistakes, and the first thing in it that needs the feature gate `rule-functions`. */
+  findings: { slips: Mistake[]; gated: string | null }
   /** Counts the patterns of all of the tenant's rules. */
   patterns: { count: number; instructions: number }
 }
@@ -37,6 +42,8 @@ export interface Place {
 interface Term<Result = Value> {
   type: Type
   run: Expression<Result>
+  /** Replaces `run` if an arithmetic operator takes the result of another. */
+  operand?: Expression<Value | LongDecimal>
 }
 
 /** A term that may follow `.?` or `[?`, and then gives undefined for a missing value. */
@@ -44,11 +51,13 @@ interface MaybeTerm extends Term<Value | undefined> {
   isOptional?: boolean
 }
 
-const LOOPS = 'loops are not available; use forEach to publish the items of a list'
+const LOOPS =
+  "loops are not available; use forEach to publish the items of a list, or list.find('n', 'temp') to pick one"
 const DATES = 'dates and time zones are not available; use time (Unix ms) or isoTime (UTC)'
 const REFUSED: readonly [RegExp, string][] = [
   [/^(all|exists|exists_one|map|filter|bind)$/, LOOPS],
   [/^matches$/, "use text.test('pattern'), which runs in linear time"],
+  [/^(\w*[dD]ecode\w*|unhex|atob)$/, 'use text.fromHex() or text.fromBase64()'],
   [/^join$/, 'use + or json()'],
   [/^(timestamp|duration|now|get[A-Z]\w*)$/, DATES],
 ]
@@ -60,12 +69,8 @@ const REFUSED: readonly [RegExp, string][] = [
 export function compileExpression(text: string, place: Place, kinds: readonly Kind[] = KINDS, offset = 0): Expression {
   if (text.length > RULE_LIMITS.expressionLength)
     throw new Mistake(`the expression is longer than ${RULE_LIMITS.expressionLength} characters`)
-  const compiler = new Compiler(place, offset)
-  // A plain variable needs no parser, so a tenant whose rules only have simple templates never loads it.
-  const term = Object.hasOwn(VARIABLES, text)
-    ? compiler.variable(text, offset)
-    : compiler.term(parseSyntax(text, offset))
-  const { run } = expecting(term, kinds, offset)
+  const compiler = new Compiler(text, place, offset)
+  const { run } = compiler.root(kinds)
   const cost = Math.max(1, compiler.nodes) * COST.step
   return (scope) => {
     scope.spend(cost)
@@ -75,8 +80,9 @@ export function compileExpression(text: string, place: Place, kinds: readonly Ki
 
 /** Compiles `topic[N]` with a literal N. */
 export function compileLevel(level: number, place: Place, at: number): Expression<string> {
-  if (place.levels !== null && level >= place.levels)
-    throw new Mistake(`the filter has no level ${level}`, at, `its levels are topic[0] to topic[${place.levels - 1}]`)
+  const levels = place.filter.split('/').length
+  if (!place.filter.endsWith('#') && level >= levels)
+    throw new Mistake(`the filter has no level ${level}`, at, `its levels are topic[0] to topic[${levels - 1}]`)
   return (scope) => {
     const text = scope.level(level)
     if (text === undefined) throw new Fault(`the topic has no level ${level}`, at)
@@ -102,12 +108,28 @@ function expecting(term: Term, kinds: readonly Kind[], at: number): Term {
 
 class Compiler {
   nodes = 0
+  readonly #text: string
   readonly #place: Place
   readonly #offset: number
 
-  constructor(place: Place, offset: number) {
+  constructor(text: string, place: Place, offset: number) {
+    this.#text = text
     this.#place = place
     this.#offset = offset
+  }
+
+  root(kinds: readonly Kind[]): Term {
+    const [text, offset] = [this.#text, this.#offset]
+    const slip = findSlip(text, offset)
+    if (slip !== null) this.#place.findings.slips.push(slip)
+    try {
+      // A plain variable needs no parser, so a tenant whose rules only have simple templates never loads it.
+      const term = Object.hasOwn(VARIABLES, text) ? this.variable(text, offset) : this.term(parseSyntax(text, offset))
+      return expecting(term, kinds, offset)
+    } catch (error) {
+      if (!(error instanceof Mistake) || error.offset === null) throw error
+      throw new Mistake(error.message, error.offset, bracketHint(text, error.offset - offset) ?? error.hint)
+    }
   }
 
   term(node: SyntaxNode): Term {
@@ -118,7 +140,8 @@ class Compiler {
 
   variable(name: string, at: number): Term {
     if (!Object.hasOwn(VARIABLES, name)) {
-      const hint = `write payload.${name} for a field or '${name}' for text, or ${suggest(name, Object.keys(VARIABLES))}`
+      const inYaml = name === this.#text && this.#offset === 0 ? ` (in YAML: "'${name}'")` : ''
+      const hint = `write payload.${name} for a field or '${name}' for text${inYaml}, or ${suggest(name, Object.keys(VARIABLES))}`
       const meant = Object.keys(VARIABLES).find((known) => known.length > 5 && nearest(name, [known]) !== null)
       // Short names resemble each other too easily: `temp` is a field, and no misspelling of `time`.
       throw new Mistake(`unknown variable ${name}`, at, meant === undefined ? hint : `did you mean ${meant}?`)
@@ -133,12 +156,17 @@ class Compiler {
     return this.#offset + node.pos
   }
 
-  #maybe(node: SyntaxNode): MaybeTerm {
+  #warn(problem: string, at: number, hint: string): void {
+    this.#place.findings.slips.push(new Mistake(problem, at, hint))
+  }
+
+  /** @param mayMiss true if the caller handles a missing value, so that `find` need not fail */
+  #maybe(node: SyntaxNode, mayMiss = false): MaybeTerm {
     this.nodes++
     const at = this.#at(node)
     switch (node.op) {
       case 'value':
-        return literal(node.args, at)
+        return literal(literalValue(node), at)
       case 'id':
         return this.variable(node.args, at)
       case '.':
@@ -168,7 +196,13 @@ class Compiler {
       case 'call':
         return this.#function(node.args[0], node.args[1], at)
       case 'rcall':
-        return this.#method(node, ...node.args)
+        return this.#method(node, ...node.args, mayMiss)
+      case '+':
+      case '-':
+      case '*':
+      case '/':
+      case '%':
+        return this.#arithmetic(node.op, node.args[0], node.args[1], at)
       default:
         return this.#binary(node.op, node.args[0], node.args[1], at)
     }
@@ -185,9 +219,33 @@ class Compiler {
         throw new Mistake(`type error: ${left.type} never equals ${right.type}`, at, CONVERT)
       const isTypeTest = leftNode.op === 'call' && leftNode.args[0] === 'type' && rightNode.op === 'value'
       if (isTypeTest && !KINDS.includes(rightNode.args as Kind))
-        throw new Mistake('unknown type', this.#at(rightNode), `use one of '${KINDS.join("', '")}'`)
+        throw new Mistake('unknown type', this.#at(rightNode), KNOWN_TYPES)
+    }
+    const sides = [leftNode, ...(rightNode.op === 'list' ? rightNode.args : [rightNode])]
+    if (sides.some((side) => side.op === 'call' && side.args[0] === 'type')) {
+      const unknown = sides.find((side) => side.op === 'value' && !KINDS.includes(side.args as Kind))
+      if (unknown !== undefined) this.#warn('unknown type', this.#at(unknown), KNOWN_TYPES)
     }
     return call(operator, OPERATORS[operator]!, [left, right], at)
+  }
+
+  #arithmetic(operator: Operator, leftNode: SyntaxNode, rightNode: SyntaxNode, at: number): Term {
+    const [left, right] = [this.term(leftNode), this.term(rightNode)]
+    const [x, y] = [leftNode.args, rightNode.args]
+    if (operator === '/' && typeof x === 'bigint' && typeof y === 'bigint' && y !== 0n && x % y !== 0n)
+      this.#warn(`${x} / ${y} is ${x / y}, because both are integers`, at, `write ${x}.0 / ${y}`)
+    const { type, apply } = resolve(operator, OPERATORS[operator]!, [left, right], at)
+    const [first, second] = [left.operand ?? left.run, right.operand ?? right.run]
+    const mayMeanSum = operator === '+' && type === 'dyn'
+    const operand = (scope: Scope) => {
+      const a = first(scope)
+      const b = second(scope)
+      if (isOperand(a) && isOperand(b)) return calculate(operator, a, b, scope, at)
+      if (mayMeanSum && isQuotedNumber(a) && isQuotedNumber(b))
+        scope.warn(`numbers in quotes are joined, so '1' + '2' is '12'; ${CONVERT}`, at)
+      return apply(scope, unwrapped(a), unwrapped(b))
+    }
+    return { type, operand, run: (scope) => unwrapped(operand(scope)) }
   }
 
   #map(nodes: readonly (readonly [SyntaxNode, SyntaxNode])[]): Term {
@@ -199,7 +257,11 @@ class Compiler {
       type: 'map',
       run(scope) {
         const map = newMap()
-        for (const { at, key, value } of entries) setField(map, asKey(key(scope), scope, at), value(scope), scope)
+        for (const { at, key, value } of entries) {
+          const name = asKey(key(scope), scope, at)
+          if (name in map) scope.warn('the map has this key twice, and keeps only the last value', at)
+          setField(map, name, value(scope), scope)
+        }
         return map
       },
     }
@@ -217,7 +279,7 @@ class Compiler {
     }
     if (variable === 'properties' && typeof name === 'string' && !PROPERTY_NAMES.includes(name))
       throw new Mistake(`unknown property ${name}`, at, suggest(name, PROPERTY_NAMES))
-    const from = this.#maybe(fromNode)
+    const from = this.#maybe(fromNode, mayMiss)
     if (from.type !== 'dyn' && from.type !== 'map' && !(from.type === 'list' && key.type !== 'string')) {
       const hint = from.type === 'bytes' ? 'read a byte with bytes.uint8(0)' : null
       throw new Mistake(`type error: ${from.type} has no fields`, at, hint)
@@ -227,6 +289,8 @@ class Compiler {
     // A key that is written in the rule may be shown to anyone who can read the rule. A computed one may not.
     const missing =
       name === undefined ? 'no such field or item' : `no such ${typeof name === 'string' ? 'field' : 'item'}: ${name}`
+    const longer = typeof keyNode === 'string' ? longerKeys(this.#text, at - this.#offset) : []
+    const isBeforeOperator = longer.length > 0 && !longer[0]!.includes('.')
     return {
       type: 'dyn',
       isOptional,
@@ -238,6 +302,12 @@ class Compiler {
         let value: Value | undefined
         if (kind === 'map') value = fieldOf(container as ValueMap, asKey(index, scope, at))
         else if (kind === 'list' && typeof index !== 'string') value = (container as Value[])[Number(index)]
+        const hint =
+          kind === 'map' && (value === undefined || isBeforeOperator) ? keyHint(container as ValueMap, longer) : null
+        if (hint !== null) {
+          if (value === undefined && !isOptional) throw new Fault(`${missing}; ${hint}`, at)
+          scope.warn(`this reads the field ${name}; ${hint}`, at)
+        }
         if (value !== undefined) return readable(value, at)
         if (isOptional) return undefined
         const problem = kind === 'map' ? missing : `${missing} (in a value of type ${kind})`
@@ -248,21 +318,33 @@ class Compiler {
 
   #function(name: string, args: readonly SyntaxNode[], at: number): Term {
     if (name === 'has') {
-      if (args.length !== 1 || (args[0]!.op !== '.' && args[0]!.op !== '[]'))
+      if (args.length !== 1 || (args[0]!.op !== '.' && args[0]!.op !== '[]' && !isFind(args[0]!)))
         throw new Mistake('has takes one field', at, 'write has(payload.temp)')
-      const { run } = this.#maybe(asOptional(args[0]!))
+      const { run } = this.#maybe(asOptional(args[0]!), true)
       return { type: 'bool', run: (scope) => run(scope) !== undefined }
     }
     if (!Object.hasOwn(FUNCTIONS, name)) throw unknownFunction(name, at, false)
-    const terms = args.map((arg) => this.term(arg))
-    return call(name, FUNCTIONS[name]!, terms, at)
+    return this.#call(name, FUNCTIONS[name]!, args, at)
   }
 
-  #method(node: SyntaxNode, name: string, receiver: SyntaxNode, args: readonly SyntaxNode[]): Term {
+  #call(name: string, overloads: readonly Overload[], args: readonly SyntaxNode[], at: number): Term {
+    if (overloads.some(({ isGated }) => isGated)) this.#place.findings.gated ??= `${name}()`
+    const terms = args.map((arg) => this.term(arg))
+    return call(name, overloads, terms, at)
+  }
+
+  #method(
+    node: SyntaxNode,
+    name: string,
+    receiver: SyntaxNode,
+    args: readonly SyntaxNode[],
+    mayMiss: boolean,
+  ): MaybeTerm {
     const at = this.#offset + Math.max(node.pos, node.input.indexOf(name, receiver.end))
     if (name === 'test') return this.#test(receiver, args, at)
+    if (name === 'find') return this.#find(receiver, args, at, mayMiss)
     if (name === 'orValue' || name === 'hasValue') {
-      const { run, isOptional } = this.#maybe(receiver)
+      const { run, isOptional } = this.#maybe(receiver, true)
       if (!isOptional || args.length !== (name === 'orValue' ? 1 : 0))
         throw new Mistake(`wrong use of ${name}`, at, 'write payload.?temp.orValue(0) or payload.?temp.hasValue()')
       if (name === 'hasValue') return { type: 'bool', run: (scope) => run(scope) !== undefined }
@@ -276,8 +358,32 @@ class Compiler {
       }
     }
     if (!Object.hasOwn(METHODS, name)) throw unknownFunction(name, at, true)
-    const terms = [receiver, ...args].map((arg) => this.term(arg))
-    return call(name, METHODS[name]!, terms, at)
+    return this.#call(name, METHODS[name]!, [receiver, ...args], at)
+  }
+
+  #find(receiver: SyntaxNode, args: readonly SyntaxNode[], at: number, mayMiss: boolean): MaybeTerm {
+    const isLoop = args[0]?.op === 'id' && !Object.hasOwn(VARIABLES, args[0].args)
+    if (args.length !== 2 || isLoop)
+      throw new Mistake("find takes a field's name and its value", at, "write payload.find('n', 'temp').v")
+    this.#place.findings.gated ??= 'find()'
+    const from = this.#maybe(mayMiss ? asOptional(receiver) : receiver)
+    if (from.type !== 'dyn' && from.type !== 'list')
+      throw new Mistake(`type error: expected list, found ${from.type}`, at)
+    const key = expecting(this.term(args[0]!), ['string'], this.#at(args[0]!)).run
+    const wanted = this.term(args[1]!).run
+    const isOptional = mayMiss || from.isOptional === true
+    const [keyText, wantedText] = args.map(({ start, end }) => this.#text.slice(start, end))
+    const missing = `the list has no item whose ${keyText} is ${wantedText}`
+    return {
+      type: 'map',
+      isOptional,
+      run(scope) {
+        const list = from.run(scope)
+        const item = Array.isArray(list) ? findItem(scope, at, list, key(scope) as string, wanted(scope)) : undefined
+        if (item !== undefined || isOptional) return item
+        throw new Fault(Array.isArray(list) ? missing : `expected list, found ${kindOf(list as Value)}`, at)
+      },
+    }
   }
 
   #test(receiver: SyntaxNode, args: readonly SyntaxNode[], at: number): Term {
@@ -287,6 +393,12 @@ class Compiler {
       throw new Mistake('test takes one literal pattern', at, "write clientId.test('^sensor-[0-9]+$')")
     if (++this.#place.patterns.count > RULE_LIMITS.patternsPerTenant)
       throw new Mistake(`a tenant's rules may have at most ${RULE_LIMITS.patternsPerTenant} patterns`, at)
+    if (source.args.includes('\b'))
+      this.#warn(
+        '\\b in quotes is a backspace',
+        this.#at(source),
+        "for a word boundary write r'\\b', without YAML's double quotes",
+      )
     const pattern = compilePattern(source.args, this.#at(source))
     this.#place.patterns.instructions += pattern.instructions
     if (this.#place.patterns.instructions > RULE_LIMITS.patternInstructionsPerTenant)
@@ -306,6 +418,17 @@ class Compiler {
 }
 
 const CONVERT = 'convert with int(), double() or string()'
+const KNOWN_TYPES = `use one of '${KINDS.join("', '")}'`
+
+function isFind(node: SyntaxNode): boolean {
+  return node.op === 'rcall' && node.args[0] === 'find'
+}
+
+/** Suggests brackets if the map has one of the keys, which all come from the rule's own text. */
+function keyHint(map: ValueMap, keys: readonly string[]): string | null {
+  for (const key of keys) if (Object.hasOwn(map, key)) return `write ['${key}'] instead of .${key}`
+  return null
+}
 
 function literal(value: unknown, at: number): Term {
   if (typeof value === 'object' && value !== null && !(value instanceof Uint8Array))
@@ -354,6 +477,18 @@ function logical(left: Expression, right: Expression, decisive: boolean): Term {
 }
 
 function call(name: string, overloads: readonly Overload[], args: readonly Term[], at: number): Term {
+  const { type, apply } = resolve(name, overloads, args, at)
+  const [first, second, third] = args.map(({ run }) => run)
+  return { type, run: (scope) => apply(scope, first!(scope), second?.(scope), third?.(scope)) }
+}
+
+/** Checks the types of a call. `apply` runs the overload that fits the values. */
+function resolve(
+  name: string,
+  overloads: readonly Overload[],
+  args: readonly Term[],
+  at: number,
+): { type: Type; apply(scope: Scope, a: Value, b?: Value, c?: Value): Value } {
   const fits = (wanted: Type, given: Type) => wanted === 'dyn' || given === 'dyn' || wanted === given
   const candidates = overloads.filter(({ takes }) => {
     return takes.length === args.length && takes.every((wanted, index) => fits(wanted, args[index]!.type))
@@ -361,24 +496,29 @@ function call(name: string, overloads: readonly Overload[], args: readonly Term[
   if (candidates.length === 0) {
     const given = args.map(({ type }) => (type === 'dyn' ? 'any' : type)).join(', ')
     const accepted = overloads.map(({ takes }) => `(${takes.join(', ').replaceAll('dyn', 'any')})`).join(' or ')
-    throw new Mistake(`type error: ${name} cannot take (${given})`, at, `it takes ${accepted}`)
+    throw new Mistake(
+      `type error: ${name} cannot take (${given})`,
+      at,
+      `it takes ${accepted}${decodingHint(overloads, args[0]?.type)}`,
+    )
   }
   const { gives } = candidates[0]!
-  const [first, second, third] = args.map(({ run }) => run)
   return {
     type: candidates.every((candidate) => candidate.gives === gives) ? gives : 'dyn',
-    run(scope) {
-      const a = first!(scope)
-      const b = second?.(scope)
-      const c = third?.(scope)
+    apply(scope, a, b, c) {
       for (const { takes, run } of candidates) {
         if (accepts(takes[0], a) && accepts(takes[1], b) && accepts(takes[2], c))
           return run(scope, at, a as never, b as never, c as never)
       }
       const given = [a, b, c].slice(0, args.length).map((value) => kindOf(value as Value))
-      throw new Fault(`${name} cannot take (${given.join(', ')})`, at)
+      throw new Fault(`${name} cannot take (${given.join(', ')})${decodingHint(overloads, given[0]!)}`, at)
     },
   }
+}
+
+function decodingHint(overloads: readonly Overload[], given: Type | undefined): string {
+  const needsBytes = given === 'string' && overloads.every(({ takes }) => takes[0] === 'bytes')
+  return needsBytes ? '; get bytes from text with s.fromHex(), s.fromBase64() or bytes(s)' : ''
 }
 
 function accepts(wanted: Type | undefined, value: Value | undefined): boolean {
@@ -389,7 +529,7 @@ function unknownFunction(name: string, at: number, isMethod: boolean): Mistake {
   const refusal = REFUSED.find(([names]) => names.test(name))
   if (refusal !== undefined) return new Mistake(`the function ${name} is not allowed`, at, refusal[1])
   const functions = [...Object.keys(FUNCTIONS), 'has']
-  const methods = [...Object.keys(METHODS), 'test', 'orValue', 'hasValue']
+  const methods = [...Object.keys(METHODS), 'test', 'find', 'orValue', 'hasValue']
   const [own, other] = isMethod ? [methods, functions] : [functions, methods]
   const otherForm = `write ${isMethod ? `${name}(x)` : `x.${name}(...)`}`
   return new Mistake(`unknown function ${name}`, at, other.includes(name) ? otherForm : suggest(name, own))

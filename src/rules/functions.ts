@@ -4,6 +4,8 @@
  */
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/binary.ts'
+import { isLongInteger } from '../base/payload/numbers.ts'
+import { calculate, isLong, type Operator, ROUNDED, unwrapped } from './arithmetic.ts'
 import { Fault } from './errors.ts'
 import { mergeDigits, toJson } from './json.ts'
 import {
@@ -12,6 +14,7 @@ import {
   fieldOf,
   finite,
   int64,
+  isQuotedNumber,
   keysOf,
   kindOf,
   type Numeric,
@@ -20,6 +23,7 @@ import {
   type Type,
   type Value,
   type ValueMap,
+  warnOfMismatch,
 } from './values.ts'
 import { COST, type Work } from './work.ts'
 
@@ -27,6 +31,8 @@ export interface Overload {
   /** The types of the arguments. A method's receiver is the first. */
   takes: readonly Type[]
   gives: Type
+  /** True if a stored rule may use it only once the feature gate `rule-functions` is open. */
+  isGated?: true
   /** `at` is the call's offset in the expression, for a fault. */
   run(work: Work, at: number, a: never, b: never, c: never): Value
 }
@@ -52,25 +58,27 @@ function overload<const Takes extends readonly Type[], Gives extends Type>(
   return { takes, gives, run: run as unknown as Overload['run'] }
 }
 
-/** Two ints give an int. With a double on either side, the result is a double. */
-function arithmetic(
-  ints: (a: bigint, b: bigint) => bigint,
-  doubles: (a: number, b: number) => number,
-  divides = false,
-) {
-  return overload(['number', 'number'], 'number', (_, at, a, b) => {
-    if (divides && Number(b) === 0) throw new Fault('division by zero', at)
-    if (typeof a === 'bigint' && typeof b === 'bigint') return int64(ints(a, b), at)
-    return finite(doubles(Number(a), Number(b)), at)
-  })
+function gated(overloads: readonly Overload[]): Overload[] {
+  return overloads.map((each) => ({ isGated: true, ...each }))
 }
+
+function arithmetic(operator: Operator): Overload {
+  return overload(['number', 'number'], 'number', (work, at, a, b) => unwrapped(calculate(operator, a, b, work, at)))
+}
+
+/** JavaScript orders text by UTF-16 code units. That differs from the order of code points only among these. */
+const HIGH_UNIT = /[\uD800-\uFFFF]/
 
 function ordering(holds: (a: Numeric | string, b: Numeric | string) => boolean): Overload[] {
   return [
     overload(['number', 'number'], 'bool', (_, __, a, b) => holds(a, b)),
-    overload(['string', 'string'], 'bool', (work, _, a, b) => {
+    overload(['string', 'string'], 'bool', (work, at, a, b) => {
       work.copy(a.length + b.length)
-      return holds(a, b)
+      if (isQuotedNumber(a) && isQuotedNumber(b))
+        work.warn("numbers in quotes are compared as text, so '100' is less than '37'; convert with double()", at)
+      if (!HIGH_UNIT.test(a) || !HIGH_UNIT.test(b)) return holds(a, b)
+      work.spend(COST.key + a.length + b.length)
+      return holds(Buffer.compare(Buffer.from(a), Buffer.from(b)), 0)
     }),
   ]
 }
@@ -78,10 +86,7 @@ function ordering(holds: (a: Numeric | string, b: Numeric | string) => boolean):
 export const OPERATORS: Table = {
   '!': [overload(['bool'], 'bool', (_, __, a) => !a)],
   '+': [
-    arithmetic(
-      (a, b) => a + b,
-      (a, b) => a + b,
-    ),
+    arithmetic('+'),
     overload(['string', 'string'], 'string', (work, at, a, b) => {
       work.build(a.length + b.length, at)
       return a + b
@@ -96,43 +101,22 @@ export const OPERATORS: Table = {
       return a.concat(b)
     }),
   ],
-  '-': [
-    arithmetic(
-      (a, b) => a - b,
-      (a, b) => a - b,
-    ),
-    overload(['number'], 'number', (_, at, a) => (typeof a === 'bigint' ? int64(-a, at) : -a)),
-  ],
-  '*': [
-    arithmetic(
-      (a, b) => a * b,
-      (a, b) => a * b,
-    ),
-  ],
-  '/': [
-    arithmetic(
-      (a, b) => a / b,
-      (a, b) => a / b,
-      true,
-    ),
-  ],
-  '%': [
-    arithmetic(
-      (a, b) => a % b,
-      (a, b) => a % b,
-      true,
-    ),
-  ],
+  '-': [arithmetic('-'), overload(['number'], 'number', (_, at, a) => (typeof a === 'bigint' ? int64(-a, at) : -a))],
+  '*': [arithmetic('*')],
+  '/': [arithmetic('/')],
+  '%': [arithmetic('%')],
   '<': ordering((a, b) => a < b),
   '<=': ordering((a, b) => a <= b),
   '>': ordering((a, b) => a > b),
   '>=': ordering((a, b) => a >= b),
-  '==': [overload(['dyn', 'dyn'], 'bool', (work, _, a, b) => areEqual(a, b, work))],
-  '!=': [overload(['dyn', 'dyn'], 'bool', (work, _, a, b) => !areEqual(a, b, work))],
+  '==': [overload(['dyn', 'dyn'], 'bool', (work, at, a, b) => areEqual(a, b, work, at))],
+  '!=': [overload(['dyn', 'dyn'], 'bool', (work, at, a, b) => !areEqual(a, b, work, at))],
   in: [
-    overload(['dyn', 'list'], 'bool', (work, _, a, list) => {
+    overload(['dyn', 'list'], 'bool', (work, at, a, list) => {
       work.spend(list.length * COST.step)
-      return list.some((item) => areEqual(a, item, work))
+      if (list.some((item) => areEqual(a, item, work, null))) return true
+      warnOfMismatch(a, list, work, at)
+      return false
     }),
     overload(['dyn', 'map'], 'bool', (work, at, key, map) => fieldOf(map, asKey(key, work, at)) !== undefined),
   ],
@@ -188,11 +172,15 @@ export const FUNCTIONS: Table = {
     }),
   ],
   double: [
-    overload(['number'], 'number', (_, at, a) => finite(Number(a), at)),
+    overload(['number'], 'number', (work, at, a) => {
+      if (typeof a === 'bigint' && isLong(Number(a))) work.warn(ROUNDED, at)
+      return finite(Number(a), at)
+    }),
     overload(['string'], 'number', (work, at, text) => {
       work.spend(COST.step + text.length)
       const isNumber = text.length <= 100 && /^[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?$/.test(text)
       if (!isNumber) throw new Fault('the string is not a number', at, text)
+      if (isLongInteger(text)) work.warn(`${ROUNDED}; use int()`, at)
       return finite(Number(text), at)
     }),
   ],
@@ -219,9 +207,18 @@ export const FUNCTIONS: Table = {
     rounding(roundHalfAway),
     overload(['number', 'number'], 'number', (_, at, a, digits) => {
       const scale = 10 ** whole(digits, 0, 15, 'the number of digits', at)
-      return typeof a === 'bigint' || Number.isInteger(a) ? a : finite(roundHalfAway(a * scale) / scale, at)
+      return typeof a === 'bigint' || Number.isInteger(a) || isLong(a * scale)
+        ? a
+        : finite(roundHalfAway(a * scale) / scale, at)
     }),
   ],
+  bits: gated([
+    overload(['number', 'number', 'number'], 'number', (_, at, a, from, count) => {
+      if (typeof a === 'number' && !Number.isSafeInteger(a)) throw new Fault('bits needs an integer', at, String(a))
+      const first = whole(from, 0, 63, 'the first bit', at)
+      return BigInt.asUintN(whole(count, 1, 64 - first, 'the number of bits', at), BigInt(a) >> BigInt(first))
+    }),
+  ]),
   min: [overload(['number', 'number'], 'number', (_, __, a, b) => (b < a ? b : a))],
   max: [overload(['number', 'number'], 'number', (_, __, a, b) => (b > a ? b : a))],
   merge: [
@@ -270,6 +267,71 @@ function encoder(encoding: 'hex' | 'base64'): Overload {
   })
 }
 
+// Buffer.from skips or stops at what it cannot decode, so both decoders check the text first.
+function fromHex(work: Work, at: number, text: string): Uint8Array {
+  work.spend(2 * COST.key + 4 * text.length)
+  const groups = text
+    .trim()
+    .split(/[\s:-]+/)
+    .map((group) => group.replace(/^0x(?=.)/i, ''))
+  const digits = groups.join('')
+  if (/[^\da-f]/i.test(digits) || groups.some(({ length }) => length % 2 === 1 || (length === 0 && groups.length > 1)))
+    throw new Fault('the string is not hex with two digits for each byte', at, text)
+  return Buffer.from(digits, 'hex')
+}
+
+function fromBase64(work: Work, at: number, text: string): Uint8Array {
+  work.spend(2 * COST.key + 2 * text.length)
+  const padded = text.trim().replace(/[\r\n]+/g, '')
+  const digits = padded.length % 4 === 0 ? padded.replace(/==?$/, '') : padded
+  if (/[^\w+/-]/.test(digits) || digits.length % 4 === 1) throw new Fault('the string is not base64', at, text)
+  return Buffer.from(digits, 'base64')
+}
+
+function split(work: Work, _at: number, text: string, separator: string): string[] {
+  payForSearch(work, text, separator)
+  work.spend(COST.step + 3 * text.length)
+  return separator === '' ? Array.from(text) : text.split(separator)
+}
+
+function replace(work: Work, at: number, text: string, part: string, replacement: string): string {
+  const pieces = split(work, at, text, part)
+  const kept = part === '' ? ['', ...pieces, ''] : pieces
+  work.spend(2 * kept.length)
+  work.build(text.length + (kept.length - 1) * (replacement.length - part.length), at)
+  return kept.join(replacement)
+}
+
+/** Removes Unicode's white space, which differs from JavaScript's, and a leading byte order mark. */
+function trim(work: Work, _at: number, text: string): string {
+  work.spend(text.length)
+  const start = text.search(/[^\s\x85]/)
+  if (start < 0) return ''
+  let end = text.length
+  while (/\p{White_Space}/u.test(text[end - 1]!)) end--
+  return text.slice(start, end)
+}
+
+/** Returns the first map in a list whose field `key` equals `wanted`. */
+export function findItem(
+  work: Work,
+  at: number,
+  list: readonly Value[],
+  key: string,
+  wanted: Value,
+): Value | undefined {
+  const others: Value[] = []
+  for (const item of list) {
+    work.spend(COST.step + (key.length >> 2))
+    const value = kindOf(item) === 'map' ? fieldOf(item as ValueMap, key) : undefined
+    if (value === undefined) continue
+    if (areEqual(value, wanted, work, null)) return item
+    others.push(value)
+  }
+  warnOfMismatch(wanted, others, work, at)
+  return undefined
+}
+
 function reader(width: number, read: (bytes: Buffer, offset: number) => Numeric): Overload[] {
   return [
     overload(['bytes', 'number'], 'number', (_, at, bytes, offset) => {
@@ -279,7 +341,7 @@ function reader(width: number, read: (bytes: Buffer, offset: number) => Numeric)
   ]
 }
 
-/** The functions that are called as `a.name(b)`. `test`, `orValue` and `hasValue` are part of the syntax. */
+/** The functions that are called as `a.name(b)`. `test`, `find`, `orValue` and `hasValue` are part of the syntax. */
 export const METHODS: Table = {
   size: SIZE,
   startsWith: [affix((text, part) => text.startsWith(part))],
@@ -290,27 +352,19 @@ export const METHODS: Table = {
       return text.includes(part)
     }),
   ],
-  split: [
-    overload(['string', 'string'], 'list', (work, _, text, separator) => {
-      payForSearch(work, text, separator)
-      work.spend(COST.step + 3 * text.length)
-      return separator === '' ? Array.from(text) : text.split(separator)
-    }),
-  ],
+  split: [overload(['string', 'string'], 'list', split)],
+  replace: gated([overload(['string', 'string', 'string'], 'string', replace)]),
   substring: [
     overload(['string', 'number'], 'string', (work, at, text, from) => substring(work, at, text, from)),
     overload(['string', 'number', 'number'], 'string', substring),
   ],
-  trim: [
-    overload(['string'], 'string', (work, _, text) => {
-      work.spend(text.length)
-      return text.trim()
-    }),
-  ],
+  trim: [overload(['string'], 'string', trim)],
   lowerAscii: [recase(0x41)],
   upperAscii: [recase(0x61)],
   hex: [encoder('hex')],
   base64: [encoder('base64')],
+  fromHex: gated([overload(['string'], 'bytes', fromHex)]),
+  fromBase64: gated([overload(['string'], 'bytes', fromBase64)]),
   slice: [
     overload(['bytes', 'number', 'number'], 'bytes', (_, at, bytes, from, to) => {
       const start = whole(from, 0, bytes.length, 'the start', at)
@@ -329,4 +383,14 @@ export const METHODS: Table = {
   int32le: reader(4, (bytes, at) => BigInt(bytes.readInt32LE(at))),
   float32be: reader(4, (bytes, at) => bytes.readFloatBE(at)),
   float32le: reader(4, (bytes, at) => bytes.readFloatLE(at)),
+  uint24be: gated(reader(3, (bytes, at) => BigInt(bytes.readUIntBE(at, 3)))),
+  uint24le: gated(reader(3, (bytes, at) => BigInt(bytes.readUIntLE(at, 3)))),
+  int24be: gated(reader(3, (bytes, at) => BigInt(bytes.readIntBE(at, 3)))),
+  int24le: gated(reader(3, (bytes, at) => BigInt(bytes.readIntLE(at, 3)))),
+  uint64be: gated(reader(8, (bytes, at) => bytes.readBigUInt64BE(at))),
+  uint64le: gated(reader(8, (bytes, at) => bytes.readBigUInt64LE(at))),
+  int64be: gated(reader(8, (bytes, at) => bytes.readBigInt64BE(at))),
+  int64le: gated(reader(8, (bytes, at) => bytes.readBigInt64LE(at))),
+  float64be: gated(reader(8, (bytes, at) => bytes.readDoubleBE(at))),
+  float64le: gated(reader(8, (bytes, at) => bytes.readDoubleLE(at))),
 }

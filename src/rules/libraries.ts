@@ -40,9 +40,19 @@ export function parseSyntax(text: string, offset: number): SyntaxNode {
   }
 }
 
+/** Returns the value of a literal. In `b'é'`, the library would keep one byte of each character instead of its UTF-8. */
+export function literalValue({ args, input, start, end }: SyntaxNode): unknown {
+  if (!(args instanceof Uint8Array)) return args
+  const escaped = (text: string) => Buffer.from(text).toString('hex').replace(/../g, '\\x$&')
+  return parseSyntax(input.slice(start, end).replace(/\P{ASCII}+/gu, escaped), start).args
+}
+
 function syntaxHint(text: string, at: number): string | null {
   const rest = text.slice(at)
   if (rest.startsWith('=')) return 'compare with =='
+  if (rest.startsWith(':') && /topic\[[-\d ]*$/.test(text.slice(0, at)))
+    return 'a range of levels is a placeholder of its own, as in new/{topic[1:]}'
+  if (/^[&>] *\d/.test(rest)) return 'read bits with bits(n, first, count)'
   if (/^(and\b|or\b|&|\|)/i.test(rest)) return 'combine conditions with && and ||'
   if (/^[\w“”‘’]/.test(rest)) return "put text in straight quotes, as in 'too hot: ' + string(payload.temp)"
   return rest.startsWith('$') ? 'write a variable without $, as in payload.temp' : null

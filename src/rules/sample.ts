@@ -8,7 +8,7 @@ import { isValidTopicName } from '../base/topic.ts'
 import { decodeForwarded, encodeForwarded } from '../mqtt/codec/index.ts'
 import type { Problem } from '../mqtt/index.ts'
 import { FIELD_BYTES_MAX } from '../mqtt/validation.ts'
-import type { RuleResult, RuleSet, RuleStep, StepOutcome } from './contract.ts'
+import type { RuleResult, RuleSet, RuleStep, RuleWarning, StepOutcome } from './contract.ts'
 
 export interface Sample {
   topic: string
@@ -43,6 +43,7 @@ export interface ShownStep {
   result: StepOutcome
   values: { field: string; value: string }[]
   error: { field: string; position: number | null; message: string } | null
+  warnings: RuleWarning[]
   message: ShownMessage | null
   outputs: ShownMessage[]
 }
@@ -84,7 +85,7 @@ export function testRules(set: RuleSet, sample: Sample, time: CivilMs, check: Sa
     reason: result.reason,
     message: result.verdict === 'pass' || result.verdict === 'set-aside' ? show(result.message) : null,
     outputs: result.outputs.map(({ rule, message }) => ({ rule, ...show(message) })),
-    steps: steps.map(({ rule, outcome, values, failure, message, outputs }) => ({
+    steps: steps.map(({ rule, outcome, values, failure, warnings, message, outputs }) => ({
       rule,
       result: outcome,
       values: values.map(({ field, value }) => ({
@@ -92,6 +93,7 @@ export function testRules(set: RuleSet, sample: Sample, time: CivilMs, check: Sa
         value: value.length > VALUE_LENGTH_MAX ? `${value.slice(0, VALUE_LENGTH_MAX)}...` : value,
       })),
       error: failure && { field: failure.field, position: failure.position, message: failure.message },
+      warnings,
       message: message && show(message),
       outputs: outputs.map((output) => show(output.message)),
     })),

@@ -17,8 +17,6 @@ export class Scope extends Work {
   readonly isDeletion: boolean
   /** The message as the rules so far have left it. */
   message: Message
-  /** The field of the rule that is being evaluated, for the report of a fault. */
-  field = ''
   item: Value = null
   index = 0
   #text: string | undefined = undefined

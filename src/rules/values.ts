@@ -1,4 +1,5 @@
 /** The values of expressions. As in CEL, a `bigint` is an int and a `number` is a double. */
+import { DECIMAL, stateOf } from '../base/payload/numbers.ts'
 import { Fault } from './errors.ts'
 import { COST, type Work } from './work.ts'
 
@@ -72,10 +73,49 @@ export function int64(value: bigint, offset: number): bigint {
   throw new Fault('the result does not fit in a 64-bit integer', offset)
 }
 
-/** Compares deeply. An int equals the double of the same value, and values of different kinds are unequal. */
-export function areEqual(a: Value, b: Value, work: Work): boolean {
+/** Bound the time of the checks for warnings, which are not paid for, so that they cannot change a result. */
+const CHECKED_LENGTH_MAX = 40
+const CHECKED_ITEMS_MAX = 16
+
+export function isQuotedNumber(value: unknown): boolean {
+  return typeof value === 'string' && value.length <= CHECKED_LENGTH_MAX && DECIMAL.test(value.trim())
+}
+
+/** Returns a warning if the values differ in kind, but could stand for the same reading. `21` and `'unknown'` could not. */
+function mismatchOf(a: Value, b: Value): string | null {
+  if (typeof b === 'string') return typeof a === 'string' ? null : mismatchOf(b, a)
+  const kind = kindOf(b)
+  if (typeof a !== 'string') {
+    const isMixed = typeof a === 'boolean' ? kind === 'number' : kind === 'bool' && kindOf(a) === 'number'
+    return isMixed ? 'a number never equals true or false; to accept both, write x in [1, true]' : null
+  }
+  if (kind === 'bytes') return 'text never equals bytes; convert with string() or hex()'
+  if (kind !== 'number' && kind !== 'bool') return null
+  if (!isQuotedNumber(a) && (a.length > CHECKED_LENGTH_MAX || stateOf(a) === null)) return null
+  return kind === 'number'
+    ? 'text never equals a number; convert with int(), double() or string()'
+    : "text never equals true or false; to accept both, write x in ['true', true]"
+}
+
+/** Warns if a value was searched in vain among values of another kind. A list such as `[1, '1']` allows for both kinds. */
+export function warnOfMismatch(wanted: Value, list: readonly Value[], work: Work, at: number): void {
+  const items = list.slice(0, CHECKED_ITEMS_MAX)
+  const other = items.find((item) => mismatchOf(wanted, item) !== null)
+  if (other === undefined || items.some((item) => kindOf(item) === kindOf(wanted) && mismatchOf(item, other))) return
+  work.warn(mismatchOf(wanted, other)!, at)
+}
+
+/**
+ * Compares deeply. An int equals the double of the same value, and values of different kinds are unequal.
+ * @param at the offset for a warning about such values, or null for no warning
+ */
+export function areEqual(a: Value, b: Value, work: Work, at: number | null): boolean {
   const kind = kindOf(a)
-  if (kind !== kindOf(b)) return false
+  if (kind !== kindOf(b)) {
+    const mismatch = at === null ? null : mismatchOf(a, b)
+    if (mismatch !== null) work.warn(mismatch, at!)
+    return false
+  }
   switch (kind) {
     case 'number':
       return (a as Numeric) <= (b as Numeric) && (a as Numeric) >= (b as Numeric)
@@ -89,14 +129,14 @@ export function areEqual(a: Value, b: Value, work: Work): boolean {
       const [left, right] = [a as Value[], b as Value[]]
       if (left.length !== right.length) return false
       work.spend(left.length * COST.step)
-      return left.every((item, index) => areEqual(item, right[index]!, work))
+      return left.every((item, index) => areEqual(item, right[index]!, work, at))
     }
     case 'map': {
       const keys = keysOf(a as ValueMap, work)
       if (keys.length !== keysOf(b as ValueMap, work).length) return false
       return keys.every((key) => {
         const other = fieldOf(b as ValueMap, key)
-        return other !== undefined && areEqual((a as ValueMap)[key]!, other, work)
+        return other !== undefined && areEqual((a as ValueMap)[key]!, other, work, at)
       })
     }
     default:

@@ -1,4 +1,4 @@
-import { RULE_LIMITS } from './contract.ts'
+import { RULE_LIMITS, type RuleWarning } from './contract.ts'
 import { Fault } from './errors.ts'
 
 /** The prices of operations in units of work. A unit takes 10 to 20 ns with the worst known inputs. */
@@ -23,9 +23,24 @@ export const COST = {
 
 export const OUT_OF_WORK = new Fault('the rules need more work for this message than the limit allows')
 
-/** Counts the work for one message. An operation whose time depends on its input pays before it runs. */
+/** Maximum warnings that one rule reports for its definition, and for one message. */
+export const WARNINGS_MAX = 4
+
+/** Counts the work and the warnings for one message. An operation whose time depends on its input pays before it runs. */
 export class Work {
   spent = 0
+  /** The field of the rule that is being evaluated, for the report of a fault or a warning. */
+  field = ''
+  /** The warnings of the current rule. */
+  warnings: RuleWarning[] | null = null
+
+  /** Reports a result that is probably not what the rule's author meant. `message` has no text from the message. */
+  warn(message: string, offset: number): void {
+    this.warnings ??= []
+    if (this.warnings.length === WARNINGS_MAX) return
+    for (const { field, position } of this.warnings) if (field === this.field && position === offset + 1) return
+    this.warnings.push({ field: this.field, position: offset + 1, message })
+  }
 
   spend(units: number): void {
     if (this.spent + units > RULE_LIMITS.workPerMessage) throw OUT_OF_WORK

@@ -84,3 +84,18 @@ test('pub names the rule that refuses its message', { timeout: 60_000 }, async (
     stderr: expect.stringContaining('(0x99): The message does not meet rule "valid"'),
   })
 })
+
+test('apply, test and list show warnings', { timeout: 60_000 }, async () => {
+  const file = HOT.replace('hot/', '$SYS/').replace('> 30', '== 1')
+  const reserved = 'publish.topic: the topic is reserved for the broker'
+  for (const line of ['apply --dry-run', 'apply'])
+    expect(await rules(`${line} --tenant warned`, file)).toMatchObject({
+      code: 0,
+      stderr: expect.stringContaining(reserved),
+    })
+  expect((await rules('list --tenant warned')).stdout).toContain(`warning for hot: ${reserved}`)
+  expect(await rules('test --tenant warned -t a/1 -m {"t":"1"}')).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining('warning in when at position 1: text never equals a number'),
+  })
+})

@@ -47,7 +47,7 @@ test('the page lists every field and variable', () => {
 test('the page lists every function, in a form that is accepted', () => {
   const calls = codesOf('function')
   const listed = new Set(calls.map((call) => /\.?\w+(?=\()/.exec(call)![0]))
-  const methods = [...Object.keys(METHODS), 'test', 'orValue', 'hasValue'].map((name) => `.${name}`)
+  const methods = [...Object.keys(METHODS), 'test', 'find', 'orValue', 'hasValue'].map((name) => `.${name}`)
   expect(listed).toEqual(new Set([...Object.keys(FUNCTIONS), 'has', ...methods]))
   const values: Record<string, string> = { x: 'payload', n: '1.5', s: 'text' }
   for (const call of calls) check({ set: { payload: call.replace(/\b[xns]\b/, (name) => values[name]!) } })

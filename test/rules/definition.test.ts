@@ -74,6 +74,7 @@ test.each([
   ['a/+/b', 3, 'wildcard'],
   [`a/$${'{clientId}'}`, 3, 'no $'],
   ['a/{topic[2]}', 4, 'topic[0] to topic[1]'],
+  ['a/{topic[2:]}', 4, 'no level'],
   ['a/{bytes}', 4, 'found bytes'],
   ['a\n', 1, 'control character'],
   ['$SYS/a', null, 'reserved'],
@@ -88,6 +89,7 @@ test.each([
   [{ wen: 'true', drop: true }, 'wen', 'did you mean when'],
   [{ builtIn: true, publish }, 'builtIn', 'unknown key'],
   [{ set: { qos: 1 } }, 'set.qos', 'unknown key'],
+  [{ set: { payload: 2 ** 53 } }, 'set.payload', 'put it in quotes'],
   [{ set: {} }, 'set', 'is empty'],
   [{ set: { payload: { a: 1 } } }, 'set.payload', 'put quotes'],
   [{ set: { expirySeconds: 0 } }, 'set.expirySeconds', 'must be an integer'],
@@ -122,4 +124,25 @@ test('the list has limits, and its names are distinct', () => {
   expect(many(40, { when: 'true'.padEnd(2_000), drop: true })).toContain('at most 65536 bytes')
   expect(many(33, { when: "text.test('a') || text.test('b')", drop: true })).toContain('at most 64 patterns')
   expect(many(9, { when: "text.test('a{490}')", drop: true })).toContain('4000 instructions')
+})
+
+test.each([
+  ['payload.DS18B20-1.Temperature > 30', "payload['DS18B20-1']"],
+  ['payload.params.switch:0.output', "payload.params['switch:0']"],
+  ['has(payload.DS18B20-1)', "payload['DS18B20-1']"],
+  ['payload.a-1 > payload.max-temp', "payload['max-temp']"],
+  ['payload.?a-1.orValue(true)', "payload[?'a-1']"],
+  ["payload['a.b'].PM2.5 > 1", "payload['a.b']['PM2.5']"],
+  ['payload.größe > 1', "payload['größe']"],
+  ['payload.1wire', "payload['1wire']"],
+  ['payload.in', "payload['in']"],
+  ['payload.list.0', 'payload.list[0]'],
+  ["payload.find(x, x.n == 'a')", "payload.find('n', 'temp')"],
+  ['base64.decode(text)', 'fromBase64()'],
+  ['text.uint8(0) > 1', 'fromHex()'],
+  ['payload.flags & 4', 'bits('],
+  ["topic[1:] == 'a'", 'new/{topic[1:]}'],
+  ['open', `"'open'"`],
+])('the error for %s suggests %s', (when, hint) => {
+  expect(refusal(() => rulesOf({ when, drop: true })).detail.hint).toContain(hint)
 })

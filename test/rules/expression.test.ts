@@ -115,3 +115,61 @@ test('payloads and computed values have limits', () => {
 test('a pattern that makes a backtracking engine hang runs in linear time', () => {
   expect(resultOf("text.test('^(a+)+$')", `${'a'.repeat(5_000)}!`)).toBe('false')
 })
+
+const NUMBERS = '{"id":9007199254740993,"n":10,"one":1,"s":1700000000,"ns":123456789,"sim":8949020000123456789012}'
+
+test.each([
+  ['[payload.id % payload.n, payload.id % 10.0, -payload.id % payload.n, payload.sim % payload.n]', '[3,3,-3,2]'],
+  ['[payload.id + payload.n, payload.id - payload.n]', '[9007199254741003,9007199254740983]'],
+  ['[payload.id * payload.n, payload.id / payload.one]', '[90071992547409930,9007199254740993]'],
+  ['[payload.id - 9007199254740992.0, payload.id % payload.n / 2, payload.id / 10]', '[1,1.5,900719925474099]'],
+  ['payload.sim + payload.one', '8949020000123456789013'],
+  ['payload.s * 1e9 + payload.ns', '1700000000123456789'],
+  ['(payload.s * 1000000000 + 500000000) / 1000000000', '1700000000.5'],
+  ['int(payload.s * 1e9 + 500000000) / 1000000000', '1700000000'],
+  ['[payload.n * 1e15 * 1e15, 1e300 * payload.one, round(123456789.123, 15)]', '[1e+31,1e+300,123456789.123]'],
+  ['payload.id % 2.5', '!the remainder of an integer above 2^53 needs a whole divisor'],
+  [
+    "[b'é€😀\\xe9'.hex(), '～' < '😀', '\\ufeff\\u0085 a\\u0085'.trim(), ' '.trim()]",
+    '["c3a9e282acf09f9880e9",true,"a",""]',
+  ],
+])('%s is exactly %s', (expression, expected) => {
+  expect(resultOf(expression, NUMBERS)).toBe(expected)
+})
+
+const SENML = '[{"bn":"dev:"},7,{"n":"hum","v":40},{"n":"temp","v":21.5},{"n":"temp","v":0}]'
+
+test.each([
+  ...['0aFF', '0x0AFF', '0a ff\r\n', '0A:FF', '0a-ff', '0x0a 0xff'].map((text) => [
+    'text.fromHex().hex()',
+    text,
+    '0aff',
+  ]),
+  ...['aff', '0g', 'a f', '-0a', '0x'].map((text) => [
+    'text.fromHex()',
+    text,
+    '!the string is not hex with two digits for each byte',
+  ]),
+  ...['+/8=', '-_8', '+/\r\n8=\n'].map((text) => ['text.fromBase64().hex()', text, 'fbff']),
+  ...['A', 'AA=', 'AA==AA==', 'A AA', 'AA*A'].map((text) => ['text.fromBase64()', text, '!the string is not base64']),
+  ['payload.data.fromBase64().int16be(1) / 100.0', '{"data":"Af84"}', '-2'],
+  ['[text.fromHex().int24be(0), text.fromHex().uint24le(0)]', 'fffffe', '[-2,16711679]'],
+  ['[text.fromHex().uint64be(0), text.fromHex().int64be(0)]', 'fffffffffffffffd', '[18446744073709551613,-3]'],
+  ['text.fromHex().float64le(0)', '000000000000f83f', '1.5'],
+  ['[bits(payload, 7, 1), bits(payload, 0, 4), bits(-1, 60, 4)]', '165', '[1,5,15]'],
+  ['bits(payload, 0, 1)', '1.5', '!bits needs an integer'],
+  ["[double(text.replace(',', '.')), text.replace(',', '$&'), text.replace('', '-')]", '1,5', '[1.5,"1$&5","-1-,-5-"]'],
+  ["[payload.find('n', 'temp').v, payload.find('v', 40).n]", SENML, '[21.5,"hum"]'],
+  ["payload.find('n', 'co2').v", SENML, "!the list has no item whose 'n' is 'co2'"],
+  [
+    "[has(payload.find('n', 'co2').v), has(payload.find('n', 'hum')), payload.find('n', 'co2').?v.orValue(0)]",
+    SENML,
+    '[false,true,0]',
+  ],
+  ["[has(payload.e.find('n', 'a').v), payload.?e.find('n', 'a').v.orValue(1)]", '{}', '[false,1]'],
+  ["payload.find('n', 'a')", '{}', '!expected list, found map'],
+  ['payload.DS18B20-1', '{"DS18B20-1":5}', "!no such field: DS18B20; write ['DS18B20-1'] instead of .DS18B20-1"],
+  ['payload.a.b', '{"a.b":5}', "!no such field: a; write ['a.b'] instead of .a.b"],
+] as [string, string, string][])('%s of %j gives %s', (expression, payload, expected) => {
+  expect(resultOf(expression, payload)).toBe(expected)
+})

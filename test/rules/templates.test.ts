@@ -27,3 +27,22 @@ test('a topic that is cut from the payload does not keep the whole text in memor
   expect(heapBytes() - before).toBeLessThan(10_000_000)
   expect(topics[7]).toBe('a-long-sensor-name-7')
 })
+
+test.each([
+  ['new/{topic[1:]}', 'old/a/b/c', 'new/a/b/c'],
+  ['new/{topic[1:]}', 'old', 'new'],
+  ['new/{topic[1:]}', 'old/', 'new/'],
+  ['new/{topic[1:]}/state', 'old', 'new/state'],
+  ['new/{topic[1:]}-x', 'old', 'new/-x'],
+  ['{topic[1:]}/state', 'old', 'state'],
+  ['{topic[:1]}/x/{topic[2:]}', 'a/b//d', 'a/x//d'],
+  ['{topic[-1:]}/{topic[1:-1]}', 'a/b/c/d', 'd/b/c'],
+  ['{topic[-1:]}/{topic[1:-1]}', 'a/b', 'b'],
+  ['{topic[1:]}', 'old', undefined],
+  ['{topic[1:]}', 'old/$x/y', undefined],
+])('%s moves %s to %s', (topic, from, to) => {
+  const rules = rulesOf({ set: { topic } })
+  const { verdict, message } = rules.evaluate(messageOf(from, ''), CONTEXT)
+  expect([verdict === 'pass' ? message.topic : undefined, rules.move(from, CONTEXT)?.topic]).toEqual([to, to])
+  expect(rules.gated).toContain('{topic[')
+})

@@ -24,8 +24,6 @@ export interface YamlDocument {
 const PROBLEMS_MAX = 100
 const TABS = 'tabs are not allowed as indentation; use spaces'
 const QUOTE_IT = 'put the value in straight quotes'
-/** A rule's condition would be negated by the loss of its `!`. For other keys, `! 123` is valid YAML for a text. */
-const CONDITION_KEYS: readonly unknown[] = ['when', 'require', 'changed']
 
 /**
  * Replacements for some error messages of the YAML parser. The originals either quote the file, which may hold secrets,
@@ -73,12 +71,6 @@ export function parseYaml(text: string, options: SchemaOptions = {}, tokensMax =
       if (node.anchor) anchors.add(node.anchor)
       const repeated = yaml().isMap(node) ? findRepeatedKey(node) : null
       if (repeated !== null) misread.push({ line: lineAt(repeated.range![0]), message: 'Map keys must be unique' })
-    },
-    Pair: (_key, { key, value }) => {
-      if (!yaml().isScalar(key) || !yaml().isScalar(value) || !CONDITION_KEYS.includes(key.value)) return
-      if (value.tag !== '!' || value.type !== 'PLAIN') return
-      const message = `YAML reads a leading ! as a tag, and removes it; ${QUOTE_IT}`
-      misread.push({ line: lineAt(value.range![0]), message })
     },
     Scalar: (_key, node) => {
       if (node.anchor) anchors.add(node.anchor)

@@ -1,7 +1,9 @@
+import { describeWarning, type RuleWarning } from '../../rules/contract.ts'
 import { apiRequest } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { show } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
+import { printFailure } from '../report-error.ts'
 import { formatLine } from '../table.ts'
 import { readRuleFile, type TenantChoice } from './file.ts'
 import { type Plan, planApply } from './plan.ts'
@@ -29,11 +31,13 @@ export async function applyRules(path: string, flags: ApplyFlags): Promise<numbe
   const { rules, changes, reordered } = plan
   const changed = reordered || changes.some(({ action }) => action !== 'unchanged' && action !== 'kept')
   const deleted = changes.filter(({ action }) => action === 'delete').map(({ name }) => name)
+  let warnings = list.rules.flatMap((entry) => describeAll(entry.rule.name, entry.warnings))
   if (changed && dryRun) {
     // A test of the draft makes the checks that only a node can make, such as for reserved topics, and stores nothing.
     const body = { rules, message: { topic: 'dry-run' } }
     const request = { to: 'check rules', params: { tenant }, body }
-    await file.locating(apiRequest(flags, 'POST /tenants/{tenant}/rule-tests', request))
+    const { steps } = await file.locating(apiRequest(flags, 'POST /tenants/{tenant}/rule-tests', request))
+    warnings = steps.flatMap((step) => describeAll(step.rule, step.warnings))
   } else if (changed) {
     if (deleted.length > 0 && !flags.yes)
       await confirmLoss(`This deletes rules of tenant ${tenant} (${deleted.join(', ')})`)
@@ -43,14 +47,22 @@ export async function applyRules(path: string, flags: ApplyFlags): Promise<numbe
       body: { rules, version: list.version },
       msMax: CHANGE_MS_MAX,
     }
-    warnOfUnreachable(await file.locating(apiRequest(flags, 'PUT /tenants/{tenant}/rules', request)))
+    const saved = await file.locating(apiRequest(flags, 'PUT /tenants/{tenant}/rules', request))
+    warnOfUnreachable(saved)
+    warnings = saved.warnings ?? []
   }
+  for (const warning of warnings) printFailure(`warning: ${warning}`)
   const summary = !changed
     ? `the rules of tenant ${tenant} are up to date`
     : dryRun
       ? `dry run: the rules of tenant ${tenant} were not changed`
       : `stored the rules of tenant ${tenant}`
   return show(flags, { tenant, dryRun, changed, reordered, changes }, () => formatPlan(plan) + formatLine(summary))
+}
+
+/** A node of release 0.3.0 sends no warnings. */
+function describeAll(rule: string, warnings: readonly RuleWarning[] = []): string[] {
+  return warnings.map((warning) => describeWarning(rule, warning))
 }
 
 function formatPlan({ rules, changes, reordered }: Plan): string {

@@ -6,6 +6,7 @@ import { decodeText, describeFileError, readTextFileSync } from '../../base/io/t
 import { parseYaml } from '../../base/io/yaml-document.ts'
 import { isMapping } from '../../base/mapping.ts'
 import { findStrayInFilter, strayWarnings } from '../../base/stray-characters.ts'
+import { reviewRuleYaml } from '../../config/rule-yaml.ts'
 import { parseRules } from '../../rules/compile.ts'
 import { InvalidRule, type RuleDefinition, type RuleProblem } from '../../rules/contract.ts'
 import { CommandError, usageError } from '../exit.ts'
@@ -50,12 +51,15 @@ export class RuleFile {
   readonly #text: string
   readonly #source: string
   readonly #document: Document
+  readonly #yamlWarnings: readonly string[]
   /** The path of the list in the document, or null if the document is one rule. */
   readonly #listPath: Path | null
 
   /** Throws a usage error for the first mistake. */
   constructor(text: string, source: string, choice: TenantChoice) {
-    const { document, problems } = parseYaml(text, { merge: true })
+    const parsed = parseYaml(text, { merge: true })
+    const { document } = parsed
+    const { problems, warnings } = reviewRuleYaml(parsed, document.get('rules', true) ?? document.contents, text)
     if (problems.length > 0) {
       const lines = problems.map(({ line, message }) => `${source}:${line}: not valid YAML: ${message}`)
       const needsQuotes = problems.some(
@@ -67,6 +71,7 @@ export class RuleFile {
     this.#text = text
     this.#source = source
     this.#document = document
+    this.#yamlWarnings = warnings.map(({ line, message }) => `${source}:${line}: ${message}`)
     const content = this.#content()
     const hasKey = isMapping(content) && 'rules' in content
     const isOneRule = isMapping(content) && !hasKey && ('name' in content || 'filter' in content)
@@ -106,12 +111,13 @@ export class RuleFile {
     }
   }
 
-  /** Returns a warning for each filter that looks mistyped, and would silently match nothing. */
+  /** Returns a warning for each value that YAML has probably altered, and each filter that looks mistyped. */
   warnings(): string[] {
-    return this.rules.flatMap(({ filter }, index) => {
+    const ofFilters = this.rules.flatMap(({ filter }, index) => {
       const place = this.#where(this.#find(this.#pathOf(index, 'filter')).offset)
       return strayWarnings('topic filter', filter, findStrayInFilter).map((warning) => `${place}: ${warning}`)
     })
+    return [...this.#yamlWarnings, ...ofFilters]
   }
 
   #content(): unknown {

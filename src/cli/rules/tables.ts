@@ -2,6 +2,7 @@ import { formatAge, formatLine, formatTable } from '../table.ts'
 import { formatWarnings } from '../typed-names.ts'
 import { fieldsOf } from './plan.ts'
 import type { RuleDetail, RuleList } from './stored.ts'
+import { describeProblem } from './trace.ts'
 
 type Entry = RuleList['rules'][number]
 
@@ -13,6 +14,7 @@ const COUNTERS: readonly (readonly [keyof Entry['counters'], string])[] = [
   ['dropped', 'dropped'],
   ['setAside', 'set aside'],
   ['refused', 'refused'],
+  ['warnings', 'warnings'],
   ['errors', 'errors'],
 ]
 const TITLES = COUNTERS.map(([, label]) => label.toUpperCase().replace(' ', '-'))
@@ -23,19 +25,21 @@ export function formatRules({ rules, unreachable }: RuleList): string {
     entry.rule.name,
     stateOf(entry),
     entry.source,
-    ...COUNTERS.map(([key]) => String(entry.counters[key])),
+    ...COUNTERS.map(([key]) => String(entry.counters[key] ?? 0)),
     entry.rule.filter,
   ])
-  const notes = rules.flatMap(({ rule, broken, lastError }) => [
+  const notes = rules.flatMap(({ rule, broken, lastError, lastWarning, warnings = [] }) => [
     ...(broken === null ? [] : [`rule ${rule.name} is broken: ${broken}`]),
     ...(lastError === null ? [] : [`last error of ${rule.name}: ${describeError(lastError)}`]),
+    ...(lastWarning ? [`last warning of ${rule.name}: ${describeError(lastWarning)}`] : []),
+    ...warnings.map((warning) => `warning for ${rule.name}: ${describeProblem(warning)}`),
   ])
   const table = formatTable([['NAME', 'STATE', 'SOURCE', ...TITLES, 'FILTER'], ...rows], new Set(TITLES))
   return table + notes.map(formatLine).join('') + formatUnreachable(unreachable)
 }
 
 export function formatRule(entry: RuleDetail): string {
-  const { rule, source, broken, counters, lastError, unreachable } = entry
+  const { rule, source, broken, counters, lastError, lastWarning, warnings = [], unreachable } = entry
   const fields = fieldsOf(rule).filter(([field]) => field !== 'enabled')
   const definition = fields.flatMap(([field, value]) => {
     const lines = (field === 'orEvery' ? `${value}s` : String(value)).trimEnd().split('\n')
@@ -47,8 +51,10 @@ export function formatRule(entry: RuleDetail): string {
       [''],
       ['state', broken === null ? stateOf(entry) : `broken: ${broken}`],
       ['source', source],
-      ...COUNTERS.map(([key, label]) => [label, String(counters[key])]),
+      ...COUNTERS.map(([key, label]) => [label, String(counters[key] ?? 0)]),
       ['last error', lastError === null ? '-' : describeError(lastError)],
+      ['last warning', lastWarning ? describeError(lastWarning) : '-'],
+      ...warnings.map((warning) => ['warning', describeProblem(warning)]),
     ].map(([label = '', value = '']) => [label, value]),
   )
   return table + formatUnreachable(unreachable)

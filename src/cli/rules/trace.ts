@@ -1,5 +1,5 @@
 /** Formats the result of `flockmq rules test`: one block for each rule, and then what would be published. */
-import type { StepOutcome } from '../../rules/contract.ts'
+import type { RuleWarning, StepOutcome } from '../../rules/contract.ts'
 import type { Sample, ShownMessage, ShownStep, TestResult } from '../../rules/sample.ts'
 import { formatLine } from '../table.ts'
 
@@ -39,11 +39,15 @@ export function formatTrace(sample: Sample, { outcome, reason, message, outputs,
   return lines.map(formatLine).join('')
 }
 
-function detailsOf({ values, error, message, outputs }: ShownStep, before: ShownMessage): string[] {
-  const position = error?.position == null ? '' : ` at position ${error.position}`
+export function describeProblem({ field, position, message }: RuleWarning): string {
+  return `${field}${position === null ? '' : ` at position ${position}`}: ${message}`
+}
+
+function detailsOf({ values, error, warnings = [], message, outputs }: ShownStep, before: ShownMessage): string[] {
   return [
     ...values.map(({ field, value }) => `${field}: ${value}`),
-    ...(error === null ? [] : [`error in ${error.field}${position}: ${error.message}`]),
+    ...(error === null ? [] : [`error in ${describeProblem(error)}`]),
+    ...warnings.map((warning) => `warning in ${describeProblem(warning)}`),
     ...(message === null ? [] : changesOf(before, message)),
     ...outputs.map((output) => `publish: ${output.topic} ${payloadOf(output)}`),
   ]

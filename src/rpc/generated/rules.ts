@@ -40,6 +40,8 @@ export interface LocalRule {
   refused: number
   errors: number
   lastError: LastRuleError | null
+  warnings: number
+  lastWarning: LastRuleError | null
 }
 
 export interface LastRuleError {

@@ -8,13 +8,13 @@ import type { MessageCheck } from '../../mqtt/index.ts'
 import type { LastRuleError, RulesRpc } from '../../rpc/generated/rules.ts'
 import type { ServiceClient, UnreachableNode } from '../../rpc/index.ts'
 import { compileRules, parseRules } from '../compile.ts'
-import type { RuleDefinition, RuleHost } from '../contract.ts'
+import { describeWarning, type RuleDefinition, type RuleHost, type RuleWarning } from '../contract.ts'
 import { readDefinitions } from '../definition.ts'
 import { type Sample, type TestResult, testRules } from '../sample.ts'
 import type { ListedRule, RuleCatalog, TenantRules } from './catalog.ts'
 import { CompileTime } from './compile-time.ts'
 import { checkTogether, writeList } from './lists.ts'
-import { keyOf, listOf, RULES_GATE, RULES_SECTION, readableRules, type StoredRule } from './records.ts'
+import { FUNCTIONS_GATE, keyOf, listOf, RULES_GATE, RULES_SECTION, readableRules, type StoredRule } from './records.ts'
 import { NODES_MS_MAX } from './rpc.ts'
 import { type Counts, sumOf } from './statistics.ts'
 
@@ -34,11 +34,14 @@ export interface RuleEntry extends Omit<ListedRule, 'rule'> {
   rule: RuleDefinition
   counters: Counts
   lastError: { time: number; topic: string; field: string; message: string } | null
+  lastWarning: RuleEntry['lastError']
+  warnings: RuleWarning[]
 }
 
 export interface Saved {
   version: number
   names: string[]
+  warnings: string[]
   unreachable: string[]
 }
 
@@ -83,9 +86,19 @@ export class RuleAdmin {
     const reports = answers.flatMap(({ answer }) => answer.rules)
     const rules = compiled.listed.map(({ rule, source, broken }, index) => {
       const own = reports.filter(({ name }) => name === compiled.set.definitions[index]!.name)
-      const [last] = own.flatMap(({ lastError }) => lastError ?? []).sort((a, b) => b.timeMs - a.timeMs)
-      const lastError = last === undefined ? null : showError(last, showsPayload)
-      return { rule: rule as RuleDefinition, source, broken, counters: sumOf(own), lastError }
+      const latest = (key: 'lastError' | 'lastWarning') => {
+        const [last] = own.flatMap((report) => report[key] ?? []).sort((a, b) => b.timeMs - a.timeMs)
+        return last === undefined ? null : showError(last, showsPayload)
+      }
+      return {
+        rule: rule as RuleDefinition,
+        source,
+        broken,
+        warnings: [...compiled.set.warnings[index]!],
+        counters: sumOf(own),
+        lastError: latest('lastError'),
+        lastWarning: latest('lastWarning'),
+      }
     })
     return { version, rules, unreachable: namesOf(silent) }
   }
@@ -162,7 +175,9 @@ export class RuleAdmin {
     }
     await checkpoint()
     const { set } = compiled ?? catalog.build(tenant, [])
-    return testRules(set, sample, civilNow(clock), (message, isBuiltIn) => check(tenant, message, isBuiltIn))
+    return await this.#compileTime.run(tenant, () =>
+      testRules(set, sample, civilNow(clock), (message, isBuiltIn) => check(tenant, message, isBuiltIn)),
+    )
   }
 
   #parse(tenant: TenantId, given: unknown): Promise<RuleDefinition[]> {
@@ -214,7 +229,8 @@ export class RuleAdmin {
         change(() => (stored === null ? [] : readableRules(stored.value))),
       )
       // Every process will compile the new list, also after a deletion. Compiling it here charges that cost.
-      await this.#compileTime.run(tenant, () => this.#build(tenant, rules))
+      const { set } = await this.#compileTime.run(tenant, () => this.#build(tenant, rules))
+      if (set.gated !== null) await meta.requireGate(FUNCTIONS_GATE, `Cannot store a rule with ${set.gated} yet`)
       const list = rules.length === 0 ? null : listOf(rules)
       const revision = await writeList(meta, { section: RULES_SECTION, tenant, expected }, list)
       if (revision === null) continue
@@ -224,7 +240,10 @@ export class RuleAdmin {
         ...rules,
         ...catalog.builtIn(tenant),
       ].map(({ name }) => name)
-      return { version: list === null ? 0 : revision, names, unreachable: namesOf(silent) }
+      const warnings = set.definitions.flatMap(({ name }, index) =>
+        set.warnings[index]!.map((each) => describeWarning(name, each)),
+      )
+      return { version: list === null ? 0 : revision, names, warnings, unreachable: namesOf(silent) }
     }
     throw new BrokerError('UNAVAILABLE', 'Cannot store the rules while other requests keep changing them: retry')
   }

@@ -1,8 +1,8 @@
 import { sectionStage } from '../../admin/backup/stages/section.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { parseRules } from '../compile.ts'
+import { gatedIn, parseRules } from '../compile.ts'
 import { checkSize, clusterLimit } from './lists.ts'
-import { LIST_NAME, RULES_GATE, RULES_SECTION, readableRules } from './records.ts'
+import { FUNCTIONS_GATE, LIST_NAME, RULES_GATE, RULES_SECTION, readableRules } from './records.ts'
 
 /** Throws if a stored list is damaged, too large, or has a rule that this version cannot compile. */
 export function checkList({ value }: { value: Uint8Array }): void {
@@ -18,6 +18,14 @@ export const RULES_BACKUP = sectionStage({
   field: 13,
   code: 11,
   gate: RULES_GATE,
+  gatesOf: ({ value }) => {
+    try {
+      return gatedIn(readableRules(value)) === null ? [] : [FUNCTIONS_GATE]
+    } catch {
+      // `check` reports the mistake, with the record's name.
+      return []
+    }
+  },
   limits: [clusterLimit(RULES_SECTION)],
   check: (record) => {
     if (record.name !== LIST_NAME) throw new BrokerError('INVALID_ARGUMENT', `its name must be "${LIST_NAME}"`)

@@ -133,15 +133,17 @@ export class RuleCatalog {
   #compile(tenant: TenantId): TenantRules | null {
     const { statistics, log } = this.#parts
     const { set, listed } = this.build(tenant, this.stored(tenant, 'api'))
-    for (const { rule, broken: reason } of listed) {
+    for (const [index, { rule, broken: reason }] of listed.entries()) {
+      for (const { field, message } of set.warnings[index]!)
+        log.warn({ tenant, rule: rule.name, field, reason: message }, 'A stored rule may have a mistake')
       if (reason !== null) log.error({ tenant, rule: rule.name, reason }, 'Cannot run a stored rule')
     }
-    const failed = statistics.attach(tenant, set)
+    const { failed, warned } = statistics.attach(tenant, set)
     const { state } = this.#parts.local
     const version = Object.values(SECTIONS)
       .map((section) => state.setting(section, keyOf(tenant))?.version ?? 0)
       .join()
-    return listed.length === 0 ? null : { set, listed, failed, version }
+    return listed.length === 0 ? null : { set, listed, failed, warned, version }
   }
 
   #forgetOldestBuiltIn(): void {

@@ -1,10 +1,10 @@
 import type { Clock } from '../../base/clock.ts'
 
-/** The share of a node's time that one tenant's requests may spend on compiling rules. */
+/** The share of a node's time that one tenant's requests may spend on compiling and testing rules. */
 const SHARE = 0.1
 
 /**
- * Paces the requests that compile rules. The largest list takes about 200 ms, and every process compiles a saved list
+ * Paces the requests that compile or test rules. The largest list takes about 200 ms, and every process compiles a saved list
  * again, so a tenant that saved or tested it in a loop would stall the cluster. An ordinary list takes about 1 ms.
  */
 export class CompileTime {

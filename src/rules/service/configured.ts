@@ -9,8 +9,9 @@ import { rulesByTenant } from '../../config/schema-rules.ts'
 import type { MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Setting } from '../../kv/meta/index.ts'
 import type { ServiceConfiguration } from '../../services/descriptor.ts'
-import { compileRules, parseRules } from '../compile.ts'
+import { compileRules, gatedIn } from '../compile.ts'
 import type { RuleDefinition, RuleHost } from '../contract.ts'
+import { readDefinitions } from '../definition.ts'
 import type { RuleCatalog } from './catalog.ts'
 import { checkSize, checkTogether, writeList } from './lists.ts'
 import {
@@ -18,6 +19,7 @@ import {
   decodeList,
   digestOf,
   encodeList,
+  FUNCTIONS_GATE,
   keyOf,
   listOf,
   RULES_GATE,
@@ -36,7 +38,8 @@ export interface ConfiguredParts {
 }
 
 const CHECK_MS = 500
-const CLOSED = `the feature gate "${RULES_GATE}" is not open: it opens once the cluster has formed and every node supports it, unless the gates are held (see \`flockmq gates\`)`
+const closed = (gate: string): string =>
+  `the feature gate "${gate}" is not open: it opens once the cluster has formed and every node supports it, unless the gates are held (see \`flockmq gates\`)`
 
 /**
  * Stores the rules of this node's configuration file in the cluster. The stored list records what each node's file last
@@ -49,6 +52,8 @@ export class ConfiguredRules implements ServiceConfiguration {
   readonly #tasks: RetriedTasks
   readonly #onApplied: (() => void)[] = []
   #files = new Map<TenantId, RuleDefinition[]>()
+  /** For each tenant, what its rules use that needs {@link FUNCTIONS_GATE}. */
+  #gated = new Map<TenantId, string | null>()
   /** Null until the configuration is known, after the stop, and always in a worker process. */
   #unwatch: (() => void) | null = null
 
@@ -58,7 +63,7 @@ export class ConfiguredRules implements ServiceConfiguration {
     this.#timer = new DeadlineTimer(clock, () => this.#reconcile())
     this.#tasks = new RetriedTasks({
       clock,
-      blocked: () => (meta.state.isOpen(RULES_GATE) ? null : CLOSED),
+      blocked: () => (meta.state.isOpen(RULES_GATE) ? null : closed(RULES_GATE)),
       warn: (task, reason) =>
         log.warn({ task, reason }, 'Cannot apply the rules of the configuration file yet: retrying'),
       attempted: () => this.#schedule(0),
@@ -67,6 +72,7 @@ export class ConfiguredRules implements ServiceConfiguration {
 
   apply(config: Config): void {
     this.#files = definitionsOf(config)
+    this.#gated = new Map([...this.#files].map(([tenant, rules]) => [tenant, gatedIn(rules)]))
     this.#unwatch ??= this.#parts.local.watch((change) => {
       const section = change.type === 'setting' ? change.setting.section : 'section' in change ? change.section : null
       if (section === CONFIGURED_SECTION || change.type === 'gate' || change.type === 'gone') this.#schedule(0)
@@ -75,11 +81,11 @@ export class ConfiguredRules implements ServiceConfiguration {
   }
 
   async applied(msMax: number): Promise<void> {
-    const { clock, log, meta } = this.#parts
+    const { clock, log } = this.#parts
     if (this.#pending().length > 0)
       await within(clock, msMax, new Promise<void>((resolve) => this.#onApplied.push(resolve)))
     if (this.#pending().length > 0) {
-      const reason = meta.state.isOpen(RULES_GATE) ? 'they could not be stored in the cluster so far' : CLOSED
+      const reason = this.#heldBack() ?? 'they could not be stored in the cluster so far'
       log.warn({ reason }, 'The rules of the configuration file are not in effect yet')
     }
     for (const warning of this.#differences()) log.warn({}, `Configuration: ${warning}`)
@@ -104,8 +110,8 @@ export class ConfiguredRules implements ServiceConfiguration {
   }
 
   warnings(): string[] {
-    const isHeld = this.#files.size > 0 && !this.#parts.meta.state.isOpen(RULES_GATE)
-    return isHeld ? [`rules: not in effect, because ${CLOSED}`] : this.#differences()
+    const reason = this.#files.size > 0 ? this.#heldBack() : null
+    return reason === null ? this.#differences() : [`rules: not in effect, because ${reason}`]
   }
 
   stop(): void {
@@ -113,6 +119,19 @@ export class ConfiguredRules implements ServiceConfiguration {
     this.#unwatch = null
     this.#timer.cancel()
     for (const resolve of this.#onApplied.splice(0)) resolve()
+  }
+
+  /** Returns why a feature gate keeps some of the file's rules from being stored, or null. */
+  #heldBack(): string | null {
+    if (!this.#parts.meta.state.isOpen(RULES_GATE)) return closed(RULES_GATE)
+    const tenant = [...this.#gated.keys()].find((each) => this.#awaitsFunctions(each))
+    return tenant === undefined
+      ? null
+      : `tenant "${tenant}" uses ${this.#gated.get(tenant)}, and ${closed(FUNCTIONS_GATE)}`
+  }
+
+  #awaitsFunctions(tenant: TenantId): boolean {
+    return Boolean(this.#gated.get(tenant)) && !this.#parts.meta.state.isOpen(FUNCTIONS_GATE)
   }
 
   /** Returns a warning for each tenant whose running rules come from another node's file. */
@@ -134,8 +153,9 @@ export class ConfiguredRules implements ServiceConfiguration {
     const pending = this.#pending()
     // The digest is part of the task's name, so that a new change does not wait for the retry delay of the previous one.
     const nameOf = (tenant: TenantId) => `${tenant} (${digestOf(this.#files.get(tenant) ?? [])})`
+    const storable = pending.filter((tenant) => !this.#awaitsFunctions(tenant))
     this.#tasks.reconcile(
-      new Map(pending.map((tenant) => [nameOf(tenant), { delayMs: 0, run: () => this.#store(tenant) }])),
+      new Map(storable.map((tenant) => [nameOf(tenant), { delayMs: 0, run: () => this.#store(tenant) }])),
     )
     if (pending.length > 0) this.#schedule(CHECK_MS)
     else for (const resolve of this.#onApplied.splice(0)) resolve()
@@ -174,7 +194,7 @@ export class ConfiguredRules implements ServiceConfiguration {
       const stored = await meta.read(CONFIGURED_SECTION, keyOf(tenant))
       const rules = this.#files.get(tenant) ?? []
       const next = this.#next(rules, stored)
-      if (next === undefined || this.#unwatch === null) return
+      if (next === undefined || this.#unwatch === null || this.#awaitsFunctions(tenant)) return
       // A conflict means that another node has stored its file, which each does once, so the loop ends.
       if (
         (await writeList(meta, { section: CONFIGURED_SECTION, tenant, expected: stored?.version ?? 0 }, next)) === null
@@ -193,5 +213,5 @@ function listIn(stored: Setting | null): RuleList {
 
 function definitionsOf({ rules }: Config): Map<TenantId, RuleDefinition[]> {
   const lists = [...rulesByTenant(rules)]
-  return new Map(lists.map(([tenant, list]) => [tenant as TenantId, parseRules(list.map(({ rule }) => rule))]))
+  return new Map(lists.map(([tenant, list]) => [tenant as TenantId, readDefinitions(list.map(({ rule }) => rule))]))
 }

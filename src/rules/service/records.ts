@@ -12,6 +12,8 @@ import { isMapping } from '../../base/mapping.ts'
 import { RULE_LANGUAGE_VERSION } from '../contract.ts'
 
 export const RULES_GATE = 'rules'
+/** A node without this gate would take a rule with a newer function for broken, and refuse its messages. */
+export const FUNCTIONS_GATE = 'rule-functions'
 /** The rules that were written through the API. */
 export const RULES_SECTION = 'rules'
 /** The rules from the nodes' configuration files. */

@@ -28,10 +28,21 @@ export const IF_VERSION = Type.Integer({
   description: 'The `version` that was read. If the list has changed since then, the request fails with 409.',
 })
 
+const PROBLEM = object({ field: TEXT, position: orNull('integer'), message: TEXT })
+const LAST_PROBLEM = nullable(
+  object({
+    time: field('integer', 'Unix time in ms.'),
+    topic: field('string', 'The topic as the publisher sent it.'),
+    field: TEXT,
+    message: field('string', 'For the role `read`, it has nothing from the payload.'),
+  }),
+)
+
 const ENTRY = {
   rule: RULE,
   source: choice(['file', 'api', 'built-in'], { description: 'Only rules from `api` can be changed here.' }),
   broken: orNull('string', 'Why the rule does not run as written.'),
+  warnings: list(PROBLEM, 'Likely mistakes in the definition.'),
   counters: object(
     {
       matched: field('integer', 'Messages that matched the filter.'),
@@ -42,17 +53,12 @@ const ENTRY = {
       setAside: field('integer'),
       refused: field('integer'),
       errors: field('integer'),
+      warnings: field('integer', 'Messages with a doubtful result, as from comparing text with a number.'),
     },
     { description: 'Sums over all running processes, since each started or the rule was last changed.' },
   ),
-  lastError: nullable(
-    object({
-      time: field('integer', 'Unix time in ms.'),
-      topic: field('string', 'The topic as the publisher sent it.'),
-      field: TEXT,
-      message: field('string', 'For the role `read`, it has nothing from the payload.'),
-    }),
-  ),
+  lastError: LAST_PROBLEM,
+  lastWarning: LAST_PROBLEM,
 }
 const COUNTED = { version: VERSION, unreachable: list(TEXT, 'The nodes that are missing from the counters.') }
 
@@ -65,6 +71,7 @@ export const TENANTS = object({
 export const SAVED = {
   version: VERSION,
   names: list(TEXT, 'The rules from the file and the API, in their running order.'),
+  warnings: list(TEXT, 'Likely mistakes in these rules.'),
   unreachable: list(TEXT, 'The nodes that did not confirm within a second that they apply the change.'),
 }
 
@@ -119,7 +126,8 @@ export const TEST_RESULT = object({
         'not-reached',
       ]),
       values: list(object({ field: TEXT, value: TEXT }), 'The value of each evaluated expression, as JSON text.'),
-      error: nullable(object({ field: TEXT, position: orNull('integer'), message: TEXT })),
+      error: nullable(PROBLEM),
+      warnings: list(PROBLEM, 'Likely mistakes in the definition, and doubtful results for this message.'),
       message: nullable(object(MESSAGE), 'The message after this rule, if the rule changed it.'),
       outputs: list(object(MESSAGE)),
     }),

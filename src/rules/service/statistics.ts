@@ -2,7 +2,8 @@ import { civilNow } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { MetricSink } from '../../base/metrics.ts'
 import type { LastRuleError, LocalRule } from '../../rpc/generated/rules.ts'
-import type { RuleCounters, RuleFailure, RuleSet } from '../contract.ts'
+import type { RuleCounters, RuleSet } from '../contract.ts'
+import type { RunningRules } from './step.ts'
 
 /** The name of each counter in the API and in RPC, with its name in the evaluator. */
 const COUNTERS = {
@@ -14,6 +15,7 @@ const COUNTERS = {
   setAside: 'setAside',
   refused: 'refused',
   errors: 'errors',
+  warnings: 'warnings',
 } as const satisfies Record<string, keyof RuleCounters>
 
 export type Counts = Record<keyof typeof COUNTERS, number>
@@ -27,6 +29,7 @@ interface Tracked {
   definition: string
   counters: RuleCounters
   lastError: LastRuleError | null
+  lastWarning: LastRuleError | null
 }
 
 export function sumOf(all: readonly Counts[]): Counts {
@@ -48,22 +51,27 @@ export class RuleStatistics {
     this.#clock = clock
   }
 
-  /** Tracks a tenant's newly compiled rules. Returns the function that records an error of one of them. */
-  attach(tenant: string, set: RuleSet): (failure: RuleFailure, topic: string) => void {
+  /** Tracks a tenant's newly compiled rules. Returns the functions that record their errors and warnings. */
+  attach(tenant: string, set: RuleSet): Pick<RunningRules, 'failed' | 'warned'> {
     const before = this.#tenants.get(tenant)
     const rules = set.definitions.map((rule, index): [string, Tracked] => {
       const definition = JSON.stringify(rule)
       const kept = before?.get(rule.name)
       if (kept?.definition !== definition)
-        return [rule.name, { definition, counters: set.counters[index]!, lastError: null }]
+        return [rule.name, { definition, counters: set.counters[index]!, lastError: null, lastWarning: null }]
       before!.delete(rule.name)
       set.counters[index] = kept.counters
       return [rule.name, kept]
     })
     this.detach(tenant)
     this.#tenants.set(tenant, new Map(rules))
-    return ({ ruleIndex, field, message, redacted }, topic) => {
-      rules[ruleIndex]![1].lastError = { timeMs: civilNow(this.#clock), topic, field, message, redacted }
+    return {
+      failed: ({ ruleIndex, field, message, redacted }, topic) => {
+        rules[ruleIndex]![1].lastError = { timeMs: civilNow(this.#clock), topic, field, message, redacted }
+      },
+      warned: (ruleIndex, { field, message }, topic) => {
+        rules[ruleIndex]![1].lastWarning = { timeMs: civilNow(this.#clock), topic, field, message, redacted: message }
+      },
     }
   }
 
@@ -79,10 +87,15 @@ export class RuleStatistics {
 
   of(tenant: string): LocalRule[] {
     const cut = (text: string) => text.slice(0, ERROR_LENGTH_MAX).replace(/\p{Cs}/gu, '')
+    const shown = (error: LastRuleError | null) =>
+      error && { ...error, topic: cut(error.topic), message: cut(error.message) }
     return [...(this.#tenants.get(tenant) ?? [])].map(([name, tracked]) => {
-      const { lastError: error } = tracked
-      const lastError = error && { ...error, topic: cut(error.topic), message: cut(error.message) }
-      return { name, ...countsOf(tracked), lastError }
+      return {
+        name,
+        ...countsOf(tracked),
+        lastError: shown(tracked.lastError),
+        lastWarning: shown(tracked.lastWarning),
+      }
     })
   }
 
@@ -92,7 +105,7 @@ export class RuleStatistics {
     for (const rules of this.#tenants.values()) {
       for (const { counters } of rules.values()) for (const name of NAMES) total[name] += counters[COUNTERS[name]]
     }
-    const { matched, outputs, errors, skipped, changed, dropped, setAside, refused } = total
+    const { matched, outputs, errors, warnings, skipped, changed, dropped, setAside, refused } = total
     sink.counter('flockmq_rule_matches_total', "Messages that matched a rule's filter, once for each rule", matched)
     for (const [result, count] of Object.entries({ skipped, changed, dropped, set_aside: setAside, refused })) {
       sink.counter('flockmq_rule_results_total', 'What rules did with the messages that they matched', count, {
@@ -101,5 +114,10 @@ export class RuleStatistics {
     }
     sink.counter('flockmq_rule_outputs_total', 'Messages that rules published', outputs)
     sink.counter('flockmq_rule_errors_total', 'Times that a rule could not be evaluated', errors)
+    sink.counter(
+      'flockmq_rule_warnings_total',
+      'Times that a rule had a doubtful result, as from comparing text with a number',
+      warnings,
+    )
   }
 }

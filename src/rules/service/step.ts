@@ -6,7 +6,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import type { MessageCheck, Move, Output, Problem, PublishContext, Router, RulesRow, Ruling } from '../../mqtt/index.ts'
 import { NO_VALUE } from '../../retain/index.ts'
-import type { RuleContext, RuleFailure, RuleHost, RuleOutput, RuleResult, RuleSet } from '../contract.ts'
+import type { RuleContext, RuleFailure, RuleHost, RuleOutput, RuleResult, RuleSet, RuleWarning } from '../contract.ts'
 import { isBuiltInName } from '../sparkplug.ts'
 import type { ChangeFilter } from './change-filter.ts'
 import type { Candidate } from './held-message.ts'
@@ -23,6 +23,7 @@ export interface RunningRules {
   readonly version: string
   /** Records when a rule failed, and the topic that was sent. */
   failed(failure: RuleFailure, topic: string): void
+  warned(ruleIndex: number, warning: RuleWarning, topic: string): void
 }
 
 export function ruleHost(router: Pick<Router, 'topics'>, tenant: TenantId): RuleHost {
@@ -67,6 +68,7 @@ export class RulesStep implements RulesRow {
     current.user = user
     const result = rules.set.evaluate(input, current)
     for (const failure of result.failures) rules.failed(failure, input.topic)
+    for (const { ruleIndex, warning } of result.warnings) rules.warned(ruleIndex, warning, input.topic)
     const { verdict } = result
     const message = verdict === 'pass' || verdict === 'set-aside' ? result.message : null
     const problem = message === null || message === input ? null : check(tenant, message, false)

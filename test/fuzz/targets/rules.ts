@@ -18,6 +18,8 @@ const SAMPLES = [
   ["payload.?q.orValue(1) in [1, 'a']", '{payload.s}/{topic}', "payload.l[payload.n].b == null ? text : b'\\xff'"],
   ['size(bytes) > 3', '{clientId}', 'bytes.slice(1, 4).hex() + string(bytes.int16be(payload.n))'],
   ["type(payload.m) == 'map'", '{payload.id}', "[int(payload.a), payload.s.split('-'), json(item).substring(1)]"],
+  ["has(payload.l.find('b', null))", '{payload.id % payload.n}', "bits('0a ff 01'.fromHex().int24le(0), 1, 9)"],
+  ['payload.a-1 != payload.s', 'o/{topic[1:]}', "payload.s.replace('-', 'AA').fromBase64() + b'é'"],
   ['true', 'o', 'payload'],
 ]
 
@@ -27,7 +29,7 @@ export const target: FuzzTarget = {
     const [when, topic = 'o', payload, ...rest] = input.toString().split('\n')
     const publish = { topic, payload, userProperties: { p: topic } }
     const rules = rulesOf({ when, forEach: 'payload.?l.orValue([0])', publish })
-    const levelsMax = topic.split('/').length + topic.split('{topic}').length - 1
+    const levelsMax = topic.split('/').length + topic.split(/\{topic(?:\[[-\d]*:[-\d]*\])?\}/).length - 1
     for (const message of [messageOf('a/b', rest.join('\n')), messageOf('a/b', '', { retain: true })]) {
       const result = rules.evaluate(message, CONTEXT)
       assert.deepEqual(rules.trace(message, CONTEXT).result, result)

@@ -31,7 +31,7 @@ async function start(rule: object, options: HarnessOptions = {}, isBuiltIn = fal
     catchUp: async () => true,
   })
   const rules = new RulesStep(
-    () => ({ set, version: '1', failed() {} }),
+    () => ({ set, version: '1', failed() {}, warned() {} }),
     new ChangeFilter(memory, systemClock),
     systemClock,
   )

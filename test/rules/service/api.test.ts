@@ -213,3 +213,21 @@ test("whether a rule is broken follows the tenant's topic limits", async () => {
   expect(await withLevels(4)).toBeNull()
   expect(whenLowered).toContain('topic limits')
 })
+
+test('warnings are returned on saving, shown in a test, and counted without the payload', async () => {
+  const path = '/tenants/default/rules'
+  const rule = { name: 'hot', filter: 'w/#', when: "payload.t > '37'", publish: { topic: '$delayed/5/{topic[1:]}' } }
+  const saved = await call('PUT', path, { rules: [rule] })
+  expect(saved.body.warnings).toEqual([expect.stringContaining('Rule "hot", publish.topic: a rule cannot publish to')])
+  const message = { topic: 'w/1', payload: '{"t":"100.5"}' }
+  const { steps } = (await call('POST', '/tenants/default/rule-tests', { message })).body
+  expect(steps).toMatchObject([{ result: 'skipped', warnings: [{ field: 'publish.topic' }, { field: 'when' }] }])
+  await (await connect(broker.port)).publishAsync(message.topic, message.payload, { qos: 1 })
+  const { body } = await as('read')('GET', path)
+  expect(ajv.validate(closed(RULES), body) || ajv.errors).toBe(true)
+  expect(body.rules[0]).toMatchObject({
+    warnings: [{ field: 'publish.topic' }],
+    counters: { skipped: 1, warnings: 1, errors: 0 },
+    lastWarning: { topic: 'w/1', field: 'when', message: expect.not.stringContaining('100.5') },
+  })
+})

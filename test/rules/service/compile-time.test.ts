@@ -1,6 +1,9 @@
 import { setImmediate as settle } from 'node:timers/promises'
 import { expect, test } from 'vitest'
+import type { TenantId } from '../../../src/base/ids.ts'
+import { type AdminParts, RuleAdmin } from '../../../src/rules/service/admin.ts'
 import { CompileTime } from '../../../src/rules/service/compile-time.ts'
+import { rulesOf } from '../core.ts'
 
 test("a tenant's requests compile for a tenth of the time, also if they fail, and do not delay another tenant", async () => {
   let nowMs = 0
@@ -30,4 +33,27 @@ test("a tenant's requests compile for a tenth of the time, also if they fail, an
   }
   expect(began).toEqual(['a 0', 'b 200', 'a 2000', 'a 4000'])
   expect(await results).toEqual(Array(4).fill('a mistake'))
+})
+
+test('a test of the stored rules waits until the previous one is paid for', async () => {
+  let nowMs = 0
+  const timers: [ms: number, fire: () => void][] = []
+  const admin = new RuleAdmin({
+    clock: {
+      now: () => nowMs,
+      monotonic: () => nowMs,
+      after: (ms: number, fire: () => void) => timers.push([ms, fire]),
+    },
+    catalog: { of: () => ({ set: rulesOf({ publish: { topic: 'b' } }) }) },
+    hostOf: () => ({ topicProblem: () => null }),
+    check: () => {
+      nowMs += 40
+      return null
+    },
+  } as unknown as AdminParts)
+  const results = Promise.all([1, 2].map(() => admin.test('a' as TenantId, { topic: 'a' }, undefined, async () => {})))
+  await settle()
+  expect([nowMs, timers.map(([ms]) => ms)]).toEqual([40, [360]])
+  timers[0]![1]()
+  expect(await results).toMatchObject([{ outcome: 'passed' }, { outcome: 'passed' }])
 })

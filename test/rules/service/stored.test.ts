@@ -212,3 +212,20 @@ test('a file waits for the gate with a warning, and its rule hides an API rule o
     { rule: { name: 'a' }, source: 'api', broken: expect.stringContaining('configuration file') },
   ])
 })
+
+test('a newer function waits for its gate, in a file and in a restore', async () => {
+  const { apply, start, names } = cluster()
+  apply(GATE)
+  const node = await start('n1', ['old'])
+  const rules = [{ name: 'new', filter: '#', set: { payload: 'text.fromHex()' } }]
+  node.apply({ rules } as unknown as Config)
+  await node.applied(20)
+  expect([names(), node.warnings()]).toEqual([['old'], [expect.stringMatching(/fromHex.*"rule-functions"/)]])
+  apply({ type: 'gate', gate: 'rule-functions' })
+  await node.applied(60_000)
+  expect([names(), node.warnings()]).toEqual([['new'], []])
+  const gates = [[dropRule('a')], rules].map((list) =>
+    rulesService.backup.requiredGates!([{ type: 'rules', value: encodeList(listOf(list)) }] as never),
+  )
+  expect(gates).toEqual([['rules'], ['rules', 'rule-functions']])
+})

@@ -21,6 +21,8 @@ export interface SectionBackup extends Pick<RecordType, 'field' | 'label'> {
   code: number
   /** The section is exported and restored only while this feature gate is open. */
   gate: string
+  /** Returns the further gates that must be open to restore a record. */
+  gatesOf?(record: SectionRecord): string[]
   /** The limits that the section's other writes obey. A restore fails at the first record that would exceed one. */
   limits?: readonly CountLimit[]
   /** Throws if the record must not be stored. Only the message of a BrokerError is shown, as others may quote the value. */
@@ -83,7 +85,9 @@ export function sectionStage(declared: SectionBackup): BackupStage {
           step.add({ type: type.name, tenant, name, value: toBackup(value) } as BackupRecord)
         }),
     },
-    requiredGates: (records) => (records.some(isOwn) ? [gate] : []),
+    requiredGates: (records) => [
+      ...new Set(records.filter(isOwn).flatMap((record) => [gate, ...(declared.gatesOf?.(record) ?? [])])),
+    ],
     async restore(step) {
       for (const record of step.records.filter(isOwn)) await restoreOne(step, record)
     },

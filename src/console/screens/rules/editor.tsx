@@ -19,7 +19,7 @@ import {
 } from '../../ui/index.ts'
 import { Help, RuleFields } from './fields.tsx'
 import { draftOf, type Entry, type Rule, type RuleList, ruleOf, STARTERS } from './rule.ts'
-import { Definition, effectsOf, LastError, Marks } from './summary.tsx'
+import { Definition, effectsOf, LastError, LastWarning, Marks, Warnings } from './summary.tsx'
 import { TestPanel } from './test.tsx'
 
 /** The start of the API's error for a mistake in a rule: the rule, then the field and the position in it, from 1. */
@@ -86,6 +86,8 @@ function Counters({ entry }: { entry: Entry }): VNode {
           <LastError entry={entry} max={1000} />
         </Notice>
       )}
+      <Warnings warnings={entry.warnings} />
+      <LastWarning entry={entry} />
     </Card>
   )
 }

@@ -18,7 +18,7 @@ import {
 } from '../../ui/index.ts'
 import { RulePage } from './editor.tsx'
 import { type Entry, type RuleList, STARTERS } from './rule.ts'
-import { effectsOf, LastError, Marks, Summary } from './summary.tsx'
+import { effectsOf, LastError, LastWarning, Marks, Summary, Warnings } from './summary.tsx'
 
 const PUT = 'PUT /tenants/{tenant}/rules/{name}'
 
@@ -103,6 +103,8 @@ function RuleCell({ entry }: { entry: Entry }): VNode {
       <small class="rules-error">
         <LastError entry={entry} max={160} />
       </small>
+      <Warnings warnings={entry.warnings} />
+      <LastWarning entry={entry} />
     </>
   )
 }

@@ -1,6 +1,6 @@
 /** Shows what a rule does and how it has fared. The list and a rule's own page share these components. */
 import { Fragment, type VNode } from 'preact'
-import { formatCount } from '../../format.ts'
+import { formatCount, plural } from '../../format.ts'
 import { Badge, Text, Time } from '../../ui/index.ts'
 import { type Action, draftOf, type Entry, fieldsOf, type Rule } from './rule.ts'
 
@@ -90,5 +90,31 @@ export function LastError({ entry: { broken, lastError }, max }: { entry: Entry;
       Last error <Time at={lastError.time} /> on <Text mono value={lastError.topic} max={80} />, in{' '}
       <Text mono value={lastError.field} />: <Text value={lastError.message} max={max} />
     </>
+  )
+}
+
+export function Warnings({ warnings = [] }: { warnings: Entry['warnings'] }): VNode {
+  return (
+    <>
+      {warnings.map(({ field, position, message }, index) => (
+        <small key={index} class="rules-warning">
+          <Text
+            value={`Warning in ${field}${position === null ? '' : `, position ${position}`}: ${message}`}
+            max={1000}
+          />
+        </small>
+      ))}
+    </>
+  )
+}
+
+export function LastWarning({ entry: { counters, lastWarning } }: { entry: Entry }): VNode | null {
+  if (!lastWarning) return null
+  return (
+    <small class="rules-warning">
+      {plural(counters.warnings, 'warning')}, last <Time at={lastWarning.time} /> on{' '}
+      <Text mono value={lastWarning.topic} max={80} />, in <Text mono value={lastWarning.field} />:{' '}
+      <Text value={lastWarning.message} max={1000} />
+    </small>
   )
 }

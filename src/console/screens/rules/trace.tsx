@@ -3,6 +3,7 @@ import type { VNode } from 'preact'
 import type { Result } from '../../api/index.ts'
 import { formatDuration, plural } from '../../format.ts'
 import { Badge, Notice, Text, type Tone } from '../../ui/index.ts'
+import { Warnings } from './summary.tsx'
 
 export type Trace = Result<'POST /tenants/{tenant}/rule-tests'>
 type Step = Trace['steps'][number]
@@ -61,7 +62,7 @@ export function TraceView({ name, trace }: { name: string; trace: Trace }): VNod
   )
 }
 
-function StepView({ step: { rule, result, values, message, outputs, error } }: { step: Step }): VNode {
+function StepView({ step: { rule, result, values, message, outputs, error, warnings } }: { step: Step }): VNode {
   const [tone, label] = RESULTS[result]
   return (
     <>
@@ -82,6 +83,7 @@ function StepView({ step: { rule, result, values, message, outputs, error } }: {
           />
         </small>
       )}
+      <Warnings warnings={warnings} />
       {message && <MessageBox label="Changed to" message={message} />}
       {outputs.length > 0 && <small>Publishes {plural(outputs.length, 'message')}</small>}
     </>
