@@ -1,4 +1,5 @@
 import { closeSync, openSync, readSync } from 'node:fs'
+import { waitToReread } from '../disk/reread.ts'
 import { HEADER_BYTES, hasHeader, META_PAGES, PAGE_KIND, Page, type PageSet, WORD_BYTES, wordAt } from './page.ts'
 
 const RECYCLED_PAGES_MAX = 2_048
@@ -17,14 +18,17 @@ export class PageFile {
     this.descriptor = openSync(path, 'r')
   }
 
-  /** What is unreadable, or beyond the end of the file, reads as zeros. */
+  /** What stays unreadable, or is beyond the end of the file, reads as zeros. */
   read(at: number, bytes: Buffer): Buffer {
     let filled = 0
-    try {
-      for (let count = 1; count > 0 && filled < bytes.length; filled += count)
+    for (let count = 1, repetitions = 0; count > 0 && filled < bytes.length; ) {
+      try {
         count = readSync(this.descriptor, bytes, filled, bytes.length - filled, at + filled)
-    } catch (error) {
-      if (!['EIO', 'EBADMSG'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+        filled += count
+      } catch (error) {
+        if (!['EIO', 'EBADMSG'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+        if (!waitToReread(repetitions++)) break
+      }
     }
     if (filled < bytes.length) bytes.fill(0, filled)
     this.journal?.push({ at, bytes })

@@ -11,7 +11,7 @@ import { MessageChannel, receiveMessageOnPort } from 'node:worker_threads'
 import type Binding from 'rocksdb/binding.js'
 import type { Columns, Database } from 'rocksdb/binding.js'
 import { earlierEnd, FIRST_KEY, keyAfter, laterStart, overlaps, within } from '../bytes.ts'
-import { type Damage, DamageError, type DamageLog } from '../damage.ts'
+import { type Damage, DamageError, type DamageLog, describeDamage } from '../damage.ts'
 import { readFailed } from '../disk/errors.ts'
 import type { Holes } from '../disk/holes.ts'
 import { startWorker } from '../disk/start-worker.ts'
@@ -78,7 +78,7 @@ export class BadBlocks {
     this.#blocks = [...this.#blocks.filter((other) => other.reason !== reason), block]
     if (named === null) log.report(damage)
     else {
-      holes.add(damage, reason)
+      holes.add(damage, corruption.namesBlock ? reason : describeDamage(damage))
       for (const hole of holes.overlapping(named, damage)) log.report(hole)
     }
     return block

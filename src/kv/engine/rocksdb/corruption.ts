@@ -7,20 +7,24 @@ export interface Corruption {
   table: number
   /** It is the same for all errors that one block causes. */
   reason: string
+  /** False if other blocks of the table can fail with the same reason. */
+  namesBlock: boolean
 }
 
 /** A search for a bound ends after this many bytes 0xff in a row, because the keys may have no maximum. */
 const HIGH_BYTES_MAX = 32
+/** Of the errors of a read, only EIO and EBADMSG mean a bad sector. ENOMEM or ESTALE says nothing about the data. */
+const DAMAGE = /Corruption: |While pread.*: (Input\/output error|Bad message)/
 
 /** Returns null for any other error. */
 export function corruptionOf(error: unknown): Corruption | null {
   const { message } = error as Error
   const number = /(\d+)\.sst/.exec(message)?.[1]
-  if (number === undefined || !/Corruption: |While pread/.test(message)) return null
+  if (number === undefined || !DAMAGE.test(message)) return null
   const name = fileName(Number(number), 'sst')
   const offset = /checksum mismatch.* offset (\d+)/.exec(message)?.[1]
   const reason = offset === undefined ? `${name} is unreadable` : `checksum mismatch in ${name} at byte ${offset}`
-  return { table: Number(number), reason }
+  return { table: Number(number), reason, namesBlock: offset !== undefined }
 }
 
 /** Returns the span around `key` in which `fails` is true. */

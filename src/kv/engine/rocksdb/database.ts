@@ -1,5 +1,6 @@
 import type Binding from 'rocksdb/binding.js'
-import type { Columns, Database, IteratorOptions, NativeIterator, OpenOptions } from 'rocksdb/binding.js'
+import type { Column, Columns, Database, IteratorOptions, NativeIterator, OpenOptions } from 'rocksdb/binding.js'
+import { waitToReread } from '../disk/reread.ts'
 
 /**
  * Opens or creates the database at `path`. RocksDB replays the write-ahead log and silently truncates it at any
@@ -21,6 +22,22 @@ export function closeDatabase(binding: typeof Binding, database: Database): Prom
   return new Promise((resolve, reject) => {
     binding.db_close(database, (error) => (error ? reject(error) : resolve()))
   })
+}
+
+/** Returns the stored value of a key. A read that the operating system fails is repeated. */
+export function readValue(
+  binding: typeof Binding,
+  database: Database,
+  column: Column,
+  key: Uint8Array,
+): Uint8Array | undefined {
+  for (let repetitions = 0; ; repetitions++) {
+    try {
+      return binding.db_get_many_sync(database, [key], { column })[0]
+    } catch (error) {
+      if (!(error as Error).message.includes('While pread') || !waitToReread(repetitions)) throw error
+    }
+  }
 }
 
 /** Calls `read` with a new iterator that returns keys and values as bytes, and closes the iterator afterwards. */

@@ -31,10 +31,19 @@ export class FileCheck {
   }
 
   /**
-   * Yields the number of bytes after each read, and throws DamagedStoreError at the first damage.
+   * Yields the number of bytes after each read, and throws DamagedStoreError at the first damage. A failed check is
+   * repeated, because a read can fail once, and RocksDB can replace its MANIFEST meanwhile.
    * @param durable the number of a batch that is known to be durable
    */
   async *pass(durable: number): AsyncGenerator<number> {
+    try {
+      yield* this.#check(durable, false)
+    } catch {
+      yield* this.#check(durable, true)
+    }
+  }
+
+  async *#check(durable: number, isFinal: boolean): AsyncGenerator<number> {
     const known = await readFileMarker(this.#directory)
     const names = await readdir(this.#directory)
     const isNew = !names.includes('CURRENT') && !names.some((name) => /\.(sst|log)$/.test(name))
@@ -45,7 +54,7 @@ export class FileCheck {
     // A later release may write records that are unknown here. RocksDB then has to judge the files.
     if (manifest.end() === null && this.#seen === null) return
     yield* this.#checkManifest(manifest, known, names)
-    yield* this.#checkTables(manifest)
+    yield* this.#checkTables(manifest, isFinal)
     const isCurrent = known?.manifest === manifestNumber(manifest.end()?.path ?? '')
     yield* this.#checkLogs(manifest, [...numbersOf(names, 'log'), ...(isCurrent ? known.logs : [])], durable)
   }
@@ -69,14 +78,15 @@ export class FileCheck {
     if (isBroken || validBytes === 0) throw unreadable(`${basename(path)} is truncated or damaged`)
   }
 
-  async *#checkTables(manifest: Manifest): AsyncGenerator<number> {
+  async *#checkTables(manifest: Manifest, isFinal: boolean): AsyncGenerator<number> {
     for (const [family, { bytes: familyBytes }] of Object.entries(manifest.families() ?? {})) {
       for (const [number, { bytes }] of [...manifest.filesOf(family)]) {
         const name = fileName(number, 'sst')
         try {
           const { size } = await stat(join(this.#directory, name))
           if (size !== bytes) throw unreadable(`${name} has ${size} of ${bytes} bytes`)
-          if (this.#seen !== null && familyBytes <= HASHED_FAMILY_BYTES_MAX) yield* this.#hash(name, this.#seen)
+          if (this.#seen !== null && familyBytes <= HASHED_FAMILY_BYTES_MAX)
+            yield* this.#hash(name, this.#seen, isFinal)
         } catch (error) {
           if (!isMissing(error)) throw error
           await refresh(manifest)
@@ -86,14 +96,14 @@ export class FileCheck {
     }
   }
 
-  async *#hash(name: string, seen: Map<string, number>): AsyncGenerator<number> {
+  async *#hash(name: string, seen: Map<string, number>, isFinal: boolean): AsyncGenerator<number> {
     let crc = 0
     for await (const piece of piecesOf(join(this.#directory, name))) {
       crc = crc32(piece, crc)
       yield piece.length
     }
     const before = seen.get(name) ?? crc
-    seen.set(name, crc)
+    seen.set(name, isFinal ? crc : before)
     if (before !== crc) throw unreadable(`${name} has changed on the disk`)
   }
 

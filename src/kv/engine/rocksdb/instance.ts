@@ -31,7 +31,7 @@ import { readFirst } from '../scan.ts'
 import { BadBlocks } from './bad-blocks.ts'
 import { corruptionOf } from './corruption.ts'
 import { type CursorSource, RocksCursor } from './cursor.ts'
-import { closeDatabase, openDatabase, readRows } from './database.ts'
+import { closeDatabase, openDatabase, readRows, readValue } from './database.ts'
 import { FamilyDropper } from './drop-families.ts'
 import { ERASURE_KEYS, Erasures } from './erasures.ts'
 import { FileMarker } from './file-marker.ts'
@@ -458,9 +458,8 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
   }
 
   #getStored(family: Family, key: Uint8Array): Uint8Array | undefined {
-    const options = { column: this.#column(family) }
     return this.#readConsistent(() => {
-      const stored = this.#binding.db_get_many_sync(this.#database, [key], options)[0]
+      const stored = readValue(this.#binding, this.#database, this.#column(family), key)
       return stored === undefined ? undefined : this.#resolve(family, key, stored)
     })
   }
@@ -482,9 +481,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     let value = this.#sharedValues.find(sharedKey)?.value
     if (value !== undefined) return value
     try {
-      value = this.#binding.db_get_many_sync(this.#database, [sharedKey], {
-        column: this.#columns[INTERNAL_FAMILY]!,
-      })[0]
+      value = readValue(this.#binding, this.#database, this.#columns[INTERNAL_FAMILY]!, sharedKey)
     } catch (error) {
       const reason = corruptionOf(error)?.reason
       throw reason === undefined ? readFailed(error) : new DamageError(damagedRecord(family, key, reason))
