@@ -21,12 +21,17 @@ export function restoreSmallFiles(dataPath: string, record: NodeRecord): string[
   ]
 }
 
-/** After a rollback, raises both incarnations above those of the forgotten starts. Other nodes have seen `known`. */
-export function skipIncarnations(dataPath: string, { membership, leaseIncarnation }: NodeRecord, known: number): void {
+/** After a rollback, raises both incarnations above those of the forgotten starts. The latest of those had `known`. */
+export function skipIncarnations(
+  dataPath: string,
+  { membership, leaseIncarnation }: NodeRecord,
+  known: number,
+  lonely = false,
+): void {
   if (!membership?.cluster) return
   const skipped = Math.max(0, known - membership.incarnation) + INCARNATIONS_SKIPPED
   writeIncarnation(dataPath, leaseIncarnation + skipped)
-  const cluster = { ...membership.cluster, lonely: false, founding: false }
+  const cluster = { ...membership.cluster, lonely, founding: false }
   membershipFile(dataPath).writeNow({ ...membership, cluster, incarnation: membership.incarnation + skipped })
 }
 

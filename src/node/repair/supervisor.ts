@@ -3,7 +3,7 @@ import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Config } from '../../config/index.ts'
 import { SupersededError } from '../../kv/controller/bootstrap.ts'
 import { DamagedStoreError, DamageError } from '../../kv/engine/damage.ts'
-import type { ListenerInfo, NodeRun, RunningNode, ServingContext } from '../contract.ts'
+import { CLUSTER_FILE, type ListenerInfo, type NodeRun, type RunningNode, type ServingContext } from '../contract.ts'
 import { exitOnDiskFailure } from '../engine.ts'
 import type { Restarts } from './driver.ts'
 import { UnusableStoreError } from './open-store.ts'
@@ -115,6 +115,14 @@ export class NodeSupervisor implements RunningNode, Restarts {
     this.#restart(() => skipIncarnations(this.#context.dataPath, repair.record, incarnation))
   }
 
+  /** If a node has always been alone, its own store knows the later start. Only its small files are old then. */
+  #superseded(incarnation: number): void {
+    const { repair } = this
+    if (repair.hadPeers || repair.record.membership?.cluster?.lonely === false) return this.rolledBack(incarnation)
+    repair.reportFile(CLUSTER_FILE)
+    this.#restart(() => skipIncarnations(this.#context.dataPath, repair.record, incarnation, true))
+  }
+
   /** An operator can give up a last copy, so that the node rejoins for the other ranges. */
   get #mayReplace(): boolean {
     const { isSoleVoter, record } = this.repair
@@ -153,7 +161,7 @@ export class NodeSupervisor implements RunningNode, Restarts {
       },
       refuse: (error) => {
         const isRollback = error instanceof SupersededError && this.#config.store.engine !== 'memory'
-        return isRollback ? this.rolledBack(error.incarnation) : this.#refuse(error)
+        return isRollback ? this.#superseded(error.incarnation) : this.#refuse(error)
       },
     }
   }

@@ -183,6 +183,26 @@ test('a single node replaces a damaged worker, but not its own store', SLOW, asy
   })
 })
 
+test('a single node keeps its store if its small files are older', SLOW, async () => {
+  await using(async (fleet) => {
+    const node = fleet.add(['--set', 'store.engine=lmdb'])
+    let rollBacks: (() => void)[] | undefined
+    for (const prefix of ['a', 'b', 'c']) {
+      await node.start()
+      await retain(node, prefix)
+      await node.kill('SIGTERM')
+      rollBacks ??= ['cluster.json', 'node.json', 'incarnation'].map((name) => snapshot(node, name))
+    }
+    for (const rollBack of rollBacks!) rollBack()
+    await node.start()
+    const hasRestarted = async () => (readRecord(node.data)?.membership?.incarnation ?? 0) > 100
+    await eventually(hasRestarted, 'the node has skipped its forgotten incarnations', WAIT_MS)
+    expect(readdirSync(node.data)).not.toContain('damaged')
+    expect(await reaches(node, 'repaired')).toEqual(['file'])
+    await expectRetained(node, 30)
+  })
+})
+
 test('an embedded node keeps its subscriptions and plugins through a repair', SLOW, async () => {
   await using(async (fleet) => {
     const [a] = (await fleet.star(2)) as Nodes
