@@ -9,6 +9,8 @@ export const DAY_MS = 86_400_000
 
 /** A `+` that was not percent-encoded in a URL arrives as a space. */
 const OFFSET = /^([-+ ])([01]\d|2[0-3])(?::?([0-5]\d))?$/
+/** The names of three letters in the tz database, apart from those of UTC. */
+const SHORT_NAMES = ['CET', 'EET', 'MET', 'WET', 'EST', 'MST', 'HST', 'PRC', 'ROC', 'ROK']
 /** Maximum days whose offsets a zone remembers. */
 const DAYS_MAX = 64
 
@@ -77,6 +79,7 @@ export class TimeZone {
     }
     const rules = rulesByName.get(key)!
     if (rules.name.toUpperCase() === key) return new TimeZone(rules.name, rules)
+    if (SHORT_NAMES.includes(key)) return new TimeZone(key, rules)
     // Intl also knows abbreviations, but takes BST for Bangladesh, for example.
     return key.length === 3 && rules.name !== 'UTC' ? null : new TimeZone(name, rules)
   }
