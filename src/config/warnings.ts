@@ -1,4 +1,4 @@
-import { sslModeConflict } from '../base/io/postgres.ts'
+import { postgresWarnings } from '../base/io/postgres.ts'
 import { findStrayInFilter, strayWarnings } from '../base/stray-characters.ts'
 import { ruleFilterWarnings } from '../connectors/filter-warnings.ts'
 import { presencePatternWarnings } from '../tenant/presence-clients.ts'
@@ -34,17 +34,16 @@ export function findWarnings(config: Config, changed: ReadonlySet<string>): stri
     ...checkTenants(config),
     ...checkFilters(config),
     ...checkSecretLengths(config),
-    ...checkSslModes(config),
+    ...checkPostgresUrls(config),
   ]
 }
 
-/** Finds the PostgreSQL URLs whose `sslmode` conflicts with the `tls` options. */
-function checkSslModes(config: Config): string[] {
+function checkPostgresUrls(config: Config): string[] {
   const users = Object.entries(config.connectors).map(([name, options]) => [`connectors.${name}`, options] as const)
   const auth = usesAuth(config, 'postgres') ? [['plugins.authPostgres', config.plugins.authPostgres] as const] : []
   return [...users, ...auth].flatMap(([key, options]) => {
-    const conflict = 'url' in options && sslModeConflict({ url: String(options.url), tls: options.tls })
-    return conflict ? `${key}.url: ${conflict}. Until then, every connection to the database is refused` : []
+    const warnings = 'url' in options ? postgresWarnings({ url: String(options.url), tls: options.tls }) : []
+    return warnings.map((warning) => `${key}.url: ${warning}`)
   })
 }
 

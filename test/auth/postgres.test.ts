@@ -276,9 +276,9 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
   })
 
   test('a refused sslmode makes logins unavailable, and says why', async () => {
-    const { logIn, reported } = provider({ url: `${server.url}?sslmode=verify-ca` })
+    const { logIn, reported } = provider({ url: `${server.url}?sslmode=disable&sslaccept=strict` })
     expect(codeOf(await logIn())).toBe(0x88)
-    await reported('verify-ca without tls.ca')
+    await reported('has sslaccept=strict')
   })
 
   test('connections verify TLS, and ignore the PG variables', async () => {

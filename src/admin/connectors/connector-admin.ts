@@ -1,7 +1,9 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
+import { type PostgresOptions, postgresWarnings } from '../../base/io/postgres.ts'
 import type { Logger } from '../../base/logging.ts'
+import { isMapping } from '../../base/mapping.ts'
 import type { ConnectorControl, ConnectorView } from '../../connectors/contract.ts'
 import { ruleFilterWarnings } from '../../connectors/filter-warnings.ts'
 import type { NodeNames } from '../node-names.ts'
@@ -66,13 +68,13 @@ export class ConnectorAdmin {
   async create(request: ConnectorRequest, definition: unknown): Promise<ConnectorDetail & Warned> {
     const view = await this.#parts.control.create(request.tenant, request.name, definition)
     this.#log(request, 'Connector created', { type: view.type })
-    return withWarnings(await this.#detail(view), ruleFilterWarnings(definition))
+    return withWarnings(await this.#detail(view), warningsOf(definition, view))
   }
 
   async update(request: ConnectorRequest, definition: unknown): Promise<ConnectorUpdated> {
     const view = await this.#parts.control.update(request.tenant, request.name, definition)
     this.#log(request, 'Connector updated', { version: view.version })
-    return { ...(await this.#detail(view)), warnings: [...view.warnings, ...ruleFilterWarnings(definition)] }
+    return { ...(await this.#detail(view)), warnings: [...view.warnings, ...warningsOf(definition, view)] }
   }
 
   async setPaused(request: ConnectorRequest, paused: boolean): Promise<ConnectorDetail> {
@@ -136,4 +138,11 @@ export class ConnectorAdmin {
   #log({ tenant, name, by }: ConnectorRequest, event: string, fields: object = {}): void {
     this.#parts.log.info({ tenant, connector: name, by, ...fields }, event)
   }
+}
+
+/** Returns the warnings about a definition that was just stored. The view has its defaults, but masks its URL. */
+function warningsOf(given: unknown, view: ConnectorView): string[] {
+  const url = view.type === 'postgres' && isMapping(given) ? String(given.url) : null
+  const ofUrl = url === null ? [] : postgresWarnings({ url, tls: view.definition.tls as PostgresOptions['tls'] })
+  return [...ruleFilterWarnings(given), ...ofUrl.map((warning) => `url: ${warning}`)]
 }

@@ -46,8 +46,10 @@ export interface PostgresUrl {
   user: string
   password: string
   database: string
-  /** The values of `sslmode`, which a URL may repeat, or the mode that its other parameters imply. */
-  sslModes: string[]
+  /** The `sslmode` in effect, which other parameters may imply. */
+  sslMode: string | undefined
+  /** The names of the parameters, with libpq's in place of JDBC's. */
+  parameters: string[]
   /** Whether `sslrootcert=system` is set. */
   usesSystemCas: boolean
   channelBinding: string
@@ -70,24 +72,25 @@ export function parsePostgresUrl(text: string): PostgresUrl | string {
   if (port === '0') return 'must have a port from 1 to 65535'
   const parameters = new Map<string, string>()
   for (const [name, value] of searchParams) {
-    // Released versions have accepted any value in a second `sslmode`. It refuses connections instead.
+    // Released versions have accepted any value in a second `sslmode`.
     if (name === 'sslmode' && parameters.has(name)) continue
     const problem = parameterProblem(name, value)
     if (problem !== null) return problem
-    parameters.set(ALIASES.get(name) ?? name, value)
+    const key = ALIASES.get(name) ?? name
+    if (key !== 'channel_binding' || parameters.get(key) !== 'require') parameters.set(key, value)
   }
   if (username === '') return `must name a user, as in ${URL_FORM}`
   if (pathname.length <= 1) return `must name a database, as in ${URL_FORM}`
   // A NUL would end a field of the startup message and begin another.
   if (text.includes('%00')) return malformed
-  const sslModes = [...new Set(searchParams.getAll('sslmode'))]
+  let sslMode = safestMode(searchParams.getAll('sslmode'))
   const channelBinding = parameters.get('channel_binding') ?? 'disable'
   const usesSystemCas = parameters.has('sslrootcert')
   if (usesSystemCas || parameters.has('ssl') || channelBinding === 'require') {
-    if (sslModes.includes('disable'))
-      return 'has sslmode=disable, but ssl, sslrootcert or channel_binding=require needs TLS'
-    if (sslModes.length === 0) sslModes.push(usesSystemCas ? 'verify-full' : 'require')
+    if (sslMode === 'disable') return 'has sslmode=disable, but ssl, sslrootcert or channel_binding=require needs TLS'
+    sslMode ??= usesSystemCas ? 'verify-full' : 'require'
   }
+  if (parameters.has('sslaccept')) sslMode ??= 'verify-full'
   try {
     return {
       host: hostname.replace(/^\[(.+)\]$/, '$1'),
@@ -95,7 +98,8 @@ export function parsePostgresUrl(text: string): PostgresUrl | string {
       user: decodeURIComponent(username),
       password: decodeURIComponent(password),
       database: decodeURIComponent(pathname.slice(1)),
-      sslModes,
+      sslMode,
+      parameters: [...parameters.keys()],
       usesSystemCas,
       channelBinding,
       options: parameters.get('options'),
@@ -104,6 +108,14 @@ export function parsePostgresUrl(text: string): PostgresUrl | string {
   } catch {
     return malformed
   }
+}
+
+/** Chooses among the values of a repeated `sslmode`. An unknown value may be a misspelled demand for TLS. */
+function safestMode(modes: readonly string[]): string | undefined {
+  if (modes.includes('verify-full')) return 'verify-full'
+  const demand = modes.find((mode) => !['disable', 'allow', 'prefer', ''].includes(mode))
+  if (demand === undefined) return modes[0]
+  return demand === 'verify-ca' ? demand : 'require'
 }
 
 function parameterProblem(name: string, value: string): string | null {

@@ -38,7 +38,7 @@ export type PostgresOptions = OptionValues<typeof POSTGRES_OPTIONS> & { url: str
 export function postgresProblems({ url, tls }: PostgresOptions): { key: string; problem: string }[] {
   const parsed = parsePostgresUrl(url)
   if (typeof parsed === 'string') return [{ key: 'url', problem: parsed }]
-  if (parsed.sslModes[0] === 'disable' && asksForTls(tls)) {
+  if (parsed.sslMode === 'disable' && asksForTls(tls)) {
     return [{ key: 'url', problem: 'has sslmode=disable, but tls options are set' }]
   }
   if (tls.cert !== null && tls.key === null) return [{ key: 'tls.key', problem: 'must be set together with tls.cert' }]
@@ -51,19 +51,35 @@ export function postgresProblems({ url, tls }: PostgresOptions): { key: string; 
  * about the URL. Such options refuse every connection. They are not invalid, because released versions have accepted and
  * stored them, and a node must still start.
  */
-export function sslModeConflict({ url, tls }: Omit<PostgresOptions, 'password'>): string | null {
+function sslModeConflict({ url, tls }: Omit<PostgresOptions, 'password'>): string | null {
   const parsed = parsePostgresUrl(url)
   if (typeof parsed === 'string') return null
-  const { sslModes, usesSystemCas } = parsed
-  const [mode] = sslModes
-  if (sslModes.length > 1) return 'has several values of sslmode; keep one'
+  const { sslMode: mode, usesSystemCas, parameters } = parsed
+  if (parameters.includes('sslaccept') && (mode === 'disable' || !tls.verify))
+    return 'has sslaccept=strict, which excludes sslmode=disable and tls.verify: false'
   if (usesSystemCas && (mode === 'verify-ca' || tls.ca !== null || !tls.verify))
     return 'has sslrootcert=system, which excludes sslmode=verify-ca, tls.ca and tls.verify: false'
   if (mode?.startsWith('verify-') && !tls.verify)
     return `has sslmode=${mode}, but tls.verify is false; remove tls.verify, or use sslmode=require`
-  if (mode === 'verify-ca' && tls.ca === null)
-    return 'has sslmode=verify-ca without tls.ca, so any publicly signed certificate would pass; set tls.ca, or use sslmode=verify-full'
   return null
+}
+
+/** Says where a valid URL does not do what it seems to. Each text continues a sentence about the URL. */
+export function postgresWarnings(options: Omit<PostgresOptions, 'password'>): string[] {
+  const url = parsePostgresUrl(options.url)
+  if (typeof url === 'string') return []
+  const conflict = sslModeConflict(options)
+  if (conflict !== null) return [`${conflict}. Until then, every connection to the database is refused`]
+  const isPlain = url.sslMode === undefined && !asksForTls(options.tls)
+  return url.parameters.flatMap((name) => {
+    if (name === 'sslmode' && url.sslMode === 'verify-ca' && options.tls.ca === null)
+      return 'has sslmode=verify-ca without tls.ca, so the host name is verified too; set tls.ca to skip that'
+    if (isPlain && /ssl|gssenc|channel_binding|libpq/.test(name))
+      return `has ${name}, but the connection is not encrypted; add sslmode=require, or sslmode=disable to confirm that`
+    if (name === 'schema')
+      return "has schema, which has no effect: the user's search_path applies, unless a table is written as SCHEMA.TABLE"
+    return /timeout/i.test(name) ? `has ${name}, which has no effect: timeouts are options of the broker` : []
+  })
 }
 
 export interface PostgresContext {
@@ -146,14 +162,14 @@ async function settingsOf(options: PostgresOptions, context: PostgresContext): P
   const conflict = sslModeConflict(options)
   if (conflict !== null) throw new BrokerError('CONFIG_INVALID', `The PostgreSQL option url ${conflict}`)
   const url = parsePostgresUrl(options.url) as PostgresUrl
-  const { host, port, user, database, applicationName } = url
-  const [sslMode] = url.sslModes
+  const { host, port, user, database, applicationName, sslMode } = url
   const password = options.password || url.password
   let ssl: ConnectionOptions | false = false
   if (sslMode === undefined ? asksForTls(options.tls) : sslMode !== 'disable') {
     // As in libpq, `require` with a CA file always verifies the chain.
     const verify = options.tls.verify || (sslMode === 'require' && options.tls.ca !== null)
-    const checksName = options.tls.verify && sslMode !== 'verify-ca'
+    // Without a CA of its own, `verify-ca` would accept any publicly signed certificate.
+    const checksName = options.tls.verify && (sslMode !== 'verify-ca' || options.tls.ca === null)
     const tls = await loadTls({ ...options.tls, verify }, context.environment)
     // `pg` replaces `servername` with the host, so the expected name is checked here.
     const name = tls.servername ?? host

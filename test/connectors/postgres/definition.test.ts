@@ -50,8 +50,15 @@ test('the password is masked and kept by an update, while errors still name the 
   expect(maskSecrets(definition, 'mqtt_data required p@ssword p%40ssword')).toBe('mqtt_data required ******** ********')
 })
 
-test('an sslmode that would verify too little is a warning, so that a node with a released configuration starts', () => {
-  const weak = 'postgres://u@127.0.0.1/d?sslmode=verify-ca'
+test.each([
+  ['sslmode=verify-ca', 'sslmode=verify-ca without tls.ca'],
+  ['sslmode=disable&sslaccept=strict', 'sslaccept=strict, which excludes'],
+  ['sslsni=1', 'sslsni, but the connection is not encrypted'],
+  ['channelBinding=prefer', 'channel_binding, but the connection is not encrypted'],
+  ['connect_timeout=5', 'connect_timeout, which has no effect'],
+  ['schema=public', 'schema, which has no effect'],
+])('%s is a warning, so that a node with a released configuration starts', (query, warning) => {
+  const weak = `postgres://u@127.0.0.1/d?${query}`
   const settings = [
     ...['type=postgres', `url=${weak}`, 'events.types=client.*', 'events.table=e'].map(
       (each) => `connectors.db.${each}`,
@@ -64,5 +71,5 @@ test('an sslmode that would verify too little is a warning, so that a node with 
   const { problems, warnings } = inspectConfig({ file: null, settings, environment: {}, machine })
   expect(problems).toEqual([])
   for (const key of ['connectors.db', 'plugins.authPostgres'])
-    expect(warnings).toContainEqual(expect.stringContaining(`${key}.url: has sslmode=verify-ca without tls.ca`))
+    expect(warnings).toContainEqual(expect.stringContaining(`${key}.url: has ${warning}`))
 })

@@ -755,18 +755,22 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
   test('sslmode verifies what it promises, and channel binding and options take effect', async () => {
     await db.query("CREATE ROLE plain LOGIN PASSWORD 'password'; CREATE ROLE trusted LOGIN")
     const [ca, otherCa] = [authority.ca.cert, new Authority().ca.cert]
+    const trusted: Record<string, string> = {}
+    const environment = { variables: trusted, userAgent: 'test' }
     const connect = async (query: string, tls: object, url = db.url) => {
       const options = { url: `${url}?${query}`, password: null, tls: { ...connectorFor('t').definition.tls, ...tls } }
-      const client = await connectPostgres(options, { connectTimeoutMs: 30_000, applicationName: 'test' })
+      const client = await connectPostgres(options, { connectTimeoutMs: 30_000, applicationName: 'test', environment })
       onTestFinished(() => destroyPostgres(client))
       return (await client.query('SHOW search_path')).rows[0].search_path
     }
     const as = (user: string) => `postgres://${user}:password@127.0.0.1:${db.port}/postgres`
     for (const [query, tls, problem, url] of [
-      ['sslmode=verify-ca', {}, 'verify-ca without tls.ca'],
+      ['sslmode=verify-ca', {}, 'certificate'],
+      ['sslaccept=strict', {}, 'certificate'],
+      ['sslaccept=strict', { verify: false }, 'excludes'],
       ['sslmode=verify-ca', { ca, verify: false }, 'tls.verify is false'],
       ['sslmode=verify-full', { verify: false }, 'tls.verify is false'],
-      ['sslmode=disable&sslmode=verify-full', {}, 'several values'],
+      ['sslmode=disable&sslmode=verify-full', {}, 'certificate'],
       ['sslrootcert=system', { ca }, 'excludes'],
       ['sslmode=verify-ca', { ca: otherCa }, 'certificate'],
       ['sslmode=require', { ca: otherCa, verify: false }, 'certificate'],
@@ -774,6 +778,10 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
       ['channel_binding=require', { ca }, 'SCRAM-SHA-256-PLUS', as('trusted')],
     ] as const)
       await expect(connect(query, tls, url), query).rejects.toThrow(problem)
+    expect(await connect('sslmode=require&sslmode=verify-full', { ca })).toContain('public')
+    trusted.NODE_EXTRA_CA_CERTS = ca
+    expect(await connect('sslmode=verify-ca', {})).toContain('public')
+    await expect(connect('sslmode=verify-ca', { serverName: 'other.test' })).rejects.toThrow('does not match')
     const options = 'options=-c%20search_path%3Diot'
     expect(await connect(`channel_binding=require&pgbouncer=true&${options}`, { ca })).toBe('iot')
     expect(await connect(`sslmode=require&${options}`, { ca, verify: false, serverName: 'other.test' })).toBe('iot')
