@@ -1,6 +1,6 @@
 import { isMapping } from './mapping.ts'
 import type { ChoiceOption, IntegerOption, ListOption, ScalarOption } from './option.ts'
-import { findAmbiguity, parseLargestReading, parseQuantity, quantityExamples } from './quantity.ts'
+import { findAmbiguity, parseLargerReading, parseQuantity, quantityExamples, withoutPoint } from './quantity.ts'
 
 /**
  * The result of parsing a configuration value. On failure, it holds a phrase that describes the allowed values (to
@@ -25,7 +25,14 @@ export function parseOption(spec: ScalarOption, raw: unknown): ParsedOption {
  * takes the reading that deletes less.
  */
 export function ambiguityOf(spec: ScalarOption, raw: unknown): string | null {
-  return spec.type === 'integer' && typeof raw === 'string' ? findAmbiguity(raw, spec.unit, spec.retains) : null
+  if (spec.type !== 'integer' || typeof raw !== 'string') return null
+  const guess = guessOf(spec, raw)
+  return findAmbiguity(raw, spec.unit) ?? (guess === undefined ? null : `${raw.trim()} is ambiguous: write ${guess}`)
+}
+
+/** Returns the larger reading that an ambiguous limit on stored data gets, or undefined if it is read as written. */
+export function guessOf(spec: IntegerOption, text: string): number | undefined {
+  return spec.retains ? parseLargerReading(text, spec.unit) : undefined
 }
 
 function readScalar(spec: ScalarOption, raw: unknown): OptionScalar | undefined {
@@ -89,12 +96,18 @@ function readChoice({ choices }: ChoiceOption, raw: unknown): string | number | 
 }
 
 function readInteger(spec: IntegerOption, raw: unknown): number | undefined {
-  let value = typeof raw === 'string' ? parseQuantity(raw, spec.unit) : raw
-  if (spec.retains && ambiguityOf(spec, raw) !== null && (value as number) <= spec.max) {
-    value = Math.min(spec.max, parseLargestReading(raw as string, spec.unit) ?? spec.max)
-  }
+  const value = typeof raw === 'string' ? readQuantity(spec, raw) : raw
   if (typeof value !== 'number' || !Number.isSafeInteger(value)) return undefined
   return value >= spec.min && value <= spec.max ? value : undefined
+}
+
+function readQuantity(spec: IntegerOption, text: string): number | undefined {
+  const value = parseQuantity(text, spec.unit)
+  if (!spec.retains || value === undefined || value > spec.max) return value
+  const guess = guessOf(spec, text)
+  if (guess !== undefined) return Math.min(spec.max, guess)
+  // `1.100GiB` is no whole number of bytes, but a released version starts with it.
+  return withoutPoint(text) === null ? value : Math.ceil(value)
 }
 
 function isByteUnit({ unit }: IntegerOption): boolean {

@@ -59,15 +59,13 @@ export function parseQuantity(text: string, unit: OptionUnit | undefined): numbe
 /**
  * Describes why a quantity that {@link parseQuantity} accepts could be read in two ways, and what to write instead.
  * Returns null if it is unambiguous.
- * @param retains whether a value that is too low deletes data. Any three decimals may then be thousands, as in `1.095d`.
  */
-export function findAmbiguity(text: string, unit: OptionUnit | undefined, retains = false): string | null {
+export function findAmbiguity(text: string, unit: OptionUnit | undefined): string | null {
   if (parseQuantity(text, unit) === undefined) return null
   const given = text.trim()
   const either = (choices: string) => `${given} is ambiguous: write ${choices}`
-  const [, whole, decimals = '', rest] = THOUSANDS.exec(given) ?? []
+  const [, whole, decimals, rest] = THOUSANDS.exec(given) ?? []
   if (decimals === '000') return either(`${whole}000${rest} or ${whole}${rest}`)
-  if (retains && decimals !== '') return either(`${whole}${decimals}${rest} or ${whole}.${decimals}0${rest}`)
   if (unit === 'seconds' || unit === 'ms') {
     const count = MONTHS.exec(given)?.[1]
     return count === undefined ? null : either(`${count}m for minutes, or ${rounded(toNumber(count) * 30)}d for months`)
@@ -83,15 +81,23 @@ export function findAmbiguity(text: string, unit: OptionUnit | undefined, retain
   return either(`${inBytes(count)} for bytes, or ${inBytes(toNumber(count) / 8)} for bits`)
 }
 
-/** Like {@link parseQuantity}, but takes the larger reading of an ambiguous quantity: `1M` is 30 days, and `10.000` is 10,000. */
-export function parseLargestReading(text: string, unit: OptionUnit | undefined): number | undefined {
+/**
+ * Returns the larger reading of a quantity that has two, or undefined: `1M` as 30 days, and `10.000` as 10,000. A point
+ * before a unit is always a decimal point. Without a unit it cannot be meant as one, because options are integers.
+ */
+export function parseLargerReading(text: string, unit: OptionUnit | undefined): number | undefined {
   if (parseQuantity(text, unit) === undefined) return undefined
-  const whole = text.trim().replace(THOUSANDS, '$1$2$3')
-  const isDuration = unit === 'seconds' || unit === 'ms'
-  return parseQuantity(
-    isDuration ? whole.replace(MONTHS, (_, count) => `${rounded(toNumber(count) * 30)}d`) : whole,
-    unit,
-  )
+  const given = text.trim()
+  if (THOUSANDS.exec(given)?.[3] === '') return Number(withoutPoint(given))
+  if ((unit !== 'seconds' && unit !== 'ms') || !MONTHS.test(given)) return undefined
+  const months = MONTHS.exec(given)!
+  const rest = given.slice(months[0].length)
+  return parseQuantity(`${rounded(toNumber(months[1]!) * 30)}d${rest}`, unit)
+}
+
+/** Returns `1095d` for `1.095d`, or null unless the point looks like a separator of thousands. */
+export function withoutPoint(text: string): string | null {
+  return THOUSANDS.test(text.trim()) ? text.trim().replace('.', '') : null
 }
 
 /** The spellings that {@link parseQuantity} accepts for `unit`, for error messages. */

@@ -12,8 +12,6 @@ const UNITS = new Map<string, OptionUnit>([
   ['count', 'count'],
   ['percent', 'percent'],
 ])
-/** The flags whose lower values delete data. */
-const RETAINING = new Set(['--max-size', '--older-than', '--idle', '--expiry', '--session'])
 
 /**
  * Makes command-line flags and arguments accept the same value formats as the configuration. The placeholder in the
@@ -32,21 +30,17 @@ export function normalizeFlagValues(command: Command): void {
 }
 
 function normalize(target: Option | Argument, placeholder: string): void {
-  const convert = converterFor(placeholder, target.argChoices, 'long' in target && RETAINING.has(target.long ?? ''))
+  const convert = converterFor(placeholder, target.argChoices)
   if (convert === null || target.variadic) return
   const parse = target.parseArg
   target.argParser((text, previous: unknown) => (parse ? parse(convert(text), previous) : convert(text)))
 }
 
-function converterFor(
-  placeholder: string,
-  choices: string[] | undefined,
-  retains: boolean,
-): ((text: string) => string) | null {
+function converterFor(placeholder: string, choices: string[] | undefined): ((text: string) => string) | null {
   if (choices !== undefined) return (text) => findChoice(choices, text) ?? text
   if (PATH_PLACEHOLDERS.has(placeholder)) return toPath
   const unit = UNITS.get(placeholder)
-  return unit === undefined ? null : (text) => toNumberText(text, unit, retains)
+  return unit === undefined ? null : (text) => toNumberText(text, unit)
 }
 
 function toPath(text: string): string {
@@ -57,8 +51,8 @@ function toPath(text: string): string {
   }
 }
 
-function toNumberText(text: string, unit: OptionUnit, retains: boolean): string {
-  const ambiguity = findAmbiguity(text, unit, retains)
+function toNumberText(text: string, unit: OptionUnit): string {
+  const ambiguity = findAmbiguity(text, unit)
   if (ambiguity !== null) throw new InvalidArgumentError(`${ambiguity}.`)
   // `Number` reads empty text as 0, so an unset shell variable in `--idle "$AGE"` would select every session.
   if (text.trim() !== '' && !Number.isNaN(Number(text))) return text

@@ -1,6 +1,7 @@
 import { CommanderError } from 'commander'
 import { notifyParent } from './daemon.ts'
 import { EXIT } from './exit.ts'
+import { resolveHelpFlags } from './help-flags.ts'
 import { createProgram } from './program.ts'
 import { describeFailure, printFailure } from './report-error.ts'
 
@@ -8,9 +9,10 @@ import { describeFailure, printFailure } from './report-error.ts'
 export async function run(args: readonly string[]): Promise<number> {
   let exitCode: number = EXIT.ok
   try {
-    await createProgram((code) => {
+    const program = createProgram((code) => {
       exitCode = code
-    }).parseAsync(args, { from: 'user' })
+    })
+    await program.parseAsync(resolveHelpFlags(program, args), { from: 'user' })
     return exitCode
   } catch (error) {
     // The argument parser (Commander) has already printed its own message. It throws for usage errors, but also after a

@@ -1,7 +1,9 @@
 import { randomBytes } from 'node:crypto'
+import { isIPv6 } from 'node:net'
 import type { Result } from '../api-client/client.ts'
 import { errorMessage } from '../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
+import { isLoopback } from '../base/io/loopback.ts'
 import { systemCas } from '../base/io/system-cas.ts'
 import type { QoS } from '../base/message.ts'
 import { isValidTopicName } from '../base/topic.ts'
@@ -13,11 +15,13 @@ import { apiRequestTo } from './api-client.ts'
 import { findTarget } from './default-ports.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { promptHidden } from './prompt.ts'
+import { printFailure } from './report-error.ts'
 import type { NodeFlags } from './target.ts'
 
 type ListenerInfo = Result<'GET /status'>['listeners'][number]
 
 const KEEP_ALIVE_SECONDS = 60
+const TLS_PORT = 8883
 
 /** The login and TLS flags of `pub`, `sub` and `bench`. */
 export interface AccessFlags {
@@ -38,6 +42,8 @@ export interface AccessFlags {
 export interface ClientFlags extends NodeFlags, AccessFlags {
   /** Broker URL. Default: the local node. */
   url?: string
+  host?: string
+  port?: number
   id?: string
   /** Session Expiry Interval in seconds. */
   session?: number
@@ -58,11 +64,33 @@ export async function connectClient(
   if (flags.session !== undefined && flags.id === undefined) {
     throw new CommandError(EXIT.usage, '--session requires --id, because a session is identified by its client id')
   }
-  const url = parseBrokerUrl(flags.url ?? (await localAddress(flags)))
+  const url = parseBrokerUrl(flags.url ?? (await hostAddress(flags)))
+  if (flags.url !== undefined && /^(mqtt|ws):$/.test(url.protocol) && asksForTls(flags))
+    printFailure('warning: the connection is not encrypted: --ca, --cert and --insecure need an mqtts:// or wss:// URL')
   const packet = await toConnect(flags, url)
   const client = new MqttClient(await openSocket(url, transportOf(flags, url)), packet, onMessage)
   await client.connect()
   return client
+}
+
+/** Returns the URL for `--host` and `--port`, which work as in mosquitto's clients, or else that of the local node. */
+async function hostAddress(flags: ClientFlags): Promise<string> {
+  if ((flags.host ?? flags.port) === undefined) return await localAddress(flags)
+  const host = (flags.host ?? '127.0.0.1').replace(/^\[(.*)\]$/, '$1')
+  if (!isIPv6(host) && !/^[\p{L}\d_][\p{L}\d_.-]*$/u.test(host))
+    throw new CommandError(
+      EXIT.usage,
+      '--host must be a host name or an IP address: give a port with -p, or a URL with --url',
+    )
+  const usesTls = flags.port === TLS_PORT || asksForTls(flags)
+  const namesNode = (flags.data ?? flags.config ?? flags.set) !== undefined
+  if (namesNode && flags.port === undefined && !usesTls && isLoopback(host)) return await localAddress(flags)
+  const port = flags.port === undefined ? '' : `:${flags.port}`
+  return `${usesTls ? 'mqtts' : 'mqtt'}://${isIPv6(host) ? `[${host}]` : host}${port}`
+}
+
+function asksForTls({ ca, cert, key, insecure }: AccessFlags): boolean {
+  return (ca ?? cert ?? key ?? insecure) !== undefined
 }
 
 export function parseBrokerUrl(text: string): URL {

@@ -12,7 +12,7 @@ type MessageOutput = Result<'GET /tenants/{tenant}/retained/message'>
 type MessageInput = Body<'POST /tenants/{tenant}/publish'>
 
 const MQTT_ONLY_FLAGS = [
-  ...['url', 'user', 'password', 'passwordFile', 'session', 'cert', 'key', 'insecure'],
+  ...['url', 'host', 'port', 'user', 'password', 'passwordFile', 'session', 'cert', 'key', 'insecure'],
   ...['willTopic', 'willMessage', 'willQos', 'willRetain'],
 ] as const satisfies (keyof ClientFlags)[]
 
@@ -24,7 +24,8 @@ export interface TenantEndpoint {
 
 /** Returns the node and tenant for `pub` or `sub`, or null if the command should connect over MQTT instead. */
 export async function tenantEndpointOf(flags: ClientFlags): Promise<TenantEndpoint | null> {
-  if (flags.api === undefined && (flags.url !== undefined || apiUrlOf(flags) === null)) return null
+  if (flags.api === undefined && ((flags.url ?? flags.host ?? flags.port) !== undefined || apiUrlOf(flags) === null))
+    return null
   const wrong = MQTT_ONLY_FLAGS.find((name) => flags[name] !== undefined)
   if (wrong === undefined) return { target: await findTarget(flags), tenant: flags.tenant ?? DEFAULT_TENANT }
   const option = wrong.replace(/[A-Z]/, (letter) => `-${letter.toLowerCase()}`)

@@ -45,10 +45,7 @@ export function checkTypedNames(program: Command): void {
         const find = placeholder === 'filter' ? findInFilter : findStray
         return [value].flat().flatMap((text) => (typeof text === 'string' ? strayWarnings(kind, text, find) : []))
       })
-    if (command.options.some(({ long }) => long === EXACT[0])) {
-      // Only a stream refuses lists and other products' wildcards, because the history that it misses cannot be recovered.
-      refuseUnlessExact(flags, check(command.parent?.name() === 'streams' ? findStrayInFilter : findStray))
-    }
+    if (command.options.some(({ long }) => long === EXACT[0])) refuseUnlessExact(flags, check(findStray))
     if (!flags.exact) for (const warning of check(findStrayInFilter)) printFailure(`warning: ${warning}`)
   })
 }

@@ -38,7 +38,8 @@ interface Origin {
   place: string
 }
 
-const EMPTY_LIMIT = 'an empty value is ambiguous: write one, or remove the key to get the default'
+export const EMPTY_LIMIT =
+  'an empty value means the default, which may be lower than intended: write a value, or remove the key'
 
 interface Given extends Origin {
   /**

@@ -10,7 +10,7 @@ export interface LoadedConfig {
   origins: Map<string, Source | 'log-level'>
   /** The configuration keys whose values were read from secret files. Those values are never printed. */
   hidden: ReadonlySet<string>
-  /** The keys that limit stored data and have an ambiguous value, such as `1M`, each with what to write instead. */
+  /** The keys that limit stored data and have no value or a guessed one, such as `1M`, each with what to write instead. */
   ambiguous?: ReadonlyMap<string, string> | undefined
   /** One line for each setting that is valid but probably not what the operator meant. */
   warnings: string[]

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { entryOptions, type MapOption, type OptionSpec, type OptionTable, type Reload } from '../base/option.ts'
 import { checkRules } from './cross-validation.ts'
 import { join, type Path } from './keys.ts'
+import { EMPTY_LIMIT } from './layers.ts'
 import type { LoadedConfig } from './loaded-config.ts'
 import { type Config, SCHEMA } from './schema.ts'
 
@@ -45,7 +46,8 @@ export function planReload(running: LoadedConfig, next: LoadedConfig): ReloadPla
   const { ambiguous, warnings } = next
   for (const [key, ambiguity] of ambiguous ?? []) {
     const isUnchanged = running.ambiguous?.get(key) === ambiguity && !applied.includes(key)
-    if (!isUnchanged) problems.push(`${key}: ${ambiguity}. A wrong guess would delete data`)
+    if (!isUnchanged && ambiguity !== EMPTY_LIMIT)
+      problems.push(`${key}: ${ambiguity}. A wrong guess would delete data`)
   }
   return { effective: { config, origins, hidden, ambiguous, warnings }, applied, restartRequired, problems }
 }

@@ -1,6 +1,7 @@
 import { isMapping } from '../base/mapping.ts'
 import { isSecret, type ScalarOption } from '../base/option.ts'
-import { ambiguityOf, type OptionScalar, parseOption } from '../base/option-value.ts'
+import { ambiguityOf, guessOf, type OptionScalar, parseOption } from '../base/option-value.ts'
+import { withoutPoint } from '../base/quantity.ts'
 import { maskUrl } from '../base/redaction.ts'
 import { type Environment, expandHome, expandReferences, readSecretFile, UnresolvedReference } from './references.ts'
 import { isSecretFile } from './secrets.ts'
@@ -8,7 +9,7 @@ import { isSecretFile } from './secrets.ts'
 export type ReadValue =
   /**
    * A valid configuration value. `hidden` is true if it was read from a file and must not be printed. `ambiguity` is set only
-   * for an option whose lower values delete data.
+   * if a limit on stored data was guessed.
    */
   | { kind: 'value'; value: OptionScalar; hidden: boolean; warning?: string; ambiguity?: string }
   /**
@@ -91,12 +92,13 @@ function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environme
     const cause = parsed.cause === null ? '' : ` (${parsed.cause})`
     return { kind: 'invalid', problem: `${shown}${source} is not allowed; must be ${parsed.allowed}${cause}` }
   }
-  const ambiguity = ambiguityOf(spec, expanded)
+  const ambiguity = ambiguityOf(spec, expanded) ?? describeDecimalPoint(spec, expanded)
   if (ambiguity !== null && spec.type === 'integer') {
     const unit = spec.unit === 'count' ? '' : ` ${spec.unit ?? ''}`.trimEnd()
     const shown = hidden ? 'the value in the file is ambiguous: write it in another unit' : ambiguity
     const warning = hidden ? shown : `${shown}; it is read as ${parsed.value}${unit}`
-    return { kind: 'value', value: parsed.value, hidden, warning, ...(spec.retains && { ambiguity: shown }) }
+    const isGuess = guessOf(spec, String(expanded)) !== undefined
+    return { kind: 'value', value: parsed.value, hidden, warning, ...(isGuess && { ambiguity: shown }) }
   }
   return { kind: 'value', value: withHome(spec, parsed.value, environment), hidden }
 }
@@ -116,4 +118,10 @@ function describeValue(value: unknown): string {
   if (typeof value === 'string' && /\n./.test(value)) return 'text of several lines'
   if (typeof value === 'string') return JSON.stringify(maskUrl(value))
   return typeof value === 'object' && value !== null ? 'a mapping' : String(value)
+}
+
+/** Points out a limit on stored data such as `1.095d`, whose author may have meant a thousand times as much. */
+function describeDecimalPoint(spec: ScalarOption, raw: unknown): string | null {
+  const thousands = spec.type === 'integer' && spec.retains && typeof raw === 'string' ? withoutPoint(raw) : null
+  return thousands === null ? null : `${raw} has a decimal point: for thousands, write ${thousands}`
 }

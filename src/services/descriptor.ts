@@ -139,7 +139,7 @@ export interface RunningService extends MetricSource {
 
 /** How a service follows the configuration file. Only the main process of a node calls these methods. */
 export interface ServiceConfiguration {
-  /** Applies the file at start-up, and after each reload. `ambiguous` is passed only at start-up. */
+  /** Applies the file at start-up, and after each reload. */
   apply(config: Config, ambiguous?: LoadedConfig['ambiguous']): void
   /** Resolves when the file is in effect, or after `msMax`. At start-up, the listeners open only afterwards. */
   applied(msMax: number): Promise<void>

@@ -29,6 +29,7 @@ export {
   parseStreamOffset,
   parseStreamStart,
   STREAM_PREFIX,
+  startWarning,
   topicPrefixOf,
 } from './start.ts'
 export { STREAM_RECOVERY } from './store/coprocessor.ts'

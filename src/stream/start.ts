@@ -35,6 +35,8 @@ const MISSING_DIGITS: Partial<Record<number, number>> = { 10: 6, 13: 3, 15: 0, 1
 const UNSET_CLOCK_MS = 1e11
 /** A number that is further ahead than this is probably not Unix time, but a date such as 2026120108. */
 const UNIX_AHEAD_MS_MAX = 366 * 86_400_000
+/** A start that was written as the filter's first level. */
+const MISPLACED_START = /^(@earliest|@latest|@-\d+[a-z]+)(\/|$)|^@\d{4}-\d\d-\d\d/
 /** Maximum characters of the input that an error message repeats. */
 const QUOTED_MAX = 64
 
@@ -68,10 +70,28 @@ export function parseStreamStart(text: string, clock: TimeSource, what = 'start'
   return unixMicros === undefined ? { timeMs: toCluster(clock, time) } : fromCivilMicros(clock, unixMicros)
 }
 
-/** Parses the user property `stream-offset`, which is a start. Throws INVALID_ARGUMENT. */
+/** Parses the user property `stream-offset`, which is a start or any number of Unix microseconds. Throws INVALID_ARGUMENT. */
 export function parseStreamOffset(text: string, clock: TimeSource): StreamStart {
   // A reader that has seen no `ts` yet sends 0, or 0 + 1.
-  return text === '0' || text === '1' ? 'earliest' : parseStreamStart(text, clock, 'stream-offset')
+  if (text === '0' || text === '1') return 'earliest'
+  return isDistantTime(text, clock)
+    ? fromCivilMicros(clock, Number(text))
+    : parseStreamStart(text, clock, 'stream-offset')
+}
+
+/** Says what looks mistaken about the start of a valid stream subscription, or returns null. */
+export function startWarning(subscription: string, offset: string | undefined, clock: TimeSource): string | null {
+  const parts = parseStreamFilter(subscription)
+  if (parts === null || parts.start !== null) return null
+  if (MISPLACED_START.test(parts.filter ?? ''))
+    return `A level that begins with @ is part of the topic. For a start, write $stream/${parts.name}@START/FILTER`
+  if (offset === undefined || Number(offset) <= 1 || !isDistantTime(offset, clock)) return null
+  return `The stream-offset ${offset} is read as Unix microseconds, not as a position or a date`
+}
+
+/** Whether a number is far from today's Unix time in every unit. */
+function isDistantTime(text: string, clock: TimeSource): boolean {
+  return /^\d{1,18}$/.test(text) && fixedTimeOf(text, clock) === null
 }
 
 /** Returns the time that a start names. Returns null for a word, a duration and an invalid start. */

@@ -63,14 +63,14 @@ test('a purge shows both zones and the number of messages, and --yes still means
   expect(forced.stderr).toMatch(warning)
 })
 
-test('a stream with a mistyped filter needs --exact, and is marked', async () => {
+test('a stream with a mistyped filter is created with a warning, and is marked', async () => {
   const create = ['streams', 'create', 'f', '--filter', 'site/*/state', '--filter', 'a/+/x,b/+/x']
   const { code, stderr } = await cli(...create)
-  expect([code, stderr]).toEqual([2, expect.stringMatching(/not a wildcard.*not a list.*--exact/s)])
-  expect(await cli(...create, '--exact')).toMatchObject({ code: 0 })
+  expect([code, stderr]).toEqual([0, expect.stringMatching(/not a wildcard.*not a list/s)])
   const warnings = [expect.stringContaining('not a wildcard'), expect.stringContaining('not a list')]
   expect(await api('PUT', 'streams/f', { retentionMs: 86_400_000 })).toMatchObject({ warnings })
-  expect(await cli('streams', 'update', 'f', '--retention', '1.095d')).toMatchObject(refused(2, '1095d or 1.0950d'))
+  await cli('streams', 'update', 'f', '--retention', '1.125d', '--yes')
+  expect(await api('GET', 'streams/f')).toMatchObject({ retentionMs: 97_200_000 })
 })
 
 test('a connector with a mistyped filter is created with a warning, and is marked', async () => {
@@ -103,4 +103,28 @@ test('pub reports a refusal over HTTP, and accepts a prefix that is ordinary for
   expect(await cli('pub', '-t', '$delayed/10s/x', '-m', 'x')).toMatchObject(refused(1, 'must be a whole number'))
   const { code, stdout } = await pub('-t', '$delayed/10s/x', '-u', 'plain/a', '--json')
   expect([code, JSON.parse(stdout)]).toMatchObject([0, { qos: 0, outcomes: [{ reasonCode: 0, count: 1 }] }])
+})
+
+test('-h and -p name the broker, and a value may look like -h or -V', async () => {
+  const address = ['-h', '127.0.0.1', '-p', String(broker.port)]
+  await runCli(['pub', ...address, '-t', 'host/a', '-m', '-Volts', '-r', '-q', '1'])
+  await runCli(['pub', '-h', '127.0.0.1', '--data', broker.data, '-t', 'host/b', '-m', '-h', '-r', '-q', '1'])
+  const { stdout } = await runCli(['sub', ...address, '-t', 'host/+', '-C', '2', '-W', '60'])
+  expect(stdout.trim().split('\n').sort()).toEqual(['-Volts', '-h'])
+})
+
+test.each([
+  ['pub -h', { code: 0, stdout: expect.stringContaining('Usage: flockmq pub') }],
+  ['stop -h 127.0.0.1', refused(2, '-h takes a host only')],
+  ['pub -h 127.0.0.1 -V mqttv5', refused(2, 'takes no value')],
+  ['pub -h 127.0.0.1:1 -t x -m y', refused(2, 'give a port with -p')],
+])('flockmq %s does not pretend to have run', async (line, expected) => {
+  expect(await runCli(line.split(' '))).toMatchObject(expected)
+})
+
+test('users add warns while a user without a role has full access', async () => {
+  const add = (name: string) => cli('users', 'add', name, '--no-password')
+  expect(await add('open')).toMatchObject({ code: 0, stderr: expect.stringContaining('has full access') })
+  await api('PUT', 'roles/default', { rules: [{ effect: 'allow', action: 'both', topics: ['a/#'] }] })
+  expect(await add('limited')).toMatchObject({ code: 0, stderr: '' })
 })

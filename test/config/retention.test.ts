@@ -17,10 +17,7 @@ function load(settings: string[], yaml = '{}', environment = {}) {
 
 test.each([
   ['streams.s.retentionMs', '1M', 30 * DAY_MS],
-  ['streams.s.retentionMs', '1.095d', 1_095 * DAY_MS],
   ['streams.s.retentionMs', '9999M', 36_500 * DAY_MS],
-  ['streams.s.retentionBytes', '1.500MB', 1_500e6],
-  ['streams.s.retentionBytes', '8Gb', 8e9],
   ['tenants.a.sessionExpirySecondsMax', '6M', 180 * 86_400],
   ['tenants.a.presenceRetentionSeconds', '1M', 30 * 86_400],
   ['tenants.a.queueMessagesMax', '100.000', 100_000],
@@ -42,12 +39,18 @@ test.each([
   }
 })
 
-test('a reload refuses a retention whose value was left empty', () => {
-  const yaml = 'streams: { s: { filters: [a], retentionMs: } }'
-  expect(planReload(load([]), load([], yaml)).problems).toEqual([
-    expect.stringContaining('an empty value is ambiguous'),
-  ])
-  expect(planReload(load([]), load(['streams.s.retentionMs=1h'], yaml)).problems).toEqual([])
+test.each([
+  ['retentionMs', '1.125d', 1.125 * DAY_MS],
+  ['retentionMs', '2.000d', 2 * DAY_MS],
+  ['retentionMs', '', 7 * DAY_MS],
+  ['retentionBytes', '1.125GiB', 1.125 * 2 ** 30],
+  ['retentionBytes', '1.100MiB', 1_153_434],
+  ['retentionBytes', '8Gb', 8e9],
+])('%s: %s is %d, with a warning, also in a reload', (key, text, expected) => {
+  const next = load([STREAM], `streams: { s: { ${key}: ${text} } }`)
+  expect(next.config.streams.s).toHaveProperty(key, expected)
+  expect(next.warnings).toEqual([expect.stringContaining(`streams.s.${key}`)])
+  expect(planReload(load([STREAM]), next).problems).toEqual([])
 })
 
 test('clear values and options that delete nothing keep their meaning', () => {
@@ -68,7 +71,7 @@ test('a restart with an ambiguous retention keeps a longer stored one', async ()
   for (const [retentionMs, days] of [
     ['365d', 365],
     ['1M', 365],
-    ['2d', 2],
+    ['1.125d', 1.125],
   ] as const) {
     const filters = [retentionMs]
     const broker = await startBroker({

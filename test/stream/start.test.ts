@@ -63,7 +63,7 @@ test.each([
   ['2026120108', 'more than a year ahead'],
   ['17961120002500001', '10, 13, 16 or 19 digits'],
 ])('explains what is wrong with "%s"', (text, advice) => {
-  for (const parse of [parseStreamStart, parseStreamOffset, parseCivilTime]) {
+  for (const parse of [parseStreamStart, parseCivilTime]) {
     expect(() => parse(text, clock)).toThrow(advice)
   }
 })
@@ -76,6 +76,7 @@ test.each([
   [`${NOW_MS}007.0`, { timeMs: NOW_MS, micros: 7 }],
   [`${NOW_MS}007999`, { timeMs: NOW_MS, micros: 7 }],
   [`${NOW_MS / 1_000}.000007`, { timeMs: NOW_MS, micros: 7 }],
+  ['1000', { timeMs: 1, micros: 0 }],
   ['0', 'earliest'],
   ['1', 'earliest'],
   ['Earliest', 'earliest'],

@@ -2,6 +2,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import {
   collect,
   examples,
+  integerBetween,
   integerFrom,
   TOKEN_FILE,
   withConfig,
@@ -43,6 +44,7 @@ function addPub(program: Command, finish: Finish): void {
       examples(
         "flockmq pub -t sensors/kitchen -m '21.5'",
         'flockmq pub -t sensors/kitchen -m 21.5 -q 1 --retain',
+        'flockmq pub -h 127.0.0.1 -p 1883 -t sensors/kitchen -m 21.5',
         'tail -f app.log | flockmq pub -t logs/app --lines',
         'flockmq pub --url mqtts://broker.example:8883 --ca ca.pem --user alice --password -t jobs -f job.json',
         'flockmq pub --api https://n1.example:8091 --token-file token --tenant acme -t jobs -m go',
@@ -84,6 +86,17 @@ function addSub(program: Command, finish: Finish): void {
 function withClient(command: Command): Command {
   withConfig(command)
     .option('--url <url>', 'broker URL: mqtt://, mqtts://, ws://, wss:// or mqtt+unix:// (default: the local node)')
+    .addOption(
+      new Option(
+        '-h, --host <host>',
+        'broker host, instead of --url; uses TLS with port 8883, --ca, --cert or --insecure',
+      ).conflicts('url'),
+    )
+    .addOption(
+      new Option('-p, --port <port>', 'broker port, instead of --url (default: 1883, or 8883 with TLS)')
+        .argParser(integerBetween(1, 65_535))
+        .conflicts('url'),
+    )
     .option('--api [url]', 'use the HTTP API instead of MQTT; without a URL, that of the local node')
     .option(...TOKEN_FILE)
   return withMqttAccess(command)

@@ -4,10 +4,11 @@ import type { QoS } from '../../base/message.ts'
 import { isValidTopicFilter } from '../../base/topic.ts'
 import type { Publish, Subscription } from '../../mqtt/codec/index.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
-import { parseStreamFilter } from '../../stream/index.ts'
+import { parseStreamFilter, startWarning } from '../../stream/index.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ClientFlags, connectClient, unlessLost } from '../mqtt-connection.ts'
 import { readOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
+import { printFailure } from '../report-error.ts'
 import { warnOfMissingZones } from '../streams/times.ts'
 import { formatJson, formatPayload } from '../table.ts'
 import { payloadOf } from './retained.ts'
@@ -28,6 +29,10 @@ export interface SubFlags extends ClientFlags {
 /** Subscribes over MQTT or the HTTP API and prints messages until `--count`, `--timeout` or a signal ends it. */
 export async function sub(flags: SubFlags): Promise<number> {
   warnOfMissingZones(flags.topic.map((filter) => /^\$stream\/[^/@]+@([^/;]+)/.exec(filter)?.[1]))
+  for (const filter of flags.topic) {
+    const warning = startWarning(filter, undefined, Date)
+    if (warning !== null) printFailure(`warning: ${warning}`)
+  }
   const subscriptions = flags.topic.map((filter) => subscriptionOf(filter, flags))
   const { count = Number.POSITIVE_INFINITY } = flags
   const place = await tenantEndpointOf(flags)

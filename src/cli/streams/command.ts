@@ -197,7 +197,7 @@ function single(text: string, previous: string | undefined): string {
 
 /** Returns ms. A unit is required: `7` is more likely days than seconds, and the mistake would delete messages. */
 function parseRetention(text: string): number {
-  const ambiguity = findAmbiguity(text, 'ms', true)
+  const ambiguity = findAmbiguity(text, 'ms')
   if (ambiguity !== null) throw new InvalidArgumentError(`${ambiguity}.`)
   const ms = /[a-z]/i.test(text) ? parseQuantity(text, 'ms') : undefined
   if (ms === undefined) throw new InvalidArgumentError('It must be a duration with a unit, such as 90s, 12h or 7d.')

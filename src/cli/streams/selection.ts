@@ -4,6 +4,7 @@ import { parseTimeZone, type TimeZone } from '../../base/time-zone.ts'
 import type { CsvOptions } from '../../stream/index.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT, usageError } from '../exit.ts'
+import { localZone } from './local-zone.ts'
 
 export interface SelectionFlags extends TenantFlags {
   filter?: string
@@ -26,17 +27,19 @@ export interface ReadFlags extends SelectionFlags, CsvOptions {
 export function zoneOf({ timeZone }: Pick<SelectionFlags, 'timeZone'>): TimeZone | undefined {
   const text = timeZone?.trim()
   if (text === undefined) return undefined
+  if (text.toLowerCase() === 'local') return requireLocalZone()
   try {
-    return parseTimeZone(text.toLowerCase() === 'local' ? localZoneName() : text)
+    return parseTimeZone(text)
   } catch (error) {
     throw error instanceof BrokerError ? usageError(`${error.message}, or local`) : error
   }
 }
 
-function localZoneName(): string {
-  const name: string | undefined = new Intl.DateTimeFormat().resolvedOptions().timeZone
-  if (name !== undefined && name !== 'Etc/Unknown') return name
-  throw usageError("This machine's time zone has no IANA name: give --time-zone one, such as Europe/Berlin, or set TZ")
+function requireLocalZone(): TimeZone {
+  const zone = localZone()
+  if (zone !== null) return zone
+  const subject = process.env.TZ ? `TZ=${process.env.TZ}` : "This machine's time zone"
+  throw usageError(`${subject} has no IANA name: give --time-zone one, such as Europe/Berlin, or an offset`)
 }
 
 /**

@@ -4,6 +4,7 @@ import { parseQuantity } from '../../base/quantity.ts'
 import type { TimeZone } from '../../base/time-zone.ts'
 import { fixedTimeOf } from '../../stream/index.ts'
 import { printFailure } from '../report-error.ts'
+import { localZone } from './local-zone.ts'
 
 const WITHOUT_ZONE = /^\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?)?$/i
 
@@ -30,9 +31,9 @@ export function formatInBothZones(text: string, zone?: TimeZone): string {
   return notes.length === 0 ? utc : `${utc} (${notes.join(', ')})`
 }
 
-function inOtherZone(date: Date, zone: TimeZone | undefined): string[] {
-  if (zone === undefined)
-    return date.getTimezoneOffset() === 0 ? [] : [`${date.toLocaleString('sv-SE')} in ${localZone(date)}`]
+function inOtherZone(date: Date, given: TimeZone | undefined): string[] {
+  const zone = given ?? localZone()
+  if (zone === null || (given === undefined && zone.offsetAt(date.getTime()) === 0)) return []
   const wall = zone.format(date.getTime()).slice(0, 19).replace('T', ' ')
   return zone.name === 'UTC' ? [] : [`${wall} in ${zone.name}`]
 }
@@ -40,9 +41,11 @@ function inOtherZone(date: Date, zone: TimeZone | undefined): string[] {
 /** Says how to write a time without a zone as local time. Returns null if that would change nothing. */
 export function zoneAdvice(text: string | null | undefined): string | null {
   if (!lacksZone(text)) return null
-  const local = new Date(withTimeOfDay(text))
-  if (Number.isNaN(local.getTime()) || local.getTimezoneOffset() === 0) return null
-  return `A time without a zone is UTC. For local time, write ${withTimeOfDay(text)}${offsetOf(local)}`
+  const zone = localZone()
+  if (zone === null) return 'A time without a zone is UTC. For local time, write its offset'
+  const instantMs = fixedTimeOf(text, Date, zone)
+  if (instantMs === null || zone.offsetAt(instantMs) === 0) return null
+  return `A time without a zone is UTC. For local time, write ${withTimeOfDay(text)}${zone.format(instantMs).slice(-6)}`
 }
 
 /** Warns about each time without a zone, unless this machine uses UTC. */
@@ -55,13 +58,4 @@ export function warnOfMissingZones(times: readonly (string | null | undefined)[]
 
 function withTimeOfDay(text: string): string {
   return text.includes(':') ? text.toUpperCase().replace(' ', 'T') : `${text}T00:00`
-}
-
-function localZone(date: Date): string {
-  return new Intl.DateTimeFormat().resolvedOptions().timeZone ?? `UTC${offsetOf(date)}`
-}
-
-function offsetOf(date: Date): string {
-  const minutes = -date.getTimezoneOffset()
-  return (minutes < 0 ? '-' : '+') + new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16)
 }

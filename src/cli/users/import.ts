@@ -17,6 +17,7 @@ import { show } from '../output.ts'
 import { Progress } from '../progress.ts'
 import { type Target, targetOf } from '../target.ts'
 import { formatWarnings } from '../typed-names.ts'
+import { warnOfFullAccess } from './default-role.ts'
 import { readsTenantFromUser } from './logins.ts'
 
 interface ImportFlags extends TenantFlags, ReviewOptions, Pick<ImportOptions, 'onConflict'> {
@@ -39,6 +40,7 @@ export async function importUsers(file: string, given: ImportFlags): Promise<num
   let warnings: string[]
   const progress = new Progress()
   const counts: ImportCounts = { created: 0, updated: 0, skipped: 0 }
+  const warnedTenants = new Set<string>()
   try {
     const open = await openTwice(file)
     const total = await validate(open(), target, flags, review, progress)
@@ -52,6 +54,10 @@ export async function importUsers(file: string, given: ImportFlags): Promise<num
         body,
       })
       for (const key of ['created', 'updated', 'skipped'] as const) counts[key] += done[key]
+      if (done.created > 0 && !warnedTenants.has(tenant) && users.some(({ roles }) => !roles?.length)) {
+        warnedTenants.add(tenant)
+        await warnOfFullAccess(target, tenant)
+      }
       progress.update(() => `Sent ${sumOf(counts)} of ${total} users`)
     }
   } catch (error) {

@@ -6,13 +6,15 @@ import { splitUserName } from '../../auth/identity.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { markStray } from '../../base/stray-characters.ts'
 import { formatLimitPairs } from '../../tenant/user-limits.ts'
-import { apiRequest } from '../api-client.ts'
+import { apiRequest, apiRequestTo } from '../api-client.ts'
 import { collect, examples, type TenantFlags, withTenant, withTenantTitle } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { readNewPassword } from '../prompt.ts'
 import { formatTable } from '../table.ts'
+import { targetOf } from '../target.ts'
 import { EXACT, formatWarnings } from '../typed-names.ts'
+import { warnOfFullAccess } from './default-role.ts'
 import { changedLimits, LIMIT, type LimitFlags } from './limits.ts'
 import { readsTenantFromUser } from './logins.ts'
 import { formatNext, type PageFlags, withPaging } from './pages.ts'
@@ -138,11 +140,13 @@ async function addUser(flags: UserFlags, login: string): Promise<number> {
   const { tenant, name } = await nameOf(login, flags)
   const limits = await changedLimits(flags)
   const password = flags.password === false ? {} : { password: await passwordOf(flags) }
-  const user = await apiRequest(flags, 'POST /tenants/{tenant}/users', {
+  const target = targetOf(flags)
+  const user = await apiRequestTo(target, 'POST /tenants/{tenant}/users', {
     to: 'create the user',
     params: { tenant },
     body: { name, ...password, ...accessOf(flags), ...limits },
   })
+  if (user.roles.length === 0) await warnOfFullAccess(target, tenant)
   return show(flags, user, () => `created ${tenant}/${name}\n${user.active ? '' : INACTIVE}`)
 }
 

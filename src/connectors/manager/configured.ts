@@ -116,13 +116,20 @@ export class ConfiguredConnectors {
         ? next
         : { ...next, declaredBy: [...catalog.declarers(next), this.#self] }
     }
-    const isKnown = isDeepStrictEqual(catalog.records.get(key)?.definition, definition)
+    const before = catalog.records.get(key)?.definition
+    const isKnown = isDeepStrictEqual(before, definition)
     const record = isKnown ? await catalog.change(key, edit) : (await catalog.redefine(key, edit)).record
     if (replaced) {
       this.#log.info(
         { ...logFields(record), version: record.version },
         "Connector updated from this node's configuration",
       )
+    }
+    for (const option of ['messagesMax', 'bytesMax'] as const) {
+      const [stored, configured] = [before?.backlog[option] ?? 0, definition.backlog[option]]
+      if (!replaced || configured >= stored) continue
+      const fields = Object.assign(logFields(record), { option, stored, configured })
+      this.#log.warn(fields, 'Stored backlog limit corrected to the lower value of the configuration')
     }
     if (!record.applied) await catalog.apply(record)
   }

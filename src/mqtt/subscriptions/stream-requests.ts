@@ -1,12 +1,5 @@
 /** Recognizes, authorizes and validates a request for `$stream/NAME[@START][;OPTION][/FILTER]`. */
-import {
-  type CivilMs,
-  civilNow,
-  formatCivil,
-  fromCivilMicros,
-  requireCivilSettled,
-  type TimeSource,
-} from '../../base/civil-time.ts'
+import { type CivilMs, civilNow, formatCivil, requireCivilSettled, type TimeSource } from '../../base/civil-time.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { QoS } from '../../base/message.ts'
@@ -38,8 +31,6 @@ export const STREAM_SUBSCRIPTIONS_MAX = 16
 const QUOTED_MAX = 64
 /** How far ahead a persistent session's `stream-offset` may be, because the client's clock may be fast. */
 const OFFSET_AHEAD_MS_MAX = 5_000
-/** A start that was written as the filter's first level. Elsewhere it can be part of a topic, as in `app@latest`. */
-const MISPLACED_START = /^(@earliest|@latest|@-\d+[a-z]+)(\/|$)|^@\d{4}-\d\d-\d\d/
 const PREFIX_NOT_AVAILABLE: StreamRefusal = {
   refusal: REASON.IMPLEMENTATION_SPECIFIC_ERROR,
   reason: 'The option ";prefix" is not available until every node is upgraded (feature gate "stream-prefix")',
@@ -50,14 +41,6 @@ export type StreamRequestServices = Services<'clock' | 'streams'>
 export interface StreamRefusal {
   refusal: number
   reason: string
-}
-
-interface StartRefusal extends StreamRefusal {
-  /**
-   * A short number, read as Unix microseconds. It is accepted after all if the stream has a record before it, which
-   * happens only if the broker once ran with a clock that was not set.
-   */
-  oldTs?: StreamStart
 }
 
 /** True for `$stream/...`, also as the filter of a shared subscription. */
@@ -104,17 +87,13 @@ export async function locateStream(
     return { refusal: failureReason(error), reason: (error as Error).message }
   }
   const from = known === null ? startOf(request, isPersistent, services.clock) : 'latest'
-  if (typeof from === 'object' && 'refusal' in from && from.oldTs === undefined) return from
+  if (typeof from === 'object' && 'refusal' in from) return from
   try {
     const stream = await findStream(services, tenant, name)
     if ('refusal' in stream) return stream
     if (known !== null) return known
     if (options.length > 0 && !services.streams!.catalog.allowsPrefix) return PREFIX_NOT_AVAILABLE
-    const { readers } = services.streams!
-    if (typeof from === 'string' || !('refusal' in from)) return await readers.locate(stream, from)
-    const position = await readers.locate(stream, from.oldTs!)
-    const first = await readers.locate(stream, 'earliest')
-    return position.offsets.some((offset, at) => offset > first.offsets[at]!) ? position : invalid(from.reason)
+    return await services.streams!.readers.locate(stream, from)
   } catch (error) {
     // The partitions of a stream that is being created or deleted may be missing. A retry finds out which it was.
     const isChanging = error instanceof BrokerError && error.code === 'NOT_FOUND'
@@ -136,14 +115,11 @@ export function notBeforeOf(
 }
 
 /** Validates the start and the options of a new subscription. */
-function startOf(request: FilterRequest, isPersistent: boolean, clock: TimeSource): StreamStart | StartRefusal {
-  const { name, start, options, filter } = parseStreamFilter(request.filter)!
+function startOf(request: FilterRequest, isPersistent: boolean, clock: TimeSource): StreamStart | StreamRefusal {
+  const { name, start, options } = parseStreamFilter(request.filter)!
   const unknown = options.find((option) => option !== PREFIX_OPTION)
   if (unknown !== undefined) {
     return invalid(`Unknown option "${unknown.slice(0, QUOTED_MAX)}": write $stream/NAME[@START];prefix/FILTER`)
-  }
-  if (start === null && MISPLACED_START.test(filter ?? '')) {
-    return invalid(`The start and ";prefix" follow the name: write $stream/${name}@START;prefix/FILTER`)
   }
   const notBefore = start === null && isPersistent ? notBeforeOf(request, clock) : null
   if (notBefore !== null && notBefore > civilNow(clock) + OFFSET_AHEAD_MS_MAX) {
@@ -154,8 +130,7 @@ function startOf(request: FilterRequest, isPersistent: boolean, clock: TimeSourc
     if (start !== null) return parseStreamStart(start, clock)
     return request.streamOffset === undefined ? 'latest' : parseStreamOffset(request.streamOffset, clock)
   } catch (error) {
-    const digits = start === null && /^\d{1,14}$/.test(request.streamOffset!) ? request.streamOffset : undefined
-    return { ...invalid((error as Error).message), ...(digits && { oldTs: fromCivilMicros(clock, Number(digits)) }) }
+    return invalid((error as Error).message)
   }
 }
 

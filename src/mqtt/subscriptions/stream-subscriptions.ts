@@ -1,6 +1,6 @@
 import { sameOptions } from '../../dist/index.ts'
 import type { InboxSubscription } from '../../inbox/index.ts'
-import type { StreamPosition } from '../../stream/index.ts'
+import { type StreamPosition, startWarning } from '../../stream/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
@@ -154,6 +154,8 @@ export class StreamSubscriptions implements Subscriptions {
     const refused = await this.#add(request)
     if (refused === null) {
       traffic.subscribed(persistent ? 'persistent' : 'transient', clock.monotonic() - beganMs)
+      const warning = fresh ? startWarning(filter, request.streamOffset, clock) : null
+      if (warning !== null) log.warn({ tenant, clientId, filter, warning }, 'Stream subscription looks mistyped')
       return { request, refusal: 0, fresh }
     }
     // MQTT 3.x cannot carry the reason to the client.

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import type { Api } from '../../api/index.ts'
-import type { Config } from '../../config/index.ts'
+import type { Config, LoadedConfig } from '../../config/index.ts'
 import type { MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { ServiceConfiguration } from '../../services/descriptor.ts'
@@ -50,7 +50,7 @@ export function createReloader(parts: ReloadParts): ConfigReloader {
   const source = context.configSource ?? fixedSource(config)
   return new ConfigReloader(
     source,
-    { check, warnings, apply: (next, previous) => apply(parts, next, previous) },
+    { check, warnings, apply: (next, previous, ambiguous) => apply(parts, next, previous, ambiguous) },
     context.log,
   )
 }
@@ -65,7 +65,12 @@ function fixedSource(config: Config): ConfigSource {
   return { initial, load: () => initial }
 }
 
-async function apply(parts: ReloadParts, config: Config, previous: Config): Promise<string[]> {
+async function apply(
+  parts: ReloadParts,
+  config: Config,
+  previous: Config,
+  ambiguous: LoadedConfig['ambiguous'],
+): Promise<string[]> {
   const { cluster, plugins, connectors, logLevels, mqtt, listening } = parts
   const api = await parts.api()
   if (config.log.level !== previous.log.level) logLevels.configure(config.log.level)
@@ -77,7 +82,7 @@ async function apply(parts: ReloadParts, config: Config, previous: Config): Prom
   plugins.settings.configure(config.tenants)
   mqtt?.setLimits(mqttOptions(config))
   connectors.manager.reconfigure(config.connectors)
-  for (const each of configurationsOf(parts.services, parts.context)) each.apply(config)
+  for (const each of configurationsOf(parts.services, parts.context)) each.apply(config, ambiguous)
 
   const files: string[] = []
   for (const listener of listening) {

@@ -11,7 +11,7 @@ import { keyOf } from './records.ts'
 /** The `streams` section of a configuration, by name. */
 export type ConfiguredOptions = Readonly<Record<string, StreamOptions>>
 
-/** The configuration keys, such as `streams.NAME.retentionMs`, that had an ambiguous value when the node started. */
+/** The configuration keys, such as `streams.NAME.retentionMs`, whose value is empty or was guessed. */
 export type AmbiguousKeys = Pick<ReadonlySet<string>, 'has'>
 
 const RETENTIONS = ['retentionMs', 'retentionBytes'] as const
@@ -28,8 +28,8 @@ export class ConfiguredStreams {
   /** Null until the configuration is known, and always in a worker process. */
   #definitions: Map<string, StreamDefinition> | null = null
   readonly #outcomes = new WeakMap<StreamDefinition, 'stored' | 'refused'>()
-  /** The values that were read for ambiguous retentions, by configuration key. They never shorten a stored retention. */
-  readonly #guesses = new Map<string, number>()
+  /** The retentions of a definition that are empty or guessed. They never shorten a stored retention. */
+  readonly #guesses = new WeakMap<StreamDefinition, (typeof RETENTIONS)[number][]>()
 
   constructor(copy: LocalCopy, changes: StreamChanges, self: NodeId, log: Logger) {
     this.#copy = copy
@@ -39,16 +39,12 @@ export class ConfiguredStreams {
   }
 
   replace(configured: ConfiguredOptions, ambiguous?: AmbiguousKeys): void {
-    for (const [name, options] of Object.entries(configured)) {
-      for (const field of RETENTIONS) {
-        const key = `streams.${name}.${field}`
-        if (ambiguous?.has(key)) this.#guesses.set(key, options[field])
-        else if (this.#guesses.get(key) !== options[field]) this.#guesses.delete(key)
-      }
-    }
     const entries = definitionsOf(configured).map((definition) => {
       const known = this.#definitions?.get(keyOf(definition))
-      return [keyOf(definition), isDeepStrictEqual(known, definition) ? known! : definition] as const
+      const guesses = RETENTIONS.filter((field) => ambiguous?.has(`streams.${definition.name}.${field}`))
+      this.#guesses.set(definition, guesses)
+      const isSame = isDeepStrictEqual(known, definition) && isDeepStrictEqual(this.#guesses.get(known!), guesses)
+      return [keyOf(definition), isSame ? known! : definition] as const
     })
     this.#definitions = new Map(entries)
   }
@@ -102,26 +98,29 @@ export class ConfiguredStreams {
   }
 
   async #declare(key: string, definition: StreamDefinition): Promise<void> {
-    let isReplaced = false
+    let replaced = null as StreamDefinition | null
     const record = await this.#changes.change(key, (stored) => {
       const next =
         stored === null
           ? this.#changes.created(definition)
           : redefined(stored, this.#withoutGuesses(definition, stored))
-      isReplaced = stored !== null && next !== stored
+      replaced = next === stored ? null : stored
       if (next.declaredBy.includes(this.#self)) return next
       return { ...next, declaredBy: [...this.#copy.streamOf(next).declaredBy, this.#self] }
     })
     const { name: stream, tenant, version } = record
-    if (isReplaced) this.#log.info({ stream, tenant, version }, "Stream updated from this node's configuration")
+    if (replaced !== null) this.#log.info({ stream, tenant, version }, "Stream updated from this node's configuration")
+    for (const option of RETENTIONS) {
+      if (replaced === null || record[option] >= replaced[option]) continue
+      const fields = { stream, tenant, option, stored: replaced[option], configured: record[option] }
+      this.#log.warn(fields, 'Stored retention corrected to the lower value of the configuration')
+    }
     await this.#changes.apply(record)
   }
 
   #withoutGuesses(definition: StreamDefinition, stored: StreamDefinition): StreamDefinition {
     const kept = { ...definition }
-    for (const field of RETENTIONS) {
-      if (this.#guesses.has(`streams.${definition.name}.${field}`)) kept[field] = Math.max(kept[field], stored[field])
-    }
+    for (const field of this.#guesses.get(definition)!) kept[field] = Math.max(kept[field], stored[field])
     return kept
   }
 

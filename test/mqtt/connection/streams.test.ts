@@ -82,13 +82,21 @@ describe('delivery', () => {
     expect(await payloads(client)).toBe(expected)
   })
 
-  test.each(['stream-offset', 'stream_offset', 'Stream-Offset'])('%s is refused if it is an offset', async (name) => {
-    const { harness, streams } = await start()
+  test.each([
+    ['$stream/t', 'stream-offset', '0 1 2', 'read as Unix microseconds'],
+    ['$stream/t', 'stream_offset', '0 1 2', 'read as Unix microseconds'],
+    ['$stream/t', 'Stream-Offset', '0 1 2', 'read as Unix microseconds'],
+    ['$stream/t/@2026-01-01/#', 'other', '', 'part of the topic'],
+    ['$stream/t/@earliest/a', 'other', '', 'part of the topic'],
+  ])('%s with the property %s=2 is granted with a warning', async (filter, name, expected, cause) => {
+    const warn = vi.fn()
+    const { harness, streams, payloads } = await start({ log: { ...silentLogger, warn } })
     streams.append(3)
     const client = await harness.connect()
-    subscribe(client, ['$stream/t'], { userProperties: [[name, '2']] })
-    const reasonString = expect.stringContaining('Invalid stream-offset "2": a number must be Unix time')
-    expect(await client.expect('suback')).toMatchObject({ reasonCodes: [0x8f], properties: { reasonString } })
+    subscribe(client, [filter], { userProperties: [[name, '2']] })
+    expect(await payloads(client)).toBe(expected)
+    const fields = expect.objectContaining({ filter, warning: expect.stringContaining(cause) })
+    expect(warn).toHaveBeenLastCalledWith(fields, 'Stream subscription looks mistyped')
   })
 
   test('a start in the future skips the records before it, also in a resumed session', async () => {
@@ -460,8 +468,6 @@ describe('refusals', () => {
     ['$share/g/$stream/t;prefix/#', 0x9e, 'cannot be read through a shared subscription'],
     ['$oshare/g/$stream/t;prefix/#', 0x9e, 'cannot be read through a shared subscription'],
     ['$stream/t@2026/12/01', 0x8f, 'not an offset or a date'],
-    ['$stream/t/@earliest/a', 0x8f, 'follow the name'],
-    ['$stream/t/@-1h', 0x8f, 'follow the name'],
     ['$stream/t/', 0x8f, 'neither empty nor shared'],
     ['$stream/t/$share/g/a', 0x8f, 'neither empty nor shared'],
     ['$share/g/$stream/t', 0x9e, 'cannot be read through a shared subscription'],

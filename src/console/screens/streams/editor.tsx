@@ -41,10 +41,6 @@ function quantityOf(value: number, units: Units): Quantity {
 function optionsOf({ filters, age, size }: Draft): Options {
   const numberOf = (key: string, { amount, unit }: Quantity, units: Units) => {
     if (!(Number(amount) > 0)) throw new Error(`${key}: must be a number above 0, such as 7 or 1.5`)
-    // The point may separate thousands, and the smaller reading would delete messages.
-    if (/^\s*[1-9]\d{0,2}\.\d{3}\s*$/.test(amount)) {
-      throw new Error(`${key}: ${amount} is ambiguous: write ${amount.replace('.', '')} or ${amount.trim()}0`)
-    }
     return Math.round(Number(amount) * units[unit]!)
   }
   return {
