@@ -6,6 +6,7 @@ import { Command, Option } from 'commander'
 import { connectorKeys, recordConfigValues, schemaKeys } from './config-keys.ts'
 import { ENGINES, recordDataDirectory } from './data-directory.ts'
 import { type Facts, writeRecordedFacts } from './facts.ts'
+import { recordInputs } from './inputs/record.ts'
 import { type Installation, killAll } from './installation.ts'
 import { compilePlugin, recordLibraryTypes, recordPluginTypes } from './plugin-types.ts'
 import { Probe } from './probe.ts'
@@ -54,16 +55,18 @@ async function recordInterface(name: Release, release: Installation, scratch: st
 const values = new Command('npm run compat:record --')
   .addOption(new Option('--release <commit>', 'the release to record').choices(RELEASES).makeOptionMandatory())
   .option('--from <dir>', 'use the build of that release in this directory (default: build it from git)')
-  .addOption(new Option('--only <part>', 'record only this part').choices(['data', 'interface']))
+  .addOption(new Option('--only <part>', 'record only this part').choices(['data', 'interface', 'inputs']))
   .parse()
   .opts<{ release: Release; from?: string; only?: string }>()
 const scratch = mkdtempSync(join(tmpdir(), 'flockmq-record-'))
 try {
-  const release = obtainRelease(values.release, values.from, scratch)
+  const includes = (part: string) => (values.only ?? part) === part
   mkdirSync(fixtureOf(values.release, ''), { recursive: true })
-  if (values.only !== 'data') await recordInterface(values.release, release, scratch)
-  if (values.only !== 'interface') {
-    for (const engine of ENGINES)
+  if (includes('inputs')) await recordInputs(values.release, scratch)
+  if (values.only !== 'inputs') {
+    const release = obtainRelease(values.release, values.from, scratch)
+    if (includes('interface')) await recordInterface(values.release, release, scratch)
+    for (const engine of includes('data') ? ENGINES : [])
       await recordDataDirectory(values.release, release, { engine, data: join(scratch, engine) })
   }
 } finally {

@@ -1,0 +1,104 @@
+/** The only inputs whose meaning may differ from that in a release, because the old result was wrong or unsafe. */
+import type { Release } from '../release.ts'
+import { type Kind, REFUSED } from './readers.ts'
+
+interface Correction {
+  /** A text from the row of docs/upgrading.md that tells users about it. */
+  documented: string
+  releases: readonly Release[]
+  kinds: readonly Kind[]
+  /** Matches the subject and the value, with a space between them. */
+  input: RegExp
+  isRight(today: unknown, before: unknown): boolean
+}
+
+const isRefused = (today: unknown) => today === REFUSED
+const GUESSED = /(retention(Ms|Seconds)|ExpirySecondsMax) [\d._]+M$|(retention|queue|backlog|Expiry)\S* \d+\.000$/i
+
+export const CORRECTIONS: readonly Correction[] = [
+  {
+    documented: 'An empty value for a numeric flag',
+    releases: ['a8d99db', '50485092'],
+    kinds: ['flag'],
+    input: / $/,
+    isRight: isRefused,
+  },
+  {
+    documented: 'such as `1M` for a duration, are refused',
+    releases: ['a8d99db', '50485092'],
+    kinds: ['flag'],
+    input: / (\d+\.000\D*|[\d._]+(M|m|Mb))$/,
+    isRight: isRefused,
+  },
+  {
+    documented: 'takes the larger reading',
+    releases: ['a8d99db', '50485092', 'fa4c17ad'],
+    kinds: ['config'],
+    input: GUESSED,
+    isRight: (today, before) => Number(today) > Number(before),
+  },
+  {
+    documented: 'a reload refuses a new one',
+    releases: ['50485092', 'fa4c17ad'],
+    kinds: ['reload'],
+    input: GUESSED,
+    isRight: isRefused,
+  },
+  {
+    documented: 'A point before a unit is a decimal point',
+    releases: ['68417114'],
+    kinds: ['config'],
+    input: /(retention|queue|backlog|Expiry)\S* [1-9]\d*\.\d{3} ?[a-z]+$/i,
+    // The records of fa4c17ad fix the exact values. A few milliseconds or kilobytes are below an option's minimum.
+    isRight: (today, before) => Number(today) <= Number(before) || (isRefused(today) && Number(before) <= 2_000_000),
+  },
+  {
+    documented: '`verify-ca` without `tls.ca` also verifies the host name',
+    releases: ['fa4c17ad'],
+    kinds: ['postgres'],
+    input: /^default sslmode=verify-ca/,
+    isRight: (today) => today === 'name',
+  },
+  {
+    documented: 'A repeated `sslmode`',
+    releases: ['fa4c17ad'],
+    kinds: ['postgres'],
+    input: /sslmode.*sslmode/,
+    isRight: (today) => today === 'name',
+  },
+  {
+    documented: '`verify-ca` or `verify-full` with `tls.verify: false` is refused',
+    releases: ['fa4c17ad'],
+    kinds: ['postgres'],
+    input: /unverified .*sslmode=verify/,
+    isRight: isRefused,
+  },
+  {
+    documented: '`require` with `tls.ca` always verifies the certificate',
+    releases: ['fa4c17ad'],
+    kinds: ['postgres'],
+    input: /^ca unverified sslmode=require/,
+    isRight: (today) => today === 'chain',
+  },
+  {
+    documented: '`sslaccept=strict` now requires verified TLS',
+    releases: ['68417114'],
+    kinds: ['postgres'],
+    input: /sslaccept/,
+    isRight: (today, before) => before !== 'name' && (today === 'name' || isRefused(today)),
+  },
+  {
+    documented: 'A `stream-offset` of 10 or 13 digits',
+    releases: ['fa4c17ad'],
+    kinds: ['offset'],
+    input: / 1796112000(000)?$/,
+    isRight: (today) => today === '2026-12-01T08:00:00.000Z',
+  },
+  {
+    documented: 'more than 5 s ahead',
+    releases: ['fa4c17ad'],
+    kinds: ['offset'],
+    input: /^persistent 2030-/,
+    isRight: isRefused,
+  },
+]
