@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { RangeInfo, RangeList } from '../../src/admin/ranges/views.ts'
 import type { EngineName } from './plan.ts'
+import { installProgram, type Patches } from './program.ts'
 import { retry } from './retry.ts'
 import { SupervisedNode } from './supervised-node.ts'
 import { Workload } from './workload.ts'
@@ -17,17 +18,19 @@ export class Cluster {
   readonly nodes: SupervisedNode[]
   readonly workload = new Workload()
 
-  constructor(engine: EngineName, ports: readonly number[], preload?: string) {
+  constructor(engine: EngineName, ports: readonly number[]) {
+    const program = join(this.directory, 'build/main.js')
     const settings = ['--set', `store.engine=${engine}`, '--set', `store.scrubIntervalMs=${SCRUB_INTERVAL_MS}`]
     this.nodes = ['n1', 'n2', 'n3'].map((name, i) => {
       const [cluster, rpc, api, mqtt] = ports.slice(4 * i) as [number, number, number, number]
       const args = i === 0 ? settings : [...settings, '--seed', `127.0.0.1:${ports[0]}`]
       const data = join(this.directory, name)
-      return new SupervisedNode({ name, data, ports: { cluster, rpc, api, mqtt }, args, preload })
+      return new SupervisedNode({ name, data, ports: { cluster, rpc, api, mqtt }, args, program })
     })
   }
 
-  async start(): Promise<void> {
+  async start(patches: Patches = {}): Promise<void> {
+    await installProgram(this.directory, patches)
     const first = this.nodes[0]!
     for (const node of this.nodes) await node.start()
     for (const node of this.nodes) await node.ready()

@@ -6,8 +6,9 @@ import { Client } from '../compat/client.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { Cluster, PORTS_PER_CLUSTER } from './cluster.ts'
 import { filesOf, flip, type Inject, offsetsOf, overwrite, PAGE_BYTES } from './faults.ts'
-import { LEADER_WINS_PRELOAD } from './leader-wins.ts'
+import { LEADER_WINS } from './leader-wins.ts'
 import { describePlan, ENGINES, type EngineName, type Plan, planOf } from './plan.ts'
+import type { Patches } from './program.ts'
 import { retry } from './retry.ts'
 import { REPUBLISHED_SENSOR, Trial } from './trial.ts'
 import { BANNED, PAYLOAD_PREFIX, sensorName } from './workload.ts'
@@ -58,11 +59,11 @@ const SEEDS = [10, 13, 14]
 const ports = await freePorts((ENGINES.length + 1) * PORTS_PER_CLUSTER)
 
 /** Starts a cluster for the tests of the current suite. */
-function suiteCluster(engine: EngineName, preload?: string): () => Cluster {
+function suiteCluster(engine: EngineName, patches?: Patches): () => Cluster {
   let cluster: Cluster
   beforeAll(async () => {
-    cluster = new Cluster(engine, ports.splice(0, PORTS_PER_CLUSTER), preload)
-    await cluster.start()
+    cluster = new Cluster(engine, ports.splice(0, PORTS_PER_CLUSTER))
+    await cluster.start(patches)
   }, TIMEOUT.timeout)
   afterAll(async () => {
     await cluster.stop()
@@ -99,7 +100,7 @@ describe.concurrent.each(ENGINES)('%s', (engine) => {
 })
 
 describe.concurrent('the planted rule "the leader wins"', () => {
-  const cluster = suiteCluster('rocksdb', LEADER_WINS_PRELOAD)
+  const cluster = suiteCluster('rocksdb', LEADER_WINS)
 
   test('is caught', TIMEOUT, async () => {
     const trial = new Trial(cluster(), { ...BASE, ...SILENT_LOSS, engine: 'rocksdb', victim: 0 })

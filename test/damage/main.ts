@@ -1,7 +1,7 @@
 /** The damage sweep (`npm run damage`). */
 import { availableParallelism } from 'node:os'
 import { Command, InvalidArgumentError, Option } from 'commander'
-import { LEADER_WINS_PRELOAD } from './leader-wins.ts'
+import { LEADER_WINS } from './leader-wins.ts'
 import { describePlan, ENGINES, FAULTS, KIND_NAMES, type Plan, planOf, ROLES, STATES } from './plan.ts'
 import { formatCounts, formatResult } from './report.ts'
 import { type Result, sweep } from './sweep.ts'
@@ -66,7 +66,7 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.e
 const results: Result[] = []
 await sweep(plans, {
   jobs,
-  preload: leaderWins && LEADER_WINS_PRELOAD,
+  patches: leaderWins ? LEADER_WINS : {},
   onResult: (result) => {
     results.push(result)
     void print(formatResult(result))

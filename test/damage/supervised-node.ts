@@ -1,4 +1,3 @@
-import { builtMain } from '../build.ts'
 import { type CliProcess, spawnProgram } from '../cli/run-cli.ts'
 import { Violation } from '../kv/sim/violation.ts'
 import { retry } from './retry.ts'
@@ -15,8 +14,8 @@ export interface NodeOptions {
   data: string
   ports: { api: number; mqtt: number; cluster: number; rpc: number }
   args: readonly string[]
-  /** JavaScript that runs before the program. */
-  preload?: string | undefined
+  /** The path of `main.js`. */
+  program: string
 }
 
 /** A real node that is started again whenever it exits, as under systemd or Kubernetes. */
@@ -45,7 +44,7 @@ export class SupervisedNode {
   }
 
   async start(): Promise<void> {
-    const { ports, args, preload } = this.#options
+    const { ports, args, program } = this.#options
     const settings = [
       `node.name=${this.name}`,
       `node.workers=${this.workers}`,
@@ -55,8 +54,7 @@ export class SupervisedNode {
       `mqtt.listeners.tcp.port=${ports.mqtt}`,
       'mqtt.listeners.ws.port=0',
     ].flatMap((setting) => ['--set', setting])
-    const flags = [...V8_FLAGS, ...(preload ? ['--import', `data:text/javascript,${encodeURIComponent(preload)}`] : [])]
-    const started = spawnProgram([...flags, await builtMain(), 'start', '--data', this.data, ...settings, ...args])
+    const started = spawnProgram([...V8_FLAGS, program, 'start', '--data', this.data, ...settings, ...args])
     this.#processes.push(started)
     this.#current = started
     void started.finished.then(async ({ code }) => {

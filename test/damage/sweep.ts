@@ -1,6 +1,7 @@
 import { freePorts } from '../support/free-ports.ts'
 import { Cluster, PORTS_PER_CLUSTER } from './cluster.ts'
 import type { Plan } from './plan.ts'
+import type { Patches } from './program.ts'
 import { type Outcome, Trial } from './trial.ts'
 
 /** A cluster is reused, because starting one costs more than a seed. The limit keeps its data small. */
@@ -20,7 +21,7 @@ export interface Result {
 export interface SweepOptions {
   /** The number of clusters that run at the same time. */
   jobs: number
-  preload: string | undefined
+  patches: Patches
   onResult(result: Result): void
 }
 
@@ -35,9 +36,9 @@ export async function sweep(plans: readonly Plan[], options: SweepOptions): Prom
 }
 
 /** Takes plans for one engine from `pending`, and runs them on a new cluster until one fails. */
-async function useCluster(pending: Plan[], ports: number[], { preload, onResult }: SweepOptions): Promise<void> {
+async function useCluster(pending: Plan[], ports: number[], { patches, onResult }: SweepOptions): Promise<void> {
   const { engine } = pending[0]!
-  const cluster = new Cluster(engine, ports, preload)
+  const cluster = new Cluster(engine, ports)
   const abandon = () => {
     void cluster.stop()
     cluster.remove()
@@ -52,7 +53,7 @@ async function useCluster(pending: Plan[], ports: number[], { preload, onResult 
     const beganMs = performance.now()
     let outcome: Result['outcome'] = 'failed'
     try {
-      if (used === 0) await cluster.start()
+      if (used === 0) await cluster.start(patches)
       outcome = await trial.run()
     } catch (error) {
       failure = `${error} (logs and data: ${cluster.directory})`
