@@ -23,11 +23,18 @@ interface ComparingRule {
   publish: { topic: Expression<string> | null } | null
 }
 
-/** A variable that reads the message's content, with the fields that are selected from it. */
-const CONTENT = /(?<![\w.])(?:payload|text|bytes|properties)\b(?:\.\w+\b(?!\()|\[[^\]]*\])*/g
+/** A field, an index, or a method that decodes its receiver or selects a part of it. */
+const SELECTOR = /\.\w+\b(?!\()|\[[^\]]*\]|\.(?:find|split|substring|slice|(?:from|u?int|float)\w+)\([^)]*\)/
+/** A variable that reads the message's content, with what is selected from it. */
+const CONTENT = new RegExp(String.raw`(?<![\w.])(?:payload|text|bytes|properties)\b(?:${SELECTOR.source})*`, 'g')
 
 function contentOf(expression: string): string[] {
-  return expression.replace(/\.\?(\w+)|\[\??['"](\w+)['"]\]/g, '.$1$2').match(CONTENT) ?? []
+  return (
+    expression
+      .replace(/,\s+/g, ',')
+      .replace(/\.\?(\w+)|\[\??['"](\w+)['"]\]/g, '.$1$2')
+      .match(CONTENT) ?? []
+  )
 }
 
 /** Returns null for a rule without `changed`. The rule's expressions must be valid. */

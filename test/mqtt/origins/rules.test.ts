@@ -192,6 +192,7 @@ describe('`changed`', () => {
       [[1], [2], [1], [], [2], [1], [1]],
       '1100110',
     ],
+    ['two sensors in bytes', { changed: 'bytes.uint8(1)', ...to('out/{bytes.uint8(0)}') }, [10, 20, 10, 21], '1101'],
     ['a list', { forEach: 'payload', ...to('out/{item}') }, [[1], [1], [], [1], [1, 2], [3], [1, 2]], '1001212'],
   ])('with %s', async (_, rule, values, expected) => {
     const payloads = values.map((value) => JSON.stringify(value))
