@@ -5,6 +5,7 @@ import { parseRules } from '../../src/rules/compile.ts'
 import { RULE_LIMITS } from '../../src/rules/contract.ts'
 import { FUNCTIONS, METHODS } from '../../src/rules/functions.ts'
 import { VARIABLES } from '../../src/rules/scope.ts'
+import { SETTINGS } from '../../src/tenant/index.ts'
 import { runPage } from './run-page.ts'
 
 const PAGE = readFileSync('docs/rules.md', 'utf8')
@@ -54,7 +55,11 @@ test('the page lists every function, in a form that is accepted', () => {
 })
 
 test('the page states every limit', () => {
-  const limits = { ...RULE_LIMITS, templateLength: TEMPLATE_LENGTH_MAX }
+  const limits = {
+    ...RULE_LIMITS,
+    changedTopicsMax: SETTINGS.changedTopicsMax.default,
+    templateLength: TEMPLATE_LENGTH_MAX,
+  }
   const rows: (keyof typeof limits)[][] = [
     ['rulesPerTenant', 'definitionBytes'],
     ['filterLength', 'templateLength'],
@@ -65,7 +70,7 @@ test('the page states every limit', () => {
     ['valueBytes'],
     ['outputsPerMessage', 'outputBytes', 'outputCopies'],
     ['workPerMessage'],
-    ['changedEntries', 'changedBytes'],
+    ['changedTopicsMax'],
   ]
   expect(rows.flat().sort()).toEqual(Object.keys(limits).sort())
   const stated = rowsOf('what').map(([, text]) =>
