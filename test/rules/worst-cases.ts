@@ -46,6 +46,8 @@ export const WORST_CASES: Readonly<Record<string, () => [rules: object[], messag
   'parsing strings': () => reparsed(filled('[]', (index) => `"${index.toString(36)}"`)),
   'parsing doubles': () => reparsed(filled('[]', (index) => `${index}e-320`)),
   'parsing long integers': () => reparsed(filled('[]', () => '9'.repeat(17), 100_000)),
+  'parsing long decimals': () => reparsed(filled('[]', (index) => `[${index}.${'9'.repeat(20)}]`, 100_000)),
+  'parsing nan': () => reparsed(filled('[]', () => 'nan', 100_000)),
   'writing doubles': () => repeated('json(payload.v)', () => filled('[]', (index) => `${index}.1e-300`, 50_000)),
   'writing escapes': () => repeated('json(json(json(payload.v)))', '\u0001'.repeat(5_000)),
   'writing maps': () => repeated('json(payload.v)', () => filled('{}', keys, 50_000)),

@@ -128,6 +128,7 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
       deep(1000),
       ' null ',
       '\ufeff{}',
+      '{"a":nan}\0',
     ]
     const other = [
       '',
