@@ -175,8 +175,10 @@ export class RuleAdmin {
     }
     await checkpoint()
     const { set } = compiled ?? catalog.build(tenant, [])
-    return await this.#compileTime.run(tenant, () =>
-      testRules(set, sample, civilNow(clock), (message, isBuiltIn) => check(tenant, message, isBuiltIn)),
+    return await this.#compileTime.run(
+      tenant,
+      () => testRules(set, sample, civilNow(clock), (message, isBuiltIn) => check(tenant, message, isBuiltIn)),
+      (result) => payloadBytes(sample, result),
     )
   }
 
@@ -247,6 +249,12 @@ export class RuleAdmin {
     }
     throw new BrokerError('UNAVAILABLE', 'Cannot store the rules while other requests keep changing them: retry')
   }
+}
+
+function payloadBytes(sample: Sample, result: TestResult): number {
+  const shown = [result, ...result.steps].flatMap(({ message, outputs }) => [message, ...outputs])
+  const payloads = [sample.payload, sample.previousPayload, ...shown.map((message) => message?.payload)]
+  return payloads.reduce((sum, payload) => sum + (payload?.length ?? 0), 0)
 }
 
 function showError({ timeMs, topic, field, message, redacted }: LastRuleError, showsPayload: boolean) {

@@ -2,6 +2,8 @@ import type { Clock } from '../../base/clock.ts'
 
 /** The share of a node's time that one tenant's requests may spend on compiling and testing rules. */
 const SHARE = 0.1
+/** The bytes of JSON that the API reads or writes in 1 ms. That happens outside of the measured work. */
+const BYTES_PER_MS = 100_000
 
 /**
  * Paces the requests that compile or test rules. The largest list takes about 200 ms, and every process compiles a saved list
@@ -16,14 +18,20 @@ export class CompileTime {
     this.#clock = clock
   }
 
-  /** Runs `work` once the tenant's earlier work is paid for. Work that throws is charged too. */
-  async run<Result>(tenant: string, work: () => Result): Promise<Result> {
+  /**
+   * Runs `work` once the tenant's earlier work is paid for. Work that throws is charged too.
+   * @param bytesOf returns the size of the request and its response
+   */
+  async run<Result>(tenant: string, work: () => Result, bytesOf?: (result: Result) => number): Promise<Result> {
     while (this.#waits.has(tenant)) await this.#waits.get(tenant)
     const beganMs = this.#clock.monotonic()
+    let bytes = 0
     try {
-      return work()
+      const result = work()
+      bytes = bytesOf?.(result) ?? 0
+      return result
     } finally {
-      this.#pause(tenant, (this.#clock.monotonic() - beganMs) * (1 / SHARE - 1))
+      this.#pause(tenant, (this.#clock.monotonic() - beganMs + Math.floor(bytes / BYTES_PER_MS)) * (1 / SHARE - 1))
     }
   }
 

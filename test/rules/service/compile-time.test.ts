@@ -51,9 +51,11 @@ test('a test of the stored rules waits until the previous one is paid for', asyn
       return null
     },
   } as unknown as AdminParts)
-  const results = Promise.all([1, 2].map(() => admin.test('a' as TenantId, { topic: 'a' }, undefined, async () => {})))
+  // The payload is in the request once and in the response three times, which counts as 4 ms.
+  const sample = { topic: 'a', payload: 'x'.repeat(100_000) }
+  const results = Promise.all([1, 2].map(() => admin.test('a' as TenantId, sample, undefined, async () => {})))
   await settle()
-  expect([nowMs, timers.map(([ms]) => ms)]).toEqual([40, [360]])
+  expect([nowMs, timers.map(([ms]) => ms)]).toEqual([40, [396]])
   timers[0]![1]()
   expect(await results).toMatchObject([{ outcome: 'passed' }, { outcome: 'passed' }])
 })
