@@ -65,6 +65,7 @@ test('other mistakes point at their key, or at their rule', () => {
 test.each([
   ['when:', 'when: must not be empty'],
   ['require: # later', 'require: must not be empty'],
+  ['\n// later', 'a comment begins with #'],
   ['when: ! has(payload.a)', 'YAML reads a leading ! as a tag'],
   ['publish: { topic: y, payload: too hot }', 'unexpected hot; put text in straight quotes'],
 ])('the slip %j is refused with its cause', (line, cause) => {

@@ -112,12 +112,13 @@ function findRepeatedKey({ items }: YAMLMap): Scalar | null {
 }
 
 /**
- * Finds tab indentation and Markdown code fences in YAML text. The YAML parser would report these with the wrong line
+ * Finds tab indentation, `//` comments and Markdown code fences. The YAML parser would report these with the wrong line
  * and cause.
  */
 function findLayoutProblems(text: string): YamlProblem[] {
   return text.split('\n').flatMap((line, index) => {
     if (line.startsWith('```')) return [{ line: index + 1, message: 'remove the Markdown code fence' }]
+    if (line.startsWith('//')) return [{ line: index + 1, message: 'a comment begins with #, not with //' }]
     return /^ *\t\s*[^\s#]/.test(line) ? [{ line: index + 1, message: TABS }] : []
   })
 }
