@@ -41,9 +41,7 @@ export interface RetainOptions {
 }
 
 /** Creates the `retain` service of one node: its ranges and its client. */
-export function createRetain(
-  options: RetainOptions,
-): Retain & {
+export function createRetain(options: RetainOptions): Retain & {
   readonly exporter: RetainExporter
   readonly restorer: RetainRestorer
   readonly tree: RetainedTree

@@ -42,7 +42,7 @@ export class Consumer {
     } else this.client.acknowledged(sequence, this.inFlight.size, nowMs)
     this.inFlight.delete(sequence)
     this.acknowledgedCount++
-    this.storage.consumed(1, nowMs)
+    this.storage.acknowledged(nowMs)
     return value
   }
 

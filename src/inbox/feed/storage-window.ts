@@ -22,11 +22,16 @@ export class StorageWindow {
   #count = 0
   #peak = 0
 
-  /** Counts entries that were acknowledged or skipped. */
+  /** Counts entries that were sent or skipped. */
   consumed(count: number, nowMs: number): void {
     this.#advance(nowMs)
     if (this.#count === 0) this.#firstMs = nowMs
     this.#count += count
+  }
+
+  /** Counts an acknowledgement. Unlike writes to a socket, the first few already show the consumer's rate. */
+  acknowledged(nowMs: number): void {
+    this.consumed(1, nowMs)
     if (this.#peak < SAMPLE_MIN && this.#count >= SAMPLE_MIN) {
       this.#peak = SAMPLE_MIN * Math.min(PERIODS, this.#periodMs / (nowMs - this.#firstMs))
     }

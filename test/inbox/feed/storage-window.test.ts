@@ -8,6 +8,6 @@ test.each([
   [500, 0],
 ])('a consumer that needs %d ms for each of its first 18 entries gets a window of %d', (ms, size) => {
   const window = new StorageWindow()
-  for (let i = 1; i <= 18; i++) window.consumed(1, i * ms)
+  for (let i = 1; i <= 18; i++) window.acknowledged(i * ms)
   expect(window.size(18 * ms)).toBe(size)
 })
