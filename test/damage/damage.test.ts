@@ -56,13 +56,11 @@ const CASES: Record<EngineName, Case[]> = {
 }
 const SEEDS = [10, 13, 14]
 
-const ports = await freePorts((ENGINES.length + 1) * PORTS_PER_CLUSTER)
-
 /** Starts a cluster for the tests of the current suite. */
 function suiteCluster(engine: EngineName, patches?: Patches): () => Cluster {
   let cluster: Cluster
   beforeAll(async () => {
-    cluster = new Cluster(engine, ports.splice(0, PORTS_PER_CLUSTER))
+    cluster = new Cluster(engine, await freePorts(PORTS_PER_CLUSTER))
     await cluster.start(patches)
   }, TIMEOUT.timeout)
   afterAll(async () => {
@@ -72,11 +70,11 @@ function suiteCluster(engine: EngineName, patches?: Patches): () => Cluster {
   return () => cluster
 }
 
-describe.concurrent.each(ENGINES)('%s', (engine) => {
+describe.each(ENGINES)('%s', (engine) => {
   const cluster = suiteCluster(engine)
 
   for (const [i, [name, plan, inject]] of CASES[engine].entries()) {
-    test.sequential(`a node is rebuilt after ${name}`, TIMEOUT, async () => {
+    test(`a node is rebuilt after ${name}`, TIMEOUT, async () => {
       const trial = new Trial(cluster(), { ...BASE, engine, victim: i % 3, ...plan }, inject)
       expect(await trial.run()).toBe('rebuilt')
       expect(trial.victim.exits).toEqual([])
@@ -84,12 +82,12 @@ describe.concurrent.each(ENGINES)('%s', (engine) => {
   }
 
   for (const plan of SEEDS.map(planOf).filter((each) => each.engine === engine)) {
-    test.sequential(describePlan(plan), TIMEOUT, async () => {
+    test(describePlan(plan), TIMEOUT, async () => {
       expect(await new Trial(cluster(), plan).run()).not.toBe('unchanged')
     })
   }
 
-  test.sequential('a node without its store and its peers admits no banned client', TIMEOUT, async () => {
+  test('a node without its store and its peers admits no banned client', TIMEOUT, async () => {
     const node = cluster().nodes[0]!
     await cluster().stop()
     rmSync(join(node.data, 'store'), { recursive: true })
@@ -99,7 +97,7 @@ describe.concurrent.each(ENGINES)('%s', (engine) => {
   })
 })
 
-describe.concurrent('the planted rule "the leader wins"', () => {
+describe('the planted rule "the leader wins"', () => {
   const cluster = suiteCluster('rocksdb', LEADER_WINS)
 
   test('is caught', TIMEOUT, async () => {
