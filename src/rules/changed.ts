@@ -28,12 +28,14 @@ const SELECTOR = /\.\w+\b(?!\()|\[[^\]]*\]|\.(?:find|split|substring|slice|(?:fr
 /** A variable that reads the message's content, with what is selected from it. */
 const CONTENT = new RegExp(String.raw`(?<![\w.])(?:payload|text|bytes|properties)\b(?:${SELECTOR.source})*`, 'g')
 
+/** Returns the parts of the message that an expression reads. The whole payload is `payload` in each of its forms. */
 function contentOf(expression: string): string[] {
   return (
     expression
       .replace(/,\s+/g, ',')
       .replace(/\.\?(\w+)|\[\??['"](\w+)['"]\]/g, '.$1$2')
-      .match(CONTENT) ?? []
+      .match(CONTENT)
+      ?.map((path) => (path === 'text' || path === 'bytes' ? 'payload' : path)) ?? []
   )
 }
 

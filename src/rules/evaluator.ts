@@ -264,7 +264,7 @@ class Pass extends Scope {
   }
 
   #readChanged(rule: CompiledRule): string {
-    const value = toJson(this.#read('changed', rule.changed!) as Value, this)
+    const value = this.withRoundedDigits(toJson(this.#read('changed', rule.changed!) as Value, this))
     this.spend(COST.output + value.length + this.message.topic.length)
     return value
   }

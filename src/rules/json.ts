@@ -20,7 +20,8 @@ const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g
  */
 const longDecimals = new WeakMap<object, Map<string, string>>()
 
-export function parseJson(payload: string, work: Work): Value {
+/** @param rounded receives the text of each decimal that a double rounds */
+export function parseJson(payload: string, work: Work, rounded: string[]): Value {
   work.spend(payload.length)
   const { cost, hasLongDigits } = survey(payload)
   work.spend(cost)
@@ -44,6 +45,7 @@ export function parseJson(payload: string, work: Work): Value {
       throw new Fault(`the payload has an integer of more than ${DIGITS_MAX} digits`)
     work.spend(COST.key)
     count++
+    if (!isLongInteger(token)) rounded.push(token)
     return `"${token}"`
   })
   if (count === 0) return value

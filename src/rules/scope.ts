@@ -21,6 +21,8 @@ export class Scope extends Work {
   index = 0
   #text: string | undefined = undefined
   #json: Value | Fault | undefined = undefined
+  /** The decimals of `#json` that were rounded, as the payload has them. */
+  #rounded: string[] | undefined = undefined
   #properties: ValueMap | undefined = undefined
 
   constructor(host: RuleHost, context: RuleContext, message: Message) {
@@ -33,7 +35,7 @@ export class Scope extends Work {
 
   replace(message: Message): void {
     const old = this.message
-    if (message.payload !== old.payload) this.#text = this.#json = undefined
+    if (message.payload !== old.payload) this.#text = this.#json = this.#rounded = undefined
     if (message.properties !== old.properties || message.expirySeconds !== old.expirySeconds)
       this.#properties = undefined
     this.message = message
@@ -71,7 +73,8 @@ export class Scope extends Work {
   json(): Value {
     if (this.#json === undefined) {
       try {
-        this.#json = parseJson(this.text(), this)
+        this.#rounded = []
+        this.#json = parseJson(this.text(), this, this.#rounded)
       } catch (fault) {
         if (!(fault instanceof Fault)) throw fault
         this.#json = fault
@@ -79,6 +82,18 @@ export class Scope extends Work {
     }
     if (this.#json instanceof Fault) throw this.#json
     return this.#json
+  }
+
+  /** Appends the full text of each of the payload's decimals that occurs rounded in `json`, to tell such values apart. */
+  withRoundedDigits(json: string): string {
+    if (!this.#rounded?.length) return json
+    this.spend(json.length + this.#rounded.length * COST.step)
+    const numbers = new Set(json.match(/-?\d[\d.e+-]*/g))
+    const texts = this.#rounded.filter((text) => {
+      this.copy(text.length)
+      return numbers.has(String(Number(text)))
+    })
+    return [json, ...texts].join(' ')
   }
 
   properties(): ValueMap {

@@ -158,6 +158,7 @@ test('a repeated QoS 2 message adds no output to a queue or stream, even after t
 describe('`changed`', () => {
   const CHANGES = { name: 'c', filter: 'in/#', changed: 'text', publish: { topic: 'out' } }
   const LEAK = { when: 'payload.leak', changed: 'payload.leak' }
+  const LONG = '1700000000.12345678'
   const [wet, dry] = [{ leak: true }, { leak: false }]
   const to = (topic: string) => ({ publish: { topic } })
   const outputsOf = async (tenant: Tenant) => (await seen(tenant)).filter((line) => line.startsWith('out'))
@@ -193,9 +194,17 @@ describe('`changed`', () => {
       '1100110',
     ],
     ['two sensors in bytes', { changed: 'bytes.uint8(1)', ...to('out/{bytes.uint8(0)}') }, [10, 20, 10, 21], '1101'],
+    ['the value in the topic in another form', to("out/{payload > 0 ? 'on' : 'off'}"), [1, 0, 1, 1], '1110'],
+    ['a bare long decimal', { changed: 'payload' }, [`${LONG}1`, `${LONG}2`, `${LONG}2`], '110'],
+    [
+      'a long decimal beside another',
+      { changed: '[topic, payload[0]]' },
+      [`[${LONG}1,0]`, `[${LONG}2,0]`, `[${LONG}2,9${LONG}]`],
+      '110',
+    ],
     ['a list', { forEach: 'payload', ...to('out/{item}') }, [[1], [1], [], [1], [1, 2], [3], [1, 2]], '1001212'],
   ])('with %s', async (_, rule, values, expected) => {
-    const payloads = values.map((value) => JSON.stringify(value))
+    const payloads = values.map((value) => (typeof value === 'string' ? value : JSON.stringify(value)))
     const tenant = await tenantWith([{ ...CHANGES, ...rule }])
     let [counts, total] = ['', 0]
     for (const [i, payload] of payloads.entries()) {
