@@ -226,7 +226,8 @@ test('a worker that was stopped until it was fenced disconnects its clean subscr
     process.kill(worker, 'SIGCONT')
   }
   await vi.waitFor(() => expect(texts.flat()).toContain('disconnect 0x8b'), WAIT)
-  expect(clients.filter(({ connected }) => connected)).toHaveLength(1)
+  // mqtt.js reports a DISCONNECT before the socket has closed.
+  await vi.waitFor(() => expect(clients.filter(({ connected }) => connected)).toHaveLength(1), WAIT)
 })
 
 test('workers end with a killed node, and a restart with fewer workers keeps the data and removes the others', async () => {

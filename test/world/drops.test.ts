@@ -31,7 +31,7 @@ describe('a planted bug is caught', () => {
       "the storage window is tied to the client's window",
       /lost: window-1 lacks .* could have taken.*\nlost: \$share\/window-1 lacks/,
       tieStorageWindow,
-      { queues: ['window-1', '$share/window-1'], durationMs: 3_000 },
+      { queues: ['window-1', '$share/window-1'], durationMs: 6_000 },
     ],
     [
       'ackTimeoutSeconds takes nothing back',
@@ -51,7 +51,8 @@ function tieStorageWindow(): void {
   onTestFinished(onCommand('trim', (trim, done, send) => send({ ...trim, window: trim.floor + 1 }, done)))
   const { sent } = Consumer.prototype
   vi.spyOn(Consumer.prototype, 'sent').mockImplementation(function (this: Consumer, ...args) {
-    this.storage.size = () => 2 * this.limit
+    // A group adds the client's window to this.
+    this.storage.size = () => this.limit
     sent.apply(this, args)
   })
 }

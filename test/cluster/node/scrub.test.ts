@@ -41,10 +41,13 @@ test('traffic raises no alarm, and silently lost records are found without a rea
     for (const client of clients.splice(2)) await client.endAsync()
     const passes = () => Promise.all([a, b, c].map((node) => node.metric('flockmq_scrub_passes_total')))
     const before = await passes()
+    const publish = (i: number) =>
+      clients[1]!.publishAsync(`data/${i}`, `reading-${i}`.padEnd(300), { qos: 1, retain: true })
+    await Promise.all(Array.from({ length: 200 }, (_, i) => publish(i % 50)))
+    let published = 0
+    // The traffic is light, because a pass ends only if the scrub reads faster than the queues grow.
     const publishUntilScrubbed = async () => {
-      const publish = (i: number) =>
-        clients[1]!.publishAsync(`data/${i}`, `reading-${i}`.padEnd(300), { qos: 1, retain: true })
-      await Promise.all(Array.from({ length: 50 }, (_, i) => publish(i)))
+      await publish(published++ % 50)
       return (await passes()).every((count, i) => count >= before[i]! + 2)
     }
     await eventually(publishUntilScrubbed, 'every node is scrubbed', 200_000)
