@@ -325,11 +325,18 @@ export class RaftNode {
   /**
    * Vote requests and responses carry the sender's commit index, and this adopts it. The newly committed entries may
    * change who the voters are. So if the commit index advances while this replica is a candidate, it abandons its
-   * election and soon starts another.
+   * election and soon starts another. The target of a transfer continues unless the voters did change, because the old
+   * leader often commits its last entries just after `timeout-now`, and clients are waiting.
    */
   #learnCommit(message: VoteRequest | VoteResponse): void {
     const replica = this.#replica
+    const { log } = replica
+    const first = log.commit + 1
     if (!learnCommit(replica, message) || (this.#campaign ?? this.#preVote) === null) return
+    if (this.#campaign?.transfer) {
+      const entries = log.slice(first, log.commit + 1, replica.limits.committedBytesMax)
+      if (entries.at(-1)?.index === log.commit && entries.every(({ change }) => change === null)) return
+    }
     this.#becomeFollower(replica.term, null)
     replica.timer.suspect()
   }
