@@ -49,6 +49,8 @@ export interface ConnectorKind<Definition extends ConnectorDefinition = Connecto
    * tokens, and are masked wherever they occur in an error message.
    */
   urlHasNoToken?: true
+  /** Returns the likely mistakes in a valid definition's URL, given its `tls` options. */
+  urlWarnings?(url: string, tls: unknown): string[]
   /** The keys that select the external system, or the account in it. */
   destinationKeys: readonly string[]
   /** The keys that select where inbound messages wait in the external system, and what changing them does. */

@@ -126,7 +126,9 @@ test('pub and sub over the API report errors and timeouts', async () => {
   expect(await flockmq('sub', '-t', 'quiet', '-C', '1', '-W', '1')).toBe('1 flockmq: Received only 0 of 1 messages\n')
   // --url selects MQTT even if FLOCKMQ_API_URL is set.
   const url = `mqtt://127.0.0.1:${node.port}`
-  expect(await flockmq('pub', '--url', url, '-t', 'a', '-m', 'x')).toBe('sent 1 message to a\n')
+  expect(await flockmq('pub', '--url', url, '-t', 'a', '-m', 'x')).toMatch(
+    /^flockmq: warning: the connection is not encrypted: --ca.*\nsent 1 message to a\n$/,
+  )
 })
 
 test('sessions and explain name the tenant that they searched', async () => {

@@ -1,11 +1,11 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import { type PostgresOptions, postgresWarnings } from '../../base/io/postgres.ts'
 import type { Logger } from '../../base/logging.ts'
 import { isMapping } from '../../base/mapping.ts'
 import type { ConnectorControl, ConnectorView } from '../../connectors/contract.ts'
 import { ruleFilterWarnings } from '../../connectors/filter-warnings.ts'
+import { kindOf } from '../../connectors/kinds.ts'
 import type { NodeNames } from '../node-names.ts'
 import { type Warned, withWarnings } from '../typing-warnings.ts'
 import { readBacklogs } from './backlogs.ts'
@@ -142,7 +142,6 @@ export class ConnectorAdmin {
 
 /** Returns the warnings about a definition that was just stored. The view has its defaults, but masks its URL. */
 function warningsOf(given: unknown, view: ConnectorView): string[] {
-  const url = view.type === 'postgres' && isMapping(given) ? String(given.url) : null
-  const ofUrl = url === null ? [] : postgresWarnings({ url, tls: view.definition.tls as PostgresOptions['tls'] })
+  const ofUrl = (isMapping(given) && kindOf(view.type).urlWarnings?.(String(given.url), view.definition.tls)) || []
   return [...ruleFilterWarnings(given), ...ofUrl.map((warning) => `url: ${warning}`)]
 }

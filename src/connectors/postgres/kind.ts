@@ -1,3 +1,4 @@
+import { type PostgresOptions, postgresWarnings } from '../../base/io/postgres.ts'
 import type { ConnectorKind } from '../contract.ts'
 import { checkPostgresDefinition, POSTGRES_CONNECTOR_OPTIONS, type PostgresDefinition } from './definition.ts'
 
@@ -6,6 +7,7 @@ export const POSTGRES_KIND = {
   description: 'Writes each message or event as a row of a table.',
   options: POSTGRES_CONNECTOR_OPTIONS,
   check: checkPostgresDefinition,
+  urlWarnings: (url: string, tls: unknown): string[] => postgresWarnings({ url, tls: tls as PostgresOptions['tls'] }),
   loadDriver: async () => (await import('./driver.ts')).postgresDriver,
   gate: 'postgres-connector',
   sendsByRule: true,
