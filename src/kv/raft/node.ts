@@ -334,7 +334,7 @@ export class RaftNode {
     const first = log.commit + 1
     if (!learnCommit(replica, message) || (this.#campaign ?? this.#preVote) === null) return
     if (this.#campaign?.transfer) {
-      const entries = log.slice(first, log.commit + 1, replica.limits.committedBytesMax)
+      const entries = log.slice(first, log.commit, replica.limits.committedBytesMax)
       if (entries.at(-1)?.index === log.commit && entries.every(({ change }) => change === null)) return
     }
     this.#becomeFollower(replica.term, null)
