@@ -55,7 +55,16 @@ async function setup({
   const stats = (name: string) => cluster.store(name).ranges()[0]
   const members = () => stats(cluster.leader(RANGE) ?? 's4')?.descriptor.replicas.map((each) => each.store)
   return {
-    ...{ world, cluster, sent, append, fill, leader, follower, third, stats, members },
+    world,
+    cluster,
+    sent,
+    append,
+    fill,
+    leader,
+    follower,
+    third,
+    stats,
+    members,
     read: () => world.resolve(client.query(bytes('kz'), { key: 'z' })),
     damage: (name: string, write: Write = DAMAGE.missing, family: Family = 'inbox') =>
       world.resolve(cluster.engine(name).write({ writes: [{ family, write }], sync: true })),
