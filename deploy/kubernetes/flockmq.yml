@@ -227,10 +227,13 @@ spec:
             capabilities: { drop: [ ALL ] }
           volumeMounts:
             - { name: data, mountPath: /var/lib/flockmq }
+            # Commands such as `restore -` and `check` write temporary files, and the root file system is read-only.
+            - { name: flockmq-tmp, mountPath: /tmp }
             # A subPath mount is never updated. That suits flockmq.yml, which is read at start-up, but not users or certificates.
             - { name: config, mountPath: /etc/flockmq/flockmq.yml, subPath: flockmq.yml, readOnly: true }
             - { name: secret, mountPath: /etc/flockmq/secret, readOnly: true }
       volumes:
+        - { name: flockmq-tmp, emptyDir: {} }
         - name: config
           configMap: { name: flockmq }
         - name: secret

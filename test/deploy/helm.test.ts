@@ -149,7 +149,20 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
   test('another authentication provider needs no users file', async () => {
     const all = await render({ config: { plugins: { auth: 'none', authNone: { beyondLoopback: true } } } })
     expect(configIn(all).plugins.auth).toBe('none')
-    expect(podOf(all).spec.volumes.map(({ name }: Document) => name)).toEqual(['config'])
+    expect(podOf(all).spec.volumes.map(({ name }: Document) => name)).toEqual(['flockmq-tmp', 'config'])
+  })
+
+  test.each([
+    [SPLIT, 'flockmq-tmp'],
+    [{ ...EVERYTHING, clientNodes: SPLIT.clientNodes }, 'scratch'],
+  ])('every pod has exactly one writable volume at /tmp (%#)', async (values, name) => {
+    const all = await render(values)
+    for (const set of ['flockmq', 'flockmq-clients']) {
+      const { containers, volumes } = all.get(`StatefulSet/${set}`).spec.template.spec
+      const mounts = containers[0].volumeMounts.filter(({ mountPath }: Document) => mountPath === '/tmp')
+      expect(mounts).toEqual([{ name, mountPath: '/tmp' }])
+      expect(volumes).toContainEqual({ name, emptyDir: {} })
+    }
   })
 
   test('a new configuration restarts the pods, but new users and more replicas do not', async () => {

@@ -74,8 +74,13 @@ export class Pods {
     mkdirSync(join(root, 'secret'), { recursive: true })
     writeFileSync(join(root, 'secret/users.yml'), secret('users.yml'))
     writeFileSync(join(root, 'flockmq.yml'), local(this.#documents.get('ConfigMap/flockmq').data['flockmq.yml']))
+    // The root file system is read-only, so the temporary directory exists only if the pod mounts one.
+    if (container.volumeMounts.some(({ mountPath }: Document) => mountPath === '/tmp')) {
+      mkdirSync(join(root, 'tmp'), { recursive: true })
+    }
     const env: Record<string, string> = {
       PATH: path,
+      TMPDIR: join(root, 'tmp'),
       RECORDS: join(this.#directory, 'records.json'),
       NODE_OPTIONS: `--require ${JSON.stringify(join(this.#directory, 'resolver.cjs'))}`,
     }

@@ -4,6 +4,9 @@
 {{- $usersFile := eq $config.plugins.auth "file" }}
 {{- $probeScheme := eq (include "flockmq.apiScheme" .) "https" | ternary ", scheme: HTTPS" "" }}
 {{- $tlsSecrets := dict "tls" .Values.tls.secretName "rpc-tls" .Values.rpcTls.secretName }}
+{{- /* A mount of the user's at /tmp replaces the chart's, because Kubernetes refuses two at one path. */}}
+{{- $needsTmp := true }}
+{{- range .Values.extraVolumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $needsTmp = false }}{{ end }}{{ end }}
 {{- $stopSeconds := int $config.node.stopSecondsMax }}
 {{- if not $stopSeconds }}{{ fail "config.node.stopSecondsMax must be a number of seconds, without a unit" }}{{ end }}
 {{- /* cluster.expect matters only until the cluster has formed, so a change of replicaCount restarts no pod. */}}
@@ -162,6 +165,10 @@ spec:
             capabilities: { drop: [ ALL ] }
           volumeMounts:
             - { name: data, mountPath: /var/lib/flockmq }
+            {{- if $needsTmp }}
+            # Commands such as `restore -` and `check` write temporary files, and the root file system is read-only.
+            - { name: flockmq-tmp, mountPath: /tmp }
+            {{- end }}
             # A subPath mount is never updated. That suits flockmq.yml, which is read at start-up, but not users or certificates.
             - { name: config, mountPath: /etc/flockmq/flockmq.yml, subPath: flockmq.yml, readOnly: true }
             {{- if $usersFile }}
@@ -176,6 +183,9 @@ spec:
             - {{ toJson . }}
             {{- end }}
       volumes:
+        {{- if $needsTmp }}
+        - { name: flockmq-tmp, emptyDir: {} }
+        {{- end }}
         - name: config
           configMap: { name: {{ $name }} }
         {{- if $usersFile }}
