@@ -15,8 +15,9 @@ import { hasStopped, identityOf, metadataOf, parentOf, rpcAddressOf, workerName 
 import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
 import { tagsOf } from '../cluster/tags.ts'
-import { UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
+import { type Address, UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
 import { addressOf, isWildcard } from '../cluster/underlay/shell/addresses.ts'
+import { STORAGE_DOWN, STORAGE_LOST } from '../cluster/underlay/shell/event-log.ts'
 import type { Config } from '../config/index.ts'
 import { describeClockSkew, describeRefusedClock, type Peers } from '../rpc/index.ts'
 import { LegacyControl } from '../rpc/legacy-control.ts'
@@ -93,6 +94,7 @@ export class ClusterNode {
       random,
     })
     this.nodes = new NodeClient(this.services, legacyNodeAdapter(this.control))
+    if (!isStateful(config.node.roles)) underlay.on((notice) => 'host' in notice && this.#updateStorageNodes())
   }
 
   /**
@@ -119,6 +121,9 @@ export class ClusterNode {
 
       seeds: cluster.seeds,
       expect: foundersExpected(config),
+      profile: isStateful(node.roles)
+        ? { kind: 'storage', name }
+        : { kind: worker === undefined ? 'stateless' : 'worker' },
       secrets: cluster.secret,
       insecure: cluster.insecure,
       mutualTls: rpc.tls.ca !== null,
@@ -270,6 +275,7 @@ export class ClusterNode {
   }
 
   health(): HealthReason[] {
+    if (this.underlay.isStorageLost) return [{ part: 'cluster', message: STORAGE_LOST }]
     return this.underlay.cluster === null ? [{ part: 'cluster', message: this.#whyWaiting() }] : []
   }
 
@@ -311,6 +317,13 @@ export class ClusterNode {
     await this.underlay.stop(this.#isLeaving ? 'leave' : 'pause')
   }
 
+  #updateStorageNodes(): void {
+    const nodes = this.members().filter(({ state, roles }) => state !== 'left' && isStateful(roles))
+    this.underlay.setStorageNodes(
+      nodes.map(({ name, state, address }) => ({ name, address: state === 'dead' ? null : (address as Address) })),
+    )
+  }
+
   #whyWaiting(): string {
     const { name, seeds } = this.#setup.config.cluster
     const waiting = this.#waiting()
@@ -319,6 +332,8 @@ export class ClusterNode {
         return `Waiting briefly to be contacted by an existing cluster before bootstrapping cluster "${name}"`
       case 'expecting':
         return `Waiting for ${waiting.expect} nodes that all see each other; this one sees ${waiting.sees}`
+      case 'storage-down':
+        return STORAGE_DOWN
       case 'seeds-silent':
         return `Waiting for a member of cluster "${name}" at ${seeds.join(', ')}`
       default:
