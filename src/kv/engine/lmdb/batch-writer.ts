@@ -29,9 +29,6 @@ const MIB = 1024 * 1024
 /** The free space that a background transaction needs, as the size of a group that needs as much. */
 const BACKGROUND_GROUP_BYTES = 64 * 1024
 const NO_SPACE_RETRY_MS = 1_000
-/** With this much free space, it is measured at an interval, not for each transaction. */
-const ROOMY_BYTES = 1024 * MIB
-const MEASURE_MS = 50
 
 export interface LmdbWriterOptions {
   path: string
@@ -48,8 +45,6 @@ export class LmdbBatchWriter implements BatchWriter {
   readonly #store: StoreFile
   readonly #options: LmdbWriterOptions
   #scrubber: Scrubber
-  #freeBytes = 0
-  #measuredMs = 0
   #timer: NodeJS.Timeout | undefined
 
   constructor(store: StoreFile, options: LmdbWriterOptions) {
@@ -176,18 +171,15 @@ export class LmdbBatchWriter implements BatchWriter {
   /**
    * Whether there is enough free space for a write. It is checked in advance, because a failed write makes LMDB 3.5.6
    * overflow its error message buffer, which can crash the process later. The check requires much more than `bytes`,
-   * because a small write may rewrite many pages.
+   * because a small write may rewrite many pages. The space is measured each time, because another process can take
+   * all of it with one call.
    * @param bytes the total size of the batches to write
    */
   #hasSpace(bytes: number): boolean {
     const needed = MIB + Math.min(64 * bytes, 16 * MIB + 4 * bytes)
     const { path } = this.#options
-    const nowMs = performance.now()
-    this.#freeBytes -= needed
-    if (this.#freeBytes >= ROOMY_BYTES && nowMs - this.#measuredMs < MEASURE_MS) return true
-    this.#freeBytes = diskSpace(path, statfsSync(path)).freeBytes
-    this.#measuredMs = nowMs
-    return this.#freeBytes >= needed || pagesOf(this.#store.current.state).freeBytes >= needed
+    const { freeBytes } = diskSpace(path, statfsSync(path))
+    return freeBytes >= needed || pagesOf(this.#store.current.state).freeBytes >= needed
   }
 
   #commit(work: (writing: Writing) => void): void {
