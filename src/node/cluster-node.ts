@@ -175,9 +175,9 @@ export class ClusterNode {
   }
 
   /**
-   * Gives access to the running RPC server, so that the caller can update its API tokens, audit log and certificates.
+   * Gives access to the running RPC server, for its API tokens, audit log and certificates.
    */
-  get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'useStoredTokens' | 'useAudit' | 'refreshCertificates'> {
+  get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'useStoredTokens' | 'useAudit' | 'refreshCertificates' | 'health'> {
     return this.#rpc
   }
 

@@ -470,7 +470,7 @@ function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repai
   const { ready, reasons } = services.health()
   const waiting = cluster.health()
   const all = [...repair.health(), ...cluster.clocks(), ...waiting, ...reasons, ...(workers?.health() ?? [])]
-  all.push(...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
+  all.push(...cluster.rpcAccess.health(), ...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
   if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0 && !workers?.starting, all)
   const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }
   return { ...healthFrom(false, [drained, ...all]), draining: true }
