@@ -16,6 +16,8 @@ export interface NodeFlags extends ConfigFlags {
   api?: string | true
   tokenFile?: string
   ca?: string
+  /** If true, a configured token that cannot be read counts as no token. */
+  isTokenOptional?: boolean
 }
 
 /** The node that a command sends its API requests to. */
@@ -41,9 +43,19 @@ export function targetOf(flags: NodeFlags): Target {
   if (url !== null) {
     return { api: checkedUrl(url), pid: null, token: given ?? apiTokenOfEnvironment(), cert: flags.ca ?? null }
   }
-  const { config } = loadFlags(flags, ['node.data', 'api.tls.cert', ...(given === null ? ['api.token'] : [])])
+  const { config } = loadFlags(flags, ['node.data', 'api.tls.cert'])
+  const token = given ?? configuredToken(flags)
   const { pid, api } = requireHolder(config.node.data)
-  return { api, pid, token: given ?? tokenOf(config), cert: config.api.tls.cert }
+  return { api, pid, token, cert: config.api.tls.cert }
+}
+
+function configuredToken(flags: NodeFlags): string | null {
+  try {
+    return tokenOf(loadFlags(flags, ['api.token']).config)
+  } catch (error) {
+    if (flags.isTokenOptional === true && error instanceof CommandError) return null
+    throw error
+  }
 }
 
 /**

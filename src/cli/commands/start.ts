@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
 import type { ConfigSource, RunningNode } from '../../node/contract.ts'
@@ -7,7 +8,8 @@ import type { DirectoryLock } from '../../node/data-dir/lock.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
 import { version } from '../../node/version.ts'
 import { notifyParent } from '../daemon.ts'
-import { EXIT } from '../exit.ts'
+import { nodeListeningAt } from '../default-ports.ts'
+import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, configSourceOf } from '../load-config.ts'
 import { startLogRotation } from '../log-file.ts'
 import { describeFailure, printFailure } from '../report-error.ts'
@@ -28,8 +30,21 @@ export async function start(flags: ConfigFlags): Promise<number> {
     return exitCode
   } catch (error) {
     dataDir.lock.release()
-    throw error
+    throw (await runningNodeError(error, configSource.initial.config)) ?? error
   }
+}
+
+/** If a port is in use because another node has the same ports, says so: changing only that port would not help. */
+async function runningNodeError(error: unknown, { api }: Config): Promise<CommandError | null> {
+  const url = isAddressInUse(error) ? await nodeListeningAt(api) : null
+  if (url === null) return null
+  const advice = 'Use that node, stop it with `flockmq stop`, or start several nodes with `flockmq cluster`'
+  return new CommandError(EXIT.failed, `A FlockMQ node is already running at ${url}. ${advice}\n${errorMessage(error)}`)
+}
+
+function isAddressInUse(error: unknown): boolean {
+  if (!(error instanceof Error)) return false
+  return (error as NodeJS.ErrnoException).code === 'EADDRINUSE' || isAddressInUse(error.cause)
 }
 
 async function runNode(

@@ -1,9 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../api-client/client.ts'
+import { errorMessage } from '../../base/errors.ts'
 import type { Health } from '../../base/health.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
-import { getJson } from '../api-client.ts'
-import { findTarget } from '../default-ports.ts'
+import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
+import { type FoundTarget, findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
 import { formatLine } from '../table.ts'
@@ -40,35 +41,48 @@ interface Status {
   reasons: Health['reasons']
   /** The node's detailed status. Empty if that request failed, for example without a valid token. */
   details: Partial<NodeStatus>
+  /** Why a node that reported its readiness gave no details. */
+  detailsError?: string
 }
 
 /** Prints the readiness, cluster and listeners of a node. */
 export async function status(flags: NodeFlags & { json?: boolean }): Promise<number> {
-  const found = await fetchStatus(await findTarget(flags))
+  const found = await fetchStatus(await findTarget({ ...flags, isTokenOptional: true }))
   process.stdout.write(flags.json ? `${JSON.stringify(found, null, 2)}\n` : formatStatus(found))
   return found.ready ? EXIT.ok : EXIT.notReady
 }
 
-async function fetchStatus(target: Target): Promise<Status> {
+async function fetchStatus(target: FoundTarget): Promise<Status> {
   const { pid, api } = target
   const unreachable = (message: string): Status => {
     return { pid, api, ready: false, degraded: false, reasons: [{ part: 'api', message }], details: {} }
   }
   if (api === '') return unreachable('the node is still starting')
   try {
-    const health = (await getJson(target, '/readyz')) as Health
-    const details = await getJson(target, '/api/v1/status').catch(() => ({}))
-    const { ready, degraded = false, reasons } = health
-    return { pid, api, ready, degraded, reasons, details: details as Partial<NodeStatus> }
+    const isLocal = pid !== null || target.defaultMqttUrl !== undefined
+    const { ready, degraded = false, reasons } = await getReadiness(target, isLocal)
+    return { pid, api, ready, degraded, reasons, ...(await fetchDetails(target)) }
   } catch (error) {
-    return unreachable(`${api} is unreachable: ${(error as Error).message}`)
+    return unreachable(`${api} is unreachable: ${errorMessage(error)}`)
   }
 }
 
-function formatStatus({ pid, api, ready, degraded, reasons, details }: Status): string {
+async function fetchDetails(target: Target): Promise<Pick<Status, 'details' | 'detailsError'>> {
+  const tokenHint = "pass the node's configuration with -c, or a token with --token-file or FLOCKMQ_API_TOKEN"
+  try {
+    return {
+      details: await apiRequestTo(target, 'GET /status', { to: 'get the details', msMax: HTTP_MS_MAX, tokenHint }),
+    }
+  } catch (error) {
+    return { details: {}, detailsError: errorMessage(error) }
+  }
+}
+
+function formatStatus({ pid, api, ready, degraded, reasons, details, detailsError }: Status): string {
   const own = pid === null ? '' : `, pid ${pid}`
   const state = degraded ? 'ready (degraded)' : ready ? 'ready' : 'not ready'
-  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}`
+  const missing = detailsError === undefined ? '' : `  ${formatLine(detailsError)}`
+  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${missing}`
 }
 
 /** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */

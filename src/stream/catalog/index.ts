@@ -129,7 +129,10 @@ export class StreamCatalog implements MetricSource {
     const definition = checkedStreamDefinition(input)
     const record = await this.#changes.change(keyOf(definition), (stored) => {
       if (stored === null) return this.#changes.created(definition)
-      throw new BrokerError('CONFLICT', `Stream "${stored.name}" already exists in tenant "${stored.tenant}"`)
+      throw new BrokerError(
+        'CONFLICT',
+        `Stream "${stored.name}" already exists in tenant "${stored.tenant}": change it with \`flockmq streams update\``,
+      )
     })
     return this.#applied(record)
   }
