@@ -20,6 +20,14 @@ const TOLERANCE = object({
   nodeFailures: field('integer', 'How many more nodes may fail, whichever they are, before a range loses its quorum.'),
   limitedBy: list(TEXT, 'The ranges that are closest to losing their quorum, at most 10.'),
   rangesWithoutQuorum: COUNT,
+  zones: Type.Optional(
+    object({
+      count: field('integer', 'Zones that have a node, up or down. `zones` is absent if no node has a zone.'),
+      failures: field('integer', 'How many whole zones may fail, whichever they are, before a range loses its quorum.'),
+      limitedBy: list(TEXT, 'The ranges that tolerate the fewest zone failures, at most 10.'),
+      nodesWithoutZone: list(TEXT, 'Up to 10 voters that have no zone. They count as failing with each zone.'),
+    }),
+  ),
 })
 const DAMAGE = object({
   state: field('string', '`waiting`, `rebuilding`, `repaired` or `last-copy`.'),

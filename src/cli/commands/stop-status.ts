@@ -95,6 +95,7 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
     lines.push(`  cluster    ${name} (${id ?? 'not formed yet'}), ${counts}`)
   }
   if (tolerance !== undefined && cluster?.id !== null) lines.push(`  tolerates  ${formatTolerance(tolerance)}`)
+  if (tolerance?.zones !== undefined && cluster?.id !== null) lines.push(`             ${formatZones(tolerance.zones)}`)
   if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
   if (damage !== undefined) {
     lines.push(`  damage     ${damage.state}: ${damage.summary}`)
@@ -117,4 +118,11 @@ function formatTolerance({ nodeFailures, limitedBy, rangesWithoutQuorum }: Failu
   const ranges = limitedBy.length === 0 ? '' : ` (${limitedBy.join(', ')})`
   if (rangesWithoutQuorum === 0) return `${failures}, limited by ${limitedBy.join(', ')}`
   return `${failures}: ${rangesWithoutQuorum} ${rangesWithoutQuorum === 1 ? 'range has' : 'ranges have'} no quorum${ranges}`
+}
+
+function formatZones({ count, failures, limitedBy, nodesWithoutZone }: NonNullable<FailureTolerance['zones']>): string {
+  const tolerated = `${failures} zone ${failures === 1 ? 'failure' : 'failures'}`
+  if (nodesWithoutZone.length > 0) return `${tolerated}: node.zone is not set on ${nodesWithoutZone.join(', ')}`
+  if (count < 3) return `${tolerated}: the nodes are in ${count === 1 ? '1 zone' : '2 zones'}, and 3 are needed`
+  return `${tolerated} of ${count} zones${limitedBy.length === 0 ? '' : `, limited by ${limitedBy.join(', ')}`}`
 }

@@ -145,13 +145,20 @@ export class Readiness implements MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    const { nodeFailures, rangesWithoutQuorum } = this.tolerance()
+    const { nodeFailures, rangesWithoutQuorum, zones } = this.tolerance()
     const toleratedHelp = 'Nodes that may fail before a range loses its quorum, as this node sees it'
     sink.gauge('flockmq_cluster_tolerated_node_failures', toleratedHelp, nodeFailures)
     sink.gauge(
       'flockmq_cluster_ranges_without_quorum',
       'Ranges without a quorum, as this node sees it',
       rangesWithoutQuorum,
+    )
+    if (zones === undefined) return
+    sink.gauge('flockmq_cluster_zones', 'Zones that have a node, up or down. Absent if no node has a zone', zones.count)
+    sink.gauge(
+      'flockmq_cluster_tolerated_zone_failures',
+      'Zones that may fail before a range loses its quorum, as this node sees it. Absent if no node has a zone',
+      zones.failures,
     )
   }
 
@@ -226,11 +233,12 @@ export class Readiness implements MetricSource {
   }
 
   #viewOf(host: MemberRecord, up: boolean, report: NodeReport): NodeView {
-    const { name, roles } = identityOf(host)
+    const { name, zone, roles } = identityOf(host)
     const store = this.#options.storeReports.store(host.id)
     return {
       id: host.id,
       name,
+      zone,
       up,
       // A node with a fault reports that it is not ready only if clients could connect to another node instead. A
       // worker process of another node is no such alternative, because clients cannot address a particular worker.

@@ -178,6 +178,19 @@ export interface FailureTolerance {
   /** The ranges that are closest to losing their quorum, at most 10. */
   limitedBy: readonly string[]
   rangesWithoutQuorum: number
+  /** Absent if no node has a zone. */
+  zones: ZoneTolerance | null
+}
+
+export interface ZoneTolerance {
+  /** The number of zones that have a node, whether it is up or down. */
+  count: number
+  /** How many whole zones may fail, whichever they are, before a range loses its quorum. */
+  failures: number
+  /** The ranges that tolerate the fewest zone failures, at most 10. */
+  limitedBy: readonly string[]
+  /** The names of up to 10 voters that have no zone. They count as failing with each zone. */
+  nodesWithoutZone: readonly string[]
 }
 
 /** Whether the range balancers have finished. */
