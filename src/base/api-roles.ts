@@ -35,6 +35,7 @@ export const ROLE_OF = {
   'GET /drain/{node}': 'read',
   'POST /drain/{node}': 'operate',
   'DELETE /drain/{node}': 'operate',
+  'POST /stop-reservation': 'operate',
   'GET /events': 'read',
   'GET /gates': 'read',
   'PUT /gates/hold': 'admin',

@@ -29,6 +29,7 @@ import { MetaRecordStore } from '../kv/controller/record-store.ts'
 import { type Replication, rulesOf } from '../kv/controller/rules.ts'
 import { SizeEstimator } from '../kv/controller/size-estimator.ts'
 import { SPLIT_POINTS_GATE, SplitPoints } from '../kv/controller/split-points.ts'
+import { STOP_RESERVATIONS_GATE } from '../kv/controller/stop-reservations.ts'
 import { StoreReports } from '../kv/controller/store-reports.ts'
 import { BACKGROUND_DELETION, type Engine } from '../kv/engine/engine.ts'
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
@@ -106,6 +107,7 @@ export const FEATURES: readonly string[] = [
   NODE_REGISTRY_GATE,
   CIVIL_TIME_GATE,
   BACKGROUND_DELETION,
+  STOP_RESERVATIONS_GATE,
   ...SERVICES.flatMap(({ gates = [] }) => gates),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */

@@ -195,10 +195,14 @@ export class Availability {
     return { failures: Math.max(0, least), limitedBy: limiting.sort().slice(0, LISTED_MAX) }
   }
 
-  /** Lists the ranges (at most 10) that lose their quorum if this node and all other draining nodes stop. */
-  rangesNeedingSelf(): string[] {
+  /** Lists the ranges (at most 10) that lose their quorum if this node, all draining nodes and `reserved` stop. */
+  rangesNeedingSelf(reserved: readonly string[] = []): string[] {
     const { nodes, self } = this.#view
-    const stopped = new Set([self, ...[...nodes.values()].filter(({ draining }) => draining).map(({ id }) => id)])
+    const stopped = new Set([
+      self,
+      ...reserved,
+      ...[...nodes.values()].filter(({ draining }) => draining).map(({ id }) => id),
+    ])
     const needing = this.#ranges.filter((range) => range.voters.includes(self) && this.#margin(range, stopped) < 0)
     return needing
       .map(({ descriptor }) => descriptor.id)

@@ -10,11 +10,13 @@ import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { MemberRecord, UnderlayMember, UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { Peers } from '../../rpc/index.ts'
 import type { MetaState } from '../meta/index.ts'
+import type { ServiceName } from '../range/coprocessor.ts'
 import type { Store } from '../store/store.ts'
 import { Availability, type FailureTolerance, type NodeView, type RangeState } from './availability.ts'
 import type { RangeCatalog } from './catalog.ts'
 import type { MetadataCopy } from './metadata-copy.ts'
 import { decodeReport, encodeReport, NO_FAULTS, type NodeReport } from './node-report.ts'
+import { reservedNodes } from './stop-reservations.ts'
 import type { StoreReports } from './store-reports.ts'
 
 export interface ReadinessOptions {
@@ -139,9 +141,17 @@ export class Readiness implements MetricSource {
     return this.#availability().tolerance()
   }
 
-  /** Lists the ranges (at most 10) that lose their quorum if this node and all other draining nodes stop. */
+  hasQuorum(service: ServiceName): boolean {
+    return this.#availability().hasQuorum(service)
+  }
+
+  /**
+   * Lists the ranges (at most 10) that lose their quorum if this node stops, together with all nodes that are draining or
+   * have reserved a stop.
+   */
   rangesNeedingSelf(): string[] {
-    return this.#availability().rangesNeedingSelf()
+    const { meta, clock } = this.#options
+    return this.#availability().rangesNeedingSelf(reservedNodes(meta(), clock.now()))
   }
 
   collect(sink: MetricSink): void {
