@@ -29,6 +29,9 @@ node:
   #workerPortsFrom:
   # Data directory of this node.
   #data: ./data
+  # Refuse clients and publishes temporarily until the cluster has finished a `flockmq restore`, or `flockmq
+  # restore --cancel` has run. The node is ready meanwhile. Afterwards the key has no effect.
+  #awaitRestore: false
   # Timeout of a graceful shutdown, after which the process exits anyway. (an integer from 1 to 600 seconds)
   #stopSecondsMax: 10
 

@@ -16,7 +16,7 @@ import type { monitorRoutes } from '../api/v1/monitor.ts'
 import type { queueRoutes } from '../api/v1/queues.ts'
 import type { rangeRoutes } from '../api/v1/ranges.ts'
 import type { rebalanceRoutes } from '../api/v1/rebalance.ts'
-import type { restoreRoute } from '../api/v1/restore.ts'
+import type { restorePhaseRoutes, restoreRoute } from '../api/v1/restore.ts'
 import type { retainedRoutes } from '../api/v1/retained.ts'
 import type { clientRoutes, tenantsRoute } from '../api/v1/sessions.ts'
 import type { quotaRoute, settingsRoutes } from '../api/v1/tenants.ts'
@@ -51,6 +51,7 @@ type Route =
         | typeof queueRoutes
         | typeof rangeRoutes
         | typeof rebalanceRoutes
+        | typeof restorePhaseRoutes
         | typeof restoreRoute
         | typeof retainedRoutes
         | typeof clientRoutes

@@ -53,6 +53,8 @@ export const ROLE_OF = {
   'POST /rebalance': 'operate',
   'DELETE /rebalance': 'operate',
   'POST /restore/{backup}': 'admin',
+  'DELETE /restores': 'admin',
+  'PUT /restores/{backup}': 'admin',
   'GET /services': 'read',
   'GET /settings': 'read',
   'PUT /settings': 'admin',

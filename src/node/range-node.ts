@@ -1,3 +1,4 @@
+import { RESTORE_GATE } from '../admin/backup/restore/state.ts'
 import { recordChecks } from '../admin/tenants/prefix-gates.ts'
 import { CIVIL_TIME_GATE } from '../base/civil-time.ts'
 import type { Random } from '../base/clock.ts'
@@ -108,6 +109,7 @@ export const FEATURES: readonly string[] = [
   CIVIL_TIME_GATE,
   BACKGROUND_DELETION,
   STOP_RESERVATIONS_GATE,
+  RESTORE_GATE,
   ...SERVICES.flatMap(({ gates = [] }) => gates),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */

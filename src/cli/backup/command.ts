@@ -48,7 +48,7 @@ export function addBackup(program: Command, finish: (exitCode: number) => void):
 export function addRestore(program: Command, finish: (exitCode: number) => void): void {
   withNode(program.command('restore'))
     .description('Restore a backup into a running cluster. After an interruption, run it again.')
-    .argument('<file>', 'backup file to read, or - for standard input')
+    .argument('[file]', 'backup file to read, or - for standard input')
     .addOption(
       new Option(
         '--on-conflict <policy>',
@@ -70,6 +70,8 @@ export function addRestore(program: Command, finish: (exitCode: number) => void)
       '--publish-overdue',
       'publish overdue delayed messages instead of leaving them out; a second run repeats them',
     )
+    .option('--keep-serving', "do not refuse the clients of the backup's tenants meanwhile; they can miss messages")
+    .option('--cancel', 'give up unfinished restores and the wait of node.awaitRestore, and admit clients')
     .option('--timeout <seconds>', 'how long to retry without progress', integerFrom(1), 120)
     .option('--quiet', 'print no progress and no summary')
     .option('--json', 'print the summary as JSON')
@@ -80,6 +82,7 @@ export function addRestore(program: Command, finish: (exitCode: number) => void)
         'flockmq restore acme.backup --tenant acme',
         'flockmq restore cluster.backup --on-conflict skip',
         'gunzip < cluster.backup.gz | flockmq restore -',
+        'flockmq restore --cancel',
       ),
     )
     .action(async (file, flags) => finish(await (await import('./restore.ts')).restore(file, flags)))

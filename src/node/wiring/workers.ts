@@ -13,6 +13,7 @@ import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { ServingContext, WorkerControl } from '../contract.ts'
 import { connectionsWithin, openFilesMax } from '../fd-limit.ts'
 import { mqttOptions, workerProgram } from '../options.ts'
+import { followDefinitions } from '../pending-definitions.ts'
 import type { Repair } from '../repair/repair.ts'
 import { forgetWorker, retiredWorkers, retireWorker, retireWorkers } from '../workers/directories.ts'
 import type { WorkerReport } from '../workers/messages.ts'
@@ -105,6 +106,7 @@ export function workerControl(parts: WorkerParts): WorkerControl {
     redirector: mqtt.redirector,
     adopt: (listener, handle, received) => listening.find(({ name }) => name === listener)!.adopt(handle, received),
     setLogLevel: (level) => void logLevels.updateLocal(level),
+    setBarriers: followDefinitions(parts.ranges.meta, services.parts.barriers),
     limitMemory: (config, othersBytes) => {
       if (limits?.config !== config) limits = { config, options: mqttOptions(config) }
       mqtt.setLimits({ ...limits.options, processBytesMax: limits.options.processBytesMax - othersBytes })
