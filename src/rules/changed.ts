@@ -95,8 +95,8 @@ export function comparisonOf(
 function unusedTopics(scope: Scope, { forEach, publish }: ComparingRule): string[] {
   const items = (forEach && (attempt(scope, forEach) as Value[] | null)) ?? []
   const topics: string[] = []
+  scope.items = items
   for (let index = 0; index < Math.min(Math.max(1, items.length), RULE_LIMITS.outputsPerMessage); index++) {
-    scope.item = items[index] ?? null
     scope.index = index
     const topic = attempt(scope, publish!.topic!)
     if (topic !== null) topics.push(topic)

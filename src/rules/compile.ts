@@ -10,7 +10,7 @@ import {
 import { readDefinitions } from './definition.ts'
 import { Mistake } from './errors.ts'
 import { type CompiledRule, Evaluator } from './evaluator.ts'
-import { compileExpression, type Place } from './expression.ts'
+import { compileExpression, compileOutput, type Place } from './expression.ts'
 import type { CompiledFields } from './rewrite.ts'
 import { compileText, compileTopic, exampleTopic, readsOnlyTopic } from './templates.ts'
 import { KINDS, type Kind } from './values.ts'
@@ -80,7 +80,7 @@ function compileRule(
       topicField,
       topic: field(topicField, given.topic, (text) => compileTopic(text, place, host, name)),
       payloadField,
-      payload: field(payloadField, given.payload, (text) => compileExpression(text, place)),
+      payload: field(payloadField, given.payload, (text) => compileOutput(text, place)),
       retain: given.retain ?? null,
       expirySeconds: given.expirySeconds ?? null,
       userProperties: Object.entries(given.userProperties ?? {}).map(([property, template]) => {

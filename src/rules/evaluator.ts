@@ -340,9 +340,9 @@ class Pass extends Scope {
     if (items === undefined) return
     this.#checkCount(items.length)
     const outputs: RuleOutput[] = []
+    this.items = items
     try {
       for (let item = 0; item < items.length; item++) {
-        this.item = items[item]!
         this.index = item
         const message = rewrite(this, fields, topicOf(this, fields), deletes)
         this.spend(COST.output)

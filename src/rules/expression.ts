@@ -7,6 +7,7 @@ import { calculate, isOperand, type LongDecimal, type Operator, unwrapped } from
 import { RULE_LIMITS } from './contract.ts'
 import { Fault, Mistake, suggest } from './errors.ts'
 import { FUNCTIONS, findItem, METHODS, OPERATORS, type Overload } from './functions.ts'
+import { asMember, Digits, forgetDigits, verbatim } from './json.ts'
 import { compilePattern, literalValue, parseSyntax, type SyntaxNode } from './libraries.ts'
 import { PROPERTY_NAMES, type Scope, VARIABLES } from './scope.ts'
 import { bracketHint, findSlip, longerKeys } from './slips.ts'
@@ -44,6 +45,8 @@ interface Term<Result = Value> {
   run: Expression<Result>
   /** Replaces `run` if an arithmetic operator takes the result of another. */
   operand?: Expression<Value | LongDecimal>
+  /** Replaces `run` if the value is only passed on to an output, so that a long decimal keeps its digits. */
+  verbatim?: Expression<Result | Digits> | undefined
 }
 
 /** A term that may follow `.?` or `[?`, and then gives undefined for a missing value. */
@@ -62,15 +65,24 @@ const REFUSED: readonly [RegExp, string][] = [
   [/^(timestamp|duration|now|get[A-Z]\w*)$/, DATES],
 ]
 
+/** Compiles an expression whose value must have one of the given kinds. Throws a {@link Mistake}. */
+export function compileExpression(text: string, place: Place, kinds: readonly Kind[]): Expression {
+  return compile(text, place, 0, (term) => expecting(term, kinds, 0))
+}
+
 /**
- * Compiles an expression whose value must have one of the given kinds. Throws a {@link Mistake}.
+ * Compiles an expression whose value is written as text. A long decimal that it only selects becomes its exact text.
  * @param offset where the text begins in its field
  */
-export function compileExpression(text: string, place: Place, kinds: readonly Kind[] = KINDS, offset = 0): Expression {
+export function compileOutput(text: string, place: Place, kinds: readonly Kind[] = KINDS, offset = 0): Expression {
+  return compile(text, place, offset, (term) => expecting(withDigitsAsText(term), kinds, offset))
+}
+
+function compile(text: string, place: Place, offset: number, finish: (term: Term) => Term): Expression {
   if (text.length > RULE_LIMITS.expressionLength)
     throw new Mistake(`the expression is longer than ${RULE_LIMITS.expressionLength} characters`)
   const compiler = new Compiler(text, place, offset)
-  const { run } = compiler.root(kinds)
+  const { run } = compiler.root(finish)
   const cost = Math.max(1, compiler.nodes) * COST.step
   return (scope) => {
     scope.spend(cost)
@@ -106,6 +118,22 @@ function expecting(term: Term, kinds: readonly Kind[], at: number): Term {
   }
 }
 
+function verbatimOf<Result>(term: Term<Result>): Expression<Result | Digits> {
+  return term.verbatim ?? term.run
+}
+
+function withDigitsAsText(term: Term): Term {
+  const { type, verbatim } = term
+  if (verbatim === undefined) return term
+  return {
+    type,
+    run(scope) {
+      const value = verbatim(scope)
+      return value instanceof Digits ? value.text : value
+    },
+  }
+}
+
 class Compiler {
   nodes = 0
   readonly #text: string
@@ -118,14 +146,14 @@ class Compiler {
     this.#offset = offset
   }
 
-  root(kinds: readonly Kind[]): Term {
+  root(finish: (term: Term) => Term): Term {
     const [text, offset] = [this.#text, this.#offset]
     const slip = findSlip(text, offset)
     if (slip !== null) this.#place.findings.slips.push(slip)
     try {
       // A plain variable needs no parser, so a tenant whose rules only have simple templates never loads it.
       const term = Object.hasOwn(VARIABLES, text) ? this.variable(text, offset) : this.term(parseSyntax(text, offset))
-      return expecting(term, kinds, offset)
+      return finish(term)
     } catch (error) {
       if (!(error instanceof Mistake) || error.offset === null) throw error
       throw new Mistake(error.message, error.offset, bracketHint(text, error.offset - offset) ?? error.hint)
@@ -146,10 +174,10 @@ class Compiler {
       // Short names resemble each other too easily: `temp` is a field, and no misspelling of `time`.
       throw new Mistake(`unknown variable ${name}`, at, meant === undefined ? hint : `did you mean ${meant}?`)
     }
-    const { type, read, needsForEach } = VARIABLES[name]!
+    const { type, read, verbatim, needsForEach } = VARIABLES[name]!
     if (needsForEach && !this.#place.hasItem)
       throw new Mistake(`${name} is not available here`, at, 'it exists only in the publish of a rule with forEach')
-    return { type, run: read }
+    return { type, run: read, verbatim }
   }
 
   #at(node: SyntaxNode): number {
@@ -176,8 +204,13 @@ class Compiler {
       case '[?]':
         return this.#access(node.args[0], node.args[1], at, true)
       case 'list': {
-        const items = node.args.map((item) => this.term(item).run)
-        return { type: 'list', run: (scope) => items.map((item) => item(scope)) }
+        const items = node.args.map((item) => verbatimOf(this.term(item)))
+        const run = (scope: Scope) => {
+          const list: Value[] = []
+          for (const item of items) list.push(asMember(list, list.length, item(scope)))
+          return list
+        }
+        return { type: 'list', run }
       }
       case 'map':
         return this.#map(node.args)
@@ -185,7 +218,11 @@ class Compiler {
         const condition = this.#condition(node.args[0])
         const [yes, no] = [this.term(node.args[1]), this.term(node.args[2])]
         const type = yes.type === no.type ? yes.type : 'dyn'
-        return { type, run: (scope) => (condition(scope) ? yes.run(scope) : no.run(scope)) }
+        return {
+          type,
+          run: (scope) => (condition(scope) ? yes.run(scope) : no.run(scope)),
+          verbatim: (scope) => verbatimOf(condition(scope) ? yes : no)(scope),
+        }
       }
       case '&&':
       case '||':
@@ -251,7 +288,7 @@ class Compiler {
   #map(nodes: readonly (readonly [SyntaxNode, SyntaxNode])[]): Term {
     const entries = nodes.map(([key, value]) => {
       const at = this.#at(key)
-      return { at, key: expecting(this.term(key), ['string', 'number'], at).run, value: this.term(value).run }
+      return { at, key: expecting(this.term(key), ['string', 'number'], at).run, value: verbatimOf(this.term(value)) }
     })
     return {
       type: 'map',
@@ -259,8 +296,11 @@ class Compiler {
         const map = newMap()
         for (const { at, key, value } of entries) {
           const name = asKey(key(scope), scope, at)
-          if (name in map) scope.warn('the map has this key twice, and keeps only the last value', at)
-          setField(map, name, value(scope), scope)
+          if (name in map) {
+            scope.warn('the map has this key twice, and keeps only the last value', at)
+            forgetDigits(map, name)
+          }
+          setField(map, name, asMember(map, name, value(scope)), scope)
         }
         return map
       },
@@ -291,28 +331,33 @@ class Compiler {
       name === undefined ? 'no such field or item' : `no such ${typeof name === 'string' ? 'field' : 'item'}: ${name}`
     const longer = typeof keyNode === 'string' ? longerKeys(this.#text, at - this.#offset) : []
     const isBeforeOperator = longer.length > 0 && !longer[0]!.includes('.')
+    const read = (scope: Scope, keepsDigits: boolean) => {
+      const container = from.run(scope)
+      if (container === undefined) return undefined
+      const index = readKey(scope)
+      const kind = kindOf(container)
+      let value: Value | undefined
+      if (kind === 'map') value = fieldOf(container as ValueMap, asKey(index, scope, at))
+      else if (kind === 'list' && typeof index !== 'string') value = (container as Value[])[Number(index)]
+      const hint =
+        kind === 'map' && (value === undefined || isBeforeOperator) ? keyHint(container as ValueMap, longer) : null
+      if (hint !== null) {
+        if (value === undefined && !isOptional) throw new Fault(`${missing}; ${hint}`, at)
+        scope.warn(`this reads the field ${name}; ${hint}`, at)
+      }
+      if (value !== undefined) {
+        readable(value, at)
+        return keepsDigits ? verbatim(container as object, String(index), value) : value
+      }
+      if (isOptional) return undefined
+      const problem = kind === 'map' ? missing : `${missing} (in a value of type ${kind})`
+      throw new Fault(problem, at, name === undefined ? String(index) : null)
+    }
     return {
       type: 'dyn',
       isOptional,
-      run(scope) {
-        const container = from.run(scope)
-        if (container === undefined) return undefined
-        const index = readKey(scope)
-        const kind = kindOf(container)
-        let value: Value | undefined
-        if (kind === 'map') value = fieldOf(container as ValueMap, asKey(index, scope, at))
-        else if (kind === 'list' && typeof index !== 'string') value = (container as Value[])[Number(index)]
-        const hint =
-          kind === 'map' && (value === undefined || isBeforeOperator) ? keyHint(container as ValueMap, longer) : null
-        if (hint !== null) {
-          if (value === undefined && !isOptional) throw new Fault(`${missing}; ${hint}`, at)
-          scope.warn(`this reads the field ${name}; ${hint}`, at)
-        }
-        if (value !== undefined) return readable(value, at)
-        if (isOptional) return undefined
-        const problem = kind === 'map' ? missing : `${missing} (in a value of type ${kind})`
-        throw new Fault(problem, at, name === undefined ? String(index) : null)
-      },
+      run: (scope) => read(scope, false) as Value | undefined,
+      verbatim: (scope) => read(scope, true),
     }
   }
 
@@ -329,7 +374,7 @@ class Compiler {
 
   #call(name: string, overloads: readonly Overload[], args: readonly SyntaxNode[], at: number): Term {
     if (overloads.some(({ isGated }) => isGated)) this.#place.findings.gated ??= `${name}()`
-    const terms = args.map((arg) => this.term(arg))
+    const terms = args.map((arg) => (name === 'string' ? withDigitsAsText(this.term(arg)) : this.term(arg)))
     return call(name, overloads, terms, at)
   }
 
@@ -344,17 +389,16 @@ class Compiler {
     if (name === 'test') return this.#test(receiver, args, at)
     if (name === 'find') return this.#find(receiver, args, at, mayMiss)
     if (name === 'orValue' || name === 'hasValue') {
-      const { run, isOptional } = this.#maybe(receiver, true)
+      const optional = this.#maybe(receiver, true)
+      const { run, isOptional } = optional
       if (!isOptional || args.length !== (name === 'orValue' ? 1 : 0))
         throw new Mistake(`wrong use of ${name}`, at, 'write payload.?temp.orValue(0) or payload.?temp.hasValue()')
       if (name === 'hasValue') return { type: 'bool', run: (scope) => run(scope) !== undefined }
-      const fallback = this.term(args[0]!).run
+      const fallback = this.term(args[0]!)
       return {
         type: 'dyn',
-        run(scope) {
-          const value = run(scope)
-          return value === undefined ? fallback(scope) : value
-        },
+        run: orElse(run, fallback.run),
+        verbatim: orElse(verbatimOf(optional), verbatimOf(fallback)),
       }
     }
     if (!Object.hasOwn(METHODS, name)) throw unknownFunction(name, at, true)
@@ -455,6 +499,13 @@ function levelAt(index: Expression, at: number, isOptional: boolean): MaybeTerm 
       if (text === undefined && !isOptional) throw new Fault('the topic has no such level', at, String(level))
       return text
     },
+  }
+}
+
+function orElse<Result>(first: Expression<Result | undefined>, fallback: Expression<Result>): Expression<Result> {
+  return (scope) => {
+    const value = first(scope)
+    return value === undefined ? fallback(scope) : value
   }
 }
 

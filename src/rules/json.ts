@@ -93,6 +93,33 @@ function restoreDigits(rounded: Value, quoted: Value): Value {
   return rounded
 }
 
+/** A decimal of the payload that a double would round, on its way to an output. */
+export class Digits {
+  readonly text: string
+
+  constructor(text: string) {
+    this.text = text
+  }
+}
+
+/** Returns a member of a map or list, with all its digits if it is such a decimal. */
+export function verbatim(container: object, key: string | number, value: Value): Value | Digits {
+  const text = typeof value === 'number' ? longDecimals.get(container)?.get(String(key)) : undefined
+  return text === undefined ? value : new Digits(text)
+}
+
+/** Returns the value to store in a new map or list, which keeps its digits for {@link toJson}. */
+export function asMember(container: object, key: string | number, value: Value | Digits): Value {
+  if (!(value instanceof Digits)) return value
+  setDigits(container, String(key), value.text)
+  return Number(value.text)
+}
+
+/** Must be called when a map's field is replaced. */
+export function forgetDigits(map: ValueMap, key: string): void {
+  longDecimals.get(map)?.delete(key)
+}
+
 function setDigits(container: object, key: string, text: string): void {
   longDecimals.set(container, (longDecimals.get(container) ?? new Map<string, string>()).set(key, text))
 }

@@ -6,9 +6,11 @@ import type { Message } from '../base/message.ts'
 import { decodeForwarded } from '../mqtt/codec/index.ts'
 import { RULE_LIMITS, type RuleContext, type RuleHost } from './contract.ts'
 import { Fault, NO_PAYLOAD } from './errors.ts'
-import { parseJson } from './json.ts'
+import { Digits, parseJson, verbatim } from './json.ts'
 import { newMap, readable, type Type, type Value, type ValueMap } from './values.ts'
 import { COST, Work } from './work.ts'
+
+const NO_ITEMS: readonly Value[] = []
 
 export class Scope extends Work {
   readonly host: RuleHost
@@ -17,7 +19,8 @@ export class Scope extends Work {
   readonly isDeletion: boolean
   /** The message as the rules so far have left it. */
   message: Message
-  item: Value = null
+  /** The list of the current rule's `forEach`. */
+  items: readonly Value[] = NO_ITEMS
   index = 0
   #text: string | undefined = undefined
   #json: Value | Fault | undefined = undefined
@@ -84,6 +87,17 @@ export class Scope extends Work {
     return this.#json
   }
 
+  /** Like {@link json}, but keeps the digits of a payload that is one long decimal. */
+  verbatimJson(): Value | Digits {
+    const value = readable(this.json(), null)
+    const text = typeof value === 'number' ? this.#rounded![0] : undefined
+    return text === undefined ? value : new Digits(text)
+  }
+
+  item(): Value {
+    return readable(this.items[this.index] ?? null, null)
+  }
+
   /** Appends the full text of each of the payload's decimals that occurs rounded in `json`, to tell such values apart. */
   withRoundedDigits(json: string): string {
     if (!this.#rounded?.length) return json
@@ -124,6 +138,7 @@ export const PROPERTY_NAMES = [
 export interface Variable {
   type: Type
   read(scope: Scope): Value
+  verbatim?(scope: Scope): Value | Digits
   /** True if only the `publish` of a rule with `forEach` has the variable. */
   needsForEach?: true
 }
@@ -144,9 +159,14 @@ export const VARIABLES: Readonly<Record<string, Variable>> = {
   qos: { type: 'number', read: (scope) => BigInt(scope.message.qos) },
   retain: { type: 'bool', read: (scope) => scope.message.retain },
   properties: { type: 'map', read: (scope) => scope.properties() },
-  payload: { type: 'dyn', read: (scope) => readable(scope.json(), null) },
+  payload: { type: 'dyn', read: (scope) => readable(scope.json(), null), verbatim: (scope) => scope.verbatimJson() },
   text: { type: 'string', read: (scope) => scope.text() },
   bytes: { type: 'bytes', read: (scope) => scope.bytes() },
-  item: { type: 'dyn', read: (scope) => readable(scope.item, null), needsForEach: true },
+  item: {
+    type: 'dyn',
+    read: (scope) => scope.item(),
+    verbatim: (scope) => verbatim(scope.items, scope.index, scope.item()),
+    needsForEach: true,
+  },
   index: { type: 'number', read: (scope) => BigInt(scope.index), needsForEach: true },
 }

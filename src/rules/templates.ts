@@ -4,7 +4,7 @@ import { encodeDisallowed, isValidTopicName, TOPIC_BYTES_MAX } from '../base/top
 import { hasControlCharacters } from '../mqtt/codec/index.ts'
 import type { RuleHost } from './contract.ts'
 import { Fault, Mistake } from './errors.ts'
-import { compileExpression, compileLevel, type Expression, type Place } from './expression.ts'
+import { compileLevel, compileOutput, type Expression, type Place } from './expression.ts'
 import { toJson } from './json.ts'
 import { COST, type Work } from './work.ts'
 
@@ -122,7 +122,7 @@ function compileParts(text: string, place: Place, isTopic: boolean): Part[] {
     const level = LEVEL.exec(token)
     if (level === null)
       return placeholder(
-        compileExpression(token, place, SCALARS, index + 1),
+        compileOutput(token, place, SCALARS, index + 1),
         index + 1,
         isTopic,
         token.startsWith('topic.') ? USE_RANGE : '',

@@ -264,3 +264,33 @@ describe('the budget', () => {
     expect(rules.evaluate(large, CONTEXT).outputs).toMatchObject([{ message: { topic: '$own/t' } }])
   })
 })
+
+describe('a decimal with more digits than a double', () => {
+  const LONG = '1700000000.123456789'
+  const run = (rule: object, payload = `{"t":${LONG},"list":[${LONG},{"n":"a","v":${LONG}}]}`) =>
+    outputsOf(rulesOf(rule).evaluate(messageOf('t', payload), CONTEXT))
+
+  test.each([
+    ['payload.t', LONG],
+    ['payload.list[0]', LONG],
+    ["payload.list.find('n', 'a').v", LONG],
+    ['payload.?t.orValue(0)', LONG],
+    ['payload.?none.orValue(payload.t)', LONG],
+    ['payload.t > 0 ? payload.t : 0', LONG],
+    ["'at ' + string(payload.t)", `at ${LONG}`],
+    ["{'a': payload.t, 'b': [1, payload.t]}", `{"a":${LONG},"b":[1,${LONG}]}`],
+    ["merge({'a': 1}, {'b': payload.t})", `{"a":1,"b":${LONG}}`],
+    ["{'a': payload.t, 'a': 1.5}", '{"a":1.5}'],
+    ['floor(payload.t)', '1700000000'],
+    ['payload.t * 1', '1700000000.1234567'],
+  ])('%s gives %s', (payload, expected) => {
+    expect(run({ publish: { topic: 'o', payload } })).toEqual([`o ${expected}`])
+  })
+
+  test('keeps them as the whole payload, as an item and in a topic', () => {
+    const publish = { topic: 'o/{payload}', payload: "{'v': payload}" }
+    expect(run({ publish }, LONG)).toEqual([`o/${LONG} {"v":${LONG}}`])
+    const split = { forEach: 'payload', publish: { topic: 'o/{item}', payload: 'item' } }
+    expect(run(split, `[2.5,${LONG}]`)).toEqual(['o/2.5 2.5', `o/${LONG} ${LONG}`])
+  })
+})
