@@ -94,7 +94,7 @@ export class ClusterNode {
       random,
     })
     this.nodes = new NodeClient(this.services, legacyNodeAdapter(this.control))
-    if (!isStateful(config.node.roles)) underlay.on((notice) => 'host' in notice && this.#updateStorageNodes())
+    underlay.on((notice) => 'host' in notice && this.updateStorageNodes())
   }
 
   /**
@@ -234,7 +234,7 @@ export class ClusterNode {
 
   /** The metric sources of gossip and RPC. */
   get sources(): MetricSource[] {
-    return [this.underlay, this.overlay, this.#rpc, this.#rpc.peers]
+    return [this.memberList, this.underlay, this.overlay, this.#rpc, this.#rpc.peers]
   }
 
   /**
@@ -269,7 +269,8 @@ export class ClusterNode {
 
   /** The cluster section of this node's status. */
   summary(): ClusterSummary {
-    const { cluster, members } = this.memberList.list()
+    const { cluster, members: listed } = this.memberList.list()
+    const members = listed.filter(({ state }) => state !== 'left')
     const alive = members.filter(({ state }) => state === 'alive').length
     return { ...cluster, members: members.length, alive, stopped: members.filter(({ stopped }) => stopped).length }
   }
@@ -317,8 +318,13 @@ export class ClusterNode {
     await this.underlay.stop(this.#isLeaving ? 'leave' : 'pause')
   }
 
-  #updateStorageNodes(): void {
-    const nodes = this.members().filter(({ state, roles }) => state !== 'left' && isStateful(roles))
+  /** Tells gossip to which nodes this one refers others, if it has no storage role. Call it when the members change. */
+  updateStorageNodes(): void {
+    if (isStateful(this.#setup.config.node.roles)) return
+    // A member whose roles are unknown may store data.
+    const nodes = this.members().filter(
+      ({ state, roles }) => state !== 'left' && (roles.length === 0 || isStateful(roles)),
+    )
     this.underlay.setStorageNodes(
       nodes.map(({ name, state, address }) => ({ name, address: state === 'dead' ? null : (address as Address) })),
     )

@@ -49,6 +49,7 @@ import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
+import { followRegistry } from './wiring/members.ts'
 import { startMonitor } from './wiring/monitor.ts'
 import { serveNodeService } from './wiring/node-service.ts'
 import { connectionsOf, hasOverload, memoryRefusalOf, type NodeParts } from './wiring/parts.ts'
@@ -147,6 +148,8 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   })
   // The services close the ranges, unless they fail to start.
   stops.push(async () => ranges.abandon())
+  const stopFollowing = followRegistry({ cluster, ranges, clock, log }, context.dataPath)
+  stops.push(async () => stopFollowing())
   connectPlugins(plugins, ranges, log)
   const core = { config, context, plugins, cluster, ranges, clock, repair }
   const clientsLog = rateLimitedLogger(cluster.withNodeNames(log), clock)
@@ -388,7 +391,6 @@ function openRanges(
     banned: (error) => exitOnClusterRejection(error, context),
     replication: replicationOf(config),
   })
-  cluster.memberList.isDecommissioned = (id) => ranges.meta.state.gone.has(id)
   return ranges
 }
 

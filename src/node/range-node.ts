@@ -1,4 +1,5 @@
 import { RESTORE_GATE } from '../admin/backup/restore/state.ts'
+import { MEMBER_PROFILES_GATE } from '../admin/members/profiles.ts'
 import { recordChecks } from '../admin/tenants/prefix-gates.ts'
 import { CIVIL_TIME_GATE } from '../base/civil-time.ts'
 import type { Random } from '../base/clock.ts'
@@ -110,6 +111,7 @@ export const FEATURES: readonly string[] = [
   BACKGROUND_DELETION,
   STOP_RESERVATIONS_GATE,
   RESTORE_GATE,
+  MEMBER_PROFILES_GATE,
   ...SERVICES.flatMap(({ gates = [] }) => gates),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */

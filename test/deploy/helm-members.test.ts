@@ -63,9 +63,13 @@ class Release {
     }, WAIT)
   }
 
+  dataPath(pod: Pod, file = ''): string {
+    return join(this.#root, pod.name, 'node', file)
+  }
+
   async loseVolume(pod: Pod): Promise<void> {
     await kill(pod)
-    rmSync(join(this.#root, pod.name, 'node'), { recursive: true })
+    rmSync(this.dataPath(pod), { recursive: true })
   }
 }
 
@@ -120,6 +124,32 @@ describe.skipIf(!canRun && !process.env.CI)(
       await vi.waitFor(async () => expect(await second.api(pod, '/readyz')).toMatchObject({ ready: true }), WAIT)
       expect(await second.clusterOf(pod)).not.toBe(await production.clusterOf(other))
       expect((await second.api(pod, '/api/v1/members')).members).toHaveLength(1)
+    })
+
+    test('a dead pod stays a member after the others have restarted', async () => {
+      const release = await Release.install({})
+      await release.healthy()
+      const [first, second, dead] = release.pods.all as [Pod, Pod, Pod]
+      await Promise.all(release.pods.all.map(kill))
+      // Only the cluster metadata is left to name the dead pod.
+      rmSync(release.dataPath(first, 'members.json'))
+      for (const pod of [first, second]) start(pod)
+      await vi.waitFor(async () => {
+        expect(await release.api(first, '/readyz')).toMatchObject({ ready: true })
+        expect((await release.api(first, '/api/v1/status')).cluster).toMatchObject({ members: 3, alive: 2 })
+      }, WAIT)
+      const { stdout } = await first.exec('exec flockmq members -c /etc/flockmq/flockmq.yml').finished
+      expect(stdout).toContain('3 known, 2 alive')
+      expect(stdout).toMatch(
+        new RegExp(`^flockmq-2 +\\S+ +dead +\\S+ +${dead.ip}:${ports.gossip} .* mqtt,dist,inbox`, 'm'),
+      )
+      const metrics = await release.api(first, '/metrics')
+      expect(metrics).toContain('flockmq_cluster_hosts{state="alive"} 2\n')
+      expect(metrics).toContain('flockmq_cluster_hosts{state="dead"} 1\n')
+      expect(metrics).toContain('flockmq_cluster_tolerated_node_failures 0\n')
+      expect((await release.api(first, '/api/v1/overview')).sentence).toBe(
+        '2 of 3 nodes are up: flockmq-2 is unreachable.',
+      )
     })
 
     test('storage pods that lost all volumes found a new cluster, and the client pod says how to join it', async () => {

@@ -6,7 +6,6 @@
 import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import type { Health } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
-import { parentOf } from '../../cluster/member-metadata.ts'
 import type { Config } from '../../config/index.ts'
 import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
@@ -59,7 +58,7 @@ export function openWorkers(
       log.debug({ err: error }, 'Cannot delete the record of a removed worker: the next start will retry')
     }
     if (gone.size === 0 || ranges.led('cluster').length === 0) return own
-    const orphans = cluster.underlay.members().filter((member) => gone.has(parentOf(member) ?? ''))
+    const orphans = cluster.memberList.withWorkers().filter(({ parent }) => gone.has(parent ?? ''))
     return [...own, ...orphans.map(({ id }) => id)]
   }
   if (count === 0) return { pool: null, handoff: undefined, retired }
