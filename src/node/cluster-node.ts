@@ -36,6 +36,8 @@ export interface ClusterSetup {
   random: Random
   /** Whether this node has any connections or stored user data. */
   hasUserData: () => boolean
+  /** Called when this node joins a cluster for the first time. */
+  joined: () => void
   /**
    * Called when this node has founded a cluster, and then discovers an older one with the same name. Discards the new
    * cluster, so that the node can join the older one.
@@ -147,6 +149,7 @@ export class ClusterNode {
     let waiting: Waiting | null = null
     underlay.on((notice) => {
       if (notice.type === 'waiting') waiting = notice
+      if (notice.type === 'adopted') setup.joined()
     })
     let opened: { rpc: NodeRpc; incarnation: number } | undefined
     try {

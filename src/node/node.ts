@@ -32,6 +32,7 @@ import type { ListenerInfo, NodeRun, ServingContext } from './contract.ts'
 import { recordAddresses } from './data-dir/address-book.ts'
 import { ClockFile } from './data-dir/clock-file.ts'
 import { StoredIncarnations } from './data-dir/incarnations.ts'
+import { SuccessionFile } from './data-dir/succession-file.ts'
 import { exitOnDiskFailure } from './engine.ts'
 import { connectionsBeside, openFilesMax, storeFilesWithin } from './fd-limit.ts'
 import { hasStoredData } from './has-data.ts'
@@ -49,7 +50,7 @@ import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
-import { followRegistry } from './wiring/members.ts'
+import { followRegistry, openReplacement } from './wiring/members.ts'
 import { startMonitor } from './wiring/monitor.ts'
 import { serveNodeService } from './wiring/node-service.ts'
 import { connectionsOf, hasOverload, memoryRefusalOf, type NodeParts } from './wiring/parts.ts'
@@ -91,6 +92,7 @@ interface NodeCore extends Pick<Assembly, 'config' | 'context' | 'plugins' | 're
 /** The components that a node has once its MQTT listeners are open, in addition to those in {@link NodeParts}. */
 interface StartedParts extends Pick<NodeWorkers, 'retired'>, Pick<HttpParts, 'clientsLog'> {
   bans: BanList
+  succession: SuccessionFile
   audit: NodeAudit
   connectors: NodeConnectors
   /** Null in a worker, which leaves the configured definitions to its main process. */
@@ -128,12 +130,16 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   const opened = new Promise<RangeNode>((resolve) => {
     open = resolve
   })
+  const succession = new SuccessionFile(context.dataPath, log)
   const cluster = await ClusterNode.start({
     config,
     context,
     clock,
     random: systemRandom,
     hasUserData: () => connections() > 0 || hasStoredData(engine),
+    joined: () => {
+      if (context.worker === undefined) succession.save({ twins: [], requested: null })
+    },
     dissolve: async () => (await opened).dissolve(),
   })
   stops.push(() => cluster.stop(budget.msFor('links')))
@@ -208,7 +214,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   // A worker reports its refusals to its main process, which decides for the whole node.
   if (context.worker === undefined) ranges.readiness.avoidWhile(() => memoryReasons({ mqtt, workers }))
   const listening = (await mqtt?.start()) ?? []
-  const started = { bans, audit, connectors, configured, trafficRoutes, listening, retired, clientsLog }
+  const started = { bans, audit, connectors, configured, trafficRoutes, listening, retired, clientsLog, succession }
   return await serve(assembly, { ...serving, mqtt }, started)
 }
 
@@ -242,7 +248,11 @@ async function serve(
     ...cluster.sources,
     ...(isWorker ? [] : [repair, services.parts.barriers]),
   ]
-  const health = () => healthOf(parts, repair)
+  const { left, depart } = leaveSignalOf(cluster)
+  const rangeAdmin = createRangeAdminServices(parts, depart, retired)
+  const replacement = openReplacement(parts, started.succession, rangeAdmin.decommissioner)
+  stops.push(async () => replacement.stop())
+  const health = () => healthOf(parts, [...repair.health(), ...replacement.health()])
   const status = () => ({
     name: config.node.name,
     hostId: context.hostId,
@@ -257,8 +267,6 @@ async function serve(
     damage: repair.status(),
   })
   cluster.control.serving = true
-  const { left, depart } = leaveSignalOf(cluster)
-  const rangeAdmin = createRangeAdminServices(parts, depart, retired)
   const rebalance = startRebalance(parts, health)
   // Stop the connection rebalancer if start-up fails partway. A normal shutdown stops it earlier, in a step that is
   // registered below.
@@ -288,8 +296,10 @@ async function serve(
   if (api !== null) listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
   rangeAdmin.decommissioner.start()
+  replacement.start()
   stops.push(async () => {
     rangeAdmin.decommissioner.stop()
+    replacement.stop()
     rebalance.stop()
     cluster.control.serving = false
     cluster.stopServices()
@@ -487,10 +497,10 @@ function apiOptions(config: Config): Pick<ApiOptions, 'host' | 'port' | 'tls' | 
   return { host, port, tls, tokens: apiTokens(config), probesOnly: !config.node.roles.includes('api') }
 }
 
-function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repair: Repair): Health {
+function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repairs: HealthReason[]): Health {
   const { ready, reasons } = services.health()
   const waiting = cluster.health()
-  const all = [...repair.health(), ...cluster.clocks(), ...waiting, ...reasons, ...(workers?.health() ?? [])]
+  const all = [...repairs, ...cluster.clocks(), ...waiting, ...reasons, ...(workers?.health() ?? [])]
   all.push(...services.parts.barriers.health())
   all.push(...cluster.rpcAccess.health(), ...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
   if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0 && !workers?.starting, all)

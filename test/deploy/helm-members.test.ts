@@ -152,6 +152,38 @@ describe.skipIf(!canRun && !process.env.CI)(
       )
     })
 
+    test('a pod that returns with an empty volume replaces its namesake, so that the next crash is tolerated', async () => {
+      const release = await Release.install({})
+      await release.healthy()
+      const [first, second, emptied] = release.pods.all as [Pod, Pod, Pod]
+      const { hostId: old } = await release.api(emptied, '/api/v1/status')
+      await release.loseVolume(emptied)
+      start(emptied)
+      const message = `Node flockmq-2 has come back with an empty data directory, and has not replaced its former identity ${old.slice(0, 8)} yet`
+      await vi.waitFor(async () => {
+        expect((await release.api(first, '/readyz')).reasons).toContainEqual({ part: 'members', message })
+        expect(await release.api(first, '/metrics')).toContain('flockmq_node_degraded 1\n')
+      }, WAIT)
+      // The replacement outlasts a restart of the new node.
+      await kill(emptied)
+      start(emptied)
+      await vi.waitFor(async () => {
+        const { members } = await release.api(first, '/api/v1/members')
+        expect(members.find(({ id }: Document) => id === old).state).toBe('left')
+      }, WAIT)
+      await release.healthy()
+      expect((await release.api(first, '/api/v1/status')).cluster).toMatchObject({ members: 3, alive: 3 })
+      expect(await first.exec('exec flockmq members flockmq-2 -c /etc/flockmq/flockmq.yml').finished).toMatchObject({
+        code: 0,
+      })
+
+      await kill(second)
+      await vi.waitFor(async () => {
+        const { cluster, tolerance, health } = await release.api(emptied, '/api/v1/status')
+        expect([cluster.alive, tolerance.rangesWithoutQuorum, health.reasons]).toEqual([2, 0, []])
+      }, WAIT)
+    })
+
     test('storage pods that lost all volumes found a new cluster, and the client pod says how to join it', async () => {
       const release = await Release.install({ clientNodes: { replicaCount: 1 } })
       await release.healthy()

@@ -1,8 +1,13 @@
 import { ProfileWriter, storedProfile } from '../../admin/members/profiles.ts'
+import { Replacement, type SuccessionStore } from '../../admin/members/replacement.ts'
+import type { Decommissioner } from '../../admin/ranges/decommission.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { MemberProfile, MemberRegistry } from '../../cluster/member-list.ts'
 import { type KnownNode, readAddresses } from '../data-dir/address-book.ts'
 import type { NodeParts } from './parts.ts'
+import { hasCurrentMetadata } from './workers.ts'
+
+const RESPONSE_MS_MAX = 2_000
 
 /** Makes the member list follow the cluster metadata, and stores this node's profile there. Returns a stop function. */
 export function followRegistry(
@@ -34,6 +39,28 @@ export function followRegistry(
     unfollow()
     writer.stop()
   }
+}
+
+/** Creates the service by which a new node replaces its dead namesake. It also starts once the node joins a cluster. */
+export function openReplacement(parts: NodeParts, store: SuccessionStore, decommissioner: Decommissioner): Replacement {
+  const { cluster, ranges, clock, log } = parts
+  const replacement = new Replacement({
+    store,
+    members: cluster.members,
+    state: () => ranges.meta.state,
+    isCurrent: () => hasCurrentMetadata(parts),
+    responds: (id) =>
+      cluster.nodes.status(id, { deadlineMs: RESPONSE_MS_MAX }).then(
+        ({ hostId }) => hostId === id,
+        () => false,
+      ),
+    decommissioner,
+    keys: cluster.overlay.keys,
+    clock,
+    log,
+  })
+  cluster.underlay.on(({ type }) => type === 'adopted' && replacement.start())
+  return replacement
 }
 
 /** Returns null for a worker, which the address book lists as NODE/INDEX. */

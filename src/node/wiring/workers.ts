@@ -131,6 +131,6 @@ export function workerControl(parts: WorkerParts): WorkerControl {
 }
 
 /** Whether the local copy of the cluster's metadata has every change from before this process started. */
-function hasCurrentMetadata({ cluster, ranges }: Pick<NodeParts, 'cluster' | 'ranges'>): boolean {
+export function hasCurrentMetadata({ cluster, ranges }: Pick<NodeParts, 'cluster' | 'ranges'>): boolean {
   return ranges.meta.state.members.get(cluster.underlay.self.id)?.incarnation === cluster.incarnation
 }
