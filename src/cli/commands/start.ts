@@ -6,6 +6,7 @@ import type { ConfigSource, RunningNode } from '../../node/contract.ts'
 import { LOG_FILE, openDataDirectory } from '../../node/data-dir/data-dir.ts'
 import type { DirectoryLock } from '../../node/data-dir/lock.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
+import { withKubernetesZone } from '../../node/kubernetes-zone.ts'
 import { version } from '../../node/version.ts'
 import { notifyParent } from '../daemon.ts'
 import { nodeListeningAt } from '../default-ports.ts'
@@ -48,13 +49,12 @@ function isAddressInUse(error: unknown): boolean {
 }
 
 async function runNode(
-  configSource: ConfigSource,
+  configured: ConfigSource,
   dataDir: ReturnType<typeof openDataDirectory>,
   startedMs: number,
 ): Promise<number> {
-  const { config, warnings } = configSource.initial
   const { createLogger } = await import('../../telemetry/logging.ts')
-  const log = createLogger(config.log)
+  const log = createLogger(configured.initial.config.log)
   // Ignore write errors on standard output. The log is written there, and a failed log write must not stop the node.
   // See createLogger.
   process.stdout.removeAllListeners('error').on('error', () => {})
@@ -66,6 +66,8 @@ async function runNode(
     started = resolve
   })
   const stopRequested = watchSignals(log, running)
+  const configSource = await withKubernetesZone(configured, process.env, dataDir.path, log)
+  const { config, warnings } = configSource.initial
   warnAboutEnvironment(config, dataDir.lock, log)
   for (const warning of warnings) log.warn({}, `Configuration: ${warning}`)
   const { startNode } = await import('../../node/index.ts')
