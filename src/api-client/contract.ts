@@ -1,7 +1,7 @@
 /** The types of every operation, derived from the routes. Clients import only types from here, and so load no server code. */
 
 import type { auditRoutes } from '../api/v1/audit.ts'
-import type { backupRoutes } from '../api/v1/backup.ts'
+import type { backupRoutes, backupTimeRoutes } from '../api/v1/backup.ts'
 import type { banRoutes } from '../api/v1/bans.ts'
 import type { clientSearchRoutes } from '../api/v1/clients.ts'
 import type { clusterRoutes } from '../api/v1/cluster.ts'
@@ -37,6 +37,7 @@ type Route =
       ReturnType<
         | typeof auditRoutes
         | typeof backupRoutes
+        | typeof backupTimeRoutes
         | typeof banRoutes
         | typeof clientSearchRoutes
         | typeof clusterRoutes

@@ -18,7 +18,9 @@ export const PAYLOAD_ROLE = 'publish' satisfies ApiRole
 export const ROLE_OF = {
   'GET /audit': 'admin',
   'GET /backup': 'admin',
+  'POST /backup/attempt': 'admin',
   'GET /backup/pages': 'admin',
+  'POST /backup/success': 'admin',
   'GET /balancers': 'read',
   'PUT /balancers/rules/{name}': 'admin',
   'DELETE /balancers/rules/{name}': 'admin',

@@ -49,6 +49,7 @@ import { type Services, startServices } from './services.ts'
 import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
+import { backupFreshness } from './wiring/backup.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
 import { followRegistry, openReplacement } from './wiring/members.ts'
 import { startMonitor } from './wiring/monitor.ts'
@@ -243,10 +244,11 @@ async function serve(
 
   const listeners = [...listening.map(({ name, type, address }) => ({ name, type, address })), ...ownListeners(cluster)]
   const traffic = [...(mqtt === null ? [] : [mqtt]), services, plugins]
+  const backups = backupFreshness(parts)
   const metrics: MetricSource[] = [
     ...(workers === null ? traffic : [new NodeMetrics(traffic, workers)]),
     ...cluster.sources,
-    ...(isWorker ? [] : [repair, services.parts.barriers]),
+    ...(isWorker ? [] : [repair, services.parts.barriers, backups]),
   ]
   const { left, depart } = leaveSignalOf(cluster)
   const rangeAdmin = createRangeAdminServices(parts, depart, retired)
@@ -265,6 +267,7 @@ async function serve(
     tolerance: ranges.readiness.tolerance(),
     balancing: ranges.balanceController.progress(),
     damage: repair.status(),
+    backup: backups.status(),
   })
   cluster.control.serving = true
   const rebalance = startRebalance(parts, health)

@@ -1,5 +1,6 @@
 import { RESTORE_GATE } from '../admin/backup/restore/state.ts'
 import { MEMBER_PROFILES_GATE } from '../admin/members/profiles.ts'
+import { BACKUP_TIMES_GATE } from '../admin/backup/freshness.ts'
 import { recordChecks } from '../admin/tenants/prefix-gates.ts'
 import { CIVIL_TIME_GATE } from '../base/civil-time.ts'
 import type { Random } from '../base/clock.ts'
@@ -112,6 +113,7 @@ export const FEATURES: readonly string[] = [
   STOP_RESERVATIONS_GATE,
   RESTORE_GATE,
   MEMBER_PROFILES_GATE,
+  BACKUP_TIMES_GATE,
   ...SERVICES.flatMap(({ gates = [] }) => gates),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */

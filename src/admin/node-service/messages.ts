@@ -20,6 +20,7 @@ export function statusToProto(status: NodeStatus): proto.NodeStatus {
     tolerance: tolerance === null ? null : { ...tolerance, zones: tolerance.zones ?? null },
     balancing,
     damage: status.damage ?? null,
+    backup: status.backup ?? null,
   }
 }
 
@@ -36,6 +37,7 @@ export function statusFromProto(status: proto.NodeStatus): NodeStatus {
         : { ...tolerance, limitedBy: [...tolerance.limitedBy], zones: tolerance.zones ?? undefined },
     balancing: balancing === null ? undefined : { ...balancing, pending: [...balancing.pending] },
     damage: status.damage ?? undefined,
+    backup: status.backup ?? undefined,
   }
 }
 

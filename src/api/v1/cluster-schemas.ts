@@ -29,6 +29,10 @@ const TOLERANCE = object({
     }),
   ),
 })
+export const BACKUP_STATUS = object({
+  lastSuccess: orNull('string', 'When the last verified backup of the whole cluster began, in ISO 8601.'),
+  lastAttempt: orNull('string', 'When the last scheduled backup of the whole cluster began, in ISO 8601.'),
+})
 const DAMAGE = object({
   state: field('string', '`waiting`, `rebuilding`, `repaired` or `last-copy`.'),
   summary: TEXT,
@@ -54,7 +58,7 @@ export const STATUS = partial(
     listeners: list(object({ name: TEXT, type: TEXT, address: TEXT })),
     health: partial({ ready: FLAG, reasons: REASONS }, { degraded: FLAG, draining: FLAG }),
   },
-  { tolerance: TOLERANCE, balancing: BALANCING, damage: DAMAGE },
+  { tolerance: TOLERANCE, balancing: BALANCING, damage: DAMAGE, backup: BACKUP_STATUS },
 )
 
 const NODE = {

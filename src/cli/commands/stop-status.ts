@@ -7,7 +7,7 @@ import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
 import { type FoundTarget, findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
-import { formatLine } from '../table.ts'
+import { formatAge, formatLine } from '../table.ts'
 import { type NodeFlags, requireHolder, type Target } from '../target.ts'
 
 type NodeStatus = Result<'GET /status'>
@@ -97,6 +97,7 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
   if (tolerance !== undefined && cluster?.id !== null) lines.push(`  tolerates  ${formatTolerance(tolerance)}`)
   if (tolerance?.zones !== undefined && cluster?.id !== null) lines.push(`             ${formatZones(tolerance.zones)}`)
   if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
+  if (details.backup !== undefined && cluster?.id !== null) lines.push(`  backup     ${formatBackup(details.backup)}`)
   if (damage !== undefined) {
     lines.push(`  damage     ${damage.state}: ${damage.summary}`)
     for (const { at, kind, detail } of damage.findings)
@@ -104,6 +105,12 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
   }
   for (const { name, type, address } of listeners) lines.push(`  listening  ${name} (${type}) ${address}`)
   return lines.map((line) => `${line}\n`).join('')
+}
+
+function formatBackup({ lastSuccess, lastAttempt }: NonNullable<NodeStatus['backup']>): string {
+  if (lastSuccess !== null)
+    return `${formatAge(Math.max(0, Date.now() - Date.parse(lastSuccess)))} ago (${lastSuccess})`
+  return lastAttempt === null ? 'none recorded' : `none has succeeded; the last attempt began at ${lastAttempt}`
 }
 
 function formatBalancing({ finished, pendingRanges, pending }: BalancingProgress): string {

@@ -1,11 +1,13 @@
 import { BackupExport } from '../../admin/backup/export.ts'
+import { BackupFreshness } from '../../admin/backup/freshness.ts'
 import { RestoreControl } from '../../admin/backup/restore/control.ts'
 import { type ExportParts, metaSettingsOf } from '../../admin/backup/stage.ts'
 import type { ApiRoute } from '../../api/index.ts'
-import { backupRoutes } from '../../api/v1/backup.ts'
+import { backupRoutes, backupTimeRoutes } from '../../api/v1/backup.ts'
 import { restorePhaseRoutes, restoreRoute } from '../../api/v1/restore.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
+import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { NODES_MS_MAX, RULES_SERVICE } from '../../rules/service/rpc.ts'
 import { backupFormat } from '../../services/backup.ts'
 import { version } from '../version.ts'
@@ -16,7 +18,14 @@ type BackupWiring = Omit<NodeParts, 'mqtt'>
 export function wireBackup(node: BackupWiring): ApiRoute[] {
   const parts = exportParts(node)
   const { format, clock } = parts
-  return backupRoutes({ format, pages: new BackupExport(parts), source: `flockmq ${version()}`, clock, log: node.log })
+  return [
+    ...backupRoutes({ format, pages: new BackupExport(parts), source: `flockmq ${version()}`, clock, log: node.log }),
+    ...backupTimeRoutes(backupFreshness(node)),
+  ]
+}
+
+export function backupFreshness({ ranges, clock }: BackupWiring): BackupFreshness {
+  return new BackupFreshness(new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock), clock)
 }
 
 export function wireRestore(node: BackupWiring, connectors: ConnectorControl): ApiRoute[] {

@@ -115,6 +115,16 @@ export interface NodeStatus {
   balancing: BalancingProgress | null
   /** Absent if the node has never found damage in its data directory. */
   damage: DamageStatus | null
+  /** Absent if the node runs an older release that does not report it. */
+  backup: BackupStatus | null
+}
+
+/** When the whole cluster was last backed up. The times are in ISO 8601. */
+export interface BackupStatus {
+  /** When the last verified backup began. Absent until there is one. */
+  lastSuccess: string | null
+  /** When the last scheduled backup began. Absent until there is one. */
+  lastAttempt: string | null
 }
 
 /** The damage that a node has found in its data directory, and the state of the repair. */
