@@ -105,3 +105,32 @@ networkPolicy:
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+
+# A CronJob that backs up the cluster to a volume, which outlives `helm uninstall`. See docs/disaster-recovery.md.
+backup:
+  enabled: false
+  schedule: "17 */6 * * *"
+  # Number of intact backups to keep. The volume needs space for one more.
+  keep: 8
+  # A backup that takes longer fails.
+  deadlineSeconds: 18000
+  # A PersistentVolumeClaim of your own, preferably on storage that cannot be lost with the cluster.
+  # When empty, the chart creates one of this size and class.
+  existingClaim: ""
+  size: 100Gi
+  storageClass: ""
+  # Further options of `flockmq backup`, such as --no-history.
+  extraArgs: []
+  # With config.api.tls: the Secret whose tls.crt is the API's certificate. Defaults to tls.secretName.
+  apiSecretName: ""
+  # Also those of the maintenance pod.
+  resources:
+    requests: { cpu: 100m, memory: 512Mi }
+    limits: { memory: 2Gi }
+
+# An idle pod with the backup volume, for `flockmq restore`. Backups are suspended while it exists.
+maintenance:
+  enabled: false
+  # The pod of a node, such as flockmq-0. Setting it enables the maintenance pod, and gives it that pod's volume
+  # for `flockmq check`, `salvage` and `recover`.
+  pod: ""
