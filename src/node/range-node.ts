@@ -1,6 +1,6 @@
+import { BACKUP_TIMES_GATE } from '../admin/backup/freshness.ts'
 import { RESTORE_GATE } from '../admin/backup/restore/state.ts'
 import { MEMBER_PROFILES_GATE } from '../admin/members/profiles.ts'
-import { BACKUP_TIMES_GATE } from '../admin/backup/freshness.ts'
 import { recordChecks } from '../admin/tenants/prefix-gates.ts'
 import { CIVIL_TIME_GATE } from '../base/civil-time.ts'
 import type { Random } from '../base/clock.ts'

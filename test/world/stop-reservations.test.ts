@@ -62,7 +62,8 @@ async function permitted(it: BrokerWorld, machines: Machine[]): Promise<Machine[
 function rangesLostWithout(it: BrokerWorld, stopped: Machine[]): string[] {
   const ranges = [...led(it), ...it.up.flatMap(({ node }) => node!.ranges.led('cluster'))]
   expect(ranges).toHaveLength(4)
-  const isLost = (voters: string[]) => stopped.filter(({ hostId }) => voters.includes(hostId)).length > voters.length / 2
+  const isLost = (voters: string[]) =>
+    stopped.filter(({ hostId }) => voters.includes(hostId)).length > voters.length / 2
   return ranges.filter((range) => isLost(votersOf(range))).map(({ id }) => id)
 }
 
