@@ -8,7 +8,7 @@ import type { IncomingMessage } from 'node:http'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errorMessage } from '../base/errors.ts'
-import { readTextFileSync } from '../base/io/text-file.ts'
+import { readRegularFile } from '../base/io/bounded-read.ts'
 import type { Logger } from '../base/logging.ts'
 import { isTag } from '../cluster/tags.ts'
 import type { LoadedConfig } from '../config/index.ts'
@@ -57,7 +57,7 @@ async function findZone(environment: Environment, dataPath: string, log: Logger)
     zone = ofPod || (await machineLabels(environment))[label] || null
     if (zone !== null && !(typeof zone === 'string' && isTag(zone))) throw new Error('the label is not a valid zone')
   } catch (error) {
-    const previous = previousZone(file)
+    const previous = await previousZone(file)
     const outcome = previous === null ? 'starting without a zone' : 'using the zone of the previous start'
     const fields = { machine, label, zone: previous, problem: errorMessage(error) }
     log.warn(fields, `Cannot read the zone from Kubernetes: ${outcome}`)
@@ -67,16 +67,20 @@ async function findZone(environment: Environment, dataPath: string, log: Logger)
   else log.info({ zone, label, from: ofPod ? 'pod' : 'machine' }, 'Read the zone from Kubernetes')
   try {
     if (zone === null) rmSync(file, { force: true })
-    else if (zone !== previousZone(file)) writeFileSync(file, `${zone}\n`, { mode: 0o600 })
+    else if (zone !== (await previousZone(file))) writeFileSync(file, `${zone}\n`, { mode: 0o600 })
   } catch (error) {
     log.warn({ file, problem: errorMessage(error) }, 'Cannot save the zone for the next start')
   }
   return zone
 }
 
-function previousZone(file: string): string | null {
+async function readText(path: string): Promise<string> {
+  return String(await readRegularFile(path, BYTES_MAX)).trim()
+}
+
+async function previousZone(file: string): Promise<string | null> {
   try {
-    const zone = readTextFileSync(file, 1024).trim()
+    const zone = await readText(file)
     return isTag(zone) ? zone : null
   } catch {
     return null
@@ -90,14 +94,14 @@ async function machineLabels(environment: Environment): Promise<Record<string, s
     if (!value) throw new Error(`the environment variable ${name} is not set`)
     return value
   }
-  const credential = (name: string) => readTextFileSync(join(variable('K8S_CREDENTIALS'), name), BYTES_MAX).trim()
+  const credential = (name: string) => readText(join(variable('K8S_CREDENTIALS'), name))
   const request = {
     host: variable('KUBERNETES_SERVICE_HOST'),
     port: variable('KUBERNETES_SERVICE_PORT'),
     path: `/api/v1/nodes/${encodeURIComponent(variable('K8S_NODE_NAME'))}`,
-    ca: credential('ca.crt'),
+    ca: await credential('ca.crt'),
     headers: {
-      authorization: `Bearer ${credential('token')}`,
+      authorization: `Bearer ${await credential('token')}`,
       accept: 'application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1, application/json',
     },
     agent: false,
