@@ -2,13 +2,13 @@ import { BackupExport } from '../../admin/backup/export.ts'
 import { BackupFreshness } from '../../admin/backup/freshness.ts'
 import { RestoreControl } from '../../admin/backup/restore/control.ts'
 import { type ExportParts, metaSettingsOf } from '../../admin/backup/stage.ts'
+import { NODES_MS_MAX, RULES_SERVICE } from '../../admin/rules-rpc.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { backupRoutes, backupTimeRoutes } from '../../api/v1/backup.ts'
 import { restorePhaseRoutes, restoreRoute } from '../../api/v1/restore.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
-import { NODES_MS_MAX, RULES_SERVICE } from '../../rules/service/rpc.ts'
 import { backupFormat } from '../../services/backup.ts'
 import { version } from '../version.ts'
 import type { NodeParts } from './parts.ts'
@@ -32,7 +32,6 @@ export function wireRestore(node: BackupWiring, connectors: ConnectorControl): A
   const { inbox, retain, routes, barriers } = node.services.parts
   const parts = exportParts(node)
   const nodes = node.cluster.services.client(RULES_SERVICE)
-  // Despite its name, this method waits for a revision of the whole metadata.
   const awaitRevision = async (revision: number) => {
     const { silent } = await nodes.all((stub) => stub.awaitRules({ revision }), { deadlineMs: 2 * NODES_MS_MAX })
     return [...new Set(silent.map((each) => each.node))]
