@@ -14,6 +14,9 @@ export function resolveHelpFlags(program: Command, given: readonly string[]): st
     const next = args[at + 1]
     const hasValue = next !== undefined && !next.startsWith('-')
     const takesValue = command.options.some(({ short, long, required }) => required && [short, long].includes(word))
+    // An unset variable turns `pub -h $HOST -t x` into a `-h` without a value.
+    if (word === '-h' && takesValue && !hasValue && next !== undefined)
+      throw usageError('-h needs a host. Use --help for help')
     if (word === '-h' && !hasValue) args[at] = '--help'
     else if (takesValue) at++
     else if (hasValue && subcommandOf(command, next) === undefined) refuseValue(command, word)

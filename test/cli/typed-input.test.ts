@@ -115,6 +115,7 @@ test('-h and -p name the broker, and a value may look like -h or -V', async () =
 
 test.each([
   ['pub -h', { code: 0, stdout: expect.stringContaining('Usage: flockmq pub') }],
+  ['pub -h -t x -m y', refused(2, '-h needs a host')],
   ['stop -h 127.0.0.1', refused(2, '-h takes a host only')],
   ['pub -h 127.0.0.1 -V mqttv5', refused(2, 'takes no value')],
   ['pub -h 127.0.0.1:1 -t x -m y', refused(2, 'give a port with -p')],
