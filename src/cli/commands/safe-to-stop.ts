@@ -2,12 +2,18 @@ import { lookup } from 'node:dns/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { rangesNeeding, type StopCheck } from '../../admin/maintenance/stop-check.ts'
 import type { Problem } from '../../api/problems.ts'
+import { CERTIFICATE_PART } from '../../base/health.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
 import { fetchRanges } from './ranges.ts'
 
 export type SafeToStopFlags = ShowFlags & { wait?: boolean; whileResolves?: string }
+
+interface Verdict extends StopCheck {
+  /** Why the node's `rpc.tls` files would keep it from rejoining. */
+  certificate?: string
+}
 
 const POLL_MS = 2_000
 /** A wait ends after this many failed checks in a row, or this many lookups in a row that find no address. */
@@ -16,8 +22,8 @@ const FAILURES_MAX = 5
 const RESERVE_MS_MAX = 60_000
 
 /**
- * Reports whether the node can stop without taking a range's quorum with it. With `--wait`, it waits until the node can,
- * and reserves that permission.
+ * Reports whether the node can stop without taking a range's quorum with it, and could rejoin afterwards. With `--wait`,
+ * it waits until the node can, and reserves that permission.
  */
 export async function safeToStop(flags: SafeToStopFlags): Promise<number> {
   const { wait = false, whileResolves } = flags
@@ -45,11 +51,13 @@ export async function safeToStop(flags: SafeToStopFlags): Promise<number> {
   }
 }
 
-async function check(flags: ShowFlags): Promise<StopCheck> {
-  const { hostId } = await apiRequest(flags, 'GET /status', { to: 'get the node id' })
+async function check(flags: ShowFlags): Promise<Verdict> {
+  const { hostId, health } = await apiRequest(flags, 'GET /status', { to: 'get the node id' })
   const drain = await apiRequest(flags, 'GET /drain/{node}', { to: 'check the quorums', params: { node: hostId } })
   const ranges = rangesNeeding((await fetchRanges(flags, null)).ranges, drain)
-  return { node: drain.node, safe: ranges.length === 0, ranges, reserved: false }
+  const result = { node: drain.node, safe: ranges.length === 0, ranges, reserved: false }
+  const certificate = health.reasons.find(({ part }) => part === CERTIFICATE_PART)
+  return certificate === undefined ? result : { ...result, safe: false, certificate: certificate.message }
 }
 
 /** Reserves the stop. With a node of an older release, or a token that may only read, the check alone decides. */
@@ -73,8 +81,9 @@ function hasNoAddress(name: string): Promise<boolean> {
   )
 }
 
-function format({ node, safe, ranges, error }: StopCheck): string {
+function format({ node, safe, ranges, error, certificate }: Verdict): string {
   if (safe) return `${node} can be stopped\n`
+  if (certificate !== undefined) return `${node} could not rejoin after a restart. ${certificate}\n`
   if (error !== undefined) return `Cannot reserve the stop of ${node}: ${error}\n`
   const cause = 'other voters are down, behind, draining or about to stop; `flockmq ranges` shows their state'
   return `Stopping ${node} leaves ${ranges.join(', ')} without a quorum: ${cause}\n`
