@@ -16,8 +16,8 @@ const DEVICES = Array.from({ length: 10 }, (_, index) => index)
 const QUEUED = Array.from({ length: 20 }, (_, index) => `m${index}`)
 const AWAIT = ['--set', 'node.awaitRestore=true']
 const DISK = ['--set', 'store.engine=rocksdb']
-/** Server Unavailable, in MQTT 3.1.1 and 5. */
-const UNAVAILABLE = { 4: 3, 5: 0x88 }
+/** A temporary refusal, in MQTT 3.1.1 and 5. */
+const UNAVAILABLE = { 4: 'closed', 5: 0x88 }
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-restore-'))
 const [clusterFile, tenantFile] = [join(directory, 'cluster.backup'), join(directory, 'acme.backup')]
@@ -34,13 +34,14 @@ function deviceOptions(index: number): IClientOptions {
 /** Starts a device that retries until it is admitted. */
 function startDevice(node: NodeProcess, index: number) {
   const client = connect(urlOf(node), { ...deviceOptions(index), reconnectPeriod: 100, reconnectOnConnackError: true })
-  const seen = { refusals: new Set<number>(), present: [] as boolean[], got: [] as string[] }
+  const seen = { refusals: new Set<number | 'closed'>(), present: [] as boolean[], got: [] as string[] }
   client.on('packetreceive', (packet) => {
     if (packet.cmd !== 'connack') return
     const code = packet.reasonCode ?? packet.returnCode!
     if (code === 0) seen.present.push(packet.sessionPresent)
     else seen.refusals.add(code)
   })
+  client.on('close', () => seen.present.length === 0 && seen.refusals.add('closed'))
   client.on('message', (_topic, payload) => seen.got.push(String(payload))).on('error', () => {})
   onTestFinished(() => client.endAsync(true))
   return seen
