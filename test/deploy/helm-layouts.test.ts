@@ -125,7 +125,8 @@ describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped witho
     }, WAIT)
     await vi.waitFor(async () => {
       const zones = Object.values(await release.voters()).map((names) => names.map(zoneOf).join(''))
-      expect(zones).toEqual(Array(4).fill('abc'))
+      // The metadata has five voters, of which no zone may hold three.
+      expect(zones).toEqual([expect.stringMatching(/^(abbcc|aabcc|aabbc)$/), 'abc', 'abc', 'abc'])
     }, WAIT)
     for (const pod of all.slice(0, 2)) release.running.get(pod)!.kill('SIGKILL')
     await release.servesClients(all[2]!)
@@ -147,7 +148,7 @@ describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped witho
     for (const { stdout } of running.values()) expect(stdout).toMatch(/Cannot read the zone from Kubernetes/)
     await vi.waitFor(async () => {
       expect(await release.voters()).toMatchObject({
-        'cluster-1': Array(3).fill(expect.not.stringContaining('clients')),
+        'cluster-1': Array(5).fill(expect.not.stringContaining('clients')),
         'dist-1': ['flockmq-dist-0'],
         'inbox-1': ['flockmq-inbox-0', 'flockmq-inbox-1', 'flockmq-inbox-2'],
         'retain-1': ['flockmq-retain-0'],
