@@ -171,11 +171,11 @@ export class Authority {
   #serial = 1
 
   /** @param parent makes this an intermediate CA */
-  constructor(name = 'Test Authority', parent?: Authority) {
+  constructor(name = 'Test Authority', parent?: Authority, days = 2) {
     this.ca = this.#paths('ca')
     const signer = parent === undefined ? [] : ['-CA', parent.ca.cert, '-CAkey', parent.ca.key]
     const files = ['-keyout', this.ca.key, '-out', this.ca.cert]
-    openssl(['req', '-x509', ...KEY, ...files, ...signer, '-days', '2', '-subj', `/CN=${name}`])
+    openssl(['req', '-x509', ...KEY, ...files, ...signer, '-days', String(days), '-subj', `/CN=${name}`])
   }
 
   /** `chain` appends this CA's certificate to the issued one. `usage` is the extended key usage. */
