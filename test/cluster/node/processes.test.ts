@@ -242,7 +242,8 @@ test('with mutual TLS, a node with a certificate from another CA cannot make cal
         const { id } = (await first.sees(target))!
         return (await first.get(`/api/v1/members/${id}`)) as { status?: object; code?: string }
       }
-      expect((await statusOf(second)).status).toMatchObject({ name: 'n2' })
+      // Gossip lists a node before its RPC link has opened.
+      await expect.poll(() => statusOf(second), { timeout: 60_000 }).toMatchObject({ status: { name: 'n2' } })
       expect(await statusOf(outsider)).toMatchObject({ code: expect.stringMatching(/TIMEOUT|UNAVAILABLE/) })
     })
   } finally {
