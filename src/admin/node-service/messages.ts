@@ -17,10 +17,9 @@ export function statusToProto(status: NodeStatus): proto.NodeStatus {
     ...status,
     cluster: { ...cluster, stopped: cluster.stopped ?? null },
     health: { ...health, degraded: health.degraded ?? null, draining: health.draining === true },
-    tolerance: tolerance === null ? null : { ...tolerance, zones: tolerance.zones ?? null },
+    tolerance,
     balancing,
     damage: status.damage ?? null,
-    backup: status.backup ?? null,
   }
 }
 
@@ -31,13 +30,9 @@ export function statusFromProto(status: proto.NodeStatus): NodeStatus {
     ...status,
     cluster: { ...cluster, stopped: cluster.stopped ?? undefined },
     health: { ready, degraded: degraded ?? undefined, reasons: [...reasons], ...(draining ? { draining } : {}) },
-    tolerance:
-      tolerance === null
-        ? undefined
-        : { ...tolerance, limitedBy: [...tolerance.limitedBy], zones: tolerance.zones ?? undefined },
+    tolerance: tolerance === null ? undefined : { ...tolerance, limitedBy: [...tolerance.limitedBy] },
     balancing: balancing === null ? undefined : { ...balancing, pending: [...balancing.pending] },
     damage: status.damage ?? undefined,
-    backup: status.backup ?? undefined,
   }
 }
 

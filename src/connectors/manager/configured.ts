@@ -3,17 +3,8 @@ import { errorMessage, isTemporary } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { ConnectorDefinition } from '../contract.ts'
-import { kindOf } from '../kinds.ts'
-import { localFilter } from '../options.ts'
 import type { ConnectorCatalog } from './catalog.ts'
-import {
-  BRIDGE_STATE_GATE,
-  CONNECTORS_GATE,
-  type ConnectorRecord,
-  keyOf,
-  logFields,
-  needsBridgeStateGate,
-} from './records.ts'
+import { type ConnectorRecord, keyOf, logFields } from './records.ts'
 
 interface Declaration {
   name: string
@@ -30,7 +21,7 @@ export class ConfiguredConnectors {
   readonly #self: NodeId
   readonly #log: Logger
   #declarations = new Map<string, Declaration>()
-  readonly #outcomes = new WeakMap<Declaration, 'stored' | { refusal: string }>()
+  readonly #outcomes = new WeakMap<Declaration, 'stored' | 'refused'>()
 
   constructor(
     definitions: Readonly<Record<string, ConnectorDefinition>>,
@@ -46,7 +37,7 @@ export class ConfiguredConnectors {
 
   /**
    * Replaces the connector definitions from the configuration file. Only new and changed definitions are then written
-   * to the cluster, and those that it has refused.
+   * to the cluster.
    */
   replace(definitions: Readonly<Record<string, ConnectorDefinition>>): void {
     const before = this.#declarations
@@ -54,8 +45,7 @@ export class ConfiguredConnectors {
     for (const [name, definition] of Object.entries(definitions)) {
       const key = keyOf({ name, definition })
       const known = before.get(key)
-      const isSame = isDeepStrictEqual(known?.definition, definition) && typeof this.#outcomes.get(known!) !== 'object'
-      this.#declarations.set(key, isSame ? known! : { name, definition })
+      this.#declarations.set(key, isDeepStrictEqual(known?.definition, definition) ? known! : { name, definition })
     }
   }
 
@@ -95,25 +85,6 @@ export class ConfiguredConnectors {
     return [...unstored, ...removed].map(([key]) => key)
   }
 
-  /** Returns the file's connectors that are not stored yet, with the filters for which they queue nothing so far. */
-  notInEffect() {
-    return [...this.#declarations].flatMap(([key, declaration]) => {
-      const { name, definition } = declaration
-      const [stored, outcome] = [this.#catalog.records.get(key), this.#outcomes.get(declaration)]
-      if (outcome === 'stored' && stored !== undefined) return []
-      const queued = stored?.applied ? stored.definition.out.map(localFilter) : []
-      const gates = [CONNECTORS_GATE, kindOf(definition.type).gate ?? []].flat()
-      if (needsBridgeStateGate(declaration)) gates.push(BRIDGE_STATE_GATE)
-      return {
-        subject: `connector "${name}"`,
-        tenant: definition.tenant,
-        filters: definition.out.map(localFilter).filter((filter) => !queued.includes(filter)),
-        gates,
-        problem: typeof outcome === 'object' ? outcome.refusal : undefined,
-      }
-    })
-  }
-
   /**
    * Makes the cluster's stored copy of one connector match this node's configuration file. Throws if the caller should
    * retry.
@@ -127,7 +98,7 @@ export class ConfiguredConnectors {
       this.#outcomes.set(declaration, 'stored')
     } catch (error) {
       if (isTemporary(error)) throw error
-      this.#outcomes.set(declaration, { refusal: errorMessage(error) })
+      this.#outcomes.set(declaration, 'refused')
       this.#log.error(
         { ...logFields(declaration), reason: errorMessage(error) },
         'Cannot apply a connector definition from the configuration file',

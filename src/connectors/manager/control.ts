@@ -71,10 +71,7 @@ export class ConnectorOperations implements ConnectorControl {
     const definition = parseFor(tenant, input)
     const record = await this.#catalog.change(key, (stored) => {
       if (stored === null) return { ...this.#catalog.created(name, definition), paused, originCluster }
-      throw new BrokerError(
-        'CONFLICT',
-        `Connector "${name}" already exists in tenant "${tenant}": change it with \`flockmq connectors update\``,
-      )
+      throw new BrokerError('CONFLICT', `Connector "${name}" already exists in tenant "${tenant}"`)
     })
     return this.#applied(record)
   }

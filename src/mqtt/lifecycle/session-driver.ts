@@ -485,9 +485,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   #authenticate(packet: Connect): void {
     // Cluster-wide bans are checked first, so that a banned client costs no password hash or webhook call.
-    // So is a barrier for all tenants, because a client whose user is not restored yet must not get a permanent refusal.
-    const { exclusions } = this.#services
-    const refusal = exclusions.check(this, null) ?? exclusions.barred(null)
+    const refusal = this.#services.exclusions.check(this, null)
     if (refusal !== null) return this.#authenticated({ result: 'refused', ...refusal })
     const response = this.#services.auth.authenticate(toAuthRequest(packet, this.#clientId, this.socket))
     const done = (result: AuthResult) =>
@@ -531,12 +529,10 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
    */
   #admit(result: Extract<ExtendedAuthResult, { result: 'accepted' }>): void {
     const { clock, exclusions } = this.#services
-    const isNew = this.#session.identity === null
-    const refusal =
-      exclusions.admit(this, result.identity) ?? (isNew ? exclusions.barred(result.identity.tenant) : null)
+    const refusal = exclusions.admit(this, result.identity)
     if (refusal !== null) return this.#authenticated({ result: 'refused', ...refusal })
     const assignedClientId = this.#clientId
-    if (isNew) this.#limits = currentLimits(result.identity)
+    if (this.#session.identity === null) this.#limits = currentLimits(result.identity)
     const settings = withUserLimits(this.#services.settings.of(result.identity.tenant), this.#limits)
     const { expiresAtMs = null } = result.identity
     const untilMs =

@@ -30,8 +30,7 @@ export function encodeHeader(header: BackupHeader): Uint8Array {
 }
 
 export function decodeHeader(body: Uint8Array): BackupHeader {
-  const { cluster, ...rest } = decodeMessage('Header', body) as proto.Header
-  return cluster === null ? rest : { ...rest, cluster }
+  return decodeMessage('Header', body) as BackupHeader
 }
 
 export function encodeTrailer(trailer: proto.Trailer): Uint8Array {
