@@ -93,7 +93,7 @@ function restoreDigits(rounded: Value, quoted: Value): Value {
   return rounded
 }
 
-/** A decimal of the payload that a double would round, on its way to an output. */
+/** A payload decimal that a double would round. Outputs keep all of its digits. */
 export class Digits {
   readonly text: string
 
