@@ -13,6 +13,7 @@ import { gzipSync } from 'node:zlib'
 
 const THREADS = [
   'kv/engine/rocksdb/worker',
+  'kv/engine/rocksdb/correction-worker',
   'kv/engine/rocksdb/keys-worker',
   'kv/engine/rocksdb/prefetch-worker',
   'kv/engine/rocksdb/reclaim-worker',

@@ -27,6 +27,9 @@ node:
   #workerPortsFrom:
   # Data directory of this node.
   #data: ./data
+  # Refuse clients and publishes temporarily until the cluster has finished a `flockmq restore`, or `flockmq
+  # restore --cancel` has run. The node is ready meanwhile. Afterwards the key has no effect.
+  #awaitRestore: false
   # Timeout of a graceful shutdown, after which the process exits anyway. (an integer from 1 to 600 seconds)
   #stopSecondsMax: 10
 
@@ -65,8 +68,9 @@ cluster:
   #host: 127.0.0.1
   # UDP and TCP port for gossip; 0 picks a free one. (an integer from 0 to 65535)
   #port: 7946
-  # Address at which other nodes reach this one: host, host:port or [ip6]:port. If unset: cluster.host, or if
-  # that is a wildcard, the local address that routes to the seeds.
+  # Address at which other nodes reach this one: host, host:port or [ip6]:port. With an IPv6 address and
+  # cluster.host 0.0.0.0, every host of 0.0.0.0 is read as ::. If unset: cluster.host, or if that is a
+  # wildcard, the local address that routes to the seeds.
   #advertise:
   # Nodes to join through, each as host:port. A DNS name expands to all its addresses. Without seeds, the node
   # bootstraps a new cluster.

@@ -12,6 +12,8 @@ x-node: &node
   # Must exceed node.stopSecondsMax, so that the node can move its leaders and clients before it is killed.
   stop_grace_period: 20s
   read_only: true
+  # Commands such as `restore -` and `check` write temporary files.
+  tmpfs: [ /tmp ]
   cap_drop: [ ALL ]
   security_opt: [ no-new-privileges:true ]
   ulimits:

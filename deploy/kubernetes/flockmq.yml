@@ -7,6 +7,7 @@ metadata:
 data:
   flockmq.yml: |
     # The node's name, address and secrets come from the container's environment.
+    # In a pod with an IPv6 address, the node reads 0.0.0.0 as `::`.
     cluster:
       host: 0.0.0.0
       # The headless service resolves to the addresses of all pods, including those that are not ready.
@@ -37,6 +38,7 @@ metadata:
   labels: { app.kubernetes.io/name: flockmq }
 spec:
   clusterIP: None
+  ipFamilyPolicy: PreferDualStack
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: flockmq }
   ports:
@@ -117,6 +119,32 @@ spec:
         - { port: 8083, protocol: TCP }
         - { port: 8091, protocol: TCP }
 ---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: flockmq
+  labels: { app.kubernetes.io/name: flockmq }
+automountServiceAccountToken: false
+---
+# Lets a node read the labels of the machine that its pod runs on, to learn its zone.
+# In a namespace other than `default`, replace that word here and in the binding.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: "flockmq:default:flockmq"
+  labels: { app.kubernetes.io/name: flockmq }
+rules:
+  - { apiGroups: [ "" ], resources: [ nodes ], verbs: [ get ] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: "flockmq:default:flockmq"
+  labels: { app.kubernetes.io/name: flockmq }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "flockmq:default:flockmq" }
+subjects:
+  - { kind: ServiceAccount, name: flockmq, namespace: default }
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -143,6 +171,7 @@ spec:
       # Service link variables would start with FLOCKMQ_, and the node would reject them as unknown settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
+      serviceAccountName: flockmq
       # Must exceed the preStop hook (one day and 25 s) plus node.stopSecondsMax.
       terminationGracePeriodSeconds: 86460
       securityContext:
@@ -180,6 +209,13 @@ spec:
               valueFrom: { secretKeyRef: { name: flockmq, key: cluster-secret } }
             - name: FLOCKMQ_API_TOKEN
               valueFrom: { secretKeyRef: { name: flockmq, key: api-token } }
+            # Without node.zone, the zone is this label of the pod, or else of its machine, from the API server.
+            - { name: K8S_ZONE_LABEL, value: topology.kubernetes.io/zone }
+            - name: K8S_POD_ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            - name: K8S_NODE_NAME
+              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+            - { name: K8S_CREDENTIALS, value: /etc/flockmq/kubernetes }
           ports:
             - { name: mqtt, containerPort: 1883, protocol: TCP }
             - { name: ws, containerPort: 8083, protocol: TCP }
@@ -227,16 +263,25 @@ spec:
             capabilities: { drop: [ ALL ] }
           volumeMounts:
             - { name: data, mountPath: /var/lib/flockmq }
+            # Commands such as `restore -` and `check` write temporary files, and the root file system is read-only.
+            - { name: flockmq-tmp, mountPath: /tmp }
             # A subPath mount is never updated. That suits flockmq.yml, which is read at start-up, but not users or certificates.
             - { name: config, mountPath: /etc/flockmq/flockmq.yml, subPath: flockmq.yml, readOnly: true }
             - { name: secret, mountPath: /etc/flockmq/secret, readOnly: true }
+            - { name: flockmq-kubernetes, mountPath: /etc/flockmq/kubernetes, readOnly: true }
       volumes:
+        - { name: flockmq-tmp, emptyDir: {} }
         - name: config
           configMap: { name: flockmq }
         - name: secret
           secret:
             secretName: flockmq
             items: [ { key: users.yml, path: users.yml } ]
+        - name: flockmq-kubernetes
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt, optional: true, items: [ { key: ca.crt, path: ca.crt } ] }
   volumeClaimTemplates:
     - metadata:
         name: data

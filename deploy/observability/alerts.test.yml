@@ -146,9 +146,32 @@ tests:
       - expr: count by (queue) (ALERTS{alertname="FlockmqQueueFilling", alertstate="firing"})
         eval_time: 3m
         exp_samples: [{ labels: '{queue="growing"}', value: 1 }, { labels: '{queue="high"}', value: 1 }]
+  - name: a drain alerts only after an hour
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_node_ready{instance="a"}', values: 1x9 0x80 }
+      - { series: 'flockmq_node_draining{instance="a"}', values: 0x9 1x80 }
+    promql_expr_test:
+      - { expr: 'ALERTS', eval_time: 65m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 75m
+        exp_samples: [{ labels: '{alertname="FlockmqNodeNotReady"}', value: 1 }]
+  - name: a schedule alerts when its last good backup is old
+    interval: 5m
+    input_series:
+      - { series: 'flockmq_backup_last_attempt_timestamp_seconds{instance="a"}', values: 0+300x350 }
+      - { series: 'flockmq_backup_last_success_timestamp_seconds{instance="a"}', values: 0x350 }
+    promql_expr_test:
+      - { expr: 'ALERTS', eval_time: 25h, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 28h
+        exp_samples: [{ labels: '{alertname="FlockmqBackupMissing"}', value: 1 }]
   - name: each alert fires on its fault
     interval: 1m
     input_series:
+      - { series: 'flockmq_cluster_tolerated_zone_failures{instance="a"}', values: 0x120 }
+      - { series: 'flockmq_cluster_zones{instance="a"}', values: 3x120 }
+      - { series: 'flockmq_backup_last_attempt_timestamp_seconds{instance="a"}', values: 1x120 }
       - { series: 'up{job="flockmq", instance="a"}', values: 0x120 }
       - { series: 'flockmq_node_ready{instance="a"}', values: 0x120 }
       - { series: 'flockmq_node_degraded{instance="a"}', values: 1x120 }
@@ -205,6 +228,7 @@ tests:
           - { labels: '{alertname="FlockmqNodeDegraded"}', value: 1 }
           - { labels: '{alertname="FlockmqQuorumLost"}', value: 1 }
           - { labels: '{alertname="FlockmqNoFailureTolerated"}', value: 1 }
+          - { labels: '{alertname="FlockmqNoZoneFailureTolerated"}', value: 1 }
           - { labels: '{alertname="FlockmqClusterSplit"}', value: 1 }
           - { labels: '{alertname="FlockmqNodeSlow"}', value: 1 }
           - { labels: '{alertname="FlockmqNodeOverloaded"}', value: 1 }
@@ -218,6 +242,7 @@ tests:
           - { labels: '{alertname="FlockmqDiskFull"}', value: 1 }
           - { labels: '{alertname="FlockmqDiskFills"}', value: 1 }
           - { labels: '{alertname="FlockmqDiskSlow"}', value: 1 }
+          - { labels: '{alertname="FlockmqBackupMissing"}', value: 1 }
           - { labels: '{alertname="FlockmqPublishesRefused"}', value: 1 }
           - { labels: '{alertname="FlockmqAnswersSlow"}', value: 1 }
           - { labels: '{alertname="FlockmqMessagesDropped"}', value: 1 }

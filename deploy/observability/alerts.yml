@@ -11,7 +11,8 @@ groups:
           summary: '{{ $labels.instance }} does not respond to scrapes'
           do: Check its log. Its ranges stay available while they have a quorum, and its clients can connect to other nodes.
       - alert: FlockmqNodeNotReady
-        expr: flockmq_node_ready == 0
+        # A drain is planned, unless it has lasted an hour.
+        expr: flockmq_node_ready == 0 unless (flockmq_node_draining == 1 unless flockmq_node_draining offset 1h == 1)
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -23,7 +24,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} is degraded, and no other node would serve its clients better'
-          do: Run `flockmq status` on it. The reasons name the affected disk, links or range, and the missing nodes.
+          do: Run `flockmq status` on it. The reasons name the affected disk, links, certificate, range or restore, and the missing nodes.
       - alert: FlockmqQuorumLost
         expr: min(flockmq_cluster_ranges_without_quorum) > 0
         for: 1m
@@ -39,6 +40,14 @@ groups:
         annotations:
           summary: One more node failure can take a range down
           do: '`flockmq status` names the ranges. Bring back the missing node before you stop another one.'
+      - alert: FlockmqNoZoneFailureTolerated
+        # A cluster in one zone is not meant to survive its failure.
+        expr: max(flockmq_cluster_tolerated_zone_failures) == 0 and on () max(flockmq_cluster_zones) >= 2
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The failure of one zone can take a range down
+          do: '`flockmq status` names the ranges. Bring back the missing nodes, and spread the nodes evenly over three zones.'
       - alert: FlockmqClusterSplit
         expr: max(flockmq_cluster_hosts{state="alive"}) != min(flockmq_cluster_hosts{state="alive"})
         for: 2m
@@ -135,6 +144,14 @@ groups:
         annotations:
           summary: The p99 disk sync time of {{ $labels.instance }} is {{ $value | humanizeDuration }}
           do: QoS 1 and 2 publishes wait for these syncs. Look for other processes that use the disk.
+      - alert: FlockmqBackupMissing
+        # Only `flockmq backup --keep` records an attempt, so a single backup by hand raises no alert.
+        expr: max(flockmq_backup_last_attempt_timestamp_seconds) unless on () time() - max(flockmq_backup_last_success_timestamp_seconds) < 26 * 3600
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: No scheduled backup has succeeded in the last 26 hours
+          do: Read the log of the CronJob or of flockmq-backup.service. `flockmq status` shows the age of the last good backup.
 
   - name: flockmq-clients
     rules:
@@ -153,8 +170,8 @@ groups:
           summary: The p99 publish acknowledgement latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}
           do: Check disk latency (flockmq_store_sync_seconds) and range load (flockmq_range_queued_commands).
       - alert: FlockmqMessagesDropped
-        # Expected drops are excluded, such as expired messages and QoS 0 messages for offline clients.
-        expr: sum by (tenant, reason) (rate(flockmq_messages_dropped_total{reason!~"offline|expired|session-ended|not-authorized|loop"}[5m])) > 1
+        # Expected drops are excluded, such as expired messages, QoS 0 messages for offline clients, and what rules discard.
+        expr: sum by (tenant, reason) (rate(flockmq_messages_dropped_total{reason!~"offline|expired|session-ended|not-authorized|loop|no-rule|rule-refused|rule-dropped"}[5m])) > 1
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -17,8 +17,3 @@ scrape_configs:
     static_configs:
       # `api.host` and `api.port` of every node, regardless of its roles.
       - targets: ['node-1:8091', 'node-2:8091', 'node-3:8091']
-    # Shows node-1 instead of node-1:8091 in graphs and alerts.
-    relabel_configs:
-      - source_labels: [__address__]
-        regex: '(.+):\d+'
-        target_label: instance

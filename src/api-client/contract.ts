@@ -1,7 +1,7 @@
 /** The types of every operation, derived from the routes. Clients import only types from here, and so load no server code. */
 
 import type { auditRoutes } from '../api/v1/audit.ts'
-import type { backupRoutes } from '../api/v1/backup.ts'
+import type { backupRoutes, backupTimeRoutes } from '../api/v1/backup.ts'
 import type { banRoutes } from '../api/v1/bans.ts'
 import type { clientSearchRoutes } from '../api/v1/clients.ts'
 import type { clusterRoutes } from '../api/v1/cluster.ts'
@@ -16,7 +16,7 @@ import type { monitorRoutes } from '../api/v1/monitor.ts'
 import type { queueRoutes } from '../api/v1/queues.ts'
 import type { rangeRoutes } from '../api/v1/ranges.ts'
 import type { rebalanceRoutes } from '../api/v1/rebalance.ts'
-import type { restoreRoute } from '../api/v1/restore.ts'
+import type { restorePhaseRoutes, restoreRoute } from '../api/v1/restore.ts'
 import type { retainedRoutes } from '../api/v1/retained.ts'
 import type { clientRoutes, tenantsRoute } from '../api/v1/sessions.ts'
 import type { quotaRoute, settingsRoutes } from '../api/v1/tenants.ts'
@@ -37,6 +37,7 @@ type Route =
       ReturnType<
         | typeof auditRoutes
         | typeof backupRoutes
+        | typeof backupTimeRoutes
         | typeof banRoutes
         | typeof clientSearchRoutes
         | typeof clusterRoutes
@@ -51,6 +52,7 @@ type Route =
         | typeof queueRoutes
         | typeof rangeRoutes
         | typeof rebalanceRoutes
+        | typeof restorePhaseRoutes
         | typeof restoreRoute
         | typeof retainedRoutes
         | typeof clientRoutes

@@ -41,7 +41,7 @@ export class Downloads {
   ): Promise<FastifyReply> {
     if (reply.raw.destroyed) throw new BrokerError('CANCELLED', 'Download cancelled: the client disconnected')
     if (holder !== null) reply.raw.once('close', this.#pool.take(holder, 1, () => reply.raw.destroy()).release)
-    const { body, filename, type = 'application/octet-stream', close } = await start()
+    const { body, filename, headers = {}, type = 'application/octet-stream', close } = await start()
     if (reply.raw.closed) close?.()
     else if (close !== undefined) reply.raw.once('close', close)
     const payload =
@@ -49,7 +49,7 @@ export class Downloads {
         ? body
         : Readable.from(await this.#begin(body, reply, checkpoint), { objectMode: false })
     reply.raw.setTimeout(IDLE_MS_MAX, () => reply.raw.destroy())
-    reply.type(type).header('cache-control', 'no-store')
+    reply.type(type).headers(headers).header('cache-control', 'no-store')
     if (filename !== undefined) {
       reply.header('content-disposition', `attachment; filename="${filename.replaceAll(/[^\w.-]/g, '_')}"`)
     }

@@ -103,6 +103,8 @@ export interface Download {
   type?: string
   /** The name under which a browser saves the response. */
   filename?: string
+  /** Further response headers. */
+  headers?: Record<string, string>
   /** Called once when the response has closed, even if the body was never read. */
   close?: () => void
 }

@@ -96,6 +96,13 @@ export class MessageRefused extends BrokerError {
   }
 }
 
+/** A barrier refused a publish temporarily. No receiver has the message, so its retry is no repeat. */
+export class MessageBarred extends BrokerError {
+  constructor(cause: string) {
+    super('UNAVAILABLE', `Cannot publish: ${cause}; retry later`)
+  }
+}
+
 /** Whether a client should retry after this error. An unexpected error is not the client's fault, so it counts as temporary. */
 export function isTemporary(error: unknown): boolean {
   return !(error instanceof BrokerError) || ERRORS[error.code].temporary

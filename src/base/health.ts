@@ -23,6 +23,9 @@ export interface HealthReason {
   message: string
 }
 
+/** The `part` of a problem with `rpc.tls`. A node that has one could not rejoin its cluster after a restart. */
+export const CERTIFICATE_PART = 'certificate'
+
 export function healthFrom(ready: boolean, reasons: HealthReason[]): Health {
   return { ready, degraded: ready && reasons.length > 0, reasons }
 }

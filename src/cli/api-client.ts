@@ -10,6 +10,7 @@ import {
   type Result,
   type StreamEvent,
 } from '../api-client/client.ts'
+import type { Health } from '../base/health.ts'
 import { readBounded } from '../base/io/bounded-read.ts'
 import { jsonSizeProblem } from '../base/io/heap-limits.ts'
 import { CommandError, EXIT } from './exit.ts'
@@ -17,7 +18,7 @@ import { openHttp } from './http.ts'
 import { type NodeFlags, type Target, targetOf } from './target.ts'
 
 /** Timeout for requests that a node answers from its local state. */
-const HTTP_MS_MAX = 5_000
+export const HTTP_MS_MAX = 5_000
 /**
  * The default timeout of the CLI's API requests. It is longer than the node's own timeout for a storage operation, so
  * that the user sees the node's error. That error says which range failed and why, and whether the change was applied.
@@ -29,16 +30,18 @@ const SILENT_HEARTBEATS_MAX = 4
 /** Maximum size of a response that is read as a whole, and of one event of a stream. */
 const RESPONSE_BYTES_MAX = 64 * 1024 * 1024
 
-/** Fetches a JSON document from the node. Status 503 is accepted, because /readyz returns it with a body. */
-export async function getJson(target: Target, path: string): Promise<unknown> {
-  const response = await send(
-    target,
-    { method: 'GET', path, headers: {}, body: null },
-    AbortSignal.timeout(HTTP_MS_MAX),
-  )
-  const text = await readText(response)
+/**
+ * Fetches a node's readiness, which needs no token. The certificate of a node on this machine is not verified, so that
+ * this works without the node's configuration.
+ */
+export async function getReadiness({ api, cert }: Pick<Target, 'api' | 'cert'>, isLocal: boolean): Promise<Health> {
+  const signal = AbortSignal.timeout(HTTP_MS_MAX)
+  const request = { method: 'GET', headers: {}, body: null, signal, cert, unverified: isLocal }
+  const response = await openHttp(`${api}/readyz`, request)
+  const health = parsed(await readText(response)) as Partial<Health> | null
   if (response.statusCode !== 200 && response.statusCode !== 503) throw new Error(`HTTP ${response.statusCode}`)
-  return JSON.parse(text)
+  if (typeof health?.ready !== 'boolean' || !Array.isArray(health.reasons)) throw new Error('it is not a FlockMQ node')
+  return health as Health
 }
 
 export interface CallOptions {

@@ -1,5 +1,6 @@
+import { addressOf, isWildcard } from '../cluster/underlay/shell/addresses.ts'
 import { CONFIG_FILE_VARIABLE } from '../config/index.ts'
-import { getJson } from './api-client.ts'
+import { getReadiness } from './api-client.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { loadFlags } from './load-config.ts'
 import { type NodeFlags, readToken, type Target, targetOf } from './target.ts'
@@ -23,20 +24,25 @@ export async function findTarget(flags: NodeFlags): Promise<FoundTarget> {
     const { config, origins } = loadFlags(flags, ['api.port', 'mqtt.listeners.tcp.port'])
     if (origins.get('node.data') !== 'default' || config.api.port === 0) throw error
 
-    const target: Target = { api: `http://127.0.0.1:${config.api.port}`, pid: null, token: null, cert: null }
-    if (!(await isNode(target))) {
+    const { port } = config.api
+    const api = await nodeListeningAt({ host: '127.0.0.1', port })
+    if (api === null) {
       const advice = 'start one with `flockmq start`, or select one with --data, -c or --api'
-      throw new CommandError(EXIT.notRunning, `No node is running on ./data or at ${target.api}: ${advice}`)
+      throw new CommandError(EXIT.notRunning, `No node is running on ./data or at http://127.0.0.1:${port}: ${advice}`)
     }
     // Send no API token to this node unless `--token-file` names one. The node was found by probing the default port,
     // where any local user could be listening for the token.
     const token = flags.tokenFile === undefined ? null : readToken(flags.tokenFile)
-    return { ...target, token, defaultMqttUrl: `mqtt://127.0.0.1:${config.mqtt.listeners.tcp!.port}` }
+    return { api, pid: null, cert: null, token, defaultMqttUrl: `mqtt://127.0.0.1:${config.mqtt.listeners.tcp!.port}` }
   }
 }
 
-/** Whether the target responds to /readyz as a FlockMQ node does. That route needs no token. */
-async function isNode(target: Target): Promise<boolean> {
-  const health = (await getJson(target, '/readyz').catch(() => null)) as { ready?: unknown; reasons?: unknown } | null
-  return typeof health?.ready === 'boolean' && Array.isArray(health.reasons)
+/** Returns the API URL of a node that listens on this address of this machine, or null if there is none. */
+export async function nodeListeningAt({ host, port }: { host: string; port: number }): Promise<string | null> {
+  if (port === 0) return null
+  const address = addressOf(isWildcard(host) ? '127.0.0.1' : host, port)
+  for (const api of [`http://${address}`, `https://${address}`]) {
+    if (await getReadiness({ api, cert: null }, true).catch(() => null)) return api
+  }
+  return null
 }

@@ -15,17 +15,19 @@ export interface HttpRequest {
   signal: AbortSignal
   /** PEM file with the node's certificate, or with its CA. */
   cert: string | null
+  /** Accepts any certificate. Only for a request that carries no secret. */
+  unverified?: boolean
 }
 
 /**
  * Sends an HTTP or HTTPS request. If `cert` is the node's own certificate, it is pinned: it need not match the host
  * name or have a CA.
  */
-export function openHttp(url: string, { cert, body, ...options }: HttpRequest): Promise<IncomingMessage> {
+export function openHttp(url: string, { cert, body, unverified, ...options }: HttpRequest): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const given = { ...options, path: rawPath(url), agent: false }
     const sent: ClientRequest = url.startsWith('https:')
-      ? requestOverTls(url, { ...given, ...trustIn(cert) })
+      ? requestOverTls(url, { ...given, ...(unverified ? { rejectUnauthorized: false } : trustIn(cert)) })
       : request(url, given)
     sent.on('error', (error) => reject(withTrustAdvice(error)))
     sent.on('response', resolve)

@@ -2,6 +2,7 @@ import { resolve } from 'node:path'
 import { API_ROLES } from '../api/routes.ts'
 import { describeFileError, readTextFileSync } from '../base/io/text-file.ts'
 import type { Config } from '../config/index.ts'
+import { splitSecrets } from '../config/secret-list.ts'
 import { findHolder, type LockHolder } from '../node/data-dir/lock.ts'
 import { apiTokens } from '../node/options.ts'
 import { CommandError, EXIT } from './exit.ts'
@@ -16,6 +17,8 @@ export interface NodeFlags extends ConfigFlags {
   api?: string | true
   tokenFile?: string
   ca?: string
+  /** If true, a configured token that cannot be read counts as no token. */
+  isTokenOptional?: boolean
 }
 
 /** The node that a command sends its API requests to. */
@@ -39,11 +42,26 @@ export function targetOf(flags: NodeFlags): Target {
   const given = flags.tokenFile === undefined ? null : readToken(flags.tokenFile)
   const url = apiUrlOf(flags)
   if (url !== null) {
-    return { api: checkedUrl(url), pid: null, token: given ?? apiTokenOfEnvironment(), cert: flags.ca ?? null }
+    return {
+      api: checkedUrl(url),
+      pid: null,
+      token: given ?? firstToken(apiTokenOfEnvironment()),
+      cert: flags.ca ?? null,
+    }
   }
-  const { config } = loadFlags(flags, ['node.data', 'api.tls.cert', ...(given === null ? ['api.token'] : [])])
+  const { config } = loadFlags(flags, ['node.data', 'api.tls.cert'])
+  const token = given ?? configuredToken(flags)
   const { pid, api } = requireHolder(config.node.data)
-  return { api, pid, token: given ?? tokenOf(config), cert: config.api.tls.cert }
+  return { api, pid, token, cert: config.api.tls.cert }
+}
+
+function configuredToken(flags: NodeFlags): string | null {
+  try {
+    return tokenOf(loadFlags(flags, ['api.token']).config)
+  } catch (error) {
+    if (flags.isTokenOptional === true && error instanceof CommandError) return null
+    throw error
+  }
 }
 
 /**
@@ -70,6 +88,11 @@ function tokenOf(config: Config): string | null {
   return most[0]?.token ?? null
 }
 
+/** Of a value such as `old,new`, a command sends the first token, which every node accepts during a rotation. */
+function firstToken(text: string | null): string | null {
+  return text && splitSecrets(text)[0]!
+}
+
 /** Validates an API URL. The error does not repeat the URL, which may contain a secret. */
 export function checkedUrl(text: string, source = '--api or FLOCKMQ_API_URL'): string {
   const url = URL.canParse(text) ? new URL(text) : null
@@ -83,7 +106,7 @@ export function checkedUrl(text: string, source = '--api or FLOCKMQ_API_URL'): s
 /** Reads a token file. The error does not repeat the path, which may be the token itself, passed by mistake. */
 export function readToken(path: string): string {
   try {
-    return readTextFileSync(path, TOKEN_FILE_BYTES_MAX).trim()
+    return firstToken(readTextFileSync(path, TOKEN_FILE_BYTES_MAX).trim())!
   } catch (error) {
     throw new CommandError(EXIT.usage, `Cannot read the file of --token-file: ${describeFileError(error)}`)
   }

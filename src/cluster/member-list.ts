@@ -1,8 +1,15 @@
 import type { Clock } from '../base/clock.ts'
 import type { NodeId } from '../base/ids.ts'
+import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { compareUtf16 } from '../base/top-k.ts'
 import { identityOf, parentOf, rpcAddressOf } from './member-metadata.ts'
-import type { MemberRecord, MemberState, UnderlayDriver, UnderlayMember } from './underlay/index.ts'
+import {
+  type MemberRecord,
+  type MemberState,
+  shownState,
+  type UnderlayDriver,
+  type UnderlayMember,
+} from './underlay/index.ts'
 
 /** A cluster member, as seen by the local node. */
 export interface Member {
@@ -38,19 +45,33 @@ export interface MemberList {
   members: Member[]
 }
 
-/** Builds the member list that operators see from the gossip state and each node's metadata. */
-export class MemberDirectory {
-  /**
-   * Tests whether a node was decommissioned. Such a node is shown as `left` even if it died before it could announce
-   * that.
-   */
-  isDecommissioned: (id: NodeId) => boolean = () => false
-  readonly #underlay: UnderlayDriver
+/** What the cluster remembers about a member while it is down. */
+export type MemberProfile = Pick<Member, 'name' | 'address' | 'version' | 'zone' | 'roles' | 'parent'>
+
+/** The members that the cluster has registered. Unlike gossip, it forgets none until it is decommissioned. */
+export interface MemberRegistry {
+  ids(): Iterable<NodeId>
+  /** Returns null for a member that is not to be listed. */
+  profileOf(id: NodeId): MemberProfile | null
+  isRemoved(id: NodeId): boolean
+}
+
+type Gossip = Pick<UnderlayDriver, 'self' | 'cluster' | 'members' | 'member' | 'stateAgeMs'>
+
+const SHOWN_STATES = ['alive', 'suspect', 'dead', 'stopped', 'left'] as const
+
+/**
+ * Builds the member list that operators see. A registered member that gossip does not know is `dead`, and a
+ * decommissioned one is `left` even if it died before it could announce that.
+ */
+export class MemberDirectory implements MetricSource {
+  registry: MemberRegistry = { ids: () => [], profileOf: () => null, isRemoved: () => false }
+  readonly #underlay: Gossip
   readonly #clock: Clock
   readonly #clusterName: string
   readonly #startedMs: number
 
-  constructor(underlay: UnderlayDriver, clock: Clock, clusterName: string) {
+  constructor(underlay: Gossip, clock: Clock, clusterName: string) {
     this.#underlay = underlay
     this.#clock = clock
     this.#clusterName = clusterName
@@ -68,11 +89,28 @@ export class MemberDirectory {
     const { self } = this.#underlay
     const nowMs = this.#clock.now()
     const others = this.#underlay.members().map((host) => {
-      const state = host.state === 'dead' && this.isDecommissioned(host.id) ? 'left' : host.state
+      const state = host.state === 'dead' && this.registry.isRemoved(host.id) ? 'left' : host.state
       return memberOf(host, state, nowMs - (this.#underlay.stateAgeMs(host.id) ?? 0), false)
     })
-    const members = [memberOf(self, 'alive', nowMs - (this.#clock.monotonic() - this.#startedMs), true), ...others]
+    const startedMs = nowMs - (this.#clock.monotonic() - this.#startedMs)
+    const members = [memberOf(self, 'alive', startedMs, true), ...others]
+    for (const id of this.registry.ids()) {
+      const profile = id === self.id || this.#underlay.member(id) !== null ? null : this.registry.profileOf(id)
+      if (profile === null) continue
+      const since = new Date(startedMs).toISOString()
+      members.push({ id, rpc: null, state: 'dead', stopped: false, since, incarnation: 0, self: false, ...profile })
+    }
     return members.sort((a, b) => compareUtf16(a.name, b.name) || compareUtf16(a.id, b.id))
+  }
+
+  collect(sink: MetricSink): void {
+    const states = this.list().members.map(shownState)
+    for (const state of SHOWN_STATES) {
+      const count = states.filter((other) => other === state).length
+      sink.gauge('flockmq_cluster_hosts', 'Cluster members by state, as seen by this node and including it.', count, {
+        state,
+      })
+    }
   }
 }
 

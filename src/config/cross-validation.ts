@@ -21,6 +21,7 @@ import {
 } from '../stream/index.ts'
 import { usesAuth } from './auth-providers.ts'
 import type { Config, ListenerConfig } from './schema.ts'
+import { splitSecrets } from './secret-list.ts'
 
 const TENANT_NAME = '1 to 64 letters, digits and _ . : @ -'
 
@@ -149,16 +150,18 @@ function checkListenerAuth({ mqtt, plugins }: Config): string[] {
 
 function checkApi({ api }: Config): string[] {
   const problems: string[] = []
-  const names = new Map(api.token === null ? [] : [[api.token, 'api.token']])
+  const names = new Map((api.token === null ? [] : splitSecrets(api.token)).map((token) => [token, 'api.token']))
   for (const [name, { token, tenant }] of Object.entries(api.tokens)) {
     const key = `api.tokens.${name}`
     if (token === null) {
       problems.push(`${key}.token: is required; generate one with \`openssl rand -hex 24\``)
       continue
     }
-    const other = names.get(token)
-    if (other !== undefined) problems.push(`${key}.token: is the same as ${other}; tokens must be unique`)
-    names.set(token, key)
+    for (const each of new Set(splitSecrets(token))) {
+      const other = names.get(each)
+      if (other !== undefined) problems.push(`${key}.token: is the same as ${other}; tokens must be unique`)
+      names.set(each, key)
+    }
     if (tenant === null || isTenantName(tenant)) continue
     problems.push(`${key}.tenant: "${tenant}" is not allowed; must be ${TENANT_NAME}`)
   }

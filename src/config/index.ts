@@ -1,6 +1,8 @@
 import { existsSync } from 'node:fs'
+import { isIPv6 } from 'node:net'
 import { join, resolve } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
+import { parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
 import { configObject, readConfigFile } from './config-file.ts'
 import { checkRules } from './cross-validation.ts'
 import { INPUT_ROOT } from './input-schema.ts'
@@ -9,6 +11,7 @@ import type { LoadedConfig } from './loaded-config.ts'
 import type { Environment } from './references.ts'
 import { type Config, type ListenerConfig, WORKERS_MAX } from './schema.ts'
 import { checkRuleList } from './schema-rules.ts'
+import { splitSecrets } from './secret-list.ts'
 import { findWarnings } from './warnings.ts'
 
 export { exampleFile } from './example.ts'
@@ -183,7 +186,12 @@ const DEFAULT_PORTS: Record<ListenerConfig['type'], number> = { tcp: 1883, tls: 
 /** Fills in the defaults that depend on the machine or on other options. */
 function complete(config: Config, machine: Machine): Config {
   config.node.name ??= [...machine.hostName].slice(0, 64).join('')
+  config.cluster.secret = config.cluster.secret.flatMap(splitSecrets)
+  // A node that listens on all addresses and advertises an IPv6 one, such as its pod's, must be reachable there.
+  const advertised = parseEndpoint(config.cluster.advertise ?? '', 1)?.host ?? ''
+  const needsIpv6 = config.cluster.host === '0.0.0.0' && isIPv6(advertised) && !/^::ffff:/i.test(advertised)
   for (const address of [config.api, config.cluster, config.rpc, ...Object.values(config.mqtt.listeners)]) {
+    if (needsIpv6 && address.host === '0.0.0.0') address.host = '::'
     // Remove the brackets from an IPv6 address that is written as in a URL, such as `[::1]`.
     address.host &&= address.host.replace(/^\[(.*:.*)\]$/, '$1')
   }

@@ -26,7 +26,8 @@ export const CLUSTER_OPTIONS = {
     type: 'string',
     default: null,
     absent: 'cluster.host, or if that is a wildcard, the local address that routes to the seeds',
-    sentence: 'Address at which other nodes reach this one: host, host:port or [ip6]:port.',
+    sentence:
+      'Address at which other nodes reach this one: host, host:port or [ip6]:port. With an IPv6 address and cluster.host 0.0.0.0, every host of 0.0.0.0 is read as ::.',
   },
   seeds: {
     type: 'list',

@@ -78,6 +78,12 @@ export const SCHEMA = {
           'First port of the range on which the worker processes (node.workers) listen for other nodes. Each worker uses two consecutive ports, for gossip and RPC.',
       },
       data: { type: 'string', path: true, default: './data', sentence: 'Data directory of this node.' },
+      awaitRestore: {
+        type: 'boolean',
+        default: false,
+        sentence:
+          'Refuse clients and publishes temporarily until the cluster has finished a `flockmq restore`, or `flockmq restore --cancel` has run. The node is ready meanwhile. Afterwards the key has no effect.',
+      },
       stopSecondsMax: {
         type: 'integer',
         default: 10,

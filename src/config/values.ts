@@ -42,7 +42,7 @@ export function readValue(spec: ScalarOption, raw: unknown, environment: Environ
 export function readSecretValue(spec: ScalarOption, path: string): ReadValue {
   let lines: string[]
   try {
-    lines = readSecretFile(path).split(/\s*\n\s*/)
+    lines = linesOf(readSecretFile(path))
   } catch (error) {
     return unresolved(error)
   }
@@ -52,6 +52,14 @@ export function readSecretValue(spec: ScalarOption, path: string): ReadValue {
   const parsed = parseOption(spec, spec.type === 'list' ? lines : lines[0])
   if (parsed.ok) return { kind: 'value', value: parsed.value, hidden: true }
   return { kind: 'invalid', problem: 'the file holds control characters; write the secret as hex or base64' }
+}
+
+function hasLines(item: unknown): item is string {
+  return typeof item === 'string' && item.includes('\n')
+}
+
+function linesOf(text: string): string[] {
+  return text.trim().split(/\s*\n\s*/)
 }
 
 function unresolved(error: unknown): ReadValue {
@@ -85,7 +93,14 @@ function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environme
   if (spec.type === 'string' && spec.path && typeof expanded === 'string' && expanded.includes('-----BEGIN')) {
     return { kind: 'invalid', problem: 'must be the path of a file, not PEM text' }
   }
-  const parsed = parseOption(spec, expanded)
+  let parsed = parseOption(spec, expanded)
+  // A list of secrets may have one item per line, as in its file, wherever its text comes from.
+  if (!parsed.ok && spec.type === 'list' && isSecret(spec) && [expanded].flat().some(hasLines)) {
+    parsed = parseOption(
+      spec,
+      [expanded].flat().flatMap((item) => (hasLines(item) ? linesOf(item) : item)),
+    )
+  }
   if (!parsed.ok) {
     const shown = hidden || isSecret(spec) || isSecretFile(spec) ? 'this value' : describeValue(expanded)
     const source = variables.size === 0 ? '' : ` (from ${[...variables].join(', ')})`

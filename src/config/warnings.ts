@@ -6,9 +6,7 @@ import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
 import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
 import { authProviders, usesAuth } from './auth-providers.ts'
 import type { Config, ListenerConfig } from './schema.ts'
-
-/** Secrets shorter than this cause a warning. A random hex string of this length has 64 bits. */
-const SECRET_LENGTH_MIN = 16
+import { resemblesList, SECRET_LENGTH_MIN } from './secret-list.ts'
 
 /** Configuration keys (or groups of keys) that have no effect, together with the reason why they have none. */
 type Unused = [keys: readonly string[], reason: string]
@@ -33,7 +31,7 @@ export function findWarnings(config: Config, changed: ReadonlySet<string>): stri
     ...(servesClients ? checkListeners(listeners) : []),
     ...checkTenants(config),
     ...checkFilters(config),
-    ...checkSecretLengths(config),
+    ...checkSecrets(config),
     ...checkPostgresUrls(config),
   ]
 }
@@ -225,18 +223,27 @@ function checkTenants({ tenants, mqtt, plugins }: Config): string[] {
 }
 
 /**
- * Returns a warning for each secret that protects this broker and is too short. Credentials for external services are
- * not checked, because those services choose them.
+ * Returns a warning for each secret that protects this broker and is too short, or resembles a list. Credentials for
+ * external services are not checked, because those services choose them.
  */
-function checkSecretLengths({ api, cluster }: Config): string[] {
+function checkSecrets({ api, cluster }: Config): string[] {
   const secrets = new Map<string, readonly (string | null)[]>([
     ['cluster.secret', cluster.secret],
     ['api.token', [api.token]],
   ])
   for (const [name, { token }] of Object.entries(api.tokens)) secrets.set(`api.tokens.${name}.token`, [token])
-  return [...secrets]
-    .filter(([, values]) => values.some((value) => value !== null && value.length < SECRET_LENGTH_MIN))
-    .map(([key]) => {
-      return `${key}: is shorter than ${SECRET_LENGTH_MIN} characters and easy to guess; generate one with \`openssl rand -hex 24\``
-    })
+  return [...secrets].flatMap(([key, values]) => {
+    const given = values.filter((value) => value !== null)
+    const warnings: string[] = []
+    if (given.some((value) => value.length < SECRET_LENGTH_MIN)) {
+      warnings.push(
+        `${key}: is shorter than ${SECRET_LENGTH_MIN} characters and easy to guess; generate one with \`openssl rand -hex 24\``,
+      )
+    }
+    if (given.some(resemblesList)) {
+      const advice = key === 'cluster.secret' ? 'put each on its own line' : 'give each an entry in api.tokens'
+      warnings.push(`${key}: contains a separator, but is read as one secret; if it is several, ${advice}`)
+    }
+    return warnings
+  })
 }

@@ -1,5 +1,5 @@
 import type { Clock } from '../base/clock.ts'
-import { BrokerError, isTemporary, MessageRefused } from '../base/errors.ts'
+import { BrokerError, isTemporary, MessageBarred, MessageRefused } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 import type { DelayedMessage } from './contract.ts'
@@ -48,6 +48,8 @@ export class BatchPublisher {
   readonly #clock: Clock
   /** The messages before this position were routed. A retry skips their subscribers that cannot drop duplicates. */
   #routed = 0
+  /** The positions of the messages that a barrier kept from all subscribers, which count as not routed. */
+  readonly #barred = new Set<number>()
   /** The positions of the messages that were published or dropped. */
   readonly #settled = new Set<number>()
 
@@ -92,7 +94,7 @@ export class BatchPublisher {
   }
 
   async #publish(due: DelayedMessage, at: number, errors: unknown[]): Promise<void> {
-    const repeated = at < this.#routed
+    const repeated = at < this.#routed && !this.#barred.delete(at)
     this.#routed = Math.max(this.#routed, at + 1)
     let dropped: DropReason | null = repeated ? null : this.#outlet.refusal(due)
     // The number is also the timestamp, so a retry cannot replace a retained message that was published meanwhile.
@@ -102,6 +104,7 @@ export class BatchPublisher {
       if (dropped === null)
         await this.#outlet.publish(due.tenant, { ...due.message, timestamp: number }, dedup, due.sender?.user ?? '')
     } catch (error) {
+      if (error instanceof MessageBarred && !repeated) this.#barred.add(at)
       if (isTemporary(error)) return void errors.push(error)
       if (error instanceof MessageRefused) dropped = 'rule-refused'
       else dropped = error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED' ? 'quota' : 'undeliverable'

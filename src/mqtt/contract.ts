@@ -4,6 +4,7 @@ import type { ListConsumers } from './admission/index.ts'
 import type { Metadata } from './lifecycle/exclusions.ts'
 import type { UserConnections } from './lifecycle/user-connections.ts'
 import type { Handoff, ListenerOptions } from './listener/index.ts'
+import type { Barriers } from './routing/barriers.ts'
 import type { Services } from './services.ts'
 
 /** The services that the MQTT server depends on, supplied by the composition root. */
@@ -37,6 +38,8 @@ export type MqttParts = Services<
   userConnections?: UserConnections
   /** Whether this node has the cluster metadata yet. */
   metadata: Metadata
+  /** If absent, no restore refuses clients. */
+  barriers?: Barriers
   /** Returns how many connections the open file limit allows beside the store's files. It lowers `connectionsMax`. */
   connectionsFitting?: () => number
   /**

@@ -368,7 +368,7 @@ export class MqttServer implements MetricSource {
       stopping: () => this.#stopping,
       leavesWills: () => this.#leavesWills,
       flapping,
-      exclusions: new Exclusions(parts.bans ?? null, parts.metadata),
+      exclusions: new Exclusions(parts.bans ?? null, parts.metadata, parts.barriers),
       presenceClients: new PresenceClients(parts.clock),
     }
     return {

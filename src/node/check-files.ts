@@ -22,6 +22,7 @@ import { loadPlugin, type PluginKind } from '../plugin/loader.ts'
 import { prepareDataDirectory } from './data-dir/data-dir.ts'
 import { dataDirectoryError } from './data-dir/errors.ts'
 import { httpEnvironment } from './http-environment.ts'
+import { verifyRpcCredentials } from './rpc-certificates.ts'
 
 const PATH_SHOWN_MAX = 200
 const CONTEXT = { clock: systemClock, logger: silentLogger }
@@ -29,10 +30,11 @@ const CONTEXT = { clock: systemClock, logger: silentLogger }
 /**
  * Opens every file that a node with this configuration would open, with the loaders that start-up uses, and returns one line for
  * each problem. It writes nothing, takes no lock and opens no port, so it can run beside a running node.
- * @param warnings receives the probable typing errors in users and ACL files
+ * @param warnings receives the probable typing errors in users and ACL files, and a certificate that nodes would reject
  */
 export async function checkFiles(config: Config, warnings: string[] = []): Promise<string[]> {
   const { plugins } = config
+  warnings.push(...(await rpcCertificateWarnings(config.rpc.tls)))
   return [
     ...(await checkEndpoints(config)),
     ...(await checkAuth(config, () => true, warnings)),
@@ -66,6 +68,12 @@ async function checkEndpoints({ node, mqtt, api, rpc }: Config): Promise<string[
   problems.push(...(await checkCertificates('api', { ...api.tls, ca: null })))
   problems.push(...(await checkCertificates('rpc', rpc.tls)))
   return problems
+}
+
+async function rpcCertificateWarnings(files: PemFiles): Promise<string[]> {
+  const credentials = files.ca === null ? null : await loadCredentials('rpc', files).catch(() => null)
+  const rejection = credentials && (await verifyRpcCredentials(credentials, null))
+  return rejection ? [rejection.message] : []
 }
 
 async function checkConnectors({ node, connectors }: Config): Promise<string[]> {

@@ -15,8 +15,9 @@ import { hasStopped, identityOf, metadataOf, parentOf, rpcAddressOf, workerName 
 import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
 import { tagsOf } from '../cluster/tags.ts'
-import { UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
+import { type Address, UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
 import { addressOf, isWildcard } from '../cluster/underlay/shell/addresses.ts'
+import { STORAGE_DOWN, STORAGE_LOST } from '../cluster/underlay/shell/event-log.ts'
 import type { Config } from '../config/index.ts'
 import { describeClockSkew, describeRefusedClock, type Peers } from '../rpc/index.ts'
 import { LegacyControl } from '../rpc/legacy-control.ts'
@@ -35,6 +36,8 @@ export interface ClusterSetup {
   random: Random
   /** Whether this node has any connections or stored user data. */
   hasUserData: () => boolean
+  /** Called when this node joins a cluster for the first time. */
+  joined: () => void
   /**
    * Called when this node has founded a cluster, and then discovers an older one with the same name. Discards the new
    * cluster, so that the node can join the older one.
@@ -93,6 +96,7 @@ export class ClusterNode {
       random,
     })
     this.nodes = new NodeClient(this.services, legacyNodeAdapter(this.control))
+    underlay.on((notice) => 'host' in notice && this.updateStorageNodes())
   }
 
   /**
@@ -119,6 +123,9 @@ export class ClusterNode {
 
       seeds: cluster.seeds,
       expect: foundersExpected(config),
+      profile: isStateful(node.roles)
+        ? { kind: 'storage', name }
+        : { kind: worker === undefined ? 'stateless' : 'worker' },
       secrets: cluster.secret,
       insecure: cluster.insecure,
       mutualTls: rpc.tls.ca !== null,
@@ -142,6 +149,7 @@ export class ClusterNode {
     let waiting: Waiting | null = null
     underlay.on((notice) => {
       if (notice.type === 'waiting') waiting = notice
+      if (notice.type === 'adopted') setup.joined()
     })
     let opened: { rpc: NodeRpc; incarnation: number } | undefined
     try {
@@ -170,9 +178,9 @@ export class ClusterNode {
   }
 
   /**
-   * Gives access to the running RPC server, so that the caller can update its API tokens, audit log and certificates.
+   * Gives access to the running RPC server, for its API tokens, audit log and certificates.
    */
-  get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'useStoredTokens' | 'useAudit' | 'refreshCertificates'> {
+  get rpcAccess(): Pick<NodeRpc, 'setTokens' | 'useStoredTokens' | 'useAudit' | 'refreshCertificates' | 'health'> {
     return this.#rpc
   }
 
@@ -229,7 +237,7 @@ export class ClusterNode {
 
   /** The metric sources of gossip and RPC. */
   get sources(): MetricSource[] {
-    return [this.underlay, this.overlay, this.#rpc, this.#rpc.peers]
+    return [this.memberList, this.underlay, this.overlay, this.#rpc, this.#rpc.peers]
   }
 
   /**
@@ -264,12 +272,14 @@ export class ClusterNode {
 
   /** The cluster section of this node's status. */
   summary(): ClusterSummary {
-    const { cluster, members } = this.memberList.list()
+    const { cluster, members: listed } = this.memberList.list()
+    const members = listed.filter(({ state }) => state !== 'left')
     const alive = members.filter(({ state }) => state === 'alive').length
     return { ...cluster, members: members.length, alive, stopped: members.filter(({ stopped }) => stopped).length }
   }
 
   health(): HealthReason[] {
+    if (this.underlay.isStorageLost) return [{ part: 'cluster', message: STORAGE_LOST }]
     return this.underlay.cluster === null ? [{ part: 'cluster', message: this.#whyWaiting() }] : []
   }
 
@@ -311,6 +321,18 @@ export class ClusterNode {
     await this.underlay.stop(this.#isLeaving ? 'leave' : 'pause')
   }
 
+  /** Tells gossip to which nodes this one refers others, if it has no storage role. Call it when the members change. */
+  updateStorageNodes(): void {
+    if (isStateful(this.#setup.config.node.roles)) return
+    // A member whose roles are unknown may store data.
+    const nodes = this.members().filter(
+      ({ state, roles }) => state !== 'left' && (roles.length === 0 || isStateful(roles)),
+    )
+    this.underlay.setStorageNodes(
+      nodes.map(({ name, state, address }) => ({ name, address: state === 'dead' ? null : (address as Address) })),
+    )
+  }
+
   #whyWaiting(): string {
     const { name, seeds } = this.#setup.config.cluster
     const waiting = this.#waiting()
@@ -319,6 +341,8 @@ export class ClusterNode {
         return `Waiting briefly to be contacted by an existing cluster before bootstrapping cluster "${name}"`
       case 'expecting':
         return `Waiting for ${waiting.expect} nodes that all see each other; this one sees ${waiting.sees}`
+      case 'storage-down':
+        return STORAGE_DOWN
       case 'seeds-silent':
         return `Waiting for a member of cluster "${name}" at ${seeds.join(', ')}`
       default:

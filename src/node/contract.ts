@@ -8,6 +8,7 @@ import type { Config, LoadedConfig } from '../config/index.ts'
 import type { AcceptedConnection, Handoff, MqttParts, RedirectControl } from '../mqtt/index.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import type { SettingsSource } from '../tenant/index.ts'
+import type { DefinitionBarriers } from './pending-definitions.ts'
 import type { WorkerReport } from './workers/messages.ts'
 
 /** The file in the data directory that holds the node's membership state. */
@@ -93,6 +94,7 @@ export interface WorkerControl {
   redirector: RedirectControl
   adopt(listener: string, handle: AcceptedConnection['handle'], received: Buffer | null): void
   setLogLevel(level: LogLevel): void
+  setBarriers(update: DefinitionBarriers): void
   /** Counts the unreclaimable memory of the node's other processes towards `mqtt.limits.processBytesMax`. */
   limitMemory(config: Config, othersBytes: number): void
   report(): WorkerReport

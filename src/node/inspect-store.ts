@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { BrokerError, errorMessage } from '../base/errors.ts'
+import { DamagedStoreError } from '../kv/engine/damage.ts'
 import { copyDurableMarker } from '../kv/engine/disk/durable-marker.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import { refuseIfLossy, storePath } from './engine.ts'
@@ -21,7 +22,9 @@ export async function inspectStore(
   const scratch = makeScratch(dataPath)
   try {
     const engine = await openCopy(store, scratch, open).catch((error: unknown) => {
-      throw new BrokerError('STORAGE_FAILED', errorMessage(error).replaceAll(scratch, dataPath))
+      const remedy = `. If no other node has its data, run \`flockmq salvage ${dataPath} FILE\` first, to save what is readable`
+      const cause = errorMessage(error).replaceAll(scratch, dataPath)
+      throw new BrokerError('STORAGE_FAILED', error instanceof DamagedStoreError ? cause + remedy : cause)
     })
     try {
       await read(engine)

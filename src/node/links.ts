@@ -1,5 +1,6 @@
 import { validateTenant } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
+import { CERTIFICATE_PART, type HealthReason } from '../base/health.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { rpcAddressOf } from '../cluster/member-metadata.ts'
 import type { UnderlayNotice, UnderlayPort } from '../cluster/underlay/index.ts'
@@ -9,6 +10,7 @@ import type { Credentials } from '../mqtt/listener/certificates.ts'
 import { type Peers, type Rpc, type RpcOptions, startRpc, type TlsOptions } from '../rpc/index.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { apiTokens } from './options.ts'
+import { verifyRpcCredentials } from './rpc-certificates.ts'
 
 const REQUEST_MARGIN_BYTES = 2 * 1024 * 1024
 
@@ -24,6 +26,8 @@ export interface NodeRpc extends Rpc, MetricSource {
    * true if they were loaded.
    */
   refreshCertificates(files: Config['rpc']['tls']): Promise<boolean>
+  /** Reports certificates with which the node could not open new links, now or after a restart. */
+  health(): HealthReason[]
 }
 
 /**
@@ -33,8 +37,8 @@ export interface NodeRpc extends Rpc, MetricSource {
 export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc> {
   const { host, port, tls: files } = config.rpc
   const { clock, log, certificateCheckMs: everyMs } = parts
-  const certificates =
-    files.ca === null ? null : await CertificateReloader.open({ endpoint: 'rpc', files, clock, logger: log, everyMs })
+  const reloading = { endpoint: 'rpc', files, clock, logger: log, everyMs, verify: verifyRpcCredentials }
+  const certificates = files.ca === null ? null : await CertificateReloader.open(reloading)
   const rpc = await startRpc({
     ...parts,
     cluster: config.cluster.name,
@@ -55,6 +59,10 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
   return {
     ...rpc,
     collect: (sink) => certificates?.collect(sink),
+    health() {
+      const message = certificates?.problem ?? null
+      return message === null ? [] : [{ part: CERTIFICATE_PART, message }]
+    },
     refreshCertificates: async (renewed) => (await certificates?.refresh(renewed)) ?? false,
     close() {
       certificates?.stop()
@@ -123,6 +131,6 @@ function tlsOptionsOf({ cert, key, ca }: Credentials): TlsOptions {
 function listenFailure(host: string, port: number, error: unknown): unknown {
   const { code } = ((error as Error).cause ?? error) as NodeJS.ErrnoException
   if (code !== 'EADDRINUSE') return error
-  const message = `Cannot listen on ${host}:${port} (rpc): the address is already in use; change rpc.host or rpc.port`
+  const message = `Cannot listen on ${host}:${port} (rpc): the address is already in use; stop what listens there, or give this node other ports`
   return new BrokerError('UNAVAILABLE', message, { cause: error })
 }

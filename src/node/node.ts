@@ -19,6 +19,7 @@ import type { MetricSource } from '../base/metrics.ts'
 import { hasMatchingRole } from '../cluster/roles.ts'
 import { usesAuth } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
+import { MetadataCopy } from '../kv/controller/metadata-copy.ts'
 import type { Replication } from '../kv/controller/rules.ts'
 import { type MqttParts, MqttServer, NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Listener } from '../mqtt/listener/contract.ts'
@@ -31,11 +32,13 @@ import type { ListenerInfo, NodeRun, ServingContext } from './contract.ts'
 import { recordAddresses } from './data-dir/address-book.ts'
 import { ClockFile } from './data-dir/clock-file.ts'
 import { StoredIncarnations } from './data-dir/incarnations.ts'
+import { SuccessionFile } from './data-dir/succession-file.ts'
 import { exitOnDiskFailure } from './engine.ts'
 import { connectionsBeside, openFilesMax, storeFilesWithin } from './fd-limit.ts'
 import { hasStoredData } from './has-data.ts'
 import { LastCopy } from './mend/last-copy.ts'
 import { apiTokens, mqttOptions } from './options.ts'
+import { CONFIGURED_MS_MAX } from './pending-definitions.ts'
 import type { startPlugins } from './plugins.ts'
 import { RangeNode, type RangeNodeOptions } from './range-node.ts'
 import type { Restarts } from './repair/driver.ts'
@@ -46,13 +49,15 @@ import { type Services, startServices } from './services.ts'
 import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
+import { backupFreshness } from './wiring/backup.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
+import { followRegistry, openReplacement } from './wiring/members.ts'
 import { startMonitor } from './wiring/monitor.ts'
 import { serveNodeService } from './wiring/node-service.ts'
 import { connectionsOf, hasOverload, memoryRefusalOf, type NodeParts } from './wiring/parts.ts'
 import { createRangeAdminServices } from './wiring/range-admin.ts'
 import { startRebalance } from './wiring/rebalance.ts'
-import { configurationsOf, createReloader } from './wiring/reload.ts'
+import { createReloader, type FollowedConfiguration, followConfiguration } from './wiring/reload.ts'
 import { nodeRoutes } from './wiring/routes.ts'
 import { startMetrics } from './wiring/telemetry.ts'
 import { startPrefixCheck } from './wiring/tenants.ts'
@@ -64,13 +69,6 @@ import { NodeMetrics } from './workers/metrics.ts'
 // Import gRPC here so that it loads in parallel with the start-up of the storage engine. Otherwise `startRpc` would
 // load it afterwards.
 import '../rpc/grpc/index.ts'
-
-/**
- * At start-up, the connectors, the initial user and the services apply the configuration before the MQTT listeners
- * open. Otherwise an early message could be missed, or an early login refused. The setup needs a quorum, so the listeners
- * open anyway after this many ms.
- */
-const CONFIGURED_MS_MAX = 5_000
 
 export interface Assembly {
   config: Config
@@ -95,8 +93,11 @@ interface NodeCore extends Pick<Assembly, 'config' | 'context' | 'plugins' | 're
 /** The components that a node has once its MQTT listeners are open, in addition to those in {@link NodeParts}. */
 interface StartedParts extends Pick<NodeWorkers, 'retired'>, Pick<HttpParts, 'clientsLog'> {
   bans: BanList
+  succession: SuccessionFile
   audit: NodeAudit
   connectors: NodeConnectors
+  /** Null in a worker, which leaves the configured definitions to its main process. */
+  configured: FollowedConfiguration | null
   trafficRoutes: ApiOptions['routes']
   listening: readonly Listener[]
 }
@@ -130,12 +131,16 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   const opened = new Promise<RangeNode>((resolve) => {
     open = resolve
   })
+  const succession = new SuccessionFile(context.dataPath, log)
   const cluster = await ClusterNode.start({
     config,
     context,
     clock,
     random: systemRandom,
     hasUserData: () => connections() > 0 || hasStoredData(engine),
+    joined: () => {
+      if (context.worker === undefined) succession.save({ twins: [], requested: null })
+    },
     dissolve: async () => (await opened).dissolve(),
   })
   stops.push(() => cluster.stop(budget.msFor('links')))
@@ -150,6 +155,8 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   })
   // The services close the ranges, unless they fail to start.
   stops.push(async () => ranges.abandon())
+  const stopFollowing = followRegistry({ cluster, ranges, clock, log }, context.dataPath)
+  stops.push(async () => stopFollowing())
   connectPlugins(plugins, ranges, log)
   const core = { config, context, plugins, cluster, ranges, clock, repair }
   const clientsLog = rateLimitedLogger(cluster.withNodeNames(log), clock)
@@ -161,6 +168,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
     const stopPolling = followSplitPoints(plugins.splitPoints, ranges, clock)
     stops.push(async () => stopPolling())
   }
+  const current = new MetadataCopy(ranges.meta, cluster.underlay.self.id, clock, cluster.incarnation)
   ranges.start()
   lastCopy?.attach(ranges)
   watchDamage(assembly, core)
@@ -176,28 +184,38 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   const connectors = openConnectors(serving)
   stops.push(() => connectors.close(budget.msFor('records')))
   // Connectors run only in a node's main process. A worker process just adds messages to their queues.
-  if (context.worker === undefined) {
+  const configured = context.worker === undefined ? followConfiguration(serving, connectors) : null
+  if (configured !== null) {
+    const { configurations, pending } = configured
+    stops.push(async () => pending.stop())
     connectors.manager.start()
-    const configurations = configurationsOf(services, context)
     for (const each of configurations) each.apply(config, context.configSource?.initial.ambiguous)
+    // The listeners open afterwards, so that no early publish or login is refused while there is a quorum.
     await Promise.all([
-      connectors.manager.configured(CONFIGURED_MS_MAX),
       ...configurations.map((each) => each.applied(CONFIGURED_MS_MAX)),
       createFirstUser(core, stops),
       startPrefixCheck(serving, stops, CONFIGURED_MS_MAX),
     ])
+    pending.enforce()
   }
 
   const { balancer, routes: trafficRoutes } = openTraffic(serving)
   const connectionsFitting = () => connectionsBeside(engine.stats().pressure?.files ?? 0, filesMax, config.node.workers)
-  const mqtt = createMqttServer(serving, { bans, balancer, log: clientsLog, node: hostId, handoff, connectionsFitting })
+  const mqtt = createMqttServer(serving, current, {
+    bans,
+    balancer,
+    log: clientsLog,
+    node: hostId,
+    handoff,
+    connectionsFitting,
+  })
   ownConnections = () => mqtt?.connections ?? 0
   connections = () => connectionsOf({ mqtt, workers })
   isOverloaded = () => hasOverload({ mqtt, workers })
   // A worker reports its refusals to its main process, which decides for the whole node.
   if (context.worker === undefined) ranges.readiness.avoidWhile(() => memoryReasons({ mqtt, workers }))
   const listening = (await mqtt?.start()) ?? []
-  const started = { bans, audit, connectors, trafficRoutes, listening, retired, clientsLog }
+  const started = { bans, audit, connectors, configured, trafficRoutes, listening, retired, clientsLog, succession }
   return await serve(assembly, { ...serving, mqtt }, started)
 }
 
@@ -211,7 +229,7 @@ async function serve(
   started: StartedParts,
 ): Promise<Omit<NodeRun, 'stopped'>> {
   const { config, cluster, ranges, services, plugins, mqtt, workers, clock } = parts
-  const { bans, audit, connectors, trafficRoutes, listening, retired, clientsLog } = started
+  const { bans, audit, connectors, configured, trafficRoutes, listening, retired, clientsLog } = started
   const isWorker = context.worker !== undefined
   // The HTTP API stops after the MQTT clients have left. Otherwise a load balancer would see its health check fail and
   // cut their connections first.
@@ -226,12 +244,17 @@ async function serve(
 
   const listeners = [...listening.map(({ name, type, address }) => ({ name, type, address })), ...ownListeners(cluster)]
   const traffic = [...(mqtt === null ? [] : [mqtt]), services, plugins]
+  const backups = backupFreshness(parts)
   const metrics: MetricSource[] = [
     ...(workers === null ? traffic : [new NodeMetrics(traffic, workers)]),
     ...cluster.sources,
-    ...(isWorker ? [] : [repair]),
+    ...(isWorker ? [] : [repair, services.parts.barriers, backups]),
   ]
-  const health = () => healthOf(parts, repair)
+  const { left, depart } = leaveSignalOf(cluster)
+  const rangeAdmin = createRangeAdminServices(parts, depart, retired)
+  const replacement = openReplacement(parts, started.succession, rangeAdmin.decommissioner)
+  stops.push(async () => replacement.stop())
+  const health = () => healthOf(parts, [...repair.health(), ...replacement.health()])
   const status = () => ({
     name: config.node.name,
     hostId: context.hostId,
@@ -244,10 +267,9 @@ async function serve(
     tolerance: ranges.readiness.tolerance(),
     balancing: ranges.balanceController.progress(),
     damage: repair.status(),
+    backup: backups.status(),
   })
   cluster.control.serving = true
-  const { left, depart } = leaveSignalOf(cluster)
-  const rangeAdmin = createRangeAdminServices(parts, depart, retired)
   const rebalance = startRebalance(parts, health)
   // Stop the connection rebalancer if start-up fails partway. A normal shutdown stops it earlier, in a step that is
   // registered below.
@@ -257,7 +279,7 @@ async function serve(
     logLevels,
     statistics,
   } = serveNodeService({ ...parts, rangeAdmin, rebalance, status })
-  const reloader = createReloader({ ...parts, context, connectors, logLevels, listening, api: () => starting })
+  const reloader = createReloader({ ...parts, context, configured, logLevels, listening, api: () => starting })
   metrics.push(connectors.metrics)
   const adminRoutes = [...configRoutes(reloader), ...rebalanceRoutes(rebalance), ...trafficRoutes, ...maintenanceRoutes]
   adminRoutes.push(
@@ -277,8 +299,10 @@ async function serve(
   if (api !== null) listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
   rangeAdmin.decommissioner.start()
+  replacement.start()
   stops.push(async () => {
     rangeAdmin.decommissioner.stop()
+    replacement.stop()
     rebalance.stop()
     cluster.control.serving = false
     cluster.stopServices()
@@ -314,14 +338,24 @@ function watchDamage({ served: { engine }, restarts, stops }: Assembly, core: No
   stops.push(async () => watch.stop())
 }
 
-/** Returns null if this node has no mqtt role. */
+/**
+ * Returns null if this node has no mqtt role.
+ * @param current a CONNECT waits briefly for this copy, because a restore may have begun while the node was down
+ */
 function createMqttServer(
-  { config, services, plugins, clock }: Omit<NodeParts, 'mqtt'>,
+  { config, services, ranges, plugins, clock }: Omit<NodeParts, 'mqtt'>,
+  current: MetadataCopy,
   own: Pick<MqttParts, 'bans' | 'balancer' | 'log' | 'node' | 'handoff' | 'connectionsFitting'>,
 ): MqttServer | null {
   const { clients } = services.parts
   if (clients === null) return null
-  return new MqttServer({ ...services.parts, ...plugins, clients, clock, ...own }, mqttOptions(config))
+  const metadata = {
+    get missing() {
+      return ranges.metadata.missing
+    },
+    arrival: () => current.arrival(),
+  }
+  return new MqttServer({ ...services.parts, ...plugins, metadata, clients, clock, ...own }, mqttOptions(config))
 }
 
 /** Gives the plugins the tenant settings, users and roles that are stored in the cluster. */
@@ -370,7 +404,6 @@ function openRanges(
     banned: (error) => exitOnClusterRejection(error, context),
     replication: replicationOf(config),
   })
-  cluster.memberList.isDecommissioned = (id) => ranges.meta.state.gone.has(id)
   return ranges
 }
 
@@ -391,6 +424,7 @@ function startNodeServices(
     ranges,
     matches: hasMatchingRole(config.node.roles),
     packetBytesMax: config.mqtt.limits.packetBytesMax,
+    awaitsRestore: config.node.awaitRestore,
     incarnations: new StoredIncarnations(context.dataPath, repair.record),
     leases: ranges.leasePorts('inbox'),
     others: {
@@ -466,11 +500,12 @@ function apiOptions(config: Config): Pick<ApiOptions, 'host' | 'port' | 'tls' | 
   return { host, port, tls, tokens: apiTokens(config), probesOnly: !config.node.roles.includes('api') }
 }
 
-function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repair: Repair): Health {
+function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repairs: HealthReason[]): Health {
   const { ready, reasons } = services.health()
   const waiting = cluster.health()
-  const all = [...repair.health(), ...cluster.clocks(), ...waiting, ...reasons, ...(workers?.health() ?? [])]
-  all.push(...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
+  const all = [...repairs, ...cluster.clocks(), ...waiting, ...reasons, ...(workers?.health() ?? [])]
+  all.push(...services.parts.barriers.health())
+  all.push(...cluster.rpcAccess.health(), ...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
   if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0 && !workers?.starting, all)
   const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }
   return { ...healthFrom(false, [drained, ...all]), draining: true }

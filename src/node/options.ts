@@ -2,6 +2,7 @@ import { fileURLToPath } from 'node:url'
 import type { ApiToken } from '../api/index.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Config } from '../config/index.ts'
+import { splitSecrets } from '../config/secret-list.ts'
 import type { MqttOptions } from '../mqtt/index.ts'
 import { connectionsWithin, openFilesMax } from './fd-limit.ts'
 import { heapBytesMax } from './memory-limits.ts'
@@ -41,10 +42,14 @@ export function mqttOptions(config: Config): MqttOptions {
   }
 }
 
-/** Lists the configured API tokens. `api.token` has the admin role. */
+/** Lists the configured API tokens. `api.token` has the admin role. A value such as `old,new` gives several. */
 export function apiTokens({ api }: Pick<Config, 'api'>): ApiToken[] {
   const tokens = Object.entries(api.tokens).map(([name, { token, role, tenant }]): ApiToken => {
     return { name, token: token!, role, tenant: tenant as TenantId | null }
   })
-  return api.token === null ? tokens : [{ name: 'api.token', token: api.token, role: 'admin', tenant: null }, ...tokens]
+  if (api.token !== null) tokens.unshift({ name: 'api.token', token: api.token, role: 'admin', tenant: null })
+  // The whole value stays valid too, because earlier releases read it as one token.
+  return tokens.flatMap((each) =>
+    [...new Set([...splitSecrets(each.token), each.token])].map((token) => ({ ...each, token })),
+  )
 }

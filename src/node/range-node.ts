@@ -1,3 +1,6 @@
+import { BACKUP_TIMES_GATE } from '../admin/backup/freshness.ts'
+import { RESTORE_GATE } from '../admin/backup/restore/state.ts'
+import { MEMBER_PROFILES_GATE } from '../admin/members/profiles.ts'
 import { recordChecks } from '../admin/tenants/prefix-gates.ts'
 import { CIVIL_TIME_GATE } from '../base/civil-time.ts'
 import type { Random } from '../base/clock.ts'
@@ -29,6 +32,7 @@ import { MetaRecordStore } from '../kv/controller/record-store.ts'
 import { type Replication, rulesOf } from '../kv/controller/rules.ts'
 import { SizeEstimator } from '../kv/controller/size-estimator.ts'
 import { SPLIT_POINTS_GATE, SplitPoints } from '../kv/controller/split-points.ts'
+import { STOP_RESERVATIONS_GATE } from '../kv/controller/stop-reservations.ts'
 import { StoreReports } from '../kv/controller/store-reports.ts'
 import { BACKGROUND_DELETION, type Engine } from '../kv/engine/engine.ts'
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
@@ -106,6 +110,10 @@ export const FEATURES: readonly string[] = [
   NODE_REGISTRY_GATE,
   CIVIL_TIME_GATE,
   BACKGROUND_DELETION,
+  STOP_RESERVATIONS_GATE,
+  RESTORE_GATE,
+  MEMBER_PROFILES_GATE,
+  BACKUP_TIMES_GATE,
   ...SERVICES.flatMap(({ gates = [] }) => gates),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */

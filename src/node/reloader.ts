@@ -85,13 +85,7 @@ export class ConfigReloader implements NodeConfiguration {
     for (const warning of warnings) this.#log.warn({}, `Configuration: ${warning}`)
     if (applied.length + files.length > 0) this.#log.info({ applied, files }, 'Reloaded the configuration')
     if (restartRequired.length > 0) this.#log.warn({ keys: restartRequired }, 'Configuration changes need a restart')
-    warnings.push(...removedConnectors(previous.config, config), ...this.#target.warnings(previous.config, config))
+    warnings.push(...this.#target.warnings(previous.config, config))
     return { node: config.node.name, applied, files, restartRequired, warnings }
   }
-}
-
-function removedConnectors(before: Config, after: Config): string[] {
-  return Object.keys(before.connectors)
-    .filter((name) => !Object.hasOwn(after.connectors, name))
-    .map((name) => `connectors.${name}: keeps running; delete it and its backlog with \`flockmq connectors delete\``)
 }

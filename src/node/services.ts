@@ -1,3 +1,4 @@
+import { followRestores } from '../admin/backup/restore/state.ts'
 import { joinQuotas, type UsageMeter } from '../admin/tenants/quota-sync.ts'
 import type { BanList, ClientAuth } from '../auth/index.ts'
 import { type Clock, type Random, within } from '../base/clock.ts'
@@ -23,6 +24,7 @@ import type { Readiness } from '../kv/controller/readiness.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import type { ServiceName } from '../kv/range/coprocessor.ts'
 import {
+  Barriers,
   ClientRegistryDriver,
   Forwarder,
   firstRouteOf,
@@ -54,6 +56,7 @@ import { Wills } from './wills.ts'
 
 /** Approximate size limit of the cache from topics to matching routes. */
 const MATCH_CACHE_BYTES_MAX = 128 * 1024 * 1024
+const LOADING_ROUTES = { part: 'dist', message: 'The node is still loading subscriptions into its routing table' }
 
 export interface ServiceOptions {
   clock: Clock
@@ -80,6 +83,8 @@ export interface ServiceOptions {
   matches?: boolean
   /** The node's packet size limit, for the messages that rules make. */
   packetBytesMax?: number
+  /** Whether to refuse clients and publishes until the cluster has finished a restore. */
+  awaitsRestore?: boolean
   others: RemoteMqttServers
   /**
    * Allocates increasing incarnation numbers for this node. They let the cluster tell the node's current leases from
@@ -114,6 +119,7 @@ export interface Services extends MetricSource {
       /** The client registry. Null if this node accepts no MQTT clients. */
       clients: MqttParts['clients'] | null
       userConnections: UserConnections
+      barriers: Barriers
       dist: DistService
       inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer; readonly queues: QueueClient }
       retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
@@ -202,6 +208,8 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
   const retain = createRetain({ clock, others, serve })
   const { settings, events, reservedTopics } = plugins
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
+  const barriers = new Barriers()
+  followRestores(ranges.meta, barriers, options.awaitsRestore === true)
   const context: ServiceContext = {
     node,
     clock,
@@ -217,18 +225,19 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
     settings,
     events,
     reservedTopics,
+    barriers,
     quotas: table.quotas,
     bans: options.bans,
     peers,
     ledIds: (keySpace) => idsOf(ranges, keySpace),
   }
   const running = SERVICES.map((service) => service.open(context))
-  return { dist, inbox, retain, running, table, delay }
+  return { dist, inbox, retain, running, table, delay, barriers }
 }
 
 function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }): Services {
   const { clock, random, log, node, plugins, hlc } = options
-  const { dist, inbox, retain, running, table, delay } = openStores(ranges, options)
+  const { dist, inbox, retain, running, table, delay, barriers } = openStores(ranges, options)
   const offered: ServiceParts = Object.assign({}, ...running.map(({ parts }) => parts))
   const traffic = new TenantTraffic()
   plugins.events.drops.expected = () => tenantsInUse(inbox.stored, traffic)
@@ -250,6 +259,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     retain,
     ...rowsOf(running, new ConnectorReceiver({ quotas: table.quotas, dist, inbox, events: plugins.events, log })),
     metadata: ranges.metadata,
+    barriers,
     defer: options.defer,
     packetBytesMax: options.packetBytesMax,
     auth: plugins.auth,
@@ -265,12 +275,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     brokers: plugins.subBrokers ?? new Map(),
     reservedTopics: plugins.reservedTopics,
   })
-  const needsRoutes = options.matches ?? true
-  const loading = () =>
-    !needsRoutes || dist.ready()
-      ? []
-      : [{ part: 'dist', message: 'The node is still loading subscriptions into its routing table' }]
-  ranges.readiness.require(loading)
+  if (options.matches ?? true) ranges.readiness.require(() => (dist.ready() ? [] : [LOADING_ROUTES]))
   const nodes = new NodeRouteGc({ dist, table, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
   for (const service of running) service.start?.(router)
@@ -305,6 +310,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       traffic,
       delay,
       metadata: ranges.metadata,
+      barriers,
       ...joined.registries,
     },
     running,

@@ -24,7 +24,7 @@ import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '.
 import type { ErasedCoprocessor } from '../kv/store/erased-types.ts'
 import type { ServiceVerifier } from '../kv/store/offline/verify.ts'
 import type { ServeOptions } from '../kv/store/store.ts'
-import type { Receiver, Router, RulesRow, TopicPrefix } from '../mqtt/index.ts'
+import type { Barriers, Receiver, Router, RulesRow, TopicPrefix } from '../mqtt/index.ts'
 import type { createRetain } from '../retain/index.ts'
 import type { Peers, ServiceHost } from '../rpc/index.ts'
 import type { QuotaIndex, SettingsSource } from '../tenant/index.ts'
@@ -94,6 +94,7 @@ export interface ServiceContext {
   quotas: QuotaIndex
   events: EventBus
   reservedTopics: ReservedTopics
+  barriers: Barriers
   bans?: BanList | undefined
 }
 
@@ -143,10 +144,24 @@ export interface ServiceConfiguration {
   apply(config: Config, ambiguous?: LoadedConfig['ambiguous']): void
   /** Resolves when the file is in effect, or after `msMax`. At start-up, the listeners open only afterwards. */
   applied(msMax: number): Promise<void>
+  /** Returns the file's definitions that are not in effect. The node refuses matching publishes, in workers too. */
+  pending(): PendingDefinition[]
   /** Returns one line for each reason to refuse a reload. It changes nothing. */
   conflicts(config: Config): string[]
   /** Returns the warnings that the response to a reload shows. */
   warnings(before: Config, after: Config): string[]
+}
+
+export interface PendingDefinition {
+  /** Such as `stream "history"`. */
+  subject: string
+  tenant: string
+  /** Those of its topic filters whose messages would miss it. */
+  filters: readonly string[]
+  /** The feature gates that it needs. */
+  gates: readonly string[]
+  /** Why the cluster has refused it, if it has. */
+  problem?: string | undefined
 }
 
 export interface RouteContext {

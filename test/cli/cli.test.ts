@@ -1,5 +1,5 @@
 import { spawn, spawnSync } from 'node:child_process'
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -137,6 +137,32 @@ describe('start, status, stop', () => {
       .map((line) => JSON.parse(line))
     expect(lines.at(-1)).toMatchObject({ level: 'info', msg: 'Ready', pid: node.child.pid })
     expect(lines.some(({ msg, name }) => msg === 'Listening' && name === 'api')).toBe(true)
+  })
+
+  test('a second node with the ports of a running one is told about that node', async () => {
+    const node = await startNode(newPath())
+    const [, api] = await node.waitFor(/^listening {2}api \(http\) (http:\S+)$/m)
+    const [, rpcPort] = await node.waitFor(/^listening {2}rpc \S+ \S+:(\d+)$/m)
+    const ports = ['--set', `api.port=${new URL(api!).port}`, '--set', `rpc.port=${rpcPort}`]
+    const { code, stderr } = await runCli(['start', '--data', newPath(), ...ANY_PORTS, ...ports])
+    expect(code).toBe(1)
+    expect(stderr).toContain(`flockmq: A FlockMQ node is already running at ${api}. Use that node`)
+    expect(stderr).not.toContain('rpc.port')
+  })
+
+  test('status shows a node with api.tls as ready without its token or its configuration', async () => {
+    const folder = newPath()
+    expect(await runCli(['init', folder, '--tls'])).toMatchObject({ code: 0 })
+    const [data, file] = [join(folder, 'data'), join(folder, 'flockmq.yml')]
+    const local = ['api.host=127.0.0.1', 'mqtt.listeners.tls.enabled=false']
+    const node = await startNode(data, '-c', file, ...local.flatMap((setting) => ['--set', setting]))
+    const [, port] = await node.waitFor(/^listening {2}api \S+ https:\S+:(\d+)$/m)
+    const ready = (cause: string) => ({ code: 0, stdout: expect.stringMatching(new RegExp(`^ready, .*\\n.*${cause}`)) })
+    expect(await runCli(['status', '--data', data])).toMatchObject(ready('self-signed certificate'))
+    const elsewhere = { cwd: join(data, 'store'), env: { FLOCKMQ_API_PORT: port! } }
+    expect(await runCli(['status'], elsewhere)).toMatchObject(ready('self-signed certificate'))
+    rmSync(join(folder, 'api-token'))
+    expect(await runCli(['status', '-c', file])).toMatchObject(ready('an API token is required'))
   })
 
   test('status details require the API token if one is set', async () => {

@@ -50,6 +50,7 @@ test('without any input, every option has its default', () => {
     stopSecondsMax: 10,
     workers: 1,
     workerPortsFrom: null,
+    awaitRestore: false,
   })
   expect(config.cluster).toEqual({
     name: 'flockmq',

@@ -4,7 +4,9 @@ import { join } from 'node:path'
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { afterAll, describe, expect, test, vi } from 'vitest'
 import { parse } from 'yaml'
+import { readToken } from '../../src/cli/target.ts'
 import { exampleFile, inspectConfig, jsonSchema, printConfig } from '../../src/config/index.ts'
+import { apiTokens } from '../../src/node/options.ts'
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-config-input-'))
 afterAll(() => rmSync(directory, { recursive: true }))
@@ -144,6 +146,44 @@ describe('secrets', () => {
     const yaml = 'cluster: { secret: a }\napi: { tokenFile: /nowhere/token }'
     const { config, problems } = inspect({ yaml, set: [`cluster.secretFile=${file}`, 'api.token=b'] })
     expect([problems, config.cluster.secret, config.api.token]).toEqual([[], ['new,1', 'old'], 'b'])
+  })
+
+  const [OLD, NEW] = ['0123456789abcdef0123', 'q83vEjRWeJ+rze8/EjRWeA==']
+  const [commas, lines] = [write('commas', `${OLD}, ${NEW}\n`), write('ring-lines', `${OLD}\r\n${NEW}\r\n`)]
+
+  test.each<Input>([
+    { env: { FLOCKMQ_CLUSTER_SECRET: `${OLD},${NEW}` } },
+    { env: { FLOCKMQ_CLUSTER_SECRET: `${OLD}\n${NEW}\n` } },
+    { env: { FLOCKMQ_CLUSTER_SECRET: `${OLD},\n${NEW}\n` } },
+    { yaml: `cluster: { secret: [ "${OLD},${NEW}" ] }` },
+    { yaml: `cluster:\n  secret: |\n    ${OLD}\n    ${NEW}\n` },
+    ...[commas, lines, write('brackets', `["${OLD}", "${NEW}"]`)].flatMap((file) => [
+      { env: { FLOCKMQ_CLUSTER_SECRET_FILE: file } },
+      { yaml: `cluster: { secret: "\${file:${file}}" }` },
+      { yaml: `cluster: { secret: [ "\${file:${file}}" ] }` },
+    ]),
+  ])('several cluster secrets mean the same from every source (%#)', (input) => {
+    const { config, problems, warnings } = inspect(input)
+    expect([config.cluster.secret, problems, warnings]).toEqual([[OLD, NEW], [], []])
+  })
+
+  test.each(['correct,horse,battery,staple', `${OLD}!,${NEW}`, `${OLD} ${NEW}`, `${OLD},`])(
+    '%s stays one secret, with a warning',
+    (text) => {
+      const file = write('phrase', text)
+      const { config, warnings } = inspect({ set: [`cluster.secretFile=${file}`, `api.tokenFile=${file}`] })
+      expect([config.cluster.secret, apiTokens(config).map(({ token }) => token)]).toEqual([[text], [text]])
+      expect(warnings).toEqual(Array(2).fill(expect.stringContaining('is read as one secret')))
+      expect(warnings.join()).not.toContain(text)
+    },
+  )
+
+  test('each of several API tokens is accepted and must be unique, and a command sends the first', () => {
+    const { config, problems } = inspect({ set: [`api.tokenFile=${commas}`, `api.tokens.viewer.token=${NEW}`] })
+    const admins = apiTokens(config).filter(({ role }) => role === 'admin')
+    expect(admins.map(({ token }) => token)).toEqual([OLD, NEW, `${OLD}, ${NEW}`])
+    expect(problems).toEqual([expect.stringContaining('is the same as api.token')])
+    expect(readToken(commas)).toBe(OLD)
   })
 
   test.each<[string, Input, string]>([
@@ -288,4 +328,16 @@ describe('warnings', () => {
     expect(inspect({ yaml: exampleFile().replaceAll(/^(\s*)#(\w+:)/gm, '$1$2') }).warnings).toEqual([])
     expect(inspect({ yaml: printConfig(inspect({}), 'yaml') }).warnings).toEqual([])
   })
+})
+
+test.each([
+  ['0.0.0.0', 'fd00::1', '::'],
+  ['0.0.0.0', '[fd00::1]:7000', '::'],
+  ['0.0.0.0', '10.0.0.1', '0.0.0.0'],
+  ['0.0.0.0', '::ffff:10.0.0.1', '0.0.0.0'],
+  ['::', 'fd00::1', '0.0.0.0'],
+])('with cluster.host %s and cluster.advertise %s, a listener on 0.0.0.0 uses %s', (host, advertise, expected) => {
+  const set = [`cluster.host=${host}`, `cluster.advertise=${advertise}`, 'mqtt.listeners.tcp.host=0.0.0.0']
+  const { mqtt, api } = inspect({ set }).config
+  expect([mqtt.listeners.tcp!.host, api.host]).toEqual([expected, '127.0.0.1'])
 })

@@ -40,7 +40,7 @@ export function manifests(text = textOf('kubernetes/flockmq.yml')): Map<string, 
 export function manifestErrors(documents: readonly Document[]): string {
   const lines = documents.map((document, i) => {
     const { apiVersion, kind } = document
-    const group = apiVersion.includes('/') ? apiVersion.replace('.k8s.io', '') : `core/${apiVersion}`
+    const group = apiVersion.includes('/') ? apiVersion.replace(/\..*\//, '/') : `core/${apiVersion}`
     const types = JSON.stringify(resolve('node_modules/kubernetes-types', group))
     return `export const document${i}: import(${types}).${kind} = ${JSON.stringify(document, null, 2)}`
   })
@@ -77,7 +77,7 @@ export function podEnvironment(filled: Environment, all = manifests()): Environm
   const container = all.get('StatefulSet/flockmq').spec.template.spec.containers[0]
   const entries = (container.env as Document[]).map(({ name, value, valueFrom }): [string, string] => {
     const source = valueFrom?.fieldRef?.fieldPath ?? valueFrom?.secretKeyRef?.key
-    return [name, value ?? filled[source]]
+    return [name, value ?? filled[source] ?? '']
   })
   return Object.fromEntries(entries)
 }

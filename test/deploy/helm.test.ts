@@ -67,26 +67,35 @@ const SPLIT = {
   },
 }
 
+const INDEPENDENT = {
+  replicaCount: 0,
+  clientNodes: { replicaCount: 2 },
+  distNodes: { replicaCount: 3, persistence: { size: '1Gi' } },
+  inboxNodes: { replicaCount: 5, nodeSelector: { disk: 'ssd' } },
+  retainNodes: { replicaCount: 3 },
+}
+
 afterAll(removeWritten)
 
 const configIn = (all: Manifests) => configOf(kubernetesFile(all), podEnvironment(FILLED, all))
 const podOf = (all: Manifests) => all.get('StatefulSet/flockmq').spec.template
-const secretOf = (all: Manifests): Record<string, string> =>
-  Object.fromEntries(Object.entries<string>(all.get('Secret/flockmq').data).map(([key, value]) => [key, atob(value)]))
+const secretOf = (all: Manifests, name = 'flockmq'): Record<string, string> =>
+  Object.fromEntries(Object.entries<string>(all.get(`Secret/${name}`).data).map(([key, value]) => [key, atob(value)]))
 
 describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without helm)', () => {
   test('passes helm lint, and has the version of the package', async () => {
-    for (const values of [{}, EVERYTHING, SPLIT]) {
+    for (const values of [{}, EVERYTHING, SPLIT, INDEPENDENT]) {
       expect(await helm(['lint', '--strict', CHART], values)).toContain('0 chart(s) failed')
     }
     expect(yamlOf('helm/flockmq/Chart.yaml').appVersion).toBe(JSON.parse(readFileSync('package.json', 'utf8')).version)
   })
 
-  test('by default renders the plain Kubernetes manifests and a Secret', async () => {
+  test('by default renders the plain Kubernetes manifests and the Secrets', async () => {
     const [rendered, plain] = [await render(), manifests()]
-    expect([...rendered.keys()].sort()).toEqual([...plain.keys(), 'Secret/flockmq'].sort())
+    expect([...rendered.keys()].sort()).toEqual([...plain.keys(), 'Secret/flockmq', 'Secret/flockmq-users'].sort())
     expect(configIn(rendered)).toEqual(configIn(plain))
     plain.delete('ConfigMap/flockmq')
+    podOf(plain).spec.volumes.find(({ secret }: Document) => secret).secret.secretName = 'flockmq-users'
     for (const [name, document] of plain) expect(rendered.get(name)).toMatchObject(document)
   })
 
@@ -107,7 +116,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     const all = await render()
     const secret = secretOf(all)
     expect(secretOf(await render())['cluster-secret']).not.toBe(secret['cluster-secret'])
-    const users = writtenAs('users.yml', secret['users.yml']!)
+    const users = writtenAs('users.yml', secretOf(all, 'flockmq-users')['users.yml']!)
     const paths = ['--set', `plugins.authFile.path=${users}`, '--data', `${dirname(users)}/data`]
     const env = podEnvironment({ ...FILLED, ...secret }, all)
     expect(await runCli(['config', 'check', '-c', kubernetesFile(all), ...paths], { env })).toMatchObject({ code: 0 })
@@ -149,7 +158,24 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
   test('another authentication provider needs no users file', async () => {
     const all = await render({ config: { plugins: { auth: 'none', authNone: { beyondLoopback: true } } } })
     expect(configIn(all).plugins.auth).toBe('none')
-    expect(podOf(all).spec.volumes.map(({ name }: Document) => name)).toEqual(['config'])
+    expect(podOf(all).spec.volumes.map(({ name }: Document) => name)).toEqual([
+      'flockmq-tmp',
+      'config',
+      'flockmq-kubernetes',
+    ])
+  })
+
+  test.each([
+    [SPLIT, 'flockmq-tmp'],
+    [{ ...EVERYTHING, clientNodes: SPLIT.clientNodes }, 'scratch'],
+  ])('every pod has exactly one writable volume at /tmp (%#)', async (values, name) => {
+    const all = await render(values)
+    for (const set of ['flockmq', 'flockmq-clients']) {
+      const { containers, volumes } = all.get(`StatefulSet/${set}`).spec.template.spec
+      const mounts = containers[0].volumeMounts.filter(({ mountPath }: Document) => mountPath === '/tmp')
+      expect(mounts).toEqual([{ name, mountPath: '/tmp' }])
+      expect(volumes).toContainEqual({ name, emptyDir: {} })
+    }
   })
 
   test('a new configuration restarts the pods, but new users and more replicas do not', async () => {
@@ -160,16 +186,87 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
 
   test('two releases share no name and select only their own pods', async () => {
     const all = await render({}, 'edge')
-    for (const name of all.keys()) expect(name).toContain('/edge-flockmq')
+    for (const name of all.keys()) expect(name).toMatch(/[/:]edge-flockmq/)
     expect(all.get('ConfigMap/edge-flockmq').data['flockmq.yml']).toContain('edge-flockmq-nodes:7946')
     expect(all.get('Service/edge-flockmq-nodes').spec.selector['app.kubernetes.io/instance']).toBe('edge')
   })
 
-  test('an upgrade keeps the stored secrets, and the stored users unless it has new ones', async () => {
-    const stored = (await render({ auth: { users: 'anonymous: allow' } })).get('Secret/flockmq')
-    const upgraded = async (values: object) => (await upgradeOver(stored, values)).get('Secret/flockmq').data
-    expect(await upgraded({})).toEqual(stored.data)
-    expect(await upgraded({ auth: { users: 'users: []' } })).toEqual({ ...stored.data, 'users.yml': btoa('users: []') })
+  test('the generated secrets are in no revision, so neither an upgrade nor a rollback changes them', async () => {
+    const stored = (await render()).get('Secret/flockmq')
+    expect(stored.metadata.annotations).toEqual({ 'helm.sh/hook': 'pre-install,pre-upgrade' })
+    const upgraded = await upgradeOver(stored, {})
+    expect(upgraded.has('Secret/flockmq')).toBe(false)
+    for (const value of Object.values(stored.data)) expect(JSON.stringify([...upgraded])).not.toContain(value)
+    await expect(upgradeOver({ ...stored, data: { 'api-token': 'YQ==' } }, {})).rejects.toMatchObject({
+      stderr: expect.stringContaining('has no key cluster-secret'),
+    })
+  })
+
+  test('an upgrade keeps the stored users, also those of an earlier chart, unless it has new ones', async () => {
+    const all = await render({ auth: { users: 'anonymous: allow' } })
+    const [secret, users] = [all.get('Secret/flockmq'), all.get('Secret/flockmq-users')]
+    for (const stored of [users, { ...secret, data: { ...secret.data, ...users.data } }]) {
+      const upgraded = async (values: object) => secretOf(await upgradeOver(stored, values), 'flockmq-users')
+      expect(await upgraded({})).toEqual({ 'users.yml': 'anonymous: allow' })
+      expect(await upgraded({ auth: { users: 'users: []' } })).toEqual({ 'users.yml': 'users: []' })
+    }
+  })
+
+  test('the pods may only get nodes, and the values choose the label, the account, or no lookup', async () => {
+    const rbacOf = (all: Manifests) => [...all.keys()].filter((name) => /^(ClusterRole|ServiceAccount)/.test(name))
+    const all = await render({ zone: { label: 'example.com/rack', spread: 'required', serviceAccount: 'mine' } })
+    expect(rbacOf(all)).toEqual(['ClusterRole/flockmq:default:flockmq', 'ClusterRoleBinding/flockmq:default:flockmq'])
+    const [role, binding] = rbacOf(all).map((name) => all.get(name))
+    expect(role.rules).toEqual([{ apiGroups: [''], resources: ['nodes'], verbs: ['get'] }])
+    expect(binding.subjects).toEqual([{ kind: 'ServiceAccount', name: 'mine', namespace: 'default' }])
+    expect(podOf(all).spec).toMatchObject({
+      serviceAccountName: 'mine',
+      topologySpreadConstraints: [{ topologyKey: 'example.com/rack', whenUnsatisfiable: 'DoNotSchedule' }],
+    })
+    expect(podEnvironment({ "metadata.labels['example.com/rack']": 'r1' }, all)).toMatchObject({
+      K8S_ZONE_LABEL: 'example.com/rack',
+      K8S_POD_ZONE: 'r1',
+    })
+    expect(rbacOf(await render({ zone: { rbac: false } }))).toEqual(['ServiceAccount/flockmq'])
+    const off = await render({ zone: { enabled: false } })
+    expect(rbacOf(off)).toEqual([])
+    expect(JSON.stringify(podOf(off))).not.toMatch(/K8S_|serviceAccount/)
+  })
+
+  test('each storage role can have its own StatefulSet, and all of them share one budget', async () => {
+    const all = await render(INDEPENDENT)
+    expect(manifestErrors([...all.values()])).toBe('')
+    const rolesOf = (rendered: Manifests, name: string) =>
+      rendered
+        .get(`StatefulSet/${name}`)
+        .spec.template.spec.containers[0].env.find(({ name }: Document) => name === 'FLOCKMQ_NODE_ROLES').value
+    const storage = ['flockmq-dist', 'flockmq-inbox', 'flockmq-retain']
+    const { selector } = all.get('PodDisruptionBudget/flockmq').spec
+    expect(selector.matchExpressions[0].values).toEqual(['flockmq', ...storage])
+    expect(all.get('NetworkPolicy/flockmq').spec.podSelector.matchExpressions[0].values).toEqual([
+      'flockmq',
+      'flockmq-clients',
+      ...storage,
+    ])
+    expect(configIn(all).cluster).toMatchObject({
+      expect: 13,
+      seeds: ['flockmq-clients', ...storage].map((name) => `${name}:7946`),
+    })
+    const summaries = storage.map((name) => {
+      const { replicas, serviceName, template, volumeClaimTemplates } = all.get(`StatefulSet/${name}`).spec
+      const { affinity, containers, nodeSelector } = template.spec
+      const ready = /--while-resolves (\S+)/.exec(containers[0].lifecycle.preStop.exec.command[2])![1]
+      for (const service of [serviceName, ready])
+        expect(all.get(`Service/${service}`).spec.selector).toEqual(template.metadata.labels)
+      expect(affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].labelSelector).toEqual(selector)
+      return [rolesOf(all, name), replicas, volumeClaimTemplates[0].spec.resources.requests.storage, nodeSelector]
+    })
+    expect(summaries).toEqual([
+      ['dist,api', 3, '1Gi', undefined],
+      ['inbox,api', 5, '40Gi', { disk: 'ssd' }],
+      ['retain,api', 3, '20Gi', undefined],
+    ])
+    expect(rolesOf(await render({ inboxNodes: { replicaCount: 3 } }), 'flockmq')).toBe('mqtt,dist,retain,api')
   })
 
   test('client-facing nodes get their own StatefulSet, budget and values, and the services lead to them', async () => {
@@ -221,6 +318,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     for (const all of [
       await upgradeOver(live, {}),
       await upgradeOver(live, { clientNodes: SPLIT.clientNodes }),
+      await upgradeOver(live, INDEPENDENT),
       // Argo CD renders without the cluster, and needs an existing Secret.
       await render({ auth: { existingSecret: 'mine' } }),
     ]) {
@@ -228,7 +326,18 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
       expect(immutable).toEqual(first)
     }
     // --reuse-values leaves out the defaults of newer values, as null does.
-    expect(podOf(await render({ clientNodes: null, quorumWaitSeconds: null }))).toEqual(podOf(await render()))
+    expect(
+      podOf(
+        await render({
+          clientNodes: null,
+          quorumWaitSeconds: null,
+          zone: null,
+          distNodes: null,
+          inboxNodes: null,
+          retainNodes: null,
+        }),
+      ),
+    ).toEqual(podOf(await render()))
   })
 
   test('a new volume has four times the size of the default stream', async () => {
@@ -268,6 +377,8 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
       'cannot be combined with clientNodes',
     ],
     [{ replicaCount: 0 }, 'replicaCount'],
+    [{ ...INDEPENDENT, retainNodes: { replicaCount: 0 } }, 'no other nodes have these roles: retain'],
+    [{ zone: { label: "a'b" } }, 'label'],
     [{ replicas: 5 }, 'replicas'],
     [{ tls: { requireClientCert: true } }, 'tls.requireClientCert needs tls.secretName'],
     [{ auth: { users: 'users: []', existingSecret: 'mine' } }, 'only one of auth.users and auth.existingSecret'],
@@ -303,10 +414,11 @@ async function mockApiServer(documents: readonly Document[], stored: Document) {
   for (const [kind, groupVersion] of kinds) {
     const [name, version] = groupVersion.split('/')
     const path = version === undefined ? '/api/v1' : `/apis/${groupVersion}`
-    if (version !== undefined) pages.get('/apis').groups.push({ name, versions: [{ groupVersion, version }] })
+    if (version !== undefined && !pages.has(path))
+      pages.get('/apis').groups.push({ name, versions: [{ groupVersion, version }] })
     const resources = [
       ...(pages.get(path)?.resources ?? []),
-      { kind, name: `${kind.toLowerCase()}s`, namespaced: true },
+      { kind, name: `${kind.toLowerCase()}s`, namespaced: !kind.startsWith('Cluster') },
     ]
     pages.set(path, { kind: 'APIResourceList', groupVersion, resources })
   }

@@ -9,9 +9,23 @@ import type { CliProcess } from '../cli/run-cli.ts'
 import { spawnShell } from '../cli/shell.ts'
 import type { Document } from './examples.ts'
 
+/** What Kubernetes gives a pod, where a test needs more than a loopback address. */
+export interface Placement {
+  /** The pod's addresses in a network namespace, and the command prefix that enters it. Its wildcard hosts stay as they are. */
+  network?: { ips: readonly string[]; prefix: readonly string[] }
+  /** The Kubernetes node. */
+  machine?: string
+  /** Labels that Kubernetes has added to the pod. */
+  labels?: Record<string, string>
+  /** An API server on 127.0.0.1. */
+  apiServer?: { port: number; ca: string; token: string }
+}
+
 export interface Pod {
   name: string
   ip: string
+  /** `ip`, and with dual stack the address of the other family. */
+  ips: readonly string[]
   labels: Document
   /** Whether services without `publishNotReadyAddresses` list the pod. */
   isEndpoint: boolean
@@ -26,7 +40,7 @@ const RESOLVER = `
 const dns = require('node:dns')
 dns.promises.lookup = async (name, options) => {
   const records = JSON.parse(require('node:fs').readFileSync(process.env.RECORDS, 'utf8'))
-  const found = (require('node:net').isIP(name) ? [name] : (records[name] ?? [])).map((address) => ({ address, family: 4 }))
+  const found = (require('node:net').isIP(name) ? [name] : (records[name] ?? [])).map((address) => ({ address, family: address.includes(':') ? 6 : 4 }))
   if (found.length === 0) throw Object.assign(new Error('getaddrinfo ENOTFOUND ' + name), { code: 'ENOTFOUND' })
   return options?.all ? found : found[0]
 }
@@ -37,9 +51,16 @@ export class Pods {
   readonly all: Pod[] = []
   readonly #documents: Map<string, Document>
   readonly #directory: string
+  readonly #place: (name: string, index: number) => Placement
 
   /** @param path a PATH with `flockmq` */
-  constructor(documents: Map<string, Document>, directory: string, path: string) {
+  constructor(
+    documents: Map<string, Document>,
+    directory: string,
+    path: string,
+    place: (name: string, index: number) => Placement = () => ({}),
+  ) {
+    this.#place = place
     this.#documents = documents
     this.#directory = directory
     writeFileSync(join(directory, 'resolver.cjs'), RESOLVER)
@@ -59,7 +80,7 @@ export class Pods {
 
   updateDns(): void {
     const headless = [...this.#documents.values()].filter(({ spec }) => spec?.clusterIP === 'None')
-    const records = headless.map(({ metadata: { name } }) => [name, this.behind(name).map(({ ip }) => ip)])
+    const records = headless.map(({ metadata: { name } }) => [name, this.behind(name).flatMap(({ ips }) => ips)])
     const file = join(this.#directory, 'records.json')
     writeFileSync(`${file}.new`, JSON.stringify(Object.fromEntries(records)))
     renameSync(`${file}.new`, file)
@@ -67,26 +88,47 @@ export class Pods {
 
   #create(name: string, { metadata, spec }: Document, path: string): Pod {
     const [container] = spec.containers
-    const ip = `127.0.43.${this.all.length + 1}`
+    const { network, machine = `machine-${this.all.length}`, labels, apiServer } = this.#place(name, this.all.length)
+    const ips = network?.ips ?? [`127.0.43.${this.all.length + 1}`]
+    const ip = ips[0]!
     const root = join(this.#directory, name)
-    const local = (text: string) => text.replaceAll(/\/(etc|var\/lib)\/flockmq/g, root).replaceAll('0.0.0.0', ip)
-    const secret = (key: string) => atob(this.#documents.get('Secret/flockmq').data[key])
+    const local = (text: string) =>
+      text.replaceAll(/\/(etc|var\/lib)\/flockmq/g, root).replaceAll('0.0.0.0', network ? '0.0.0.0' : ip)
+    const secret = ({ name, key }: Document) => atob(this.#documents.get(`Secret/${name}`).data[key])
+    const users = spec.volumes.find(({ name }: Document) => name === 'secret')?.secret.secretName
     mkdirSync(join(root, 'secret'), { recursive: true })
-    writeFileSync(join(root, 'secret/users.yml'), secret('users.yml'))
+    if (users) writeFileSync(join(root, 'secret/users.yml'), secret({ name: users, key: 'users.yml' }))
     writeFileSync(join(root, 'flockmq.yml'), local(this.#documents.get('ConfigMap/flockmq').data['flockmq.yml']))
+    // The root file system is read-only, so the temporary directory exists only if the pod mounts one.
+    if (container.volumeMounts.some(({ mountPath }: Document) => mountPath === '/tmp')) {
+      mkdirSync(join(root, 'tmp'), { recursive: true })
+    }
+    const credentials = container.volumeMounts.find(({ name }: Document) => name === 'flockmq-kubernetes')
+    if (apiServer && credentials) {
+      mkdirSync(local(credentials.mountPath), { recursive: true })
+      writeFileSync(local(`${credentials.mountPath}/ca.crt`), apiServer.ca)
+      writeFileSync(local(`${credentials.mountPath}/token`), apiServer.token)
+    }
     const env: Record<string, string> = {
       PATH: path,
+      // Always set, so that no pod finds the API server of a Kubernetes cluster that runs the tests.
+      KUBERNETES_SERVICE_HOST: apiServer ? '127.0.0.1' : '',
+      KUBERNETES_SERVICE_PORT: String(apiServer?.port ?? ''),
+      TMPDIR: join(root, 'tmp'),
       RECORDS: join(this.#directory, 'records.json'),
       NODE_OPTIONS: `--require ${JSON.stringify(join(this.#directory, 'resolver.cjs'))}`,
     }
-    const fields: Record<string, string> = { 'metadata.name': name, 'status.podIP': ip }
+    const fields: Record<string, string> = { 'metadata.name': name, 'status.podIP': ip, 'spec.nodeName': machine }
+    for (const [label, value] of Object.entries(labels ?? {})) fields[`metadata.labels['${label}']`] = value
     for (const { name: variable, value, valueFrom } of container.env) {
-      env[variable] = local(value ?? fields[valueFrom.fieldRef?.fieldPath] ?? secret(valueFrom.secretKeyRef.key))
+      const field = valueFrom?.fieldRef && (fields[valueFrom.fieldRef.fieldPath] ?? '')
+      env[variable] = local(value ?? field ?? secret(valueFrom.secretKeyRef))
     }
-    const exec = (line: string) => spawnShell(local(line), env)
+    const exec = (line: string) => spawnShell(local(line), env, network?.prefix)
     return {
       name,
       ip,
+      ips,
       labels: metadata.labels,
       isEndpoint: true,
       exec,

@@ -12,6 +12,7 @@ test('the lock file and the chart have the version of the package', () => {
 
 test('every image tag and package file has that version', () => {
   const pages = readdirSync('docs').filter((name) => name.endsWith('.md'))
-  const text = ['README.md', 'deploy/kubernetes/flockmq.yml', ...pages.map((name) => `docs/${name}`)].map(read).join()
+  const manifests = readdirSync('deploy/kubernetes').map((name) => `deploy/kubernetes/${name}`)
+  const text = ['README.md', ...manifests, ...pages.map((name) => `docs/${name}`)].map(read).join()
   expect(new Set(text.match(/(?<=flockmq[:-])\d+\.\d+\.\d+/g))).toEqual(new Set([version]))
 })

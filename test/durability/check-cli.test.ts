@@ -89,7 +89,7 @@ test('refuses a database that has lost durable writes', async () => {
   const { code, stderr } = await runCli(['check', `${root}/lost`])
   expect(code).toBe(1)
   expect(stderr).toMatch(
-    /^flockmq: Cannot open the database .* acknowledged writes are lost; use --accept-loss to start without them\n$/,
+    /^flockmq: Cannot open the database .* acknowledged writes are lost; use --accept-loss to start without them\. .*`flockmq salvage .* first, .*\n$/,
   )
 }, 60_000)
 
@@ -119,7 +119,8 @@ test.each([
   const file = `${store}/${engine}/${readdirSync(`${store}/${engine}`).find((name) => pattern.test(name))}`
   truncateSync(file, statSync(file).size >> 1)
   const damaged = digestsOf(store)
-  expect(await runCli(['check', node.data])).toMatchObject({ code: 1 })
+  const remedy = expect.stringContaining(`flockmq salvage ${node.data} FILE`)
+  expect(await runCli(['check', node.data])).toMatchObject({ code: 1, stderr: remedy })
   expect(digestsOf(store)).toEqual(damaged)
 })
 

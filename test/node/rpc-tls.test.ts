@@ -1,7 +1,10 @@
+import 'reflect-metadata'
+import { KeyObject, webcrypto } from 'node:crypto'
 import { once } from 'node:events'
-import { copyFileSync } from 'node:fs'
+import { copyFileSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
+import { X509CertificateGenerator } from '@peculiar/x509'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock, systemRandom } from '../../src/base/clock.ts'
 import type { NodeId } from '../../src/base/ids.ts'
@@ -22,10 +25,10 @@ afterAll(() => {
 const CHANNEL = messages()
 const eventually = (check: () => void) => vi.waitFor(check, 20_000)
 
-async function startPeer(name: string, issued: Pem, authority: Authority) {
+async function startPeer(name: string, issued: Pem, authority: { ca: Pem }) {
   const folder = temporaryDirectory()
   const tls = { cert: join(folder, 'cert.pem'), key: join(folder, 'key.pem'), ca: join(folder, 'ca.pem') }
-  const install = ({ cert, key }: Pem, { ca }: Authority) => {
+  const install = ({ cert, key }: Pem, { ca }: { ca: Pem }) => {
     copyFileSync(cert, tls.cert)
     copyFileSync(key, tls.key)
     copyFileSync(ca.cert, tls.ca)
@@ -101,4 +104,63 @@ test('an RSA certificate with an EC key is refused at start; on reload the old c
   b.rpc.peers.send(a.node, CHANNEL, Buffer.from('hello'))
   await eventually(() => expect(a.received).toEqual(['hello']))
   expect(a.handshakeFailures()).toEqual([])
+})
+
+const problemOf = ({ rpc }: Awaited<ReturnType<typeof startPeer>>) => rpc.health()[0]?.message ?? null
+
+test.each([
+  ['only serverAuth', () => current.issue('new', '/CN=new', { usage: 'serverAuth' }), 'serverAuth and clientAuth'],
+  ['only clientAuth', () => current.issue('new', '/CN=new', { usage: 'clientAuth' }), 'serverAuth and clientAuth'],
+  ['an expiry in the past', () => current.issue('new', '/CN=new', { days: -1 }), 'has expired'],
+  ['a CA that the nodes do not trust', () => retired.issue('new', '/CN=new'), 'rpc.tls.ca does not accept it'],
+])('a renewal with %s is refused and reported, and new links still open', async (_, issue, cause) => {
+  const valid = current.issue('valid', '/CN=valid', { usage: 'serverAuth,clientAuth' })
+  const a = await startPeer('a', valid, current)
+  expect(problemOf(a)).toBe(null)
+  a.install(issue(), current)
+  await eventually(() => expect(problemOf(a)).toMatch(new RegExp(`^The changed files are not in use: .*${cause}`)))
+
+  const b = await startPeer('b', valid, current)
+  a.rpc.peers.join(b)
+  b.rpc.peers.join(a)
+  a.rpc.peers.send(b.node, CHANNEL, Buffer.from('from a'))
+  b.rpc.peers.send(a.node, CHANNEL, Buffer.from('from b'))
+  await eventually(() => expect([a.received, b.received]).toEqual([['from b'], ['from a']]))
+
+  a.install(current.issue('new', '/CN=new'), current)
+  await eventually(() => expect(problemOf(a)).toBe(null))
+})
+
+test('a node that starts with an unusable certificate names the cause', async () => {
+  const a = await startPeer('a', current.issue('a', '/CN=a', { usage: 'serverAuth' }), current)
+  expect(problemOf(a)).toMatch(/^rpc.tls.cert: other nodes reject this certificate: .*clientAuth$/)
+})
+
+test("a node that trusts only its peers' CA is healthy, and can renew its certificate", async () => {
+  const a = await startPeer('a', retired.issue('a', '/CN=a'), current)
+  expect(problemOf(a)).toBe(null)
+  a.install(retired.issue('a', '/CN=a'), current)
+  await eventually(() => expect(a.metrics()['flockmq_certificate_reloads_total rpc ok']).toBeGreaterThan(0))
+  expect(problemOf(a)).toBe(null)
+})
+
+/** Returns a self-signed certificate, and itself as the CA. The times are in seconds from now. */
+async function validBetween(from: number, to: number): Promise<[Pem, { ca: Pem }]> {
+  const signingAlgorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
+  const keys = await webcrypto.subtle.generateKey(signingAlgorithm, true, ['sign', 'verify'])
+  const [notBefore, notAfter] = [from, to].map((seconds) => new Date(Date.now() + seconds * 1_000))
+  const options = { name: 'CN=node', keys, signingAlgorithm, notBefore, notAfter }
+  const certificate = await X509CertificateGenerator.createSelfSigned(options, webcrypto)
+  const folder = temporaryDirectory()
+  const pem = { cert: join(folder, 'cert.pem'), key: join(folder, 'key.pem') }
+  writeFileSync(pem.cert, certificate.toString('pem'))
+  writeFileSync(pem.key, KeyObject.from(keys.privateKey).export({ type: 'pkcs8', format: 'pem' }))
+  return [pem, { ca: pem }]
+}
+
+test('a certificate that expires while in use is reported until its renewal becomes valid', async () => {
+  const a = await startPeer('a', ...(await validBetween(-60, 2)))
+  await eventually(() => expect(problemOf(a)).toMatch(/has expired$/))
+  a.install(...(await validBetween(2, 3_600)))
+  await eventually(() => expect(problemOf(a)).toBe(null))
 })

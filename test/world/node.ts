@@ -54,6 +54,8 @@ export class Machine {
   readonly budget: Budget | null
   /** The id in its data directory, which changes when the disk is wiped. */
   hostId: NodeId
+  /** Takes effect at the next start. */
+  zone: string | null = null
   gossipState = NO_GOSSIP_STATE
   /** The node's incarnation counter: see `StoredIncarnations`. */
   lives = 0
@@ -131,7 +133,7 @@ export class Node {
     this.clock = clock
     const disk = process.disk(machine.disk)
     const engine = budget?.engine(disk) ?? disk
-    const identity = { name: machine.name, version: '0', zone: null, roles: SERVICES, rpc: String(RPC_PORT) }
+    const identity = { name: machine.name, version: '0', zone: machine.zone, roles: SERVICES, rpc: String(RPC_PORT) }
     const fatal = (error: Error) => it.nodeFailed(this, error)
     const save = (state: SavedState) => {
       machine.gossipState = state

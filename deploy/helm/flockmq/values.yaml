@@ -7,6 +7,15 @@ clientNodes:
   # These keys may be set here too, and default to the top-level values:
   # resources, persistence, antiAffinity, nodeSelector, tolerations, podAnnotations, drainSeconds.
 
+# Separate nodes for the routes, for the sessions and streams, and for the retained messages. Each takes the keys of
+# clientNodes. The nodes of replicaCount keep the roles that have no nodes of their own. If none is left, it may be 0.
+distNodes:
+  replicaCount: 0
+inboxNodes:
+  replicaCount: 0
+retainNodes:
+  replicaCount: 0
+
 image:
   # Build the image from deploy/docker/Dockerfile, and push it to your registry.
   repository: flockmq
@@ -16,10 +25,10 @@ image:
 imagePullSecrets: []
 
 auth:
-  # Content of the users file: --set-file auth.users=users.yml. When empty, the Secret keeps the users that it has.
+  # Content of the users file: --set-file auth.users=users.yml. When empty, the release keeps the users that it has.
   users: ""
   # A Secret of your own, with the keys cluster-secret, api-token and (for plugins.auth: file) users.yml.
-  # When empty, the chart creates one, generates the first two values once, and keeps them across upgrades.
+  # When empty, the chart generates the first two values once. No upgrade or rollback changes them.
   existingSecret: ""
 
 # MQTT over TLS on port 8883, and over secure WebSocket on 8084.
@@ -46,6 +55,8 @@ service:
   annotations: {}
   # For LoadBalancer and NodePort. Local preserves the clients' addresses.
   externalTrafficPolicy: Cluster
+  # PreferDualStack or RequireDualStack accepts clients over both IPv4 and IPv6.
+  ipFamilyPolicy: ""
 
 # Kubernetes does not allow an upgrade to change these.
 persistence:
@@ -72,6 +83,17 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
+# Nodes learn their zone from a label of their pod, or else of its machine, and spread each range's replicas over the zones.
+zone:
+  enabled: true
+  label: topology.kubernetes.io/zone
+  # Of the pods over the zones. With `required`, a pod stays pending rather than crowd a zone or use a machine without the label.
+  spread: preferred
+  # Creates a ClusterRole and its binding that allow `get` on nodes. Set it to false if you may not create those.
+  rbac: true
+  # An existing ServiceAccount for the pods. When empty, the chart creates one.
+  serviceAccount: ""
+
 # Allows one evicted pod at a time.
 podDisruptionBudget:
   enabled: true
@@ -83,3 +105,32 @@ networkPolicy:
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+
+# A CronJob that backs up the cluster to a volume, which outlives `helm uninstall`. See docs/disaster-recovery.md.
+backup:
+  enabled: false
+  schedule: "17 */6 * * *"
+  # Number of intact backups to keep. The volume needs space for one more.
+  keep: 8
+  # A backup that takes longer fails.
+  deadlineSeconds: 18000
+  # A PersistentVolumeClaim of your own, preferably on storage that cannot be lost with the cluster.
+  # When empty, the chart creates one of this size and class.
+  existingClaim: ""
+  size: 100Gi
+  storageClass: ""
+  # Further options of `flockmq backup`, such as --no-history.
+  extraArgs: []
+  # With config.api.tls: the Secret whose tls.crt is the API's certificate. Defaults to tls.secretName.
+  apiSecretName: ""
+  # Also those of the maintenance pod.
+  resources:
+    requests: { cpu: 100m, memory: 512Mi }
+    limits: { memory: 2Gi }
+
+# An idle pod with the backup volume, for `flockmq restore`. Backups are suspended while it exists.
+maintenance:
+  enabled: false
+  # The pod of a node, such as flockmq-0. Setting it enables the maintenance pod, and gives it that pod's volume
+  # for `flockmq check`, `salvage` and `recover`.
+  pod: ""

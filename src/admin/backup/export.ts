@@ -3,6 +3,7 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { BACKUP_GATE, type ExportPosition } from '../../inbox/index.ts'
 import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
+import type { ClusterRecord } from '../../kv/meta/index.ts'
 import { TENANT_SECTION } from '../tenants/records.ts'
 import { type BackupCursor, decodeCursor, encodeCursor } from './cursor.ts'
 import { type BackupRecord, BLOCK_BYTES, BLOCK_RECORDS_MAX, RecordEncoder } from './format/index.ts'
@@ -42,7 +43,7 @@ export class BackupExport {
     const given = after === null ? null : decodeCursor(format, after)
     await this.#catchUp()
     await parts.verifyMeta?.(given === null ? 0 : META_VERIFIED_MS)
-    const cluster = this.#checkCluster(given)
+    const { id: cluster, foundedMs } = this.#checkCluster(given)
     await requireCivilSettled(clock)
     const encoder = new RecordEncoder(format)
     const isCivil = meta.state.isOpen(CIVIL_TIME_GATE)
@@ -57,7 +58,7 @@ export class BackupExport {
       if (position === null) stage = this.#stageFrom(format.stages.indexOf(stage) + 1)
     }
     const next = stage === undefined ? null : encodeCursor(format, { cluster, stage: stage.name, position })
-    return { block: encoder.finish(), next }
+    return { block: encoder.finish(), next, origin: { id: cluster, foundedMs } }
   }
 
   /** Returns the first stage from `index` on that has an export, unless its gate is closed. */
@@ -87,10 +88,10 @@ export class BackupExport {
   }
 
   /**
-   * Returns the cluster's id. Throws if the cluster cannot be backed up yet, or if the page cursor came from another
+   * Returns the cluster's record. Throws if the cluster cannot be backed up yet, or if the page cursor came from another
    * cluster.
    */
-  #checkCluster(cursor: BackupCursor | null): string {
+  #checkCluster(cursor: BackupCursor | null): ClusterRecord {
     const { state } = this.#parts.meta
     if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot back up: the node is not in a cluster yet')
     if (!state.isOpen(BACKUP_GATE)) {
@@ -103,7 +104,7 @@ export class BackupExport {
     if (cursor !== null && cursor.cluster !== state.cluster.id) {
       throw new BrokerError('INVALID_ARGUMENT', 'Cannot continue the backup: it was begun in another cluster')
     }
-    return state.cluster.id
+    return state.cluster
   }
 }
 

@@ -15,11 +15,23 @@ import {
   type RecordFormat,
 } from './format/index.ts'
 
+/** The cluster that is being backed up. */
+export interface BackupOrigin {
+  id: string
+  /** When it was founded, as Unix time in ms. Unknown if the node runs an earlier release. */
+  foundedMs?: number
+}
+
+/** The HTTP response headers that have a page's origin. */
+export const ORIGIN_HEADERS = { id: 'flockmq-cluster-id', foundedMs: 'flockmq-cluster-founded-ms' } as const
+
 export interface BackupPage {
   /** Encoded records. It may be empty. */
   block: Uint8Array
   /** The cursor of the next page, or null on the last page. */
   next: string | null
+  /** Absent if the node runs an earlier release. */
+  origin?: BackupOrigin | undefined
 }
 
 export function encodePage({ block, next }: BackupPage): Buffer {
@@ -37,7 +49,7 @@ export function decodePage(bytes: Buffer): BackupPage {
 
 export interface BackupAssembly {
   format: RecordFormat
-  header: Omit<BackupHeader, 'id'>
+  header: Omit<BackupHeader, 'id' | 'cluster'>
   /** Reads the page of the backup that starts at `cursor`, or the first page if `cursor` is null. */
   readPage(cursor: string | null): Promise<BackupPage>
   onProgress?(progress: BackupProgress): void
@@ -52,8 +64,8 @@ export async function* assembleBackup({
   onProgress,
   onEnd,
 }: BackupAssembly): AsyncGenerator<Buffer> {
-  const writer = new BackupWriter(format, { id: randomUUID(), ...header })
   let page: BackupPage | null = await readPage(null)
+  const writer = new BackupWriter(format, { id: randomUUID(), ...header, cluster: page.origin?.id })
   yield writer.start()
   while (page !== null) {
     const following: Promise<BackupPage> | null = page.next === null ? null : readPage(page.next)

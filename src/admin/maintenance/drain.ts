@@ -14,8 +14,8 @@ export interface DrainInfo {
   /** The number of ranges whose Raft leadership the draining node has yet to transfer. */
   leaders: number
   /**
-   * The ids of up to 10 ranges that would lose their quorum if this node and all other drained nodes stopped. Nodes of
-   * older releases omit this field.
+   * The ids of up to 10 ranges that would lose their quorum if this node stopped, with all nodes that are drained or
+   * have reserved a stop. Nodes of older releases omit this field.
    */
   quorumAtRisk?: readonly string[] | undefined
 }

@@ -17,9 +17,10 @@ export function statusToProto(status: NodeStatus): proto.NodeStatus {
     ...status,
     cluster: { ...cluster, stopped: cluster.stopped ?? null },
     health: { ...health, degraded: health.degraded ?? null, draining: health.draining === true },
-    tolerance,
+    tolerance: tolerance === null ? null : { ...tolerance, zones: tolerance.zones ?? null },
     balancing,
     damage: status.damage ?? null,
+    backup: status.backup ?? null,
   }
 }
 
@@ -30,9 +31,13 @@ export function statusFromProto(status: proto.NodeStatus): NodeStatus {
     ...status,
     cluster: { ...cluster, stopped: cluster.stopped ?? undefined },
     health: { ready, degraded: degraded ?? undefined, reasons: [...reasons], ...(draining ? { draining } : {}) },
-    tolerance: tolerance === null ? undefined : { ...tolerance, limitedBy: [...tolerance.limitedBy] },
+    tolerance:
+      tolerance === null
+        ? undefined
+        : { ...tolerance, limitedBy: [...tolerance.limitedBy], zones: tolerance.zones ?? undefined },
     balancing: balancing === null ? undefined : { ...balancing, pending: [...balancing.pending] },
     damage: status.damage ?? undefined,
+    backup: status.backup ?? undefined,
   }
 }
 

@@ -5,13 +5,14 @@ import type * as proto from '../../rpc/generated/node.ts'
 
 /** A node's status, as `GET /status` shows it. Nodes of older releases omit the optional fields. */
 export interface NodeStatus
-  extends Omit<proto.NodeStatus, 'cluster' | 'health' | 'tolerance' | 'balancing' | 'damage'> {
+  extends Omit<proto.NodeStatus, 'cluster' | 'health' | 'tolerance' | 'balancing' | 'damage' | 'backup'> {
   cluster: ClusterSummary
 
   health: Omit<Health, 'degraded'> & { degraded?: boolean | undefined }
   tolerance?: FailureTolerance | undefined
   balancing?: BalancingProgress | undefined
   damage?: DamageStatus | undefined
+  backup?: proto.BackupStatus | undefined
 }
 
 export type DamageStatus = proto.DamageStatus

@@ -129,7 +129,10 @@ export class UserAdmin {
     const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: this.#usersMax })
     if (isOverLimit) throw this.#overLimit(tenant, 1)
     if (conflicts.length === 0) return { ...infoOf(user), active: this.#active }
-    throw new BrokerError('CONFLICT', `The user "${input.name}" already exists in tenant "${tenant}"`)
+    throw new BrokerError(
+      'CONFLICT',
+      `The user "${input.name}" already exists in tenant "${tenant}": change it with \`flockmq users set\` or \`flockmq users passwd\``,
+    )
   }
 
   /** Sets the given fields of a user, and keeps the others. */

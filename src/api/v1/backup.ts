@@ -1,11 +1,13 @@
 import { type BackupDownloadParts, downloadBackup } from '../../admin/backup/download.ts'
-import { encodePage } from '../../admin/backup/pages.ts'
+import type { BackupFreshness } from '../../admin/backup/freshness.ts'
+import { encodePage, ORIGIN_HEADERS } from '../../admin/backup/pages.ts'
 import type { BackupScope } from '../../admin/backup/stage.ts'
 import { civilNow, formatCivil } from '../../base/civil-time.ts'
 import type { TenantId } from '../../base/ids.ts'
-import { downloadRoute, type Scope } from '../define-route.ts'
+import { downloadRoute, route, type Scope } from '../define-route.ts'
 import type { ApiRequest } from '../index.ts'
-import { choice, field } from '../schema.ts'
+import { choice, field, object, refine } from '../schema.ts'
+import { BACKUP_STATUS } from './cluster-schemas.ts'
 
 const after = field('string', 'The cursor from the previous page. Omit it for the first page.')
 const history = choice(['true', 'false'], {
@@ -38,15 +40,35 @@ export function backupRoutes(parts: BackupDownloadParts) {
       query: { after, history },
       result: page,
       download: async (request) => {
-        return {
-          body: encodePage(
-            await parts.pages.page(scopeOf(request, request.query.history), request.query.after ?? null),
-          ),
-        }
+        const read = await parts.pages.page(scopeOf(request, request.query.history), request.query.after ?? null)
+        const { id, foundedMs } = read.origin!
+        const headers = { [ORIGIN_HEADERS.id]: id, [ORIGIN_HEADERS.foundedMs]: String(foundedMs) }
+        return { body: encodePage(read), headers }
       },
     }),
   ]
   return [...routesUnder('', 'the cluster'), ...routesUnder('/tenants/{tenant}', 'one tenant')]
+}
+
+export function backupTimeRoutes(freshness: BackupFreshness) {
+  return [
+    route('POST /backup/attempt', {
+      tag: 'backup',
+      summary: 'Record that a scheduled backup of the cluster is starting.',
+      result: BACKUP_STATUS,
+      handle: () => freshness.recordAttempt().then(() => freshness.status()),
+    }),
+    route('POST /backup/success', {
+      tag: 'backup',
+      summary: 'Record that a backup of the whole cluster has been stored and verified.',
+      body: object({
+        cluster: refine(field('string', "The cluster id in the backup's header."), { maxLength: 64 }),
+        ageMs: refine(field('number', 'The time since the backup began.'), { minimum: 0 }),
+      }),
+      result: BACKUP_STATUS,
+      handle: ({ body }) => freshness.recordSuccess(body.cluster, body.ageMs).then(() => freshness.status()),
+    }),
+  ]
 }
 
 function scopeOf(

@@ -20,6 +20,18 @@ const TOLERANCE = object({
   nodeFailures: field('integer', 'How many more nodes may fail, whichever they are, before a range loses its quorum.'),
   limitedBy: list(TEXT, 'The ranges that are closest to losing their quorum, at most 10.'),
   rangesWithoutQuorum: COUNT,
+  zones: Type.Optional(
+    object({
+      count: field('integer', 'Zones that have a node, up or down. `zones` is absent if no node has a zone.'),
+      failures: field('integer', 'How many whole zones may fail, whichever they are, before a range loses its quorum.'),
+      limitedBy: list(TEXT, 'The ranges that tolerate the fewest zone failures, at most 10.'),
+      nodesWithoutZone: list(TEXT, 'Up to 10 voters that have no zone. They count as failing with each zone.'),
+    }),
+  ),
+})
+export const BACKUP_STATUS = object({
+  lastSuccess: orNull('string', 'When the last verified backup of the whole cluster began, in ISO 8601.'),
+  lastAttempt: orNull('string', 'When the last scheduled backup of the whole cluster began, in ISO 8601.'),
 })
 const DAMAGE = object({
   state: field('string', '`waiting`, `rebuilding`, `repaired` or `last-copy`.'),
@@ -46,7 +58,7 @@ export const STATUS = partial(
     listeners: list(object({ name: TEXT, type: TEXT, address: TEXT })),
     health: partial({ ready: FLAG, reasons: REASONS }, { degraded: FLAG, draining: FLAG }),
   },
-  { tolerance: TOLERANCE, balancing: BALANCING, damage: DAMAGE },
+  { tolerance: TOLERANCE, balancing: BALANCING, damage: DAMAGE, backup: BACKUP_STATUS },
 )
 
 const NODE = {

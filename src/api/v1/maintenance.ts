@@ -1,6 +1,7 @@
 import { Type } from '@sinclair/typebox'
 import type { Drain } from '../../admin/maintenance/drain.ts'
 import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
+import type { StopPermission } from '../../admin/maintenance/stop-permission.ts'
 import { LOG_LEVELS } from '../../base/logging.ts'
 import { route } from '../define-route.ts'
 import { choice, field, list, object, TEXT } from '../schema.ts'
@@ -17,13 +18,20 @@ const DRAIN = object({
   quorumAtRisk: Type.Optional(
     list(
       field('string'),
-      'Ranges (at most 10 are listed) that would lose their quorum if this node and all other drained nodes stopped.',
+      'Ranges (at most 10 are listed) that would lose their quorum if this node stopped, with all nodes that are drained or have reserved a stop.',
     ),
   ),
 })
+const STOP_CHECK = object({
+  node: field('string'),
+  safe: field('boolean', 'Whether the node may stop.'),
+  ranges: list(TEXT, 'The ranges that need the node for their quorum, at most 10.'),
+  reserved: field('boolean', 'Whether the cluster has recorded the permission. That needs its gate, and a quorum.'),
+  error: Type.Optional(field('string', 'Why the permission could not be recorded. Repeat the request.')),
+})
 
-/** Routes for node maintenance: log levels and draining. */
-export function maintenanceRoutes(levels: LogLevels, drain: Drain) {
+/** Routes for node maintenance: log levels, draining and the permission to stop. */
+export function maintenanceRoutes(levels: LogLevels, drain: Drain, stopPermission: StopPermission) {
   return [
     route('GET /log-level', {
       tag: 'cluster',
@@ -68,6 +76,13 @@ export function maintenanceRoutes(levels: LogLevels, drain: Drain) {
       summary: 'Cancel a drain, so that the node accepts clients again.',
       result: DRAIN,
       handle: ({ params }) => drain.cancel(params.node),
+    }),
+    route('POST /stop-reservation', {
+      tag: 'cluster',
+      summary:
+        'Reserve permission to stop the node that receives the request, for two minutes, unless a quorum needs it.',
+      result: STOP_CHECK,
+      handle: () => stopPermission.request(),
     }),
   ]
 }

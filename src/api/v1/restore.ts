@@ -1,10 +1,11 @@
 import type { TProperties } from '@sinclair/typebox'
 import { BLOCK_BYTES_MAX, type RecordFormat } from '../../admin/backup/format/index.ts'
+import { RESTORE_PHASES, RESTORE_TENANTS_MAX, type RestoreControl } from '../../admin/backup/restore/control.ts'
 import { OUTCOMES } from '../../admin/backup/restore/report.ts'
 import { BATCH_RECORDS_MAX, restoreBatch } from '../../admin/backup/restore/restore.ts'
 import type { RestoreParts } from '../../admin/backup/stage.ts'
 import { route } from '../define-route.ts'
-import { choice, field, list, object, refine } from '../schema.ts'
+import { choice, field, list, nullable, object, refine } from '../schema.ts'
 
 const flag = (description: string) => choice(['true', 'false'], { type: 'string', description })
 const texts = (description: string) => list(field('string'), description)
@@ -70,4 +71,45 @@ export function restoreRoute(parts: RestoreParts) {
         replaceFirstUser: query.replaceFirstUser === 'true',
       }),
   })
+}
+
+const RESTORE_STATE = object({
+  isEnabled: field(
+    'boolean',
+    'False while an upgrade keeps the feature gate `restore-barrier` closed. Nothing is refused then.',
+  ),
+  unreachable: texts('The nodes that have not confirmed the change. They apply it when they catch up.'),
+  refusals: texts('What this node refuses now because of restores.'),
+})
+
+export function restorePhaseRoutes(control: RestoreControl) {
+  return [
+    route('PUT /restores/{backup}', {
+      tag: 'backup',
+      summary: "Set the phase of a restore, which decides whether its tenants' clients and publishes are refused.",
+      params: { backup: field('string', "The id in the backup's header.") },
+      body: object(
+        {
+          phase: choice(RESTORE_PHASES, {
+            type: 'string',
+            description:
+              '`checking` refuses new clients, and `writing` also publishes. `abandoned` ends a restore that has not been `writing`. `finished` ends any, and the wait of `node.awaitRestore`.',
+          }),
+          tenants: nullable(
+            refine(list(field('string')), { maxItems: RESTORE_TENANTS_MAX }),
+            'The tenants, or null for all.',
+          ),
+        },
+        { additionalProperties: false },
+      ),
+      result: RESTORE_STATE,
+      handle: ({ params, body }) => control.advance(params.backup, body.phase, body.tenants),
+    }),
+    route('DELETE /restores', {
+      tag: 'backup',
+      summary: 'Give up all unfinished restores and the wait of `node.awaitRestore`, so that clients are admitted.',
+      result: RESTORE_STATE,
+      handle: () => control.cancel(),
+    }),
+  ] as const
 }

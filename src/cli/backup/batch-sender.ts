@@ -94,31 +94,45 @@ export class BatchSender {
       redirectBacklog: option === 'redirectBacklog' && redirectBacklog.length > 0 ? redirectBacklog.join(',') : null,
     }
     const request = { to: 'restore', params: { backup }, query, body: block, msMax: REQUEST_MS_MAX }
-    const untilMs = performance.now() + retryMsMax
-    for (let attempt = 0; ; attempt++) {
-      try {
-        this.report.merge(await apiRequestTo(target, 'POST /restore/{backup}', request))
-        this.#wasReached = true
-        return onSent(records)
-      } catch (error) {
-        if (this.#stopped.signal.aborted || !this.#mayRetry(error)) throw error
-        if (performance.now() >= untilMs) {
-          throw new CommandError(
-            EXIT.failed,
-            `No progress for ${retryMsMax / 1000} s (--timeout): ${errorMessage(error)}`,
-          )
-        }
-        if (attempt === SILENT_RETRIES) onRetry(`${errorMessage(error)}; retrying`)
-      }
-      await delay(RETRY_DELAY_MS, undefined, { signal: this.#stopped.signal })
-    }
+    const retry = { retryMsMax, onRetry, wasReached: () => this.#wasReached, signal: this.#stopped.signal }
+    this.report.merge(await withRetries(retry, () => apiRequestTo(target, 'POST /restore/{backup}', request)))
+    this.#wasReached = true
+    onSent(records)
   }
+}
 
-  #mayRetry(error: unknown): boolean {
-    const { status, code } = ((error as Error).cause ?? {}) as Partial<Problem>
-    // The request failed without an HTTP status. Retry it only if the cause is a network error (one that has a `code`)
-    // and the node has responded to an earlier request.
-    if (status === undefined) return code !== undefined && this.#wasReached
-    return status >= 503 || RETRIED_CODES.includes(code ?? '')
+interface RetryOptions extends Pick<BatchSenderOptions, 'retryMsMax' | 'onRetry'> {
+  wasReached(): boolean
+  signal?: AbortSignal
+}
+
+/** Repeats a request of a restore while it fails temporarily. */
+export async function withRetries<Result>(
+  { retryMsMax, onRetry, wasReached, signal }: RetryOptions,
+  request: () => Promise<Result>,
+): Promise<Result> {
+  const untilMs = performance.now() + retryMsMax
+  for (let attempt = 0; ; attempt++) {
+    try {
+      return await request()
+    } catch (error) {
+      if (signal?.aborted || !mayRetry(error, wasReached())) throw error
+      if (performance.now() >= untilMs) {
+        throw new CommandError(
+          EXIT.failed,
+          `No progress for ${retryMsMax / 1000} s (--timeout): ${errorMessage(error)}`,
+        )
+      }
+      if (attempt === SILENT_RETRIES) onRetry(`${errorMessage(error)}; retrying`)
+    }
+    await delay(RETRY_DELAY_MS, undefined, { signal })
   }
+}
+
+function mayRetry(error: unknown, wasReached: boolean): boolean {
+  const { status, code } = ((error as Error).cause ?? {}) as Partial<Problem>
+  // The request failed without an HTTP status. Retry it only if the cause is a network error (one that has a `code`)
+  // and the node has responded to an earlier request.
+  if (status === undefined) return code !== undefined && wasReached
+  return status >= 503 || RETRIED_CODES.includes(code ?? '')
 }

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { type BackupPage, decodePage } from '../../admin/backup/pages.ts'
+import { type BackupPage, decodePage, ORIGIN_HEADERS } from '../../admin/backup/pages.ts'
 import type { Problem } from '../../api/problems.ts'
 import { errorMessage } from '../../base/errors.ts'
 import { readBounded } from '../../base/io/bounded-read.ts'
@@ -24,12 +24,12 @@ export interface PageClientOptions {
   onRetry(message: string): void
 }
 
+/** Far above the size of a page, which the node limits. It only stops a server that is not FlockMQ. */
+const PAGE_BYTES_MAX = 256 * 1024 * 1024
 /**
  * The timeout for fetching one page of a backup. It is longer than the node's own timeout for reading from storage, so
  * that the user sees the node's error instead of a bare timeout.
  */
-/** Far above the size of a page, which the node limits. It only stops a server that is not FlockMQ. */
-const PAGE_BYTES_MAX = 256 * 1024 * 1024
 const REQUEST_MS_MAX = 20_000
 const DISCOVERY_MS_MAX = 3_000
 const RETRY_DELAY_MS = 500
@@ -41,6 +41,11 @@ export class PageClient {
 
   constructor(options: PageClientOptions) {
     this.#options = options
+  }
+
+  /** The node that served the last page. */
+  get target(): Target {
+    return this.#options.targets[this.#current]!
   }
 
   async read(cursor: string | null): Promise<BackupPage> {
@@ -92,11 +97,12 @@ export class PageClient {
         { to: 'read the backup', scope: tenant, query: { after: cursor, history: withHistory ? null : 'false' } },
         attempt.signal,
       )
-      return decodePage(
-        await readBounded(response, PAGE_BYTES_MAX).catch((error) => {
-          throw new CommandError(EXIT.failed, `The response of ${target.api} was cut off: ${errorMessage(error)}`)
-        }),
-      )
+      const bytes = await readBounded(response, PAGE_BYTES_MAX).catch((error) => {
+        throw new CommandError(EXIT.failed, `The response of ${target.api} was cut off: ${errorMessage(error)}`)
+      })
+      const { [ORIGIN_HEADERS.id]: id, [ORIGIN_HEADERS.foundedMs]: founded } = response.headers
+      const origin = typeof id === 'string' ? { id, foundedMs: Number(founded) || 0 } : undefined
+      return { origin, ...decodePage(bytes) }
     } finally {
       clearTimeout(timer)
       signal.removeEventListener('abort', abort)

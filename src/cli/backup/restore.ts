@@ -17,6 +17,7 @@ import { type Target, targetOf } from '../target.ts'
 import { BacklogFilter } from './backlog-filter.ts'
 import { BatchSender } from './batch-sender.ts'
 import { openVerified, type VerifiedBackup } from './input.ts'
+import { BARRIER_ADVICE, cancelRestores, RestorePhases } from './restore-phases.ts'
 import { formatContents, formatProgress, listedTypes } from './summary.ts'
 
 export interface RestoreFlags extends ShowFlags {
@@ -26,6 +27,8 @@ export interface RestoreFlags extends ShowFlags {
   redirectBacklog?: string[]
   startConnectors?: boolean
   publishOverdue?: boolean
+  keepServing?: boolean
+  cancel?: boolean
   timeout: number
   quiet?: boolean
 }
@@ -40,6 +43,7 @@ interface Run {
   /** The connectors of `--redirect-backlog`, as `TENANT/NAME`. */
   redirectBacklog: string[]
   replaceFirstUser: boolean
+  phases: RestorePhases
 }
 
 /**
@@ -57,7 +61,12 @@ const CONFLICT_ADVICE =
  * Runs `flockmq restore`: verifies the backup file, checks that the cluster can accept it, and then restores it. A
  * `file` of `-` means standard input.
  */
-export async function restore(file: string, flags: RestoreFlags): Promise<number> {
+export async function restore(file: string | undefined, flags: RestoreFlags): Promise<number> {
+  if (flags.cancel) {
+    if (file === undefined && !flags.dryRun && flags.tenant === undefined) return await cancelRestores(flags)
+    throw new CommandError(EXIT.usage, '--cancel ends all restores, and takes no file, --tenant or --dry-run')
+  }
+  if (file === undefined) throw new CommandError(EXIT.usage, "missing required argument 'file'")
   if (file === '-' && process.stdin.isTTY) {
     throw new CommandError(EXIT.usage, 'A backup is binary: redirect standard input, or name a file')
   }
@@ -94,25 +103,43 @@ export async function restore(file: string, flags: RestoreFlags): Promise<number
     if (unknown !== undefined) {
       throw new CommandError(EXIT.usage, `--redirect-backlog: the backup has no connector "${unknown}"`)
     }
+    const contents = collector.result()
+    const { header } = backup.summary
+    const phases = new RestorePhases({
+      target,
+      backup: header.id,
+      refused: flags.keepServing ? [] : refusedTenants(backup.summary.counts, contents),
+      covered: header.tenant === null ? null : [header.tenant],
+      retryMsMax: flags.timeout * 1000,
+    })
     const run = {
       format,
       backup,
       target,
       flags,
       progress,
-      contents: collector.result(),
+      contents,
+      phases,
       redirectBacklog,
       replaceFirstUser: false,
     }
     const { hasOnlyFirstUser } = await send(run, 'probe')
-    return await checkAndWrite({ ...run, replaceFirstUser: hasOnlyFirstUser && flags.onConflict === 'fail' })
+    const proceed = () => checkAndWrite({ ...run, replaceFirstUser: hasOnlyFirstUser && flags.onConflict === 'fail' })
+    return await (flags.dryRun ? proceed() : phases.around(proceed))
   } finally {
     await backup.close()
   }
 }
 
+/** Returns the tenants whose clients must wait, or null for all. Settings and users alone are no reason to wait. */
+function refusedTenants(counts: RecordCounts, { tenants, hasMoreTenants }: BackupContents): string[] | null {
+  const hasData = Object.entries(counts).some(([type, count]) => count > 0 && type !== 'setting' && type !== 'row')
+  if (!hasData) return []
+  return hasMoreTenants ? null : tenants
+}
+
 async function checkAndWrite(run: Run): Promise<number> {
-  const { flags, backup, contents } = run
+  const { flags, backup, contents, phases } = run
   const mustNotConflict = flags.onConflict === 'fail'
   let report = await send(run, flags.dryRun || mustNotConflict ? 'dry-run' : 'validate')
   if (!flags.dryRun) {
@@ -121,8 +148,10 @@ async function checkAndWrite(run: Run): Promise<number> {
       throw new CommandError(EXIT.failed, lines.join('\n'))
     }
     report = await send(run, 'write').catch((error) => {
-      throw new CommandError(EXIT.failed, `${errorMessage(error)}\nThe restore is incomplete. Run it again to continue`)
+      const lines = [errorMessage(error), 'The restore is incomplete. Run it again to continue']
+      throw new CommandError(EXIT.failed, [...lines, ...(phases.leavesBarrier ? [BARRIER_ADVICE] : [])].join('\n'))
     })
+    report.warnings.push(...phases.refusals)
   }
   const result = { header: backup.summary.header, dryRun: flags.dryRun === true, contents, ...report }
   if (flags.json || !flags.quiet) show(flags, result, () => formatReport(report, run))
@@ -169,6 +198,7 @@ async function send(run: Run, pass: Pass): Promise<RestoreReport> {
       await sender.flush()
       return sender.report
     }
+    if (pass === 'write') await run.phases.enter('writing')
     const backlogs = new BacklogFilter(format, sender.report)
     const batcher = new RestoreBatcher(format)
     let left = total
@@ -189,7 +219,12 @@ async function send(run: Run, pass: Pass): Promise<RestoreReport> {
         if (backlogs.keeps(record)) for (const batch of batcher.add([record])) await sender.send(batch)
       }
     }
-    for (const batch of batcher.finish()) await sender.send(batch)
+    const last = [...batcher.finish()]
+    for (const batch of last) if (batch.stage !== 'token') await sender.send(batch)
+    await sender.flush()
+    // The tokens may lock this command out, so the clients are admitted first.
+    if (pass === 'write') await run.phases.enter('finished')
+    for (const batch of last) if (batch.stage === 'token') await sender.send(batch)
     await sender.flush()
     return sender.report
   } finally {

@@ -29,9 +29,14 @@ export function formatProgress({ types }: RecordFormat, { bytes, counts }: Backu
   return `${formatBytes(bytes)}: ${counts.session} sessions, ${counts.queued} queued, ${counts.retained} retained${others.join('')}`
 }
 
+export function formatScope({ tenant }: BackupHeader): string {
+  return tenant === null ? 'whole cluster' : `tenant ${tenant}`
+}
+
 export function formatSummary(format: RecordFormat, { header, counts, bytes, checksum }: BackupSummary): string {
   return formatTable([
-    ['scope', header.tenant === null ? 'whole cluster' : `tenant ${header.tenant}`],
+    ['scope', formatScope(header)],
+    ...(header.cluster === undefined ? [] : [['cluster', header.cluster]]),
     ['created', `${new Date(header.createdAtMs).toISOString()} by ${header.source}`],
     ['size', formatBytes(bytes)],
     ['checksum', checksum],
@@ -45,7 +50,7 @@ export function formatContents(header: BackupHeader, contents: BackupContents): 
   const wide = Object.entries(clusterWide).flatMap(([kind, count]) => (count > 0 ? [`${kind}: ${count}`] : []))
   const scope = formatTable([
     ...(isSalvaged(header) ? [['salvaged', 'may lack data or have outdated permissions: see its report']] : []),
-    ['scope in the header', header.tenant === null ? 'whole cluster' : `tenant ${header.tenant}`],
+    ['scope in the header', formatScope(header)],
     ['tenants', `${tenants.join(', ') || 'none'}${hasMoreTenants ? ' and more' : ''}`],
     ['cluster-wide records', wide.join(', ') || 'none'],
     ['API tokens', String(tokens.length + moreTokens || 'none')],

@@ -4,12 +4,14 @@ import { ContentsCollector } from '../../admin/backup/scope.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { CommandError, EXIT } from '../exit.ts'
-import { show } from '../output.ts'
+import { type ShowFlags, show } from '../output.ts'
 import { Progress } from '../progress.ts'
+import { targetOf } from '../target.ts'
+import { recordSuccess } from './record.ts'
 import { formatContents, formatProgress, formatSummary, isSalvaged } from './summary.ts'
 
-/** Checks a backup without a running node. @param file `-` for standard input */
-export async function verify(file: string, flags: { json?: boolean; quiet?: boolean }): Promise<number> {
+/** Checks a backup. Only `record` needs a running node. @param file `-` for standard input */
+export async function verify(file: string, flags: ShowFlags & { quiet?: boolean; record?: boolean }): Promise<number> {
   const name = file === '-' ? 'standard input' : `"${file}"`
   const source = file === '-' ? process.stdin : createReadStream(file, { highWaterMark: BLOCK_BYTES })
   const progress = new Progress(flags.quiet)
@@ -24,6 +26,7 @@ export async function verify(file: string, flags: { json?: boolean; quiet?: bool
       throw new CommandError(EXIT.failed, `Cannot read ${name}: ${describeFileError(error)}`)
     })
     .finally(() => progress.end())
+  if (flags.record) await recordSuccess(targetOf(flags), summary.header)
   const contents = collector.result()
   const verdict = isSalvaged(summary.header) ? 'The file is intact.' : 'The backup is complete and intact.'
   const text = () => `${verdict}\n${formatSummary(format, summary)}\n${formatContents(summary.header, contents)}`

@@ -32,7 +32,7 @@ export function addMaintenanceCommands(program: Command, finish: (exitCode: numb
     .action(async (node, flags) => finish(await drain(node, flags)))
   withNode(program.command('safe-to-stop'))
     .description('Check that no range with three or more voters loses its quorum if this node stops.')
-    .option('--wait', 'wait until the node can be stopped')
+    .option('--wait', 'wait until the node can be stopped, and reserve that permission for two minutes')
     .option('--while-resolves <name>', 'with --wait: stop waiting when this DNS name has had no address for 8 s')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq safe-to-stop --wait && flockmq drain && flockmq stop'))
@@ -70,7 +70,7 @@ async function drain(given: string | undefined, flags: DrainFlags): Promise<numb
 function formatDrain({ node, draining, connections, leaders, quorumAtRisk = [] }: DrainInfo): string {
   if (!draining) return `${node} is not draining and accepts clients`
   if (connections + leaders === 0 && quorumAtRisk.length > 0) {
-    const cause = 'too few other voters are up and not drained'
+    const cause = 'too few other voters are up, and neither drained nor about to stop'
     return `${node} has no clients, but stopping it leaves ${quorumAtRisk.join(', ')} without a quorum: ${cause}`
   }
   if (connections + leaders === 0) return `${node} is drained and can be stopped`

@@ -23,7 +23,9 @@ export async function members(flags: WatchFlags): Promise<number> {
 /** Prints one member and its status. @param node name or id */
 export async function showMember(node: string, flags: ShowFlags): Promise<number> {
   const { members: all } = await apiRequest(flags, 'GET /members', { to: 'list the members' })
-  const named = resolveMembers(all, node)
+  const found = resolveMembers(all, node)
+  // A node that has replaced another shares its name with it.
+  const named = found.length > 1 ? found.filter(({ state }) => state !== 'left') : found
   if (named.length > 1)
     throw new CommandError(EXIT.failed, `${named.length} nodes are named "${node}": use the node id`)
   const member = await apiRequest(flags, 'GET /members/{id}', {
@@ -69,7 +71,14 @@ function row(member: Member, nowMs: number): string[] {
   const { name, id, since, address, rpc, version, zone, roles, incarnation, self } = member
   const age = formatAge(nowMs - Date.parse(since))
   return [
-    ...[`${name}${self ? '*' : ''}`, id.slice(0, ID_PREFIX_LENGTH), shownState(member), age, address, rpc ?? '-'],
-    ...[version, zone ?? '-', roles.join(','), String(incarnation)],
+    ...[
+      `${name}${self ? '*' : ''}`,
+      id.slice(0, ID_PREFIX_LENGTH),
+      shownState(member),
+      age,
+      address || '-',
+      rpc ?? '-',
+    ],
+    ...[version || '-', zone ?? '-', roles.join(',') || '-', String(incarnation)],
   ]
 }

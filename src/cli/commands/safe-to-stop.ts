@@ -1,6 +1,8 @@
 import { lookup } from 'node:dns/promises'
 import { setTimeout as delay } from 'node:timers/promises'
-import type { RangeInfo } from '../../admin/ranges/views.ts'
+import { rangesNeeding, type StopCheck } from '../../admin/maintenance/stop-check.ts'
+import type { Problem } from '../../api/problems.ts'
+import { CERTIFICATE_PART } from '../../base/health.ts'
 import { apiRequest } from '../api-client.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ShowFlags, show } from '../output.ts'
@@ -8,19 +10,21 @@ import { fetchRanges } from './ranges.ts'
 
 export type SafeToStopFlags = ShowFlags & { wait?: boolean; whileResolves?: string }
 
-interface StopCheck {
-  node: string
-  safe: boolean
-  /** The ranges that need this node for their quorum, at most 10. */
-  ranges: string[]
+interface Verdict extends StopCheck {
+  /** Why the node's `rpc.tls` files would keep it from rejoining. */
+  certificate?: string
 }
 
 const POLL_MS = 2_000
 /** A wait ends after this many failed checks in a row, or this many lookups in a row that find no address. */
 const FAILURES_MAX = 5
-const LISTED_MAX = 10
+/** A reservation queries all nodes twice and writes the cluster metadata, and each step can wait for a timeout. */
+const RESERVE_MS_MAX = 60_000
 
-/** Reports whether the node can stop without taking a range's quorum with it, and optionally waits until it can. */
+/**
+ * Reports whether the node can stop without taking a range's quorum with it, and could rejoin afterwards. With `--wait`,
+ * it waits until the node can, and reserves that permission.
+ */
 export async function safeToStop(flags: SafeToStopFlags): Promise<number> {
   const { wait = false, whileResolves } = flags
   if (whileResolves !== undefined && !wait) throw new CommandError(EXIT.usage, '--while-resolves needs --wait')
@@ -29,7 +33,8 @@ export async function safeToStop(flags: SafeToStopFlags): Promise<number> {
   let misses = 0
   for (;;) {
     try {
-      const result = await check(flags)
+      const checked = await check(flags)
+      const result = wait && checked.safe ? await reserve(flags, checked) : checked
       failures = 0
       if (shown !== format(result)) show(flags, result, format)
       shown = format(result)
@@ -46,25 +51,26 @@ export async function safeToStop(flags: SafeToStopFlags): Promise<number> {
   }
 }
 
-async function check(flags: ShowFlags): Promise<StopCheck> {
-  const { hostId } = await apiRequest(flags, 'GET /status', { to: 'get the node id' })
+async function check(flags: ShowFlags): Promise<Verdict> {
+  const { hostId, health } = await apiRequest(flags, 'GET /status', { to: 'get the node id' })
   const drain = await apiRequest(flags, 'GET /drain/{node}', { to: 'check the quorums', params: { node: hostId } })
-  const all = (await fetchRanges(flags, null)).ranges
-  const ranges = all.filter((range) => needsNode(range, drain)).map(({ id }) => id)
-  return { node: drain.node, safe: ranges.length === 0, ranges: ranges.slice(0, LISTED_MAX) }
+  const ranges = rangesNeeding((await fetchRanges(flags, null)).ranges, drain)
+  const result = { node: drain.node, safe: ranges.length === 0, ranges, reserved: false }
+  const certificate = health.reasons.find(({ part }) => part === CERTIFICATE_PART)
+  return certificate === undefined ? result : { ...result, safe: false, certificate: certificate.message }
 }
 
-/**
- * True if the range has a quorum, but its other voters do not form one: too many are down, behind or draining. Waiting
- * cannot help a range that has already lost its quorum, or that has fewer than three voters, so those do not count.
- */
-function needsNode({ id, replicas }: RangeInfo, node: { id: string; quorumAtRisk?: readonly string[] }): boolean {
-  const voters = replicas.filter(({ kind }) => kind === 'voter')
-  const quorum = Math.floor(voters.length / 2) + 1
-  const running = voters.filter(({ role, halted }) => role !== null && halted === null)
-  if (voters.length < 3 || running.length < quorum || !running.some((voter) => voter.id === node.id)) return false
-  const current = running.filter((voter) => voter.id !== node.id && voter.note === 'ok')
-  return current.length < quorum || node.quorumAtRisk?.includes(id) === true
+/** Reserves the stop. With a node of an older release, or a token that may only read, the check alone decides. */
+async function reserve(flags: ShowFlags, checked: StopCheck): Promise<StopCheck> {
+  try {
+    return await apiRequest(flags, 'POST /stop-reservation', { to: 'reserve the stop', msMax: RESERVE_MS_MAX })
+  } catch (error) {
+    const { status } = ((error as Error).cause ?? {}) as Partial<Problem>
+    if (status !== 403 && status !== 404) throw error
+    const cause = status === 403 ? 'the API token lacks the role operate' : 'the node runs an older release'
+    process.stderr.write(`The stop is not reserved, because ${cause}: stop one node at a time\n`)
+    return checked
+  }
 }
 
 /** False if the lookup itself fails, so that a DNS outage does not end a wait. */
@@ -75,8 +81,10 @@ function hasNoAddress(name: string): Promise<boolean> {
   )
 }
 
-function format({ node, safe, ranges }: StopCheck): string {
+function format({ node, safe, ranges, error, certificate }: Verdict): string {
   if (safe) return `${node} can be stopped\n`
-  const cause = 'other voters are down, behind or draining; `flockmq ranges` shows them'
+  if (certificate !== undefined) return `${node} could not rejoin after a restart. ${certificate}\n`
+  if (error !== undefined) return `Cannot reserve the stop of ${node}: ${error}\n`
+  const cause = 'other voters are down, behind, draining or about to stop; `flockmq ranges` shows their state'
   return `Stopping ${node} leaves ${ranges.join(', ')} without a quorum: ${cause}\n`
 }

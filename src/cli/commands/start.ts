@@ -1,13 +1,16 @@
 import { join } from 'node:path'
+import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
 import type { ConfigSource, RunningNode } from '../../node/contract.ts'
 import { LOG_FILE, openDataDirectory } from '../../node/data-dir/data-dir.ts'
 import type { DirectoryLock } from '../../node/data-dir/lock.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
+import { withKubernetesZone } from '../../node/kubernetes-zone.ts'
 import { version } from '../../node/version.ts'
 import { notifyParent } from '../daemon.ts'
-import { EXIT } from '../exit.ts'
+import { nodeListeningAt } from '../default-ports.ts'
+import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, configSourceOf } from '../load-config.ts'
 import { startLogRotation } from '../log-file.ts'
 import { describeFailure, printFailure } from '../report-error.ts'
@@ -28,18 +31,30 @@ export async function start(flags: ConfigFlags): Promise<number> {
     return exitCode
   } catch (error) {
     dataDir.lock.release()
-    throw error
+    throw (await runningNodeError(error, configSource.initial.config)) ?? error
   }
 }
 
+/** If a port is in use because another node has the same ports, says so: changing only that port would not help. */
+async function runningNodeError(error: unknown, { api }: Config): Promise<CommandError | null> {
+  const url = isAddressInUse(error) ? await nodeListeningAt(api) : null
+  if (url === null) return null
+  const advice = 'Use that node, stop it with `flockmq stop`, or start several nodes with `flockmq cluster`'
+  return new CommandError(EXIT.failed, `A FlockMQ node is already running at ${url}. ${advice}\n${errorMessage(error)}`)
+}
+
+function isAddressInUse(error: unknown): boolean {
+  if (!(error instanceof Error)) return false
+  return (error as NodeJS.ErrnoException).code === 'EADDRINUSE' || isAddressInUse(error.cause)
+}
+
 async function runNode(
-  configSource: ConfigSource,
+  configured: ConfigSource,
   dataDir: ReturnType<typeof openDataDirectory>,
   startedMs: number,
 ): Promise<number> {
-  const { config, warnings } = configSource.initial
   const { createLogger } = await import('../../telemetry/logging.ts')
-  const log = createLogger(config.log)
+  const log = createLogger(configured.initial.config.log)
   // Ignore write errors on standard output. The log is written there, and a failed log write must not stop the node.
   // See createLogger.
   process.stdout.removeAllListeners('error').on('error', () => {})
@@ -51,6 +66,8 @@ async function runNode(
     started = resolve
   })
   const stopRequested = watchSignals(log, running)
+  const configSource = await withKubernetesZone(configured, process.env, dataDir.path, log)
+  const { config, warnings } = configSource.initial
   warnAboutEnvironment(config, dataDir.lock, log)
   for (const warning of warnings) log.warn({}, `Configuration: ${warning}`)
   const { startNode } = await import('../../node/index.ts')

@@ -1,12 +1,13 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../api-client/client.ts'
+import { errorMessage } from '../../base/errors.ts'
 import type { Health } from '../../base/health.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
-import { getJson } from '../api-client.ts'
-import { findTarget } from '../default-ports.ts'
+import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
+import { type FoundTarget, findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
-import { formatLine } from '../table.ts'
+import { formatAge, formatLine } from '../table.ts'
 import { type NodeFlags, requireHolder, type Target } from '../target.ts'
 
 type NodeStatus = Result<'GET /status'>
@@ -40,35 +41,48 @@ interface Status {
   reasons: Health['reasons']
   /** The node's detailed status. Empty if that request failed, for example without a valid token. */
   details: Partial<NodeStatus>
+  /** Why a node that reported its readiness gave no details. */
+  detailsError?: string
 }
 
 /** Prints the readiness, cluster and listeners of a node. */
 export async function status(flags: NodeFlags & { json?: boolean }): Promise<number> {
-  const found = await fetchStatus(await findTarget(flags))
+  const found = await fetchStatus(await findTarget({ ...flags, isTokenOptional: true }))
   process.stdout.write(flags.json ? `${JSON.stringify(found, null, 2)}\n` : formatStatus(found))
   return found.ready ? EXIT.ok : EXIT.notReady
 }
 
-async function fetchStatus(target: Target): Promise<Status> {
+async function fetchStatus(target: FoundTarget): Promise<Status> {
   const { pid, api } = target
   const unreachable = (message: string): Status => {
     return { pid, api, ready: false, degraded: false, reasons: [{ part: 'api', message }], details: {} }
   }
   if (api === '') return unreachable('the node is still starting')
   try {
-    const health = (await getJson(target, '/readyz')) as Health
-    const details = await getJson(target, '/api/v1/status').catch(() => ({}))
-    const { ready, degraded = false, reasons } = health
-    return { pid, api, ready, degraded, reasons, details: details as Partial<NodeStatus> }
+    const isLocal = pid !== null || target.defaultMqttUrl !== undefined
+    const { ready, degraded = false, reasons } = await getReadiness(target, isLocal)
+    return { pid, api, ready, degraded, reasons, ...(await fetchDetails(target)) }
   } catch (error) {
-    return unreachable(`${api} is unreachable: ${(error as Error).message}`)
+    return unreachable(`${api} is unreachable: ${errorMessage(error)}`)
   }
 }
 
-function formatStatus({ pid, api, ready, degraded, reasons, details }: Status): string {
+async function fetchDetails(target: Target): Promise<Pick<Status, 'details' | 'detailsError'>> {
+  const tokenHint = "pass the node's configuration with -c, or a token with --token-file or FLOCKMQ_API_TOKEN"
+  try {
+    return {
+      details: await apiRequestTo(target, 'GET /status', { to: 'get the details', msMax: HTTP_MS_MAX, tokenHint }),
+    }
+  } catch (error) {
+    return { details: {}, detailsError: errorMessage(error) }
+  }
+}
+
+function formatStatus({ pid, api, ready, degraded, reasons, details, detailsError }: Status): string {
   const own = pid === null ? '' : `, pid ${pid}`
   const state = degraded ? 'ready (degraded)' : ready ? 'ready' : 'not ready'
-  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}`
+  const missing = detailsError === undefined ? '' : `  ${formatLine(detailsError)}`
+  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${missing}`
 }
 
 /** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */
@@ -81,7 +95,9 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
     lines.push(`  cluster    ${name} (${id ?? 'not formed yet'}), ${counts}`)
   }
   if (tolerance !== undefined && cluster?.id !== null) lines.push(`  tolerates  ${formatTolerance(tolerance)}`)
+  if (tolerance?.zones !== undefined && cluster?.id !== null) lines.push(`             ${formatZones(tolerance.zones)}`)
   if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
+  if (details.backup !== undefined && cluster?.id !== null) lines.push(`  backup     ${formatBackup(details.backup)}`)
   if (damage !== undefined) {
     lines.push(`  damage     ${damage.state}: ${damage.summary}`)
     for (const { at, kind, detail } of damage.findings)
@@ -89,6 +105,12 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
   }
   for (const { name, type, address } of listeners) lines.push(`  listening  ${name} (${type}) ${address}`)
   return lines.map((line) => `${line}\n`).join('')
+}
+
+function formatBackup({ lastSuccess, lastAttempt }: NonNullable<NodeStatus['backup']>): string {
+  if (lastSuccess !== null)
+    return `${formatAge(Math.max(0, Date.now() - Date.parse(lastSuccess)))} ago (${lastSuccess})`
+  return lastAttempt === null ? 'none recorded' : `none has succeeded; the last attempt began at ${lastAttempt}`
 }
 
 function formatBalancing({ finished, pendingRanges, pending }: BalancingProgress): string {
@@ -103,4 +125,11 @@ function formatTolerance({ nodeFailures, limitedBy, rangesWithoutQuorum }: Failu
   const ranges = limitedBy.length === 0 ? '' : ` (${limitedBy.join(', ')})`
   if (rangesWithoutQuorum === 0) return `${failures}, limited by ${limitedBy.join(', ')}`
   return `${failures}: ${rangesWithoutQuorum} ${rangesWithoutQuorum === 1 ? 'range has' : 'ranges have'} no quorum${ranges}`
+}
+
+function formatZones({ count, failures, limitedBy, nodesWithoutZone }: NonNullable<FailureTolerance['zones']>): string {
+  const tolerated = `${failures} zone ${failures === 1 ? 'failure' : 'failures'}`
+  if (nodesWithoutZone.length > 0) return `${tolerated}: node.zone is not set on ${nodesWithoutZone.join(', ')}`
+  if (count < 3) return `${tolerated}: the nodes are in ${count === 1 ? '1 zone' : '2 zones'}, and 3 are needed`
+  return `${tolerated} of ${count} zones${limitedBy.length === 0 ? '' : `, limited by ${limitedBy.join(', ')}`}`
 }

@@ -7,6 +7,7 @@ import type {
   ClusterIdentity,
   MemberRecord,
   Metadata,
+  NodeProfile,
   SwimOptions,
   UnderlayEvent,
   UnderlayMember,
@@ -76,6 +77,8 @@ export interface UnderlayDriverOptions {
   seeds: readonly string[]
   /** `cluster.expect`: how many nodes must find each other before they form a new cluster, or 0 if unset. */
   expect: number
+  /** Default: a storage node without a name. */
+  profile?: NodeProfile | undefined
   /** `cluster.secret`: up to 8 secrets. The first encrypts, and all decrypt. Without any, packets are not encrypted. */
   secrets: readonly string[]
   /** `cluster.insecure`: allows listening on a non-loopback address without a secret. */

@@ -14,6 +14,7 @@ import {
   metadataBytes,
   type Persistent,
   type Ready,
+  type StorageNode,
   type SwimOptions,
   Underlay,
   type UnderlayMember,
@@ -37,6 +38,7 @@ export type UnderlayLoopOptions = Pick<
   | 'hostId'
   | 'seeds'
   | 'expect'
+  | 'profile'
   | 'userData'
   | 'statePath'
   | 'dissolve'
@@ -204,6 +206,16 @@ export class UnderlayLoop implements UnderlayPort {
     this.step({ type: 'update', metadata })
   }
 
+  /** Sets the storage nodes to which this node, if it has no storage role, refers nodes that want to join. */
+  setStorageNodes(nodes: readonly StorageNode[]): void {
+    this.step({ type: 'storage-nodes', nodes })
+  }
+
+  /** True if this node has no storage role, and all storage nodes have come back without their data. */
+  get isStorageLost(): boolean {
+    return this.#running?.core.isStorageLost(this.#options.clock.monotonic()) ?? false
+  }
+
   probeNext(host: NodeId): void {
     this.step({ type: 'probe-next', host })
   }
@@ -222,7 +234,7 @@ export class UnderlayLoop implements UnderlayPort {
   }
 
   #makeCore({ address, ephemeralPort, metadata, freshClusterId }: UnderlayRun): Underlay {
-    const { clock, random, clusterName, hostId, seeds, expect, userData } = this.#options
+    const { clock, random, clusterName, hostId, seeds, expect, profile, userData } = this.#options
     const { incarnation, cluster, peers } = this.#saved!
     return new Underlay(
       {
@@ -237,6 +249,7 @@ export class UnderlayLoop implements UnderlayPort {
         metadata,
         seeded: seeds.length > 0,
         expect,
+        profile,
         cluster,
         peers,
         userData,

@@ -3,8 +3,17 @@ import { errorMessage, isTemporary } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { ConnectorDefinition } from '../contract.ts'
+import { kindOf } from '../kinds.ts'
+import { localFilter } from '../options.ts'
 import type { ConnectorCatalog } from './catalog.ts'
-import { type ConnectorRecord, keyOf, logFields } from './records.ts'
+import {
+  BRIDGE_STATE_GATE,
+  CONNECTORS_GATE,
+  type ConnectorRecord,
+  keyOf,
+  logFields,
+  needsBridgeStateGate,
+} from './records.ts'
 
 interface Declaration {
   name: string
@@ -21,7 +30,7 @@ export class ConfiguredConnectors {
   readonly #self: NodeId
   readonly #log: Logger
   #declarations = new Map<string, Declaration>()
-  readonly #outcomes = new WeakMap<Declaration, 'stored' | 'refused'>()
+  readonly #outcomes = new WeakMap<Declaration, 'stored' | { refusal: string }>()
 
   constructor(
     definitions: Readonly<Record<string, ConnectorDefinition>>,
@@ -37,7 +46,7 @@ export class ConfiguredConnectors {
 
   /**
    * Replaces the connector definitions from the configuration file. Only new and changed definitions are then written
-   * to the cluster.
+   * to the cluster, and those that it has refused.
    */
   replace(definitions: Readonly<Record<string, ConnectorDefinition>>): void {
     const before = this.#declarations
@@ -45,7 +54,8 @@ export class ConfiguredConnectors {
     for (const [name, definition] of Object.entries(definitions)) {
       const key = keyOf({ name, definition })
       const known = before.get(key)
-      this.#declarations.set(key, isDeepStrictEqual(known?.definition, definition) ? known! : { name, definition })
+      const isSame = isDeepStrictEqual(known?.definition, definition) && typeof this.#outcomes.get(known!) !== 'object'
+      this.#declarations.set(key, isSame ? known! : { name, definition })
     }
   }
 
@@ -85,6 +95,25 @@ export class ConfiguredConnectors {
     return [...unstored, ...removed].map(([key]) => key)
   }
 
+  /** Returns the file's connectors that are not stored yet, with the filters for which they queue nothing so far. */
+  notInEffect() {
+    return [...this.#declarations].flatMap(([key, declaration]) => {
+      const { name, definition } = declaration
+      const [stored, outcome] = [this.#catalog.records.get(key), this.#outcomes.get(declaration)]
+      if (outcome === 'stored' && stored !== undefined) return []
+      const queued = stored?.applied ? stored.definition.out.map(localFilter) : []
+      const gates = [CONNECTORS_GATE, kindOf(definition.type).gate ?? []].flat()
+      if (needsBridgeStateGate(declaration)) gates.push(BRIDGE_STATE_GATE)
+      return {
+        subject: `connector "${name}"`,
+        tenant: definition.tenant,
+        filters: definition.out.map(localFilter).filter((filter) => !queued.includes(filter)),
+        gates,
+        problem: typeof outcome === 'object' ? outcome.refusal : undefined,
+      }
+    })
+  }
+
   /**
    * Makes the cluster's stored copy of one connector match this node's configuration file. Throws if the caller should
    * retry.
@@ -98,7 +127,7 @@ export class ConfiguredConnectors {
       this.#outcomes.set(declaration, 'stored')
     } catch (error) {
       if (isTemporary(error)) throw error
-      this.#outcomes.set(declaration, 'refused')
+      this.#outcomes.set(declaration, { refusal: errorMessage(error) })
       this.#log.error(
         { ...logFields(declaration), reason: errorMessage(error) },
         'Cannot apply a connector definition from the configuration file',

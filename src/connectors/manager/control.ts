@@ -71,7 +71,10 @@ export class ConnectorOperations implements ConnectorControl {
     const definition = parseFor(tenant, input)
     const record = await this.#catalog.change(key, (stored) => {
       if (stored === null) return { ...this.#catalog.created(name, definition), paused, originCluster }
-      throw new BrokerError('CONFLICT', `Connector "${name}" already exists in tenant "${tenant}"`)
+      throw new BrokerError(
+        'CONFLICT',
+        `Connector "${name}" already exists in tenant "${tenant}": change it with \`flockmq connectors update\``,
+      )
     })
     return this.#applied(record)
   }

@@ -137,6 +137,10 @@ export class ConnectorManager {
     return this.#options.configured.conflicts(definitions)
   }
 
+  notInEffect(): ReturnType<ConfiguredConnectors['notInEffect']> {
+    return this.#options.configured.notInEffect()
+  }
+
   /** Replaces the connectors of this node's configuration. The changes are stored in the background. */
   reconfigure(definitions: Readonly<Record<string, ConnectorDefinition>>): void {
     this.#options.configured.replace(definitions)

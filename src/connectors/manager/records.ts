@@ -90,7 +90,10 @@ export function toStoredJson(value: object): string {
 }
 
 /** Whether a record may be stored only once {@link BRIDGE_STATE_GATE} is open. */
-export function needsBridgeStateGate({ definition, originCluster }: ConnectorRecord): boolean {
+export function needsBridgeStateGate({
+  definition,
+  originCluster,
+}: Pick<ConnectorRecord, 'definition' | 'originCluster'>): boolean {
   if (originCluster !== undefined) return true
   return isBridge(definition) && definition.out.some((rule) => rule.resendRetained)
 }

@@ -159,7 +159,7 @@ export class ClusterView implements MergeView {
   /** True if the store may receive new replicas and leaderships. */
   usable(id: string): boolean {
     const store = this.#stores.get(id)
-    if (store === undefined || !store.alive || this.mustShedLeaders(store)) return false
+    if (store === undefined || !store.alive || store.mayStop === true || this.mustShedLeaders(store)) return false
     const { freeBytesMin } = this.rules
     return store.freeBytes >= (store.diskBytes === 0 ? freeBytesMin : Math.min(freeBytesMin, 0.4 * store.diskBytes))
   }

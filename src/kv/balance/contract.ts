@@ -47,6 +47,8 @@ export interface StoreView {
    * takes on no new ones.
    */
   draining: boolean
+  /** The node has reserved a stop, which was checked against its present votes. It therefore gets no new ones. */
+  mayStop?: boolean
   /**
    * The node's roles. `mqtt` means that it accepts clients. Any other role names a storage service, and lets the node
    * hold voting replicas of that service's ranges.

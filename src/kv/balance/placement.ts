@@ -126,6 +126,7 @@ function fill(view: PlacementView, range: RangeView, kept: readonly string[], si
   const chosen = [...kept]
   while (chosen.length < size) {
     const pool = view.stores
+      .filter(({ mayStop }) => mayStop !== true)
       .map(({ id }) => id)
       .filter((id) => !chosen.includes(id) && view.hasRole(id, service) && view.alive(id) && view.stays(id))
       .filter((id) => holds(range, id) || view.usable(id))

@@ -6,6 +6,7 @@ import { hasMajority, isCutOff } from './quorum-check.ts'
 export interface NodeView {
   id: string
   name: string
+  zone: string | null
   /** The node is reachable by gossip. Its RPC links may still be down. */
   up: boolean
   /** The node has the `mqtt` role. */
@@ -53,6 +54,19 @@ export interface FailureTolerance {
    * one more such range.
    */
   rangesWithoutQuorum: number
+  /** Absent if no node has a zone. */
+  zones?: ZoneTolerance | undefined
+}
+
+export interface ZoneTolerance {
+  /** The number of zones that have a node, whether it is up or down. */
+  count: number
+  /** How many whole zones may fail, whichever they are, before a range loses its quorum. */
+  failures: number
+  /** The ranges that tolerate the fewest zone failures, at most 10. */
+  limitedBy: readonly string[]
+  /** The names of up to 10 voters that have no zone. They could be in any zone, so they count as failing with each. */
+  nodesWithoutZone: readonly string[]
 }
 
 /** Maximum ranges or nodes that one report lists by name. */
@@ -157,21 +171,38 @@ export class Availability {
   }
 
   tolerance(): FailureTolerance {
-    const margins = this.#ranges.map((range) => ({ id: range.descriptor.id, margin: this.#margin(range, new Set()) }))
-    const { gaps } = this.#view
-    const least = margins.reduce((min, { margin }) => Math.min(min, margin), gaps.length > 0 ? -1 : Infinity)
-    const limiting = margins.filter(({ margin }) => margin === least).map(({ id }) => id)
-    return {
-      nodeFailures: Math.max(0, least),
-      limitedBy: limiting.sort().slice(0, LISTED_MAX),
-      rangesWithoutQuorum: margins.filter(({ margin }) => margin < 0).length + gaps.length,
-    }
+    const margins = this.#ranges.map((range) => this.#margin(range, new Set()))
+    const { failures: nodeFailures, limitedBy } = this.#weakest(margins)
+    const rangesWithoutQuorum = margins.filter((margin) => margin < 0).length + this.#view.gaps.length
+    const zones = this.#zoneTolerance()
+    return { nodeFailures, limitedBy, rangesWithoutQuorum, ...(zones !== null && { zones }) }
   }
 
-  /** Lists the ranges (at most 10) that lose their quorum if this node and all other draining nodes stop. */
-  rangesNeedingSelf(): string[] {
+  #zoneTolerance(): ZoneTolerance | null {
+    const nodes = [...this.#view.nodes.values()]
+    const count = new Set(nodes.flatMap(({ zone }) => zone ?? [])).size
+    if (count === 0) return null
+    const voters = new Set(this.#ranges.flatMap((range) => range.voters))
+    const unzoned = nodes.filter(({ id, up, zone }) => up && zone === null && voters.has(id)).map(({ name }) => name)
+    const weakest = this.#weakest(this.#ranges.map((range) => this.#zoneMargin(range)))
+    return { count, ...weakest, nodesWithoutZone: unzoned.sort().slice(0, LISTED_MAX) }
+  }
+
+  /** Given the margin of each range, returns the failures that the cluster tolerates, and the ranges that limit them. */
+  #weakest(margins: readonly number[]): { failures: number; limitedBy: string[] } {
+    const least = margins.reduce((min, margin) => Math.min(min, margin), this.#view.gaps.length > 0 ? -1 : Infinity)
+    const limiting = this.#ranges.filter((_, at) => margins[at] === least).map(({ descriptor }) => descriptor.id)
+    return { failures: Math.max(0, least), limitedBy: limiting.sort().slice(0, LISTED_MAX) }
+  }
+
+  /** Lists the ranges (at most 10) that lose their quorum if this node, all draining nodes and `reserved` stop. */
+  rangesNeedingSelf(reserved: readonly string[] = []): string[] {
     const { nodes, self } = this.#view
-    const stopped = new Set([self, ...[...nodes.values()].filter(({ draining }) => draining).map(({ id }) => id)])
+    const stopped = new Set([
+      self,
+      ...reserved,
+      ...[...nodes.values()].filter(({ draining }) => draining).map(({ id }) => id),
+    ])
     const needing = this.#ranges.filter((range) => range.voters.includes(self) && this.#margin(range, stopped) < 0)
     return needing
       .map(({ descriptor }) => descriptor.id)
@@ -204,6 +235,13 @@ export class Availability {
     const working = this.#working(descriptor.id, voters).filter(({ id }) => !stopped.has(id))
     const followers = leaders.map((leader) => working.filter((node) => isConnected(leader, node)).length)
     return Math.max(-1, Math.max(0, ...followers) - quorumOf(voters))
+  }
+
+  /** Returns how many zones the range can lose without losing its quorum, or -1 if it has no quorum. */
+  #zoneMargin({ descriptor, voters, leaders }: RatedRange): number {
+    const working = this.#working(descriptor.id, voters)
+    const reached = leaders.map((leader) => working.filter((node) => isConnected(leader, node)))
+    return Math.max(-1, ...reached.map((nodes) => zonesToSpare(nodes, quorumOf(voters))))
   }
 
   #access(node: NodeView, { descriptor, leaders }: RatedRange): number {
@@ -286,6 +324,19 @@ export class Availability {
  */
 function isConnected(a: NodeView, b: NodeView): boolean {
   return !a.failedLinks.has(b.id) && !b.failedLinks.has(a.id)
+}
+
+/** Returns how many zones may fail, the largest first, while a quorum of `voters` with a known zone remains. */
+function zonesToSpare(voters: readonly NodeView[], quorum: number): number {
+  const zones = voters.flatMap(({ zone }) => zone ?? [])
+  const sizes = [...new Set(zones)].map((zone) => zones.filter((other) => other === zone).length)
+  let remaining = zones.length
+  let spare = 0
+  for (const size of sizes.sort((a, b) => b - a)) {
+    remaining -= size
+    if (remaining >= quorum) spare++
+  }
+  return spare
 }
 
 function quorumOf(voters: readonly string[]): number {

@@ -27,6 +27,7 @@ import type { Leaderless } from './catalog.ts'
 import { LoadMeter } from './load-meter.ts'
 import { type NodeUsage, PressureMeter } from './pressure-meter.ts'
 import { QuietSchedule } from './quiet-schedule.ts'
+import { reservedNodes } from './stop-reservations.ts'
 import type { RangeLeaderReport, StoreStateReport } from './store-report-codec.ts'
 import type { StoreReports } from './store-reports.ts'
 import { UnknownStores } from './unknown-stores.ts'
@@ -180,6 +181,8 @@ export class BalanceController {
       })),
     ]
     const stores = hosts.filter(({ state }) => state !== 'left').map((host) => this.#storeView(host))
+    const reserved = reservedNodes(this.#options.meta(), clock.now())
+    for (const store of stores) if (reserved.includes(store.id)) store.mayStop = true
     const known = new Set<string>(hosts.map(({ record }) => record.id))
     const live = new Set(stores.filter(({ alive }) => alive).map(({ id }) => id))
     const { mergeCoolDownMs } = this.#options.rules()

@@ -17,11 +17,12 @@ export class MetadataCopy {
   #arrival: Promise<void> | null = null
   #endWait = (): void => {}
 
-  constructor(meta: Pick<MetaObserver, 'follow'>, self: NodeId, clock: Clock) {
+  /** @param incarnation if given, the copy counts only once it lists this start of the node, and so has all earlier changes */
+  constructor(meta: Pick<MetaObserver, 'follow'>, self: NodeId, clock: Clock, incarnation = 0) {
     this.#clock = clock
     this.#untilMs = clock.monotonic() + EXPECTED_MS
     const unfollow = meta.follow((_change, { members }) => {
-      if (!members.has(self)) return
+      if ((members.get(self)?.incarnation ?? -1) < incarnation) return
       unfollow()
       this.#missing = false
       this.#endWait()

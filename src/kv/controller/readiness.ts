@@ -10,11 +10,13 @@ import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { MemberRecord, UnderlayMember, UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { Peers } from '../../rpc/index.ts'
 import type { MetaState } from '../meta/index.ts'
+import type { ServiceName } from '../range/coprocessor.ts'
 import type { Store } from '../store/store.ts'
 import { Availability, type FailureTolerance, type NodeView, type RangeState } from './availability.ts'
 import type { RangeCatalog } from './catalog.ts'
 import type { MetadataCopy } from './metadata-copy.ts'
 import { decodeReport, encodeReport, NO_FAULTS, type NodeReport } from './node-report.ts'
+import { reservedNodes } from './stop-reservations.ts'
 import type { StoreReports } from './store-reports.ts'
 
 export interface ReadinessOptions {
@@ -139,19 +141,34 @@ export class Readiness implements MetricSource {
     return this.#availability().tolerance()
   }
 
-  /** Lists the ranges (at most 10) that lose their quorum if this node and all other draining nodes stop. */
+  hasQuorum(service: ServiceName): boolean {
+    return this.#availability().hasQuorum(service)
+  }
+
+  /**
+   * Lists the ranges (at most 10) that lose their quorum if this node stops, together with all nodes that are draining or
+   * have reserved a stop.
+   */
   rangesNeedingSelf(): string[] {
-    return this.#availability().rangesNeedingSelf()
+    const { meta, clock } = this.#options
+    return this.#availability().rangesNeedingSelf(reservedNodes(meta(), clock.now()))
   }
 
   collect(sink: MetricSink): void {
-    const { nodeFailures, rangesWithoutQuorum } = this.tolerance()
+    const { nodeFailures, rangesWithoutQuorum, zones } = this.tolerance()
     const toleratedHelp = 'Nodes that may fail before a range loses its quorum, as this node sees it'
     sink.gauge('flockmq_cluster_tolerated_node_failures', toleratedHelp, nodeFailures)
     sink.gauge(
       'flockmq_cluster_ranges_without_quorum',
       'Ranges without a quorum, as this node sees it',
       rangesWithoutQuorum,
+    )
+    if (zones === undefined) return
+    sink.gauge('flockmq_cluster_zones', 'Zones that have a node, up or down. Absent if no node has a zone', zones.count)
+    sink.gauge(
+      'flockmq_cluster_tolerated_zone_failures',
+      'Zones that may fail before a range loses its quorum, as this node sees it. Absent if no node has a zone',
+      zones.failures,
     )
   }
 
@@ -226,11 +243,12 @@ export class Readiness implements MetricSource {
   }
 
   #viewOf(host: MemberRecord, up: boolean, report: NodeReport): NodeView {
-    const { name, roles } = identityOf(host)
+    const { name, zone, roles } = identityOf(host)
     const store = this.#options.storeReports.store(host.id)
     return {
       id: host.id,
       name,
+      zone,
       up,
       // A node with a fault reports that it is not ready only if clients could connect to another node instead. A
       // worker process of another node is no such alternative, because clients cannot address a particular worker.

@@ -56,6 +56,10 @@ export type MetaCoprocessor = Coprocessor<MetaCommand, MetaResponse, MetaQuery, 
 export const GATE_HOLD = { section: 'gate', name: 'hold' } as const
 /** The key of the cluster setting that stores the timeline of civil time. */
 export const TIMELINE_SETTING = { section: 'clock', name: 'timeline' } as const
+/** The key of the cluster setting that lists the nodes with permission to stop. */
+export const STOP_RESERVATIONS = { section: 'stop', name: 'reservations' } as const
+/** Sections that hold a single small setting, which may be created on a full disk. */
+const ALWAYS_WRITABLE: readonly string[] = [TIMELINE_SETTING.section, STOP_RESERVATIONS.section]
 
 /** Maximum bytes in one page of a query that reads all cluster metadata, even if the query requests more. */
 const PAGE_BYTES_MAX = 1 << 20
@@ -91,12 +95,13 @@ export const metaCoprocessor: MetaCoprocessor = {
 /**
  * Replacing a setting, or exchanging it for a tombstone, is allowed on a full disk. That is how an operator shortens or
  * deletes a stream to free space. The first timeline is allowed too, because purges and connectors wait for it.
+ * So is the first permission to stop, because a node may have to restart to get a larger disk.
  */
 function grows(command: MetaCommand): boolean {
   if (command.type === 'write-records') return command.writes.some(({ value }) => value !== null)
   if (command.type !== 'set') return command.type === 'append-records'
   const added = command.changes.filter(
-    ({ section, value, expected }) => value !== null && !expected && section !== TIMELINE_SETTING.section,
+    ({ section, value, expected }) => value !== null && !expected && !ALWAYS_WRITABLE.includes(section),
   )
   return added.length > command.changes.filter(({ value }) => value === null).length
 }

@@ -2,6 +2,7 @@ import type { BanKind, BanList } from '../../auth/index.ts'
 import type { Identity } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { ConnectionInfo, Listener } from '../listener/index.ts'
+import type { Barriers } from '../routing/barriers.ts'
 import type { Refusal } from '../session/effects.ts'
 
 /** Maximum time that a CONNECT waits for this node to receive the bans of the cluster. */
@@ -38,12 +39,14 @@ interface Connecting {
 export class Exclusions {
   readonly #bans: BanList | null
   readonly #metadata: Metadata
+  readonly #barriers: Barriers | undefined
   /** The clients that were admitted while the metadata was missing. */
   readonly #early = new WeakSet<Connecting>()
   /** The listeners that have a CRL, by name. */
   #listeners = new Map<string, Listener>()
 
-  constructor(bans: BanList | null, metadata: Metadata) {
+  constructor(bans: BanList | null, metadata: Metadata, barriers?: Barriers) {
+    this.#barriers = barriers
     this.#bans = bans
     this.#metadata = metadata
   }
@@ -77,6 +80,17 @@ export class Exclusions {
   admit(client: Connecting, identity: Identity): Refusal | null {
     if (this.#metadata.missing) this.#early.add(client)
     return this.#bans?.missing ? NOT_LOADED : this.check(client, identity)
+  }
+
+  /**
+   * Returns the temporary refusal of a new connection whose tenant is being restored, or null.
+   * @param tenant null before authentication
+   */
+  barred(tenant: string | null): Refusal | null {
+    const barrier = this.#barriers?.ofClient(tenant)
+    return barrier
+      ? { reasonCode: REASON.SERVER_UNAVAILABLE, reason: `Cannot connect: ${barrier.cause}; retry later` }
+      : null
   }
 
   /** True while this node has no cluster metadata, and so knows no feature gates and no stored tenant settings. */

@@ -485,7 +485,9 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   #authenticate(packet: Connect): void {
     // Cluster-wide bans are checked first, so that a banned client costs no password hash or webhook call.
-    const refusal = this.#services.exclusions.check(this, null)
+    // So is a barrier for all tenants, because a client whose user is not restored yet must not get a permanent refusal.
+    const { exclusions } = this.#services
+    const refusal = exclusions.check(this, null) ?? exclusions.barred(null)
     if (refusal !== null) return this.#authenticated({ result: 'refused', ...refusal })
     const response = this.#services.auth.authenticate(toAuthRequest(packet, this.#clientId, this.socket))
     const done = (result: AuthResult) =>
@@ -529,10 +531,12 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
    */
   #admit(result: Extract<ExtendedAuthResult, { result: 'accepted' }>): void {
     const { clock, exclusions } = this.#services
-    const refusal = exclusions.admit(this, result.identity)
+    const isNew = this.#session.identity === null
+    const refusal =
+      exclusions.admit(this, result.identity) ?? (isNew ? exclusions.barred(result.identity.tenant) : null)
     if (refusal !== null) return this.#authenticated({ result: 'refused', ...refusal })
     const assignedClientId = this.#clientId
-    if (this.#session.identity === null) this.#limits = currentLimits(result.identity)
+    if (isNew) this.#limits = currentLimits(result.identity)
     const settings = withUserLimits(this.#services.settings.of(result.identity.tenant), this.#limits)
     const { expiresAtMs = null } = result.identity
     const untilMs =

@@ -1,11 +1,18 @@
 import { warnAboutFileMounts } from '../../auth/file-mount.ts'
 import type { Clock } from '../../base/clock.ts'
+import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { type Credentials, loadCredentials, type PemFiles, stampOf } from './certificates.ts'
 import type { CertificateCounters } from './contract.ts'
 
 const CHECK_MS = 10_000
+
+/**
+ * Resolves with the reason why peers would reject credentials that load without an error, or with null.
+ * @param current the credentials that they would replace, if any
+ */
+export type CredentialsVerifier = (credentials: Credentials, current: Credentials | null) => Promise<Error | null>
 
 export interface ReloaderOptions {
   /** The configuration key of the endpoint whose `tls` section is used: `mqtt.listeners.<name>`, `api` or `rpc`. */
@@ -17,6 +24,8 @@ export interface ReloaderOptions {
   everyMs?: number | undefined
   /** An existing object in which to count certificate reloads, for a caller that exports these metrics itself. */
   counters?: CertificateCounters
+  /** New files that fail this check are refused. The first ones are used anyway, and reported as a problem. */
+  verify?: CredentialsVerifier
 }
 
 /** Keeps the TLS credentials of one endpoint (an MQTT listener, the HTTP API or RPC) in step with their files. */
@@ -37,6 +46,10 @@ export class CertificateReloader implements MetricSource {
    * remembered so that the warning is logged only once.
    */
   #outdated: Credentials | null = null
+  /** Why the files on disk are not in use, or null if they are. */
+  #refusal: string | null = null
+  /** Why peers reject the credentials in use, or null if they do not. */
+  #rejection: string | null = null
 
   private constructor(options: ReloaderOptions, credentials: Credentials) {
     this.#options = options
@@ -55,7 +68,14 @@ export class CertificateReloader implements MetricSource {
     const { endpoint, files, logger } = options
     const credentials = await loadCredentials(endpoint, files)
     await warnAboutFileMounts([files.cert, files.key, files.ca, files.crl ?? null], logger)
-    return new CertificateReloader(options, credentials)
+    const reloader = new CertificateReloader(options, credentials)
+    await reloader.#verifyCurrent()
+    return reloader
+  }
+
+  /** Says why new connections fail, or would fail after a restart. Null if the files are in use and valid. */
+  get problem(): string | null {
+    return this.#refusal === null ? this.#rejection : `The changed files are not in use: ${this.#refusal}`
   }
 
   get current(): Credentials {
@@ -83,9 +103,13 @@ export class CertificateReloader implements MetricSource {
   async reload(): Promise<void> {
     try {
       const credentials = await loadCredentials(this.#options.endpoint, this.#options.files)
+      const rejection = await this.#options.verify?.(credentials, this.#current)
+      if (rejection) throw rejection
       this.#use(credentials)
       this.#current = credentials
+      this.#refusal = this.#rejection = null
     } catch (error) {
+      this.#refusal = errorMessage(error)
       this.#counters.certificateReloadsFailed++
       throw error
     }
@@ -151,10 +175,15 @@ export class CertificateReloader implements MetricSource {
   }
 
   async #check(): Promise<boolean> {
-    const { endpoint, files, logger } = this.#options
+    const { endpoint, files, clock, logger, verify } = this.#options
     this.#warnOfOutdatedCrl()
+    const hasExpiry = this.#expiries().some(([, expiresAtMs]) => expiresAtMs <= clock.now())
+    if (hasExpiry || this.#rejection !== null) await this.#verifyCurrent()
     const stamp = await stampOf(files)
-    if (stamp === this.#stamp || this.#stopped) return false
+    const isChanged = stamp !== this.#stamp
+    // Files that were refused are verified again, because a certificate can become valid by itself.
+    const isRetry = verify !== undefined && this.#refusal !== null
+    if (!(isChanged || isRetry) || this.#stopped) return false
     this.#stamp = stamp
     try {
       await this.reload()
@@ -162,8 +191,14 @@ export class CertificateReloader implements MetricSource {
       return true
     } catch (error) {
       const fields = { endpoint, error: (error as Error).message }
-      logger.warn(fields, 'Cannot reload TLS certificates: keeping the previous ones')
+      if (isChanged) logger.warn(fields, 'Cannot reload TLS certificates: keeping the previous ones')
       return false
     }
+  }
+
+  async #verifyCurrent(): Promise<void> {
+    const credentials = this.#current
+    const rejection = await this.#options.verify?.(credentials, null)
+    if (credentials === this.#current) this.#rejection = rejection?.message ?? null
   }
 }

@@ -1,7 +1,7 @@
 /**
  * The publish stage. A message of any origin passes the same steps, in the order of this file:
  *
- *     authorize -> admit under the rates -> prefixes -> rules -> match -> quotas -> receivers -> acknowledge
+ *     authorize -> admit under the rates -> prefixes -> barriers -> rules -> match -> quotas -> receivers -> acknowledge
  *
  * `origins.ts` lists the differences between origins, and `rows.ts` defines what services add. An origin calls the first
  * two steps itself, because it may have to wait for them in its own order. {@link Router.pass} runs all the others:
@@ -12,7 +12,7 @@
  */
 import type { ClientAuth } from '../../auth/index.ts'
 import type { Clock } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, MessageBarred } from '../../base/errors.ts'
 import { shiftTimestamp } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
@@ -252,6 +252,11 @@ export class Router {
     if (active?.kind === 'storing' && origin.prefixes !== 'ignore')
       return this.#store(name, active, tenant, messageOf(input), context, done)
 
+    // Barriers. Of the broker's own messages, only those that it retries meet them: a dropped event would cause another.
+    const isExempt = active?.kind === 'reserved' && origin.isRefusable
+    const barred = isExempt ? null : this.barred(origin, tenant, input, input.topic)
+    if (barred !== null) return done(barred, 0)
+
     // Rules. The broker's own messages on reserved topics meet none, because an output could cause an event without end.
     const mayHaveRules = active?.kind !== 'reserved' && (slot === undefined || !this.topics.isPlain(slot))
     if (mayHaveRules && this.#rules.applies(tenant, input.topic))
@@ -263,6 +268,16 @@ export class Router {
     const completion = this.#dispatcher.begin(origin, tenant, message, context, done)
     this.#dispatcher.route(tenant, message, slot?.entry ?? this.topics.match(tenant, message.topic), completion, !isOwn)
     completion.close()
+  }
+
+  /** Returns the error for a message if a barrier covers `topic`, which is its own or that of a rule's result. */
+  barred(origin: Origin, tenant: TenantId, input: Message | Publication, topic: string): MessageBarred | null {
+    const barrier = this.topics.barrierOf(tenant, topic)
+    if (barrier === null) return null
+    // Any other message is not lost, because its publisher or the broker retries.
+    if (input.qos === 0 && origin.isRefusable)
+      this.#parts.events.drop('unavailable', tenant, input.publisher, input.topic, 0)
+    return new MessageBarred(barrier.cause)
   }
 
   /**
@@ -301,6 +316,8 @@ export class Router {
       await this.#parts.metadata?.arrival()
       await new Promise<void>((resolve) => this.ruleTime.whenAvailable(tenant, resolve))
     }
+    const barrier = this.topics.barrierOf(tenant, message.topic)
+    if (barrier !== null) throw new MessageBarred(barrier.cause)
     if (this.#rules.applies(tenant, message.topic)) return this.#rulings.retain(tenant, message)
     return this.retainer.set(tenant, asOrdinary(this.topics.prefixOf(tenant, message.topic), message))
   }

@@ -60,6 +60,8 @@ export class RuleRunner {
     const startMs = clock.monotonic()
     const move = rules?.move(tenant, entry.topic) ?? null
     if (move === null || this.#topics.prefixOf(tenant, move.topic) !== null) return null
+    if ((this.#topics.barrierOf(tenant, entry.topic) ?? this.#topics.barrierOf(tenant, move.topic)) !== null)
+      return null
     this.time.charge(tenant, clock.monotonic() - startMs)
     // A pooled buffer would keep its whole pool alive in the cache.
     const bytes = new Uint8Array(Buffer.from(move.topic))

@@ -17,6 +17,7 @@ import type { Topics } from './topics.ts'
 interface Stage {
   readonly topics: Topics
   readonly retainer: Retainer
+  barred(origin: Origin, tenant: TenantId, input: Message, topic: string): Error | null
   awaitMatchLease(tenant: TenantId, message: Message, done: (error: Error | null) => void): void
 }
 
@@ -45,6 +46,8 @@ export class RulingRouter {
   pass(origin: Origin, tenant: TenantId, input: Message, context: PublishContext, done: Published): void {
     const ruling = this.#rules.run(tenant, input, context)
     if (ruling instanceof Error) return done(ruling, 0)
+    const barred = this.#barred(origin, tenant, input, ruling)
+    if (barred !== null) return done(barred, 0)
     if (ruling.hold !== null) return this.#passHeld(origin, tenant, input, ruling, context, done)
     const { message, outputs } = ruling
     const completion = this.#dispatcher.begin(origin, tenant, input, context, done)
@@ -59,6 +62,14 @@ export class RulingRouter {
       this.#dispatcher.route(tenant, this.#asOrdinary(tenant, message), entry, completion, true)
     }
     completion.close()
+  }
+
+  /** A barrier on the topic of any result refuses the whole message. */
+  #barred(origin: Origin, tenant: TenantId, input: Message, { message, outputs }: Ruling): Error | null {
+    let error = message === null ? null : this.#stage.barred(origin, tenant, input, message.topic)
+    for (let i = 0; error === null && i < outputs.length; i++)
+      error = this.#stage.barred(origin, tenant, input, outputs[i]!.message.topic)
+    return error
   }
 
   /** Stores those results of the rules that have RETAIN, and delivers none. Resolves to the result for the message itself. */

@@ -4,6 +4,7 @@ import type { ReservedTopics } from '../../events/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { checkTopicName, hasControlCharacters, REASON } from '../codec/index.ts'
 import type { Metadata } from '../lifecycle/exclusions.ts'
+import { type Barrier, Barriers } from './barriers.ts'
 import { Fanout } from './fanout.ts'
 import type { LocalTable } from './local-table.ts'
 import type { OtherNodes } from './remote-route.ts'
@@ -20,6 +21,7 @@ export interface TopicsParts {
   rules?: RulesRow | undefined
   /** Until this node has the cluster metadata, it cannot know which topics have rules. */
   metadata?: Metadata
+  barriers?: Barriers
   node: string
   /** Forwards messages to subscribers on other nodes. */
   others: OtherNodes
@@ -29,11 +31,13 @@ export interface TopicsParts {
 export class Topics {
   readonly #parts: TopicsParts
   readonly #prefixes: readonly TopicPrefix[]
+  readonly #barriers: Barriers
   readonly #cache = new TopicCache()
   #invalidations = 0
 
   constructor(parts: TopicsParts) {
     this.#parts = parts
+    this.#barriers = parts.barriers ?? new Barriers()
     const reserved: TopicPrefix = {
       kind: 'reserved',
       reason: 'the topic is reserved for the broker',
@@ -60,17 +64,23 @@ export class Topics {
 
   /**
    * Whether the topic is plain: its messages need only the publisher's permission before they are matched, so they may
-   * take a shortcut. The flag is cached until a tenant's settings change or {@link invalidate} is called.
+   * take a shortcut. The flag is cached until a tenant's settings or the barriers change, or {@link invalidate} is called.
    */
   isPlain(slot: TopicSlot): boolean {
-    const revision = this.#parts.settings.revision + this.#invalidations
+    const revision = this.#parts.settings.revision + this.#invalidations + this.#barriers.revision
     if (slot.revision !== revision) {
       if (this.#parts.metadata?.missing) return false
       slot.revision = revision
       slot.move = undefined
-      slot.isPlain = !slot.prefix?.isOn(slot.tenant) && !this.hasRules(slot.tenant, slot.entry.topic)
+      const { tenant, prefix, entry } = slot
+      slot.isPlain =
+        !prefix?.isOn(tenant) && !this.hasRules(tenant, entry.topic) && this.barrierOf(tenant, entry.topic) === null
     }
     return slot.isPlain
+  }
+
+  barrierOf(tenant: TenantId, topic: string): Barrier | null {
+    return this.#barriers.ofTopic(tenant, topic)
   }
 
   hasRules(tenant: TenantId, topic: string): boolean {

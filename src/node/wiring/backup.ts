@@ -1,10 +1,14 @@
 import { BackupExport } from '../../admin/backup/export.ts'
-import type { ExportParts } from '../../admin/backup/stage.ts'
+import { BackupFreshness } from '../../admin/backup/freshness.ts'
+import { RestoreControl } from '../../admin/backup/restore/control.ts'
+import { type ExportParts, metaSettingsOf } from '../../admin/backup/stage.ts'
+import { NODES_MS_MAX, RULES_SERVICE } from '../../admin/rules-rpc.ts'
 import type { ApiRoute } from '../../api/index.ts'
-import { backupRoutes } from '../../api/v1/backup.ts'
-import { restoreRoute } from '../../api/v1/restore.ts'
+import { backupRoutes, backupTimeRoutes } from '../../api/v1/backup.ts'
+import { restorePhaseRoutes, restoreRoute } from '../../api/v1/restore.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
+import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { backupFormat } from '../../services/backup.ts'
 import { version } from '../version.ts'
 import type { NodeParts } from './parts.ts'
@@ -14,13 +18,33 @@ type BackupWiring = Omit<NodeParts, 'mqtt'>
 export function wireBackup(node: BackupWiring): ApiRoute[] {
   const parts = exportParts(node)
   const { format, clock } = parts
-  return backupRoutes({ format, pages: new BackupExport(parts), source: `flockmq ${version()}`, clock, log: node.log })
+  return [
+    ...backupRoutes({ format, pages: new BackupExport(parts), source: `flockmq ${version()}`, clock, log: node.log }),
+    ...backupTimeRoutes(backupFreshness(node)),
+  ]
 }
 
-export function wireRestore(node: BackupWiring, connectors: ConnectorControl): ApiRoute {
-  const { inbox, retain, routes } = node.services.parts
-  return restoreRoute({
-    ...exportParts(node),
+export function backupFreshness({ ranges, clock }: BackupWiring): BackupFreshness {
+  return new BackupFreshness(new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock), clock)
+}
+
+export function wireRestore(node: BackupWiring, connectors: ConnectorControl): ApiRoute[] {
+  const { inbox, retain, routes, barriers } = node.services.parts
+  const parts = exportParts(node)
+  const nodes = node.cluster.services.client(RULES_SERVICE)
+  const awaitRevision = async (revision: number) => {
+    const { silent } = await nodes.all((stub) => stub.awaitRules({ revision }), { deadlineMs: 2 * NODES_MS_MAX })
+    return [...new Set(silent.map((each) => each.node))]
+  }
+  const control = new RestoreControl({
+    meta: metaSettingsOf(parts),
+    barriers,
+    awaitRevision,
+    clock: node.clock,
+    log: node.log,
+  })
+  const batches = restoreRoute({
+    ...parts,
     inbox: inbox.restorer,
     retain: retain.restorer,
     settings: node.plugins.settings,
@@ -28,6 +52,7 @@ export function wireRestore(node: BackupWiring, connectors: ConnectorControl): A
     routes,
     connectors,
   })
+  return [batches, ...restorePhaseRoutes(control)]
 }
 
 function exportParts({ ranges, services: { parts }, clock }: BackupWiring): ExportParts {

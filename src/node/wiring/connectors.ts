@@ -9,6 +9,7 @@ import { type ConnectorManager, createConnectors } from '../../connectors/manage
 import { probe } from '../../connectors/probe.ts'
 import { InboxConnectorQueues } from '../../connectors/queue/index.ts'
 import { startRunner } from '../../connectors/runner/index.ts'
+import type { ServiceConfiguration } from '../../services/descriptor.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import { httpEnvironment } from '../http-environment.ts'
 import { wireRestore } from './backup.ts'
@@ -16,7 +17,8 @@ import { startConnectorAdmin } from './connector-admin.ts'
 import type { NodeParts } from './parts.ts'
 
 export interface NodeConnectors {
-  manager: Pick<ConnectorManager, 'start' | 'configured' | 'conflicts' | 'reconfigure' | 'stop'>
+  manager: Pick<ConnectorManager, 'start' | 'stop'>
+  configuration: ServiceConfiguration
   /**
    * The HTTP API routes for connectors. The route that restores a backup is among them, because a restore also creates
    * connectors.
@@ -77,7 +79,23 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
     unwatch()
     await queues.close(msMax)
   }
-  return { manager, routes: [...routes, wireRestore(parts, control)], metrics, close }
+  const configuration = configurationOf(manager)
+  return { manager, configuration, routes: [...routes, ...wireRestore(parts, control)], metrics, close }
+}
+
+function configurationOf(manager: ConnectorManager): ServiceConfiguration {
+  return {
+    apply: (config) => manager.reconfigure(config.connectors),
+    applied: (msMax) => manager.configured(msMax),
+    pending: () => manager.notInEffect(),
+    conflicts: (config) => manager.conflicts(config.connectors),
+    warnings: (before, after) =>
+      Object.keys(before.connectors)
+        .filter((name) => !Object.hasOwn(after.connectors, name))
+        .map(
+          (name) => `connectors.${name}: keeps running; delete it and its backlog with \`flockmq connectors delete\``,
+        ),
+  }
 }
 
 /**

@@ -1,5 +1,8 @@
 import { Drain, type DrainOptions } from '../../admin/maintenance/drain.ts'
 import { LogLevels } from '../../admin/maintenance/log-levels.ts'
+import { StopPermission } from '../../admin/maintenance/stop-permission.ts'
+import type { RangeAdminServices } from '../../api/v1/ranges.ts'
+import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { eventLevel } from '../../telemetry/logging.ts'
 import { connectionsOf, type NodeParts, redirectorOf } from './parts.ts'
 
@@ -33,4 +36,21 @@ export function createMaintenance(
     perSecond: config.mqtt.rebalance.perSecond,
   })
   return { logLevels, drain }
+}
+
+export function createStopPermission(
+  { cluster, ranges, clock, log }: NodeParts,
+  { collector, stores }: RangeAdminServices,
+): StopPermission {
+  return new StopPermission({
+    self: cluster.underlay.self.id,
+    incarnation: cluster.incarnation,
+    settings: new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock),
+    collector,
+    readiness: ranges.readiness,
+    draining: () => stores().flatMap(({ id, draining }) => (draining ? [id] : [])),
+    names: cluster.names,
+    clock,
+    log,
+  })
 }

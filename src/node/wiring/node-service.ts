@@ -9,7 +9,7 @@ import type { ApiRoute } from '../../api/index.ts'
 import { maintenanceRoutes } from '../../api/v1/maintenance.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
 import { collectNodeStats, type NodeStats, sumOf } from '../../telemetry/node-stats.ts'
-import { createMaintenance } from './maintenance.ts'
+import { createMaintenance, createStopPermission } from './maintenance.ts'
 import type { NodeParts } from './parts.ts'
 
 export interface NodeServiceParts extends NodeParts {
@@ -55,5 +55,6 @@ export function serveNodeService(parts: NodeServiceParts): {
   }
   cluster.services.serve(NODE_SERVICE, new NodeServer(server))
   serveLegacyNodes(cluster.control, server)
-  return { routes: maintenanceRoutes(logLevels, drain), logLevels, statistics }
+  const stopPermission = createStopPermission(parts, parts.rangeAdmin)
+  return { routes: maintenanceRoutes(logLevels, drain, stopPermission), logLevels, statistics }
 }

@@ -9,19 +9,26 @@ import { checkReloadedFiles } from '../check-files.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { ConfigSource, ServingContext } from '../contract.ts'
 import { apiTokens, mqttOptions } from '../options.ts'
+import { PendingDefinitions } from '../pending-definitions.ts'
 import type { Plugins } from '../plugins.ts'
 import { ConfigReloader } from '../reloader.ts'
-import type { Services } from '../services.ts'
 import type { WorkerPool } from '../workers/pool.ts'
 import type { NodeConnectors } from './connectors.ts'
+import type { NodeParts } from './parts.ts'
+
+/** The parts of a node that store the definitions of its configuration file in the cluster. */
+export interface FollowedConfiguration {
+  configurations: readonly ServiceConfiguration[]
+  pending: PendingDefinitions
+}
 
 export interface ReloadParts {
   config: Config
   context: ServingContext
   cluster: ClusterNode
   plugins: Plugins
-  connectors: NodeConnectors
-  services: Services
+  /** Null in a worker. */
+  configured: FollowedConfiguration | null
   logLevels: LogLevels
   /** The MQTT server, or null if this node has no mqtt role. */
   mqtt: MqttServer | null
@@ -39,14 +46,16 @@ export interface ReloadParts {
  * configuration schema marks with `reload`.
  */
 export function createReloader(parts: ReloadParts): ConfigReloader {
-  const { config, context, connectors } = parts
-  const configurations = configurationsOf(parts.services, context)
+  const { config, context, configured } = parts
+  const configurations = configured?.configurations ?? []
   const check = async (next: Config) => [
     ...(await checkReloadedFiles(next)),
-    ...connectors.manager.conflicts(next.connectors),
     ...configurations.flatMap((each) => each.conflicts(next)),
   ]
-  const warnings = (before: Config, after: Config) => configurations.flatMap((each) => each.warnings(before, after))
+  const warnings = (before: Config, after: Config) => [
+    ...configurations.flatMap((each) => each.warnings(before, after)),
+    ...(configured?.pending.notices ?? []),
+  ]
   const source = context.configSource ?? fixedSource(config)
   return new ConfigReloader(
     source,
@@ -55,9 +64,19 @@ export function createReloader(parts: ReloadParts): ConfigReloader {
   )
 }
 
-/** Returns how the services follow the configuration file. A worker leaves that to its main process. */
-export function configurationsOf({ running }: Services, { worker }: ServingContext): ServiceConfiguration[] {
-  return worker === undefined ? running.flatMap(({ configuration }) => configuration ?? []) : []
+export function followConfiguration(
+  { services, ranges, workers, clock }: Omit<NodeParts, 'mqtt'>,
+  connectors: NodeConnectors,
+): FollowedConfiguration {
+  const configurations = [connectors, ...services.running].flatMap(({ configuration }) => configuration ?? [])
+  const pending = new PendingDefinitions({
+    configurations,
+    local: ranges.meta,
+    barriers: services.parts.barriers,
+    changed: (update) => workers?.setBarriers(update),
+    clock,
+  })
+  return { configurations, pending }
 }
 
 function fixedSource(config: Config): ConfigSource {
@@ -71,7 +90,7 @@ async function apply(
   previous: Config,
   ambiguous: LoadedConfig['ambiguous'],
 ): Promise<string[]> {
-  const { cluster, plugins, connectors, logLevels, mqtt, listening } = parts
+  const { cluster, plugins, configured, logLevels, mqtt, listening } = parts
   const api = await parts.api()
   if (config.log.level !== previous.log.level) logLevels.configure(config.log.level)
   const tokens = apiTokens(config)
@@ -81,8 +100,7 @@ async function apply(
   }
   plugins.settings.configure(config.tenants)
   mqtt?.setLimits(mqttOptions(config))
-  connectors.manager.reconfigure(config.connectors)
-  for (const each of configurationsOf(parts.services, parts.context)) each.apply(config, ambiguous)
+  for (const each of configured?.configurations ?? []) each.apply(config, ambiguous)
 
   const files: string[] = []
   for (const listener of listening) {
@@ -95,6 +113,8 @@ async function apply(
   for (const [name, { authFile }] of Object.entries(config.mqtt.listeners)) {
     if (await plugins.refreshAuthFiles(authFile, name)) files.push(`mqtt.listeners.${name}.authFile`)
   }
+  // The workers get the barriers first, so their responses confirm those too.
+  await configured?.pending.settle()
   await parts.workers?.reload(config)
   return files
 }

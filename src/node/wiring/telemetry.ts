@@ -70,8 +70,9 @@ function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { 
   }
 }
 
-function collectNode(sink: MetricSink, version: string, { ready, degraded }: Health): void {
+function collectNode(sink: MetricSink, version: string, { ready, degraded, draining }: Health): void {
   sink.gauge('flockmq_node_info', 'Always 1. The label holds the FlockMQ version that this node runs.', 1, { version })
   sink.gauge('flockmq_node_ready', '1 while /readyz reports this node as ready.', ready ? 1 : 0)
   sink.gauge('flockmq_node_degraded', '1 while /readyz reports this node as ready but degraded.', degraded ? 1 : 0)
+  sink.gauge('flockmq_node_draining', '1 while this node is drained or stopping.', draining ? 1 : 0)
 }

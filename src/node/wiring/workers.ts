@@ -6,13 +6,13 @@
 import type { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import type { Health } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
-import { parentOf } from '../../cluster/member-metadata.ts'
 import type { Config } from '../../config/index.ts'
 import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { ServingContext, WorkerControl } from '../contract.ts'
 import { connectionsWithin, openFilesMax } from '../fd-limit.ts'
 import { mqttOptions, workerProgram } from '../options.ts'
+import { followDefinitions } from '../pending-definitions.ts'
 import type { Repair } from '../repair/repair.ts'
 import { forgetWorker, retiredWorkers, retireWorker, retireWorkers } from '../workers/directories.ts'
 import type { WorkerReport } from '../workers/messages.ts'
@@ -58,7 +58,7 @@ export function openWorkers(
       log.debug({ err: error }, 'Cannot delete the record of a removed worker: the next start will retry')
     }
     if (gone.size === 0 || ranges.led('cluster').length === 0) return own
-    const orphans = cluster.underlay.members().filter((member) => gone.has(parentOf(member) ?? ''))
+    const orphans = cluster.memberList.withWorkers().filter(({ parent }) => gone.has(parent ?? ''))
     return [...own, ...orphans.map(({ id }) => id)]
   }
   if (count === 0) return { pool: null, handoff: undefined, retired }
@@ -105,6 +105,7 @@ export function workerControl(parts: WorkerParts): WorkerControl {
     redirector: mqtt.redirector,
     adopt: (listener, handle, received) => listening.find(({ name }) => name === listener)!.adopt(handle, received),
     setLogLevel: (level) => void logLevels.updateLocal(level),
+    setBarriers: followDefinitions(parts.ranges.meta, services.parts.barriers),
     limitMemory: (config, othersBytes) => {
       if (limits?.config !== config) limits = { config, options: mqttOptions(config) }
       mqtt.setLimits({ ...limits.options, processBytesMax: limits.options.processBytesMax - othersBytes })
@@ -130,6 +131,6 @@ export function workerControl(parts: WorkerParts): WorkerControl {
 }
 
 /** Whether the local copy of the cluster's metadata has every change from before this process started. */
-function hasCurrentMetadata({ cluster, ranges }: Pick<NodeParts, 'cluster' | 'ranges'>): boolean {
+export function hasCurrentMetadata({ cluster, ranges }: Pick<NodeParts, 'cluster' | 'ranges'>): boolean {
   return ranges.meta.state.members.get(cluster.underlay.self.id)?.incarnation === cluster.incarnation
 }

@@ -67,6 +67,8 @@ class WorkerNode {
         this.#sendUpdates()
         control.limitMemory(this.#config, command.othersBytes)
         return send({ type: 'report', report: control.report() })
+      case 'barriers':
+        return control.setBarriers(command.update)
       case 'log-level':
         return control.setLogLevel(command.level)
       case 'move':

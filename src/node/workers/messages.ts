@@ -6,6 +6,7 @@ import type { MetricLabels } from '../../base/metrics.ts'
 import type { Config } from '../../config/index.ts'
 import type { AcceptUpdate, RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type { NodeStats } from '../../telemetry/node-stats.ts'
+import type { DefinitionBarriers } from '../pending-definitions.ts'
 
 /** The first message to a worker. The configuration is sent over IPC because it holds secrets. */
 export interface WorkerStart {
@@ -27,6 +28,7 @@ export type WorkerCommand =
   | { type: 'recall'; listener: string }
   /** Comes with a handle of the listening socket, which the worker sends back. */
   | { type: 'duplicate'; listener: string }
+  | { type: 'barriers'; update: DefinitionBarriers }
   | { type: 'log-level'; level: LogLevel }
   | { type: 'move'; request: RedirectRequest | null }
   | { type: 'drain'; drain: Pick<RedirectRequest, 'perSecond' | 'to'> | null }

@@ -7,6 +7,7 @@ import type { LogLevel } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
 import type { AcceptedConnection, SharedListener } from '../../mqtt/index.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
+import type { DefinitionBarriers } from '../pending-definitions.ts'
 import { AcceptCredit } from './accept-credit.ts'
 import { workerConfig } from './config.ts'
 import type { WorkerReport } from './messages.ts'
@@ -82,6 +83,7 @@ export class WorkerPool {
   readonly #damaged = new Set<number>()
   readonly #options: WorkerPoolOptions
   #config: Config
+  #barriers: DefinitionBarriers | null = null
   readonly #credits = new Map<string, AcceptCredit>()
   /**
    * Client connections that were accepted during startup and are held until the worker processes have started. Null
@@ -166,6 +168,11 @@ export class WorkerPool {
 
   setLogLevel(level: LogLevel): void {
     for (const process of this.processes) process.send({ type: 'log-level', level })
+  }
+
+  setBarriers(update: DefinitionBarriers): void {
+    this.#barriers = update
+    for (const process of this.processes) process.send({ type: 'barriers', update })
   }
 
   /**
@@ -266,6 +273,7 @@ export class WorkerPool {
         duplicated: (listener, handle) => this.#credits.get(listener)!.listener.socket.addSpare(handle),
         exited: (cause, unsent) => this.#onExit(worker, cause, unsent),
       })
+      if (this.#barriers !== null) worker.process.send({ type: 'barriers', update: this.#barriers })
       log.info({ worker: index, pid: worker.process.pid }, 'Worker process started')
     } catch (error) {
       this.#onExit(worker, (error as Error).message, [])

@@ -10,6 +10,8 @@ export interface Header {
   source: string
   /** The only tenant in the backup. Absent in a backup of a whole cluster. */
   tenant: string | null
+  /** The id of the cluster that was backed up. Absent in a salvaged or imported backup, and in one of an earlier release. */
+  cluster: string | null
 }
 
 /** The last block of a backup. */

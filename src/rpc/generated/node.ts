@@ -115,6 +115,16 @@ export interface NodeStatus {
   balancing: BalancingProgress | null
   /** Absent if the node has never found damage in its data directory. */
   damage: DamageStatus | null
+  /** Absent if the node runs an older release that does not report it. */
+  backup: BackupStatus | null
+}
+
+/** When the whole cluster was last backed up. The times are in ISO 8601. */
+export interface BackupStatus {
+  /** When the last verified backup began. Absent until there is one. */
+  lastSuccess: string | null
+  /** When the last scheduled backup began. Absent until there is one. */
+  lastAttempt: string | null
 }
 
 /** The damage that a node has found in its data directory, and the state of the repair. */
@@ -178,6 +188,19 @@ export interface FailureTolerance {
   /** The ranges that are closest to losing their quorum, at most 10. */
   limitedBy: readonly string[]
   rangesWithoutQuorum: number
+  /** Absent if no node has a zone. */
+  zones: ZoneTolerance | null
+}
+
+export interface ZoneTolerance {
+  /** The number of zones that have a node, whether it is up or down. */
+  count: number
+  /** How many whole zones may fail, whichever they are, before a range loses its quorum. */
+  failures: number
+  /** The ranges that tolerate the fewest zone failures, at most 10. */
+  limitedBy: readonly string[]
+  /** The names of up to 10 voters that have no zone. They count as failing with each zone. */
+  nodesWithoutZone: readonly string[]
 }
 
 /** Whether the range balancers have finished. */

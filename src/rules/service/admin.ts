@@ -1,3 +1,4 @@
+import { NODES_MS_MAX } from '../../admin/rules-rpc.ts'
 import { civilNow } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -15,7 +16,6 @@ import type { ListedRule, RuleCatalog, TenantRules } from './catalog.ts'
 import { CompileTime } from './compile-time.ts'
 import { checkTogether, writeList } from './lists.ts'
 import { FUNCTIONS_GATE, keyOf, listOf, RULES_GATE, RULES_SECTION, readableRules, type StoredRule } from './records.ts'
-import { NODES_MS_MAX } from './rpc.ts'
 import { type Counts, sumOf } from './statistics.ts'
 
 /** Maximum attempts of an edit that has no `version` and loses to concurrent edits. */

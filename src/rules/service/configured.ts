@@ -8,7 +8,7 @@ import type { Config } from '../../config/index.ts'
 import { rulesByTenant } from '../../config/schema-rules.ts'
 import type { MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Setting } from '../../kv/meta/index.ts'
-import type { ServiceConfiguration } from '../../services/descriptor.ts'
+import type { PendingDefinition, ServiceConfiguration } from '../../services/descriptor.ts'
 import { compileRules, gatedIn } from '../compile.ts'
 import type { RuleDefinition, RuleHost } from '../contract.ts'
 import { readDefinitions } from '../definition.ts'
@@ -24,6 +24,7 @@ import {
   listOf,
   RULES_GATE,
   type RuleList,
+  type StoredRule,
   tenantOf,
 } from './records.ts'
 
@@ -82,13 +83,24 @@ export class ConfiguredRules implements ServiceConfiguration {
 
   async applied(msMax: number): Promise<void> {
     const { clock, log } = this.#parts
-    if (this.#pending().length > 0)
+    if (this.#unstored().length > 0)
       await within(clock, msMax, new Promise<void>((resolve) => this.#onApplied.push(resolve)))
-    if (this.#pending().length > 0) {
+    if (this.#unstored().length > 0) {
       const reason = this.#heldBack() ?? 'they could not be stored in the cluster so far'
       log.warn({ reason }, 'The rules of the configuration file are not in effect yet')
     }
     for (const warning of this.#differences()) log.warn({}, `Configuration: ${warning}`)
+  }
+
+  pending(): PendingDefinition[] {
+    return [...this.#files].flatMap(([tenant, rules]) => {
+      const stored = this.#stored(tenant)
+      if (this.#next(rules, stored) === undefined) return []
+      const gates = this.#gated.get(tenant) ? [RULES_GATE, FUNCTIONS_GATE] : [RULES_GATE]
+      return changedRules(rules, listIn(stored).rules).map(({ name, filter }) => {
+        return { subject: `rule "${name}"`, tenant, filters: [filter], gates }
+      })
+    })
   }
 
   conflicts(config: Config): string[] {
@@ -150,7 +162,7 @@ export class ConfiguredRules implements ServiceConfiguration {
   }
 
   #reconcile(): void {
-    const pending = this.#pending()
+    const pending = this.#unstored()
     // The digest is part of the task's name, so that a new change does not wait for the retry delay of the previous one.
     const nameOf = (tenant: TenantId) => `${tenant} (${digestOf(this.#files.get(tenant) ?? [])})`
     const storable = pending.filter((tenant) => !this.#awaitsFunctions(tenant))
@@ -161,7 +173,7 @@ export class ConfiguredRules implements ServiceConfiguration {
     else for (const resolve of this.#onApplied.splice(0)) resolve()
   }
 
-  #pending(): TenantId[] {
+  #unstored(): TenantId[] {
     const keys = this.#parts.meta.state.settings.get(CONFIGURED_SECTION)?.keys() ?? []
     const tenants = new Set([...this.#files.keys(), ...([...keys].map(tenantOf) as TenantId[])])
     return [...tenants].filter(
@@ -209,6 +221,14 @@ export class ConfiguredRules implements ServiceConfiguration {
 
 function listIn(stored: Setting | null): RuleList {
   return (stored && decodeList(stored.value)) ?? listOf([])
+}
+
+/** Returns the enabled rules that the stored list lacks, or has at another place in the order of the common ones. */
+function changedRules(rules: readonly RuleDefinition[], stored: readonly StoredRule[]): RuleDefinition[] {
+  const [own, theirs] = [rules.map((rule) => JSON.stringify(rule)), stored.map((rule) => JSON.stringify(rule))]
+  const [common, order] = [own.filter((each) => theirs.includes(each)), theirs.filter((each) => own.includes(each))]
+  const unchanged = common.filter((each, at) => each === order[at])
+  return rules.filter(({ enabled }, at) => enabled && !unchanged.includes(own[at]!))
 }
 
 function definitionsOf({ rules }: Config): Map<TenantId, RuleDefinition[]> {

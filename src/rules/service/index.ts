@@ -1,3 +1,4 @@
+import { RULES_SERVICE } from '../../admin/rules-rpc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { SPARKPLUG_PREFIX } from '../../base/sparkplug.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -11,7 +12,7 @@ import { ConfiguredRules } from './configured.ts'
 import { ChangeMemory, MEMORY_GATE } from './memory.ts'
 import { CONFIGURED_SECTION, FUNCTIONS_GATE, RULES_GATE, RULES_SECTION } from './records.ts'
 import { ruleRoutes } from './routes.ts'
-import { RULES_SERVICE, rulesServer } from './rpc.ts'
+import { rulesServer } from './rpc.ts'
 import { RuleStatistics } from './statistics.ts'
 import { RulesStep, ruleHost } from './step.ts'
 

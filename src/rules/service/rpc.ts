@@ -1,22 +1,10 @@
+import { NODES_MS_MAX } from '../../admin/rules-rpc.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { checkTenant } from '../../mqtt/validation.ts'
-import { RULES_PROTO, type RulesRpc } from '../../rpc/generated/rules.ts'
-import type { ServiceDefinition } from '../../rpc/index.ts'
+import type { RulesRpc } from '../../rpc/generated/rules.ts'
 import type { RuleCatalog } from './catalog.ts'
 import type { RuleStatistics } from './statistics.ts'
-
-/** Maximum time in ms that a request waits for the other processes. */
-export const NODES_MS_MAX = 1_000
-
-export const RULES_SERVICE: ServiceDefinition<RulesRpc> = {
-  proto: RULES_PROTO,
-  role: null,
-  methods: {
-    getLocalRules: { access: 'node', idempotent: true },
-    awaitRules: { access: 'node', idempotent: true },
-  },
-}
 
 /** Serves flockmq.node.v1.Rules. Every response covers only this process. */
 export function rulesServer(meta: MetaSettings, catalog: RuleCatalog, statistics: RuleStatistics): RulesRpc {

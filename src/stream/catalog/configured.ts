@@ -6,7 +6,7 @@ import type { StreamDefinition } from '../contract.ts'
 import { type StreamOptions, streamDefinition } from '../definition.ts'
 import { redefined, type StreamChanges } from './changes.ts'
 import type { LocalCopy } from './local-copy.ts'
-import { keyOf } from './records.ts'
+import { keyOf, STREAMS_GATE } from './records.ts'
 
 /** The `streams` section of a configuration, by name. */
 export type ConfiguredOptions = Readonly<Record<string, StreamOptions>>
@@ -27,7 +27,7 @@ export class ConfiguredStreams {
   readonly #log: Logger
   /** Null until the configuration is known, and always in a worker process. */
   #definitions: Map<string, StreamDefinition> | null = null
-  readonly #outcomes = new WeakMap<StreamDefinition, 'stored' | 'refused'>()
+  readonly #outcomes = new WeakMap<StreamDefinition, 'stored' | { refusal: string }>()
   /** The retentions of a definition that are empty or guessed. They never shorten a stored retention. */
   readonly #guesses = new WeakMap<StreamDefinition, (typeof RETENTIONS)[number][]>()
 
@@ -44,7 +44,8 @@ export class ConfiguredStreams {
       const guesses = RETENTIONS.filter((field) => ambiguous?.has(`streams.${definition.name}.${field}`))
       this.#guesses.set(definition, guesses)
       const isSame = isDeepStrictEqual(known, definition) && isDeepStrictEqual(this.#guesses.get(known!), guesses)
-      return [keyOf(definition), isSame ? known! : definition] as const
+      const wasRefused = isSame && typeof this.#outcomes.get(known!) === 'object'
+      return [keyOf(definition), isSame && !wasRefused ? known! : definition] as const
     })
     this.#definitions = new Map(entries)
   }
@@ -80,6 +81,22 @@ export class ConfiguredStreams {
     return [...unstored, ...removed].map(([key]) => key)
   }
 
+  /** Returns the file's streams that are not stored yet, with the filters for which they record nothing so far. */
+  notInEffect() {
+    return [...(this.#definitions ?? [])].flatMap(([key, definition]) => {
+      const [stored, outcome] = [this.#copy.records.get(key), this.#outcomes.get(definition)]
+      if (outcome === 'stored' && stored !== undefined) return []
+      const recorded = stored?.state === 'recording' ? stored.filters : []
+      return {
+        subject: `stream "${definition.name}"`,
+        tenant: definition.tenant,
+        filters: definition.filters.filter((filter) => !recorded.includes(filter)),
+        gates: [STREAMS_GATE],
+        problem: typeof outcome === 'object' ? outcome.refusal : undefined,
+      }
+    })
+  }
+
   /** Makes the record with a {@link pending} key match this node's file. Throws if the caller should retry. */
   async store(key: string): Promise<void> {
     const definition = this.#definitions?.get(key)
@@ -89,7 +106,7 @@ export class ConfiguredStreams {
       this.#outcomes.set(definition, 'stored')
     } catch (error) {
       if (isTemporary(error)) throw error
-      this.#outcomes.set(definition, 'refused')
+      this.#outcomes.set(definition, { refusal: errorMessage(error) })
       this.#log.error(
         { stream: definition.name, tenant: definition.tenant, reason: errorMessage(error) },
         'Cannot apply a stream definition from the configuration file',

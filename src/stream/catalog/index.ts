@@ -70,6 +70,11 @@ export class StreamCatalog implements MetricSource {
     return this.#copy.records.values()
   }
 
+  /** Returns the streams that record nothing because of a restore. */
+  restoring(): Stream[] {
+    return [...this.#copy.restoring.values()]
+  }
+
   collect(sink: MetricSink): void {
     this.meter.collect(sink)
   }
@@ -83,6 +88,10 @@ export class StreamCatalog implements MetricSource {
   /** Waits until the streams of this node's configuration are recording, for at most `msMax`. */
   configured(msMax: number): Promise<void> {
     return this.#finisher.configured(msMax)
+  }
+
+  notInEffect(): ReturnType<ConfiguredStreams['notInEffect']> {
+    return this.#configured.notInEffect()
   }
 
   /** Returns one line for each reason why `streams` cannot replace those of this node's configuration. */
@@ -129,7 +138,10 @@ export class StreamCatalog implements MetricSource {
     const definition = checkedStreamDefinition(input)
     const record = await this.#changes.change(keyOf(definition), (stored) => {
       if (stored === null) return this.#changes.created(definition)
-      throw new BrokerError('CONFLICT', `Stream "${stored.name}" already exists in tenant "${stored.tenant}"`)
+      throw new BrokerError(
+        'CONFLICT',
+        `Stream "${stored.name}" already exists in tenant "${stored.tenant}": change it with \`flockmq streams update\``,
+      )
     })
     return this.#applied(record)
   }

@@ -19,6 +19,8 @@ export class LocalCopy {
   readonly records = new Map<string, CatalogRecord>()
   /** By id. */
   readonly tombstones = new Map<string, CatalogRecord>()
+  /** The records that are `restoring`, or have been and do not record yet. By `<tenant>/<name>`. */
+  readonly restoring = new Map<string, CatalogRecord>()
   readonly stop: () => void
   readonly #byId = new Map<string, CatalogRecord>()
   readonly #listeners = new Set<() => void>()
@@ -74,6 +76,11 @@ export class LocalCopy {
     if (section === STREAMS_SECTION) {
       this.#byId.delete(copy.get(name)?.id ?? '')
       if (record !== null) this.#byId.set(record.id, record)
+      // A restore ends with version 2, unless the stream was redefined meanwhile.
+      const wasRestoring = this.restoring.has(name) || (record?.restoredFrom !== undefined && record.version === 2)
+      if (record?.state === 'restoring' || (record?.state === 'starting' && wasRestoring))
+        this.restoring.set(name, record)
+      else this.restoring.delete(name)
     }
     if (record !== null) copy.set(name, record)
     else copy.delete(name)

@@ -11,6 +11,7 @@ import { mendStreams } from './mend.ts'
 import { ReaderSearch } from './reader-search.ts'
 import { STREAM_READERS_SERVICE, streamReadersServer } from './readers-rpc.ts'
 import { StreamReceiver } from './receiver.ts'
+import { barRestoringStreams } from './restore-barriers.ts'
 import { streamRoutes } from './routes.ts'
 import { STREAM_SALVAGE } from './salvage.ts'
 
@@ -34,6 +35,7 @@ export const streamService = {
     })
     const { store, catalog } = streams
     const { meter } = catalog
+    barRestoringStreams(catalog, context.barriers)
     return {
       parts: { streams },
       receivers: [new StreamReceiver(context, catalog.recorder)],
@@ -65,6 +67,7 @@ function configurationOf({ catalog }: StreamService): ServiceConfiguration {
   return {
     apply: (config, ambiguous) => catalog.configure(config.streams, ambiguous),
     applied: (msMax) => catalog.configured(msMax),
+    pending: () => catalog.notInEffect(),
     conflicts: (config) => catalog.conflicts(config.streams),
     warnings: (before, after) =>
       Object.entries(before.streams)

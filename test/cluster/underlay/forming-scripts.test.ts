@@ -107,7 +107,8 @@ function interpreter(): (command: string) => string[] {
       cuts.add(`${first}>${words[0]}`)
       cuts.add(`${words[0]}>${first}`)
     } else if (name === 'heal') cuts.clear()
-    else if (name === 'meet') hosts.get(words[0]!)!.forming.step({ type: 'other-cluster', from: placeOf(first) }, now)
+    else if (name === 'meet')
+      hosts.get(words[0]!)!.forming.step({ type: 'other-cluster', from: placeOf(first), sender: first as NodeId }, now)
     else if (name === 'found') forming!.step({ type: 'seeds', addresses: words.map(placeOf), complete: true }, now)
     else if (name === 'data') forming!.step({ type: 'user-data', present: true }, now)
     else if (name === 'member-joined') forming!.step({ type: 'member-joined' }, now)
@@ -133,6 +134,10 @@ function show(event: ClusterBootstrap['events'][number]): string {
       return `dissolves ${event.clusterId} into ${event.into}`
     case 'refused-cluster':
       return `refuses ${event.clusterId} of ${place(event.address)}`
+    case 'ignored-cluster':
+      return `ignores ${place(event.address)}`
+    case 'storage-lost':
+      return 'has lost its storage'
     case 'duplicate-id':
       return `has a double at ${place(event.address)}${event.refused ? ' and is refused' : ''}`
   }

@@ -6,6 +6,7 @@ import type {
   ClusterId,
   Exchange,
   Input,
+  NodeProfile,
   Persistent,
   SwimOptions,
   Underlay,
@@ -24,6 +25,7 @@ export interface SimClusterOptions {
   /** The seeds of node `index`. By default, the first node has none and is the seed of all others. */
   seeds?: (index: number) => readonly number[]
   expect?: number
+  profile?: (index: number) => NodeProfile
   /** Whether to start all nodes immediately. */
   start?: boolean
   /** Whether the nodes believe that the operating system chose their ports. */
@@ -195,6 +197,7 @@ export class SimHost {
         hostId: this.id,
         seeds: seeds(),
         expect: options.expect ?? 0,
+        profile: options.profile?.(this.index),
         userData: this.userData,
         statePath: this.id,
         // This simulation runs synchronously, so the reply to a `dissolve` event is injected instead: see below.

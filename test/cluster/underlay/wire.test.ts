@@ -120,6 +120,16 @@ describe('invalid packets', () => {
     expect(decodePacket(bytes, 1_400)).toBe(fault)
   })
 
+  test('the extensions of a hello only set flags and append bytes, which older releases skip', () => {
+    const [plain] = MESSAGES.map(([message]) => message).filter((message) => message.type === 'hello')
+    const hello = { ...plain!, fresh: false, wantsReply: false, known: [] }
+    const extended = { ...hello, onlyIfSeed: true, referral: 'storage-lost', nameHash: 0x01020304 } as const
+    const bodyOf = (message: Uint8Array) => [...message.subarray(3)]
+    const bytes = encodeMessage(extended)
+    expect(bodyOf(bytes)).toEqual([...bodyOf(encodeMessage(hello)).slice(0, -2), 0x3c, 0, 1, 2, 3, 4])
+    expect(decodePacket(joinPacket(encodeHeader(HEADER), [bytes]), 1_400)).toMatchObject({ messages: [extended] })
+  })
+
   test('too many known addresses, too much metadata', () => {
     const [hello] = MESSAGES.map(([message]) => message).filter((message) => message.type === 'hello')
     const known = Array.from({ length: KNOWN_MAX + 1 }, () => '10.0.0.2:7946' as Address)

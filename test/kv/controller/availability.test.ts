@@ -18,7 +18,7 @@ const RANGES = [range('cluster', 'abcde'), range('dist', 'abc'), range('inbox', 
 function viewFrom(self: string, faults: Faults, ranges = RANGES): Availability {
   const nodes = [...'abcde'].map((id): [string, NodeView] => {
     const flags = { up: true, servesClients: true, draining: false, blocked: false, diskFull: false }
-    return [id, { id, name: id, ...flags, failedLinks: new Set(), halted: new Set(), ...faults[id] }]
+    return [id, { id, name: id, zone: null, ...flags, failedLinks: new Set(), halted: new Set(), ...faults[id] }]
   })
   return new Availability({ self, nodes: new Map(nodes), members: [...'abcde'], ranges, gaps: [] })
 }
@@ -69,6 +69,37 @@ test.each<[string, Faults, number]>([
 ])('failures tolerated with voters %s and faults %j', (voters, faults, expected) => {
   const ranges = [range('cluster', 'abcde'), range('inbox', voters)]
   expect(viewFrom('a', faults, ranges).tolerance().nodeFailures).toBe(expected)
+})
+
+/** One letter for the zone of each node, or `-` for none. */
+const zoned = (zones: string, faults: Faults = {}): Faults =>
+  Object.fromEntries([...'abcde'].map((id, at) => [id, { zone: zones[at] === '-' ? null : zones[at]!, ...faults[id] }]))
+
+test.each<[string, string, Faults, number, string]>([
+  ['xyzxy', 'abc', {}, 1, 'cluster-1,inbox-1'],
+  ['xyzxy', 'abd', {}, 0, 'inbox-1'],
+  ['xyzxx', 'abc', {}, 0, 'cluster-1'],
+  ['xxxxx', 'abc', {}, 0, 'cluster-1,inbox-1'],
+  ['xyxyx', 'abc', {}, 0, 'cluster-1,inbox-1'],
+  ['vwxyz', 'abcde', {}, 2, 'cluster-1,inbox-1'],
+  ['vwxyz', 'abc', {}, 1, 'inbox-1'],
+  ['xyzxy', 'abc', each('e', DOWN), 0, 'cluster-1'],
+  ['xyzxy', 'abc', each('bc', DOWN), 0, 'inbox-1'],
+  ['vwxyz', 'abc', { c: links('a') }, 0, 'inbox-1'],
+  ['xy-vw', 'abc', {}, 0, 'inbox-1'],
+  ['xyzv-', 'abc', {}, 1, 'cluster-1,inbox-1'],
+])('zone failures tolerated with zones %s, voters %s and faults %j', (zones, voters, faults, failures, limitedBy) => {
+  const ranges = [range('cluster', 'abcde'), range('inbox', voters)]
+  expect(viewFrom('a', zoned(zones, faults), ranges).tolerance().zones).toMatchObject({
+    failures,
+    limitedBy: limitedBy.split(','),
+  })
+})
+
+test('zones are reported only if a node has one, with the voters that have none', () => {
+  expect(viewFrom('a', {}).tolerance()).not.toHaveProperty('zones')
+  const { zones } = viewFrom('a', zoned('xy-z-', each('d', DOWN)), [range('inbox', 'abc')]).tolerance()
+  expect(zones).toMatchObject({ count: 3, nodesWithoutZone: ['c'] })
 })
 
 test('a drained node counts as stopped when another one is drained', () => {

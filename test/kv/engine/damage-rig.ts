@@ -14,7 +14,7 @@ import { SMALL } from './disk-engine.ts'
 export type Kind = 'lmdb' | 'rocksdb'
 export const USED = ['inbox', 'retain', 'meta'] as const
 export const PAGE_BYTES = 4_096
-const KEYS = { inbox: 500, retain: 500, meta: 12 }
+export const KEYS = { inbox: 500, retain: 500, meta: 12 }
 const text = (bytes: Uint8Array) => Buffer.from(bytes).toString('latin1')
 
 export function openEngine(kind: Kind, path: string, tolerant = true): Promise<LmdbEngine | RocksEngine> {

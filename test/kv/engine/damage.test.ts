@@ -29,6 +29,7 @@ import {
   erasureOf,
   fill,
   harm,
+  KEYS,
   type Kind,
   keyOf,
   openEngine,
@@ -63,6 +64,9 @@ function copyOf(kind: Kind) {
     readdirSync(join(path, kind)).flatMap((name) => (pattern.test(name) ? join(path, kind, name) : []))
   return { path, model, open, write, files }
 }
+
+/** RocksDB's blocks lose nothing to a single bit. */
+const TWO_BITS = 3
 
 function flip(file: string, at: number, mask = 1): void {
   overwrite(file, at, Buffer.of(readFileSync(file)[at]! ^ mask))
@@ -222,10 +226,40 @@ describe('rocksdb', () => {
   const filler = (n: number) =>
     batchOf('retain', [{ type: 'put', key: keyOf('retain', n % 20), value: Buffer.alloc(50_000, n) }])
 
-  test('stays writable when a compaction meets a damaged block, and shows no older version', async () => {
+  const corrected = expect.objectContaining({ family: null, reason: expect.stringContaining('was corrected') })
+
+  test.each<[string, (engine: Engine) => unknown]>([
+    ['a scan', (engine) => [...rowsOf(engine.cursor('retain', {}, STRICT))]],
+    [
+      'a point read',
+      (engine) => Array.from({ length: KEYS.retain }, (_, n) => engine.get('retain', keyOf('retain', n))),
+    ],
+  ])('corrects a flipped bit that %s meets', async (_, read) => {
+    const { path, model, open } = copyOf('rocksdb')
+    const table = await tableOf(path)
+    const intact = readFileSync(table)
+    flip(table, 100)
+    const engine = await open()
+    read(engine)
+    expect(engine.damage.found).toEqual([corrected])
+    expect(readFileSync(table).equals(intact)).toBe(true)
+    expect(check(engine, model, seededRandom(1))).toBe(0)
+  })
+
+  test('loses nothing to a flipped bit that a compaction meets first', async () => {
     const { path, model, open, write } = copyOf('rocksdb')
     const table = await tableOf(path)
     flip(table, statSync(table).size >> 1)
+    const engine = await open()
+    for (let n = 0; existsSync(table); n++) await write(engine, filler(n))
+    expect(check(engine, model, seededRandom(1))).toBe(0)
+    expect(engine.damage.found).toContainEqual(corrected)
+  })
+
+  test('stays writable when a compaction meets a damaged block, and shows no older version', async () => {
+    const { path, model, open, write } = copyOf('rocksdb')
+    const table = await tableOf(path)
+    flip(table, statSync(table).size >> 1, TWO_BITS)
     const engine = await open()
     const lost = check(engine, model, seededRandom(1))
     expect(lost).toBeGreaterThan(0)
@@ -249,7 +283,7 @@ describe('rocksdb', () => {
       const manifest = new Manifest(join(path, 'rocksdb'))
       await manifest.refresh()
       const table = join(path, 'rocksdb', fileName(Math.min(...manifest.filesOf(family).keys()), 'sst'))
-      flip(table, 12)
+      flip(table, 12, TWO_BITS)
       const random = seededRandom(1)
       // Each start adds a table.
       while (existsSync(table)) {

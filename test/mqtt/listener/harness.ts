@@ -171,19 +171,20 @@ export class Authority {
   #serial = 1
 
   /** @param parent makes this an intermediate CA */
-  constructor(name = 'Test Authority', parent?: Authority) {
+  constructor(name = 'Test Authority', parent?: Authority, days = 2) {
     this.ca = this.#paths('ca')
     const signer = parent === undefined ? [] : ['-CA', parent.ca.cert, '-CAkey', parent.ca.key]
     const files = ['-keyout', this.ca.key, '-out', this.ca.cert]
-    openssl(['req', '-x509', ...KEY, ...files, ...signer, '-days', '2', '-subj', `/CN=${name}`])
+    openssl(['req', '-x509', ...KEY, ...files, ...signer, '-days', String(days), '-subj', `/CN=${name}`])
   }
 
-  /** `chain` appends this CA's certificate to the issued one. */
-  issue(name: string, subject: string, { rsa = false, days = 2, chain = false } = {}): Pem {
+  /** `chain` appends this CA's certificate to the issued one. `usage` is the extended key usage. */
+  issue(name: string, subject: string, { rsa = false, days = 2, chain = false, usage = '' } = {}): Pem {
     const { cert, key } = this.#paths(name)
     const request = join(this.directory, `${name}.csr`)
     const extensions = join(this.directory, 'extensions')
     writeFileSync(extensions, 'subjectAltName=DNS:localhost,DNS:hooks.test,IP:127.0.0.1\n')
+    if (usage !== '') appendFileSync(extensions, `extendedKeyUsage=${usage}\n`)
     openssl(['req', ...(rsa ? RSA_KEY : KEY), '-keyout', key, '-out', request, '-subj', subject])
     const signer = ['-CA', this.ca.cert, '-CAkey', this.ca.key, '-set_serial', String(++this.#serial)]
     openssl(['x509', '-req', '-in', request, ...signer, '-out', cert, '-days', String(days), '-extfile', extensions])

@@ -27,28 +27,35 @@ async function start(data: string, engine: string) {
   return { cli, connect, stop }
 }
 
-/** Flips a bit in every copy of `text` in the data files. */
-function flip(directory: string, text: string): void {
+/** Flips the bits of `mask` in every copy of `text` in the data files. */
+function flip(directory: string, text: string, mask: number): void {
   let copies = 0
   for (const name of readdirSync(directory).filter((each) => /\.sst$|^data\.mdb$/.test(each))) {
     const bytes = readFileSync(join(directory, name))
-    for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text), copies++) bytes[at]! ^= 1
+    for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text), copies++) bytes[at]! ^= mask
     writeFileSync(join(directory, name), bytes)
   }
   expect(copies).toBeGreaterThan(0)
 }
 
-// RocksDB has one checksum for each block of records.
+// RocksDB has one checksum for each block of records, from which it corrects a single bit.
 test.for([
-  { engine: 'lmdb', lostMax: 1, names: [/queued message 251 of client .*device/, /retained message .*r\/250/] },
+  {
+    engine: 'lmdb',
+    mask: 1,
+    lostMax: 1,
+    names: [/queued message 251 of client .*device/, /retained message .*r\/250/],
+  },
   {
     engine: 'rocksdb',
+    mask: 3,
     lostMax: 200,
     names: [/between the queued message \d+ of client .*device/, /between the retained message/],
   },
+  { engine: 'rocksdb', mask: 1, lostMax: 0, names: [] },
 ])(
-  '$engine: a node with a damaged queued and retained message serves the others',
-  async ({ engine, lostMax, names }) => {
+  '$engine, mask $mask: a node with a damaged queued and retained message serves the others',
+  async ({ engine, mask, lostMax, names }) => {
     const directory = mkdtempSync(join(tmpdir(), 'flockmq-mend-'))
     onTestFinished(async () => {
       await endAll()
@@ -69,13 +76,16 @@ test.for([
     await node.stop()
     // A start moves RocksDB's write-ahead log into table files.
     if (engine === 'rocksdb') await (await start(data, engine)).stop()
-    for (const topic of ['q/250', 'r/250']) flip(join(data, 'store', engine), sent.get(topic)!.slice(50, 58))
+    for (const topic of ['q/250', 'r/250']) flip(join(data, 'store', engine), sent.get(topic)!.slice(50, 58), mask)
 
     const checked = await runCli(['check', data])
     expect(checked).toMatchObject({ code: 1, stdout: expect.stringContaining('flockmq salvage') })
     node = await start(data, engine)
     const backup = await runCli(['backup', join(directory, 'backup'), '--data', data])
-    expect(backup).toMatchObject({ code: 0, stdout: expect.stringContaining('holds all undamaged records') })
+    const summary = lostMax > 0 ? /holds all undamaged records/ : /queued messages +500\nretained messages +500\n/
+    expect(backup).toMatchObject({ code: 0, stdout: expect.stringMatching(summary) })
+    const corrections = () => (node.cli.stdout + node.cli.stderr).match(/Damage found .*bit that was corrected/g) ?? []
+    await vi.waitFor(() => expect(corrections()).toHaveLength(lostMax === 0 ? 2 : 0), WAIT)
     for (const output of [checked.stdout, backup.stderr, node.cli.stdout + node.cli.stderr]) {
       for (const name of names) expect(output).toMatch(name)
     }
@@ -89,7 +99,7 @@ test.for([
       () => expect([...device.received.keys()]).toEqual(expect.arrayContaining(['q/250', 'r/250', 'r/99'])),
       WAIT,
     )
-    expect(device.received.size).toBeGreaterThanOrEqual(2 * (COUNT - lostMax + 1))
+    expect(device.received.size).toBeGreaterThanOrEqual(2 * Math.min(COUNT, COUNT - lostMax + 1))
     for (const [topic, payload] of device.received) expect(payload).toBe(sent.get(topic))
     await node.stop()
     expect(await runCli(['check', data])).toMatchObject({ code: 0 })

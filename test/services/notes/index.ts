@@ -25,6 +25,7 @@ export const notesService = {
       configuration: {
         apply: (config) => log.info({ node: config.node.name }, 'Notes configured'),
         applied: async () => {},
+        pending: () => [],
         conflicts: () => (meta.state.setting(NOTES_SECTION, 'default/freeze') ? ['notes: the cluster is frozen'] : []),
         warnings: () => [`notes: ${count()} kept`],
       },

@@ -20,6 +20,17 @@ does not read values.yaml.
 {{- dig "quorumWaitSeconds" 86400 .Values.AsMap | int -}}
 {{- end -}}
 
+{{- define "flockmq.zone" -}}
+{{- $defaults := dict "enabled" true "label" "topology.kubernetes.io/zone" "spread" "preferred" "rbac" true "serviceAccount" "" -}}
+{{- range $key, $value := .Values.zone }}{{ $_ := set $defaults $key $value }}{{ end -}}
+{{- toJson $defaults -}}
+{{- end -}}
+
+{{/* The Secret with users.yml. */}}
+{{- define "flockmq.usersSecretName" -}}
+{{- .Values.auth.existingSecret | default (printf "%s-users" (include "flockmq.name" .)) -}}
+{{- end -}}
+
 {{/* The number of client-facing nodes. Empty if every node has all roles. */}}
 {{- define "flockmq.clientCount" -}}
 {{- with dig "clientNodes" "replicaCount" 0 .Values.AsMap }}{{ int . }}{{ end -}}
@@ -39,9 +50,52 @@ does not read values.yaml.
 {{- end -}}
 
 {{/*
+The StatefulSets of the release, as a JSON list. The first is the main one, which has the roles that no other has.
+  valuesKey: the section of the values that overrides the top-level ones
+  app, selector: the pods' label app.kubernetes.io/name, and all their labels
+  service, readyService: the headless services of all its pods and, if they may hold votes, of the ready ones
+  roles: empty if the main set is the only one. Every node has the api role, because the preStop hook uses it.
+*/}}
+{{- define "flockmq.sets" -}}
+{{- $name := include "flockmq.name" . -}}
+{{- $others := list -}}
+{{- $remaining := list -}}
+{{- range $role := list "mqtt" "dist" "inbox" "retain" -}}
+{{- $suffix := eq $role "mqtt" | ternary "clients" $role -}}
+{{- $key := eq $role "mqtt" | ternary "clientNodes" (print $role "Nodes") -}}
+{{- with dig "replicaCount" 0 (get $.Values $key | default dict) -}}
+{{- if dig "node" "roles" "" $.Values.config }}{{ fail (printf "config.node.roles cannot be combined with %s, which sets the roles" $key) }}{{ end -}}
+{{- $own := printf "%s-%s" ($name | trunc 44 | trimSuffix "-") $suffix -}}
+{{- $set := dict "name" $own "valuesKey" $key "app" (print "flockmq-" $suffix) "service" $own "replicas" . "roles" (list $role "api") -}}
+{{- if ne $role "mqtt" }}{{ $_ := set $set "readyService" (print $own "-ready") }}{{ end -}}
+{{- $others = append $others $set -}}
+{{- else -}}
+{{- $remaining = append $remaining $role -}}
+{{- end -}}
+{{- end -}}
+{{- if and $remaining (not .Values.replicaCount) -}}
+{{- fail (printf "replicaCount must be at least 1, because no other nodes have these roles: %s" (join ", " $remaining)) -}}
+{{- end -}}
+{{- $main := dict "name" $name "valuesKey" "" "app" "flockmq" "service" (print $name "-nodes") "readyService" (print $name "-ready") -}}
+{{- $_ := set $main "replicas" .Values.replicaCount -}}
+{{- $_ = set $main "roles" (empty $others | ternary list (append $remaining "api")) -}}
+{{- $sets := prepend $others $main -}}
+{{- range $sets -}}
+{{- $_ = set . "selector" (printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/instance: %q }" .app $.Release.Name) -}}
+{{- end -}}
+{{- toJson $sets -}}
+{{- end -}}
+
+{{- define "flockmq.nodeCount" -}}
+{{- $count := 0 -}}
+{{- range include "flockmq.sets" . | fromJsonArray }}{{ $count = add $count .replicas }}{{ end -}}
+{{- $count -}}
+{{- end -}}
+
+{{/*
 The volume size of a StatefulSet without persistence.size. The argument is a list of the root context and the set's name.
 An upgrade cannot change the size, so an existing set keeps its own. If auth.existingSecret is not found, a tool such as
-Argo CD is rendering without the cluster, and the set may exist with the former default. Client nodes store no streams.
+Argo CD is rendering without the cluster, and the set may exist with the former default. Only inbox nodes store streams.
 */}}
 {{- define "flockmq.volumeSize" -}}
 {{- $root := first . -}}
@@ -50,7 +104,7 @@ Argo CD is rendering without the cluster, and the set may exist with the former 
 {{- if $live -}}
 {{- (first $live.spec.volumeClaimTemplates).spec.resources.requests.storage -}}
 {{- else if ne (last .) (include "flockmq.name" $root) -}}
-20Gi
+{{- hasSuffix "-inbox" (last .) | ternary "40Gi" "20Gi" -}}
 {{- else if not $secret -}}
 40Gi
 {{- else -}}
@@ -58,14 +112,28 @@ Argo CD is rendering without the cluster, and the set may exist with the former 
 {{- end -}}
 {{- end -}}
 
+{{/* A label selector for the pods of some StatefulSets. The argument is a list of the root context and their `app` labels. */}}
+{{- define "flockmq.podsOf" -}}
+{{- if gt (len (last .)) 1 -}}
+matchLabels: { app.kubernetes.io/instance: {{ quote (first .).Release.Name }} }
+matchExpressions: [ { key: app.kubernetes.io/name, operator: In, values: [ {{ join ", " (last .) }} ] } ]
+{{- else -}}
+matchLabels: { app.kubernetes.io/name: {{ first (last .) }}, app.kubernetes.io/instance: {{ quote (first .).Release.Name }} }
+{{- end -}}
+{{- end -}}
+
 {{/* A label selector for all pods of the release. */}}
 {{- define "flockmq.allPods" -}}
-{{- if include "flockmq.clientCount" . -}}
-matchLabels: { app.kubernetes.io/instance: {{ quote .Release.Name }} }
-matchExpressions: [ { key: app.kubernetes.io/name, operator: In, values: [ flockmq, flockmq-clients ] } ]
-{{- else -}}
-matchLabels: {{ include "flockmq.selector" . }}
+{{- $apps := list -}}
+{{- range include "flockmq.sets" . | fromJsonArray }}{{ $apps = append $apps .app }}{{ end -}}
+{{- include "flockmq.podsOf" (list . $apps) -}}
 {{- end -}}
+
+{{/* A label selector for the pods that may hold votes. The voters of the cluster's metadata can be in any of their sets. */}}
+{{- define "flockmq.votingPods" -}}
+{{- $apps := list -}}
+{{- range include "flockmq.sets" . | fromJsonArray }}{{ if .readyService }}{{ $apps = append $apps .app }}{{ end }}{{ end -}}
+{{- include "flockmq.podsOf" (list . $apps) -}}
 {{- end -}}
 
 {{- define "flockmq.labels" -}}
@@ -73,22 +141,27 @@ matchLabels: {{ include "flockmq.selector" . }}
 {{- include "flockmq.selector" . | fromYaml | merge $more | toJson -}}
 {{- end -}}
 
-{{/* The chart's broker configuration. The node's name, address and secrets come from the container's environment. */}}
+{{/*
+The chart's broker configuration. The node's name, address and secrets come from the container's environment. In a pod
+with an IPv6 address, the node reads 0.0.0.0 as `::`.
+*/}}
 {{- define "flockmq.baseConfig" -}}
 {{- $tls := .Values.tls -}}
 {{- if and $tls.requireClientCert (not $tls.secretName) }}{{ fail "tls.requireClientCert needs tls.secretName" }}{{ end -}}
 {{- $plaintext := or (not $tls.secretName) $tls.keepPlaintext -}}
+{{- $mqttHost := hasSuffix "DualStack" (.Values.service.ipFamilyPolicy | default "") | ternary "::" "0.0.0.0" | quote -}}
 cluster:
   host: 0.0.0.0
   port: 7946
   {{- $port := dig "cluster" "port" 7946 .Values.config }}
   seeds:
-    - "{{ include "flockmq.name" . }}-nodes:{{ $port }}"
-    {{- if include "flockmq.clientCount" . }}
-    - "{{ include "flockmq.clientsName" . }}:{{ $port }}"
+    {{- range include "flockmq.sets" . | fromJsonArray }}
+    {{- if .replicas }}
+    - "{{ .service }}:{{ $port }}"
+    {{- end }}
     {{- end }}
   # Nodes of any role count towards this number. With a lower one, two groups of pods could each form a cluster.
-  expect: {{ add .Values.replicaCount (include "flockmq.clientCount" .) }}
+  expect: {{ include "flockmq.nodeCount" . }}
 rpc:
   port: 7947
   {{- if .Values.rpcTls.secretName }}
@@ -96,13 +169,13 @@ rpc:
   {{- end }}
 mqtt:
   listeners:
-    tcp: { enabled: {{ $plaintext }}, host: 0.0.0.0, port: 1883 }
-    ws: { enabled: {{ $plaintext }}, host: 0.0.0.0, port: 8083 }
+    tcp: { enabled: {{ $plaintext }}, host: {{ $mqttHost }}, port: 1883 }
+    ws: { enabled: {{ $plaintext }}, host: {{ $mqttHost }}, port: 8083 }
     {{- if $tls.secretName }}
     {{- range $type, $port := dict "tls" 8883 "wss" 8084 }}
     {{ $type }}:
       type: {{ $type }}
-      host: 0.0.0.0
+      host: {{ $mqttHost }}
       port: {{ $port }}
       tls:
         cert: /etc/flockmq/tls/tls.crt

@@ -1,5 +1,6 @@
 {{- if .Values.podDisruptionBudget.enabled }}
 # Evict one pod at a time, because a range with three replicas needs two for its quorum.
+# All storage nodes share this budget, because the voters of the metadata can be in any of their StatefulSets.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -8,7 +9,7 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{ include "flockmq.selector" . }}
+    {{- include "flockmq.votingPods" . | nindent 4 }}
 {{- if include "flockmq.clientCount" . }}
 ---
 # Evict one client-facing pod at a time, so that the others can take its clients.

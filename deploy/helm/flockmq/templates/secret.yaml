@@ -1,19 +1,41 @@
 {{- if .Values.auth.existingSecret }}
 {{- if .Values.auth.users }}{{ fail "Set only one of auth.users and auth.existingSecret" }}{{ end }}
 {{- else }}
-{{- /* An upgrade must reuse the stored values: a pod with a new cluster secret could not join the others. */}}
-{{- $stored := (lookup "v1" "Secret" .Release.Namespace (include "flockmq.name" .)).data | default dict }}
+{{- $name := include "flockmq.name" . }}
+{{- $stored := lookup "v1" "Secret" .Release.Namespace $name }}
+{{- $data := $stored.data | default dict }}
+{{- if $stored }}
+{{- range list "cluster-secret" "api-token" }}
+{{- if not (get $data .) }}{{ fail (printf "The Secret %s has no key %s: add it, or delete the Secret to generate new values" $name .) }}{{ end }}
+{{- end }}
+{{- else }}
+# Created once, by a hook, so that it is part of no revision: `helm rollback` would undo a rotation.
+# Like the volumes, it outlives `helm uninstall`.
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ include "flockmq.name" . }}
+  name: {{ $name }}
   labels: {{ include "flockmq.labels" . }}
   annotations:
-    # Like the volumes, the Secret outlives `helm uninstall`.
+    helm.sh/hook: pre-install,pre-upgrade
+type: Opaque
+data:
+  cluster-secret: {{ randAlphaNum 44 | b64enc | quote }}
+  api-token: {{ randAlphaNum 44 | b64enc | quote }}
+---
+{{- end }}
+{{- $users := (lookup "v1" "Secret" .Release.Namespace (include "flockmq.usersSecretName" .)).data | default $data }}
+{{- /* Earlier charts keep the users in the other Secret, which is the current one while the pods mount it. */}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if contains (printf `"secretName":%q` $name) (toJson (dig "spec" "template" dict $live)) }}{{ $users = $data }}{{ end }}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "flockmq.usersSecretName" . }}
+  labels: {{ include "flockmq.labels" . }}
+  annotations:
     helm.sh/resource-policy: keep
 type: Opaque
 data:
-  cluster-secret: {{ get $stored "cluster-secret" | default (randAlphaNum 44 | b64enc) | quote }}
-  api-token: {{ get $stored "api-token" | default (randAlphaNum 44 | b64enc) | quote }}
-  users.yml: {{ coalesce (b64enc .Values.auth.users) (get $stored "users.yml") (b64enc "users: []\n") | quote }}
+  users.yml: {{ coalesce (b64enc .Values.auth.users) (get $users "users.yml") (b64enc "users: []\n") | quote }}
 {{- end }}

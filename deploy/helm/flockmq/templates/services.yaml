@@ -1,46 +1,37 @@
 {{- $name := include "flockmq.name" . }}
 {{- $config := include "flockmq.config" . | fromYaml }}
+{{- range $set := include "flockmq.sets" . | fromJsonArray }}
+---
 # Nodes discover each other through this service. It includes unready pods, because a node must join before it is ready.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}-nodes
-  labels: {{ include "flockmq.labels" . }}
+  name: {{ $set.service }}
+  labels: {{ include "flockmq.labels" $ }}
 spec:
   clusterIP: None
+  # With dual stack, the first address of a pod need not be of the services' default family.
+  ipFamilyPolicy: PreferDualStack
   publishNotReadyAddresses: true
-  selector: {{ include "flockmq.selector" . }}
+  selector: {{ $set.selector }}
   ports:
     - { name: gossip-udp, port: {{ $config.cluster.port }}, targetPort: gossip-udp, protocol: UDP }
     - { name: gossip-tcp, port: {{ $config.cluster.port }}, targetPort: gossip-tcp, protocol: TCP }
     - { name: rpc, port: {{ $config.rpc.port }}, targetPort: rpc, protocol: TCP }
+{{- with $set.readyService }}
 ---
 # Resolves to the pods that are ready and not terminating. Without any, a terminating pod stops waiting for the others.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}-ready
-  labels: {{ include "flockmq.labels" . }}
+  name: {{ . }}
+  labels: {{ include "flockmq.labels" $ }}
 spec:
   clusterIP: None
-  selector: {{ include "flockmq.selector" . }}
+  selector: {{ $set.selector }}
   ports:
     - { name: rpc, port: {{ $config.rpc.port }}, targetPort: rpc, protocol: TCP }
-{{- if include "flockmq.clientCount" . }}
----
-# Nodes discover the client-facing nodes through this service.
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ include "flockmq.clientsName" . }}
-  labels: {{ include "flockmq.labels" . }}
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true
-  selector: {{ include "flockmq.clientSelector" . }}
-  ports:
-    - { name: gossip-udp, port: {{ $config.cluster.port }}, targetPort: gossip-udp, protocol: UDP }
-    - { name: gossip-tcp, port: {{ $config.cluster.port }}, targetPort: gossip-tcp, protocol: TCP }
+{{- end }}
 {{- end }}
 ---
 # Clients connect to ready nodes through this service.
@@ -54,6 +45,9 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- with .Values.service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
   {{- if ne .Values.service.type "ClusterIP" }}
   externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy }}
   {{- end }}

@@ -4,26 +4,25 @@
 {{- $usersFile := eq $config.plugins.auth "file" }}
 {{- $probeScheme := eq (include "flockmq.apiScheme" .) "https" | ternary ", scheme: HTTPS" "" }}
 {{- $tlsSecrets := dict "tls" .Values.tls.secretName "rpc-tls" .Values.rpcTls.secretName }}
+{{- /* A mount of the user's at /tmp replaces the chart's, because Kubernetes refuses two at one path. */}}
+{{- $needsTmp := true }}
+{{- range .Values.extraVolumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $needsTmp = false }}{{ end }}{{ end }}
 {{- $stopSeconds := int $config.node.stopSecondsMax }}
 {{- if not $stopSeconds }}{{ fail "config.node.stopSecondsMax must be a number of seconds, without a unit" }}{{ end }}
 {{- /* cluster.expect matters only until the cluster has formed, so a change of replicaCount restarts no pod. */}}
 {{- $_ := unset $config.cluster "expect" }}
-{{- $main := dict "name" $name "service" (print $name "-nodes") "selector" (include "flockmq.selector" .) "env" dict }}
-{{- $_ = merge $main (dict "values" .Values.AsMap "waitSeconds" (include "flockmq.quorumWaitSeconds" . | int)) }}
-{{- $sets := list $main }}
-{{- if include "flockmq.clientCount" . }}
-{{- if $config.node.roles }}{{ fail "config.node.roles cannot be combined with clientNodes, which sets the roles" }}{{ end }}
-{{- /* The storage nodes keep the api role, because the preStop hook uses it. */}}
-{{- $_ = set $main "env" (dict "FLOCKMQ_NODE_ROLES" "dist,inbox,retain,api" "FLOCKMQ_NODE_WORKERS" "1") }}
-{{- $values := deepCopy .Values.AsMap }}
-{{- range $key, $value := .Values.clientNodes }}{{ $_ = set $values $key $value }}{{ end }}
-{{- $_ = set $values "persistence" (merge (dict) (.Values.clientNodes.persistence | default dict) .Values.persistence) }}
-{{- $clients := dict "name" (include "flockmq.clientsName" .) "service" (include "flockmq.clientsName" .) "values" $values "waitSeconds" 0 }}
-{{- $_ = merge $clients (dict "selector" (include "flockmq.clientSelector" .) "env" (dict "FLOCKMQ_NODE_ROLES" "mqtt,api")) }}
-{{- $sets = append $sets $clients }}
+{{- $zone := include "flockmq.zone" . | fromJson }}
+{{- range $set := include "flockmq.sets" . | fromJsonArray }}
+{{- $own := get $.Values $set.valuesKey | default dict }}
+{{- $values := deepCopy $.Values.AsMap }}
+{{- range $key, $value := $own }}{{ $_ = set $values $key $value }}{{ end }}
+{{- $_ = set $values "persistence" (merge (dict) ($own.persistence | default dict) $.Values.persistence) }}
+{{- $waitSeconds := 0 }}
+{{- $rivals := print "matchLabels: " $set.selector }}
+{{- if $set.readyService }}
+{{- $waitSeconds = include "flockmq.quorumWaitSeconds" $ | int }}
+{{- $rivals = include "flockmq.votingPods" $ }}
 {{- end }}
-{{- range $set := $sets }}
-{{- $values := $set.values }}
 {{- $shutdownSeconds := add 5 $values.drainSeconds $stopSeconds 5 }}
 ---
 apiVersion: apps/v1
@@ -58,8 +57,11 @@ spec:
       # Service link variables would start with FLOCKMQ_, and the node would reject them as unknown settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
+      {{- if $zone.enabled }}
+      serviceAccountName: {{ $zone.serviceAccount | default $name | quote }}
+      {{- end }}
       # Must exceed the preStop hook plus node.stopSecondsMax.
-      terminationGracePeriodSeconds: {{ add $set.waitSeconds $shutdownSeconds }}
+      terminationGracePeriodSeconds: {{ add $waitSeconds $shutdownSeconds }}
       {{- range $key, $value := pick $values "imagePullSecrets" "nodeSelector" "tolerations" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
@@ -79,19 +81,19 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {{ $set.selector }}
+                {{- $rivals | nindent 16 }}
           {{- else }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {{ $set.selector }}
+                  {{- $rivals | nindent 18 }}
           {{- end }}
       topologySpreadConstraints:
         - maxSkew: 1
-          topologyKey: topology.kubernetes.io/zone
-          whenUnsatisfiable: ScheduleAnyway
+          topologyKey: {{ quote $zone.label }}
+          whenUnsatisfiable: {{ eq $zone.spread "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
           labelSelector:
             matchLabels: {{ $set.selector }}
       containers:
@@ -110,8 +112,20 @@ spec:
               valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: cluster-secret } }
             - name: FLOCKMQ_API_TOKEN
               valueFrom: { secretKeyRef: { name: {{ quote $secret }}, key: api-token } }
-            {{- range $variable, $value := $set.env }}
-            - { name: {{ $variable }}, value: {{ quote $value }} }
+            {{- if $zone.enabled }}
+            # Without node.zone, the zone is this label of the pod, or else of its machine, from the API server.
+            - { name: K8S_ZONE_LABEL, value: {{ quote $zone.label }} }
+            - name: K8S_POD_ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['{{ $zone.label }}']" } }
+            - name: K8S_NODE_NAME
+              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+            - { name: K8S_CREDENTIALS, value: /etc/flockmq/kubernetes }
+            {{- end }}
+            {{- with $set.roles }}
+            - { name: FLOCKMQ_NODE_ROLES, value: {{ join "," . | quote }} }
+            {{- if not (has "mqtt" .) }}
+            - { name: FLOCKMQ_NODE_WORKERS, value: "1" }
+            {{- end }}
             {{- end }}
             {{- range $values.extraEnv }}
             - {{ toJson . }}
@@ -151,8 +165,8 @@ spec:
                   - sh
                   - -c
                   - >-
-                    {{- with $set.waitSeconds }}
-                    timeout {{ . }} flockmq safe-to-stop --wait --while-resolves {{ $name }}-ready -c /etc/flockmq/flockmq.yml;
+                    {{- with $waitSeconds }}
+                    timeout {{ . }} flockmq safe-to-stop --wait --while-resolves {{ $set.readyService }} -c /etc/flockmq/flockmq.yml;
                     {{- end }}
                     sleep 5; timeout {{ $values.drainSeconds }} flockmq drain -c /etc/flockmq/flockmq.yml; true
           resources: {{ $values.resources | default dict | toJson }}
@@ -162,10 +176,17 @@ spec:
             capabilities: { drop: [ ALL ] }
           volumeMounts:
             - { name: data, mountPath: /var/lib/flockmq }
+            {{- if $needsTmp }}
+            # Commands such as `restore -` and `check` write temporary files, and the root file system is read-only.
+            - { name: flockmq-tmp, mountPath: /tmp }
+            {{- end }}
             # A subPath mount is never updated. That suits flockmq.yml, which is read at start-up, but not users or certificates.
             - { name: config, mountPath: /etc/flockmq/flockmq.yml, subPath: flockmq.yml, readOnly: true }
             {{- if $usersFile }}
             - { name: secret, mountPath: /etc/flockmq/secret, readOnly: true }
+            {{- end }}
+            {{- if $zone.enabled }}
+            - { name: flockmq-kubernetes, mountPath: /etc/flockmq/kubernetes, readOnly: true }
             {{- end }}
             {{- range $volume, $secretName := $tlsSecrets }}
             {{- if $secretName }}
@@ -176,13 +197,23 @@ spec:
             - {{ toJson . }}
             {{- end }}
       volumes:
+        {{- if $needsTmp }}
+        - { name: flockmq-tmp, emptyDir: {} }
+        {{- end }}
         - name: config
           configMap: { name: {{ $name }} }
         {{- if $usersFile }}
         - name: secret
           secret:
-            secretName: {{ quote $secret }}
+            secretName: {{ include "flockmq.usersSecretName" $ | quote }}
             items: [ { key: users.yml, path: users.yml } ]
+        {{- end }}
+        {{- if $zone.enabled }}
+        - name: flockmq-kubernetes
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt, optional: true, items: [ { key: ca.crt, path: ca.crt } ] }
         {{- end }}
         {{- range $volume, $secretName := $tlsSecrets }}
         {{- if $secretName }}

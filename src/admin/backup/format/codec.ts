@@ -30,7 +30,8 @@ export function encodeHeader(header: BackupHeader): Uint8Array {
 }
 
 export function decodeHeader(body: Uint8Array): BackupHeader {
-  return decodeMessage('Header', body) as BackupHeader
+  const { cluster, ...rest } = decodeMessage('Header', body) as proto.Header
+  return cluster === null ? rest : { ...rest, cluster }
 }
 
 export function encodeTrailer(trailer: proto.Trailer): Uint8Array {

@@ -34,34 +34,57 @@ export type BackupPart =
  * @throws BackupFormatError
  */
 export async function* readBackup(format: RecordFormat, source: BackupSource): AsyncGenerator<BackupPart> {
+  let header!: BackupHeader
+  let sequence!: RecordSequence
+  for await (const part of readBlocks(source)) {
+    if (part.type === 'header') {
+      header = part.header
+      sequence = new RecordSequence(format, header)
+      yield part
+      continue
+    }
+    const { counts } = sequence
+    const { bytes } = part
+    if (part.type === 'records') {
+      const records = decodeRecords(format, part.body)
+      for (const record of records) sequence.add(record)
+      yield { type: 'records', records, progress: { bytes, counts } }
+      continue
+    }
+    const miscounted = format.types.find(({ name, field }) => (part.counts[field - 1] ?? 0) !== counts[name])
+    if (miscounted !== undefined) throw damaged(`the number of ${miscounted.name} records differs from its trailer`)
+    yield { type: 'end', summary: { header, counts, bytes, checksum: part.checksum } }
+  }
+}
+
+/** A block whose checksums are valid. `bytes` is the offset of its end. */
+type CheckedBlock =
+  | { type: 'header'; header: BackupHeader }
+  | { type: 'records'; body: Buffer; bytes: number }
+  | { type: 'end'; counts: readonly number[]; checksum: string; bytes: number }
+
+async function* readBlocks(source: BackupSource): AsyncGenerator<CheckedBlock> {
   const input = new Input(source)
   try {
     const hash = createHash('sha256').update(await readPreamble(input))
     let block = await readBlock(input)
     if (block.kind !== BLOCK_KINDS.header) throw damaged('it does not begin with a header')
-    const header = decodeHeader(block.body)
-    const sequence = new RecordSequence(format, header)
-    const { counts } = sequence
-    yield { type: 'header', header }
+    yield { type: 'header', header: decodeHeader(block.body) }
     for (;;) {
       hash.update(block.head).update(block.body)
       block = await readBlock(input)
       if (block.kind === BLOCK_KINDS.trailer) break
       if (block.kind !== BLOCK_KINDS.records) throw damaged(`the block at byte ${block.offset} has an unexpected kind`)
-      const records = decodeRecords(format, block.body)
-      for (const record of records) sequence.add(record)
-      yield { type: 'records', records, progress: { bytes: input.offset, counts } }
+      yield { type: 'records', body: block.body, bytes: input.offset }
     }
     const trailer = decodeTrailer(block.body)
     const checksum = hash.digest()
     if (!checksum.equals(Buffer.from(trailer.sha256))) {
       throw damaged('its overall checksum does not match, so blocks are missing, repeated or out of order')
     }
-    const miscounted = format.types.find(({ name, field }) => (trailer.counts[field - 1] ?? 0) !== counts[name])
-    if (miscounted !== undefined) throw damaged(`the number of ${miscounted.name} records differs from its trailer`)
     const bytes = input.offset
     if ((await input.read(1)).length > 0) throw damaged(`other data follows its end at byte ${bytes}`)
-    yield { type: 'end', summary: { header, counts, bytes, checksum: checksum.toString('hex') } }
+    yield { type: 'end', counts: trailer.counts, checksum: checksum.toString('hex'), bytes }
   } finally {
     await input.close()
   }
@@ -82,6 +105,25 @@ export async function verifyBackup(
     else if (part.type === 'end') summary = part.summary
   }
   return summary!
+}
+
+/**
+ * Checks that a backup still has the bytes that were written. It decodes no records, because the writer has checked them.
+ * @throws BackupFormatError
+ */
+export async function verifyChecksums(source: BackupSource): Promise<void> {
+  for await (const _block of readBlocks(source));
+}
+
+/**
+ * Reads only the header of a backup.
+ * @throws BackupFormatError
+ */
+export async function readHeader(source: BackupSource): Promise<BackupHeader> {
+  const blocks = readBlocks(source)
+  const { value } = await blocks.next()
+  await blocks.return(undefined)
+  return value.header
 }
 
 async function readPreamble(input: Input): Promise<Buffer> {

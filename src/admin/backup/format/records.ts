@@ -4,7 +4,7 @@ import type { TenantId } from '../../../base/ids.ts'
 import type { Message, QoS } from '../../../base/message.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 
-export type BackupHeader = proto.Header
+export type BackupHeader = Omit<proto.Header, 'cluster'> & { cluster?: string | undefined }
 export type BackupLimits = proto.Limits
 
 /**

@@ -5,6 +5,7 @@ import type { NodeId } from '../../../base/ids.ts'
 import type { BootstrapEvent } from './effects.ts'
 import type { Address, ClusterId } from './member.ts'
 import { type Header, type Hello, KNOWN_MAX } from './message.ts'
+import { hashName, type StorageNode, StorageWatch } from './storage-watch.ts'
 
 /** Identifies the cluster that a node belongs to. Stored in the data directory. */
 export interface ClusterIdentity {
@@ -17,7 +18,12 @@ export interface ClusterIdentity {
   readonly founding: boolean
 }
 
+/** What cluster formation needs to know about a node's roles. */
+export type NodeProfile = { kind: 'storage'; name: string } | { kind: 'stateless' | 'worker' }
+
 export interface BootstrapOptions {
+  /** Default: a storage node without a name. */
+  profile?: NodeProfile | undefined
   self: NodeId
   generation: number
   /** The wall clock time at which this node started, in ms since 1970. */
@@ -48,12 +54,13 @@ export type BootstrapInput =
    * A packet other than a discovery message arrived from a node that has the same cluster name but a different cluster
    * id.
    */
-  | { type: 'other-cluster'; from: Address }
+  | { type: 'other-cluster'; from: Address; sender: NodeId }
   /** One of our own packets arrived from this address, so a seed address points to this node. */
   | { type: 'self'; from: Address }
   /** The resolved seed addresses. `complete` is true if every name resolved. */
   | { type: 'seeds'; addresses: readonly Address[]; complete: boolean }
   | { type: 'user-data'; present: boolean }
+  | { type: 'storage-nodes'; nodes: readonly StorageNode[] }
   /** This node has finished founding a new cluster, and has saved the cluster's initial state to disk. */
   | { type: 'founded' }
   /** Another node has been seen in this node's cluster. */
@@ -73,6 +80,17 @@ interface DiscoveredNode {
   lastSeenMs: number
 }
 
+/** A member without a storage role that has recently replied to this node. See {@link Hello.referral}. */
+interface Referrer {
+  hello: Hello
+  lastSeenMs: number
+}
+
+/** Whether a discovery message requests a reply. A node without a cluster joins through any reply that it gets. */
+type Reply = 'none' | 'wanted' | 'only-if-seed'
+
+/** Minimum interval between two lookups of the seeds. Their addresses count as current for this long. */
+export const LOOKUP_MS = 3_000
 /**
  * Interval in ms at which a node without a cluster sends discovery messages (hellos) to every address that it knows.
  */
@@ -89,7 +107,7 @@ export const ECHO_MS = 3_000
 export const LISTEN_MS = 3_000
 const DUPLICATE_CONFIRM_MS = 1_000
 const WAITING_EVENT_MS = 10_000
-const REFUSED_EVENT_MS = 60_000
+const REPEATED_EVENT_MS = 60_000
 const DISCOVERED_NODES_MAX = 256
 const REPLY_HISTORY_MAX = 256
 const REPLY_INTERVAL_MS = 500
@@ -102,7 +120,12 @@ const REPLY_INTERVAL_MS = 500
  * - With the option `expect` set to N, a cluster forms when N nodes without a cluster all see each other.
  *   The founder is the node with the lowest id among those that have `expect` set.
  * - A node with other seeds and no `expect` waits, and reports that it is waiting.
- * - A node without a cluster joins the first cluster that it meets with the same cluster name.
+ * - A node without a cluster joins the first cluster with the same name that replies to it. If it has seeds, it requests
+ *   replies only from them, from the storage nodes to which they refer it, and from a founder that it has supported. A
+ *   cluster that probes the address of a former member is thus ignored. A node whose only seed is itself joins a
+ *   cluster that has it as a seed.
+ * - A member without a storage role admits only its workers. It refers other nodes to the live storage nodes. They found
+ *   no cluster while it replies, unless it reports that the storage is lost. It then counts towards `expect`.
  * - A cluster is fresh if it has no user data and never had a second node. When a fresh cluster meets an older or a
  *   non-fresh one, its node wipes it and joins the other. Any other two clusters refuse to merge.
  *
@@ -124,6 +147,13 @@ export class ClusterBootstrap {
   readonly #selfAddresses = new Set<Address>()
   #seeds: readonly Address[] = []
   #seedsComplete = false
+  #seedsAtMs = Number.NEGATIVE_INFINITY
+  /** The hellos with `onlyIfSeed` that wait for a lookup: the advertised address of each, by its source address. */
+  readonly #awaitingSeeds = new Map<Address, Address>()
+  /** When this node last supported each node as the founder. */
+  readonly #supportedAtMs = new Map<NodeId, number>()
+  readonly #referrers = new Map<NodeId, Referrer>()
+  readonly #storage = new StorageWatch()
   #userData: boolean
   readonly #discoveredNodes = new Map<NodeId, DiscoveredNode>()
   /**
@@ -132,7 +162,8 @@ export class ClusterBootstrap {
    */
   readonly #sentMs: { seq: number; atMs: number }[] = []
   readonly #repliedAtMs = new Map<Address, number>()
-  readonly #refusedMs = new Map<ClusterId, number>()
+  /** When each event that is repeated once a minute was last emitted. */
+  readonly #reportedAtMs = new Map<string, number>()
   #duplicate: { generation: number; sinceMs: number } | null = null
   #seq = 0
   #listeningSinceMs: number
@@ -167,6 +198,16 @@ export class ClusterBootstrap {
     return this.#cluster
   }
 
+  /** True while a reply depends on a new lookup of the seeds. */
+  get needsSeeds(): boolean {
+    return this.#awaitingSeeds.size > 0
+  }
+
+  /** True if this member has no storage role, and all storage nodes have come back without their data. */
+  isStorageLost(now: number): boolean {
+    return this.#refers() && this.#storage.isLost(now)
+  }
+
   deadlineMs(): number {
     return this.#cluster === null ? this.#helloAtMs : Number.POSITIVE_INFINITY
   }
@@ -179,9 +220,7 @@ export class ClusterBootstrap {
         this.#onHello(input.from, input.header, input.hello, now)
         break
       case 'other-cluster':
-        // An ephemeral port may have belonged to a member of an unrelated cluster, which still probes it. Such a node
-        // asks for no reply, so it meets the other cluster only if it is one of the sender's seeds.
-        this.#sendHello(input.from, !this.#options.ephemeralPort, now)
+        this.#onProbe(input.from, input.sender, now)
         break
       case 'self':
         this.#selfAddresses.add(input.from)
@@ -189,6 +228,12 @@ export class ClusterBootstrap {
       case 'seeds':
         this.#seeds = input.addresses
         this.#seedsComplete = input.complete
+        this.#seedsAtMs = now
+        for (const [from, address] of this.#awaitingSeeds) this.#replyIfSeed(from, address, now)
+        this.#awaitingSeeds.clear()
+        break
+      case 'storage-nodes':
+        this.#storage.update(input.nodes)
         break
       case 'user-data':
         this.#userData = input.present
@@ -216,23 +261,32 @@ export class ClusterBootstrap {
    * and sends discovery messages.
    */
   #discover(now: number): void {
-    for (const [id, discovered] of this.#discoveredNodes)
-      if (now - discovered.lastSeenMs > DISCOVERY_TTL_MS) this.#discoveredNodes.delete(id)
+    for (const nodes of [this.#discoveredNodes, this.#referrers])
+      for (const [id, { lastSeenMs }] of nodes) if (now - lastSeenMs > DISCOVERY_TTL_MS) nodes.delete(id)
     if (this.#mayFormAlone(now) || this.#mayFormTogether(now)) return this.#found(now)
     if (now < this.#helloAtMs) return
     this.#helloAtMs = now + HELLO_MS
     this.#seq++
     this.#sentMs.push({ seq: this.#seq, atMs: now })
     if (this.#sentMs.length > 32) this.#sentMs.shift()
-    const to = new Set(this.#seeds)
+    const trusted = new Set(this.#seeds)
+    for (const { hello } of this.#referrers.values())
+      for (const address of [hello.address, ...hello.known]) trusted.add(address)
+    const candidate = this.#discoveredNodes.get(this.#candidate() as NodeId)
+    if (candidate !== undefined && this.#headcount() >= candidate.hello.expect)
+      setBounded(this.#supportedAtMs, this.#candidate() as NodeId, now, DISCOVERED_NODES_MAX)
+    for (const [id, { address }] of this.#discoveredNodes) if (this.#supportedAtMs.has(id)) trusted.add(address)
+    const to = new Set(trusted)
     for (const { address, hello } of this.#discoveredNodes.values()) {
       to.add(address)
       for (const known of hello.known) if (to.size < DISCOVERED_NODES_MAX) to.add(known)
     }
     // The seeds may include this node's own address. That is detected when its own discovery message comes back, and
     // the address is skipped from then on.
-    for (const address of to)
-      if (!this.#isSelf(address)) this.hellos.push({ to: address, hello: this.#hello(address, true) })
+    for (const address of to) {
+      const reply = trusted.has(address) || !this.#options.seeded ? 'wanted' : 'none'
+      if (!this.#isSelf(address)) this.hellos.push({ to: address, hello: this.#hello(address, reply, now) })
+    }
     this.#reportWaiting(now)
   }
 
@@ -240,11 +294,23 @@ export class ClusterBootstrap {
     const { seeded, expect } = this.#options
     if (expect > 0) return false
     if (!seeded) return true
-    if (!this.#onlySeedIsSelf()) {
+    if (!this.#onlySeedIsSelf() || this.#mayStorageReturn()) {
       this.#listeningSinceMs = now
       return false
     }
     return now - this.#listeningSinceMs >= LISTEN_MS
+  }
+
+  /** True if a cluster exists whose storage nodes may only be down, or whose successors do not all see this node yet. */
+  #mayStorageReturn(): boolean {
+    return [...this.#referrers.values()].some(
+      ({ hello }) => hello.referral !== 'storage-lost' || hello.sees > this.#discoveredNodes.size + 1,
+    )
+  }
+
+  /** The number of nodes that count towards `expect`, including this one. */
+  #headcount(): number {
+    return this.#discoveredNodes.size + this.#referrers.size + 1
   }
 
   #onlySeedIsSelf(): boolean {
@@ -258,10 +324,10 @@ export class ClusterBootstrap {
    */
   #mayFormTogether(now: number): boolean {
     const { self, expect } = this.#options
-    if (expect === 0) return false
+    if (expect === 0 || this.#mayStorageReturn()) return false
     let needed = expect
     for (const { hello } of this.#discoveredNodes.values()) needed = Math.max(needed, hello.expect)
-    if (this.#discoveredNodes.size + 1 < needed || this.#candidate() !== self) return false
+    if (this.#headcount() < needed || this.#candidate() !== self) return false
     const digest = this.#digest()
     for (const { hello } of this.#discoveredNodes.values()) {
       if (hello.supports !== self || hello.digest !== digest || hello.sees !== this.#discoveredNodes.size + 1)
@@ -278,15 +344,32 @@ export class ClusterBootstrap {
     this.#cluster = { id, formedAtMs, lonely: true, founding: true }
     this.events.push({ type: 'formed', clusterId: id, formedAtMs })
     for (const { address } of this.#discoveredNodes.values())
-      this.hellos.push({ to: address, hello: this.#hello(address, false) })
+      this.hellos.push({ to: address, hello: this.#hello(address, 'none', now) })
     this.#discoveredNodes.clear()
+    this.#referrers.clear()
     this.#helloAtMs = now
   }
 
   #adopt(cluster: ClusterIdentity, contact: Address): void {
     this.#cluster = cluster
     this.#discoveredNodes.clear()
+    this.#referrers.clear()
     this.events.push({ type: 'adopted', clusterId: cluster.id, contact })
+  }
+
+  /**
+   * Handles a packet of another cluster. Its sender may be probing a former member that had this address, so a node that
+   * would join on a reply requests one only as far as its seeds allow.
+   */
+  #onProbe(from: Address, sender: NodeId, now: number): void {
+    const { seeded, ephemeralPort } = this.#options
+    const mayJoin = this.#cluster === null || this.#fresh()
+    // On an ephemeral port, a node without seeds meets the other cluster only if it is one of the sender's seeds.
+    if (!seeded || !mayJoin) return this.#sendHello(from, ephemeralPort ? 'none' : 'wanted', now)
+    if (this.#seeds.includes(from) || this.#supportedAtMs.has(sender)) return this.#sendHello(from, 'wanted', now)
+    if (this.#cluster !== null || this.#onlySeedIsSelf()) this.#sendHello(from, 'only-if-seed', now)
+    // A node that replaces a member is probed too, until it has joined through its seeds a moment later.
+    if (now - this.#startMs > LISTEN_MS) this.#report('ignored', { type: 'ignored-cluster', address: from }, now)
   }
 
   #onHello(from: Address, header: Header, hello: Hello, now: number): void {
@@ -296,19 +379,35 @@ export class ClusterBootstrap {
         : { id: header.clusterId, formedAtMs: hello.formedAtMs, lonely: false, founding: false }
     let wantsReply = hello.wantsReply
     if (this.#cluster === null) {
-      if (cluster !== null) return this.#adopt(cluster, hello.address)
-      this.#recordDiscovery(from, header, hello, now)
-    } else if (cluster !== null && cluster.id !== this.#cluster.id) {
+      if (cluster === null) return this.#recordDiscovery(from, header, hello, now)
+      if (hello.referral === undefined || this.#options.profile?.kind === 'worker')
+        return this.#adopt(cluster, hello.address)
+      return setBounded(this.#referrers, header.sender, { hello, lastSeenMs: now }, DISCOVERED_NODES_MAX)
+    }
+    if (cluster?.id !== this.#cluster.id && hello.nameHash !== undefined) {
+      this.#storage.onOutsider(hello.address, hello.nameHash, now)
+      if (this.isStorageLost(now)) this.#report('lost', { type: 'storage-lost' }, now)
+    }
+    if (cluster !== null && cluster.id !== this.#cluster.id) {
       this.#onOtherCluster(cluster, hello, now)
       wantsReply ||= this.#seeds.includes(from) || this.#seeds.includes(hello.address)
     }
-    // Reply to a discovery message only if this node belongs to a cluster. Otherwise no reply is needed, because the
-    // node sends its own discovery messages periodically.
-    if (wantsReply && this.#cluster !== null) this.#sendHello(from, false, now)
+    if (!wantsReply) return
+    if (!hello.onlyIfSeed) this.#sendHello(from, 'none', now)
+    else if (now - this.#seedsAtMs <= LOOKUP_MS) this.#replyIfSeed(from, hello.address, now)
+    // A seed's name may no longer resolve to the address that it had at the last lookup.
+    else if (this.#options.seeded) setBounded(this.#awaitingSeeds, from, hello.address, REPLY_HISTORY_MAX)
+  }
+
+  #replyIfSeed(from: Address, advertised: Address, now: number): void {
+    if (this.#seeds.includes(from) || this.#seeds.includes(advertised)) this.#sendHello(from, 'none', now)
   }
 
   #recordDiscovery(from: Address, header: Header, hello: Hello, now: number): void {
     if (header.sender === this.#options.self) return this.#onDuplicateId(from, header, now)
+    // A referrer whose data directory was emptied must not count twice.
+    for (const [id, referrer] of this.#referrers)
+      if (referrer.hello.address === hello.address) this.#referrers.delete(id)
     const known = this.#discoveredNodes.get(header.sender)
     if (known === undefined && this.#discoveredNodes.size >= DISCOVERED_NODES_MAX) return
     let { echo } = hello
@@ -346,7 +445,7 @@ export class ClusterBootstrap {
     const own = this.#cluster!
     if (this.#dissolving !== null) return
     const older = other.formedAtMs < own.formedAtMs || (other.formedAtMs === own.formedAtMs && other.id < own.id)
-    if (this.#fresh() && (!hello.fresh || older)) {
+    if (this.#fresh() && (!hello.fresh || older) && hello.referral === undefined) {
       this.#dissolving = { into: other, contact: hello.address }
       this.events.push({ type: 'dissolve', clusterId: own.id, into: other.id, contact: hello.address })
       return
@@ -354,10 +453,19 @@ export class ClusterBootstrap {
     // We have met another cluster that consists of one node and has no user data. When that node receives our reply, it
     // will abandon its cluster and join ours. So there is no conflict to report.
     if (hello.fresh && (!this.#fresh() || !older)) return
-    const reportedMs = this.#refusedMs.get(other.id)
-    if (reportedMs !== undefined && now - reportedMs < REFUSED_EVENT_MS) return
-    setBounded(this.#refusedMs, other.id, now, REPLY_HISTORY_MAX)
-    this.events.push({ type: 'refused-cluster', clusterId: other.id, address: hello.address })
+    // A fresh cluster dissolves only on the reply of a storage node, which shows that the other cluster still has data.
+    if (this.#fresh() && hello.known.length > 0) {
+      for (const address of hello.known) this.#sendHello(address, 'wanted', now)
+      return
+    }
+    this.#report(other.id, { type: 'refused-cluster', clusterId: other.id, address: hello.address }, now)
+  }
+
+  /** Emits an event, at most once a minute for each key. */
+  #report(key: string, event: BootstrapEvent, now: number): void {
+    if (now - (this.#reportedAtMs.get(key) ?? Number.NEGATIVE_INFINITY) < REPEATED_EVENT_MS) return
+    setBounded(this.#reportedAtMs, key, now, REPLY_HISTORY_MAX)
+    this.events.push(event)
   }
 
   #dissolved(done: boolean): void {
@@ -372,14 +480,14 @@ export class ClusterBootstrap {
    * Sends a discovery message, at most twice a second per address, so that two clusters do not reply to each other in a
    * tight loop.
    */
-  #sendHello(to: Address, wantsReply: boolean, now: number): void {
+  #sendHello(to: Address, reply: Reply, now: number): void {
     if (this.#dissolving !== null || now - (this.#repliedAtMs.get(to) ?? Number.NEGATIVE_INFINITY) < REPLY_INTERVAL_MS)
       return
     setBounded(this.#repliedAtMs, to, now, REPLY_HISTORY_MAX)
-    this.hellos.push({ to, hello: this.#hello(to, wantsReply) })
+    this.hellos.push({ to, hello: this.#hello(to, reply, now) })
   }
 
-  #hello(to: Address, wantsReply: boolean): Hello {
+  #hello(to: Address, reply: Reply, now: number): Hello {
     let echo = 0
     const known: Address[] = []
     for (const { address, hello } of this.#discoveredNodes.values()) {
@@ -387,7 +495,7 @@ export class ClusterBootstrap {
       else if (known.length < KNOWN_MAX) known.push(address)
     }
     const hasNoCluster = this.#cluster === null
-    return {
+    const hello: Hello = {
       type: 'hello',
       address: this.#address,
       seq: this.#seq,
@@ -398,9 +506,22 @@ export class ClusterBootstrap {
       digest: hasNoCluster ? this.#digest() : 0,
       formedAtMs: this.#cluster?.formedAtMs ?? 0,
       fresh: this.#fresh(),
-      wantsReply,
+      wantsReply: reply !== 'none',
       known: hasNoCluster ? known : [],
     }
+    const { profile } = this.#options
+    if (reply === 'only-if-seed') hello.onlyIfSeed = true
+    if (profile?.kind === 'storage') hello.nameHash = hashName(profile.name)
+    if (this.#refers()) {
+      hello.referral = this.#storage.isLost(now) ? 'storage-lost' : 'storage'
+      hello.known = this.#storage.liveAddresses().slice(0, KNOWN_MAX)
+      hello.sees = this.#storage.count
+    }
+    return hello
+  }
+
+  #refers(): boolean {
+    return this.#cluster !== null && (this.#options.profile?.kind ?? 'storage') !== 'storage'
   }
 
   #fresh(): boolean {
@@ -425,8 +546,12 @@ export class ClusterBootstrap {
 
   #reportWaiting(now: number): void {
     const { expect } = this.#options
-    const sees = this.#discoveredNodes.size + 1
-    const reason = expect > 1 ? 'expecting' : this.#onlySeedIsSelf() ? 'listening' : 'seeds-silent'
+    const sees = this.#headcount()
+    const isStorageDown = [...this.#referrers.values()].some(
+      ({ hello }) => hello.referral === 'storage' && hello.known.length === 0,
+    )
+    const otherwise = expect > 1 ? 'expecting' : this.#onlySeedIsSelf() ? 'listening' : 'seeds-silent'
+    const reason = isStorageDown ? 'storage-down' : otherwise
     const last = this.#lastWaitingEvent
     if (last !== null && last.reason === reason && last.sees === sees && now - last.atMs < WAITING_EVENT_MS) return
     this.#lastWaitingEvent = { reason, sees, atMs: now }

@@ -113,7 +113,16 @@ export type BootstrapEvent =
    * Reports every 10 s why no cluster has formed yet. `sees` is the number of known nodes that are not in a cluster
    * yet, including this node.
    */
-  | { type: 'waiting'; reason: 'listening' | 'expecting' | 'seeds-silent'; sees: number; expect: number }
+  | {
+      type: 'waiting'
+      reason: 'listening' | 'expecting' | 'seeds-silent' | 'storage-down'
+      sees: number
+      expect: number
+    }
+  /** A cluster that is not behind this node's seeds contacts it, and is not joined. Repeated once a minute. */
+  | { type: 'ignored-cluster'; address: Address }
+  /** All storage nodes of this node's cluster have come back without their data. Repeated once a minute. */
+  | { type: 'storage-lost' }
   /** This node founded the cluster. */
   | { type: 'formed'; clusterId: ClusterId; formedAtMs: number }
   /** This node joined an existing cluster. */

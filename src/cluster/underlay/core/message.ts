@@ -127,6 +127,18 @@ export interface Hello {
    * KNOWN_MAX}.
    */
   known: readonly Address[]
+  /**
+   * The recipient replies only if the sender is one of its seeds. This field and those below are extensions that older
+   * releases skip. No feature gate can guard them, because a node without a cluster has no gates.
+   */
+  onlyIfSeed?: true
+  /**
+   * Set by a member without a storage role, which admits no node itself. `known` then lists the live storage nodes, and
+   * `sees` counts all of them. `storage-lost` means that every one has come back without its data.
+   */
+  referral?: 'storage' | 'storage-lost'
+  /** A hash of the name of a sender that has a storage role. */
+  nameHash?: number
 }
 
 /** Opaque bytes that SWIM carries for the state replication layer above it (the overlay). */

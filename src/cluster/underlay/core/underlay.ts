@@ -1,7 +1,13 @@
 import { assert } from '../../../base/assert.ts'
 import type { Random } from '../../../base/clock.ts'
 import type { NodeId } from '../../../base/ids.ts'
-import { type BootstrapInput, type BootstrapOptions, ClusterBootstrap, type ClusterIdentity } from './bootstrap.ts'
+import {
+  type BootstrapInput,
+  type BootstrapOptions,
+  ClusterBootstrap,
+  type ClusterIdentity,
+  LOOKUP_MS,
+} from './bootstrap.ts'
 import { UnderlayCounters } from './counters.ts'
 import type { Command, Datagram, Exchange, ExchangeResponse, UnderlayEvent } from './effects.ts'
 import {
@@ -15,6 +21,7 @@ import {
 import { viewOf } from './member-table.ts'
 import type { Packet } from './message.ts'
 import { checkSwimOptions, type SwimOptions } from './options.ts'
+import type { StorageNode } from './storage-watch.ts'
 import { Swim } from './swim.ts'
 import type { SwimInput } from './swim-input.ts'
 import { decodePacket, encodeHeader, encodeMessage, FRAME_BYTES_MAX, joinPacket } from './wire.ts'
@@ -51,6 +58,8 @@ export type Input =
    */
   | { type: 'seeds'; addresses: readonly Address[]; complete: boolean }
   | { type: 'user-data'; present: boolean }
+  /** The cluster's storage nodes, to which a member without a storage role refers nodes that want to join. */
+  | { type: 'storage-nodes'; nodes: readonly StorageNode[] }
   /**
    * The caller's confirmation that it has initialized and persisted the cluster that this node is founding. It is the
    * reply to a `formed` event.
@@ -88,7 +97,6 @@ export interface Ready {
   events: UnderlayEvent[]
 }
 
-const LOOKUP_MS = 3_000
 const PEERS_MAX = 64
 /** Events that change the set of peer addresses. */
 const PEER_CHANGE_EVENTS: readonly UnderlayEvent['type'][] = ['joined', 'changed', 'left', 'forgotten']
@@ -188,6 +196,11 @@ export class Underlay {
     return member === undefined ? null : Math.max(0, now - member.sinceMs)
   }
 
+  /** See {@link ClusterBootstrap.isStorageLost}. */
+  isStorageLost(now: number): boolean {
+    return this.#forming.isStorageLost(now)
+  }
+
   /** Returns when the next tick is due, or Infinity if none is needed. */
   deadlineMs(): number {
     if (this.silent) return Number.POSITIVE_INFINITY
@@ -216,6 +229,7 @@ export class Underlay {
         this.#step({ type: 'contacts', seeds: this.#seeds, peers: this.#peers }, now)
         break
       case 'user-data':
+      case 'storage-nodes':
       case 'founded':
         this.#form(input, now)
         break
@@ -287,7 +301,7 @@ export class Underlay {
     }
     if (ours || greeted) return
     this.counters.foreignCluster++
-    if (packet.clusterId !== '') this.#form({ type: 'other-cluster', from }, now)
+    if (packet.clusterId !== '') this.#form({ type: 'other-cluster', from, sender: packet.sender }, now)
   }
 
   #request(request: number, bytes: Uint8Array, now: number): void {
@@ -396,7 +410,7 @@ export class Underlay {
   }
 
   #needsSeeds(): boolean {
-    return this.#options.seeded && (this.#swim === null || this.#swim.alone)
+    return this.#options.seeded && (this.#swim === null || this.#swim.alone || this.#forming.needsSeeds)
   }
 
   #persist(): Persistent | null {

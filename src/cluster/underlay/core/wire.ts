@@ -21,7 +21,7 @@ import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../bas
 import type { NodeId } from '../../../base/ids.ts'
 import { readAddress, readMetadata, readName, writeMetadata, writeName } from './bytes.ts'
 import { type Address, type ClusterId, INCARNATION_MAX, type MemberRecord, type MemberState } from './member.ts'
-import { type Header, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } from './message.ts'
+import { type Header, type Hello, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } from './message.ts'
 
 export const WIRE_VERSION = 1
 /** Maximum size of a TCP frame. It holds 1,024 member records of the largest size. */
@@ -43,6 +43,9 @@ const TYPE = {
   hello: 11,
   payload: 12,
 } as const satisfies Record<Message['type'], number>
+
+/** The flags of a hello. */
+const HELLO = { fresh: 1, wantsReply: 2, onlyIfSeed: 4, referral: 8, storageLost: 16, named: 32 } as const
 
 const STATES: readonly MemberState[] = ['alive', 'suspect', 'dead', 'left']
 
@@ -142,9 +145,10 @@ function writeBody(writer: BinaryWriter, message: Message): void {
       writer.u16(message.sees)
       writer.u32(message.digest)
       writer.u48(message.formedAtMs)
-      writer.u8((message.fresh ? 1 : 0) | (message.wantsReply ? 2 : 0))
+      writer.u8(helloFlags(message))
       writer.u8(message.known.length)
       for (const address of message.known) writeName(writer, address)
+      if (message.nameHash !== undefined) writer.u32(message.nameHash)
       return
     case 'payload':
       return writer.raw(message.bytes)
@@ -213,9 +217,37 @@ function readHello(body: BinaryReader): Message {
   if (count > KNOWN_MAX) body.bad = true
   const known: Address[] = []
   for (let i = 0; i < count && !body.bad; i++) known.push(readAddress(body) as Address)
-  const fresh = (flags & 1) !== 0
-  const wantsReply = (flags & 2) !== 0
-  return { type: 'hello', address, seq, echo, supports, expect, sees, digest, formedAtMs, fresh, wantsReply, known }
+  const has = (flag: number) => (flags & flag) !== 0
+  const [fresh, wantsReply] = [has(HELLO.fresh), has(HELLO.wantsReply)]
+  const hello: Hello = {
+    type: 'hello',
+    address,
+    seq,
+    echo,
+    supports,
+    expect,
+    sees,
+    digest,
+    formedAtMs,
+    fresh,
+    wantsReply,
+    known,
+  }
+  if (has(HELLO.onlyIfSeed)) hello.onlyIfSeed = true
+  if (has(HELLO.referral)) hello.referral = has(HELLO.storageLost) ? 'storage-lost' : 'storage'
+  if (has(HELLO.named)) hello.nameHash = body.u32()
+  return hello
+}
+
+function helloFlags({ fresh, wantsReply, onlyIfSeed, referral, nameHash }: Hello): number {
+  return (
+    (fresh ? HELLO.fresh : 0) |
+    (wantsReply ? HELLO.wantsReply : 0) |
+    (onlyIfSeed ? HELLO.onlyIfSeed : 0) |
+    (referral === undefined ? 0 : HELLO.referral) |
+    (referral === 'storage-lost' ? HELLO.storageLost : 0) |
+    (nameHash === undefined ? 0 : HELLO.named)
+  )
 }
 
 function writeRecord(writer: BinaryWriter, record: MemberRecord): void {

@@ -9,6 +9,14 @@ const STALL_WARN_MS = 1_000
 /** Minimum interval between two warnings about rejected packets with the same reason. */
 const REFUSAL_MS = 60_000
 
+/** Why a node without a cluster waits, although a member without a storage role replies. */
+export const STORAGE_DOWN =
+  'Waiting for a storage node: only nodes without a storage role are left of the existing cluster. Start the storage nodes ' +
+  'with their data directories. If all of those are lost, restart the remaining nodes with empty data directories'
+export const STORAGE_LOST =
+  "All storage nodes have come back without their data, so this node's cluster no longer exists. " +
+  'Restart this node with an empty data directory to join their new cluster, then restore a backup'
+
 /** Writes membership events to the log. */
 export class MembershipLog {
   readonly #log: Logger
@@ -106,6 +114,14 @@ export class MembershipLog {
           `Another cluster named "${this.#name}" is at ${notice.address}: refusing to merge. ` +
             'Empty the data directories of the unwanted cluster, or give it another cluster.name',
         )
+      case 'ignored-cluster':
+        return log.warn(
+          { address: notice.address },
+          `Ignoring a cluster named "${this.#name}" at ${notice.address}: it is not one of this node's seeds. ` +
+            'To join it, add it to cluster.seeds. Otherwise give each cluster its own cluster.secret',
+        )
+      case 'storage-lost':
+        return log.error({}, STORAGE_LOST)
       case 'duplicate-id':
         return log[notice.refused ? 'error' : 'warn'](
           { address: notice.address },
@@ -130,6 +146,7 @@ export class MembershipLog {
   }
 
   #waiting({ reason, sees, expect }: Extract<UnderlayNotice, { type: 'waiting' }>): string {
+    if (reason === 'storage-down') return STORAGE_DOWN
     if (reason === 'listening')
       return 'The only seed is this node: waiting briefly to be contacted by an existing cluster before founding a new one'
     if (reason === 'expecting') {

@@ -1,8 +1,6 @@
 import type { MetricSink } from '../../../base/metrics.ts'
-import { shownState, type Underlay } from '../core/index.ts'
+import type { Underlay } from '../core/index.ts'
 import type { ShellCounters } from './counters.ts'
-
-const STATES = ['alive', 'suspect', 'dead', 'stopped', 'left'] as const
 
 /** Reports the metrics of the SWIM membership layer. */
 export function collectUnderlay(core: Underlay, shell: ShellCounters, sink: MetricSink): void {
@@ -13,18 +11,6 @@ export function collectUnderlay(core: Underlay, shell: ShellCounters, sink: Metr
 
 function collectHosts(core: Underlay, sink: MetricSink): void {
   const { counters } = core
-  // Count only nodes. Worker processes also gossip as members, and are recognized by their `parent` metadata.
-  const states = core
-    .members()
-    .filter(({ metadata }) => !metadata.has('parent'))
-    .map(shownState)
-  for (const state of STATES) {
-    // Add 1 to the `alive` count for this node, which is not in its own member list.
-    const count = states.filter((other) => other === state).length + (state === 'alive' ? 1 : 0)
-    sink.gauge('flockmq_cluster_hosts', 'Cluster members by state, as seen by this node and including it.', count, {
-      state,
-    })
-  }
   sink.gauge(
     'flockmq_cluster_member',
     '1 if this node has joined a cluster, otherwise 0.',

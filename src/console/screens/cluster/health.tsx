@@ -39,7 +39,7 @@ export function NodeLink({ id, name }: { id: string; name: string }): VNode {
   )
 }
 
-/** The cluster's health in one sentence, and how many node failures it tolerates. */
+/** The cluster's health in one sentence, and how many node and zone failures it tolerates. */
 export function HealthBanner(props: { overview: Overview; isStale: boolean; withNodes?: boolean }): VNode {
   const { level, partitioned, sentence, tolerance, nodes } = props.overview
   const [tone, title] = props.isStale
@@ -80,6 +80,13 @@ export function HealthBanner(props: { overview: Overview; isStale: boolean; with
             : `Tolerates ${plural(tolerance.nodeFailures, 'node failure')}`}
         </strong>
         <small>{toleranceHintOf(props.overview)}</small>
+        {tolerance.zones !== undefined && (
+          <strong>
+            {tolerance.zones.failures === 0
+              ? 'Tolerates no zone failure'
+              : `Tolerates ${plural(tolerance.zones.failures, 'zone failure')}`}
+          </strong>
+        )}
       </div>
     </section>
   )

@@ -7,14 +7,13 @@
  */
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { MessageChannel, receiveMessageOnPort } from 'node:worker_threads'
 import type Binding from 'rocksdb/binding.js'
 import type { Columns, Database } from 'rocksdb/binding.js'
 import { earlierEnd, FIRST_KEY, keyAfter, laterStart, overlaps, within } from '../bytes.ts'
 import { type Damage, DamageError, type DamageLog, describeDamage } from '../damage.ts'
+import { callBlocking } from '../disk/blocking-call.ts'
 import { readFailed } from '../disk/errors.ts'
 import type { Holes } from '../disk/holes.ts'
-import { startWorker } from '../disk/start-worker.ts'
 import type { Batch, Bounds } from '../engine.ts'
 import { Tree } from '../memory/tree.ts'
 import { rowsOf } from '../scan.ts'
@@ -25,8 +24,6 @@ import { INTERNAL_FAMILY, MENDING_DIRECTORY } from './layout.ts'
 import type { Manifest } from './manifest.ts'
 import type { ColumnName } from './tuning.ts'
 
-/** How long a read waits for the list of keys. */
-const LISTING_MS_MAX = 60_000
 const ROWS_MAX = 16
 const SMALL_TABLE_BYTES = 64 * 1024
 
@@ -152,14 +149,9 @@ export class BadBlocks {
   #listKeys({ family, table, start, end, damage }: BadBlock): Tree {
     const { path } = this.#source
     const scratch = join(path, MENDING_DIRECTORY, 'keys')
-    const { port1, port2 } = new MessageChannel()
-    const done = new Int32Array(new SharedArrayBuffer(4))
-    const request: KeysRequest = { directory: join(path, 'rocksdb'), scratch, family, table, start, end, done }
-    const worker = startWorker(new URL('./keys-worker.js', import.meta.url), 'keys', request)
-    worker.on('error', () => {}).postMessage(port2, [port2])
-    Atomics.wait(done, 0, 0, LISTING_MS_MAX)
-    const reply = (receiveMessageOnPort(port1)?.message ?? { failure: 'timeout' }) as KeysReply
-    port1.close()
+    const request: KeysRequest = { directory: join(path, 'rocksdb'), scratch, family, table, start, end }
+    const program = new URL('./keys-worker.js', import.meta.url)
+    const reply = (callBlocking(program, 'keys', request) ?? { failure: 'timeout' }) as KeysReply
     rmSync(scratch, { recursive: true, force: true })
     if ('failure' in reply)
       throw new DamageError({ ...damage, reason: `${damage.reason}, and reading around it failed: ${reply.failure}` })

@@ -29,6 +29,7 @@ import {
 } from '../engine.ts'
 import { readFirst } from '../scan.ts'
 import { BadBlocks } from './bad-blocks.ts'
+import { BitCorrection } from './correction.ts'
 import { corruptionOf } from './corruption.ts'
 import { type CursorSource, RocksCursor } from './cursor.ts'
 import { closeDatabase, openDatabase, readRows, readValue } from './database.ts'
@@ -88,6 +89,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
   readonly damage: DamageLog
   readonly #holes: Holes
   readonly #badBlocks: BadBlocks
+  readonly #correction: BitCorrection
   readonly #marker: FileMarker
   readonly #tuning: TuningOptions
   readonly #binding: typeof Binding
@@ -133,6 +135,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     this.#marker = parts.marker
     this.#tuning = parts.options.tuning ?? {}
     this.#badBlocks = new BadBlocks({ ...parts, path: parts.options.path })
+    this.#correction = new BitCorrection(join(parts.options.path, 'rocksdb'), parts.damage)
     const cursor = (family: Family) => this.cursor(family, {}, STRICT)
     this.#usage = new Usage({ binding, database, monitor, tuning: this.#tuning, cursor })
     this.#cache = new ReadCache(parts.options.tuning?.readCacheBytes ?? READ_CACHE_BYTES)
@@ -266,6 +269,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     } catch (error) {
       if (error instanceof DamageError) damage = error.damage
       else if (error instanceof BrokerError) throw error
+      else if (this.#correction.correct(error)) return this.get(family, key, options)
       else {
         this.#badBlocks.locate(family, key, error)
         damage = this.#holes.at(family, key)
@@ -297,6 +301,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
         }
       },
       readAround: (rest, error, isScan) => {
+        if (this.#correction.correct(error)) return { rows: [], end: rest.start }
         const block = this.#badBlocks.locate(family, rest.start, error)
         // Reading around a block is expensive, and of no use to a scan that is going to fail.
         const hole = this.#holes.at(family, rest.start)
@@ -310,6 +315,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
 
   storedRows({ family, start, end }: DroppedTable): Cursor {
     const readAround: CursorSource['readAround'] = (rest, error) => {
+      if (this.#correction.correct(error)) return { rows: [], end: rest.start }
       const block = this.#badBlocks.locate(family, rest.start, error)
       // The data blocks of a file whose index is lost can still be salvaged, so that file must stay.
       if (this.#badBlocks.isWholeTable(block)) throw new Error(`no part of the file can be read (${block.reason})`)
@@ -483,6 +489,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     try {
       value = readValue(this.#binding, this.#database, this.#columns[INTERNAL_FAMILY]!, sharedKey)
     } catch (error) {
+      if (this.#correction.correct(error)) return this.#resolve(family, key, stored)
       const reason = corruptionOf(error)?.reason
       throw reason === undefined ? readFailed(error) : new DamageError(damagedRecord(family, key, reason))
     }

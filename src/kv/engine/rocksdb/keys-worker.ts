@@ -1,8 +1,8 @@
 /** Lists the keys of a span as if a damaged table file did not exist: see `bad-blocks.ts`. */
-import { type MessagePort, parentPort, workerData } from 'node:worker_threads'
 import binding from 'rocksdb/binding.js'
 import { asBuffer } from '../../../base/binary.ts'
 import { errorMessage } from '../../../base/errors.ts'
+import { serveCall } from '../disk/blocking-call.ts'
 import type { Bounds } from '../engine.ts'
 import { corruptionOf } from './corruption.ts'
 import { closeDatabase, openDatabase, withIterator } from './database.ts'
@@ -14,8 +14,6 @@ export interface KeysRequest extends Bounds {
   scratch: string
   family: string
   table: number
-  /** Is set to 1 after the reply. */
-  done: Int32Array
 }
 
 /** The keys are in Latin-1. */
@@ -60,9 +58,4 @@ async function replyTo(request: KeysRequest): Promise<KeysReply> {
   }
 }
 
-parentPort?.once('message', async (port: MessagePort) => {
-  const request = workerData as KeysRequest
-  port.postMessage(await replyTo(request))
-  Atomics.store(request.done, 0, 1)
-  Atomics.notify(request.done, 0)
-})
+serveCall(replyTo)

@@ -14,7 +14,7 @@ import { CORRECTED_BYTES_MAX } from './flipped-bit.ts'
 import type { Codecs } from './rocksdb-codecs.ts'
 import type { SourceFile } from './source-file.ts'
 
-const TRAILER_BYTES = 5
+export const TRAILER_BYTES = 5
 const SALT_FROM_END = 44
 const COMPRESSION_PRIME = 0x6b9083d9
 const ZSTD = { type: 7, frameMagic: 0xfd2fb528, dictionaryMagic: 0xec30a437 } as const
@@ -33,6 +33,30 @@ export interface Block {
 
 export function afterBlock({ end }: Block): number {
   return end + TRAILER_BYTES
+}
+
+/** Returns the difference between the checksum of a block and its hash. */
+function addendOf(block: Buffer, codecs: Codecs): number {
+  const end = block.length - TRAILER_BYTES
+  const hash = codecs.xxh3(block.subarray(0, end)) ^ Math.imul(block[end]!, COMPRESSION_PRIME)
+  return (block.readUInt32LE(end + 1) - hash) >>> 0
+}
+
+function foldedOffset(at: number): number {
+  return at + Math.floor(at / 2 ** 32)
+}
+
+/**
+ * Corrects a block in place if one flipped bit explains its checksum. Returns the index of the changed byte, or null.
+ * @param addend the block's offset xor the file's salt
+ */
+export function correctBlock(block: Buffer, addend: number, codecs: Codecs): number | null {
+  for (let bit = 0; bit < block.length * 8; bit++) {
+    block[bit >> 3]! ^= 1 << (bit & 7)
+    if (addendOf(block, codecs) === addend) return bit >> 3
+    block[bit >> 3]! ^= 1 << (bit & 7)
+  }
+  return null
 }
 
 export class BlockScanner {
@@ -68,14 +92,8 @@ export class BlockScanner {
     if (this.#salt === null || to - at <= TRAILER_BYTES || to - at > CORRECTED_BYTES_MAX || to > this.#file.size)
       return null
     const bytes = this.#file.read(at, to - at)
-    for (let bit = 0; bit < bytes.length * 8; bit++) {
-      bytes[bit >> 3]! ^= 1 << (bit & 7)
-      if (this.#saltIn(bytes, at) === this.#salt) {
-        return { body: bytes.subarray(0, -TRAILER_BYTES), isCompressed: bytes.at(-TRAILER_BYTES) === ZSTD.type }
-      }
-      bytes[bit >> 3]! ^= 1 << (bit & 7)
-    }
-    return null
+    if (correctBlock(bytes, (this.#salt ^ foldedOffset(at)) >>> 0, this.#codecs) === null) return null
+    return { body: bytes.subarray(0, -TRAILER_BYTES), isCompressed: bytes.at(-TRAILER_BYTES) === ZSTD.type }
   }
 
   #findSalt(): number | null {
@@ -93,13 +111,7 @@ export class BlockScanner {
   }
 
   #saltOf({ at, end }: Block): number {
-    return this.#saltIn(this.#file.read(at, end + TRAILER_BYTES - at), at)
-  }
-
-  #saltIn(bytes: Buffer, at: number): number {
-    const end = bytes.length - TRAILER_BYTES
-    const hash = this.#codecs.xxh3(bytes.subarray(0, end)) ^ Math.imul(bytes[end]!, COMPRESSION_PRIME)
-    return ((bytes.readUInt32LE(end + 1) - hash) ^ (at + Math.floor(at / 2 ** 32))) >>> 0
+    return (addendOf(this.#file.read(at, end + TRAILER_BYTES - at), this.#codecs) ^ foldedOffset(at)) >>> 0
   }
 
   /** Returns the blocks that could start at `at`. */

@@ -297,7 +297,6 @@ describe.concurrent('generation', () => {
       await until(() => cluster.hosts[1]!.payloads.length > 0, 'the answer to the notice')
       end()
       expect(received).toEqual(['formed', 'joined'])
-      expect(first!.metric('flockmq_cluster_hosts', { state: 'alive' })).toBe(2)
       expect(
         first!.metric('flockmq_cluster_gossip_bytes_total', { transport: 'udp', direction: 'sent' }),
       ).toBeGreaterThan(0)

@@ -1,0 +1,120 @@
+import { createHash } from 'node:crypto'
+import { isTenantName } from '../../../auth/identity.ts'
+import { civilNow } from '../../../base/civil-time.ts'
+import type { Clock } from '../../../base/clock.ts'
+import { BrokerError } from '../../../base/errors.ts'
+import type { Logger } from '../../../base/logging.ts'
+import type { CountLimit, MetaSettings } from '../../../kv/controller/meta-settings.ts'
+import type { SettingChange } from '../../../kv/meta/index.ts'
+import type { Barriers } from '../../../mqtt/index.ts'
+import { isKeptClosed } from '../../tenants/prefix-gates.ts'
+import {
+  ALL_DONE,
+  DONE_SECTION,
+  decodeRestore,
+  encodeRestore,
+  RESTORE_GATE,
+  RESTORES_SECTION,
+  type RestoreRecord,
+  TENANT_DONE,
+} from './state.ts'
+
+export const RESTORE_PHASES = ['checking', 'writing', 'abandoned', 'finished'] as const
+export type RestorePhase = (typeof RESTORE_PHASES)[number]
+
+export interface RestoreControlParts {
+  meta: MetaSettings
+  barriers: Pick<Barriers, 'health'>
+  /** Waits until every process has this revision of the metadata. Returns the names of the nodes that did not confirm it. */
+  awaitRevision(revision: number): Promise<string[]>
+  clock: Clock
+  log: Logger
+}
+
+export interface RestoreState {
+  /** False while an upgrade keeps the feature gate closed. Nothing is refused then. */
+  isEnabled: boolean
+  unreachable: string[]
+  /** What this node refuses now because of restores. */
+  refusals: string[]
+}
+
+export const RESTORE_TENANTS_MAX = 1_000
+const RESTORES_MAX = 32
+const DONE_TENANTS_MAX = 10_000
+const LIMITS: readonly CountLimit[] = [
+  {
+    section: RESTORES_SECTION,
+    prefix: '',
+    countMax: RESTORES_MAX,
+    refusal: `Cannot begin a restore: ${RESTORES_MAX} are unfinished; finish them, or run \`flockmq restore --cancel\``,
+  },
+]
+
+/** Records how far each restore is, which decides whose clients and publishes the nodes refuse. Every step may be repeated. */
+export class RestoreControl {
+  readonly #parts: RestoreControlParts
+
+  constructor(parts: RestoreControlParts) {
+    this.#parts = parts
+  }
+
+  /** @param tenants null for all. With `finished`, these no longer wait for `node.awaitRestore`. */
+  async advance(id: string, phase: RestorePhase, tenants: readonly string[] | null): Promise<RestoreState> {
+    const { meta, clock } = this.#parts
+    // The id comes from a file. It names a setting and is shown to operators, so an unusual one is replaced.
+    const backup = /^[\w-]{1,64}$/.test(id) ? id : createHash('sha256').update(id).digest('hex')
+    const invalid = tenants?.find((each) => !isTenantName(each))
+    if (invalid !== undefined)
+      throw new BrokerError('INVALID_ARGUMENT', `"${invalid.slice(0, 80)}" is not a tenant name`)
+    return await this.#change({ backup, phase }, async () => {
+      const stored = await meta.read(RESTORES_SECTION, backup)
+      const before = stored && decodeRestore(stored.value)
+      const set = (record: RestoreRecord | null): SettingChange => ({
+        section: RESTORES_SECTION,
+        name: backup,
+        value: record && encodeRestore(record),
+        expected: stored?.version ?? 0,
+      })
+      const removal = stored === null ? [] : [set(null)]
+      if (phase === 'finished') return [...removal, ...this.#done(tenants)]
+      // An earlier run has written a part of this backup, so only its end or a cancellation lifts the barrier.
+      if (before?.phase === 'writing' && phase !== 'writing') return []
+      if (phase === 'abandoned') return removal
+      return [set({ phase, tenants, sinceMs: before?.sinceMs ?? Math.floor(civilNow(clock)) })]
+    })
+  }
+
+  /** Gives up every unfinished restore, and the wait for one. What has been restored stays. */
+  cancel(): Promise<RestoreState> {
+    const { meta } = this.#parts
+    return this.#change({ phase: 'cancelled' }, async () => {
+      if (!(await meta.catchUp()))
+        throw new BrokerError('UNAVAILABLE', "Cannot cancel restores: this node's copy of the metadata is behind")
+      const names = [...(meta.state.settings.get(RESTORES_SECTION)?.keys() ?? [])]
+      const removals = names.map((name) => ({ section: RESTORES_SECTION, name, value: null, expected: null }))
+      return [...removals, ...this.#done(null)]
+    })
+  }
+
+  #done(tenants: readonly string[] | null): SettingChange[] {
+    const done = this.#parts.meta.state.settings.get(DONE_SECTION)
+    if (done?.has(ALL_DONE)) return []
+    const names = tenants === null ? [ALL_DONE] : [...new Set(tenants)].map((tenant) => TENANT_DONE + tenant)
+    // Beyond the limit, further tenants keep waiting until the wait is cancelled.
+    const kept = tenants === null ? names : names.slice(0, Math.max(0, DONE_TENANTS_MAX - (done?.size ?? 0)))
+    return kept.map((name) => ({ section: DONE_SECTION, name, value: new Uint8Array(0), expected: null }))
+  }
+
+  async #change(fields: object, changesOf: () => Promise<SettingChange[]>): Promise<RestoreState> {
+    const { meta, barriers, awaitRevision, log } = this.#parts
+    const refusals = () => barriers.health().flatMap(({ part, message }) => (part === 'restore' ? message : []))
+    if (isKeptClosed(meta.state, RESTORE_GATE)) return { isEnabled: false, unreachable: [], refusals: refusals() }
+    await meta.requireGate(RESTORE_GATE, 'Cannot restore yet')
+    const changes = await changesOf()
+    const revision = changes.length === 0 ? meta.state.revision : await meta.commit('restore', changes, LIMITS)
+    if (revision === null) throw new BrokerError('UNAVAILABLE', 'Another request is changing this restore: retry')
+    if (changes.length > 0) log.info(fields, 'Restore changed its phase')
+    return { isEnabled: true, unreachable: await awaitRevision(revision), refusals: refusals() }
+  }
+}

@@ -1,0 +1,56 @@
+import { setBounded } from '../../../base/bounded-map.ts'
+import { hashText } from '../../../base/hash.ts'
+import type { Address } from './member.ts'
+
+/** A member of the cluster that has a storage role. */
+export interface StorageNode {
+  name: string
+  /** Null while the node is down. */
+  address: Address | null
+}
+
+/** Several times the interval at which the members of another cluster contact their seeds. */
+const OUTSIDER_TTL_MS = 60_000
+const OUTSIDERS_MAX = 256
+
+export function hashName(name: string): number {
+  return hashText(name) >>> 0
+}
+
+/**
+ * Lets a member without a storage role tell an outage of the storage nodes from the loss of their data. The data is lost
+ * if all are down, and each has a running namesake outside the cluster.
+ */
+export class StorageWatch {
+  #nodes: readonly StorageNode[] = []
+  readonly #outsiders = new Map<Address, { nameHash: number; atMs: number }>()
+
+  get count(): number {
+    return this.#nodes.length
+  }
+
+  update(nodes: readonly StorageNode[]): void {
+    this.#nodes = nodes
+    // An outsider that has joined is no evidence of a loss when it goes down later.
+    for (const address of this.liveAddresses()) this.#outsiders.delete(address)
+  }
+
+  /** Records a discovery message from a node that has no cluster, or another one. */
+  onOutsider(address: Address, nameHash: number, now: number): void {
+    setBounded(this.#outsiders, address, { nameHash, atMs: now }, OUTSIDERS_MAX)
+  }
+
+  liveAddresses(): Address[] {
+    return this.#nodes.flatMap(({ address }) => address ?? [])
+  }
+
+  isLost(now: number): boolean {
+    const recent = [...this.#outsiders.values()].filter(({ atMs }) => now - atMs <= OUTSIDER_TTL_MS)
+    // Nodes may share a name, so one namesake stands for only one of them.
+    const takeNamesake = (name: string) => {
+      const at = recent.findIndex(({ nameHash }) => nameHash === hashName(name))
+      return at >= 0 && recent.splice(at, 1).length > 0
+    }
+    return this.count > 0 && this.#nodes.every(({ name, address }) => address === null && takeNamesake(name))
+  }
+}

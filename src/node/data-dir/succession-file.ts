@@ -1,0 +1,39 @@
+import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Succession, SuccessionStore } from '../../admin/members/replacement.ts'
+import type { Logger } from '../../base/logging.ts'
+
+const FILE = 'succession.json'
+
+/** Keeps a replacement going across restarts. If the file is lost or damaged, the node replaces no other. */
+export class SuccessionFile implements SuccessionStore {
+  current: Succession | null
+  readonly #path: string
+  readonly #log: Logger
+
+  constructor(dataPath: string, log: Logger) {
+    this.#path = join(dataPath, FILE)
+    this.#log = log
+    this.current = read(this.#path)
+  }
+
+  save(succession: Succession | null): void {
+    this.current = succession
+    try {
+      if (succession === null) return rmSync(this.#path, { force: true })
+      writeFileSync(`${this.#path}.tmp`, JSON.stringify(succession), { mode: 0o600, flush: true })
+      renameSync(`${this.#path}.tmp`, this.#path)
+    } catch (error) {
+      this.#log.warn({ err: error, path: this.#path }, 'Cannot save the progress of replacing a node')
+    }
+  }
+}
+
+function read(path: string): Succession | null {
+  try {
+    const { twins, requested } = JSON.parse(readFileSync(path, 'utf8'))
+    return Array.isArray(twins) && (requested === null || typeof requested === 'string') ? { twins, requested } : null
+  } catch {
+    return null
+  }
+}

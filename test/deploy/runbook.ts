@@ -1,0 +1,58 @@
+/** Reads the commands of docs/disaster-recovery.md, and plays the device that they must not lose. */
+import { readFileSync } from 'node:fs'
+import { connectAsync, type IClientOptions } from 'mqtt'
+import { expect, vi } from 'vitest'
+import { hashPassword } from '../../src/auth/password.ts'
+import { blocksOf } from '../docs/run-page.ts'
+
+export const WAIT = { timeout: 120_000, interval: 250 }
+const LOGIN = { username: 'alice', password: 'secret', protocolVersion: 5, reconnectPeriod: 0 } as const
+const DEVICE = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 86_400 } }
+
+/** Returns the code blocks under a third-level heading. */
+export function stepsOf(heading: string): string[] {
+  const sections = readFileSync('docs/disaster-recovery.md', 'utf8').split(/^#+ /m)
+  return blocksOf(sections.find((text) => text.startsWith(`${heading}\n`))!).map(({ content }) => content)
+}
+
+/** Fills in the newest backup of a cluster from the output of `flockmq backup list`, as the reader is told to. */
+export function withBackupOf(cluster: string, listed: string, step: string): string {
+  const row = listed.split('\n').find((line) => line.includes(` ${cluster} `))
+  expect(row, listed).toBeDefined()
+  return step.replace(/^BACKUP=.*/, `BACKUP=${row!.split(' ')[0]}`)
+}
+
+export async function usersFile(): Promise<string> {
+  return JSON.stringify({ users: [{ name: LOGIN.username, password: await hashPassword(LOGIN.password) }] })
+}
+
+export async function connect(url: string, options: IClientOptions = DEVICE) {
+  return (await connectAsync(url, { ...LOGIN, ...options }, false)).on('error', () => {})
+}
+
+/** Leaves the device offline with a subscription. */
+export async function subscribeDevice(url: string): Promise<void> {
+  await vi.waitFor(async () => {
+    const device = await connect(url)
+    await device.subscribeAsync('orders/#', { qos: 1 }).finally(() => device.endAsync())
+  }, WAIT)
+}
+
+export async function order(url: string, text: string): Promise<void> {
+  await vi.waitFor(async () => {
+    const client = await connect(url, {})
+    const closed = new Promise((_resolve, reject) => client.once('close', () => reject(new Error('Disconnected'))))
+    await Promise.race([client.publishAsync('orders/new', text, { qos: 1 }), closed]).finally(() => client.end(true))
+  }, WAIT)
+}
+
+/** Connects the device without subscribing, and waits for its queued messages. */
+export async function expectOrders(url: string, orders: readonly string[]): Promise<void> {
+  const received = new Set<string>()
+  const customHandleAcks: IClientOptions['customHandleAcks'] = (_topic, payload, _packet, done) => {
+    received.add(String(payload))
+    done(0)
+  }
+  const device = await vi.waitFor(() => connect(url, { ...DEVICE, customHandleAcks }), WAIT)
+  await vi.waitFor(() => expect([...received]).toEqual(orders), WAIT).finally(() => device.endAsync())
+}
