@@ -12,6 +12,11 @@ export interface Retain {
    * Errors: QUOTA_EXCEEDED (`RetainFull`), OVERLOADED, NO_QUORUM.
    */
   set(tenant: TenantId, message: Message, options: RetainSetOptions): Promise<RetainResult>
+  /**
+   * Reserves quota for messages that are stored together or not at all. Pass each to {@link set} with the result, before
+   * the next `await`.
+   */
+  reserve(tenant: TenantId, messages: readonly Message[], limits: RetainLimits): RetainReservation
   /** Returns the retained message of one topic, or null if there is none or it has expired. */
   get(tenant: TenantId, topic: string): Promise<Message | null>
   /**
@@ -59,6 +64,14 @@ export interface RetainSetOptions extends RetainLimits {
    * first.
    */
   received?: (() => void) | undefined
+  reservation?: RetainReservation | null
+}
+
+export interface RetainReservation {
+  /** Resolves with the error that fails all of the messages, or with null. */
+  readonly refusal: Promise<Error | null>
+  /** The reservation ends with these writes. */
+  readonly writes: Promise<unknown>[]
 }
 
 export interface RetainPageRequest {

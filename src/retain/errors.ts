@@ -11,3 +11,12 @@ export class RetainFull extends MessageOverQuota {
     this.of = of
   }
 }
+
+/** Several retained messages do not fit the tenant's quota together. A smaller write may still fit. */
+export class RetainReservationRefused extends MessageOverQuota {
+  constructor(tenant: TenantId, of: 'topics' | 'bytes', limit: number, needed: number) {
+    super(
+      `Retained message quota exceeded: tenant "${tenant}" may retain ${limit} ${of}, and the message and its outputs need ${needed} more`,
+    )
+  }
+}

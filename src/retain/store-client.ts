@@ -5,13 +5,23 @@ import type { Message } from '../base/message.ts'
 import { hasWildcard, isShared, isValidTopicFilter } from '../base/topic.ts'
 import type { CallOptions } from '../kv/client/client.ts'
 import type { PeerClocks } from '../rpc/index.ts'
-import type { Retain, RetainPage, RetainPageRequest, RetainResult, RetainSetOptions, RetainStats } from './contract.ts'
+import type {
+  Retain,
+  RetainLimits,
+  RetainPage,
+  RetainPageRequest,
+  RetainReservation,
+  RetainResult,
+  RetainSetOptions,
+  RetainStats,
+} from './contract.ts'
 import { RetainFull } from './errors.ts'
 import type { RetainObserver } from './observer.ts'
 import { PendingWrites } from './pending-writes.ts'
 import { RetainQuota } from './quota.ts'
 import type { RetainRanges } from './ranges.ts'
 import { type OtherNodes, RemoteWriteBarrier } from './remote-write-barrier.ts'
+import { RetainReservations } from './reservations.ts'
 import { checkLimits, type RetainCommand, type RetainResponse } from './store/codec.ts'
 import type { RetainQuery } from './store/coprocessor.ts'
 import { scanStart } from './store/matcher.ts'
@@ -28,6 +38,7 @@ export class RetainStoreClient implements Retain {
   readonly #ranges: RetainRanges
   readonly #observer: RetainObserver
   readonly #quota: RetainQuota
+  readonly #reservations = new RetainReservations(this)
   readonly #pendingWrites: PendingWrites
   readonly #remoteWrites: RemoteWriteBarrier
   readonly #clocks: PeerClocks
@@ -56,11 +67,10 @@ export class RetainStoreClient implements Retain {
     }
     let result: RetainResult
     try {
-      result = await this.#set(tenant, key, message, {
-        topicsMax: options.topicsMax,
-        bytesMax: options.bytesMax,
-        received,
-      })
+      const { topicsMax, bytesMax, reservation = null } = options
+      const write = this.#set(tenant, key, message, { topicsMax, bytesMax, received, reservation })
+      reservation?.writes.push(write)
+      result = await write
     } catch (error) {
       hasFailed = true
       throw error
@@ -69,6 +79,10 @@ export class RetainStoreClient implements Retain {
     }
     if (propagated !== null) await propagated
     return result
+  }
+
+  reserve(tenant: TenantId, messages: readonly Message[], limits: RetainLimits): RetainReservation {
+    return this.#reservations.reserve(tenant, messages, limits)
   }
 
   async get(tenant: TenantId, topic: string): Promise<Message | null> {
@@ -138,6 +152,11 @@ export class RetainStoreClient implements Retain {
     const { payload, timestamp } = message
     // Encode now, because the payload may be a view into a buffer that is reused after this call.
     const slot = payload.length === 0 ? null : messageSlot(message)
+    const decided = this.#reservations.decided(tenant)
+    if (options.reservation) {
+      const refusal = await options.reservation.refusal
+      if (refusal !== null) throw refusal
+    } else if (decided !== undefined) await decided
     // Storing a retained message must first wait for the tenant's quota to be looked up. Clearing one needs no quota
     // but waits too, so that it cannot overtake an earlier write to the same topic.
     const rest = this.#quota.limitsFor(tenant, key, options)

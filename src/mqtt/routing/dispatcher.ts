@@ -266,7 +266,7 @@ export class Dispatcher {
     const stored = completion.storing(tenant, 1, publication.payloadBytes)
     const isDeletion = publication.payloadBytes === 0
     void this.#stage.retainer
-      .set(tenant, publication.message(), received)
+      .set(tenant, publication.message(), completion.retainReservation, received)
       .then((result) => {
         // A message with a later timestamp has won. A deletion also has this result if there is nothing to delete.
         if (result === 'unchanged' && !isDeletion) completion.isPartial = true

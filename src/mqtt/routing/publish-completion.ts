@@ -1,6 +1,7 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Dedup } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
+import type { RetainReservation } from '../../retain/index.ts'
 import type { TenantBackpressure } from './tenant-backpressure.ts'
 
 /** Receives the outcome of a publish. `matched` is the number of receivers. */
@@ -66,6 +67,8 @@ export class PublishCompletion {
   dedup: DedupKey
   /** For a message with outputs: whether all of them together fit each quota that limits them. */
   fits: Partial<Record<StorageQuota, boolean>> | null = null
+  /** For a message with outputs: the quota that all retained ones share. */
+  retainReservation: RetainReservation | null = null
   /** True if a stream, a connector or the retained store did not take a message, and the publish goes on. */
   isPartial = false
   /** True if `done` waits for the writes although the publisher does not. */

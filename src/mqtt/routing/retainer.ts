@@ -1,9 +1,9 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, isTemporary } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import type { Message } from '../../base/message.ts'
+import { type Message, messageBytes } from '../../base/message.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
-import { type Retain, RetainFull, type RetainResult } from '../../retain/index.ts'
+import { type Retain, RetainFull, type RetainReservation, type RetainResult } from '../../retain/index.ts'
 import type { QuotaIndex, SettingsSource } from '../../tenant/index.ts'
 import type { TenantTraffic } from '../metrics/tenant-metrics.ts'
 import { retainExcess } from './fanout-limits.ts'
@@ -11,6 +11,11 @@ import { retainExcess } from './fanout-limits.ts'
 /** `setReliably` makes this many attempts, with this pause between them. */
 const ATTEMPTS_MAX = 30
 const RETRY_MS = 1_000
+/**
+ * A reservation costs a read. Messages need none while the quota has capacity for them this many times over, which is
+ * more than the cluster stores between two reports of its usage.
+ */
+const HEADROOM = 10_000
 
 interface RetainerParts {
   clock: Pick<Clock, 'after'>
@@ -32,11 +37,27 @@ export class Retainer {
     this.#parts = parts
   }
 
+  /** Reserves quota for those of the messages that have RETAIN. Returns null if they need no reservation. */
+  reserve(tenant: TenantId, messages: readonly Message[]): RetainReservation | null {
+    const { retainTopicsMax: topicsMax, retainBytesMax: bytesMax } = this.#parts.settings.of(tenant)
+    const retained = messages.filter(({ retain }) => retain)
+    if (retained.length < 2) return null
+    const { retainTopics, retainBytes } = this.#parts.quotas.of(tenant).totals
+    const bytes = retained.reduce((sum, message) => sum + messageBytes(message), 0)
+    if (retainTopics.hasCapacity(retained.length * HEADROOM) && retainBytes.hasCapacity(bytes * HEADROOM)) return null
+    return this.#parts.retain.reserve(tenant, retained, { topicsMax, bytesMax })
+  }
+
   /**
    * Stores or clears the topic's retained message.
    * @param received called once a quorum has received the write, possibly before it is on disk
    */
-  async set(tenant: TenantId, message: Message, received?: () => void): Promise<RetainResult> {
+  async set(
+    tenant: TenantId,
+    message: Message,
+    reservation: RetainReservation | null = null,
+    received?: () => void,
+  ): Promise<RetainResult> {
     const { retain, settings, quotas, events } = this.#parts
     const { topic, publisher } = message
     const bytes = message.payload.length
@@ -48,9 +69,9 @@ export class Retainer {
     use.charge(use.rates.retainSetBytesPerSecond, bytes)
     const { retainTopicsMax: topicsMax, retainBytesMax: bytesMax } = settings.of(tenant)
     try {
-      const full = bytes === 0 ? null : retainExcess(use, bytes)
+      const full = bytes === 0 || reservation !== null ? null : retainExcess(use, bytes)
       if (full !== null) throw full
-      const result = await retain.set(tenant, message, { topicsMax, bytesMax, received })
+      const result = await retain.set(tenant, message, { topicsMax, bytesMax, received, reservation })
       if (bytes === 0) events.report('retain.cleared', tenant, publisher, 0, { topic })
       else events.report('retain.stored', tenant, publisher, 0, { topic, bytes })
       return result

@@ -3,7 +3,7 @@ import { QueueFull } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import { eventFailureReason } from '../../events/index.ts'
-import type { RetainResult } from '../../retain/index.ts'
+import type { RetainReservation, RetainResult } from '../../retain/index.ts'
 import type { Dispatcher, Keyed } from './dispatcher.ts'
 import type { Origin } from './origins.ts'
 import { outputKey, separateTimestamps } from './outputs.ts'
@@ -77,11 +77,15 @@ export class RulingRouter {
     const ruling = this.#rules.run(tenant, message, {})
     if (ruling instanceof Error) throw ruling
     const results = this.#resultsOf(tenant, ruling, null).filter((result) => result.message.retain)
-    const store = ({ message: each, output }: Result) => {
-      const write = this.#retainer.set(tenant, each)
-      return output?.isBuiltIn ? write.catch((error: Error) => reportFailure(output, 'retain', error)) : write
+    const store = (together: readonly Result[]) => {
+      const reservation = this.#reserveRetained(tenant, together)
+      return together.map(({ message: each, output }) =>
+        output?.isBuiltIn
+          ? this.#retainer.set(tenant, each).catch((error: Error) => reportFailure(output, 'retain', error))
+          : this.#retainer.set(tenant, each, reservation),
+      )
     }
-    const writes = results.filter((result) => ruling.hold === null || !isHeld(result)).map(store)
+    const writes = store(results.filter((result) => ruling.hold === null || !isHeld(result)))
     const held = new Promise<void>((resolve, reject) => {
       if (ruling.hold === null) return resolve()
       ruling.hold({
@@ -92,7 +96,7 @@ export class RulingRouter {
         awaitMatchLease: async () => null,
         route: (isWanted, routed) => {
           const wanted = this.#release(tenant, results.filter(isHeld), isWanted)
-          Promise.all(wanted.map(store)).then(() => routed(null), routed)
+          Promise.all(store(wanted)).then(() => routed(null), routed)
         },
         finish: (error) => (error === null ? resolve() : reject(error)),
       })
@@ -176,7 +180,16 @@ export class RulingRouter {
     return null
   }
 
+  #reserveRetained(tenant: TenantId, results: readonly Result[]): RetainReservation | null {
+    if (!results.some(({ message }) => message.retain)) return null
+    return this.#retainer.reserve(
+      tenant,
+      results.filter(isChecked).map(({ message }) => message),
+    )
+  }
+
   #deliver(origin: Origin, tenant: TenantId, results: readonly Result[], completion: PublishCompletion): void {
+    completion.retainReservation = this.#reserveRetained(tenant, results)
     for (const { message, dedup, output, skipsQueues } of results) {
       completion.dedup = dedup
       if (output?.isBuiltIn) this.#routeBuiltIn(origin, tenant, message, output, completion)

@@ -288,6 +288,49 @@ describe.each(['streamBytesMax', 'persistentSessionBytesMax'])('outputs that exc
   )
 })
 
+describe.each([{ retainTopicsMax: 6 }, { retainBytesMax: 7_000 }])(
+  'retained outputs that exceed %o only together',
+  (quota) => {
+    const publish = { topic: 'out/{topic[1]}/{item}', retain: true }
+    const split = { name: 'split', filter: 'in/#', forEach: '[1, 2, 3, 4]', publish }
+    const payload = 'x'.repeat(1_000)
+    const topicsOf = async (tenant: Tenant) => (await retained(tenant)).map((each) => each.split(' ')[0])
+    const OF_A = ['out/a/1', 'out/a/2', 'out/a/3', 'out/a/4']
+    const origins = ORIGINS.filter(({ kind }) => kind !== 'connector')
+
+    test.each(origins.map((origin, i) => ({ ...origin, rule: i % 2 === 0 ? split : { ...split, changed: 'text' } })))(
+      'are not retained for $name',
+      async ({ send, kind, rule }) => {
+        const tenant = await tenantWith([rule], quota)
+        const client = await connect(tenant)
+        expect(await client.publish('in/a', payload, { qos: 1 })).toBe(0)
+        const outcome = await send(tenant, { topic: 'in/b', payload })
+        if (kind === 'client' || kind === 'api') expect(outcome).toBe(kind === 'api' ? 'QUOTA_EXCEEDED' : '0x97')
+        await tenant.untilReceived('out/b/4')
+        // A replacement needs no capacity, and the rest of the quota can still be used.
+        expect(await client.publish('in/a', payload.toUpperCase(), { qos: 1 })).toBe(0)
+        expect(await client.publish('single', 'x', { qos: 1, retain: true })).toBe(0)
+        expect(await topicsOf(tenant)).toEqual([...OF_A, 'single'])
+      },
+    )
+
+    test('count the outputs in flight once, and keep their order with a deletion', async () => {
+      const tenant = await tenantWith([split], quota)
+      const client = await connect(tenant)
+      for (const topic of ['in/a', 'in/b', 'in/a']) client.sendPublish({ topic, payload })
+      await client.publish('out/a/4', '', { qos: 1, retain: true })
+      expect(await topicsOf(tenant)).toEqual(OF_A.slice(0, 3))
+    })
+
+    test('are not retained when the API sets their message', async () => {
+      const tenant = await tenantWith([split], quota)
+      await tenant.api('PUT', '/retained/message', { topic: 'in/a', payload })
+      expect((await tenant.fetch('PUT', '/retained/message', { topic: 'in/b', payload })).ok).toBe(false)
+      expect(await topicsOf(tenant)).toEqual(['in/a', ...OF_A])
+    })
+  },
+)
+
 describe('retained messages', () => {
   test('an empty one passes `require`, follows a rewrite and deletes the copies', async () => {
     const tenant = await tenantWith([{ name: 'move', filter: 'old', set: { topic: 'in/a' } }, VALID, COPY])
