@@ -138,10 +138,10 @@ async function expectService(): Promise<void> {
   expect((await api('/status')).tolerance.rangesWithoutQuorum).toBe(0)
 }
 
-async function expectRefusedStart(pod: Pod): Promise<void> {
+async function expectRefusedStart(pod: Pod, cause: RegExp): Promise<void> {
   const { code, stdout, stderr } = await start(pod).finished
   expect(code).not.toBe(0)
-  expect(stdout + stderr).toMatch(/decommissioned.*empty/)
+  expect(stdout + stderr).toMatch(cause)
 }
 
 const canRun = process.platform === 'linux' && hasHelm
@@ -202,7 +202,7 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     // A kept volume resumes, unless its node was decommissioned.
     await scaleTo(5)
     start(second)
-    await expectRefusedStart(first)
+    await expectRefusedStart(first, /decommissioned.*empty/)
     deleteClaim(first)
     start(first)
     await settled()
@@ -215,7 +215,7 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     const removed = await scaleTo(3)
     for (const { name } of removed) await running.get(name)!.finished
     // The kubelet restarts a container that has exited.
-    await Promise.all(removed.map(expectRefusedStart))
+    await Promise.all(removed.map((pod) => expectRefusedStart(pod, /has left cluster .* permanently.*empty/)))
     await settled()
     await expectService()
 

@@ -180,7 +180,11 @@ export class BalanceController {
         ageMs: underlay.stateAgeMs(host.id) ?? 0,
       })),
     ]
-    const stores = hosts.filter(({ state }) => state !== 'left').map((host) => this.#storeView(host))
+    // Gossip keeps reporting a node as dead if it was removed while it was down.
+    const { gone } = this.#options.meta()
+    const stores = hosts
+      .filter(({ record, state }) => state !== 'left' && !gone.has(record.id))
+      .map((host) => this.#storeView(host))
     const reserved = reservedNodes(this.#options.meta(), clock.now())
     for (const store of stores) if (reserved.includes(store.id)) store.mayStop = true
     const known = new Set<string>(hosts.map(({ record }) => record.id))

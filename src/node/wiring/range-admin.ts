@@ -78,7 +78,7 @@ export function createRangeAdminServices(
   const isStopped = (store: string) => members().some(({ id, stopped }) => id === store && stopped)
   const stores = () =>
     storesOf(ranges.balanceController.clusterState(null), (store) => names.of(store), isStopped).filter(
-      ({ id }) => !isWorker(id) && !ranges.meta.state.gone.has(id),
+      ({ id }) => !isWorker(id),
     )
   const gates = new FeatureGateAdmin({ meta: ranges.metaRanges, local: ranges.meta, clock, names })
   return {
