@@ -67,7 +67,11 @@ async function ask(token: string, method: string, { path, body }: Sent, streams 
   return { status: response.status, text: '' }
 }
 
-const rankOf = ({ method, path }: Operation) => ORDER.indexOf(method) + (path.endsWith('/expire') ? 9 : 0)
+function rankOf({ method, path }: Operation): number {
+  // A restore that has begun makes the node refuse its tenants' publishes.
+  const phase = path.startsWith('/api/v1/restore') ? 2 : path.endsWith('/expire') ? 1 : 0
+  return phase * ORDER.length + ORDER.indexOf(method)
+}
 
 /** Fuzzes every operation. `check` throws if a response is wrong. */
 async function askAll(token: string, check: (answer: { status: number; text: string }, sent: Sent) => void) {

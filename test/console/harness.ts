@@ -107,6 +107,7 @@ export class Harness {
     this.#pages = []
     this.#errors = []
     this.#allowed = []
-    expect(errors).toEqual([])
+    // A report shows the message in full, but abbreviates the values.
+    expect(errors, errors.join('\n')).toEqual([])
   }
 }

@@ -319,7 +319,7 @@ describe('changes', { timeout: 60_000 }, () => {
     expect(stream).toMatchObject({ state: 'restoring', restoredFrom: 'backup' })
     await expect(payloadsOf(old)).rejects.toMatchObject({ code: 'NOT_FOUND' })
     await it.world.run(5_000)
-    expect(await publish('restored', 'early')).toBe(0)
+    await expect(publish('restored', 'early')).rejects.toThrow('stream "restored" is being restored; retry later')
     expect(await begin()).toEqual(stream)
     await resolve(catalogOf(2).finishRestore(acme, 'restored'))
     await publish('restored', 'live')
