@@ -21,9 +21,9 @@ const PRELUDE = `
     init: (id, type) => type === 'Timeout' && timers.set(id, new Error().stack),
     destroy: (id) => timers.delete(id),
   }).enable()
-  const events = process.eventNames()
+  const before = new Map(process.eventNames().map((name) => [name, process.listenerCount(name)]))
   const { startBroker } = await import('flockmq')
-  const added = () => process.eventNames().filter((name) => !events.includes(name))
+  const added = () => process.eventNames().filter((name) => process.listenerCount(name) > (before.get(name) ?? 0))
   async function report(facts) {
     await turn()
     await turn()
@@ -61,7 +61,9 @@ test.each(['memory', 'rocksdb', 'lmdb'])('the process exits by itself after stop
     await Promise.all([Promise.allSettled(unfinished), ...brokers.map((broker) => broker.stop())])
     await report({ received, whileRunning })
   `)
-  expect(report).toEqual({ received: ['kept', 'kept'], whileRunning: [], handlers: [], timers: [] })
+  // LMDB's write in flight must finish before the process exits.
+  const whileRunning = engine === 'lmdb' ? ['exit'] : []
+  expect(report).toEqual({ received: ['kept', 'kept'], whileRunning, handlers: [], timers: [] })
 })
 
 test('a start that fails on a port in use leaves nothing running', async () => {
