@@ -173,7 +173,9 @@ describe.skipIf(!canRun && !process.env.CI)(
       }, WAIT)
       await release.healthy()
       expect((await release.api(first, '/api/v1/status')).cluster).toMatchObject({ members: 3, alive: 3 })
-      expect(await first.exec('exec flockmq drain flockmq-2 --cancel -c /etc/flockmq/flockmq.yml').finished).toMatchObject({
+      expect(
+        await first.exec('exec flockmq drain flockmq-2 --cancel -c /etc/flockmq/flockmq.yml').finished,
+      ).toMatchObject({
         code: 0,
       })
 
