@@ -6,6 +6,8 @@ import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import type { DiskView } from './disk-view.ts'
 import { Violation } from './violation.ts'
 
+type Position = Pick<Entry, 'index' | 'term'>
+
 interface Committed {
   term: number
   content: string
@@ -28,6 +30,11 @@ interface GroupRecord {
   committed: Committed[]
   /** The configuration and term under which entries were committed that no Ready has returned yet. */
   committedBy: { upTo: number; config: ConfState; term: number }[]
+  /**
+   * The highest index that was on a quorum's disks when it was committed. A leader that has removed itself erases its log,
+   * possibly before any replica returns its last entries.
+   */
+  durableUpTo: number
   stores: Map<ReplicaId, string>
 }
 
@@ -73,7 +80,7 @@ export class Consensus {
     record.stores.set(group.replica, store)
     // A leader may have committed entries and then stepped down within the same Ready.
     const led = before.role === 'leader' ? before : this.#leading.get(group)
-    if (led !== undefined) noteCommit(record, before.commit, led)
+    if (led !== undefined) this.#noteCommit(range, record, group, before.commit, led)
     this.#checkEntries(range, record, group, ready, before)
     if (group.singleVoter) this.#adopt(range, record, group, before)
     const { leadership } = ready
@@ -85,7 +92,7 @@ export class Consensus {
       this.#handedOut(store, range, record, entry)
     }
     if (after.role === 'leader') {
-      noteCommit(record, after.commit, after)
+      this.#noteCommit(range, record, group, after.commit, after)
       this.#leading.set(group, after)
     } else this.#leading.delete(group)
   }
@@ -106,7 +113,7 @@ export class Consensus {
     let record = this.#groups.get(range)
     if (record === undefined) {
       const maps = { leaders: new Map(), votes: new Map(), entries: new Map(), sole: new Map(), stores: new Map() }
-      record = { ...maps, committed: [], committedBy: [] }
+      record = { ...maps, committed: [], committedBy: [], durableUpTo: 0 }
       this.#groups.set(range, record)
     }
     return record
@@ -159,6 +166,14 @@ export class Consensus {
     }
   }
 
+  #noteCommit(range: string, record: GroupRecord, { log }: RaftGroup, upTo: number, { config, term }: Status): void {
+    const known = record.committedBy.at(-1)?.upTo ?? FIRST_INDEX + record.committed.length
+    if (upTo <= known) return
+    record.committedBy.push({ upTo, config, term })
+    const last = { index: upTo, term: log.term(upTo) ?? 0 }
+    if (this.#lackOfCopies(range, record, last, config) === null) record.durableUpTo = upTo
+  }
+
   #handedOut(store: string, range: string, record: GroupRecord, entry: Entry): void {
     const at = entry.index - FIRST_INDEX - 1
     const known = record.committed[at]
@@ -189,13 +204,17 @@ export class Consensus {
 
   /** Checks that a committed entry is on the disks of a majority of each half of the configuration. */
   #checkDurable(range: string, record: GroupRecord, entry: Entry, config: ConfState): void {
+    const where = entry.index <= record.durableUpTo ? null : this.#lackOfCopies(range, record, entry, config)
+    if (where !== null) throw new Violation(`Committed is durable: ${range} ${entry.index}/${entry.term} is ${where}`)
+  }
+
+  #lackOfCopies(range: string, record: GroupRecord, entry: Position, config: ConfState): string | null {
     for (const half of [config.voters, config.outgoing]) {
       const holders = half.filter((id) => holds(this.#disk(record, id), range, entry))
-      if (half.length > 0 && holders.length * 2 <= half.length) {
-        const where = `only on replicas ${holders.join(', ')} of ${half.join(', ')}`
-        throw new Violation(`Committed is durable: ${range} ${entry.index}/${entry.term} is ${where}`)
-      }
+      if (half.length > 0 && holders.length * 2 <= half.length)
+        return `only on replicas ${holders.join(', ')} of ${half.join(', ')}`
     }
+    return null
   }
 
   /**
@@ -278,11 +297,6 @@ export class Consensus {
   }
 }
 
-function noteCommit(record: GroupRecord, upTo: number, { config, term }: Status): void {
-  const known = record.committedBy.at(-1)?.upTo ?? FIRST_INDEX + record.committed.length
-  if (upTo > known) record.committedBy.push({ upTo, config, term })
-}
-
 function contentOf({ type, data, change }: Entry): string {
   const members = change?.members.map(({ type: how, id }) => `${how} ${id}`).join(', ') ?? ''
   return `${type} ${data.length} ${crc32(data)} ${members} ${change?.leave ?? ''}`
@@ -292,7 +306,7 @@ function contentOf({ type, data, change }: Entry): string {
  * Whether a disk has the entry. A store that has merged the range away counts too: entries before the freeze are in the
  * merged range, and later ones have no effect.
  */
-function holds(disk: DiskView | undefined, range: string, { index, term }: Entry): boolean {
+function holds(disk: DiskView | undefined, range: string, { index, term }: Position): boolean {
   const found = disk?.ranges.get(range)
   if (disk === undefined || found === undefined) return false
   if (found.absorbed) return true

@@ -39,6 +39,10 @@ test('a merge followed by a split, both waiting for a slow disk, creates the chi
   await run(522_749)
 })
 
+test('entries stay committed after their leader has removed itself without applying them', async () => {
+  await expect(run(903_429)).resolves.toBeDefined()
+})
+
 /** The minimum count of each event per 100 runs, to prove that the simulation exercises it. */
 const LEAST: Counts = {
   answered: 25_000,
