@@ -51,13 +51,18 @@ function decodeMessage(name: string, body: Uint8Array): object {
   }
 }
 
+/** A protobufjs writer keeps an object per field, which takes 30 times the bytes of a small record. This bounds their number. */
+const PART_RECORDS = 256
+
 /**
- * Encodes backup records into the body of one block. Payloads are not copied until {@link finish}, so they must stay
+ * Encodes backup records into the body of one block. Payloads may be copied as late as {@link finish}, so they must stay
  * unchanged until then.
  */
 export class RecordEncoder {
   readonly #format: RecordFormat
-  readonly #writer = protobuf().Writer.create()
+  #writer = protobuf().Writer.create()
+  readonly #parts: Buffer[] = []
+  #partsBytes = 0
   count = 0
 
   constructor(format: RecordFormat) {
@@ -65,7 +70,7 @@ export class RecordEncoder {
   }
 
   get bytes(): number {
-    return this.#writer.len
+    return this.#partsBytes + this.#writer.len
   }
 
   add(record: BackupRecord): void {
@@ -74,11 +79,15 @@ export class RecordEncoder {
     const writer = this.#writer.uint32(RECORD_TAG).fork()
     writer.uint32(type.field * 8 + LENGTH_DELIMITED).fork()
     type.schema().encode(fields, writer).ldelim().ldelim()
-    this.count++
+    if (++this.count % PART_RECORDS > 0) return
+    this.#partsBytes = this.bytes
+    this.#parts.push(asBuffer(this.#writer.finish()))
+    this.#writer = protobuf().Writer.create()
   }
 
   finish(): Buffer {
-    return asBuffer(this.#writer.finish())
+    const last = asBuffer(this.#writer.finish())
+    return this.#parts.length === 0 ? last : Buffer.concat([...this.#parts, last])
   }
 }
 
