@@ -151,7 +151,10 @@ describe('a CommonJS project with the tarball', () => {
     const [, example] = /```js\n(\/\/ broker\.test\.js\n[\s\S]*?)```/.exec(readFileSync('docs/embedding.md', 'utf8'))!
     writeFileSync(join(project, 'broker.test.js'), example!)
     writeFileSync(join(project, 'engines.test.js'), JEST_ENGINES)
-    expect(JSON.parse(await tool('jest', '--json', '--runInBand'))).toMatchObject({ success: true, numPassedTests: 4 })
+    // The report goes to a file, because the broker may log a warning to standard output, such as a stall.
+    await tool('jest', '--json', '--outputFile=report.json', '--runInBand')
+    const report = JSON.parse(readFileSync(join(project, 'report.json'), 'utf8'))
+    expect(report).toMatchObject({ success: true, numPassedTests: 4 })
   })
 
   test.each([
