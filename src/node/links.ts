@@ -131,6 +131,6 @@ function tlsOptionsOf({ cert, key, ca }: Credentials): TlsOptions {
 function listenFailure(host: string, port: number, error: unknown): unknown {
   const { code } = ((error as Error).cause ?? error) as NodeJS.ErrnoException
   if (code !== 'EADDRINUSE') return error
-  const message = `Cannot listen on ${host}:${port} (rpc.port): the address is already in use; stop what listens there, or give this node other ports`
+  const message = `Cannot listen on ${host}:${port} (rpc): the address is already in use; stop what listens there, or change rpc.port`
   return new BrokerError('UNAVAILABLE', message, { cause: error })
 }

@@ -1,5 +1,4 @@
 import { join } from 'node:path'
-import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
 import type { ConfigSource, RunningNode } from '../../node/contract.ts'
@@ -40,7 +39,7 @@ async function runningNodeError(error: unknown, { api }: Config): Promise<Comman
   const url = isAddressInUse(error) ? await nodeListeningAt(api) : null
   if (url === null) return null
   const advice = 'Use that node, stop it with `flockmq stop`, or start several nodes with `flockmq cluster`'
-  return new CommandError(EXIT.failed, `A FlockMQ node is already running at ${url}. ${advice}\n${errorMessage(error)}`)
+  return new CommandError(EXIT.failed, `A FlockMQ node is already running at ${url}. ${advice}`)
 }
 
 function isAddressInUse(error: unknown): boolean {
