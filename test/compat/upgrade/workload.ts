@@ -102,8 +102,13 @@ export class Workload {
     await (await Client.connect(this.#ports[1]!, 'will-delayed', { clean: true })).disconnect()
     this.#offline.start()
     const judge = () => this.#receivers.flatMap((receiver) => violations(this.#published, receiver))
+    // Judging blocks the subscribers, which run in this process, so it waits until enough messages have arrived.
+    const acknowledged = this.#published.filter(({ outcome }) => outcome === 'acknowledged').length
+    const isComplete = () =>
+      this.#receivers.every(({ arrivals }) => arrivals.length >= acknowledged) &&
+      !judge().some((line) => line.includes(': lost '))
     // After a timeout, the result lists what is missing.
-    await until('all deliveries', () => !judge().some((line) => line.includes(': lost '))).catch(() => {})
+    await until('all deliveries', isComplete).catch(() => {})
     await delay(QUIET_MS)
     return [
       ...early.map(({ name }) => `${name}: the delayed will arrived early`),
