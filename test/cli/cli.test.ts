@@ -139,7 +139,7 @@ describe('start, status, stop', () => {
     expect(lines.some(({ msg, name }) => msg === 'Listening' && name === 'api')).toBe(true)
   })
 
-  test('a second node with the ports of a running one is told about that node', async () => {
+  test('a start with the ports of a running node fails, and names that node', async () => {
     const node = await startNode(newPath())
     const [, api] = await node.waitFor(/^listening {2}api \(http\) (http:\S+)$/m)
     const [, rpcPort] = await node.waitFor(/^listening {2}rpc \S+ \S+:(\d+)$/m)

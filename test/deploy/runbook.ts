@@ -15,7 +15,7 @@ export function stepsOf(heading: string): string[] {
   return blocksOf(sections.find((text) => text.startsWith(`${heading}\n`))!).map(({ content }) => content)
 }
 
-/** Fills in the newest backup of a cluster from the output of `flockmq backup list`, as the reader is told to. */
+/** Fills in the newest backup of a cluster from the output of `flockmq backup list`, as the runbook instructs. */
 export function withBackupOf(cluster: string, listed: string, step: string): string {
   const row = listed.split('\n').find((line) => line.includes(` ${cluster} `))
   expect(row, listed).toBeDefined()

@@ -34,7 +34,7 @@ export async function start(flags: ConfigFlags): Promise<number> {
   }
 }
 
-/** If a port is in use because another node has the same ports, says so: changing only that port would not help. */
+/** Returns an error that names the running node which has the same ports, or null. Changing one port would not help. */
 async function runningNodeError(error: unknown, { api }: Config): Promise<CommandError | null> {
   const url = isAddressInUse(error) ? await nodeListeningAt(api) : null
   if (url === null) return null
