@@ -176,12 +176,12 @@ export class RawClient {
 
   /**
    * Subscribes to one filter and returns the reason code. `options` is the options byte, so a plain QoS is a valid
-   * value.
+   * value. Live messages may precede the SUBACK (MQTT 5, section 3.8.4), and are left to be read later.
    */
   async subscribe(filter: string, options = 0, values: wire.Properties = {}): Promise<number> {
     const packetId = this.#nextId++
     this.sendSubscribe([[filter, options]], { packetId, properties: values })
-    const { reasonCodes } = await this.expect('suback', { packetId })
+    const { reasonCodes } = await this.#passBy('suback', { packetId }, ({ retain }) => !retain)
     return reasonCodes![0]!
   }
 
@@ -200,17 +200,17 @@ export class RawClient {
   // --- inside
 
   /** Like {@link expect}, but skips PUBLISH packets that are already in flight and leaves them to be read later. */
-  async #passBy(type: wire.PacketName, fields: Expected): Promise<void> {
+  async #passBy(
+    type: wire.PacketName,
+    fields: Expected,
+    mayPass: (publish: wire.Received) => boolean = () => true,
+  ): Promise<wire.Received> {
     const passed: wire.Received[] = []
-    for (let next = await this.next(); ; next = await this.next()) {
-      if (next.type === 'publish') {
-        passed.push(next)
-        continue
-      }
-      expect(next, this.#describe()).toMatchObject({ type, ...fields })
-      break
-    }
+    let next = await this.next()
+    for (; next.type === 'publish' && mayPass(next); next = await this.next()) passed.push(next)
+    expect(next, this.#describe()).toMatchObject({ type, ...fields })
     this.#received.unshift(...passed)
+    return next
   }
 
   #take(): Promise<wire.Received | null> {
