@@ -17,6 +17,7 @@ import { usersCommand } from './api/users.ts'
 import { backupCommand } from './backup/command.ts'
 import { caseNames, compareWithBaseline } from './baseline.ts'
 import type { BrokerOptions } from './brokers/index.ts'
+import { bystanderCommand } from './bystander/command.ts'
 import { clusterCommands } from './cluster/commands.ts'
 import { idleNodesCommand } from './cluster/idle.ts'
 import { compare } from './compare.ts'
@@ -160,6 +161,7 @@ scrapeCommand(program)
 sessionsCommand(program)
 usersCommand(program)
 isolationCommand(program)
+bystanderCommand(program)
 overheadCommand(program)
 workersCommand(program)
 scaleModelCommand(program)

@@ -118,7 +118,7 @@ export function removeDirectory(directory: string): void {
 }
 
 /** Starts the broker and waits until its MQTT port, and its HTTP port if it has one, accept connections. */
-export async function startBroker(options: BrokerOptions): Promise<Broker> {
+export async function startBroker(options: BrokerOptions): Promise<RunningBroker> {
   const broker = await launch(options)
   const deadline = performance.now() + listenTimeoutMs
   const { host, port, apiPort } = broker.target

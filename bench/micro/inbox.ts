@@ -4,6 +4,7 @@
  *
  *   npx tsc -p bench/tsconfig.json; node build/dev/bench/micro/inbox.js
  */
+
 import { systemClock, systemRandom } from '../../src/base/clock.ts'
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
@@ -12,6 +13,7 @@ import { createInbox, type Feed, type InsertTarget, type SessionHandle } from '.
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import { ClusterOfOne, LEASE_PORTS } from '../../test/support/cluster-of-one.ts'
+import { realScheduler } from '../../test/support/scheduler.ts'
 
 const TENANT = 'bench' as TenantId
 const SESSIONS = 10_000
@@ -21,6 +23,7 @@ const defer = (callback: () => void) => void setImmediate(callback)
 const common = { clock: systemClock, random: systemRandom, defer, log: silentLogger }
 const store = new Store({ ...common, engine: new MemoryEngine(), storeId: 'n1' })
 const inbox = createInbox({
+  scheduler: realScheduler(),
   ...common,
   node: 'n1',
   others: { peers: new ClusterOfOne('n1', systemClock).peers, led: () => store.led('inbox') },

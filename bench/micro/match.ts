@@ -4,12 +4,14 @@
  *
  *     npx tsc -p bench/tsconfig.json && node --expose-gc build/dev/bench/micro/match.js [filters...]
  */
+
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import type { RouteChange } from '../../src/dist/index.ts'
 import { Interner, LevelBuffer } from '../../src/dist/match/interner.ts'
 import { RouteTable } from '../../src/dist/match/table.ts'
 import { RouteTrie } from '../../src/dist/match/trie.ts'
 import type { RangeDescriptor, Reader } from '../../src/kv/range/coprocessor.ts'
+import { realScheduler } from '../../test/support/scheduler.ts'
 
 const TENANT = 'default' as TenantId
 const OPTIONS = { qos: 1 as const, noLocal: false, retainAsPublished: false, subscriptionId: 0 }
@@ -108,7 +110,7 @@ function trie(filters: number): void {
 function table(filters: number, cached: number): void {
   const routes = new RouteTable({
     defer: (work) => setImmediate(work),
-    now: () => performance.now(),
+    scheduler: realScheduler(),
     cacheBytesMax: 256 * 1024 * 1024,
     seed: 1,
   })

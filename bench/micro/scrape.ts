@@ -10,6 +10,7 @@ import { silentLogger } from '../../src/base/logging.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'
 import { MetricReader } from '../../src/telemetry/metric-reader.ts'
 import { Exposition } from '../../src/telemetry/prometheus.ts'
+import { realScheduler } from '../../test/support/scheduler.ts'
 
 const TENANTS = Number(process.argv[2] ?? 1_000)
 
@@ -50,7 +51,7 @@ async function longestTurn(work: Promise<unknown>): Promise<number> {
   return longest
 }
 
-const exposition = new Exposition(new MetricReader([busyTenants()], silentLogger))
+const exposition = new Exposition(new MetricReader([busyTenants()], silentLogger, realScheduler()))
 for (let run = 0; run < 8; run++) {
   const begun = performance.now()
   const scrape = exposition.render()

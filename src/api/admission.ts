@@ -3,8 +3,8 @@ import type { Grant } from '../base/api-access.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { FairPool, type Holder, type Share } from '../base/fair-pool.ts'
+import type { Scheduler, WorkClass } from '../base/scheduler.ts'
 import { HttpError } from './problems.ts'
-import { SLICE_MS, Turns } from './turns.ts'
 
 const REQUESTS_MAX = 4_096
 /** Maximum total size of the bodies of all requests in progress. */
@@ -22,7 +22,7 @@ const LINGER_MS = 5_000
 /** Admission control for authenticated requests: divides request slots, body bytes and processing time. */
 export class Admission {
   readonly clock: Clock
-  readonly turns: Turns
+  readonly scheduler: Scheduler
   readonly #requests = new FairPool({
     capacity: REQUESTS_MAX,
     reserve: REQUESTS_MAX / 4,
@@ -36,9 +36,9 @@ export class Admission {
   /** By tenant: the number of running requests, and the callbacks that start the waiting ones, oldest first. */
   readonly #lanes = new Map<string, { running: number; waiting: Set<() => void> }>()
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, scheduler: Scheduler) {
     this.clock = clock
-    this.turns = new Turns(clock)
+    this.scheduler = scheduler
   }
 
   /** Admits a request whose body may have up to `bodyBytes`, or throws OVERLOADED. */
@@ -119,7 +119,7 @@ export class AdmittedRequest {
           this.#cleanups.push(this.#admission.enterLane(this.holder.key, resolve))
         })
       }
-      await this.#takeTurn(!this.holder.isOperator)
+      await this.#takeTurn(this.holder.isOperator ? null : 'live')
       for (const share of this.#shares) share.pin()
       return await handler()
     } finally {
@@ -131,18 +131,20 @@ export class AdmittedRequest {
   /** See `ApiRequest.checkpoint`. */
   readonly checkpoint = async (): Promise<void> => {
     if (this.#failure !== null) throw this.#failure
-    if (this.#admission.clock.monotonic() >= this.#turnEndMs) await this.#takeTurn(true)
+    if (this.#admission.clock.monotonic() >= this.#turnEndMs) await this.#takeTurn('background')
   }
 
   get #isRead(): boolean {
     return this.#response.req.method === 'GET'
   }
 
-  async #takeTurn(waits: boolean): Promise<void> {
-    if (waits && this.#failure === null) await this.#admission.turns.next(this.holder.key)
+  /** A request begins as live work, and continues as background work. It does not wait behind its tenant's connections. */
+  async #takeTurn(workClass: WorkClass | null): Promise<void> {
+    const { clock, scheduler } = this.#admission
+    if (workClass !== null && this.#failure === null) await scheduler.turn(workClass, `\0api ${this.holder.key}`)
     if (this.#failure !== null) throw this.#failure
     if (!this.grant.isValid()) throw revoked()
-    this.#turnEndMs = this.#admission.clock.monotonic() + SLICE_MS
+    this.#turnEndMs = clock.monotonic() + scheduler.backgroundMs
   }
 
   /**

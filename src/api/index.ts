@@ -9,6 +9,7 @@ import type { Health } from '../base/health.ts'
 import { isLoopback } from '../base/io/loopback.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
+import type { Scheduler } from '../base/scheduler.ts'
 import { EventLoopDelay } from '../telemetry/event-loop-delay.ts'
 import { MetricReader } from '../telemetry/metric-reader.ts'
 import { Exposition } from '../telemetry/prometheus.ts'
@@ -45,6 +46,7 @@ export interface ApiOptions {
   /** The process's open file limit, which bounds the server's connections. Default: unlimited. */
   filesMax?: number
   clock: Clock
+  scheduler: Scheduler
   log: Logger
   /** A rate-limited logger for failed TLS handshakes. Default: `log`. */
   handshakeLog?: Logger
@@ -88,7 +90,11 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   const authenticator = new ApiAuthenticator(tokens, clock, log, options.storedTokens)
   let configured = tokens
   const server = createServer(authenticator, tls?.credentials ?? null, options)
-  addProbes(server, options, new Exposition(new MetricReader([delay, streams, ...options.metrics], log)))
+  addProbes(
+    server,
+    options,
+    new Exposition(new MetricReader([delay, streams, ...options.metrics], log, options.scheduler)),
+  )
   if (options.probesOnly)
     for (const path of ['/api/*', '/', '/console', '/console/*']) server.all(path, guarded('anybody'), refuseApi)
   else {

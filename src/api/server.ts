@@ -7,6 +7,7 @@ import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { holderOf } from '../base/fair-pool.ts'
 import type { Logger } from '../base/logging.ts'
+import type { Scheduler } from '../base/scheduler.ts'
 import { Admission, type AdmittedRequest } from './admission.ts'
 import { auditHooks } from './audit.ts'
 import { type ApiAuthenticator, checkAllowed } from './auth.ts'
@@ -48,7 +49,12 @@ export interface TlsFiles {
 export function createServer(
   callers: ApiAuthenticator,
   tls: TlsFiles | null,
-  { clock, log, filesMax = Infinity }: { clock: Clock; log: Logger; filesMax?: number },
+  {
+    clock,
+    scheduler,
+    log,
+    filesMax = Infinity,
+  }: { clock: Clock; scheduler: Scheduler; log: Logger; filesMax?: number },
 ): FastifyInstance {
   const http = { maxHeaderSize: HEADER_BYTES_MAX, headersTimeout: HEADERS_MS_MAX, connectionsCheckingInterval: 1_000 }
   const server = Fastify({
@@ -66,7 +72,7 @@ export function createServer(
   server.decorateRequest('caller', null)
   server.decorateRequest('admitted', null)
   const connections = new Connections(server.server, filesMax)
-  const admission = new Admission(clock)
+  const admission = new Admission(clock, scheduler)
   server.addHook('onRequest', async (request, reply) => {
     if (reply.raw.socket === null) await connections.waitForEarlier(request.raw, reply.raw)
     if (request.socket.destroyed) throw new BrokerError('CANCELLED', 'Request cancelled: the client disconnected')

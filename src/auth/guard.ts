@@ -21,6 +21,7 @@ import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '..
 import { parseUserLimits } from '../tenant/user-limits.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import { isTenantName, UNAVAILABLE } from './identity.ts'
+import { LoginOwners } from './login-owners.ts'
 
 /** Maximum different warnings about rules that one provider logs until the node restarts. */
 const WARNINGS_MAX = 1_000
@@ -39,6 +40,11 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation' | 'au
   /** True if the listener has another provider than `plugins.auth`. */
   hasOwnProvider?(listener: string): boolean
   mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>, listener?: string): boolean
+}
+
+/** A built-in provider also receives the tenant to which the login is attributed: see {@link LoginOwners}. */
+interface BuiltInAuth {
+  authenticate(request: AuthRequest, owner: string): AuthResult | Promise<AuthResult>
 }
 
 export interface GuardedAuthOptions extends GuardOptions {
@@ -62,6 +68,7 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
   readonly #guard: PluginGuard
   readonly #trusted: boolean
   readonly #logger: Logger
+  readonly #owners = new LoginOwners()
   readonly #loggedWarnings = new Set<string>()
 
   constructor(plugin: AuthPlugin, options: GuardedAuthOptions) {
@@ -78,15 +85,20 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
   }
 
   authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
+    const owner = this.#owners.of(request)
     const answer = this.#guard.call<AuthResult>(
       'authenticate',
-      { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username },
-      () => this.#plugin.authenticate(request),
+      { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username, owner },
+      () =>
+        this.#trusted ? (this.#plugin as BuiltInAuth).authenticate(request, owner) : this.#plugin.authenticate(request),
       isAuthResult,
       () => UNAVAILABLE,
     )
-    if (isPromise(answer)) return answer.then((result) => this.#guarded(request, result))
-    return this.#guarded(request, answer)
+    if (!isPromise(answer)) return this.#guarded(request, answer)
+    return answer.then((result) => {
+      this.#owners.learn(request, result)
+      return this.#guarded(request, result)
+    })
   }
 
   /**
@@ -114,11 +126,12 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
   async #extended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {
     const answer = await this.#guard.call<ExtendedAuthResult>(
       'authenticateExtended',
-      { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username },
+      { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username, owner: this.#owners.of(request) },
       () => this.#plugin.authenticateExtended!(request),
       isExtendedAuthResult,
       () => UNAVAILABLE,
     )
+    this.#owners.learn(request, answer)
     return this.#guarded(request, answer)
   }
 

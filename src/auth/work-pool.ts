@@ -9,9 +9,12 @@ export interface WorkPoolOptions {
   waitingMax: number
   /** A job that was queued for longer than this is rejected, because its client has timed out or left. */
   waitMsMax: number
+  /** True if jobs can hang. An owner then leaves the last eighth of the slots to those with fewer jobs. */
+  hasReserve?: boolean
 }
 
 interface Job {
+  owner: string
   sinceMs: number
   start(): void
   refuse(): void
@@ -34,23 +37,28 @@ export class WorkPool {
    * the owners take turns. Empty queues are removed.
    */
   readonly #queues = new Map<string, Job[]>()
+  readonly #runningByOwner = new Map<string, number>()
 
   constructor(options: WorkPoolOptions) {
     this.#options = options
   }
 
-  /** Runs `work` when its turn comes. Rejects with OVERLOADED if the queue is full or the wait was too long. */
-  run<Result>(owner: string, work: () => Promise<Result>): Promise<Result> {
+  /**
+   * Runs `work` when its turn comes. Rejects with OVERLOADED if the queue is full or the wait was too long.
+   * @param kind each kind of an owner's jobs has a queue of its own
+   */
+  run<Result>(owner: string, work: () => Promise<Result>, kind = ''): Promise<Result> {
     return new Promise((resolve, reject) => {
       const finish = (): void => {
-        this.running--
+        this.#count(owner, -1)
         this.doneTotal++
         this.#next()
       }
-      this.#admit(owner, {
+      this.#admit(`${kind}\0${owner}`, {
+        owner,
         sinceMs: this.#options.clock.monotonic(),
         start: () => {
-          this.running++
+          this.#count(owner, 1)
           work().then(resolve, reject).finally(finish)
         },
         refuse: () => {
@@ -63,8 +71,22 @@ export class WorkPool {
     })
   }
 
+  #count(owner: string, change: number): void {
+    const running = (this.#runningByOwner.get(owner) ?? 0) + change
+    this.running += change
+    if (running === 0) this.#runningByOwner.delete(owner)
+    else this.#runningByOwner.set(owner, running)
+  }
+
+  #mayStart({ owner }: Job): boolean {
+    const { runningMax, hasReserve } = this.#options
+    const free = runningMax - this.running
+    const reserve = hasReserve ? Math.ceil(runningMax / 8) : 0
+    return free > reserve || free > (this.#runningByOwner.get(owner) ?? 0)
+  }
+
   #admit(owner: string, job: Job): void {
-    if (this.running < this.#options.runningMax) {
+    if (this.#mayStart(job)) {
       job.start()
       return
     }
@@ -97,8 +119,10 @@ export class WorkPool {
   }
 
   #next(): void {
-    while (this.running < this.#options.runningMax && this.waiting > 0) {
-      const owner = this.#queues.keys().next().value!
+    // A queue that has had its turn moves to the end of the map, where this loop meets it again.
+    for (const [owner, queue] of this.#queues) {
+      if (this.running === this.#options.runningMax) return
+      if (!this.#mayStart(queue[0]!)) continue
       const job = this.#take(owner, 'first')
       const waitedMs = this.#options.clock.monotonic() - job.sinceMs
       if (waitedMs > this.#options.waitMsMax) job.refuse()

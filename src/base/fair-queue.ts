@@ -26,4 +26,13 @@ export class TenantFairQueue<Item extends { readonly tenant: string }> {
     if (queue.length > 0) this.#queues.set(tenant, queue)
     return next
   }
+
+  /** Removes and returns the next item of one tenant, if it has any. Its place in the order stays the same. */
+  takeOf(tenant: string): Item | undefined {
+    const queue = this.#queues.get(tenant)
+    if (queue === undefined) return undefined
+    this.count--
+    if (queue.length === 1) this.#queues.delete(tenant)
+    return queue.shift()
+  }
 }

@@ -1,4 +1,3 @@
-import type { Clock } from '../base/clock.ts'
 import { BrokerError, isTemporary, MessageBarred, MessageRefused } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
@@ -6,8 +5,6 @@ import type { DelayedMessage } from './contract.ts'
 
 /** The one publisher that inboxes record for all delayed messages. No client id can begin with U+0001. */
 const PUBLISHER = '\u0001delayed' as InboxId
-/** Routing yields to the event loop after this long. */
-const SLICE_MS = 4
 /** Routing waits for storage when a batch has this many copies for queues in flight. */
 const COPIES_MAX = 1_024
 
@@ -45,7 +42,6 @@ export class BatchPublisher {
   /** True if a message had to wait for a rate quota. */
   wasThrottled = false
   readonly #outlet: DelayedOutlet
-  readonly #clock: Clock
   /** The messages before this position were routed. A retry skips their subscribers that cannot drop duplicates. */
   #routed = 0
   /** The positions of the messages that a barrier kept from all subscribers, which count as not routed. */
@@ -53,10 +49,9 @@ export class BatchPublisher {
   /** The positions of the messages that were published or dropped. */
   readonly #settled = new Set<number>()
 
-  constructor(firstNumber: number, outlet: DelayedOutlet, clock: Clock) {
+  constructor(firstNumber: number, outlet: DelayedOutlet) {
     this.firstNumber = firstNumber
     this.#outlet = outlet
-    this.#clock = clock
   }
 
   /** Resolves when every message is published or dropped. Rejects with a temporary error if some must be retried. */
@@ -64,16 +59,11 @@ export class BatchPublisher {
     const errors: unknown[] = []
     const inFlight: Promise<void>[] = []
     let copies = 0
-    let sliceEndsMs = this.#clock.monotonic() + SLICE_MS
     for (const [at, due] of messages.entries()) {
       if (this.#settled.has(at)) continue
-      if (copies >= COPIES_MAX || this.#clock.monotonic() >= sliceEndsMs) {
-        if (copies < COPIES_MAX) await new Promise<void>((resolve) => this.#clock.after(0, resolve))
-        else {
-          await Promise.all(inFlight.splice(0))
-          copies = 0
-        }
-        sliceEndsMs = this.#clock.monotonic() + SLICE_MS
+      if (copies >= COPIES_MAX) {
+        await Promise.all(inFlight.splice(0))
+        copies = 0
       }
       const throttled = this.#outlet.whenWithinRates(due)
       if (throttled !== null) {

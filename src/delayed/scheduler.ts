@@ -165,7 +165,7 @@ export class DelayedScheduler {
       const claim = { type: 'claim', tenant, messagesMax, bytesMax: BATCH_BYTES_MAX, now } as const
       const { outcome, firstNumber } = await mutate(ranges, claim)
       if (outcome === 'none-due') return
-      lane.batch = new BatchPublisher(firstNumber, outlet, clock)
+      lane.batch = new BatchPublisher(firstNumber, outlet)
       if (outcome === 'unfinished') {
         lane.notBeforeMs = clock.monotonic() + HANDOVER_MS
         return

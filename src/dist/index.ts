@@ -48,8 +48,6 @@ export interface DistService extends Dist {
    * topic may miss subscribers.
    */
   ready(): boolean
-  /** True while the routes of a newly opened replica are being loaded into memory. */
-  isLoading(): boolean
   /**
    * Starts recording which subscription routes of a tenant change. Throws UNAVAILABLE if the routes are not loaded yet:
    * see {@link ready}.

@@ -157,10 +157,6 @@ export class DistStoreClient implements Dist {
     return this.#table.ready()
   }
 
-  isLoading(): boolean {
-    return this.#table.isLoading()
-  }
-
   stats(): DistStats {
     const { waiting, waited, refused } = this.#barrier
     const publishes = { publishesWaiting: waiting, publishesWaited: waited, publishesRefused: refused }

@@ -1,3 +1,4 @@
+import type { Scheduler } from '../base/scheduler.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { WatchReplicas } from '../kv/store/replica-observer.ts'
 import { QueueClient } from './backlog/client.ts'
@@ -15,7 +16,6 @@ import { NodeLeases } from './leases/node-leases.ts'
 import { InboxObserver } from './observer.ts'
 import { withOrphanedWills } from './orphaned-wills.ts'
 import { InboxRestorer } from './restore.ts'
-import { pacedScans } from './scan-pacing.ts'
 import type { Command, Effect } from './store/command.ts'
 import { commandBytesOf } from './store/command-size.ts'
 import { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
@@ -63,8 +63,7 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
     serving: { commandBytes: (command: Command) => number; watch: WatchReplicas },
   ) => InboxRanges
   incarnations: Incarnations
-  /** Whether this node is loading routes into memory. That goes before the scan of the stored sessions. */
-  isLoadingRoutes?: () => boolean
+  scheduler: Scheduler
   /** The cluster functions through which this node obtains its leases, the time-limited rights to serve sessions. */
   leases: LeasePorts
 }
@@ -82,7 +81,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   readonly queueMetrics: QueueMetrics
 } {
   const { clock, defer, log, node, incarnations, leases: ports } = options
-  const scheduleScan = pacedScans(clock, defer, options.isLoadingRoutes ?? (() => false))
+  const scheduleScan = (resume: () => void) => options.scheduler.add('background', { tenant: '', resume })
   const observer = new InboxObserver(log, scheduleScan)
   const leases = new NodeLeases({
     node,

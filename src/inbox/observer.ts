@@ -14,9 +14,9 @@ import type { FeedScheduler } from './feed/scheduler.ts'
 import type { Grown, SessionFeed } from './feed/session-feed.ts'
 import { HolderIndex } from './holder-index.ts'
 import type { ObservedHolders } from './indexed-sweep.ts'
-import type { ScheduleScan } from './scan-pacing.ts'
 import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, WillEffect } from './store/command.ts'
 import { inboxStart, isTransientMember, nameOf, parseStart } from './store/schema.ts'
+import type { ScheduleScan } from './tenant-usage.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
 /**

@@ -6,7 +6,6 @@ import type { Reader } from '../kv/range/coprocessor.ts'
 import type { BacklogIndex } from './backlog/backlog-index.ts'
 import type { InboxUsage, InboxUsageByTenant } from './contract.ts'
 import type { HolderIndex } from './holder-index.ts'
-import { SCAN_SLICE, type ScheduleScan } from './scan-pacing.ts'
 import { decodeGroup } from './store/group-record.ts'
 import { groupHolders, sessionHolders } from './store/holders.ts'
 import { countSession, decodeQueueState, decodeSession } from './store/records.ts'
@@ -135,6 +134,12 @@ export class InboxUsageTracker implements InboxUsageByTenant {
   }
 }
 
+/** The sessions that one step of a scan reads, in about 1 ms. */
+export const SCAN_STEP = 64
+
+/** Queues the next step of a scan as background work. */
+export type ScheduleScan = (step: () => void) => void
+
 /**
  * Counts each tenant's sessions and queued messages in a newly opened range, in background steps so that startup does
  * not wait. The scan reads a snapshot, and later changes are added as they are applied. Individual queue entries are
@@ -206,10 +211,10 @@ export class InboxUsageScan {
     if (this.#from !== null) this.#usage.add(this.#from, tenant, stored, -1)
   }
 
-  #slice(sessions = SCAN_SLICE): void {
+  #slice(): void {
     if (this.#ended) return
-    for (let left = sessions; this.#more && left > 0; left--) this.#countOne()
-    if (this.#more) this.#schedule((next) => this.#slice(next))
+    for (let left = SCAN_STEP; this.#more && left > 0; left--) this.#countOne()
+    if (this.#more) this.#schedule(() => this.#slice())
     else this.#end()
   }
 

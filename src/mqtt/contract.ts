@@ -25,6 +25,7 @@ export type MqttParts = Services<
   | 'traffic'
   | 'clock'
   | 'hlc'
+  | 'scheduler'
   | 'log'
   | 'node'
 > & {
@@ -82,8 +83,6 @@ export interface MqttOptions {
    */
   heldBytesMax: number
   flapping: FlappingOptions
-  /** Maximum time spent parsing MQTT packets in one event loop turn. */
-  turnMsMax: number
   /** Maximum unacknowledged QoS 1 and 2 publishes from an MQTT 3.x client. At the limit, reads from it pause. */
   inFlight3Max: number
   /** Maximum payload bytes of a client's unacknowledged QoS 1 and 2 publishes. At the limit, reads from it pause. */

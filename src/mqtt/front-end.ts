@@ -12,7 +12,6 @@ import { PresenceClients } from '../tenant/index.ts'
 import { AdmissionControl, type Ticket } from './admission/index.ts'
 import { REASON } from './codec/index.ts'
 import { FlushQueue } from './connection/flush-queue.ts'
-import { ReadScheduler } from './connection/read-scheduler.ts'
 import type { MqttOptions, MqttParts } from './contract.ts'
 import { DeferredCleanStarts } from './lifecycle/deferred-clean-start.ts'
 import { Exclusions } from './lifecycle/exclusions.ts'
@@ -35,7 +34,6 @@ import {
 import { MemoryGuard } from './memory-guard.ts'
 import { ClientEvents } from './metrics/client-events.ts'
 import { Counters } from './metrics/counters.ts'
-import { ReplayScheduler } from './outbound/replay-scheduler.ts'
 import type { MqttServices } from './services.ts'
 import type { Refusal } from './session/effects.ts'
 import { renewedSettings } from './session/negotiate.ts'
@@ -118,10 +116,11 @@ export class MqttServer implements MetricSource {
   /** Opens the listeners and starts accepting clients. */
   async start(): Promise<readonly Listener[]> {
     const { log } = this.#parts
-    const { admission, readScheduler } = this.#services
+    const { admission, scheduler } = this.#services
     const clock = wallClock(this.#parts.clock)
     this.#listeners = await openListeners(this.#options.listeners, this.accept.bind(this), {
       clock,
+      scheduler,
       logger: log,
       admission: this.#admission,
       admissionControl: admission,
@@ -131,7 +130,7 @@ export class MqttServer implements MetricSource {
       offload: this.#offload,
       handoff: this.#parts.handoff,
       // While connections wait for admission, a new one only joins them, which is cheap.
-      pace: (accept) => (admission.hasWaiting ? accept() : readScheduler.open(accept)),
+      pace: (accept) => (admission.hasWaiting ? accept() : scheduler.arrive(accept)),
     })
     this.#services.exclusions.useListeners(this.#listeners)
     this.#listenerMetrics = new ListenerMetrics(this.#listeners)
@@ -340,16 +339,14 @@ export class MqttServer implements MetricSource {
     const counters = new Counters(parts.traffic)
     const { defer = (callback: () => void) => void setImmediate(callback), run = randomBytes(8).toString('hex') } =
       parts
-    const readScheduler = new ReadScheduler(options.turnMsMax, () => parts.clock.monotonic(), defer)
     const flapping = new FlapGuard(options.flapping)
-    counters.turnDeferrals = () => readScheduler.deferrals
     counters.subscriptions = () => parts.table.subscriptions
     const admission = new AdmissionControl({
       clock: parts.clock,
       log: parts.log,
       delay: parts.delay,
       fillingConsumers: async () => parts.inbox.filling?.consumers() ?? [],
-      schedule: (start) => readScheduler.admit(start),
+      schedule: (resume) => parts.scheduler.add('admitted', { tenant: '', resume }),
       freeConnections: (waiting) => this.#freeConnections(waiting),
     })
     const services: MqttServices = {
@@ -357,8 +354,6 @@ export class MqttServer implements MetricSource {
       admission,
       counters,
       flushQueue: new FlushQueue(defer),
-      readScheduler,
-      replayScheduler: new ReplayScheduler({ clock: parts.clock, defer }),
       defer,
       limits: connectionLimitsOf(options),
       assignClientId: () => `flockmq-${randomBytes(12).toString('base64url')}`,

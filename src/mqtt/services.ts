@@ -3,6 +3,7 @@ import type { Clock } from '../base/clock.ts'
 import type { HybridClock } from '../base/hlc.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
+import type { Scheduler } from '../base/scheduler.ts'
 import type { Dist } from '../dist/index.ts'
 import type { EventBus } from '../events/index.ts'
 import type { Inbox } from '../inbox/index.ts'
@@ -13,11 +14,9 @@ import type { PresenceClients, SettingsSource } from '../tenant/index.ts'
 import type { AdmissionControl } from './admission/index.ts'
 import type { ClusterClients } from './client-registry/index.ts'
 import type { FlushQueue } from './connection/flush-queue.ts'
-import type { ReadScheduler } from './connection/read-scheduler.ts'
 import type { Exclusions } from './lifecycle/exclusions.ts'
 import type { Counters } from './metrics/counters.ts'
 import type { TenantTraffic } from './metrics/tenant-metrics.ts'
-import type { ReplayScheduler } from './outbound/replay-scheduler.ts'
 import type { LocalTable } from './routing/local-table.ts'
 import type { Router } from './routing/router.ts'
 import type { Refusal } from './session/effects.ts'
@@ -61,8 +60,7 @@ export interface MqttServices {
   hlc: HybridClock
   admission: AdmissionControl
   flushQueue: FlushQueue
-  readScheduler: ReadScheduler
-  replayScheduler: ReplayScheduler
+  scheduler: Scheduler
   log: Logger
   node: string
   limits: ConnectionLimits

@@ -101,7 +101,7 @@ export interface WorkerControl {
 }
 
 /** The parts of a node through which code in the same process publishes and subscribes. */
-export interface MessagePath extends Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic'> {
+export interface MessagePath extends Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic' | 'scheduler'> {
   settings: SettingsSource
   clock: Clock
 }

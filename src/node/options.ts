@@ -35,7 +35,6 @@ export function mqttOptions(config: Config): MqttOptions {
     processBytesMax: limits.processBytesMax,
     heapBytesMax: heapBytesMax(),
     heldBytesMax: limits.heldBytesMax,
-    turnMsMax: limits.turnMsMax,
     inFlight3Max: limits.inFlight3Max,
     inFlightBytesMax: limits.inFlightBytesMax,
     flapping,

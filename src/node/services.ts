@@ -7,6 +7,7 @@ import type { HybridClock } from '../base/hlc.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { Scheduler } from '../base/scheduler.ts'
 import { ConnectorReceiver } from '../connectors/queue/receiver.ts'
 import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
@@ -98,7 +99,11 @@ export interface ServiceOptions {
   leases: LeasePorts
   /** Schedules a callback for the next event loop iteration. Default setImmediate. */
   defer?: (callback: () => void) => void
+  /** The scheduler's budget for live messages in one event loop turn. */
+  turnMsMax?: number
 }
+
+type ScheduledOptions = ServiceOptions & { defer: (callback: () => void) => void; scheduler: Scheduler }
 
 /**
  * The stateful parts of a node: the MQTT core, and the services of `services/index.ts` that run on it. The core is
@@ -113,7 +118,7 @@ export interface Services extends MetricSource {
   }
   parts: Pick<
     MqttParts,
-    'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'traffic' | 'delay' | 'metadata'
+    'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'traffic' | 'delay' | 'metadata' | 'scheduler'
   > &
     ServiceParts & {
       /** The client registry. Null if this node accepts no MQTT clients. */
@@ -171,8 +176,9 @@ export interface RangeLayer extends MetricSource, ServiceRanges {
 
 export function startServices(options: ServiceOptions): Services {
   const defer = options.defer ?? ((callback) => void setImmediate(callback))
+  const scheduler = new Scheduler({ clock: options.clock, defer, budgetMs: options.turnMsMax })
   try {
-    return serveOn(options.ranges, { ...options, defer })
+    return serveOn(options.ranges, { ...options, defer, scheduler })
   } catch (error) {
     // Start-up failed, so the ranges that did open must not be served.
     options.ranges.abandon()
@@ -181,8 +187,8 @@ export function startServices(options: ServiceOptions): Services {
 }
 
 /** Opens the MQTT core on this node's ranges, and then the registered services. */
-function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }) {
-  const { clock, random, log, node, plugins, defer, others } = options
+function openStores(ranges: RangeLayer, options: ScheduledOptions) {
+  const { clock, random, log, node, plugins, defer, scheduler, others } = options
   const { peers } = others
   const { delay } = peers.pacer
   const serve: RangeLayer['serve'] = (coprocessor, observer, serving) =>
@@ -200,7 +206,7 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
     log,
     node,
     incarnations,
-    isLoadingRoutes: () => dist.isLoading(),
+    scheduler,
     leases: options.leases,
     others: { peers, led: () => ranges.led('inbox') },
     isOpen: (gate) => ranges.isOpen(gate),
@@ -216,6 +222,7 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
     random,
     log,
     defer,
+    scheduler,
     delay,
     ranges,
     serve,
@@ -235,8 +242,8 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
   return { dist, inbox, retain, running, table, delay, barriers }
 }
 
-function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callback: () => void) => void }): Services {
-  const { clock, random, log, node, plugins, hlc } = options
+function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
+  const { clock, random, log, node, plugins, hlc, scheduler } = options
   const { dist, inbox, retain, running, table, delay, barriers } = openStores(ranges, options)
   const offered: ServiceParts = Object.assign({}, ...running.map(({ parts }) => parts))
   const traffic = new TenantTraffic()
@@ -260,7 +267,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
     ...rowsOf(running, new ConnectorReceiver({ quotas: table.quotas, dist, inbox, events: plugins.events, log })),
     metadata: ranges.metadata,
     barriers,
-    defer: options.defer,
+    scheduler,
     packetBytesMax: options.packetBytesMax,
     auth: plugins.auth,
     table,
@@ -285,7 +292,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
   const own = {
     collect: (sink: MetricSink) => {
       for (const service of running) service.collect(sink)
-      router.ruleTime.collect(sink)
+      router.collect(sink)
       ranges.collect(sink)
       joined.collect(sink)
     },
@@ -308,6 +315,7 @@ function serveOn(ranges: RangeLayer, options: ServiceOptions & { defer: (callbac
       routes,
       hlc,
       traffic,
+      scheduler,
       delay,
       metadata: ranges.metadata,
       barriers,
@@ -347,12 +355,12 @@ function rowsOf(
 
 function startDist(
   serve: RangeLayer['serve'],
-  { clock, random, plugins, defer, ranges }: ServiceOptions & { defer: (callback: () => void) => void },
+  { clock, random, plugins, defer, scheduler, ranges }: ScheduledOptions,
 ): DistService {
   return createDist({
     serve,
     defer,
-    now: () => clock.monotonic(),
+    scheduler,
     cacheBytesMax: MATCH_CACHE_BYTES_MAX,
     seed: random.below(2 ** 31),
     leased: { leases: ranges.matchLeases, clock },

@@ -1,6 +1,6 @@
 /**
  * A circuit breaker, as a pure state machine. After repeated failures the circuit opens and rejects calls for a while.
- * It then lets one trial call through, and closes again if that succeeds.
+ * It then lets one trial call through. Its owner discards it after any success, which closes the circuit.
  *
  * Each call is made for a subject, such as a user. One subject's requests can be the cause of all the failures, so an
  * open circuit at first rejects only the subjects whose calls failed. It rejects every call once `failuresMax`
@@ -46,12 +46,6 @@ export class CircuitBreaker {
     }
     this.rejectedTotal++
     return false
-  }
-
-  succeeded(): void {
-    if (this.#failuresInARow > 0) this.#failing.clear()
-    this.#failuresInARow = 0
-    this.#probing = false
   }
 
   failed(nowMs: number, subject = ''): void {

@@ -1,4 +1,5 @@
 import { types } from 'node:util'
+import { setBounded } from '../base/bounded-map.ts'
 import type { Clock } from '../base/clock.ts'
 import type { TenantId } from '../base/ids.ts'
 import { InvalidPluginResponse } from '../base/io/invalid-response.ts'
@@ -34,6 +35,8 @@ export interface PluginCaller {
   clientId: string
   /** The client's user name. The circuit breaker tracks failures per user, or per client id if there is no user. */
   user?: string | null
+  /** The tenant to which a login is attributed before it has succeeded. Default: `tenant`. */
+  owner?: string
 }
 
 /** The default timeout of a plugin call. */
@@ -41,13 +44,15 @@ export const DEADLINE_MS = 5_000
 const PENDING_MAX = 10_000
 const FAILURES_MAX = 20
 const OPEN_MS = 5_000
+const BREAKERS_MAX = 1_024
 
 /**
  * Isolates the broker from plugin code. If a call throws, rejects, times out or returns a value of the wrong shape, the
  * caller gets its own fallback value instead. No exception escapes, and no call is awaited beyond the deadline.
  */
 export class PluginGuard implements MetricSource {
-  readonly breaker: CircuitBreaker
+  /** The circuit breakers of the tenants whose latest call failed. One tenant's failures must not reject another's calls. */
+  readonly #breakers = new Map<string, CircuitBreaker>()
   readonly #plugin: string
   readonly #options: GuardOptions
   readonly #failures = new Map<PluginFailure, number>()
@@ -57,7 +62,6 @@ export class PluginGuard implements MetricSource {
   constructor(plugin: string, options: GuardOptions) {
     this.#plugin = plugin
     this.#options = options
-    this.breaker = new CircuitBreaker(options.failuresMax ?? FAILURES_MAX, options.openMs ?? OPEN_MS)
   }
 
   /** Calls the plugin and returns its result, or that of `onFailure`. Returns a promise only if the plugin did. */
@@ -75,12 +79,13 @@ export class PluginGuard implements MetricSource {
       return onFailure(failure, error)
     }
     if (this.#pending >= (this.#options.pendingMax ?? PENDING_MAX)) return fail('overload')
-    if (this.breaker.open && !this.breaker.allows(clock.monotonic(), subjectOf(caller))) return fail('circuit-open')
+    const breaker = this.#breakers.get(ownerOf(caller))
+    if (breaker?.allows(clock.monotonic(), subjectOf(caller)) === false) return fail('circuit-open')
     try {
       const result = invoke()
-      if (isPromise(result)) return this.#wait(result, valid, fail)
+      if (isPromise(result)) return this.#wait(caller, result, valid, fail)
       if (!valid(result)) return fail('shape')
-      this.breaker.succeeded()
+      this.#breakers.delete(ownerOf(caller))
       return result
     } catch (error) {
       return fail('throw', error)
@@ -113,8 +118,8 @@ export class PluginGuard implements MetricSource {
     sink.gauge('flockmq_plugin_pending', 'Plugin calls in flight.', this.#pending, { plugin })
     sink.gauge(
       'flockmq_plugin_circuit_open',
-      '1 while the circuit breaker of a plugin is open.',
-      this.breaker.open ? 1 : 0,
+      '1 while the circuit breaker of a plugin is open for any tenant.',
+      [...this.#breakers.values()].some(({ open }) => open) ? 1 : 0,
       { plugin },
     )
     for (const [reason, count] of this.#failures) {
@@ -123,6 +128,7 @@ export class PluginGuard implements MetricSource {
   }
 
   #wait<Result>(
+    caller: PluginCaller,
     promise: PromiseLike<Result>,
     valid: (result: Result) => boolean,
     fail: (failure: PluginFailure, error?: unknown) => Result,
@@ -143,7 +149,7 @@ export class PluginGuard implements MetricSource {
         (result) =>
           settle(() => {
             if (!valid(result)) return fail('shape')
-            this.breaker.succeeded()
+            this.#breakers.delete(ownerOf(caller))
             return result
           }),
         (error: unknown) => settle(() => fail('throw', error)),
@@ -152,10 +158,13 @@ export class PluginGuard implements MetricSource {
   }
 
   #count(reason: PluginFailure, call: string, caller: PluginCaller, error: unknown): void {
-    const { clock, logger } = this.#options
-    if (error instanceof InvalidPluginResponse || error instanceof RequestDeclined) this.breaker.succeeded()
+    const { clock, logger, failuresMax = FAILURES_MAX, openMs = OPEN_MS } = this.#options
+    if (error instanceof InvalidPluginResponse || error instanceof RequestDeclined)
+      this.#breakers.delete(ownerOf(caller))
     else if (reason === 'throw' || reason === 'timeout' || reason === 'shape') {
-      this.breaker.failed(clock.monotonic(), subjectOf(caller))
+      const breaker = this.#breakers.get(ownerOf(caller)) ?? new CircuitBreaker(failuresMax, openMs)
+      breaker.failed(clock.monotonic(), subjectOf(caller))
+      setBounded(this.#breakers, ownerOf(caller), breaker, BREAKERS_MAX)
     }
     const count = this.#reportFailure(
       reason,
@@ -182,6 +191,10 @@ export class PluginGuard implements MetricSource {
     })
     return count
   }
+}
+
+function ownerOf({ owner, tenant }: PluginCaller): string {
+  return owner ?? tenant
 }
 
 function subjectOf({ tenant, user, clientId }: PluginCaller): string {

@@ -10,6 +10,7 @@ import type { KeySpaceName } from '../base/key-spaces.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import type { QueueingDelay } from '../base/queueing-delay.ts'
+import type { Scheduler } from '../base/scheduler.ts'
 import type { Config, LoadedConfig } from '../config/index.ts'
 import type { DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
@@ -80,6 +81,7 @@ export interface ServiceContext {
   log: Logger
   /** Schedules a callback for the next event loop iteration. */
   defer(callback: () => void): void
+  scheduler: Scheduler
   delay: QueueingDelay
   ranges: ServiceRanges
   /** Like `ranges.serve`, but the ranges also report their queueing delay to admission control. */

@@ -7,6 +7,7 @@ import { Histogram, type MetricSource } from '../../src/base/metrics.ts'
 import { MetricReader } from '../../src/telemetry/metric-reader.ts'
 import { Exposition } from '../../src/telemetry/prometheus.ts'
 import { recordingLogger } from '../plugin/helpers.ts'
+import { realScheduler } from '../support/scheduler.ts'
 import { openTestApi } from './helpers.ts'
 
 const { lines, ...log } = recordingLogger()
@@ -150,7 +151,7 @@ test('a large source is read in portions, yielding to the event loop between the
 })
 
 test('concurrent scrapes share one result', async () => {
-  const exposition = new Exposition(new MetricReader([], log))
+  const exposition = new Exposition(new MetricReader([], log, realScheduler()))
   const first = exposition.render()
   expect(exposition.render()).toBe(first)
   await first

@@ -1,8 +1,6 @@
 import { connect } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { ApiOptions, ApiRoute, ApiToken } from '../../src/api/index.ts'
-import { Turns } from '../../src/api/turns.ts'
-import type { Clock } from '../../src/base/clock.ts'
 import { echo, openTestApi, token } from './helpers.ts'
 
 const MIB = 1024 * 1024
@@ -197,22 +195,4 @@ test.each([
 ])('the depth and the values of a JSON body are limited (%#)', async (body, detail) => {
   const { call } = await start([post({ body: {} })])
   expect(await (await call(acme, body)).json()).toEqual(detail === null ? {} : expect.objectContaining({ detail }))
-})
-
-test('tenants take turns, and other work runs after each time slice', async () => {
-  let nowMs = 0
-  const turns = new Turns({ monotonic: () => nowMs } as Clock)
-  let order = ''
-  const work = async (tenant: string) => {
-    await turns.next(tenant)
-    order += tenant
-    nowMs += 3
-  }
-  const all = Promise.all([...'aaaabb'].map(work))
-  while (order.replaceAll('.', '').length < 6) {
-    await new Promise(setImmediate)
-    order += '.'
-  }
-  await all
-  expect(order).toBe('ab.ab.aa.')
 })

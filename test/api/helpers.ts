@@ -1,6 +1,7 @@
 import { type Api, type ApiOptions, type ApiRoute, type ApiToken, startApi } from '../../src/api/index.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { ManualClock, tenant } from '../plugin/helpers.ts'
+import { realScheduler } from '../support/scheduler.ts'
 
 /** Starts only the HTTP server, by default on loopback without tokens. */
 export function openTestApi(options: Partial<ApiOptions> = {}): Promise<Api> {
@@ -10,6 +11,7 @@ export function openTestApi(options: Partial<ApiOptions> = {}): Promise<Api> {
     tokens: [],
     tls: { cert: null, key: null },
     clock: new ManualClock(),
+    scheduler: realScheduler(options.clock ?? new ManualClock()),
     log: silentLogger,
     metrics: [],
     routes: [],

@@ -308,3 +308,36 @@ describe("one user's failures do not lock out the others", () => {
     expect(await login(gate, 'alice')).toMatchObject({ reasonCode: 0x86 })
   })
 })
+
+describe("one tenant's failing logins block no other tenant's", () => {
+  const accepted = { body: { result: 'accepted', tenant: 'b', permissions: 'all' } }
+
+  async function setup(failure: Answer | null) {
+    const { url, calls } = await webhook(({ body }) => (String(body.username).startsWith('a') ? failure : accepted))
+    const clock = new ManualClock()
+    const { plugin, logger } = auth({ url, callsMax: 8 }, clock)
+    const guarded = new GuardedAuth(plugin, { clock, logger, events: new EventBus({ clock, logger }), trusted: true })
+    const logIn = async (username: string) => (await guarded.authenticate(authRequest({ username }))).result
+    return { calls, logIn }
+  }
+
+  test.each([
+    ['its user names', 'a/', 'b/bob'],
+    ['an earlier login', 'a-', 'bob'],
+  ])('if the circuit opens for a tenant that is known from %s', async (_, prefix, other) => {
+    const { calls, logIn } = await setup({ status: 503 })
+    if (other === 'bob') await logIn(other)
+    calls.length = 0
+    for (let i = 0; i < 30; i++) expect(await logIn(`${prefix}${i}`)).toBe('refused')
+    expect(await logIn(other)).toBe('accepted')
+    expect(await logIn(`${prefix}30`)).toBe('refused')
+    expect(calls).toHaveLength(3 + 1)
+  })
+
+  test('if its requests hang', async () => {
+    const { calls, logIn } = await setup(null)
+    for (let i = 0; i < 100; i++) void logIn(`a/${i}`)
+    expect(await Promise.all(['b/1', 'b/2', 'b/3'].map(logIn))).toEqual(['accepted', 'accepted', 'accepted'])
+    await expect.poll(() => calls.length, { timeout: 60_000 }).toBe(7 + 3)
+  })
+})

@@ -6,6 +6,7 @@ import type { DelayedMessage } from '../../src/delayed/index.ts'
 import { delayedOutlet } from '../../src/delayed/service/outlet.ts'
 import { ManualClock } from '../plugin/helpers.ts'
 import { MemoryRecords } from '../support/memory-records.ts'
+import { realScheduler } from '../support/scheduler.ts'
 
 const tenant = 'acme' as TenantId
 const sender = { user: 'alice', listener: '', address: '192.0.2.1', fingerprint: 'ab'.repeat(32) }
@@ -16,9 +17,12 @@ function setUp() {
   const clock = new ManualClock()
   const bans = new BanList(records, clock, { set: () => {}, delete: () => {}, entries: () => [] })
   const dist = { hasMatchLease: () => true, awaitMatchLease: () => {} }
-  const outlet = delayedOutlet({ bans, dist, router: { authorize: () => true } } as unknown as Parameters<
-    typeof delayedOutlet
-  >[0])
+  const outlet = delayedOutlet({
+    scheduler: realScheduler({ monotonic: () => 0 }),
+    bans,
+    dist,
+    router: { authorize: () => true },
+  } as unknown as Parameters<typeof delayedOutlet>[0])
   return { records, outlet, admin: new BanAdmin(records, bans, clock) }
 }
 

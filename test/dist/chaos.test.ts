@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
+import { Scheduler } from '../../src/base/scheduler.ts'
 import type { RouteChange, TopicEntry } from '../../src/dist/index.ts'
 import { RouteTable } from '../../src/dist/match/table.ts'
 import { MatchBarrier } from '../../src/dist/match-barrier.ts'
@@ -38,7 +39,7 @@ class Scene {
     this.world = new World({ seed })
     // Every second run keeps its table across crashes, like a node whose replica moves away and comes back.
     const makeTable = () =>
-      new RouteTable({ defer: this.world.defer, now: this.world.clock.monotonic, cacheBytesMax: 20_000, seed })
+      new RouteTable({ defer: this.world.defer, scheduler: new Scheduler(this.world), cacheBytesMax: 20_000, seed })
     const kept = seed % 2 === 0 ? makeTable() : null
     this.chaos = chaosWorld({
       seed,

@@ -7,6 +7,7 @@ import { createDist, type RouteChange } from '../../src/dist/index.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import { ClusterOfOne } from '../support/cluster-of-one.ts'
+import { realScheduler } from '../support/scheduler.ts'
 
 const TENANT = 't1' as TenantId
 
@@ -19,7 +20,7 @@ function setup(engine = new MemoryEngine(), splits = ['t1\0c', 't1\0f/']) {
       store.serve(coprocessor, observer, { ...options, initialSplits: splits.map((key) => Buffer.from(key)) }),
     leased: { leases: new ClusterOfOne('s1', systemClock).matchLeases, clock: systemClock },
     defer,
-    now: () => systemClock.monotonic(),
+    scheduler: realScheduler(),
     cacheBytesMax: 1024 * 1024,
     seed: 1,
   })

@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
+import { Scheduler } from '../../src/base/scheduler.ts'
 import { topicMatches } from '../../src/base/topic.ts'
 import type { Route, RouteChange, TopicEntry } from '../../src/dist/index.ts'
 import { RouteTable } from '../../src/dist/match/table.ts'
@@ -47,7 +48,9 @@ class Fixture {
       this.nowMs += this.clockStepMs
       return this.nowMs
     }
-    this.table = new RouteTable({ defer: (work) => this.#deferred.push(work), now, cacheBytesMax, seed: 3 })
+    const defer = (work: () => void) => void this.#deferred.push(work)
+    const scheduler = new Scheduler({ clock: { monotonic: now }, defer, budgetMs: 10 })
+    this.table = new RouteTable({ defer, scheduler, cacheBytesMax, seed: 3 })
   }
 
   get busy(): boolean {

@@ -29,7 +29,6 @@ const OPTIONS: MqttOptions = {
   processBytesMax: Number.POSITIVE_INFINITY,
   heldBytesMax: 1 << 28,
   flapping: { enabled: false, disconnectsMax: 3, windowSeconds: 60, banSeconds: 300, clientsMax: 100 },
-  turnMsMax: 1_000,
   inFlight3Max: 4_096,
   inFlightBytesMax: 1_048_576,
 }
@@ -91,7 +90,7 @@ export class SimulatedNode {
     const incarnations = { next: () => ++this.#starts }
     const others = new ClusterOfOne('node', clock, common.defer)
     const cluster = { others, ranges: others.ranges(store), leases: LEASE_PORTS, hlc: new HybridClock() }
-    const services = startServices({ ...common, ...cluster, plugins, node: 'node', incarnations })
+    const services = startServices({ ...common, ...cluster, plugins, node: 'node', incarnations, turnMsMax: 1_000 })
     const parts = { ...services.parts, clients: services.parts.clients! }
     const server = new MqttServer({ ...parts, ...plugins, clock, log, node: 'node' }, OPTIONS)
     this.#running = { services, server, wires: new Set() }

@@ -33,6 +33,7 @@ import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import type { Peers } from '../../src/rpc/index.ts'
 import { ClusterOfOne, LEASE_PORTS } from '../support/cluster-of-one.ts'
+import { realScheduler } from '../support/scheduler.ts'
 
 export const TENANT = 'acme' as TenantId
 export const START_MS = 1_700_000_000_000
@@ -187,6 +188,7 @@ export class World implements WillPublisher {
     })
     const initialSplits = splits.map((at) => inboxStart(TENANT, at as InboxId))
     this.inbox = createInbox({
+      scheduler: realScheduler(clock),
       serve: (coprocessor, observer, serving) => {
         this.ranges = this.store.serve(checkingShortLived(coprocessor), observer, { initialSplits, ...serving })
         return this.ranges

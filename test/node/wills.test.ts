@@ -13,6 +13,7 @@ import type { AwayClient } from '../../src/plugin/index.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
 import { LocalRanges, message, NO_LIMITS, START_MS, TENANT } from '../retain/harness.ts'
 import { startBroker } from '../support/broker.ts'
+import { realScheduler } from '../support/scheduler.ts'
 
 const OWNER: WillOwner = { tenant: TENANT, inbox: 'c' as InboxId, user: null }
 const DEDUP = { publisher: OWNER.inbox, number: 1 }
@@ -26,6 +27,7 @@ test('a will that is no longer authorized is reported and not published', async 
   }
   const auth = { mayPublishWill: ({ user }: AwayClient, { topic }: { topic: string }) => topic === `${user}/state` }
   const router = new Router({
+    scheduler: realScheduler(),
     auth,
     events,
     table: {},

@@ -12,6 +12,7 @@ import { InfluxPush } from '../../src/telemetry/influx.ts'
 import { LineWriter } from '../../src/telemetry/line-protocol.ts'
 import { MetricReader } from '../../src/telemetry/metric-reader.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { realScheduler } from '../support/scheduler.ts'
 
 const ends: (() => void)[] = []
 afterEach(() => {
@@ -100,7 +101,7 @@ function pushTo(url: string, { lines = 1, label = '', answerMs = 60_000 } = {}) 
   const push = new InfluxPush({
     options: { url, token: 'secret', periodSeconds: 1 },
     node: 'n1',
-    reader: new MetricReader([source], log),
+    reader: new MetricReader([source], log, realScheduler()),
     clock: quick(answerMs, delays),
     log,
   })

@@ -15,7 +15,6 @@ export const MQTT_OPTIONS: MqttOptions = {
   processBytesMax: Number.POSITIVE_INFINITY,
   heldBytesMax: 1 << 28,
   flapping: { enabled: false, disconnectsMax: 3, windowSeconds: 60, banSeconds: 300, clientsMax: 100 },
-  turnMsMax: 5,
   inFlight3Max: 4_096,
   inFlightBytesMax: 1_048_576,
 }

@@ -19,10 +19,18 @@ import type {
 import { type GuardOptions, PluginGuard, RequestDeclined } from '../../plugin/guard.ts'
 import { ExpiringMap } from '../expiring-map.ts'
 import { collectRemembered, RememberedLogins } from '../remembered-logins.ts'
+import { WorkPool } from '../work-pool.ts'
 import type { AuthHttpOptions } from './options.ts'
 import { readCheck, readConnectResponse } from './response.ts'
 
 const RESPONSE_BYTES_MAX = 256 * 1024
+const WAITING_MAX = 10_000
+
+/** A URL of the webhook. The pool shares its connections between the tenants. */
+interface Endpoint {
+  client: HttpClient
+  pool: WorkPool
+}
 
 interface CachedDecision {
   allowed: boolean
@@ -50,8 +58,8 @@ export class HttpAuth implements AuthPlugin, MetricSource {
    * cannot block logins.
    */
   readonly #checkGuard: PluginGuard
-  readonly #connects: HttpClient
-  readonly #checks: HttpClient | null
+  readonly #connects: Endpoint
+  readonly #checks: Endpoint | null
   readonly #logins: RememberedLogins
   readonly #checked: ExpiringMap<CachedDecision>
   /**
@@ -67,12 +75,22 @@ export class HttpAuth implements AuthPlugin, MetricSource {
     const { clock, deadlineMs } = guard
     const { headers, callsMax: connectionsMax, url, checkUrl, rememberedMax } = options
     const common = { clock, environment, headers, deadlineMs, connectionsMax, responseBytesMax: RESPONSE_BYTES_MAX }
+    const endpoint = (url: string) => ({
+      client: new HttpClient({ ...common, url }),
+      pool: new WorkPool({
+        clock,
+        runningMax: connectionsMax,
+        waitingMax: WAITING_MAX,
+        waitMsMax: deadlineMs,
+        hasReserve: true,
+      }),
+    })
     this.#options = options
     this.#clock = clock
     this.#guard = new PluginGuard('webhook', guard)
     this.#checkGuard = new PluginGuard('webhook-checks', guard)
-    this.#connects = new HttpClient({ ...common, url: url! })
-    this.#checks = checkUrl === null ? null : new HttpClient({ ...common, url: checkUrl })
+    this.#connects = endpoint(url!)
+    this.#checks = checkUrl === null ? null : endpoint(checkUrl)
     this.#logins = new RememberedLogins(options, clock)
     this.#postponed = new ExpiringMap(rememberedMax)
     this.#checked = new ExpiringMap(rememberedMax)
@@ -84,19 +102,19 @@ export class HttpAuth implements AuthPlugin, MetricSource {
 
   async stop(): Promise<void> {
     this.#cancel()
-    this.#connects.close()
-    this.#checks?.close()
+    this.#connects.client.close()
+    this.#checks?.client.close()
   }
 
-  authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
+  authenticate(request: AuthRequest, owner: string = DEFAULT_TENANT): AuthResult | Promise<AuthResult> {
     const key = this.#logins.keyOf(request)
-    const pluginCaller = { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username }
+    const pluginCaller = { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username, owner }
     const caller = ['connect', request.username || request.clientId, request.address]
     return this.#guard.call<AuthResult>(
       'connect',
       pluginCaller,
       async () => {
-        const answer = await this.#call(this.#connects, JSON.stringify(connectRequestOf(request)), caller)
+        const answer = await this.#call(this.#connects, owner, JSON.stringify(connectRequestOf(request)), caller)
         const checks =
           this.#checks === null ? null : (who: ClientIdentity) => this.#permissionsOf(who, request.clientId)
         const result = readConnectResponse(answer, request, this.#clock.now(), checks)
@@ -118,12 +136,17 @@ export class HttpAuth implements AuthPlugin, MetricSource {
    * Calls the webhook, unless it has told this client to retry later. `Retry-After` applies only to the client that got
    * it, so that one rate-limited user does not lock out the others.
    */
-  async #call(client: HttpClient, body: string, caller: readonly string[]): Promise<HttpClientResponse> {
+  async #call(
+    { client, pool }: Endpoint,
+    owner: string,
+    body: string,
+    caller: readonly string[],
+  ): Promise<HttpClientResponse> {
     const keyOf = () => createHmac('sha256', this.#key).update(JSON.stringify(caller)).digest('base64')
     const postponed = this.#postponed.size === 0 ? undefined : this.#postponed.get(keyOf(), this.#clock.monotonic())
     if (postponed !== undefined)
       throw new RequestDeclined(`the webhook returned status ${postponed}, and its Retry-After has not passed`)
-    const answer = await client.call(body)
+    const answer = await pool.run(owner, () => client.call(body))
     // 401 and 403 are decisions, not failures. Postponing after them would refuse a corrected password.
     if (answer.retryAfterMs > 0 && !isRedirect(answer.status) && answer.status !== 401 && answer.status !== 403)
       this.#postponed.set(keyOf(), answer.status, this.#clock.monotonic() + answer.retryAfterMs)
@@ -169,7 +192,12 @@ export class HttpAuth implements AuthPlugin, MetricSource {
       question,
       async () => {
         const allowed = readCheck(
-          await this.#call(this.#checks!, text, ['check', question.tenant, question.user, question.clientId]),
+          await this.#call(this.#checks!, question.tenant, text, [
+            'check',
+            question.tenant,
+            question.user,
+            question.clientId,
+          ]),
         )
         // Cache the webhook's "allow" for only half of `allowedSeconds`, because each connection caches it again for
         // the other half.

@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
+import { DEFAULT_TENANT } from '../../base/ids.ts'
 import type { HttpEnvironment } from '../../base/io/http-environment.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, Permissions } from '../../plugin/contract.ts'
@@ -74,7 +75,7 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
     this.#database.close()
   }
 
-  authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
+  authenticate(request: AuthRequest, attributed: string = DEFAULT_TENANT): AuthResult | Promise<AuthResult> {
     // The user name never selects the tenant: a query that ignores the tenant would admit the user to all of them.
     const claim = readClaim(request, this.#context.certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING, false)
     if (!claim.ok) return refused(0x86, claim.reason)
@@ -89,11 +90,12 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
       tenant: claim.tenant,
     }
     const key = this.#logins.keyOf(request, this.#usesAddress)
+    const owner = claim.tenant === DEFAULT_TENANT ? attributed : claim.tenant
     return this.#guard.call<AuthResult>(
       'login',
-      { tenant: claim.tenant, clientId: request.clientId, user: bindings.username },
+      { tenant: claim.tenant, clientId: request.clientId, user: bindings.username, owner },
       async () => {
-        const result = await this.#logIn(bindings, password)
+        const result = await this.#logIn(bindings, password, owner)
         if (result.result === 'accepted' || result.reasonCode !== 0x89) this.#logins.remember(key, result)
         return result
       },
@@ -109,8 +111,8 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
   }
 
   /** @param password null if a certificate has proven the user */
-  async #logIn(claimed: Bindings, password: Uint8Array | null): Promise<AuthResult> {
-    const [row] = await this.#database.query('loginQuery', this.#login, claimed)
+  async #logIn(claimed: Bindings, password: Uint8Array | null, owner: string): Promise<AuthResult> {
+    const [row] = await this.#database.query('loginQuery', this.#login, claimed, owner)
     const tenant = (row && readTenant(row)) ?? (claimed.tenant as TenantId)
     const bindings = { ...claimed, tenant }
     if (password !== null) {

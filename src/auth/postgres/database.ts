@@ -44,17 +44,24 @@ export class Database {
   constructor(options: DatabaseOptions) {
     const { clock, connectionsMax, timeoutMs } = options
     this.#options = options
-    this.#pool = new WorkPool({ clock, runningMax: connectionsMax, waitingMax: WAITING_MAX, waitMsMax: timeoutMs })
+    this.#pool = new WorkPool({
+      clock,
+      runningMax: connectionsMax,
+      waitingMax: WAITING_MAX,
+      waitMsMax: timeoutMs,
+      hasReserve: true,
+    })
   }
 
   /**
    * Runs a query. Rejects with {@link InvalidPluginResponse} if the database is up but refuses this query.
    *
    * @param name the query's option. Each has its own queue, so a storm of new logins cannot starve those that are half done.
+   * @param owner the tenant to which the login is attributed
    */
-  query(name: string, statement: Statement, bindings: Bindings): Promise<Row[]> {
+  query(name: string, statement: Statement, bindings: Bindings, owner: string = bindings.tenant): Promise<Row[]> {
     const values = statement.parameters.map((parameter) => bindings[parameter])
-    return this.#pool.run(name, async () => {
+    const work = async () => {
       const client = await this.#acquire()
       try {
         const rows = await this.#execute(client, name, statement.text, values)
@@ -68,7 +75,8 @@ export class Database {
         } else destroyPostgres(client)
         throw error
       }
-    })
+    }
+    return this.#pool.run(owner, work, name)
   }
 
   close(): void {

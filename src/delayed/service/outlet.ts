@@ -1,5 +1,6 @@
 import type { BanList } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Scheduler } from '../../base/scheduler.ts'
 import type { Dist } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { Router } from '../../mqtt/index.ts'
@@ -8,6 +9,7 @@ import type { DelayedOutlet } from '../index.ts'
 const LOAD_MS_MAX = 5_000
 
 interface OutletParts {
+  scheduler: Scheduler
   router: Router
   dist: Pick<Dist, 'hasMatchLease' | 'awaitMatchLease'>
   events: EventBus
@@ -15,7 +17,7 @@ interface OutletParts {
 }
 
 /** Authorizes and routes delayed messages that are due. The sender may be offline, so it is authorized as for a will. */
-export function delayedOutlet({ router, dist, events, bans }: OutletParts): DelayedOutlet {
+export function delayedOutlet({ router, dist, events, bans, scheduler }: OutletParts): DelayedOutlet {
   const whenReady: DelayedOutlet['whenReady'] = (tenant) => {
     // Without the stored bans and users, every sender would pass. Overdue messages are ready just after a restart.
     if (bans?.loaded === false) {
@@ -24,6 +26,8 @@ export function delayedOutlet({ router, dist, events, bans }: OutletParts): Dela
         await whenReady(tenant)
       })
     }
+    scheduler.begin()
+    if (scheduler.exhausted()) return scheduler.turn('live', `\0delayed ${tenant}`)
     if (dist.hasMatchLease(tenant)) return null
     return new Promise((resolve, reject) => {
       dist.awaitMatchLease(tenant, 0, (error) => (error === null ? resolve() : reject(error)))

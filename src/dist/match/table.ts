@@ -1,4 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
+import type { Scheduler } from '../../base/scheduler.ts'
 import { compareBytes, FIRST_KEY, keyAfter, within } from '../../kv/engine/bytes.ts'
 import { leasesCover } from '../../kv/lease/index.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../../kv/range/coprocessor.ts'
@@ -14,16 +15,13 @@ import { RouteTrie } from './trie.ts'
 export interface RouteTableOptions {
   /** Runs `work` after pending I/O, as `setImmediate` does. */
   defer: (work: () => void) => void
-  /** Monotonic time in ms, used to limit the duration of a slice of background work. */
-  now: () => number
+  scheduler: Scheduler
   /** Approximate size limit in bytes of the cache that maps topics to their subscribers. */
   cacheBytesMax: number
   /** Seed for string hashes. It should be random. */
   seed: number
 }
 
-/** Maximum time in ms that loading routes or removing stale ones may run before it yields to the event loop. */
-const SLICE_MS = 10
 /** Number of subscription routes that background work processes between two checks of its time limit. */
 const ROUTES_PER_CLOCK_READ = 128
 /**
@@ -113,10 +111,6 @@ export class RouteTable implements RangeObserver<RouteChange> {
     return leasesCover(spans, FIRST_KEY, LAST_KEY)
   }
 
-  isLoading(): boolean {
-    return this.#loading.length > 0
-  }
-
   /** Whether all routes of the range have been loaded into the trie. */
   isLoaded(range: string): boolean {
     return this.#ranges.get(range)?.next === null
@@ -134,9 +128,9 @@ export class RouteTable implements RangeObserver<RouteChange> {
     }
   }
 
-  /** Resolves after the event loop has had a turn to handle pending I/O. */
+  /** Resolves as a step of background work. */
   yieldToEventLoop(): Promise<void> {
-    return new Promise((resolve) => this.#options.defer(resolve))
+    return this.#options.scheduler.turn('background', '')
   }
 
   /**
@@ -265,10 +259,12 @@ export class RouteTable implements RangeObserver<RouteChange> {
   #schedule(): void {
     if (this.#scheduled) return
     this.#scheduled = true
-    this.#options.defer(() => {
+    const resume = () => {
       this.#scheduled = false
       this.#work()
-    })
+    }
+    // Readiness and every publish wait for the routes, so loading them is live work.
+    this.#options.scheduler.add('live', { tenant: '\0routes', resume })
   }
 
   /**
@@ -276,17 +272,16 @@ export class RouteTable implements RangeObserver<RouteChange> {
    * replicas, and then removes those of closed replicas.
    */
   #work(): void {
-    const until = this.#options.now() + SLICE_MS
     while (this.#loading.length > 0) {
-      if (!this.#loadUntil(this.#loading[0]!, until)) return this.#schedule()
+      if (!this.#loadSome(this.#loading[0]!)) return this.#schedule()
       this.#loading.shift()
       if (this.#hasClosedRangeRoutes) this.#sweep = 1
     }
-    if (this.#sweep !== 0 && !this.#sweepUntil(until)) this.#schedule()
+    if (this.#sweep !== 0 && !this.#sweepSome()) this.#schedule()
   }
 
-  /** Loads a range's subscription routes from storage until the time `until`. Returns true once all are loaded. */
-  #loadUntil(range: OpenRange, until: number): boolean {
+  /** Loads a range's subscription routes from storage while the turn has time. Returns true once all are loaded. */
+  #loadSome(range: OpenRange): boolean {
     const { next: start, reader, descriptor } = range
     if (!within(start!, { end: descriptor.end })) {
       range.next = null
@@ -297,7 +292,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
       let scanned = 0
       for (let found = cursor.seek(start!); found; found = cursor.next()) {
         this.#add(readRoute(cursor.key, cursor.value), range.stamp)
-        if (++scanned % ROUTES_PER_CLOCK_READ !== 0 || this.#options.now() < until) continue
+        if (++scanned % ROUTES_PER_CLOCK_READ !== 0 || !this.#options.scheduler.exhausted()) continue
         range.next = keyAfter(cursor.key)
         return false
       }
@@ -309,15 +304,15 @@ export class RouteTable implements RangeObserver<RouteChange> {
   }
 
   /**
-   * Removes from memory the subscriptions for which this node no longer has a replica open. Works until the time
-   * `until`, and returns true once all subscriptions have been checked.
+   * Removes from memory the subscriptions for which this node no longer has a replica open. Works while the turn
+   * has time, and returns true once all subscriptions have been checked.
    */
-  #sweepUntil(until: number): boolean {
+  #sweepSome(): boolean {
     if (this.#ranges.size === 0) this.#clear()
     const { routes } = this.#trie
     let scanned = 0
     for (let id = this.#sweep; id < routes.limit; id++) {
-      if (++scanned % ROUTES_PER_CLOCK_READ === 0 && this.#options.now() >= until) {
+      if (++scanned % ROUTES_PER_CLOCK_READ === 0 && this.#options.scheduler.exhausted()) {
         this.#sweep = id
         return false
       }

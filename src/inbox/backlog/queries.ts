@@ -2,11 +2,11 @@ import type { TenantId } from '../../base/ids.ts'
 import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxObserver } from '../observer.ts'
-import { SCAN_SLICE, type ScheduleScan } from '../scan-pacing.ts'
 import type { InboxCoprocessor } from '../store/coprocessor.ts'
 import { readQueueState } from '../store/query.ts'
 import { scanInboxes } from '../store/scan.ts'
 import { isConnectorStart, nameOf, pageBounds } from '../store/schema.ts'
+import { SCAN_STEP, type ScheduleScan } from '../tenant-usage.ts'
 import { oldestAgeSeconds, readReport } from './report.ts'
 import { fillOf, scoreOf } from './tracked-queue.ts'
 import { type BacklogQuery, type BacklogResult, furthestBehind, QUEUE_KINDS, type QueueReport } from './types.ts'
@@ -87,11 +87,11 @@ class BacklogQueries {
     this.#scannedAtMs.set(tenant, nowMs)
     this.#local.backlogs.beginScan(tenant)
     const { start, end } = pageBounds(tenant as TenantId, '', null)
-    this.#schedule((sessions) => this.#scan(start, end, sessions))
+    this.#schedule(() => this.#scan(start, end))
   }
 
   /** Offers the next queues to the index. It looks up the replica each time, because ranges may split or move. */
-  #scan(from: Uint8Array, to: Uint8Array, sessions = SCAN_SLICE): void {
+  #scan(from: Uint8Array, to: Uint8Array): void {
     const [first] = this.#local
       .replicas()
       .map(({ bounds, reader }) => ({
@@ -106,13 +106,13 @@ class BacklogQueries {
       return
     }
     const { start, end, reader } = first
-    let left = sessions
+    let left = SCAN_STEP
     const stopped = scanInboxes(reader, { start, end }, (key) => {
       if (left-- === 0) return false
       const queue = isConnectorStart(key) ? null : readQueueState(reader, key)
       if (queue !== null) this.#local.backlogs.found(nameOf(key), queue)
       return true
     })
-    this.#schedule((next) => this.#scan(stopped ?? end, to, next))
+    this.#schedule(() => this.#scan(stopped ?? end, to))
   }
 }

@@ -58,6 +58,11 @@ export class BatchScheduler {
     return hasWrites(this.writeBatch)
   }
 
+  /** Whether the next batch starts as soon as the one in flight has completed. */
+  get followsImmediately(): boolean {
+    return this.#due || this.writeBatch.batchFull
+  }
+
   /** Whether the write in flight or the latest sync is slow. */
   get isSlow(): boolean {
     const nowMs = this.#options.clock.monotonic()
@@ -111,7 +116,7 @@ export class BatchScheduler {
 
   /** Called when a write batch completes. Starts the next batch if it was waiting only for the disk to become free. */
   follow(): void {
-    if (this.#due || this.writeBatch.batchFull) this.write()
+    if (this.followsImmediately) this.write()
   }
 
   /**

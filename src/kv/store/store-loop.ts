@@ -163,12 +163,18 @@ export class StoreLoop implements BatchListener {
    * replicas' queued commands are proposed too.
    */
   #advance(nowMs: number, proposes: boolean): void {
+    const held: ReplicaHandle[] = []
     for (const replica of this.#runQueue.takeReplicas()) {
       // A range with a single replica commits as soon as the disk write finishes. While a write is in flight, let the
       // range's commands accumulate for the next one.
-      if (proposes && this.#batches.writing && replica.group.singleReplica && !replica.batchFull)
-        this.#runQueue.add(replica)
+      if (proposes && this.#batches.writing && replica.group.singleReplica && !replica.batchFull) held.push(replica)
       else this.#advanceRange(replica, nowMs, proposes)
+    }
+    // A busy range starts the next write without a gap. The others must join that write, or they would wait for as long
+    // as the range stays busy.
+    for (const replica of held) {
+      if (this.#batches.followsImmediately) this.#advanceRange(replica, nowMs, proposes)
+      else this.#runQueue.add(replica)
     }
     const { writeBatch } = this.#batches
     const { completions } = writeBatch

@@ -6,6 +6,7 @@
  * Hot path: the frame loop runs for every packet (bench: `pairs`).
  */
 
+import type { Step } from '../../base/scheduler.ts'
 import type { DecodeError, Packet } from '../codec/index.ts'
 import {
   ACK_BYTES_MAX,
@@ -30,7 +31,6 @@ import type { Services } from '../services.ts'
 import type { Client } from './client-info.ts'
 import { ClientRateLimiter } from './rate-limiter.ts'
 import type { ReadControl, RequestLimit } from './read-control.ts'
-import type { Resumable } from './read-scheduler.ts'
 import { ThrottledWriter } from './throttled-writer.ts'
 import { WriteBuffer } from './write-buffer.ts'
 
@@ -70,7 +70,7 @@ const READ_AHEAD_BYTES_MAX = 16 * 1024
 const ackView = new AckView()
 
 export type ConnectionServices = Services<
-  'clock' | 'defer' | 'events' | 'flushQueue' | 'inbox' | 'limits' | 'readScheduler'
+  'clock' | 'counters' | 'defer' | 'events' | 'flushQueue' | 'inbox' | 'limits' | 'scheduler'
 >
 
 /**
@@ -109,7 +109,7 @@ export interface AckWriter {
   writeAck(type: number, packetId: number, reasonCode: number): void
 }
 
-export class Connection implements ReadControl, RequestLimit, AckWriter, Resumable {
+export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
   readonly output: WriteBuffer
   readonly #transport: Transport
   readonly #reader: FrameReader
@@ -350,10 +350,13 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
    * which can cost as much as thousands of normal ones.
    */
   yieldIfExhausted(): void {
-    const { readScheduler } = this.#services
-    if (this.paused || !readScheduler.exhausted()) return
+    if (!this.paused && this.#services.scheduler.exhausted()) this.#yield()
+  }
+
+  #yield(): void {
     this.pause()
-    readScheduler.later(this)
+    this.#services.counters.turnDeferrals++
+    this.#services.scheduler.add(this.#open ? 'live' : 'arrival', this)
   }
 
   /**
@@ -395,10 +398,6 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     return this.#pauses > 0
   }
 
-  get isConnecting(): boolean {
-    return !this.#open
-  }
-
   #onData(chunk: Buffer): void {
     this.#readBytes += chunk.length
     this.#client.traffic.bytesRead += chunk.length
@@ -415,15 +414,14 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
       if (this.#open && !this.#mayReadAhead()) this.#transport.pause()
       return this.#reader.retain()
     }
-    const { readScheduler } = this.#services
-    readScheduler.begin()
+    const { scheduler } = this.#services
+    scheduler.begin()
     // Postpone parsing if the event loop is too busy. CONNECTs are scheduled separately from other packets, because
     // they come in bursts and each costs as much as dozens of messages.
-    const isCongested = readScheduler.congested && !this.#isAcknowledging(chunk)
-    if (this.#open ? isCongested : !this.#client.isAdmitted && readScheduler.mustDeferConnect(nowMs)) {
+    const isCongested = scheduler.congested && !this.#isAcknowledging(chunk)
+    if (this.#open ? isCongested : !this.#client.isAdmitted && scheduler.mustDeferArrival(nowMs)) {
       this.#reader.retain()
-      this.pause()
-      return readScheduler.later(this)
+      return this.#yield()
     }
     this.#parse()
     this.#services.flushQueue.readEnded()
@@ -466,8 +464,8 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
 
   #parse(): void {
     const reader = this.#reader
-    const { readScheduler } = this.#services
-    readScheduler.begin()
+    const { scheduler } = this.#services
+    scheduler.begin()
     this.#parsing = true
     let count = 0
     let nonPublishes = 0
@@ -488,10 +486,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
         nonPublishes++
       }
       if (++count < nextCheck) continue
-      if (readScheduler.exhausted() && reader.pending()) {
-        this.pause()
-        readScheduler.later(this)
-      }
+      if (scheduler.exhausted() && reader.pending()) this.#yield()
       nextCheck = count + this.#chargeRate(count - nonPublishes - charged)
       charged = count - nonPublishes
     }
@@ -587,7 +582,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Resumab
     const packet = decodePacket(buffer, first, body, end, this.#client.version, 'from-client')
     if (packet.type === 'error') return this.#client.onDecodeError(packet)
     this.#client.onPacket(packet)
-    if (type === PACKET.DISCONNECT) this.#services.readScheduler.checkOverrun()
+    if (type === PACKET.DISCONNECT) this.#services.scheduler.checkOverrun()
   }
 
   #onAck(reader: FrameReader): void {

@@ -17,7 +17,7 @@ import { Qos2Inbound } from './qos2-inbound.ts'
  */
 const NO_LEASE_MS = 1_000
 
-export type HeldServices = AckServices & Services<'auth' | 'dist'>
+export type HeldServices = AckServices & Services<'auth' | 'dist' | 'scheduler'>
 
 /**
  * Passes one client's publishes to the publish stage after they have waited: for their authorization, for the routing
@@ -146,9 +146,12 @@ export class HeldPublishes {
     const client = this.#client
     const { user } = client.session.identity!
     const context = { dedup, source, sender: () => this.#sender(), user }
-    const { router } = this.#services
+    const { router, scheduler } = this.#services
     router.pass('client', client.tenant, message, context, done)
-    router.ruleTime.throttle(client.tenant, this.#link)
+    // Each held publish ends a run of parsing, so the connection never reaches its own check of the budget.
+    if (!scheduler.exhausted() || !router.topics.hasRules(client.tenant, message.topic)) return
+    this.#link.pause()
+    scheduler.add('live', { tenant: client.tenant, resume: () => this.#link.resume() })
   }
 
   #sender(): Sender {

@@ -137,6 +137,7 @@ export class Inbound implements PublishHandler {
     const { topic } = slot.entry
     const { retain } = view
     const qos = view.qos as QoS
+    if (router.holdsBack(client.tenant, topic, this.#link)) return reader.unread()
     if (qos > 0) {
       if (this.#acks.isOverLimit(reader)) return
       this.#acks.read(topic)
@@ -208,7 +209,6 @@ export class Inbound implements PublishHandler {
     const context = { source: link, user: client.session.identity!.user }
     router.pass('client', client.tenant, publication, context, done, slot)
     link.yieldIfExhausted()
-    router.ruleTime.throttle(client.tenant, link)
   }
 
   /** Returns true if the current QoS 1 or 2 publish can be routed now. Otherwise holds it, or acknowledges a duplicate. */

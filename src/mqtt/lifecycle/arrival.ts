@@ -26,7 +26,7 @@ const TOO_FAST = {
   reason: 'The tenant has exceeded its connection rate limit',
 } as const
 
-export type ArrivalServices = Services<'admission' | 'auth' | 'clock' | 'readScheduler'>
+export type ArrivalServices = Services<'admission' | 'auth' | 'clock' | 'scheduler'>
 
 /** The client whose arrival is tracked. */
 export interface Arriving extends Client, ArrivingClient {
@@ -84,7 +84,7 @@ export class Arrival implements Applicant {
 
   /** Calls `proceed` when the authenticated client's session may be opened, or refuses the client. */
   afterLogin(username: string | null, proceed: () => void): void {
-    const { admission, clock, readScheduler } = this.#services
+    const { admission, clock, scheduler } = this.#services
     const client = this.#client
     const { tenant } = client
     const lane = admission.lanes.accepted(client.socket.listener, tenant)
@@ -102,7 +102,7 @@ export class Arrival implements Applicant {
         this.#reads.resume()
       }
       isDecided = true
-      if (waited) readScheduler.later({ tenant, isConnecting: true, continuesAsync: true, resume })
+      if (waited) scheduler.add('arrival', { tenant, continuesAsync: true, resume })
       else resume()
     }
     this.#reads.pause()

@@ -42,11 +42,6 @@ export type TenantPage = proto.ListLocalTenantsResponse
 /** The server reference sent to an MQTT 5 client that is redirected. */
 export type RedirectTarget = proto.Redirect
 
-/** Client ids scanned per event loop turn, which takes about 1 ms. */
-const SLICE = 8_192
-/** Connections that a search examines per event loop turn. */
-const SEARCH_SLICE = 2_048
-
 /**
  * Lets operators list and manage the sessions that are open on this node. Sessions are listed in order of client id,
  * but keeping a sorted index would slow down every CONNECT. So each page of the list is built by scanning all of the
@@ -54,9 +49,9 @@ const SEARCH_SLICE = 2_048
  */
 export class OpenSessions {
   readonly #clients: LocalClients<SessionDriver>
-  readonly #services: Services<'clock' | 'defer' | 'table' | 'traffic'>
+  readonly #services: Services<'clock' | 'scheduler' | 'table' | 'traffic'>
 
-  constructor(clients: LocalClients<SessionDriver>, services: Services<'clock' | 'defer' | 'table' | 'traffic'>) {
+  constructor(clients: LocalClients<SessionDriver>, services: Services<'clock' | 'scheduler' | 'table' | 'traffic'>) {
     this.#clients = clients
     this.#services = services
   }
@@ -102,11 +97,9 @@ export class OpenSessions {
     const { after, prefix, limit } = query
     const first = new TopKStrings(limit)
     const isNext = sortsAfter(after)
-    let seen = 0
-    for (const client of this.#clients.clients(tenant)) {
+    await this.#services.scheduler.forEach(tenant, this.#clients.clients(tenant), (client) => {
       if (isNext(client) && (prefix === '' || client.startsWith(prefix))) first.add(client)
-      if (++seen % SLICE === 0) await new Promise<void>((resolve) => this.#services.defer(resolve))
-    }
+    })
     const { texts, more } = first.finish()
     const sessions = texts.map((client) => this.find(tenant, client)).filter((session) => session !== null)
     return { sessions, until: more ? texts.at(-1)! : null }
@@ -122,7 +115,7 @@ export class OpenSessions {
   ): Promise<{ found: { session: OpenSession; score: number }[]; until: string | null }> {
     const matches = clientMatcher(filter)
     const scan = (visit: (client: string, driver: SessionDriver) => void) =>
-      this.#inSlices(this.#clients.clients(tenant), (client) => {
+      this.#services.scheduler.forEach(tenant, this.#clients.clients(tenant), (client) => {
         const driver = this.#open(tenant, client)
         if (driver === null) return
         const { session, socket, version: protocol, persistent } = driver
@@ -148,7 +141,7 @@ export class OpenSessions {
       await scan((client, driver) => samples.push({ client, driver, bytes: driver.readBytes + driver.writtenBytes }))
       await new Promise<void>((resolve) => clock.after(SAMPLE_MS, resolve))
       const seconds = (clock.monotonic() - beganMs) / 1_000
-      await this.#inSlices(samples, ({ client, driver, bytes }) => {
+      await this.#services.scheduler.forEach(tenant, samples, ({ client, driver, bytes }) => {
         ranking.add({ client, score: (driver.readBytes + driver.writtenBytes - bytes) / seconds })
       })
     } else {
@@ -165,15 +158,9 @@ export class OpenSessions {
   async searchSubscriptions(tenant: TenantId, query: SubscriptionQuery): Promise<SearchSubscriptionsResponse> {
     const matches = subscriptionMatcher(query)
     const first = new TopKStrings(query.limit)
-    let cost = 0
-    for (const client of this.#clients.clients(tenant)) {
-      const all = this.subscriptions(tenant, client) ?? []
-      if (all.some(({ filter }) => matches(client, filter))) first.add(client)
-      cost += 1 + all.length
-      if (cost < SEARCH_SLICE) continue
-      cost = 0
-      await new Promise<void>((resolve) => this.#services.defer(resolve))
-    }
+    await this.#services.scheduler.forEach(tenant, this.#clients.clients(tenant), (client) => {
+      if (this.subscriptions(tenant, client)?.some(({ filter }) => matches(client, filter))) first.add(client)
+    })
     const { texts, more } = first.finish()
     const found: ClientSubscription[] = []
     for (const client of texts) {
@@ -183,14 +170,6 @@ export class OpenSessions {
       if (found.length > query.limit) break
     }
     return pageOfSubscriptions(found, query.limit, more ? positionAfter(texts.at(-1)!) : null)
-  }
-
-  async #inSlices<Item>(items: Iterable<Item>, visit: (item: Item) => void): Promise<void> {
-    let seen = 0
-    for (const item of items) {
-      visit(item)
-      if (++seen % SEARCH_SLICE === 0) await new Promise<void>((resolve) => this.#services.defer(resolve))
-    }
   }
 
   /** Describes a client's open session. Returns null if the client is not connected to this node. */

@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import type { MetricSource } from '../../base/metrics.ts'
+import type { Scheduler } from '../../base/scheduler.ts'
 import type { Ticket } from '../admission/index.ts'
 import type { Handle } from './node-internals.ts'
 
@@ -135,6 +136,7 @@ export interface TlsOptions {
  */
 export interface StageContext {
   clock: Clock
+  scheduler: Scheduler
   /** Total time allowed from accept to the end of the PROXY, TLS and WebSocket handshakes. */
   handshakeTimeoutMs: number
   /** Maximum concurrent TLS handshakes per listener. Further connections wait without being read. */

@@ -7,10 +7,11 @@
  * synchronously and the reader keeps no reference (13 % less CPU). A `net.Socket` with its stream would account for a
  * third of a connection's memory and setup time (bench: `connect`, `idle`, `isolation storm`).
  */
+
 import { readSync, writeSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { getSystemErrorName } from 'node:util'
-import { closeInTurn } from './close-queue.ts'
+import type { Scheduler } from '../../base/scheduler.ts'
 import { type Handle, lastRead, shutDown, socketOf } from './node-internals.ts'
 import { SocketTransport } from './socket-transport.ts'
 
@@ -40,18 +41,20 @@ export class HandleTransport extends SocketTransport {
   readonly #fd: number
   #reading = false
   readonly #released: () => void
+  readonly #scheduler: Scheduler
 
   /**
    * Wraps the libuv handle of an accepted connection. Nothing is read until {@link start} is called.
    * @param released called when the connection has closed, just before the `onClose` callback
    */
-  constructor(handle: Handle, released: () => void) {
+  constructor(handle: Handle, released: () => void, scheduler: Scheduler) {
     super()
     const owned = handle as OwnedHandle
     owned.transport = this
     this.#handle = owned
     this.#fd = handle.fd
     this.#released = released
+    this.#scheduler = scheduler
     handle.useUserBuffer(readBuffer)
     handle.onread = onRead
   }
@@ -114,7 +117,7 @@ export class HandleTransport extends SocketTransport {
    */
   handleRead(length: number): void {
     if (length > 0) this.onData(length === READ_BYTES ? readBuffer : readBuffer.subarray(0, length))
-    else if (length < 0) this.#close(errorOf(length), closeInTurn)
+    else if (length < 0) this.#close(errorOf(length), true)
   }
 
   handleClosed(): void {
@@ -149,13 +152,15 @@ export class HandleTransport extends SocketTransport {
     this.#close(error)
   }
 
-  #close(error: Error | null, close = closeNow): void {
+  /** @param peerLeft true if libuv has stopped reading. It reports up to 49,000 such sockets in one turn. */
+  #close(error: Error | null, peerLeft = false): void {
     const handle = this.#handle
     if (handle === null) return
     this.#handle = null
     this.ended = true
     this.error = error
-    close(handle, onClosed)
+    if (peerLeft) this.#scheduler.depart(() => handle.close(onClosed))
+    else handle.close(onClosed)
   }
 }
 
@@ -169,10 +174,6 @@ function readAvailable(fd: number): number {
   } catch {
     return 0
   }
-}
-
-function closeNow(handle: Handle, closed: (this: Handle) => void): void {
-  handle.close(closed)
 }
 
 function onRead(this: Handle): undefined {

@@ -372,7 +372,7 @@ export class OpenListener implements Listener {
     configure(handle)
     const peer = peerOf(handle)
     const origin = this.#originOf(peer.address, peer.port)
-    const transport = new HandleTransport(handle, this.#onSocketClosed)
+    const transport = new HandleTransport(handle, this.#onSocketClosed, this.#context.scheduler)
     if (this.#startsWithConnect) {
       this.#handOver(origin, transport, ticket)
       if (received !== null) transport.onData(received)

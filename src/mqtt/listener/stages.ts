@@ -3,6 +3,7 @@ import { CLOSED_DURING_TLS } from '../../base/tls-failure.ts'
 import type { Credentials } from './certificates.ts'
 import type { ListenerOptions, StageContext, Transport } from './contract.ts'
 import { fail, type Handshake, type Origin, type Outcome, recordFailure } from './handshake.ts'
+import { paceClose } from './paced-close.ts'
 import { readProxyHeader } from './proxy-stage.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { TlsStage } from './tls-stage.ts'
@@ -26,7 +27,10 @@ export class Stages {
       new TlsStage(options, context, credentials, (handshake, socket) => this.#afterTls(handshake, socket))
     this.#ws =
       options.type === 'ws' || options.type === 'wss'
-        ? new WsStage(options, (handshake, ws, socket) => this.#complete(handshake, new WsTransport(ws, socket)))
+        ? new WsStage(options, (handshake, ws, socket) => {
+            paceClose(socket, context.scheduler)
+            this.#complete(handshake, new WsTransport(ws, socket))
+          })
         : null
   }
 
@@ -83,6 +87,7 @@ export class Stages {
 
   #afterTls(handshake: Handshake, socket: Socket): void {
     if (this.#ws !== null) return this.#ws.start(handshake, socket)
+    paceClose(socket, this.#context.scheduler)
     const transport = new SocketTransport()
     transport.attach(socket)
     this.#complete(handshake, transport)

@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import { createServer, type PeerCertificate, type Server, type TLSSocket } from 'node:tls'
 import type { Clock } from '../../base/clock.ts'
 import { Fifo } from '../../base/fifo.ts'
+import type { Scheduler } from '../../base/scheduler.ts'
 import { describeRejectedCertificate, describeTlsError } from '../../base/tls-failure.ts'
 import { tlsPolicy } from '../../base/tls-policy.ts'
 import type { Credentials } from './certificates.ts'
@@ -12,15 +13,6 @@ import { fail, type Handshake, quoted } from './handshake.ts'
 import { parseCertificates } from './pem.ts'
 import { Issuers } from './revocations.ts'
 
-/**
- * A TLS handshake blocks this thread for a millisecond or more, so only a few start per event loop turn. A turn may
- * start one, plus one more for every `MS_PER_START` ms that the previous turn took.
- *
- * This value must exceed the duration of the slowest handshake. Otherwise the handshakes allowed after a long turn
- * would make the next turn just as long (bench: `isolation tls-storm`).
- */
-const MS_PER_START = 8
-const STARTS_MAX = 4
 /**
  * A TLS handshake stops counting towards the concurrency limit after this many ms. By then it is only waiting for its
  * client, which costs almost nothing. Without this timeout, `handshakesMax` silent clients could block all others.
@@ -36,6 +28,7 @@ type Next = (handshake: Handshake, socket: TLSSocket) => void
 export class TlsStage {
   readonly #server: Server
   readonly #clock: Clock
+  readonly #scheduler: Scheduler
   readonly #handshakesMax: number
   readonly #requireClientCert: boolean
   readonly #next: Next
@@ -48,11 +41,8 @@ export class TlsStage {
   readonly #slots = new Set<Handshake>()
   /** TLS handshakes that wait because the maximum number of concurrent handshakes is reached. */
   readonly #waiting = new Fifo<Handshake>()
-  /**
-   * TLS handshakes whose first bytes have arrived. They wait here because only a few are started per event loop turn.
-   */
-  readonly #ready = new Fifo<Handshake>()
-  #turnScheduled = false
+  /** The number of handshakes whose first bytes have arrived, and that wait for the scheduler. */
+  #ready = 0
   /**
    * The CA certificates from `tls.ca`, for checking revocation. Null if the listener has no certificate revocation
    * list.
@@ -61,6 +51,7 @@ export class TlsStage {
 
   constructor(options: ListenerOptions, context: StageContext, credentials: Credentials, next: Next) {
     this.#clock = context.clock
+    this.#scheduler = context.scheduler
     this.#handshakesMax = context.handshakesMax
     this.#requireClientCert = options.tls.requireClientCert
     this.#next = next
@@ -93,15 +84,15 @@ export class TlsStage {
 
   #pump(): void {
     const max = this.#handshakesMax
-    while (this.#waiting.length > 0 && this.#slots.size < max && this.#ready.length < max) {
+    while (this.#waiting.length > 0 && this.#slots.size < max && this.#ready < max) {
       const handshake = this.#waiting.shift()!
       if (!handshake.socket.destroyed) this.#acquireSlot(handshake)
     }
   }
 
   /**
-   * Counts a TLS handshake against the limit on concurrent handshakes. A second limit, on handshakes started per event
-   * loop turn, applies only once the ClientHello arrives, because the CPU work begins then.
+   * Counts a TLS handshake against the limit on concurrent handshakes. Once the ClientHello arrives, the handshake
+   * waits for the scheduler, because it then blocks this thread for a millisecond or more (bench: `isolation tls-storm`).
    */
   #acquireSlot(handshake: Handshake): void {
     const { socket } = handshake
@@ -114,26 +105,20 @@ export class TlsStage {
     socket.once('readable', () => {
       if (socket.readableLength === 0) return void socket.destroy()
       handshake.queuedMs -= this.#clock.monotonic() - acquiredMs
-      this.#ready.push(handshake)
-      if (!this.#turnScheduled) this.#begin(1)
+      this.#ready++
+      this.#scheduler.add('arrival', {
+        tenant: '\0handshakes',
+        continuesAsync: true,
+        resume: () => this.#begin(handshake),
+      })
     })
   }
 
-  #begin(count: number): void {
-    const sinceMs = this.#clock.monotonic()
-    this.#turnScheduled = true
-    setImmediate(() => {
-      this.#turnScheduled = false
-      if (this.#ready.length === 0) return
-      this.#begin(Math.min(STARTS_MAX, 1 + Math.floor((this.#clock.monotonic() - sinceMs) / MS_PER_START)))
-    })
-    for (let left = count; left > 0 && this.#ready.length > 0; ) {
-      const handshake = this.#ready.shift()!
-      const { socket } = handshake
-      if (socket.destroyed) continue
-      left--
-      handshake.queuedMs += sinceMs - handshake.acceptedAtMs
-      this.#server.emit('connection', socket)
+  #begin(handshake: Handshake): void {
+    this.#ready--
+    if (!handshake.socket.destroyed) {
+      handshake.queuedMs += this.#clock.monotonic() - handshake.acceptedAtMs
+      this.#server.emit('connection', handshake.socket)
     }
     this.#pump()
   }

@@ -10,7 +10,7 @@ export class Counters implements MetricSource {
   keepAliveTimeouts = 0
   /** Payload bytes of QoS 1 and 2 publishes whose outcome is not known yet. */
   pendingPublishBytes = 0
-  turnDeferrals: () => number = () => 0
+  turnDeferrals = 0
   subscriptions: () => number = () => 0
   readonly #traffic: TenantTraffic
   /** The numbers of refused and of ended connections, keyed by the reason names that events use. */
@@ -67,7 +67,7 @@ export class Counters implements MetricSource {
     sink.counter(
       'flockmq_mqtt_turn_deferrals_total',
       'Socket reads deferred to a later event loop iteration so that other work can run',
-      this.turnDeferrals(),
+      this.turnDeferrals,
     )
     sink.gauge('flockmq_mqtt_transient_subscriptions', 'Subscriptions of clean sessions', this.subscriptions())
   }

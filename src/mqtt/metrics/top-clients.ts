@@ -37,7 +37,7 @@ export interface SampledClient {
   readonly heldBytes: number
 }
 
-export type SamplingServices = Services<'clock' | 'defer' | 'traffic'>
+export type SamplingServices = Services<'clock' | 'scheduler' | 'traffic'>
 
 interface Sample {
   connection: SampledClient
@@ -45,9 +45,6 @@ interface Sample {
   written: number
   lost: number
 }
-
-/** Connections scanned per event loop turn, which takes about 1 ms. */
-const SLICE = 16_384
 
 /**
  * Finds the busiest clients and tenants by sampling their existing counters twice, `ms` apart. It adds no cost to the
@@ -61,20 +58,18 @@ export async function findBusy(
   const beganMs = services.clock.monotonic()
   const tenants = [...services.traffic.tenants()].map(([name, traffic]) => ({ name, traffic, ...messagesOf(traffic) }))
   const samples: Sample[] = []
-  for (const connection of connections) {
-    if (tenant !== null && connection.tenant !== tenant) continue
+  await services.scheduler.forEach(tenant ?? '', connections, (connection) => {
+    if (tenant !== null && connection.tenant !== tenant) return
     const { readBytes: read, lostMessages: lost, writtenBytes: written } = connection
     samples.push({ connection, read, lost, written })
-    if (samples.length % SLICE === 0) await new Promise<void>((resolve) => services.defer(resolve))
-  }
+  })
   await new Promise<void>((resolve) => services.clock.after(ms, resolve))
   const seconds = (services.clock.monotonic() - beganMs) / 1_000
   const busy: BusyClient[] = []
-  for (const [index, before] of samples.entries()) {
+  await services.scheduler.forEach(tenant ?? '', samples, (before) => {
     const client = compare(before, seconds)
     if (client.bytesIn + client.bytesOut + client.waitingBytes + client.lost > 0) busy.push(client)
-    if (index % SLICE === SLICE - 1) await new Promise<void>((resolve) => services.defer(resolve))
-  }
+  })
   return {
     clients: topBy(busy, limit, byBytes),
     slow: topBy(busy.filter(isSlow), limit, bySlowness),

@@ -5,10 +5,12 @@
  *
  * Hot path (bench: replay of a stream): a QoS 1 record allocates only its `ts` and what tracks its acknowledgement.
  */
+
 import { type CivilMs, toCivilMicros, whenCivilSettled } from '../../base/civil-time.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type Message, NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../base/message.ts'
 import { withCurrentTopic } from '../../base/presence.ts'
+import type { Step } from '../../base/scheduler.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { type StreamReader, type StreamRecord, stampOf, type TakenRecord } from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -16,7 +18,6 @@ import type { WriteBuffer } from '../connection/write-buffer.ts'
 import { Publication } from '../routing/publication.ts'
 import type { Services } from '../services.ts'
 import type { Outbound } from '../session/outbound.ts'
-import type { ReplayTask } from './replay-scheduler.ts'
 
 /** Maximum unacknowledged records of one client. It leaves packet ids for the client's other messages. */
 const IN_FLIGHT_MAX = 16_384
@@ -32,7 +33,7 @@ const TS_HEAD = Buffer.from('\x26\0\x02ts\0', 'latin1')
 /** The longest string that MQTT can encode. */
 const TOPIC_BYTES_MAX = 65_535
 
-export type ReplayServices = Services<'clock' | 'replayScheduler'>
+export type ReplayServices = Services<'clock' | 'scheduler'>
 
 /** One stream subscription, as the sender sees it. */
 export interface Replay {
@@ -59,7 +60,7 @@ interface ReplayTarget {
 
 const scratch = new Publication()
 
-export class ReplaySender implements ReplayTask {
+export class ReplaySender implements Step {
   readonly tenant: TenantId
   readonly #client: Client
   readonly #target: ReplayTarget
@@ -83,10 +84,11 @@ export class ReplaySender implements ReplayTask {
   wake(): void {
     if (this.#isScheduled) return
     this.#isScheduled = true
-    this.#services.replayScheduler.add(this)
+    this.#services.scheduler.add('background', this)
   }
 
-  sendSlice(): void {
+  /** Sends a bounded number of records. */
+  resume(): void {
     this.#isScheduled = false
     const { output } = this.#target
     // The position moves past a QoS 0 record when it is written, so none goes to output that may be discarded.

@@ -1,4 +1,5 @@
 /** The last steps of the publish stage: quotas and receivers. Hot path (benchmarks: `pairs`, `shared`). */
+
 import { type BrokerError, QueueFull } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type Message, messageBytes } from '../../base/message.ts'
@@ -7,6 +8,7 @@ import type { SubBrokerDispatcher } from '../../plugin/index.ts'
 import { deliverLocal } from './deliver.ts'
 import type { Fanout } from './fanout.ts'
 import { fanoutExcess } from './fanout-limits.ts'
+import type { HeavyPublishes } from './heavy-publishes.ts'
 import type { Origin } from './origins.ts'
 import { Publication, type PublicationSource } from './publication.ts'
 import { type DedupKey, PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
@@ -50,7 +52,7 @@ interface Redelivery {
 }
 
 export class Dispatcher {
-  readonly backlog = new TenantBackpressure()
+  readonly backlog: TenantBackpressure
   readonly #parts: DispatcherParts
   readonly #stage: Stage
   readonly #topics: Topics
@@ -59,7 +61,8 @@ export class Dispatcher {
   /** The reused publication. It is null while in use, because a delivery can publish an event before it returns. */
   #spare: Publication | null = null
 
-  constructor(parts: DispatcherParts, stage: Stage) {
+  constructor(parts: DispatcherParts, stage: Stage, heavy: HeavyPublishes) {
+    this.backlog = new TenantBackpressure(heavy)
     this.#parts = parts
     this.#stage = stage
     this.#topics = stage.topics

@@ -2,6 +2,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Dedup } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainReservation } from '../../retain/index.ts'
+import { LIGHT_WRITES_MAX } from './heavy-publishes.ts'
 import type { TenantBackpressure } from './tenant-backpressure.ts'
 
 /** Receives the outcome of a publish. `matched` is the number of receivers. */
@@ -76,6 +77,7 @@ export class PublishCompletion {
   readonly context: PublishContext
   readonly #backlog: TenantBackpressure
   #open = 1
+  #writes = 0
   #failed = false
   readonly #done: Published
 
@@ -123,14 +125,18 @@ export class PublishCompletion {
    */
   storing(tenant: TenantId, commands: number, bytes: number, mustPause = false): () => void {
     const { source } = this.context
-    if (source === undefined) return ignore
     const backlog = this.#backlog
+    this.#writes += commands
+    const surplus = Math.min(commands, this.#writes - LIGHT_WRITES_MAX)
+    if (surplus > 0) backlog.heavy.addSurplus(tenant, surplus)
+    if (source === undefined) return surplus > 0 ? () => backlog.heavy.removeSurplus(tenant, surplus) : ignore
     const size = commands + (bytes >> 10)
     const isOver = backlog.add(tenant, size) || mustPause
     if (isOver) source.pause()
     if (!this.waits) source.requestBegan(size)
     return () => {
       backlog.remove(tenant, size)
+      if (surplus > 0) backlog.heavy.removeSurplus(tenant, surplus)
       if (!this.waits) source.requestEnded(size)
       if (isOver) source.resume()
     }

@@ -10,12 +10,15 @@
  * Hot path: a PUBLISH to a plain topic whose receivers are all clean sessions has nothing to do in most steps. It takes
  * {@link Router.shortcut}, which allocates nothing. Benchmarks: `pairs`, `shared`.
  */
+
 import type { ClientAuth } from '../../auth/index.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, MessageBarred } from '../../base/errors.ts'
 import { shiftTimestamp } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
+import type { MetricSink } from '../../base/metrics.ts'
+import type { Scheduler } from '../../base/scheduler.ts'
 import { countStored, type TopicEntry } from '../../dist/index.ts'
 import type { PublishDecision } from '../../plugin/index.ts'
 import type { Retain, RetainResult } from '../../retain/index.ts'
@@ -25,20 +28,21 @@ import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { deliverLocal } from './deliver.ts'
 import { Dispatcher, type DispatcherParts, type MessageTap } from './dispatcher.ts'
 import type { Fanout } from './fanout.ts'
+import { HeavyPublishes, LIGHT_WRITES_MAX } from './heavy-publishes.ts'
 import { ORIGINS, type Origin, type OriginName } from './origins.ts'
 import { asOrdinary, ownerOf } from './owned-prefixes.ts'
 import { Publication, type PublicationSource, packetBytes } from './publication.ts'
 import type { PublishAuthorizer } from './publish-authorizer.ts'
-import { PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
+import { PublishCompletion, type PublishContext, type Published, type Source } from './publish-completion.ts'
 import { Retainer } from './retainer.ts'
 import type { ReservedPrefix, Sent, StoringPrefix } from './rows.ts'
 import { RuleRunner, type RuleRunnerParts } from './rule-runner.ts'
-import type { RuleTime } from './rule-time.ts'
 import { RulingRouter } from './ruling-router.ts'
 import type { TopicSlot } from './topic-cache.ts'
 import { Topics } from './topics.ts'
 
-export interface RouterParts extends DispatcherParts, Pick<RuleRunnerParts, 'defer' | 'packetBytesMax'> {
+export interface RouterParts extends DispatcherParts, Pick<RuleRunnerParts, 'packetBytesMax'> {
+  scheduler: Scheduler
   retain: Retain
   /** Authorizes the senders of wills and delayed messages. Without it, they are all allowed. */
   auth?: Pick<ClientAuth, 'mayPublishWill'> | undefined
@@ -61,11 +65,11 @@ export class Router {
   tap: MessageTap | null = null
   readonly topics: Topics
   readonly retainer: Retainer
-  readonly ruleTime: RuleTime
   /** Checks a message that a rule made against the tenant's settings. */
   readonly checkRuled: RuleRunner['check']
   readonly #parts: RouterParts
   readonly #rules: RuleRunner
+  readonly #heavy: HeavyPublishes
   readonly #dispatcher: Dispatcher
   readonly #rulings: RulingRouter
 
@@ -73,10 +77,10 @@ export class Router {
     this.#parts = parts
     this.topics = new Topics(parts)
     this.#rules = new RuleRunner(parts, this.topics)
-    this.ruleTime = this.#rules.time
+    this.#heavy = new HeavyPublishes(parts.clock, parts.scheduler)
     this.checkRuled = this.#rules.check
     this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
-    this.#dispatcher = new Dispatcher(parts, this)
+    this.#dispatcher = new Dispatcher(parts, this, this.#heavy)
     this.#rulings = new RulingRouter(this.#rules, this.#dispatcher, this)
   }
 
@@ -128,7 +132,7 @@ export class Router {
     const use = this.#parts.table.quotas.of(tenant)
     if (rates === 'wait') {
       if (!this.hasRates(tenant)) return this.#awaitRates(tenant, [message], done)
-      return this.ruleTime.whenAvailable(tenant, () =>
+      return this.#inTurn(tenant, message, () =>
         this.#awaitRates(tenant, this.#rules.preview(tenant, message, user), done),
       )
     }
@@ -176,11 +180,36 @@ export class Router {
   }
 
   /**
-   * Like {@link awaitMatchLease}, but also waits while the tenant has no rule time left. A caller must send all messages
+   * Like {@link awaitMatchLease}, but a heavy message also waits for its turn. A caller must send all messages
    * whose order matters through this method, because any other can overtake them.
    */
   awaitTurn(tenant: TenantId, message: Message, done: (error: Error | null) => void): void {
-    this.awaitMatchLease(tenant, message, (error) => this.ruleTime.whenAvailable(tenant, () => done(error)))
+    this.awaitMatchLease(tenant, message, (error) => this.#inTurn(tenant, message, () => done(error)))
+  }
+
+  /** Calls `run` synchronously, unless the message is behind others, or is heavy while the node or its tenant is busy. */
+  #inTurn(tenant: TenantId, { topic }: Message, run: () => void): void {
+    const { scheduler } = this.#parts
+    scheduler.begin()
+    const isBusy = scheduler.exhausted() || this.#heavy.isBacklogged(tenant)
+    if (this.#heavy.hasWaiting(tenant) || (isBusy && this.#isHeavy(tenant, topic))) this.#heavy.wait(tenant, run)
+    else run()
+  }
+
+  /** Pauses a connection's reads, and returns true, if its next message is heavy and must wait for earlier writes. */
+  holdsBack(tenant: TenantId, topic: string, reads: Pick<Source, 'pause' | 'resume'>): boolean {
+    if (!this.#heavy.isBacklogged(tenant) || !this.#isHeavy(tenant, topic)) return false
+    reads.pause()
+    this.#heavy.wait(tenant, () => reads.resume())
+    return true
+  }
+
+  #isHeavy(tenant: TenantId, topic: string): boolean {
+    return this.topics.hasRules(tenant, topic) || countStored(this.topics.match(tenant, topic)) > LIGHT_WRITES_MAX
+  }
+
+  collect(sink: MetricSink): void {
+    this.#rules.collect(sink)
   }
 
   /**
@@ -222,7 +251,7 @@ export class Router {
       // A node that is starting gets a moment to receive the rules. A client has had it before its CONNACK.
       const arrival = kind === 'reserved' ? null : this.#parts.metadata?.arrival()
       if (arrival) void arrival.then(() => this.awaitTurn(tenant, message, pass))
-      // `admit` has waited for rule time already, and the rates must be charged before it releases the next message.
+      // `admit` has waited for its turn already, and the rates must be charged before it releases the next message.
       else if (ORIGINS[name].rates === 'wait' && this.hasRates(tenant)) this.awaitMatchLease(tenant, message, pass)
       else this.awaitTurn(tenant, message, pass)
     })
@@ -314,7 +343,7 @@ export class Router {
   async retain(tenant: TenantId, message: Message): Promise<RetainResult> {
     if (this.#rules.applies(tenant, message.topic)) {
       await this.#parts.metadata?.arrival()
-      await new Promise<void>((resolve) => this.ruleTime.whenAvailable(tenant, resolve))
+      await new Promise<void>((resolve) => this.#inTurn(tenant, message, resolve))
     }
     const barrier = this.topics.barrierOf(tenant, message.topic)
     if (barrier !== null) throw new MessageBarred(barrier.cause)

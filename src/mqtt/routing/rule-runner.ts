@@ -2,11 +2,11 @@ import type { Clock } from '../../base/clock.ts'
 import { BrokerError, MessageRefused } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
+import type { MetricSink } from '../../base/metrics.ts'
 import type { EventBus } from '../../events/index.ts'
 import { type Publication, packetBytes } from './publication.ts'
 import type { PublishContext } from './publish-completion.ts'
 import type { MessageCheck, Ruling } from './rows.ts'
-import { RuleTime } from './rule-time.ts'
 import { type CachedMove, TOPIC_BYTES_MAX, type TopicSlot } from './topic-cache.ts'
 import type { Topics, TopicsParts } from './topics.ts'
 
@@ -16,22 +16,19 @@ const HEADER_BYTES_MAX = 32
 export interface RuleRunnerParts extends Pick<TopicsParts, 'rules' | 'metadata' | 'settings' | 'table'> {
   events: Pick<EventBus, 'drop'>
   clock: Clock
-  /** Schedules a callback for the next event loop iteration. Default setImmediate. */
-  defer?: (callback: () => void) => void
   /** The node's packet size limit, which messages from rules obey besides the tenant's. */
   packetBytesMax?: number | undefined
 }
 
 /** Runs the rules step for the router: it limits what rules make, charges the tenant, and counts the drops. */
 export class RuleRunner {
-  readonly time: RuleTime
+  readonly #totalsMs = new Map<TenantId, number>()
   readonly #parts: RuleRunnerParts
   readonly #topics: Topics
 
   constructor(parts: RuleRunnerParts, topics: Topics) {
     this.#parts = parts
     this.#topics = topics
-    this.time = new RuleTime(parts.clock, parts.defer ?? ((callback) => void setImmediate(callback)))
   }
 
   /** Whether a message on this topic must go through {@link run}. */
@@ -62,7 +59,7 @@ export class RuleRunner {
     if (move === null || this.#topics.prefixOf(tenant, move.topic) !== null) return null
     if ((this.#topics.barrierOf(tenant, entry.topic) ?? this.#topics.barrierOf(tenant, move.topic)) !== null)
       return null
-    this.time.charge(tenant, clock.monotonic() - startMs)
+    this.#countTime(tenant, startMs)
     // A pooled buffer would keep its whole pool alive in the cache.
     const bytes = new Uint8Array(Buffer.from(move.topic))
     return bytes.length > TOPIC_BYTES_MAX ? null : { topic: move.topic, count: move.count, bytes }
@@ -84,7 +81,7 @@ export class RuleRunner {
     }
     const startMs = clock.monotonic()
     const ruling = rules!.apply(tenant, input, context, this.check)
-    this.time.charge(tenant, clock.monotonic() - startMs)
+    this.#countTime(tenant, startMs)
     if (ruling.refusal !== null) {
       events.drop('rule-refused', tenant, publisher, topic, qos)
       return new MessageRefused(ruling.refusal)
@@ -106,8 +103,18 @@ export class RuleRunner {
     const { rules, clock } = this.#parts
     const startMs = clock.monotonic()
     const messages = rules!.preview(tenant, message, user)
-    this.time.charge(tenant, clock.monotonic() - startMs)
+    this.#countTime(tenant, startMs)
     return messages
+  }
+
+  collect(sink: MetricSink): void {
+    for (const [tenant, totalMs] of this.#totalsMs) {
+      sink.counter('flockmq_rule_seconds_total', "Time spent evaluating a tenant's rules", totalMs / 1_000, { tenant })
+    }
+  }
+
+  #countTime(tenant: TenantId, startMs: number): void {
+    this.#totalsMs.set(tenant, (this.#totalsMs.get(tenant) ?? 0) + this.#parts.clock.monotonic() - startMs)
   }
 
   readonly check: MessageCheck = (tenant, message, isBuiltIn) => {

@@ -1,4 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
+import type { HeavyPublishes } from './heavy-publishes.ts'
 
 /**
  * The limit on a tenant's pending storage writes while other tenants are writing too. Above it, the tenant's publishers
@@ -24,6 +25,7 @@ const ALONE_AFTER = 262_144
  * counts as 1, plus its payload size in KiB.
  */
 export class TenantBackpressure {
+  readonly heavy: Pick<HeavyPublishes, 'addSurplus' | 'removeSurplus'>
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
   /**
@@ -31,6 +33,10 @@ export class TenantBackpressure {
    * payload in KiB. A high value shows that only one tenant is writing.
    */
   #run = ALONE_AFTER
+
+  constructor(heavy: TenantBackpressure['heavy']) {
+    this.heavy = heavy
+  }
 
   /**
    * Counts a pending storage write. Returns true if the tenant is over its limit, in which case the publisher must

@@ -9,9 +9,6 @@ interface AclSubject {
   enforceExclusions(): void
 }
 
-/** After an ACL change, this many connections are rechecked in each event loop turn. That takes about 1 ms. */
-const SLICE = 64
-
 /**
  * Applies changed users and ACLs to open connections: disconnects revoked users and removes subscriptions that are no
  * longer allowed. Only locally evaluated rules are checked, so an unreachable authorization service never costs a
@@ -19,17 +16,12 @@ const SLICE = 64
  */
 export class AclRevocation {
   readonly #connections: Iterable<AclSubject>
-  readonly #services: Services<'auth' | 'defer' | 'exclusions'>
+  readonly #services: Services<'auth' | 'exclusions' | 'scheduler'>
   #generation: number
   #exclusionsGeneration: number
-  /**
-   * Whether the current scan of all connections also rechecks their ACL permissions. That costs much more than checking
-   * only for bans and revoked certificates.
-   */
-  #checksAcl = false
-  #rest: Iterator<AclSubject> | null = null
+  #isScanning = false
 
-  constructor(connections: Iterable<AclSubject>, services: Services<'auth' | 'defer' | 'exclusions'>) {
+  constructor(connections: Iterable<AclSubject>, services: Services<'auth' | 'exclusions' | 'scheduler'>) {
     this.#connections = connections
     this.#services = services
     this.#generation = services.auth.generation
@@ -43,25 +35,19 @@ export class AclRevocation {
   check(): void {
     const { generation } = this.#services.auth
     const exclusionsGeneration = this.#services.exclusions.generation
-    if (this.#rest !== null) return
-    this.#checksAcl = generation !== this.#generation
-    if (!this.#checksAcl && exclusionsGeneration === this.#exclusionsGeneration) return
+    // Rechecking the ACL costs much more than checking only for bans and revoked certificates.
+    const checksAcl = generation !== this.#generation
+    if (this.#isScanning || (!checksAcl && exclusionsGeneration === this.#exclusionsGeneration)) return
     this.#exclusionsGeneration = exclusionsGeneration
     this.#generation = generation
-    this.#rest = this.#connections[Symbol.iterator]()
-    this.#step()
-  }
-
-  #step(): void {
-    for (let i = 0; i < SLICE; i++) {
-      const next = this.#rest!.next()
-      if (next.done) {
-        this.#rest = null
-        return this.check()
-      }
-      next.value.enforceExclusions()
-      if (this.#checksAcl) next.value.enforceAcl()
+    this.#isScanning = true
+    const enforce = (connection: AclSubject) => {
+      connection.enforceExclusions()
+      if (checksAcl) connection.enforceAcl()
     }
-    this.#services.defer(() => this.#step())
+    void this.#services.scheduler.forEach('', this.#connections, enforce).then(() => {
+      this.#isScanning = false
+      this.check()
+    })
   }
 }

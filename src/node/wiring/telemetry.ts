@@ -51,7 +51,7 @@ function startInflux(parts: MetricsParts, own: MetricSource): (MetricSource & { 
   // the previous read.
   const delay = new EventLoopDelay()
   delay.start()
-  const reader = new MetricReader([delay, own, ...parts.sources], log)
+  const reader = new MetricReader([delay, own, ...parts.sources], log, parts.services.parts.scheduler)
   const push = new InfluxPush({
     options: { url, ...options },
     node: config.node.name,

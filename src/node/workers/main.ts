@@ -78,7 +78,7 @@ class WorkerNode {
       case 'metrics': {
         this.#sendUpdates()
         const recorder = new SampleRecorder()
-        await new MetricReader(node.metrics, this.#log).read(recorder)
+        await new MetricReader(node.metrics, this.#log, node.messagePath.scheduler).read(recorder)
         return send({ type: 'response', id: command.id, samples: recorder.samples })
       }
       case 'reload':

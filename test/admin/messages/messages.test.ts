@@ -22,6 +22,7 @@ import { Harness } from '../../mqtt/connection/harness.ts'
 import { metricsOf } from '../../plugin/helpers.ts'
 import { LocalRanges } from '../../retain/harness.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
+import { realScheduler } from '../../support/scheduler.ts'
 
 const MEMBERS = [
   { id: 'n1', name: 'n1', state: 'alive', roles: ['mqtt'] },
@@ -48,7 +49,15 @@ class TestNode {
     const { traffic, settings: source, bus: events } = this.harness
     const retain = this.ranges.client
     const rows = { reservedTopics: new ReservedTopics(), prefixes: [], receivers: [] }
-    const retaining = new Router({ retain, table, traffic, settings: source, events, ...rows } as never)
+    const retaining = new Router({
+      scheduler: realScheduler(),
+      retain,
+      table,
+      traffic,
+      settings: source,
+      events,
+      ...rows,
+    } as never)
     this.routes = messageRoutes({
       services: { table, router: retaining, retain },
       publisher,

@@ -1,3 +1,4 @@
+import { Scheduler } from '../../../src/base/scheduler.ts'
 import { expect, test } from 'vitest'
 import { TopClients } from '../../../src/admin/sessions/top.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
@@ -18,7 +19,7 @@ function fakeBroker(...clients: [tenant: string, clientId: string][]) {
   const traffic = new Map(clients.map(([tenant]) => [tenant, new TrafficCounters()]))
   const parts = {
     clock: sim.clock,
-    defer: sim.defer,
+    scheduler: new Scheduler(sim),
     traffic: { tenants: () => traffic },
   } as unknown as SamplingServices
   const look = async (query: Partial<BusyQuery>, meanwhile: () => void) => {

@@ -516,3 +516,22 @@ test.each([
     expect(store.ranges().filter(({ descriptor }) => descriptor.service === 'delayed')).toHaveLength(replicas)
   },
 )
+
+test('a range whose writes follow each other without a gap does not starve another range', async () => {
+  const { world, append } = setup({ disk: 'simulated', limits: { entryCommandsMax: 256 } })
+  let finished = 0
+  const burst = async (writer: number) => {
+    for (let round = 0; round < 20; round++) {
+      await Promise.all(Array.from({ length: 256 }, (_, i) => append(`a${writer}.${round}.${i}`, 'x')))
+      finished++
+    }
+  }
+  const busy = Promise.all([0, 1, 2, 3, 4, 5].map(async (writer) => {
+    await new Promise<void>((resolve) => world.clock.after(writer, resolve))
+    await burst(writer)
+  }))
+  await world.runUntil(() => finished >= 12)
+  await world.resolve(append('z', 'x'))
+  expect(finished).toBeLessThan(24)
+  await world.resolve(busy)
+})

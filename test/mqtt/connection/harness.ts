@@ -32,6 +32,7 @@ import {
 import { Quotas, SettingsSource } from '../../../src/tenant/index.ts'
 import { World } from '../../sim/world.ts'
 import { ClusterOfOne, LOADED_METADATA } from '../../support/cluster-of-one.ts'
+import { realScheduler } from '../../support/scheduler.ts'
 import { connectOf, identityOf, subscriptionOf } from '../session/values.ts'
 import { FakeInbox, FakeRetain } from './fake-services.ts'
 import { FakeTransport } from './fake-transport.ts'
@@ -47,7 +48,6 @@ const OPTIONS: MqttOptions = {
   processBytesMax: Number.POSITIVE_INFINITY,
   heldBytesMax: 1 << 28,
   flapping: { enabled: false, disconnectsMax: 3, windowSeconds: 60, banSeconds: 300, clientsMax: 100 },
-  turnMsMax: 5,
   inFlight3Max: 4096,
   inFlightBytesMax: 1024 * 1024,
 }
@@ -103,11 +103,12 @@ export class Harness {
     const defer = (callback: () => void) => void setImmediate(callback)
     const store = new Store({ engine: new MemoryEngine(), clock, random: seededRandom(1), storeId: 'n1', log, defer })
     const cluster = new ClusterOfOne('n1', clock)
+    const scheduler = given.router?.scheduler ?? realScheduler(clock)
     this.dist = createDist({
       serve: (coprocessor, observer, { watch }) => store.serve(coprocessor, observer, { watch }),
       leased: { leases: cluster.matchLeases, clock },
       defer,
-      now: () => clock.monotonic(),
+      scheduler,
       cacheBytesMax: 1 << 24,
       seed: 1,
     })
@@ -115,6 +116,7 @@ export class Harness {
     this.table = new LocalTable(this.dist, node, 1, { events: bus, quotas: this.quotas })
     const { dist, inbox, retain, table, traffic } = this
     this.router = new Router({
+      scheduler,
       dist,
       inbox,
       retain,
@@ -162,6 +164,7 @@ export class Harness {
         routes,
         traffic,
         router: this.router,
+        scheduler,
         auth: new GuardedAuth(plugin, { clock, logger: log, events: bus, trusted: false }),
         balancer,
         ...(userProperties === undefined ? {} : { userProperties }),

@@ -1,15 +1,15 @@
 /** The rules step under faults and load, with a virtual clock. test/mqtt/origins has what users see of it. */
+
 import { expect, test, vi } from 'vitest'
 import { systemClock, systemRandom } from '../../../src/base/clock.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { TenantId } from '../../../src/base/ids.ts'
-import { RuleTime } from '../../../src/mqtt/routing/rule-time.ts'
 import { LastValues } from '../../../src/retain/last-values.ts'
 import { compileRules, parseRules } from '../../../src/rules/compile.ts'
 import { ChangeFilter } from '../../../src/rules/service/change-filter.ts'
 import { ChangeMemory } from '../../../src/rules/service/memory.ts'
 import { RulesStep } from '../../../src/rules/service/step.ts'
 import { LocalRanges } from '../../retain/harness.ts'
+import { realScheduler } from '../../support/scheduler.ts'
 import { identityOf, messageOf } from '../session/values.ts'
 import { Harness, type HarnessOptions } from './harness.ts'
 
@@ -125,11 +125,11 @@ test.each([
 })
 
 test('a burst of expensive messages is spread over turns, from a client and from the API', async () => {
-  // Each reading of this clock takes 3 ms, and so does each evaluation.
-  let nowMs = 0
-  const { harness, counters } = await start(COPY, {
-    router: { clock: { ...systemClock, monotonic: () => (nowMs += 3) } },
-  })
+  // Each evaluation takes 3 ms.
+  let evaluations = () => 0
+  const scheduler = realScheduler({ monotonic: () => 3 * evaluations() })
+  const { harness, counters } = await start(COPY, { router: { scheduler } })
+  evaluations = () => counters.matched
   const subscriber = await harness.subscriber('out')
   const client = await harness.connect()
   const payloads = [...'abcdefgh']
@@ -150,7 +150,7 @@ test('a burst behind an asynchronous authorizer is spread over turns too', async
   const permissions = { all: false, publish: async () => true, subscribe: () => true, receive: () => true }
   const { harness, counters } = await start(COPY, {
     auth: { authenticate: () => ({ result: 'accepted', identity: { ...identityOf(), permissions } }) },
-    router: { clock: { ...systemClock, monotonic: () => (nowMs += 3) } },
+    router: { scheduler: realScheduler({ monotonic: () => (nowMs += 3) }) },
   })
   const client = await harness.connect()
   client.send(...Array.from({ length: 20 }, () => client.publishOf('in', 'x')))
@@ -159,44 +159,51 @@ test('a burst behind an asynchronous authorizer is spread over turns too', async
   await harness.until(() => counters.matched === 20)
 })
 
-test('a tenant that has used its time delays no other, and the waiting ones take turns', () => {
-  const turns: (() => void)[] = []
+test('the time of rules is counted for their tenant', async () => {
   let nowMs = 0
-  const time = new RuleTime({ monotonic: () => nowMs }, (turn) => void turns.push(turn))
-  const ran: string[] = []
-  for (const tenant of 'aaabbbc') {
-    time.whenAvailable(tenant as TenantId, () => {
-      ran.push(tenant)
-      nowMs += 5
-      time.charge(tenant as TenantId, 5)
-    })
-  }
-  while (turns.length > 0) {
-    ran.push('|')
-    turns.shift()!()
-  }
-  expect(ran.join('')).toBe('abc|a|b|a|b|')
+  const { harness } = await start(COPY, { router: { clock: { ...systemClock, monotonic: () => (nowMs += 3) } } })
+  const client = await harness.connect()
+  client.send(client.publishOf('in', 'x'))
+  await harness.settle()
   const counter = vi.fn()
-  time.collect({ counter } as never)
-  expect(counter).toHaveBeenCalledWith('flockmq_rule_seconds_total', expect.any(String), 0.015, { tenant: 'a' })
+  harness.router.collect({ counter } as never)
+  expect(counter).toHaveBeenCalledWith('flockmq_rule_seconds_total', expect.any(String), 0.003, { tenant: TENANT })
 })
 
-test('a publish that has waited for its authorization is not overtaken while its tenant has no rule time', async () => {
+test('a publish that has waited for its authorization is not overtaken while the turn has no time left', async () => {
   let allow = (_isAllowed: boolean): void => {}
   const decisions = [new Promise<boolean>((resolve) => (allow = resolve))]
   const permissions = { all: false, publish: () => decisions.pop() ?? true, subscribe: () => true, receive: () => true }
-  const turns: (() => void)[] = []
+  let nowMs = 0
+  const scheduler = realScheduler({ monotonic: () => nowMs })
   const { harness } = await start(COPY, {
     auth: { authenticate: () => ({ result: 'accepted', identity: { ...identityOf(), permissions } }) },
-    router: { defer: (turn) => void turns.push(turn) },
+    router: { scheduler },
   })
   const subscriber = await harness.subscriber('other')
   const client = await harness.connect()
   client.send(client.publishOf('other', 'first', { qos: 1 }), client.publishOf('other', 'second', { qos: 1 }))
-  harness.router.ruleTime.charge(TENANT, 100)
+  scheduler.begin()
+  nowMs += 100
   allow(true)
   await harness.settle()
-  while (turns.length > 0) turns.shift()!()
-  await harness.settle()
   expect(subscriber.payloads()).toEqual(['first', 'second'])
+})
+
+test("a gateway's message waits unrouted while its tenant has many outputs pending, and a light one does not", async () => {
+  const { harness, counters } = await start({ ...COPY, forEach: 'payload', drop: true })
+  for (let i = 0; i < 32; i++) await harness.subscriber('out', 1, { ...PERSISTENT, clientId: `reader${i}` })
+  const gateways = [await harness.connect({ clientId: 'g1' }), await harness.connect({ clientId: 'g2' })]
+  const light = await harness.connect({ clientId: 'light' })
+  const readings = JSON.stringify(new Array(200).fill(1))
+  harness.inbox.inserts.shut()
+  for (const each of gateways) each.send(each.publishOf('in', readings, { qos: 1 }))
+  const viaApi = harness.router.publish('api', TENANT, messageOf({ topic: 'in', payload: readings, qos: 1 }))
+  light.send(light.publishOf('other', 'x', { qos: 1 }))
+  await harness.settle()
+  expect([counters.matched, light.lines().length]).toEqual([1, 1])
+  harness.inbox.inserts.open()
+  await viaApi
+  await harness.settle()
+  expect([counters.matched, ...gateways.map((each) => each.lines().length)]).toEqual([3, 1, 1])
 })

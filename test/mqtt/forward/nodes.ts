@@ -1,6 +1,7 @@
 import type { NodeId, TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Message, QoS } from '../../../src/base/message.ts'
+import { Scheduler } from '../../../src/base/scheduler.ts'
 import { topicMatches } from '../../../src/base/topic.ts'
 import type { Dist, GroupMember, MatchedGroup, RouteChange, TopicEntry } from '../../../src/dist/index.ts'
 import { ReservedTopics } from '../../../src/events/index.ts'
@@ -173,6 +174,7 @@ export class DeliveryNode {
     const whenFlushed = (done: () => void) => this.deliveries.whenFlushed(done)
     this.clients = new ClientRegistryDriver({ peers: this.peers, incarnation, clock, whenFlushed })
     this.router = new Router({
+      scheduler: new Scheduler({ clock: world.clock, defer: world.defer }),
       dist,
       inbox: this.inbox,
       retain: new FakeRetain(),

@@ -16,6 +16,7 @@ import {
   openListeners,
   type Transport,
 } from '../../../src/mqtt/listener/index.ts'
+import { realScheduler } from '../../support/scheduler.ts'
 
 export const NO_TLS = { cert: null, key: null, ca: null, requireClientCert: false, tenantFromCert: 'none' } as const
 
@@ -37,6 +38,7 @@ export function listenerOptions(changes: Partial<ListenerOptions> = {}): Listene
 export function listenerContext(changes: Partial<ListenerContext> = {}): ListenerContext {
   return {
     clock: systemClock,
+    scheduler: realScheduler(),
     logger: silentLogger,
     admission: new Admission(1000),
     connectionRatePerSecond: 1000,

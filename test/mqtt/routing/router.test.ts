@@ -12,6 +12,7 @@ import type { TopicSlot } from '../../../src/mqtt/routing/topic-cache.ts'
 import type { SubBrokerDispatcher, TenantSettings } from '../../../src/plugin/index.ts'
 import { SettingsSource } from '../../../src/tenant/index.ts'
 import { ClusterOfOne } from '../../support/cluster-of-one.ts'
+import { realScheduler } from '../../support/scheduler.ts'
 import { FakeInbox, FakeRetain } from '../connection/fake-services.ts'
 import { messageOf } from '../session/values.ts'
 import { FakeSubscriber } from './fake-subscriber.ts'
@@ -60,6 +61,7 @@ function setup(
     tenantsMax: 2,
   })
   const router = new Router({
+    scheduler: realScheduler(),
     ...new ClusterOfOne('n1', systemClock).routing({ table, lease: inbox.lease } as never),
     dist: dist as unknown as Dist,
     inbox,

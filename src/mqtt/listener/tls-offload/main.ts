@@ -2,9 +2,11 @@
  * Entry point of a TLS process. It takes sockets from its node, terminates TLS and WebSocket, and relays the bytes
  * without parsing MQTT.
  */
+
 import { Socket } from 'node:net'
 import { systemClock as clock } from '../../../base/clock.ts'
 import { unreclaimableBytes } from '../../../base/io/process-memory.ts'
+import { Scheduler } from '../../../base/scheduler.ts'
 import { plainAddress } from '../handshake.ts'
 import { type Handle, socketOf } from '../node-internals.ts'
 import { SocketTransport } from '../socket-transport.ts'
@@ -15,6 +17,7 @@ import { bridge } from './pipe.ts'
 
 const nothing = () => {}
 const stagesByListener = new Map<string, Stages>()
+const scheduler = new Scheduler({ clock, defer: setImmediate })
 const pipe = new SocketTransport()
 const channel = new Channel({ pipe, clock, defer: setImmediate, onControl: pong })
 
@@ -34,7 +37,8 @@ process.on('message', (order: TlsProcessCommand, handle: unknown) => {
 function usePort(text: string): void {
   const { options, limits, credentials } = decodePort(text)
   const stages = stagesByListener.get(options.name)
-  if (stages === undefined) stagesByListener.set(options.name, new Stages(options, { ...limits, clock }, credentials))
+  if (stages === undefined)
+    stagesByListener.set(options.name, new Stages(options, { ...limits, clock, scheduler }, credentials))
   else stages.use(credentials)
 }
 

@@ -1,0 +1,37 @@
+import { setBounded } from '../base/bounded-map.ts'
+import { DEFAULT_TENANT } from '../base/ids.ts'
+import type { AuthRequest, AuthResult, ExtendedAuthResult } from '../plugin/contract.ts'
+import { isTenantName, splitUserName } from './identity.ts'
+
+const USERS_MAX = 100_000
+const NAME_LENGTH_MAX = 256
+
+type Login = Pick<AuthRequest, 'username' | 'clientId'>
+
+/**
+ * Attributes a login to a tenant before its provider has responded, so that one tenant's failing logins affect no other.
+ * That is the tenant of the user's last login, or else the one in its name. It grants nothing, so it need not be proven.
+ */
+export class LoginOwners {
+  readonly #tenants = new Map<string, string>()
+
+  of(login: Login): string {
+    return this.#tenants.get(nameOf(login)) ?? claimOf(login)
+  }
+
+  learn(login: Login, result: AuthResult | ExtendedAuthResult): void {
+    const name = nameOf(login)
+    if (result.result !== 'accepted' || name.length > NAME_LENGTH_MAX) return
+    if (result.identity.tenant === claimOf(login)) this.#tenants.delete(name)
+    else setBounded(this.#tenants, name, result.identity.tenant, USERS_MAX)
+  }
+}
+
+function nameOf({ username, clientId }: Login): string {
+  return username || `\0${clientId}`
+}
+
+function claimOf({ username }: Login): string {
+  const { tenant } = splitUserName(username ?? '')
+  return isTenantName(tenant) ? tenant : DEFAULT_TENANT
+}

@@ -1,0 +1,40 @@
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
+import { expect, onTestFinished, test } from 'vitest'
+import type { Scheduler } from '../../../src/base/scheduler.ts'
+import { paceClose } from '../../../src/mqtt/listener/paced-close.ts'
+
+async function pair() {
+  const server = createServer().listen(0, '127.0.0.1')
+  onTestFinished(() => void server.close())
+  await once(server, 'listening')
+  const client = connect((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => {})
+  const [[socket]] = (await Promise.all([once(server, 'connection'), once(client, 'connect')])) as [[Socket], unknown]
+  const steps: (() => void)[] = []
+  paceClose(socket, { depart: (step) => void steps.push(step) } as Scheduler)
+  const state = { isClosed: false }
+  socket.resume().on('error', () => {}).on('close', () => (state.isClosed = true))
+  return { client, socket, steps, state }
+}
+
+const PATIENT = { timeout: 60_000 }
+
+test.each([
+  ['closes', (client: Socket) => client.end(), 2],
+  ['resets', (client: Socket) => client.resetAndDestroy(), 1],
+])('a socket whose peer %s it is closed in steps of the scheduler', async (_, leave, count) => {
+  const { client, steps, state } = await pair()
+  leave(client)
+  for (let step = 0; step < count; step++) {
+    await expect.poll(() => steps.length, PATIENT).toBe(1)
+    expect(state.isClosed).toBe(false)
+    steps.pop()!()
+  }
+  await expect.poll(() => state.isClosed, PATIENT).toBe(true)
+})
+
+test('a socket that the broker closes does not wait', async () => {
+  const { socket, steps } = await pair()
+  await once(socket.destroy(), 'close')
+  expect(steps).toEqual([])
+})

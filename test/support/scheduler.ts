@@ -1,0 +1,21 @@
+import { type Clock, systemClock } from '../../src/base/clock.ts'
+import { Scheduler } from '../../src/base/scheduler.ts'
+
+/** Returns a scheduler that runs on the real event loop. */
+export function realScheduler(clock: Pick<Clock, 'monotonic'> = systemClock): Scheduler {
+  return new Scheduler({ clock, defer: (callback) => void setImmediate(callback) })
+}
+
+/** An event loop whose turns the test runs manually. */
+export class Loop {
+  #next: (() => void)[] = []
+  readonly defer = (callback: () => void): void => void this.#next.push(callback)
+
+  turn(): void {
+    for (const callback of this.#next.splice(0)) callback()
+  }
+
+  get planned(): number {
+    return this.#next.length
+  }
+}
