@@ -215,8 +215,8 @@ mqtt:
     # Maximum payload bytes of unacknowledged QoS 1 and 2 publishes from a client. At the limit, reads pause
     # until half are acknowledged. (bytes from 16KiB to 1GiB)
     #inFlightBytesMax: 1MiB
-    # Maximum time spent parsing client input in one event loop iteration, before yielding to other work. (an
-    # integer from 1 to 100 ms)
+    # Maximum time spent on client input and other live messages in one event loop iteration, before yielding
+    # to other work. (an integer from 1 to 100 ms)
     #turnMsMax: 5
   # Detection of clients that reconnect too often.
   flapping:
@@ -405,8 +405,8 @@ plugins:
     #headers: []
     # File to read `headers` from, one item per line.
     #headersFile:
-    # Maximum concurrent requests to each auth webhook URL. Further requests wait, for at most
-    # plugins.deadlineMs. (an integer from 1 to 10000)
+    # Maximum concurrent requests to each auth webhook URL. One tenant may use seven eighths of them. Further
+    # requests wait, for at most plugins.deadlineMs. (an integer from 1 to 10000)
     #callsMax: 50
     # How long an allow decision from the authorization webhook (checkUrl) is cached. A revoked permission
     # takes effect within this time. (an integer from 2 to 86400 seconds)
@@ -463,7 +463,8 @@ plugins:
     #pbkdf2:
     # Encoding of the salt in the PBKDF2$ hashes of mosquitto-go-auth. (one of base64, utf-8)
     #saltEncoding: base64
-    # Maximum database connections of each node and each worker. (an integer from 1 to 1000)
+    # Maximum database connections of each node and each worker. One tenant may use seven eighths of them. (an
+    # integer from 1 to 1000)
     #connectionsMax: 8
     # What to do while the database is down: 'refuse' logins as unavailable, or 'remember': reuse the last
     # result of the same login and password. (one of refuse, remember)

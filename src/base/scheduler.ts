@@ -26,7 +26,7 @@ export interface Step {
 }
 
 export interface SchedulerOptions {
-  clock: Pick<Clock, 'monotonic'>
+  clock: Pick<Clock, 'monotonic' | 'after'>
   /** Runs a callback after the I/O of this turn, and its promise callbacks before the next one, as setImmediate does. */
   defer(callback: () => void): void
   /** The time for live messages in one turn. */
@@ -43,10 +43,14 @@ const FRESH_MS = 0.1
 /** Maximum steps of one queue in a turn. It ends the turn on a simulated clock, which does not advance within it. */
 const STEPS_MAX = 1_024
 const ASYNC_STEPS_MAX = 64
+/** A job rests twice as long as it works, so that most live messages find the event loop free. A short job never rests. */
+const REST = { factor: 2, msMax: 50, afterMs: 1_000 }
 
 const ORDER: readonly WorkClass[] = ['live', 'admitted', 'arrival', 'background']
 
 export class Scheduler {
+  /** When a client's input last arrived. */
+  inputAtMs = Number.NEGATIVE_INFINITY
   readonly #clock: SchedulerOptions['clock']
   readonly #defer: SchedulerOptions['defer']
   readonly #budgetMs: number
@@ -158,6 +162,23 @@ export class Scheduler {
       }
       resume()
     })
+  }
+
+  /**
+   * Paces a job whose steps take longer than a background slice, such as reads of a page. Returns a function to await
+   * after each step, which rests if clients sent anything since the previous rest began.
+   */
+  pace(): (stepMs: number) => Promise<void> | null {
+    const clock = this.#clock
+    const beganMs = clock.monotonic()
+    let checkedMs = beganMs
+    return (stepMs) => {
+      const hadInput = this.inputAtMs > checkedMs
+      checkedMs = clock.monotonic()
+      const restMs = Math.floor(Math.min(REST.msMax, REST.factor * stepMs))
+      if (!hadInput || restMs === 0 || checkedMs - beganMs < REST.afterMs) return null
+      return new Promise((resolve) => clock.after(restMs, resolve))
+    }
   }
 
   #plan(): void {

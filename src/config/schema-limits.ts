@@ -128,6 +128,7 @@ export const LIMIT_OPTIONS = {
     min: 1,
     max: 100,
     unit: 'ms',
-    sentence: 'Maximum time spent parsing client input in one event loop iteration, before yielding to other work.',
+    sentence:
+      'Maximum time spent on client input and other live messages in one event loop iteration, before yielding to other work.',
   },
 } as const satisfies OptionTable

@@ -145,7 +145,7 @@ test('a large source is read in portions, yielding to the event loop between the
     },
   })
   const all = () => expect.unreachable('It is read in portions')
-  await start({ metrics: [{ collect: all, portions: () => [portion('a'), portion('b')] }] })
+  await start({ metrics: [{ collect: all, portions: () => [portion('a'), portion('b')] }], scheduler: realScheduler() })
   expect((await get('/metrics')).status).toBe(200)
   expect(read.slice(0, 3)).toEqual(['a', 'another turn', 'b'])
 })

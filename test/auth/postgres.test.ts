@@ -253,7 +253,8 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
       Array.from({ length: 500 }, (_, i) => logIn(`device${i}`, i % 5 ? 'secret' : 'wrong')),
     )
     expect(storm.map(codeOf)).toEqual(storm.map((_, i) => (i % 5 ? 0 : 0x86)))
-    expect(metricsOf(auth).flockmq_auth_postgres_connections).toBe(8)
+    // The last of the 8 connections is kept for other tenants.
+    expect(metricsOf(auth).flockmq_auth_postgres_connections).toBe(7)
     clock.advance(60_000)
     expect([metricsOf(auth).flockmq_auth_postgres_connections, clock.pending]).toEqual([0, 0])
   })

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { Scheduler, type Step, type WorkClass } from '../../src/base/scheduler.ts'
+import { World } from '../sim/world.ts'
 import { Loop, realScheduler } from '../support/scheduler.ts'
 
 const LIMIT_MS = 5
@@ -291,4 +292,20 @@ describe('classes', () => {
     await all
     expect(order).toBe('aa.bb.aa.a.')
   })
+})
+
+test('a long job rests only while clients send', async () => {
+  const world = new World({ seed: 1 })
+  const scheduler = new Scheduler(world)
+  const rest = scheduler.pace()
+  const restsMs = async (stepMs: number, hasInput: boolean) => {
+    await world.run(stepMs)
+    const endMs = world.clock.monotonic()
+    if (hasInput) scheduler.inputAtMs = endMs
+    await world.resolve(rest(stepMs) ?? Promise.resolve())
+    return world.clock.monotonic() - endMs
+  }
+  expect(await restsMs(10, true)).toBe(0)
+  expect(await restsMs(1_000, false)).toBe(0)
+  expect([await restsMs(10, true), await restsMs(500, true), await restsMs(10, false)]).toEqual([20, 50, 0])
 })

@@ -187,8 +187,10 @@ export class World implements WillPublisher {
       // Time does not advance here.
     })
     const initialSplits = splits.map((at) => inboxStart(TENANT, at as InboxId))
+    let readings = 0
     this.inbox = createInbox({
-      scheduler: realScheduler(clock),
+      // This clock runs so fast that a scan does one step per turn.
+      scheduler: realScheduler({ monotonic: () => readings++ }),
       serve: (coprocessor, observer, serving) => {
         this.ranges = this.store.serve(checkingShortLived(coprocessor), observer, { initialSplits, ...serving })
         return this.ranges

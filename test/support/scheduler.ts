@@ -3,7 +3,10 @@ import { Scheduler } from '../../src/base/scheduler.ts'
 
 /** Returns a scheduler that runs on the real event loop. */
 export function realScheduler(clock: Pick<Clock, 'monotonic'> = systemClock): Scheduler {
-  return new Scheduler({ clock, defer: (callback) => void setImmediate(callback) })
+  return new Scheduler({
+    clock: { monotonic: () => clock.monotonic(), after: systemClock.after },
+    defer: (callback) => void setImmediate(callback),
+  })
 }
 
 /** An event loop whose turns the test runs manually. */

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { Scheduler } from '../../src/base/scheduler.ts'
 import { FieldQueries } from '../../src/stream/service/field-queries.ts'
 import { messageOf, STREAM } from '../stream/store/harness.ts'
 import { settledCluster } from './settled-cluster.ts'
@@ -16,7 +17,9 @@ test("a query of fields counts each message once when its partition's leader sto
   const leader = it.up.find((machine) => machine.node!.ranges.led('stream').length > 0)!
   const store = storeOf(it.up.find((machine) => machine !== leader)!)
   const request = { holder: { key: 'acme', isOperator: false }, checkpoint: async () => {} }
-  const query = await world.resolve(new FieldQueries(store, world.clock).open(STREAM, { every: '366d' }, request))
+  const query = await world.resolve(
+    new FieldQueries(store, world.clock, new Scheduler(world)).open(STREAM, { every: '366d' }, request),
+  )
   const leaderBefore = store.leader(STREAM, 0)
   await it.stop(leader)
 

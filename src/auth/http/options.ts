@@ -32,7 +32,7 @@ export const AUTH_HTTP_OPTIONS = {
     max: 10_000,
     unit: 'count',
     sentence:
-      'Maximum concurrent requests to each auth webhook URL. Further requests wait, for at most plugins.deadlineMs.',
+      'Maximum concurrent requests to each auth webhook URL. One tenant may use seven eighths of them. Further requests wait, for at most plugins.deadlineMs.',
   },
   allowedSeconds: {
     type: 'integer',

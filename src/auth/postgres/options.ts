@@ -63,7 +63,7 @@ export const AUTH_POSTGRES_OPTIONS = {
     min: 1,
     max: 1_000,
     unit: 'count',
-    sentence: 'Maximum database connections of each node and each worker.',
+    sentence: 'Maximum database connections of each node and each worker. One tenant may use seven eighths of them.',
   },
   whenDown: {
     ...AUTH_HTTP_OPTIONS.whenDown,

@@ -416,6 +416,7 @@ export class Connection implements ReadControl, RequestLimit, AckWriter, Step {
     }
     const { scheduler } = this.#services
     scheduler.begin()
+    scheduler.inputAtMs = nowMs
     // Postpone parsing if the event loop is too busy. CONNECTs are scheduled separately from other packets, because
     // they come in bursts and each costs as much as dozens of messages.
     const isCongested = scheduler.congested && !this.#isAcknowledging(chunk)

@@ -1,4 +1,5 @@
 /** Validates queries of fields, and divides the node's slots and memory between them. */
+
 import { getHeapStatistics } from 'node:v8'
 import { quote } from '../../admin/messages/dto.ts'
 import type { ApiRequest } from '../../api/routes.ts'
@@ -6,6 +7,7 @@ import { civilNow } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { FairPool, type Share } from '../../base/fair-pool.ts'
+import type { Scheduler } from '../../base/scheduler.ts'
 import { isValidTopicName, topicMatches } from '../../base/topic.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
 import type { Stream } from '../contract.ts'
@@ -56,6 +58,7 @@ export interface FieldQuery {
 export class FieldQueries {
   readonly #store: RecordSource
   readonly #clock: Clock
+  readonly #scheduler: Scheduler
   readonly #slots = new FairPool({
     capacity: QUERIES_MAX,
     reserve: QUERIES_MAX / 8,
@@ -64,7 +67,8 @@ export class FieldQueries {
   readonly #memory: FairPool
   readonly #loansMax: number
 
-  constructor(store: RecordSource, clock: Clock) {
+  constructor(store: RecordSource, clock: Clock, scheduler: Scheduler) {
+    this.#scheduler = scheduler
     this.#store = store
     this.#clock = clock
     const capacity = Math.floor(Math.min(SHARED_BYTES_MAX, getHeapStatistics().heap_size_limit / 4) / OWN_BYTES)
@@ -122,10 +126,14 @@ export class FieldQueries {
           : { everyMs: null, everyMonths: every.months }),
         timeZone: zone.name,
       }
+      const rest = this.#scheduler.pace()
       const next = async () => {
         await checkpoint()
         if (failure !== null) throw failure
-        return scan.step()
+        const beganMs = clock.monotonic()
+        const rows = await scan.step()
+        await rest(clock.monotonic() - beganMs)
+        return rows
       }
       return { start, fields, scan, next, close }
     } catch (error) {

@@ -51,7 +51,7 @@ export const streamService = {
         return streamRoutes({
           admin: new StreamAdmin({ streams, names, clock }),
           history: new StreamHistory(store, clock),
-          fields: new FieldQueries(store, clock),
+          fields: new FieldQueries(store, clock, context.scheduler),
           clock,
           log,
           readers: new ReaderSearch({ nodes: rpc.client(STREAM_READERS_SERVICE), inbox, store, clock }),

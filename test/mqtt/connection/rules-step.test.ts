@@ -192,7 +192,11 @@ test('a publish that has waited for its authorization is not overtaken while the
 
 test("a gateway's message waits unrouted while its tenant has many outputs pending, and a light one does not", async () => {
   const { harness, counters } = await start({ ...COPY, forEach: 'payload', drop: true })
-  for (let i = 0; i < 32; i++) await harness.subscriber('out', 1, { ...PERSISTENT, clientId: `reader${i}` })
+  for (let i = 0; i < 32; i++) {
+    await harness.subscriber('out', 1, { ...PERSISTENT, clientId: `reader${i}` })
+    // Admission control counts an arrival until its next ticks.
+    await harness.world.run(100)
+  }
   const gateways = [await harness.connect({ clientId: 'g1' }), await harness.connect({ clientId: 'g2' })]
   const light = await harness.connect({ clientId: 'light' })
   const readings = JSON.stringify(new Array(200).fill(1))

@@ -1,4 +1,5 @@
 /** Long queries over HTTP: slow clients, cancellation, keepalives and slots. The store generates its records. */
+
 import { get, type IncomingMessage } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { setImmediate as nextTurn } from 'node:timers/promises'
@@ -12,6 +13,7 @@ import { KEEPALIVE_MS } from '../../../src/stream/service/field-responses.ts'
 import { type StreamServices, streamRoutes } from '../../../src/stream/service/routes.ts'
 import { openTestApi, token } from '../../api/helpers.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
+import { realScheduler } from '../../support/scheduler.ts'
 import { messageOf, STREAM } from '../store/harness.ts'
 
 const WAIT = { timeout: 30_000, interval: 20 }
@@ -52,7 +54,7 @@ beforeEach(async () => {
   clock = new ManualClock()
   store = new GeneratedStore()
   open = 0
-  const queries = new FieldQueries(store, clock)
+  const queries = new FieldQueries(store, clock, realScheduler())
   const fields: Pick<FieldQueries, 'open'> = {
     open: async (...parts) => {
       const query = await queries.open(...parts)
