@@ -50,7 +50,15 @@ class Fixture {
     }
     const defer = (work: () => void) => void this.#deferred.push(work)
     const scheduler = new Scheduler({ clock: { monotonic: now }, defer, budgetMs: 10 })
+    this.#scheduler = scheduler
     this.table = new RouteTable({ defer, scheduler, cacheBytesMax, seed: 3 })
+  }
+
+  readonly #scheduler: Scheduler
+
+  /** Whether the table has queued a step. */
+  get isLoading(): boolean {
+    return this.#scheduler.congested
   }
 
   get busy(): boolean {
@@ -264,9 +272,9 @@ describe('loading', () => {
     fixture.clockStepMs = 4
     fixture.open(ALL)
     let slices = 1
-    for (; fixture.busy; slices++) fixture.turn()
-    // A slice has three clock reads of 4 ms, with 128 routes each.
-    expect(slices).toBe(Math.floor(2_000 / (3 * 128)) + 1)
+    for (; fixture.isLoading; slices++) fixture.turn()
+    // A slice has three clock reads of 4 ms, with 128 routes each. In a queued slice, one of them is the scheduler's.
+    expect(slices).toBe(1 + Math.ceil((2_000 - 3 * 128) / (2 * 128)))
   })
 
   test('a split reloads nothing and loses nothing, even during loading', () => {
@@ -363,7 +371,7 @@ describe('loading', () => {
       fixture.store(onNode('load/new'))
       fixture.clockStepMs = 10
       fixture.open(descriptor('r1', undefined, undefined, 5))
-      while (fixture.busy) {
+      while (fixture.isLoading) {
         expect(fixture.nodes('load/1/x')).toEqual(['n1'])
         expect(fixture.table.ready()).toBe(false)
         fixture.turn()

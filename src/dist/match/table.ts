@@ -272,6 +272,7 @@ export class RouteTable implements RangeObserver<RouteChange> {
    * replicas, and then removes those of closed replicas.
    */
   #work(): void {
+    this.#options.scheduler.begin()
     while (this.#loading.length > 0) {
       if (!this.#loadSome(this.#loading[0]!)) return this.#schedule()
       this.#loading.shift()

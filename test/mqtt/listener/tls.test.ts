@@ -6,6 +6,7 @@ import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { type Clock, systemClock } from '../../../src/base/clock.ts'
 import type { TlsOptions } from '../../../src/mqtt/listener/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
+import { realScheduler } from '../../support/scheduler.ts'
 import { CURVES, groupsServed } from '../../support/tls-groups.ts'
 import { Authority, Client, dial, listenerContext, NO_TLS, open, temporaryDirectory, until } from './harness.ts'
 
@@ -207,13 +208,15 @@ describe('tls', () => {
   test.each([
     [7, 1],
     [16, 3],
-    [100, 4],
+    [100, 6],
   ])('simultaneous ClientHellos are spread over turns: after a turn of %i ms, %i start', async (turnMs, most) => {
     const clock = new ManualClock()
-    const { listener } = await open({ type: 'tls', tls: SERVER }, { clock })
     const given = vi.spyOn(Server.prototype, 'emit')
     onTestFinished(() => given.mockRestore())
     const begun = () => given.mock.calls.filter(([event]) => String(event) === 'connection').length
+    // Each handshake takes 2 ms.
+    const scheduler = realScheduler({ monotonic: () => clock.nowMs + 2 * begun() })
+    const { listener } = await open({ type: 'tls', tls: SERVER }, { clock, scheduler })
     const silent = Array.from({ length: 12 }, () => dial(listener))
     await until(() => listener.counters.handshaking === 12)
     expect(begun()).toBe(0)
