@@ -33,6 +33,7 @@ import { describeSpec, progressLine, resultText } from './report.ts'
 import { rulesCommand } from './rules/command.ts'
 import { runOnce } from './run.ts'
 import { scaleModelCommand } from './scale-model/command.ts'
+import { slowNodeCommand } from './slow-node/command.ts'
 import { streamsCommands } from './streams/commands.ts'
 import { workersCommand } from './workers.ts'
 
@@ -154,6 +155,7 @@ rangesCommands(program)
 clusterCommands(program)
 idleNodesCommand(program)
 consumersCommand(program)
+slowNodeCommand(program)
 fleetCommands(program)
 apiCommands(program)
 scrapeCommand(program)

@@ -54,6 +54,7 @@ export const PURE: readonly string[] = [
   'src/kv/raft/',
   'src/kv/range/',
   'src/kv/records/',
+  'src/kv/slow/',
   'src/kv/snapshot/',
   'src/tenant/quota/',
   'src/mqtt/codec/',

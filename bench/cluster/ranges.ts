@@ -53,7 +53,7 @@ export class Ranges {
       await this.#split('retain', `default/${topic}/`.replaceAll('/', '\x01'))
     }
     for (const service of SERVICES) {
-      for (const [i, { id }] of (await this.#of(service)).entries()) await this.#lead(id, nodes[i % nodes.length]!)
+      for (const [i, { id }] of (await this.#of(service)).entries()) await this.lead(id, nodes[i % nodes.length]!)
     }
   }
 
@@ -78,7 +78,8 @@ export class Ranges {
     })
   }
 
-  async #lead(id: string, node: string): Promise<void> {
+  /** Transfers a range's leadership to a node that votes in it. */
+  async lead(id: string, node: string): Promise<void> {
     await until(`${node} leads ${id}`, async () => {
       if ((await this.list()).find((range) => range.id === id)?.leader === node) return true
       await this.#post(`${id}/transfer`, { to: node }).catch(() => {})

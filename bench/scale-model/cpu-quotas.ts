@@ -12,9 +12,11 @@ export class CpuQuotas {
   readonly #parent = this.#isV1 ? join(V1_ROOT, ownV1Group()) : V2_ROOT
   /** The cgroup directory of each process. */
   readonly #groups = new Map<number, string>()
+  readonly #periodMicros: number
 
   /** Moves each process, with all its threads, into a new cgroup without a limit. */
-  constructor(pids: readonly number[]) {
+  constructor(pids: readonly number[], periodMicros = PERIOD_MICROS) {
+    this.#periodMicros = periodMicros
     process.on('exit', this.remove)
     try {
       for (const pid of pids) {
@@ -34,12 +36,12 @@ export class CpuQuotas {
 
   /** Limits each process to this many cores. Null removes the limit. */
   limit(cores: number | null): void {
-    const quota = cores === null ? null : Math.round(cores * PERIOD_MICROS)
+    const quota = cores === null ? null : Math.round(cores * this.#periodMicros)
     for (const group of this.#groups.values()) {
       if (this.#isV1) {
-        writeFileSync(join(group, 'cpu.cfs_period_us'), String(PERIOD_MICROS))
+        writeFileSync(join(group, 'cpu.cfs_period_us'), String(this.#periodMicros))
         writeFileSync(join(group, 'cpu.cfs_quota_us'), String(quota ?? -1))
-      } else writeFileSync(join(group, 'cpu.max'), `${quota ?? 'max'} ${PERIOD_MICROS}`)
+      } else writeFileSync(join(group, 'cpu.max'), `${quota ?? 'max'} ${this.#periodMicros}`)
     }
   }
 

@@ -84,6 +84,12 @@ export const SCHEMA = {
         sentence:
           'Refuse clients and publishes temporarily until the cluster has finished a `flockmq restore`, or `flockmq restore --cancel` has run. The node is ready meanwhile. Afterwards the key has no effect.',
       },
+      demoteWhenSlow: {
+        type: 'boolean',
+        default: true,
+        sentence:
+          'Give up the leaderships, and then the clients, while this node is much slower than its peers. Turn it off for a node that is far away or small on purpose.',
+      },
       stopSecondsMax: {
         type: 'integer',
         default: 10,

@@ -19,6 +19,12 @@ export function busyTime(): () => number {
   }
 }
 
+/** Returns the total CPU time of this process in ms. */
+export function cpuTimeMs(): number {
+  const { user, system } = process.cpuUsage()
+  return (user + system) / 1_000
+}
+
 /** Returns the time that this thread has spent on a core or waiting for one, or null if the system does not report it. */
 function runnableMs(): number | null {
   if (process.platform !== 'linux') return null

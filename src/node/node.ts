@@ -25,7 +25,8 @@ import { type MqttParts, MqttServer, NODE_REGISTRY_GATE } from '../mqtt/index.ts
 import type { Listener } from '../mqtt/listener/contract.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { brokerAccess } from './broker-access.ts'
-import { busyTime } from './busy-time.ts'
+import { busyTime, cpuTimeMs } from './busy-time.ts'
+import { cgroupCoresMax, readOrEmpty } from './cgroup.ts'
 import { waitForAdmission } from './cluster-admission.ts'
 import { ClusterNode, exitOnClusterRejection } from './cluster-node.ts'
 import type { ListenerInfo, NodeRun, ServingContext } from './contract.ts'
@@ -34,7 +35,7 @@ import { ClockFile } from './data-dir/clock-file.ts'
 import { StoredIncarnations } from './data-dir/incarnations.ts'
 import { SuccessionFile } from './data-dir/succession-file.ts'
 import { exitOnDiskFailure } from './engine.ts'
-import { connectionsBeside, openFilesMax, storeFilesWithin } from './fd-limit.ts'
+import { connectionsBeside, connectionsWithin, openFilesMax, storeFilesWithin } from './fd-limit.ts'
 import { hasStoredData } from './has-data.ts'
 import { LastCopy } from './mend/last-copy.ts'
 import { apiTokens, mqttOptions } from './options.ts'
@@ -51,6 +52,7 @@ import { followSplitPoints } from './split-points.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { backupFreshness } from './wiring/backup.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
+import { evictWhenSlow } from './wiring/maintenance.ts'
 import { followRegistry, openReplacement } from './wiring/members.ts'
 import { startMonitor } from './wiring/monitor.ts'
 import { serveNodeService } from './wiring/node-service.ts'
@@ -151,7 +153,11 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   const ranges = openRanges(assembly, cluster, {
     clock,
     filesMax: () => storeFilesWithin(filesMax, ownConnections()),
-    usage: () => ({ busyMs: busyMs(), connections: connections(), isOverloaded: isOverloaded() }),
+    usage: () => ({ busyMs: busyMs(), cpuMs: cpuTimeMs(), connections: connections(), isOverloaded: isOverloaded() }),
+    capacity: () => ({
+      cores: cgroupCoresMax(readOrEmpty),
+      connections: connectionsWithin(filesMax, config.mqtt.limits.connectionsMax, config.node.workers),
+    }),
   })
   // The services close the ranges, unless they fail to start.
   stops.push(async () => ranges.abandon())
@@ -268,6 +274,7 @@ async function serve(
     balancing: ranges.balanceController.progress(),
     damage: repair.status(),
     backup: backups.status(),
+    slowNodes: ranges.slowNodes.list(),
   })
   cluster.control.serving = true
   const rebalance = startRebalance(parts, health)
@@ -298,6 +305,7 @@ async function serve(
   stopApi = async () => api?.stop()
   if (api !== null) listeners.push({ name: 'api', type: 'http', address: api.address })
   cluster.announce(false)
+  evictWhenSlow(parts)
   rangeAdmin.decommissioner.start()
   replacement.start()
   stops.push(async () => {
@@ -382,7 +390,7 @@ async function createFirstUser({ config, context, ranges, clock }: NodeCore, sto
 function openRanges(
   { config, context, served: { engine, lossy }, repair }: Assembly,
   cluster: ClusterNode,
-  { clock, filesMax, usage }: Required<Pick<RangeNodeOptions, 'clock' | 'filesMax' | 'usage'>>,
+  { clock, filesMax, usage, capacity }: Required<Pick<RangeNodeOptions, 'clock' | 'filesMax' | 'usage' | 'capacity'>>,
 ): RangeNode {
   const { log } = context
   const fatal = (error: Error) => exitOnDiskFailure(error, context)
@@ -400,6 +408,8 @@ function openRanges(
     scrubIntervalMs: config.store.scrubIntervalMs,
     filesMax,
     usage,
+    capacity,
+    demoteWhenSlow: config.node.demoteWhenSlow,
     clusterName: config.cluster.name,
     banned: (error) => exitOnClusterRejection(error, context),
     replication: replicationOf(config),

@@ -15,7 +15,7 @@ import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
 import { BRIDGE_STATE_GATE, CONNECTORS_GATE, KIND_GATES } from '../connectors/manager/index.ts'
 import type { LeasePorts } from '../inbox/index.ts'
-import { CPU_BALANCING, LOAD_BALANCING, type Rules } from '../kv/balance/index.ts'
+import { CPU_BALANCING, isEnabled, LOAD_BALANCING, type Rules, SLOW_NODES } from '../kv/balance/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import type { RecordStore } from '../kv/client/record-store.ts'
@@ -31,6 +31,7 @@ import { Readiness } from '../kv/controller/readiness.ts'
 import { MetaRecordStore } from '../kv/controller/record-store.ts'
 import { type Replication, rulesOf } from '../kv/controller/rules.ts'
 import { SizeEstimator } from '../kv/controller/size-estimator.ts'
+import { type NodeCapacity, SlowNodes } from '../kv/controller/slow-nodes.ts'
 import { SPLIT_POINTS_GATE, SplitPoints } from '../kv/controller/split-points.ts'
 import { STOP_RESERVATIONS_GATE } from '../kv/controller/stop-reservations.ts'
 import { StoreReports } from '../kv/controller/store-reports.ts'
@@ -82,6 +83,9 @@ export interface RangeNodeOptions {
   filesMax?: () => number
   /** Returns how busy the node has been, for the balancers. */
   usage: () => NodeUsage
+  capacity: () => NodeCapacity
+  /** The value of `node.demoteWhenSlow`. */
+  demoteWhenSlow: boolean
   clock: ClusterClock
   random: Random
   log: Logger
@@ -114,6 +118,7 @@ export const FEATURES: readonly string[] = [
   RESTORE_GATE,
   MEMBER_PROFILES_GATE,
   BACKUP_TIMES_GATE,
+  SLOW_NODES,
   ...SERVICES.flatMap(({ gates = [] }) => gates),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */
@@ -133,6 +138,7 @@ export class RangeNode implements MetricSource {
   readonly balanceController: BalanceController
   readonly catalog: RangeCatalog
   readonly readiness: Readiness
+  readonly slowNodes: SlowNodes
   readonly metadata: MetadataCopy
   readonly timeline: TimelineKeeper
   /**
@@ -187,6 +193,8 @@ export class RangeNode implements MetricSource {
     })
     for (const name of KEY_SPACE_NAMES) this.#keySpaces.set(name, this.#createKeySpace(name, defer))
     this.catalog = this.#createCatalog()
+    this.slowNodes = this.#createSlowNodes()
+    peers.clocks.skipWhile((member) => this.slowNodes.isWithdrawn(member))
     this.readiness = this.#createReadiness(this.catalog)
     this.balanceController = this.#createBalanceController(this.catalog)
     this.#metaBootstrap = this.#createMetaBootstrap()
@@ -195,6 +203,11 @@ export class RangeNode implements MetricSource {
 
   isOpen(gate: string): boolean {
     return this.meta.state.isOpen(gate)
+  }
+
+  /** Whether a member has no clients because it is slow. Nothing that clients do elsewhere may wait for it. */
+  isWithdrawn(member: string): boolean {
+    return this.slowNodes.isWithdrawn(member)
   }
 
   keySpace(name: KeySpaceName): KeySpace {
@@ -214,6 +227,7 @@ export class RangeNode implements MetricSource {
     this.#options.engine.useGates?.((gate) => this.isOpen(gate))
     this.balanceController.start()
     this.readiness.start()
+    this.slowNodes.start()
     this.#metaBootstrap.start()
   }
 
@@ -335,6 +349,7 @@ export class RangeNode implements MetricSource {
   collect(sink: MetricSink): void {
     this.store.collect(sink)
     this.readiness.collect(sink)
+    this.slowNodes.collect(sink)
     const { refused, malformed } = this.#links
     sink.counter(
       'flockmq_store_packets_refused_total',
@@ -381,6 +396,7 @@ export class RangeNode implements MetricSource {
     this.timeline.stop()
     this.balanceController.stop()
     this.readiness.stop()
+    this.slowNodes.stop()
     this.#sizes.stop()
     this.storeReports.stop()
     this.splitPoints.stop()
@@ -392,6 +408,7 @@ export class RangeNode implements MetricSource {
     this.timeline.stop()
     this.balanceController.stop()
     this.readiness.stop()
+    this.slowNodes.stop()
     this.matchLeases.stop()
     this.store.abandon()
   }
@@ -494,6 +511,25 @@ export class RangeNode implements MetricSource {
     })
   }
 
+  #createSlowNodes(): SlowNodes {
+    const { cluster, usage, capacity, demoteWhenSlow, clock, log } = this.#options
+    return new SlowNodes({
+      underlay: cluster.underlay,
+      keys: cluster.overlay.keys,
+      clocks: cluster.peers.clocks,
+      usage,
+      capacity,
+      takeSyncMs: () => this.store.takeShortestSyncMs(),
+      failedLinks: () => this.readiness.failedLinks(),
+      isServing: () => !this.balanceController.draining && this.readiness.health().ready,
+      isEnabled: () => this.isOpen(SLOW_NODES) && isEnabled(this.rules(), 'slow-nodes'),
+      isDemotable: demoteWhenSlow,
+      withdrawalChanged: (isWithdrawn) => this.matchLeases.setRenewing(!isWithdrawn),
+      clock,
+      log,
+    })
+  }
+
   #createReadiness(catalog: RangeCatalog): Readiness {
     const { cluster, clock, log } = this.#options
     const { underlay, peers } = cluster
@@ -505,6 +541,7 @@ export class RangeNode implements MetricSource {
       store: this.store,
       storeReports: this.storeReports,
       catalog,
+      slowNodes: this.slowNodes,
       meta: () => this.meta.state,
       metadata: this.metadata,
       clock,
@@ -522,6 +559,7 @@ export class RangeNode implements MetricSource {
       clock,
       log,
       hasClockSkew: (host) => peers.clocks.apart.has(host),
+      slowStores: () => this.slowNodes.list().map(({ id }) => id),
       leaderless: () => catalog.leaderless(),
       suppliedSplits: () => (this.isOpen(SPLIT_POINTS_GATE) ? this.splitPoints.union() : undefined),
       isLinked: (host) => peers.linkState(host, 'raft') === 'open',

@@ -162,7 +162,9 @@ export interface RangeLayer extends MetricSource, ServiceRanges {
    */
   matchLeases: MatchLeases
   /** Determines whether this node is ready, from the state of the cluster. */
-  readiness: Pick<Readiness, 'require' | 'health'>
+  readiness: Pick<Readiness, 'require' | 'health'> & Partial<Pick<Readiness, 'hasFailedLink'>>
+  /** Whether a member has no clients because it is slow. By default, none is. */
+  isWithdrawn?(member: string): boolean
   metadata: MqttParts['metadata']
   close(): Promise<void>
   /** Stops serving the ranges that are already open, without further disk writes. Used when node startup fails. */
@@ -205,7 +207,9 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
     others: { peers, led: () => ranges.led('inbox') },
     isOpen: (gate) => ranges.isOpen(gate),
   })
-  const retain = createRetain({ clock, others, serve })
+  const isSkipped = (member: string): boolean =>
+    ranges.isWithdrawn?.(member) === true || ranges.readiness.hasFailedLink?.(member) === true
+  const retain = createRetain({ clock, others: { peers, watchAlive: others.watchAlive, isSkipped }, serve })
   const { settings, events, reservedTopics } = plugins
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
   const barriers = new Barriers()
@@ -403,12 +407,13 @@ function connectMqttServers(
     events: plugins.events,
     lease: inbox.lease,
   })
+  const isAwaited = (member: string): boolean => ranges.isWithdrawn?.(member) !== true
   const clients = hasClients
     ? new ClientRegistryDriver({
         peers,
         incarnation: run,
         clock,
-        isOwner: ownsClientIds,
+        isOwner: (member) => ownsClientIds(member) && isAwaited(member),
         whenFlushed: (done) => inbox.whenSent(() => deliveries.whenFlushed(done)),
       })
     : null
@@ -431,7 +436,10 @@ function connectMqttServers(
     known = alive
     plugins.quotas?.setOthers([...alive])
   })
-  const userConnections = new UserConnections({ peers, nodes: () => (inbox.acceptsQueueLimits ? known : []) })
+  const userConnections = new UserConnections({
+    peers,
+    nodes: () => (inbox.acceptsQueueLimits ? [...known].filter(isAwaited) : []),
+  })
   return {
     routing: { others: deliveries, receipts: deliveries.receipts },
     registries: { clients, userConnections },

@@ -25,6 +25,8 @@ export interface OtherNodes {
    * Returns a function that stops the calls.
    */
   watchAlive(listener: (nodes: readonly string[]) => void): () => void
+  /** Whether a subscription need not wait for a node, because it has no clients or cannot reach this one. */
+  isSkipped?(node: string): boolean
 }
 
 /**
@@ -34,6 +36,7 @@ export interface OtherNodes {
  */
 export class RemoteWriteBarrier {
   readonly #peers: Peers
+  readonly #isSkipped: (node: string) => boolean
   #nodes: readonly string[] = []
   /**
    * For each tenant, the next request to the other nodes to finish writing its retained messages. All subscriptions that
@@ -41,8 +44,9 @@ export class RemoteWriteBarrier {
    */
   readonly #requests = new Map<TenantId, Promise<unknown>>()
 
-  constructor({ peers, watchAlive }: OtherNodes, here: PendingWrites) {
+  constructor({ peers, watchAlive, isSkipped = () => false }: OtherNodes, here: PendingWrites) {
     this.#peers = peers
+    this.#isSkipped = isSkipped
     watchAlive((nodes) => {
       this.#nodes = nodes.filter((node) => node !== peers.node)
     })
@@ -75,7 +79,7 @@ export class RemoteWriteBarrier {
   #request(node: NodeId, tenant: TenantId): Promise<void> {
     // A new subscription normally waits for other nodes to finish storing retained messages, so that it misses none
     // that they just forwarded here. Skip an unreachable node, because it cannot forward any.
-    if (this.#peers.linkState(node, STORED.kind) === 'waiting') return Promise.resolve()
+    if (this.#peers.linkState(node, STORED.kind) === 'waiting' || this.#isSkipped(node)) return Promise.resolve()
     return new Promise((resolve) => {
       this.#peers.request(node, STORED, Buffer.from(tenant), { deadlineMs: WAIT_MS }, () => resolve())
     })

@@ -196,6 +196,9 @@ export type LinkState =
    */
   | 'refused'
 
+/** @param idleMs the part of the round trip in which this node's event loop had nothing to do */
+export type RoundTripListener = (node: NodeId, ms: number, idleMs: number) => void
+
 /** The clock differences between this node and its peers. */
 export interface PeerClocks {
   /**
@@ -215,6 +218,13 @@ export interface PeerClocks {
    * most 200 ms. Returns null if there is no node to wait for.
    */
   propagate(): Promise<void> | null
+  /** Sets the nodes that {@link propagate} does not wait for. */
+  skipWhile(isSkipped: (node: NodeId) => boolean): void
+  /**
+   * Calls `listener` with the round trips of the clock synchronization: one per second and node, and up to five while
+   * {@link propagate} is being called. There can be only one listener. Returns a function that removes it.
+   */
+  watchRoundTrips(listener: RoundTripListener): () => void
   /**
    * Calls `listener` when this node starts or stops refusing a peer's links because of clock skew. Returns a function
    * that unsubscribes.

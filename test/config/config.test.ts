@@ -51,6 +51,7 @@ test('without any input, every option has its default', () => {
     workers: 1,
     workerPortsFrom: null,
     awaitRestore: false,
+    demoteWhenSlow: true,
   })
   expect(config.cluster).toEqual({
     name: 'flockmq',

@@ -13,8 +13,11 @@ export type Phase = (typeof PHASES)[number]
  * accepts one connection per turn.
  */
 export class EventLoop {
-  /** The total CPU time spent, in ms. */
+  /** The total time for which the loop has had work, and the CPU time that it got meanwhile, in ms. */
   busyMs = 0
+  cpuMs = 0
+  /** The share of its core that the process gets. Below 1, all work takes that much longer. */
+  cores = 1
   readonly #world: World
   readonly #queues = PHASES.map(() => new Fifo<() => void>())
   #phase = PHASES.length - 1
@@ -42,8 +45,9 @@ export class EventLoop {
 
   /** Charges CPU time to the running callback. Whatever it sends afterwards leaves that much later. */
   spend(ms: number): void {
-    this.busyMs += ms
-    this.#busyUntilMs = this.nowMs() + ms
+    this.cpuMs += ms
+    this.busyMs += ms / this.cores
+    this.#busyUntilMs = this.nowMs() + ms / this.cores
     this.#world.runAhead(this.#busyUntilMs)
   }
 

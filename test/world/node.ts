@@ -1,3 +1,4 @@
+import { Eviction } from '../../src/admin/maintenance/eviction.ts'
 import { followRecords } from '../../src/admin/tenants/records.ts'
 import { GuardedAuth } from '../../src/auth/index.ts'
 import { NoAuth } from '../../src/auth/none.ts'
@@ -38,6 +39,8 @@ const SEED_LOOKUP_MS = 2
 const HANG_MS = 5_000
 /** The default of `node.stopSecondsMax`. */
 export const STOP_SECONDS_MAX = 10
+/** The default of `mqtt.rebalance.perSecond`. */
+const EVICTIONS_PER_SECOND = 50
 const LINKS_LOOK_MS = 10
 
 export type Storage = Pick<RangeNodeOptions, 'engine' | 'lossy' | 'repair' | 'scrubIntervalMs'>
@@ -56,6 +59,10 @@ export class Machine {
   hostId: NodeId
   /** Takes effect at the next start. */
   zone: string | null = null
+  /** Takes effect at the next start. */
+  demoteWhenSlow = true
+  /** The CPU quota that the node can read. What it really gets is `EventLoop.cores`. */
+  quotaCores = Number.POSITIVE_INFINITY
   gossipState = NO_GOSSIP_STATE
   /** The node's incarnation counter: see `StoredIncarnations`. */
   lives = 0
@@ -204,9 +211,12 @@ export class Node {
       // The balancers start before the MQTT server exists.
       usage: () => ({
         busyMs: process.loop?.busyMs ?? 0,
+        cpuMs: process.loop?.cpuMs ?? 0,
         connections: this.mqtt?.connections ?? 0,
         isOverloaded: (this.mqtt?.health().length ?? 0) > 0,
       }),
+      capacity: () => ({ cores: machine.quotaCores, connections: MQTT_OPTIONS.connectionsMax }),
+      demoteWhenSlow: machine.demoteWhenSlow,
       clock,
       random,
       log,
@@ -268,6 +278,16 @@ export class Node {
       MQTT_OPTIONS,
     )
     void this.mqtt.start()
+    this.ranges.slowNodes.evictWith(
+      new Eviction({
+        redirector: this.mqtt.redirector,
+        connections: () => this.mqtt.connections,
+        references: () => [],
+        announce: () => {},
+        isDraining: () => this.ranges.balanceController.draining,
+        perSecond: EVICTIONS_PER_SECOND,
+      }),
+    )
   }
 
   get ready(): boolean {

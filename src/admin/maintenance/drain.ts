@@ -35,6 +35,8 @@ export interface DrainOptions {
   /** Disconnects and redirects this node's MQTT clients. Null if this node serves no MQTT clients. */
   redirector: RedirectControl | null
   connections(): number
+  /** Whether the node refuses clients because it is slow. It then keeps doing so when a drain is cancelled. */
+  isEvicting?(): boolean
   quorumAtRisk?(): string[]
   /** Advertises to the other nodes whether this node is draining. */
   announce(draining: boolean): void
@@ -97,12 +99,15 @@ export class Drain {
 
   /** Starts, cancels or reads the drain of this node. */
   updateLocal(order: DrainAction): DrainStatus {
-    const { balanceController, redirector, connections, quorumAtRisk, announce, log } = this.#options
+    const { balanceController, redirector, connections, isEvicting, quorumAtRisk, announce, log } = this.#options
     if (order === null && balanceController.draining) {
       balanceController.endDrain()
-      redirector?.reopen()
-      announce(false)
-      log.info({}, 'Drain cancelled: accepting clients again')
+      if (isEvicting?.()) log.info({}, 'Drain cancelled: still refusing clients, because this node is slow')
+      else {
+        redirector?.reopen()
+        announce(false)
+        log.info({}, 'Drain cancelled: accepting clients again')
+      }
     } else if (order !== undefined && order !== null) {
       const parsed = this.#parseOrder(order)
       void balanceController.drain(HAND_OVER_MS_MAX)

@@ -24,6 +24,8 @@ export interface NodeCondition {
   health: { ready: boolean; reasons: readonly { part: string; message: string }[] } | null
   /** The ids of the nodes that this node cannot reach, or null if that is unknown. */
   unreachable: readonly string[] | null
+  /** Why the node is demoted, if it is. */
+  slow?: { cause: string; message: string } | null
 }
 
 /** Maximum number of node names that are listed in the one-sentence summary of the cluster's health. */
@@ -34,10 +36,12 @@ const NAMED_MAX = 4
  * cluster can survive, as computed by the node that handles the request.
  */
 export function clusterHealth(nodes: readonly NodeCondition[], tolerance: FailureTolerance): ClusterHealth {
-  const up = nodes.filter(({ health }) => health !== null)
-  const down = nodes.filter(({ health }) => health === null)
+  // A slow node may respond late and lose its links. That is neither a failure nor a partition.
+  const slow = nodes.filter((node) => node.slow && node.slow.cause !== 'link')
+  const up = nodes.filter((node) => node.health !== null || slow.includes(node))
+  const down = nodes.filter((node) => !up.includes(node))
   const failed = down.filter(({ stopped }) => !stopped)
-  const cut = brokenLinkOf(nodes)
+  const cut = brokenLinkOf(nodes.filter((node) => !slow.includes(node)))
   const isMinority = failed.length > 0 && up.length <= failed.length
   const lost = tolerance.rangesWithoutQuorum
   const summary = (level: ClusterHealth['level'], sentence: string): ClusterHealth => ({
@@ -58,6 +62,7 @@ export function clusterHealth(nodes: readonly NodeCondition[], tolerance: Failur
   const count = `${up.length} of ${nodes.length} nodes ${up.length === 1 ? 'is' : 'are'} up`
   if (failed.length > 0) return summary('degraded', `${count}: ${subjectOf(failed)} unreachable`)
   if (down.length > 0) return summary('degraded', `${count}: ${subjectOf(down)} stopped`)
+  if (slow.length > 0) return summary('degraded', slow[0]!.slow!.message)
 
   const leaving = up.filter(({ decommissioning }) => decommissioning)
   const draining = up.filter((node) => node.draining && !node.decommissioning)

@@ -6,6 +6,7 @@ import type { Member, MemberList } from '../../cluster/member-list.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
 import type { BalancingProgress } from '../../kv/balance/index.ts'
 import type { FailureTolerance } from '../../kv/controller/availability.ts'
+import type { SlowNode } from '../../kv/controller/slow-nodes.ts'
 import type { MonitorRpc, Vitals } from '../../rpc/generated/monitor.ts'
 import type { SilentNode } from '../../rpc/generated/node.ts'
 import type { ServiceClient } from '../../rpc/index.ts'
@@ -24,6 +25,7 @@ export interface MonitorOptions {
   stores(): StoreInfo[]
   /** Returns the size of the disk that holds a node's data directory, or null if it is not reported. */
   diskBytes(node: NodeId): number | null
+  slowNodes(): SlowNode[]
   tolerance(): FailureTolerance
   balancing(): BalancingProgress
   clock: Clock
@@ -35,6 +37,7 @@ export interface NodeOverview extends NodeCondition, Pick<Member, 'address' | 's
   /** Why the node did not respond, or null if it did. */
   error: string | null
   damage: DamageStatus | null
+  slow: SlowNode | null
   connections: number | null
   /**
    * The statistics that the node reports about itself. Null if it did not respond, or if its release does not report
@@ -122,6 +125,7 @@ export class Monitor {
       error: null,
       health: null,
       damage: typeof status === 'string' ? null : (status.damage ?? null),
+      slow: this.#options.slowNodes().find((slow) => slow.id === id) ?? null,
       connections: null,
       unreachable: null,
       vitals: null,

@@ -21,6 +21,7 @@ export function statusToProto(status: NodeStatus): proto.NodeStatus {
     balancing,
     damage: status.damage ?? null,
     backup: status.backup ?? null,
+    slowNodes: status.slowNodes ?? [],
   }
 }
 
@@ -38,6 +39,7 @@ export function statusFromProto(status: proto.NodeStatus): NodeStatus {
     balancing: balancing === null ? undefined : { ...balancing, pending: [...balancing.pending] },
     damage: status.damage ?? undefined,
     backup: status.backup ?? undefined,
+    slowNodes: [...status.slowNodes],
   }
 }
 

@@ -8,8 +8,7 @@ import {
   type ClusterState,
   canonicalRuleText,
   isEnabled,
-  LOAD_BALANCING,
-  LOAD_RULES,
+  RULE_GATES,
   type Rules,
   type RuleText,
   textsFrom,
@@ -149,10 +148,11 @@ export class BalancerAdmin {
     }
     const value = canonicalRuleText(name, text)
     const { replication, state } = this.#options
-    if (LOAD_RULES.includes(name) && !state().isOpen(LOAD_BALANCING)) {
+    const gate = RULE_GATES.get(name)
+    if (gate !== undefined && !state().isOpen(gate)) {
       throw new BrokerError(
         'CONFLICT',
-        `Cannot set rule "${name}" until the feature ${LOAD_BALANCING} is enabled: see \`flockmq gates\``,
+        `Cannot set rule "${name}" until the feature ${gate} is enabled: see \`flockmq gates\``,
       )
     }
     const others = textsOf(state()).filter(([other]) => other !== name)

@@ -38,6 +38,13 @@ const DAMAGE = object({
   summary: TEXT,
   findings: list(object({ at: TEXT, kind: TEXT, detail: TEXT }), 'The latest 20 findings, oldest first.'),
 })
+const SLOW_NODE = object({
+  id: TEXT,
+  name: TEXT,
+  cause: field('string', '`cpu`, `network`, `disk` or `link`.'),
+  stage: field('string', '`demoted`, `evicting`, `withdrawn` or `returning`. It refuses clients in all but the first.'),
+  message: field('string', 'The measurements and their consequence, for an operator to read.'),
+})
 const BALANCING = object({
   finished: field(
     'boolean',
@@ -58,7 +65,13 @@ export const STATUS = partial(
     listeners: list(object({ name: TEXT, type: TEXT, address: TEXT })),
     health: partial({ ready: FLAG, reasons: REASONS }, { degraded: FLAG, draining: FLAG }),
   },
-  { tolerance: TOLERANCE, balancing: BALANCING, damage: DAMAGE, backup: BACKUP_STATUS },
+  {
+    tolerance: TOLERANCE,
+    balancing: BALANCING,
+    damage: DAMAGE,
+    backup: BACKUP_STATUS,
+    slowNodes: list(SLOW_NODE, 'The nodes of the cluster that are demoted.'),
+  },
 )
 
 const NODE = {
@@ -128,6 +141,7 @@ export const OVERVIEW = object({
       error: orNull('string', 'Why the node did not respond, or null if it did.'),
       health: nullable(object({ ready: FLAG, reasons: REASONS }), 'null if the node did not respond.'),
       damage: nullable(DAMAGE, 'null unless the node reports damage to its data directory, repaired or not.'),
+      slow: nullable(SLOW_NODE, 'null unless the node is demoted. It is known even if the node did not respond.'),
       connections: orNull('integer', 'null if the node did not respond.'),
       unreachable: nullable(TEXTS, 'The ids of the nodes that this node cannot reach, or null if unknown.'),
       vitals: nullable(

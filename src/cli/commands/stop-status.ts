@@ -87,7 +87,7 @@ function formatStatus({ pid, api, ready, degraded, reasons, details, detailsErro
 
 /** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */
 export function formatDetails(reasons: Health['reasons'], details: Partial<NodeStatus>): string {
-  const { cluster, tolerance, balancing, damage, listeners = [] } = details
+  const { cluster, tolerance, balancing, damage, slowNodes = [], listeners = [] } = details
   const lines = reasons.map(({ part, message }) => `  ${part}: ${message}`)
   if (cluster !== undefined) {
     const { name, id, members, alive, stopped = 0 } = cluster
@@ -96,6 +96,10 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
   }
   if (tolerance !== undefined && cluster?.id !== null) lines.push(`  tolerates  ${formatTolerance(tolerance)}`)
   if (tolerance?.zones !== undefined && cluster?.id !== null) lines.push(`             ${formatZones(tolerance.zones)}`)
+  for (const { message } of slowNodes) {
+    if (!reasons.some((reason) => reason.message === message))
+      lines.push(`  demoted    ${formatLine(message).trimEnd()}`)
+  }
   if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
   if (details.backup !== undefined && cluster?.id !== null) lines.push(`  backup     ${formatBackup(details.backup)}`)
   if (damage !== undefined) {

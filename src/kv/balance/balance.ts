@@ -1,6 +1,6 @@
 import { ClusterView } from './cluster-view.ts'
 import type { BalancerName, ClusterState, Proposal, RangeView } from './contract.ts'
-import { drainStep, leaderStep } from './leader-balancer.ts'
+import { drainStep, leaderStep, slowLeaderStep } from './leader-balancer.ts'
 import { copysetStep, leaderLoadStep, loadSplitStep, reliefSplitStep } from './load-balancer.ts'
 import { rightNeighbours } from './neighbours.ts'
 import { membershipStep, responsibleBalancer, type Step } from './replica-balancer.ts'
@@ -40,7 +40,7 @@ export function balance(state: ClusterState, nowMs: number, rules: Rules): Propo
     if (!isEnabled(rules, balancer.name)) continue
     const free = ranges.filter((range) => !taken.has(range.descriptor.id))
     for (const proposal of balancer.propose(view, free)) {
-      if (balancer.name !== 'drain' && ++count > rules.proposalsMax) break
+      if (!UNLIMITED.includes(balancer.name) && ++count > rules.proposalsMax) break
       taken.add(proposal.range)
       plan.push(proposal)
     }
@@ -103,8 +103,12 @@ const merge: Balancer = {
   },
 }
 
+/** These balancers only transfer leaderships that clients wait for, so `proposalsMax` does not apply to them. */
+const UNLIMITED: readonly BalancerName[] = ['drain', 'slow-nodes']
+
 const REQUIRED: readonly Balancer[] = [
   balancer('drain', drainStep),
+  balancer('slow-nodes', slowLeaderStep),
   membership('replacement'),
   membership('decommission'),
   membership('replica-count'),

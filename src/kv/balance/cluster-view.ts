@@ -164,11 +164,16 @@ export class ClusterView implements MergeView {
     return store.freeBytes >= (store.diskBytes === 0 ? freeBytesMin : Math.min(freeBytesMin, 0.4 * store.diskBytes))
   }
 
-  /** Returns the ids, sorted, of the stores on which the balancer may place voters for the ranges of `service`. */
+  /** True if the store is usable and not slow. Only such a store gets leaderships, and replicas for balance. */
+  preferred(id: string): boolean {
+    return this.usable(id) && this.#stores.get(id)!.slow !== true
+  }
+
+  /** Returns the ids, sorted, of the stores to which the balancer may move voters for the ranges of `service`. */
   targets(service: string): readonly string[] {
     let targets = this.#targets.get(service)
     if (targets === undefined) {
-      const able = this.stores.filter(({ id, roles }) => roles.includes(service) && this.usable(id))
+      const able = this.stores.filter(({ id, roles }) => roles.includes(service) && this.preferred(id))
       this.#targets.set(service, (targets = able.map(({ id }) => id)))
     }
     return targets

@@ -50,6 +50,11 @@ export interface StoreView {
   /** The node has reserved a stop, which was checked against its present votes. It therefore gets no new ones. */
   mayStop?: boolean
   /**
+   * The node is much slower than its peers, or reaches fewer of the nodes that serve clients. It keeps its replicas and
+   * gets those that a range needs, but leads only if no other voter can.
+   */
+  slow?: boolean
+  /**
    * The node's roles. `mqtt` means that it accepts clients. Any other role names a storage service, and lets the node
    * hold voting replicas of that service's ranges.
    */
@@ -142,6 +147,7 @@ export interface Proposal {
  */
 export const BALANCERS = [
   'drain',
+  'slow-nodes',
   'replacement',
   'decommission',
   'replica-count',

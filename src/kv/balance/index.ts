@@ -10,9 +10,10 @@ export {
   checkRules,
   isEnabled,
   LOAD_BALANCING,
-  LOAD_RULES,
+  RULE_GATES,
   RULES,
   type Rules,
   SERVICE_RULES,
   type ServiceRules,
+  SLOW_NODES,
 } from './rules.ts'

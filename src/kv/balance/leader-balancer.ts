@@ -12,7 +12,7 @@ export function drainStep(view: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore
   const store = leader === null ? undefined : view.store(leader)
   if (leader === null || store === undefined || !view.ready(range) || !view.mustShedLeaders(store)) return null
-  const successor = leaderSuccessorOf(view, range)
+  const successor = leaderSuccessorOf(view, range) ?? leaderSuccessorOf(view, range, (id) => view.usable(id))
   if (successor === null) return null
   view.moveLeader(range, successor)
   const why = store.decommissioning
@@ -23,6 +23,19 @@ export function drainStep(view: ClusterView, range: RangeView): Step | null {
   return {
     action: { type: 'transfer', to: successor },
     reason: `${leader} ${why}: transferring leadership to ${successor}`,
+  }
+}
+
+/** Plans a transfer of the range's leadership if the leader's node is slow, and another voter's is not. */
+export function slowLeaderStep(view: ClusterView, range: RangeView): Step | null {
+  const leader = range.leaderStore
+  if (leader === null || view.store(leader)?.slow !== true || !view.ready(range)) return null
+  const successor = leaderSuccessorOf(view, range)
+  if (successor === null) return null
+  view.moveLeader(range, successor)
+  return {
+    action: { type: 'transfer', to: successor },
+    reason: `${leader} is slow or has a failed link: transferring leadership to ${successor}`,
   }
 }
 
@@ -64,10 +77,14 @@ function lighterLeaderStep(view: ClusterView, range: RangeView, to: string): Ste
  * Picks the range's next leader among its caught-up followers, or returns null if none qualifies. It prefers the store
  * with the least work if the range is busy, and then the store that leads the fewest ranges, and then the one with the fewest voters.
  */
-export function leaderSuccessorOf(view: ClusterView, range: RangeView): string | null {
+export function leaderSuccessorOf(
+  view: ClusterView,
+  range: RangeView,
+  mayLead: (id: string) => boolean = (id) => view.preferred(id),
+): string | null {
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter').filter(
-    (id) => id !== range.leaderStore && view.usable(id) && view.caughtUp(range, id),
+    (id) => id !== range.leaderStore && mayLead(id) && view.caughtUp(range, id),
   )
   const load = (id: string) => (view.weight(range) > 0 ? view.work(id) : 0)
   return (

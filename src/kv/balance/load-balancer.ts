@@ -65,7 +65,7 @@ function isOnlyLeaderSaturated(view: ClusterView, range: RangeView): boolean {
   const { leaderStore } = range
   if (leaderStore === null || view.cpuPercent(leaderStore) < SATURATED_PERCENT) return false
   const followers = storesOf(range, 'voter').filter((id) => id !== leaderStore)
-  return followers.length > 0 && followers.every((id) => view.usable(id) && view.cpuPercent(id) <= SPARE_PERCENT)
+  return followers.length > 0 && followers.every((id) => view.preferred(id) && view.cpuPercent(id) <= SPARE_PERCENT)
 }
 
 /** Plans to split a range if that relieves a node which is short of CPU. Every split makes the batches smaller. */
@@ -85,7 +85,7 @@ function unevenShare(view: ClusterView, range: RangeView): string | null {
   if (view.targets(service).length <= voters.length || view.weight(range) <= mean * UNEVEN_SHARE) return null
   const share = `this range has ${view.weight(range)} writes per second, and the average node applies ${Math.round(mean)}`
   if (view.rules.spreadsWithoutPressure) return share
-  const short = voters.find((id) => view.cpuPercent(id) >= SHORT_PERCENT)
+  const short = voters.find((id) => view.cpuPercent(id) >= SHORT_PERCENT && view.store(id)!.slow !== true)
   return short === undefined ? null : `${short} is short of CPU (${view.cpuPercent(short)} % busy): ${share}`
 }
 

@@ -87,7 +87,7 @@ function exchangeVoters(
   const keepsLeader = view.weight(range) > 0 && target.length > 1 && !target.some((id) => now.includes(id))
   const goal = keepsLeader ? [leader, ...target.slice(1)] : target
   if (!goal.includes(leader)) {
-    const successor = goal.find((id) => now.includes(id) && view.usable(id) && view.caughtUp(range, id))
+    const successor = goal.find((id) => now.includes(id) && view.preferred(id) && view.caughtUp(range, id))
     const reason = `${leader} is about to lose its replica: transferring leadership to ${successor}`
     if (successor !== undefined) return { action: { type: 'transfer', to: successor }, reason }
   }

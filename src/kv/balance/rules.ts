@@ -15,11 +15,15 @@ export const LOAD_BALANCING = 'load-balancing'
  */
 export const CPU_BALANCING = 'cpu-balancing'
 
-/**
- * The names of the balancing rules that older nodes cannot parse. They can be set only once all nodes support the
- * feature {@link LOAD_BALANCING}.
- */
-export const LOAD_RULES: readonly string[] = ['spreadLoad', 'loadCoolDownMs']
+/** Feature gate for demoting slow nodes. Older nodes would move the leaders back, and cannot parse the off switch. */
+export const SLOW_NODES = 'slow-nodes'
+
+/** The rules that older nodes cannot parse, each with the feature gate that must be open before it can be set. */
+export const RULE_GATES: ReadonlyMap<string, string> = new Map([
+  ['spreadLoad', LOAD_BALANCING],
+  ['loadCoolDownMs', LOAD_BALANCING],
+  ['enabled.slow-nodes', SLOW_NODES],
+])
 
 /** The targets and limits of the balancers. They are stored in the cluster's metadata range. */
 export interface Rules {
@@ -64,7 +68,7 @@ export interface Rules {
   copiesPerStoreMax: number
   /**
    * Maximum number of range changes that the balancers propose in one round, across all stores. Proposals of the
-   * `drain` balancer do not count.
+   * balancers `drain` and `slow-nodes` do not count.
    */
   proposalsMax: number
   /** A replica that lags by at most this many entries counts as caught up. Each 16 KiB counts as at least one entry. */

@@ -83,7 +83,7 @@ export function swapStep(view: ClusterView, range: RangeView, from: string, to: 
   const rest = voters.filter((id) => id !== from)
   if (from === range.leaderStore) {
     const successor = least(
-      rest.filter((id) => view.usable(id) && view.caughtUp(range, id)),
+      rest.filter((id) => view.preferred(id) && view.caughtUp(range, id)),
       (id) => [view.leaders.of(id, service)],
     )
     if (successor !== undefined) return { reason, action: { type: 'transfer', to: successor } }

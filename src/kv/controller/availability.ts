@@ -19,6 +19,8 @@ export interface NodeView {
   blocked: boolean
   /** The node's disk is nearly full or hangs, so writes that need space fail or may have to wait. */
   diskFull: boolean
+  /** The node gets so little CPU time that its links may time out. */
+  shortOfCpu?: boolean
   /** The live nodes that this node cannot connect to. */
   failedLinks: ReadonlySet<string>
   /** The ids of the ranges whose replica on this node has halted after an error. */
@@ -145,8 +147,12 @@ export class Availability {
     const cut = [...this.#view.nodes.values()].filter((node) => node.up && !isConnected(this.#self, node))
     if (cut.length > 0) {
       const names = this.#list(cut.map(({ id }) => id))
-      const message = `RPC links with ${names} are down while gossip works: check the RPC port and the rpc.tls certificates`
-      reasons.push({ part: 'rpc', message })
+      const starved = (this.#self.shortOfCpu ? [this.#self] : cut).filter(({ shortOfCpu }) => shortOfCpu)
+      const hint =
+        starved.length > 0
+          ? `too little CPU time on ${this.#list(starved.map(({ id }) => id))}`
+          : 'check the RPC port and the rpc.tls certificates'
+      reasons.push({ part: 'rpc', message: `RPC links with ${names} are down while gossip works: ${hint}` })
     }
     const ranges = this.#ranges.flatMap((range) => {
       const message = this.#problemOf(range)

@@ -42,6 +42,8 @@ export interface BalanceControllerOptions {
   hasClockSkew(host: NodeId): boolean
   /** True if the Raft link to the node is open. */
   isLinked(host: NodeId): boolean
+  /** Returns the nodes that should lead no ranges because they are slow. */
+  slowStores(): string[]
   leaderless(): Leaderless
   suppliedSplits(): ClusterState['supplied']
   rules(): Rules
@@ -187,6 +189,8 @@ export class BalanceController {
       .map((host) => this.#storeView(host))
     const reserved = reservedNodes(this.#options.meta(), clock.now())
     for (const store of stores) if (reserved.includes(store.id)) store.mayStop = true
+    const slow = this.#options.slowStores()
+    for (const store of stores) if (slow.includes(store.id)) store.slow = true
     const known = new Set<string>(hosts.map(({ record }) => record.id))
     const live = new Set(stores.filter(({ alive }) => alive).map(({ id }) => id))
     const { mergeCoolDownMs } = this.#options.rules()
@@ -209,7 +213,10 @@ export class BalanceController {
   }
 
   #transferTargetOf(range: RangeStats): string | null {
-    return transferTargetOf(range, (store) => this.#options.storeReports.store(store as NodeId)?.draining === true)
+    const isDraining = (store: string): boolean => this.#options.storeReports.store(store as NodeId)?.draining === true
+    const slow = this.#options.slowStores()
+    const preferred = transferTargetOf(range, (store) => isDraining(store) || slow.includes(store))
+    return preferred ?? transferTargetOf(range, isDraining)
   }
 
   /**
@@ -286,7 +293,7 @@ export class BalanceController {
     const nowMs = clock.monotonic()
     for (const [range, sinceMs] of this.#acting) if (nowMs - sinceMs > ACTION_MS_MAX) this.#acting.delete(range)
     this.#publishStore()
-    const common = [this.#membership(), this.#actionsEnded, this.#acting.size]
+    const common = [this.#membership(), this.#options.slowStores().join(), this.#actionsEnded, this.#acting.size]
     // Nearly every change of a replica writes to the disk. A leader that loses its quorum steps down without a write.
     const led = SERVICE_NAMES.reduce((sum, service) => sum + store.led(service).length, 0)
     if (this.#reporting.isDue([...common, batches(), led], nowMs)) this.#publishRanges()
@@ -402,16 +409,16 @@ function leaderlessView(descriptor: RangeDescriptor): RangeView {
   }
 }
 
-/** Returns the target of a leadership transfer: the reachable voter with the least lag that is not draining, or null. */
+/** Returns the target of a leadership transfer: the reachable voter with the least lag that is not excluded, or null. */
 function transferTargetOf(
   { descriptor, lag, leads }: RangeStats,
-  isDraining: (store: string) => boolean,
+  isExcluded: (store: string) => boolean,
 ): string | null {
   if (!leads) return null
   let target: string | null = null
   for (const { store, role } of descriptor.replicas) {
     const entries = lag[store]
-    if (role !== 'voter' || entries === undefined || entries === null || isDraining(store)) continue
+    if (role !== 'voter' || entries === undefined || entries === null || isExcluded(store)) continue
     if (target === null || entries < lag[target]!) target = store
   }
   return target

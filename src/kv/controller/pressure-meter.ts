@@ -7,6 +7,8 @@ export interface NodeUsage {
    * which a CPU quota or another process kept the loop from running.
    */
   busyMs: number
+  /** The total CPU time of the process, in all its threads. */
+  cpuMs: number
   /** The clients that are connected to the node, including its workers. */
   connections: number
   /** Whether admission control makes connections wait. Those count as connected, so their number shows no storm. */
@@ -39,7 +41,7 @@ export class PressureMeter {
     return this.#pressure
   }
 
-  sample({ busyMs, connections, isOverloaded }: NodeUsage, nowMs: number): void {
+  sample({ busyMs, connections, isOverloaded }: Omit<NodeUsage, 'cpuMs'>, nowMs: number): void {
     const samples = this.#samples
     if (samples.length > 0 && nowMs - samples.at(-1)!.atMs < SAMPLE_MS_MIN) return
     samples.push({ busyMs, connections, atMs: nowMs })

@@ -16,6 +16,7 @@ import { Availability, type FailureTolerance, type NodeView, type RangeState } f
 import type { RangeCatalog } from './catalog.ts'
 import type { MetadataCopy } from './metadata-copy.ts'
 import { decodeReport, encodeReport, NO_FAULTS, type NodeReport } from './node-report.ts'
+import type { SlowNodes } from './slow-nodes.ts'
 import { reservedNodes } from './stop-reservations.ts'
 import type { StoreReports } from './store-reports.ts'
 
@@ -26,6 +27,7 @@ export interface ReadinessOptions {
   store: Pick<Store, 'health' | 'ranges'>
   storeReports: Pick<StoreReports, 'ranges' | 'store' | 'version'>
   catalog: RangeCatalog
+  slowNodes: Pick<SlowNodes, 'health' | 'refusesClients' | 'isShortOfCpu'>
   meta(): MetaState
   metadata?: Pick<MetadataCopy, 'missing'>
   clock: Clock
@@ -101,7 +103,7 @@ export class Readiness implements MetricSource {
   }
 
   health(): Health {
-    const { store, meta, metadata, catalog, underlay } = this.#options
+    const { store, meta, metadata, catalog, underlay, slowNodes } = this.#options
     const blocking = this.#blocking()
     // A node that founds a cluster writes the metadata itself.
     const isJoining = metadata?.missing === true && underlay.members().length > 0
@@ -112,6 +114,7 @@ export class Readiness implements MetricSource {
     const availability = this.#availability()
     const refusals = this.#refusals()
     const impairing = [
+      ...(slowNodes.refusesClients ? [] : slowNodes.health()),
       ...refusals,
       ...store.health().filter((reason) => !isStoreFailure(reason)),
       ...availability.problems(),
@@ -135,6 +138,12 @@ export class Readiness implements MetricSource {
   /** Returns the ids of the live nodes that this node cannot connect to. */
   failedLinks(): readonly string[] {
     return this.#report().failedLinks
+  }
+
+  /** Whether a link to a live node has been down for longer than a reconnect takes. */
+  hasFailedLink(node: string): boolean {
+    const sinceMs = this.#linkDownSinceMs.get(node as NodeId)
+    return sinceMs !== undefined && this.#options.clock.monotonic() - sinceMs >= LINK_DOWN_MS
   }
 
   tolerance(): FailureTolerance {
@@ -173,7 +182,12 @@ export class Readiness implements MetricSource {
   }
 
   #blocking(): HealthReason[] {
-    return [...this.#options.store.health().filter(isStoreFailure), ...this.#checks.flatMap((check) => check())]
+    const { store, slowNodes } = this.#options
+    return [
+      ...store.health().filter(isStoreFailure),
+      ...(slowNodes.refusesClients ? slowNodes.health() : []),
+      ...this.#checks.flatMap((check) => check()),
+    ]
   }
 
   /**
@@ -257,6 +271,7 @@ export class Readiness implements MetricSource {
       draining: store?.draining ?? false,
       blocked: report.blocked,
       diskFull: store?.full ?? false,
+      shortOfCpu: this.#options.slowNodes.isShortOfCpu(host.id),
       failedLinks: new Set(report.failedLinks),
       halted: new Set(report.halted),
     }
@@ -274,13 +289,12 @@ export class Readiness implements MetricSource {
   }
 
   #report(): NodeReport {
-    const { store, peers, clock } = this.#options
-    const nowMs = clock.monotonic()
-    const failed = [...this.#linkDownSinceMs].filter(([, sinceMs]) => nowMs - sinceMs >= LINK_DOWN_MS)
+    const { store, peers } = this.#options
+    const failed = [...this.#linkDownSinceMs.keys()].filter((id) => this.hasFailedLink(id))
     const halted = store.health().length === 0 ? [] : store.ranges().filter((range) => range.halted !== null)
     return {
       blocked: this.#blocking().length > 0 || this.#refusals().length > 0,
-      failedLinks: [...new Set([...failed.map(([id]) => id), ...peers.clocks.apart.keys()])],
+      failedLinks: [...new Set([...failed, ...peers.clocks.apart.keys()])],
       halted: halted.map(({ descriptor }) => descriptor.id),
     }
   }

@@ -220,6 +220,11 @@ export class LeasedReplica implements ReplicaWatcher {
     this.tick(nowMs)
   }
 
+  /** See {@link MatchReplica.setRenewing}. It takes effect at the next tick. */
+  setRenewing(renews: boolean): void {
+    this.#machine.setRenewing(renews)
+  }
+
   invalidate(nowMs: number): void {
     this.#invalidatedMs = nowMs
     this.#confirmedMs = Number.NEGATIVE_INFINITY

@@ -75,6 +75,7 @@ export class MatchLeases implements MetricSource {
   #wantedMs = Number.NEGATIVE_INFINITY
   #warnedMs = Number.NEGATIVE_INFINITY
   #sleeps = 0
+  #renews = true
   #stopped = false
 
   constructor(options: MatchLeasesOptions) {
@@ -106,6 +107,7 @@ export class MatchLeases implements MetricSource {
    */
   readonly watch: WatchReplicas = (replica) => {
     const leased = new LeasedReplica(replica, this.#context, ++this.#incarnation)
+    leased.setRenewing(this.#renews)
     this.#replicas.set(replica.id, leased)
     this.#changed()
     return leased
@@ -158,6 +160,14 @@ export class MatchLeases implements MetricSource {
     if (nowMs - this.#wantedMs < WANT_MS || this.#stopped) return
     this.#wantedMs = nowMs
     for (const replica of this.#replicas.values()) if (replica.untilMs <= nowMs) replica.want(nowMs)
+  }
+
+  /** Stops or resumes renewing the leases. While that is stopped, they are requested only by {@link want}. */
+  setRenewing(renews: boolean): void {
+    this.#renews = renews
+    for (const replica of this.#replicas.values()) replica.setRenewing(renews)
+    const nowMs = this.now()
+    this.#schedule(nowMs, nowMs)
   }
 
   stop(): void {

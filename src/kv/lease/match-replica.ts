@@ -71,6 +71,9 @@ export class MatchReplica<Held> {
   #leaderName: string | null = null
   #lastHeld = 0
   #commit = 0
+  #renews = true
+  /** Whether a lease was requested with {@link requestNow} since the last tick. */
+  #isWanted = false
 
   constructor(options: MatchReplicaOptions) {
     const { name, incarnation, applied, lease = MATCH_LEASE } = options
@@ -163,7 +166,16 @@ export class MatchReplica<Held> {
    * for the renewal interval.
    */
   requestNow(): void {
+    this.#isWanted = true
     this.#holder.requestNow()
+  }
+
+  /**
+   * Stops or resumes the periodic renewals. Without them, the lease expires and no subscription change waits for this
+   * replica. {@link requestNow} still gets a lease. A leader always renews its own.
+   */
+  setRenewing(renews: boolean): void {
+    this.#renews = renews
   }
 
   /** Records this replica's commit index. */
@@ -206,7 +218,8 @@ export class MatchReplica<Held> {
    * changes that were waiting only for another replica's lease to expire.
    */
   tick(nowMs: number): void {
-    if (this.#leaderName !== null) {
+    if (this.#leaderName !== null && this.#needsLease) {
+      this.#isWanted = false
       const request = this.#holder.tick(nowMs)
       if (request !== null) this.#send(this.#leaderName, { type: 'request', request }, nowMs)
     }
@@ -215,7 +228,7 @@ export class MatchReplica<Held> {
 
   /** Returns the time at which {@link tick} must next be called. */
   nextMs(nowMs: number): number {
-    const renewal = this.#leaderName === null ? Number.POSITIVE_INFINITY : this.#holder.nextMs()
+    const renewal = this.#leaderName !== null && this.#needsLease ? this.#holder.nextMs() : Number.POSITIVE_INFINITY
     const release = this.#held.length === 0 ? null : (this.#leader?.nextMs(nowMs) ?? null)
     return Math.min(renewal, release ?? Number.POSITIVE_INFINITY)
   }
@@ -233,6 +246,10 @@ export class MatchReplica<Held> {
     const ready = this.#ready
     this.#ready = { messages: [], released: [], abandoned: [] }
     return ready
+  }
+
+  get #needsLease(): boolean {
+    return this.#renews || this.#isWanted || this.#leader !== null
   }
 
   #handle(from: string, message: MatchMessage, nowMs: number): void {

@@ -128,6 +128,10 @@ export class BatchScheduler {
     else if (!this.writing) this.#options.runQueue.schedule()
   }
 
+  takeShortestSyncMs(): number | null {
+    return this.#meter.takeShortestSyncMs()
+  }
+
   collect(sink: MetricSink): void {
     this.#meter.collect(sink)
   }

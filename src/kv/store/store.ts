@@ -152,6 +152,11 @@ export class Store implements MetricSource {
     return this.#context.freeSpace.lastingRefusal !== null
   }
 
+  /** Returns the duration of the shortest sync since the last call, or null if there was none. */
+  takeShortestSyncMs(): number | null {
+    return this.#context.batches.takeShortestSyncMs()
+  }
+
   /** Resolves when all writes collected so far are on disk. */
   flushed(): Promise<void> {
     return new Promise((resolve) => {

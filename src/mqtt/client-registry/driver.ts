@@ -252,7 +252,7 @@ export class ClientRegistryDriver implements ClusterClients, MetricSource {
     const preferred = members.filter(this.#options.isOwner ?? (() => true))
     // Workers that reach no main process still keep their client ids unique among themselves.
     const owners = preferred.length > 0 ? preferred : members
-    if (changed === null && owners.length === this.#owners.length) return
+    if (changed === null && owners.join() === this.#owners.join()) return
     this.#owners = owners
     this.#machine.setMembers(members, nowMs, owners)
   }

@@ -1,4 +1,5 @@
 import { Drain, type DrainOptions } from '../../admin/maintenance/drain.ts'
+import { Eviction } from '../../admin/maintenance/eviction.ts'
 import { LogLevels } from '../../admin/maintenance/log-levels.ts'
 import { StopPermission } from '../../admin/maintenance/stop-permission.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
@@ -30,12 +31,30 @@ export function createMaintenance(
     log,
     balanceController: ranges.balanceController,
     redirector: redirectorOf(parts),
+    isEvicting: () => ranges.slowNodes.refusesClients,
     quorumAtRisk: () => ranges.readiness.rangesNeedingSelf(),
     announce: (draining) => cluster.announce(draining),
     connections: () => connectionsOf(parts),
     perSecond: config.mqtt.rebalance.perSecond,
   })
   return { logLevels, drain }
+}
+
+/** Lets this node move its clients to other nodes when it is slow. */
+export function evictWhenSlow(parts: NodeParts): void {
+  const { config, cluster, ranges } = parts
+  const redirector = redirectorOf(parts)
+  if (redirector === null) return
+  const others = () => cluster.registry.instances('mqtt').filter(({ node }) => node !== cluster.underlay.self.id)
+  const eviction = new Eviction({
+    redirector,
+    connections: () => connectionsOf(parts),
+    references: () => others().flatMap(({ draining, reference }) => (draining ? [] : (reference ?? []))),
+    announce: (draining) => cluster.announce(draining),
+    isDraining: () => ranges.balanceController.draining,
+    perSecond: config.mqtt.rebalance.perSecond,
+  })
+  ranges.slowNodes.evictWith(eviction)
 }
 
 export function createStopPermission(

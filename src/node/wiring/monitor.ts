@@ -4,6 +4,7 @@ import type { ApiRoute } from '../../api/index.ts'
 import { monitorRoutes } from '../../api/v1/monitor.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
 import { History } from '../../telemetry/history.ts'
+import { cpuTimeMs } from '../busy-time.ts'
 import type { NodeParts } from './parts.ts'
 
 /**
@@ -21,10 +22,7 @@ export function startMonitor(
     traffic: services.parts.traffic,
     drops: plugins.events.drops,
     storedByTenant: services.storedByTenant,
-    cpuMs: () => {
-      const { user, system } = process.cpuUsage()
-      return (user + system) / 1_000
-    },
+    cpuMs: cpuTimeMs,
     clock,
   })
   history.start()
@@ -44,6 +42,7 @@ export function startMonitor(
     names: cluster.names,
     stores,
     diskBytes: (node) => storeReports.store(node)?.diskBytes || null,
+    slowNodes: () => ranges.slowNodes.list(),
     tolerance: () => readiness.tolerance(),
     balancing: () => balanceController.progress(),
     clock,

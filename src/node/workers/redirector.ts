@@ -45,7 +45,10 @@ export class NodeRedirector implements RedirectControl {
     // While the node is being drained, it is the main process that redirects every newly arriving client. So it gets
     // the full list of target nodes, whereas each worker process gets only a part.
     this.#main.redirector.drain({ perSecond: own!.perSecond, to: drain.to })
-    for (const [i, process] of this.#pool.processes.entries()) process.send({ type: 'drain', drain: others[i]! })
+    for (const [i, process] of this.#pool.processes.entries()) {
+      process.send({ type: 'drain', drain: others[i]! })
+      if (process.report !== null) process.report.moving = { left: others[i]!.count, moved: 0 }
+    }
   }
 
   reopen(): void {

@@ -117,6 +117,20 @@ export interface NodeStatus {
   damage: DamageStatus | null
   /** Absent if the node runs an older release that does not report it. */
   backup: BackupStatus | null
+  /** The nodes of the cluster that are demoted, as this node sees them. */
+  slowNodes: readonly SlowNode[]
+}
+
+/** A node that leads no ranges because it is much slower than its peers, or has a failed link. */
+export interface SlowNode {
+  id: string
+  name: string
+  /** `cpu`, `network`, `disk` or `link`. */
+  cause: string
+  /** `demoted`, `evicting`, `withdrawn` or `returning`. It refuses clients in all but the first. */
+  stage: string
+  /** The measurements and their consequence, for an operator to read. */
+  message: string
 }
 
 /** When the whole cluster was last backed up. The times are in ISO 8601. */

@@ -1,7 +1,7 @@
 import type { ClusterClock } from '../../base/cluster-clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import type { PeerClocks, Peers } from '../contract.ts'
+import type { PeerClocks, Peers, RoundTripListener } from '../contract.ts'
 import { CLOCK_SKEW_MS_MAX, type ClockVerdict } from '../link/core/index.ts'
 import { ClockSync } from './clock-sync.ts'
 
@@ -35,6 +35,19 @@ export class ClockSkewMonitor implements PeerClocks {
 
   propagate(): Promise<void> | null {
     return this.#cluster?.sync.propagate() ?? null
+  }
+
+  skipWhile(isSkipped: (node: NodeId) => boolean): void {
+    if (this.#cluster !== null) this.#cluster.sync.isSkipped = isSkipped
+  }
+
+  watchRoundTrips(listener: RoundTripListener): () => void {
+    const sync = this.#cluster?.sync
+    if (sync === undefined) return () => {}
+    sync.onRoundTrip = listener
+    return () => {
+      sync.onRoundTrip = () => {}
+    }
   }
 
   watch(listener: () => void): () => void {

@@ -2,7 +2,7 @@ import { atNextPeriod } from '../../base/aligned-timer.ts'
 import { type ClockSample, type ClusterClock, TOLERANCE_MS, WALL_MS_MAX } from '../../base/cluster-clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { CHANNEL } from '../channels.ts'
-import type { Codec, Peers, RequestChannel } from '../contract.ts'
+import type { Codec, Peers, RequestChannel, RoundTripListener } from '../contract.ts'
 import { compareClocks } from '../link/core/index.ts'
 
 /** A node's clock readings, sent in both the request and the response of a clock synchronization. */
@@ -71,6 +71,8 @@ const SYNC_MS = 1_000
  * own clocks have passed the timestamp anyway.
  */
 const ROUND_MS_MAX = 100
+/** Measured rounds are at least this far apart, so that a burst of fast rounds cannot outnumber the slow ones. */
+const MEASURE_MS_MIN = 200
 /** How long a reading of another node's wall clock is used. */
 const READING_MS_MAX = 5_000
 
@@ -81,6 +83,9 @@ const READING_MS_MAX = 5_000
 export class ClockSync {
   /** The nodes that support clock synchronization, as shown by their handshake. Earlier releases do not. */
   readonly nodes = new Set<NodeId>()
+  /** Whether no round waits for a node. Such a node takes part only in the measured rounds. */
+  isSkipped: (node: NodeId) => boolean = () => false
+  onRoundTrip: RoundTripListener = () => {}
   readonly #readings = new Map<NodeId, { offsetMs: number; rank: number; atMs: number }>()
   readonly #peers: Peers
   readonly #clock: ClusterClock
@@ -88,6 +93,7 @@ export class ClockSync {
   readonly #unwatch: () => void
   #cancelTimer: () => void = () => {}
   #isRunning = false
+  #measuredMs = Number.NEGATIVE_INFINITY
   /**
    * The next broadcast of this node's timestamp to its peers, shared by all callers that wait for it. It starts when
    * the current one ends.
@@ -153,7 +159,8 @@ export class ClockSync {
     const nodes = [...this.nodes].filter((node) => ['open', 'idle'].includes(this.#peers.linkState(node, CLOCK.kind)))
     if (nodes.length === 0) return resolve()
     this.#isRunning = true
-    let pending = nodes.length
+    const awaited = nodes.filter((node) => !this.isSkipped(node))
+    let pending = awaited.length
     let isFinished = false
     // Ends this round of clock synchronization, after the last peer's response or on the timeout. Both can fire if the
     // process was paused, so only the first call counts.
@@ -168,19 +175,30 @@ export class ClockSync {
     const cancel = this.#clock.after(ROUND_MS_MAX, finish)
     const report = this.#report()
     const sentMs = this.#clock.monotonic()
-    for (const node of nodes) {
-      this.#peers.request(node, CLOCK, report, { deadlineMs: SYNC_MS }, (_error, response) => {
+    const isMeasured = sentMs - this.#measuredMs >= MEASURE_MS_MIN
+    if (isMeasured) this.#measuredMs = sentMs
+    const sentBusyMs = isMeasured ? this.#busyMs() : 0
+    for (const node of isMeasured ? nodes : awaited) {
+      this.#peers.request(node, CLOCK, report, { deadlineMs: SYNC_MS }, (error, response) => {
+        const roundTripMs = this.#clock.monotonic() - sentMs
         // Ignore a failed clock request: the peer is stopping or its link broke, and the next handshake synchronizes
         // the clocks again.
         if (response !== null) {
           this.#observe(response)
           this.#noteReading(node, response)
-          const roundTripMs = this.#clock.monotonic() - sentMs
           this.#wallCompared(node, compareClocks(response.wallMs, this.#clock.system.now(), roundTripMs).aheadMs)
         }
-        if (--pending === 0) finish()
+        if (isMeasured && (error === null || error.code === 'TIMEOUT')) {
+          this.onRoundTrip(node, roundTripMs, roundTripMs - (this.#busyMs() - sentBusyMs))
+        }
+        if (awaited.includes(node) && --pending === 0) finish()
       })
     }
+    if (pending === 0) finish()
+  }
+
+  #busyMs(): number {
+    return this.#peers.busyMs?.() ?? 0
   }
 
   #report(): ClockReport {

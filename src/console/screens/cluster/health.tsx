@@ -17,6 +17,7 @@ const CHIPS_MAX = 12
 
 export function stateOf(node: ClusterNode): [Tone, string] {
   if (node.stopped) return ['warn', 'Stopped']
+  if (node.slow && node.slow.cause !== 'link') return [node.slow.stage === 'demoted' ? 'warn' : 'bad', 'Slow']
   if (node.health === null) return ['bad', 'Unreachable']
   if (node.decommissioning) return ['warn', 'Decommissioning']
   if (node.draining) return ['warn', 'Draining']

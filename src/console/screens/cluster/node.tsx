@@ -77,8 +77,15 @@ function NodeDetails({ node }: { node: ClusterNode }): VNode {
           ))}
         </Notice>
       )}
+      {node.slow && (
+        <Notice tone="warn">
+          <Text value={node.slow.message} max={1000} />
+        </Notice>
+      )}
       {health?.reasons
-        .filter(({ part }) => part !== 'damage' && !(node.draining && part === 'node'))
+        .filter(
+          ({ part }) => part !== 'damage' && !(node.slow && part === 'slow') && !(node.draining && part === 'node'),
+        )
         .map(({ message }) => (
           <Notice key={message} tone="warn">
             <Text value={message} max={1000} />

@@ -1,0 +1,109 @@
+import { AWAITED_MS, CORES_RATIO, LATE_MS, ROUND_TRIP_RATIO, SYNC_RATIO } from './limits.ts'
+import { lowerMedian, type Speed, upperMedian } from './meter.ts'
+import type { Cause, Finding, SpeedReport } from './report.ts'
+
+export interface ComparisonInput {
+  self: string
+  speed: Speed
+  /** The cause for which this node is demoted, or null. */
+  demotedFor: Cause | null
+  /** The clients of this node, or null if it has no `mqtt` role. */
+  connections: number | null
+  /** The other live nodes, each with its report if it has published one. */
+  peers: ReadonlyMap<string, SpeedReport | null>
+}
+
+/** What a node concludes from comparing itself with its peers at one moment. */
+export interface Comparison {
+  /** Null unless this node is far worse than a healthy majority. */
+  finding: Finding | null
+  /** Whether the demoted nodes are still a minority. If several demote themselves at once, the lowest ids stay. */
+  isInMinority: boolean
+  /** Whether the healthy nodes wait long for this node's responses. */
+  isAwaited: boolean
+  /** Whether a healthy node is ready for clients, or this node serves none. */
+  hasSubstitute: boolean
+  /** Whether the healthy nodes have the connections and the CPU time to take this node's clients. */
+  restCanCarry: boolean
+}
+
+type Witness = SpeedReport & { id: string }
+
+export function compare(input: ComparisonInput): Comparison {
+  const { self, speed, connections, peers } = input
+  const witnesses = [...peers].flatMap(([id, report]): Witness[] =>
+    report?.stage === 'healthy' ? [{ id, ...report }] : [],
+  )
+  const isMajority = (count: number): boolean => count > (peers.size + 1) / 2
+  const undemoted = [...peers].filter(([id, report]) => (report?.stage ?? 'healthy') === 'healthy' || id > self)
+  const usualMs = usualRoundTripMs(witnesses)
+  // A witness without a round trip has no working link to this node.
+  const awaitedMs = upperMedian(witnesses.map(({ roundTripMs }) => roundTripMs[self] ?? Number.POSITIVE_INFINITY)) ?? 0
+  const substitutes = witnesses.filter(({ spareConnections }) => spareConnections !== null)
+  const spare = (amountOf: (witness: Witness) => number): number =>
+    substitutes.reduce((sum, witness) => sum + amountOf(witness), 0)
+  return {
+    finding: isMajority(witnesses.length) ? findingOf(input, witnesses, usualMs, awaitedMs) : null,
+    isInMinority: isMajority(undemoted.length),
+    isAwaited: usualMs !== null && awaitedMs >= Math.max(AWAITED_MS, ROUND_TRIP_RATIO * usualMs),
+    hasSubstitute: connections === null || substitutes.length > 0,
+    restCanCarry:
+      connections === null ||
+      (spare(({ spareConnections }) => spareConnections!) > connections &&
+        spare(({ busy, cores }) => (1 - busy) * cores) >= speed.busy * speed.cores),
+  }
+}
+
+function findingOf(
+  { speed, demotedFor }: ComparisonInput,
+  witnesses: readonly Witness[],
+  usualMs: number | null,
+  awaitedMs: number,
+): Finding | null {
+  // A demotion takes the node's work away. It must not return merely because it is idle then.
+  const isShortOfCpu = speed.symptom === 'cpu' || (demotedFor === 'cpu' && speed.hasFewCores)
+  const usualCores = lowerMedian(witnesses.map(({ cores }) => cores))!
+  if (isShortOfCpu && usualCores >= CORES_RATIO * speed.cores) {
+    return { cause: 'cpu', detail: `it gets ${speed.cores} of a core, and its peers ${usualCores}` }
+  }
+  if (usualMs !== null && Math.min(speed.networkMs, awaitedMs) >= Math.max(LATE_MS, ROUND_TRIP_RATIO * usualMs)) {
+    const detail = `its round trips take up to ${speed.networkMs} ms, and those between its peers ${usualMs} ms`
+    return { cause: 'network', detail }
+  }
+  const usualSyncMs = upperMedian(witnesses.flatMap(({ syncMs }) => syncMs ?? []))
+  if (speed.hasSlowSyncs && usualSyncMs !== null && speed.syncMs! >= SYNC_RATIO * usualSyncMs) {
+    return { cause: 'disk', detail: `its syncs take ${speed.syncMs} ms, and those of its peers ${usualSyncMs} ms` }
+  }
+  return null
+}
+
+/** Returns the median round trip between two witnesses, in the slower direction, or null if none is known. */
+function usualRoundTripMs(witnesses: readonly Witness[]): number | null {
+  const pairs = witnesses.flatMap((a, index) =>
+    witnesses
+      .slice(index + 1)
+      .map((b) => Math.max(a.roundTripMs[b.id] ?? Number.NaN, b.roundTripMs[a.id] ?? Number.NaN)),
+  )
+  return lowerMedian(pairs.filter((ms) => !Number.isNaN(ms)))
+}
+
+/**
+ * Finds the nodes that should not lead, because another node reaches more of the nodes that serve clients. Returns the
+ * nodes that each of them cannot reach.
+ *
+ * A link counts only if both of its ends have a report. The survivors of a crash notice it at different times, and
+ * would otherwise pass their leaderships to each other.
+ */
+export function poorlyLinked(
+  reports: ReadonlyMap<string, SpeedReport>,
+  servesClients: (id: string) => boolean,
+): Map<string, string[]> {
+  // The links of a slow node fail because of that node.
+  const nodes = [...reports].filter(([, { stage, symptom }]) => stage === 'healthy' && symptom !== 'cpu')
+  const missed = nodes.map(([id, own]): [string, string[]] => {
+    const cut = nodes.filter(([other, { failedLinks }]) => own.failedLinks.includes(other) || failedLinks.includes(id))
+    return [id, cut.map(([other]) => other).filter(servesClients)]
+  })
+  const fewest = Math.min(...missed.map(([, others]) => others.length))
+  return new Map(missed.filter(([, others]) => others.length > fewest))
+}
