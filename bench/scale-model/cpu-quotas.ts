@@ -5,6 +5,8 @@ import { join } from 'node:path'
 const V1_ROOT = '/sys/fs/cgroup/cpu'
 const V2_ROOT = '/sys/fs/cgroup'
 const PERIOD_MICROS = 20_000
+/** The default period of a CPU quota in Linux, Docker and Kubernetes. */
+export const DEFAULT_PERIOD_MICROS = 100_000
 
 export class CpuQuotas {
   readonly #isV1 = existsSync(join(V1_ROOT, 'cpu.cfs_quota_us'))
@@ -13,6 +15,16 @@ export class CpuQuotas {
   /** The cgroup directory of each process. */
   readonly #groups = new Map<number, string>()
   readonly #periodMicros: number
+
+  /** Whether this process may create CPU cgroups. It tries that on itself. */
+  static isAvailable(): boolean {
+    try {
+      new CpuQuotas([process.pid]).remove()
+      return true
+    } catch {
+      return false
+    }
+  }
 
   /** Moves each process, with all its threads, into a new cgroup without a limit. */
   constructor(pids: readonly number[], periodMicros = PERIOD_MICROS) {

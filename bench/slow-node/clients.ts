@@ -18,7 +18,7 @@ export interface Measurement {
 
 const PAIRS = 16
 /** The publishes in flight per pair under a saturating load. Otherwise there is one, and a pause after it. */
-const WINDOW = 16
+const WINDOW = 8
 const PUBLISH_EVERY_MS = 80
 const PROBE_EVERY_MS = 200
 const REQUEST_MS_MAX = 5_000

@@ -8,7 +8,7 @@ import { SlowDisk } from '../../test/support/slow-disk.ts'
 import { LocalCluster, type LocalClusterNode } from '../cluster/local-cluster.ts'
 import { until } from '../cluster/until.ts'
 import { formatNumber } from '../report.ts'
-import { CpuQuotas } from '../scale-model/cpu-quotas.ts'
+import { CpuQuotas, DEFAULT_PERIOD_MICROS } from '../scale-model/cpu-quotas.ts'
 import { CASES, type Case, type Controls } from './cases.ts'
 import { Clients, type Measurement, REQUESTS } from './clients.ts'
 
@@ -20,15 +20,13 @@ interface Given {
   logs?: boolean
 }
 
-const WARM_UP_MS = 4_000
+const WARM_UP_MS = 6_000
 const MEASURE_MS = 5_000
 /** The second measurement begins this long after the fault. */
 const REACTION_MS = 25_000
 const POLL_MS = 500
 const RETURN_MS_MAX = 120_000
 const DELIVERY_MS_MAX = 15_000
-/** The default period of a CPU quota in Linux, Docker and Kubernetes. */
-const QUOTA_PERIOD_MICROS = 100_000
 const TOKEN = randomUUID()
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`)
@@ -82,7 +80,7 @@ async function runCase(selected: Case, given: Given): Promise<void> {
       ...given.set,
     ],
   })
-  const quotas = new CpuQuotas([cluster.nodes[0]!.child.pid], QUOTA_PERIOD_MICROS)
+  const quotas = new CpuQuotas([cluster.nodes[0]!.child.pid], DEFAULT_PERIOD_MICROS)
   try {
     await measure(selected, cluster, { nodes, disk, network, limitCpu: (cores) => quotas.limit(cores) }, given)
   } finally {

@@ -146,6 +146,20 @@ tests:
       - expr: count by (queue) (ALERTS{alertname="FlockmqQueueFilling", alertstate="firing"})
         eval_time: 3m
         exp_samples: [{ labels: '{queue="growing"}', value: 1 }, { labels: '{queue="high"}', value: 1 }]
+  - name: a demoted node alerts once and immediately, with its name and the cause, until it returns
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_cluster_slow_node{instance="a", node="n3", cause="network"}', values: _ 1 2 stale }
+      - { series: 'flockmq_cluster_slow_node{instance="b", node="n3", cause="network"}', values: _ 1 2 stale }
+    alert_rule_test:
+      - alertname: FlockmqNodeDemoted
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: n3, cause: network }
+            exp_annotations:
+              summary: 'n3 is demoted, cause: network'
+              do: '`flockmq status` compares it with its peers. Check its CPU limit, network or disk. It returns by itself.'
+      - { alertname: FlockmqNodeDemoted, eval_time: 3m, exp_alerts: [] }
   - name: a drain alerts only after an hour
     interval: 1m
     input_series:
@@ -171,6 +185,7 @@ tests:
     input_series:
       - { series: 'flockmq_cluster_tolerated_zone_failures{instance="a"}', values: 0x120 }
       - { series: 'flockmq_cluster_zones{instance="a"}', values: 3x120 }
+      - { series: 'flockmq_cluster_slow_node{instance="a", node="n3", cause="cpu"}', values: 2x120 }
       - { series: 'flockmq_backup_last_attempt_timestamp_seconds{instance="a"}', values: 1x120 }
       - { series: 'up{job="flockmq", instance="a"}', values: 0x120 }
       - { series: 'flockmq_node_ready{instance="a"}', values: 0x120 }
@@ -230,6 +245,7 @@ tests:
           - { labels: '{alertname="FlockmqNoFailureTolerated"}', value: 1 }
           - { labels: '{alertname="FlockmqNoZoneFailureTolerated"}', value: 1 }
           - { labels: '{alertname="FlockmqClusterSplit"}', value: 1 }
+          - { labels: '{alertname="FlockmqNodeDemoted"}', value: 1 }
           - { labels: '{alertname="FlockmqNodeSlow"}', value: 1 }
           - { labels: '{alertname="FlockmqNodeOverloaded"}', value: 1 }
           - { labels: '{alertname="FlockmqConnectionsShed"}', value: 1 }

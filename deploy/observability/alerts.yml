@@ -55,6 +55,13 @@ groups:
         annotations:
           summary: Nodes disagree about which nodes are alive
           do: Compare `flockmq members` on several nodes, then check the network between them (UDP and TCP on cluster.port).
+      - alert: FlockmqNodeDemoted
+        # Every node reports it, because the slow node may not respond to scrapes. A demotion has already lasted seconds.
+        expr: max by (node, cause) (flockmq_cluster_slow_node) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.node }} is demoted, cause: {{ $labels.cause }}'
+          do: '`flockmq status` compares it with its peers. Check its CPU limit, network or disk. It returns by itself.'
       - alert: FlockmqNodeSlow
         expr: flockmq_event_loop_delay_seconds{quantile="0.99"} > 0.25
         for: 5m

@@ -6,7 +6,7 @@ export { MqttServer } from './front-end.ts'
 export { serveLegacyMqtt } from './legacy.ts'
 export { byScore, clientMatcher, type Ranked, Ranking } from './lifecycle/client-search.ts'
 export type { OpenPage, OpenSession, OpenSessions, RedirectTarget, TenantPage } from './lifecycle/open-sessions.ts'
-export type { RedirectControl, Redirector, RedirectRequest } from './lifecycle/redirector.ts'
+export type { DrainOrder, RedirectControl, Redirector, RedirectRequest } from './lifecycle/redirector.ts'
 export { UserConnections } from './lifecycle/user-connections.ts'
 export type {
   AcceptedConnection,

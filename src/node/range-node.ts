@@ -520,7 +520,7 @@ export class RangeNode implements MetricSource {
       usage,
       capacity,
       takeSyncMs: () => this.store.takeShortestSyncMs(),
-      failedLinks: () => this.readiness.failedLinks(),
+      linksDown: (forMs) => this.readiness.linksDown(forMs),
       isServing: () => !this.balanceController.draining && this.readiness.health().ready,
       isEnabled: () => this.isOpen(SLOW_NODES) && isEnabled(this.rules(), 'slow-nodes'),
       isDemotable: demoteWhenSlow,

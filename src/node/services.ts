@@ -162,7 +162,7 @@ export interface RangeLayer extends MetricSource, ServiceRanges {
    */
   matchLeases: MatchLeases
   /** Determines whether this node is ready, from the state of the cluster. */
-  readiness: Pick<Readiness, 'require' | 'health'> & Partial<Pick<Readiness, 'hasFailedLink'>>
+  readiness: Pick<Readiness, 'require' | 'health'> & Partial<Pick<Readiness, 'linksDown'>>
   /** Whether a member has no clients because it is slow. By default, none is. */
   isWithdrawn?(member: string): boolean
   metadata: MqttParts['metadata']
@@ -208,7 +208,7 @@ function openStores(ranges: RangeLayer, options: ServiceOptions & { defer: (call
     isOpen: (gate) => ranges.isOpen(gate),
   })
   const isSkipped = (member: string): boolean =>
-    ranges.isWithdrawn?.(member) === true || ranges.readiness.hasFailedLink?.(member) === true
+    ranges.isWithdrawn?.(member) === true || ranges.readiness.linksDown?.().some((id) => id === member) === true
   const retain = createRetain({ clock, others: { peers, watchAlive: others.watchAlive, isSkipped }, serve })
   const { settings, events, reservedTopics } = plugins
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)

@@ -6,6 +6,7 @@ type Change = Partial<NodeCondition>
 const UP = { stopped: false, draining: false, decommissioning: false, health: { ready: true, reasons: [] } }
 const DOWN: Change = { health: null, unreachable: null }
 const FULL: Change = { health: { ready: true, reasons: [{ message: 'Disk almost full' }] } }
+const SLOW: Change = { slow: { cause: 'cpu', message: 'n3 is slow (cpu)' } }
 const CUT_OFF = 'n1 is cut off from n2 and n3 by a partition or by node failures, and 4 ranges have no quorum.'
 
 test.each<[Change[], number, string, boolean, string]>([
@@ -15,6 +16,8 @@ test.each<[Change[], number, string, boolean, string]>([
   [[{}, {}, { ...DOWN, stopped: true }], 0, 'degraded', false, '2 of 3 nodes are up: n3 is stopped.'],
   [[{}, DOWN, DOWN], 4, 'unavailable', true, CUT_OFF],
   [[{}, { unreachable: ['n3'] }, {}], 0, 'degraded', true, 'The network is partitioned: n2 cannot reach n3.'],
+  [[{ unreachable: ['n3'] }, {}, SLOW], 0, 'degraded', false, 'n3 is slow (cpu).'],
+  [[{}, {}, { ...DOWN, ...SLOW }], 0, 'degraded', false, 'n3 is slow (cpu).'],
   [[{}, FULL, { draining: true }], 0, 'degraded', false, 'n2 is degraded: Disk almost full.'],
   [[{}, { draining: true }], 0, 'degraded', false, 'All 2 nodes are up, but n2 is drained.'],
   [[{}, { decommissioning: true }], 0, 'degraded', false, 'All 2 nodes are up, but n2 is being decommissioned.'],

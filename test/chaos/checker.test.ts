@@ -180,3 +180,14 @@ test('storms and slow disks are added to a round without changing its other faul
   expect(added.map(({ deed }) => deed.kind).sort()).toEqual(['slow-disk', 'slow-disk', 'storm'])
   expect(round.filter((fault) => !added.includes(fault))).toEqual(planRound(7, 2, options))
 })
+
+test.each([3, 6])('the rounds with a slow node have every kind of slowness and every one of %i nodes', (nodes) => {
+  const options = { nodes, ms: 60_000, powers: { cuts: true, slows: true }, slowDisks: true, throttles: true }
+  const rounds = Array.from({ length: 12 }, (_, turn) => planRound(1, 4 * (turn + 1), { ...options, slowNodeEvery: 4 }))
+  const slow = rounds.map((round) => round[0]!.deed)
+  expect(new Set(slow.map(({ kind }) => kind))).toEqual(new Set(['slow', 'throttle', 'cut', 'slow-disk']))
+  const victims = slow.map((deed) => ('ways' in deed ? deed.ways[0]!.from : 'nodes' in deed ? deed.nodes[0] : null))
+  expect(new Set(victims.filter((node) => node !== null)).size).toBe(nodes)
+  expect(rounds.flatMap((round) => round.slice(1)).every(({ deed }) => deed.kind === 'restart')).toBe(true)
+  expect(planRound(1, 3, { ...options, slowNodeEvery: 4 })).toEqual(planRound(1, 3, options))
+})

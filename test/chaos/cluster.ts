@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Ranges } from '../../bench/cluster/ranges.ts'
 import type { Api } from '../../bench/connectors/api.ts'
+import { CpuQuotas, DEFAULT_PERIOD_MICROS } from '../../bench/scale-model/cpu-quotas.ts'
 import type { Health } from '../../src/base/health.ts'
 import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
 import { runCli } from '../cli/run-cli.ts'
@@ -37,6 +38,8 @@ const CUTS = { clientIds: ['flapper4', 'sleeper3'], topics: ['p/5', 't/b'] }
 
 interface ActiveFault {
   deed: FaultAction
+  /** Set for `throttle`. */
+  quotas?: CpuQuotas
 }
 
 /** With `mixed`, the nodes alternate between the engines, starting with RocksDB. */
@@ -127,6 +130,11 @@ export class Cluster {
   /** The number of syncs that slow disks have delayed. */
   get delayedSyncs(): number {
     return this.#disks.reduce((sum, { delayedSyncs }) => sum + delayedSyncs, 0)
+  }
+
+  /** Returns how often the nodes have logged `message`. */
+  countLogged(message: string): number {
+    return this.nodes.reduce((sum, { allOutput }) => sum + allOutput.split(message).length - 1, 0)
   }
 
   /** The first node's HTTP API. */
@@ -267,10 +275,18 @@ export class Cluster {
     })
   }
 
-  #begins({ deed }: ActiveFault): void {
+  #begins(fault: ActiveFault): void {
+    const { deed } = fault
     if (isOverload(deed)) return this.#delayDisks()
     for (const node of touchedBy(deed)) this.#touches[node]!++
     if ('ways' in deed) return this.#route(deed.ways)
+    if (deed.kind === 'throttle') {
+      fault.quotas = new CpuQuotas(
+        deed.nodes.map((node) => this.nodes[node]!.pid),
+        DEFAULT_PERIOD_MICROS,
+      )
+      return fault.quotas.limit(deed.cores)
+    }
     const turn = this.counts.get(deed.kind)!
     if (this.#workers > 1 && deed.kind !== 'restart' && turn % 2 === 1) this.#partial.add(deed)
     if (deed.kind === 'kill' && this.#partial.has(deed)) {
@@ -284,9 +300,10 @@ export class Cluster {
     }
   }
 
-  async #ends({ deed }: ActiveFault): Promise<void> {
+  async #ends({ deed, quotas }: ActiveFault): Promise<void> {
     if (isOverload(deed)) return this.#delayDisks()
     if ('ways' in deed) this.#route(deed.ways)
+    else if (deed.kind === 'throttle') quotas!.remove()
     else if (deed.kind !== 'kill' || !this.#partial.has(deed)) {
       await Promise.all(
         deed.nodes.map((node) => {

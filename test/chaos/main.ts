@@ -4,6 +4,7 @@
  */
 import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
+import { CpuQuotas } from '../../bench/scale-model/cpu-quotas.ts'
 import { hasMosquittoBroker } from '../clients/programs.ts'
 import { skipsKafka } from '../support/kafka/server.ts'
 import { skipsPostgres } from '../support/postgres.ts'
@@ -27,6 +28,7 @@ interface Given {
   network: boolean
   storm: number | false
   slowDisks: boolean
+  slowNodeEvery: number
   presence: boolean
   delayed: boolean
   streams: boolean
@@ -69,6 +71,12 @@ const given = new Command('chaos')
   .option('--storm <devices>', 'number of short-lived devices that arrive together, once per round', count, 1_000)
   .option('--no-storm', 'add no storms')
   .option('--no-slow-disks', 'slow no disks')
+  .option(
+    '--slow-node-every <rounds>',
+    'make one node slow for 32 s in every nth round, instead of other faults',
+    count,
+    4,
+  )
   .option('--no-presence', 'leave presence off, so that clean sessions without a will are not stored')
   .option('--no-delayed', 'publish no delayed messages')
   .option('--no-streams', 'write and read no streams')
@@ -105,7 +113,10 @@ const isInstalled = (type: TargetType): boolean => IS_INSTALLED[type]()
 const connectors = given.connectors === false ? [] : (given.connectors ?? targetTypes.filter(isInstalled))
 const noSlowDisks = given.slowDisks ? SlowDisk.unavailableReason() : 'disabled with --no-slow-disks'
 if (noSlowDisks !== null) log(`no disk is slowed: ${noSlowDisks}`)
-const overloads = { storm: given.storm || 0, slowDisks: noSlowDisks === null }
+const throttles = CpuQuotas.isAvailable()
+if (!throttles) log('no CPU is throttled: that needs root and a writable cgroup file system')
+const { slowNodeEvery } = given
+const overloads = { storm: given.storm || 0, slowDisks: noSlowDisks === null, throttles, slowNodeEvery }
 
 if (given.plan) {
   for (let round = 1; round <= Math.max(3, given.minutes); round++) {

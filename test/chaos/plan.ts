@@ -17,10 +17,11 @@ export interface DirectedLink {
 /**
  * A fault to inject. `kill`: SIGKILL, then a restart on the same data directory. `restart`: the same with SIGTERM.
  * `stop`: SIGSTOP, then SIGCONT. `cut`: the links silently drop all traffic. `slow`: the links delay traffic and lose
- * some of it.
+ * some of it. `throttle`: the nodes' main processes get only a share of a core.
  */
 export type FaultAction =
   | { kind: 'kill' | 'restart' | 'stop'; nodes: number[] }
+  | { kind: 'throttle'; nodes: number[]; cores: number }
   | { kind: 'cut'; ways: DirectedLink[] }
   | { kind: 'slow'; ways: DirectedLink[]; delayMs: number; lossPercent: number }
   | Overload
@@ -50,16 +51,51 @@ export type Round = Fault[]
 const LONGEST_MS = 14_000
 const STORM_MS_MAX = 3_000
 const SYNC_MS_MAX = 8_000
+/** A slow node stays slow for this long, which is enough to demote it and to evict its clients. */
+const SLOW_NODE_MS = 32_000
 
 /** Plans the faults of a round. The same seed and round always give the same plan. */
 export function planRound(seed: number, round: number, options: RoundOptions): Round {
-  const { nodes, ms, powers } = options
+  const { nodes, ms, powers, slowNodeEvery } = options
+  if (slowNodeEvery !== undefined && round % slowNodeEvery === 0)
+    return planSlowNode(seed, round / slowNodeEvery, options)
   const random = seededRandom(Math.imul(seed, 7_919) + round)
   const faults: Round = []
   for (let atMs = 500 + random.below(2_000); atMs < ms; atMs += 500 + skewed(random, 9_000)) {
     faults.push({ atMs, forMs: 200 + skewed(random, LONGEST_MS), deed: draw(random, nodes, powers) })
   }
   return [...faults, ...planOverloads(random, options)].sort((a, b) => a.atMs - b.atMs)
+}
+
+/**
+ * Plans a round in which one node is slow. It has no other fault, because only a healthy majority demotes a node. The
+ * nodes and the kinds of slowness take turns.
+ */
+function planSlowNode(seed: number, turn: number, { nodes, powers, slowDisks, throttles }: RoundOptions): Round {
+  const visit = Math.floor((turn - 1) / nodes)
+  const node = (seed + turn) % nodes
+  const ways = Array.from({ length: nodes }, (_, other) => (other === node ? [] : bothWays(node, other))).flat()
+  const offered: [isPossible: boolean | undefined, FaultAction][] = [
+    [powers.slows, { kind: 'slow', ways, delayMs: 150, lossPercent: 0 }],
+    [throttles, { kind: 'throttle', nodes: [node], cores: 0.1 }],
+    [powers.slows, { kind: 'slow', ways, delayMs: 0, lossPercent: 15 }],
+    [powers.cuts, { kind: 'cut', ways: bothWays(node, (node + 1) % nodes) }],
+    [throttles, { kind: 'throttle', nodes: [node], cores: 0.02 }],
+    [slowDisks, { kind: 'slow-disk', disks: [node], delayMs: 300 }],
+  ]
+  const deeds = offered.flatMap(([isPossible, deed]) => (isPossible ? [deed] : []))
+  if (deeds.length === 0) return []
+  const slow = { atMs: 1_000, forMs: SLOW_NODE_MS, deed: deeds[(seed + turn - 2 + visit) % deeds.length]! }
+  // Each relapse doubles a node's quiet period. A restart at every second visit ends that, and tests a stop while demoted.
+  const restart: Fault = { atMs: 2_000 + SLOW_NODE_MS, forMs: 500, deed: { kind: 'restart', nodes: [node] } }
+  return visit % 2 === 0 ? [slow] : [slow, restart]
+}
+
+function bothWays(one: number, other: number): DirectedLink[] {
+  return [
+    { from: one, to: other },
+    { from: other, to: one },
+  ]
 }
 
 /** Plans one storm and two slow disks. They are drawn last, so leaving them out does not change the other faults. */
@@ -84,10 +120,14 @@ export interface RoundOptions {
   storm?: number
   /** Whether disks may be slow. Default false. */
   slowDisks?: boolean
+  /** Whether the CPU time of a node may be limited. Default false. */
+  throttles?: boolean
+  /** Each round whose number is a multiple of this has a slow node instead of random faults. Default: none. */
+  slowNodeEvery?: number
 }
 
 function draw(random: Random, nodes: number, { cuts, slows }: NetworkCapabilities): FaultAction {
-  const kinds: Exclude<FaultAction, Overload>['kind'][] = ['kill', 'kill', 'stop', 'restart']
+  const kinds: Exclude<Exclude<FaultAction, Overload>['kind'], 'throttle'>[] = ['kill', 'kill', 'stop', 'restart']
   if (cuts) kinds.push('cut', 'cut', 'cut')
   if (slows) kinds.push('slow', 'slow')
   const kind = kinds[random.below(kinds.length)]!
@@ -133,6 +173,7 @@ export function describeFault({ atMs, forMs, deed }: Fault): string {
 export function describeFaultAction(deed: FaultAction): string {
   if (deed.kind === 'storm') return `storm of ${deed.devices} devices`
   if (deed.kind === 'slow-disk') return `slow disk ${deed.disks.map(nodeName).join(' ')} by ${deed.delayMs} ms`
+  if (deed.kind === 'throttle') return `throttle ${deed.nodes.map(nodeName).join(' ')} to ${deed.cores} cores`
   if (deed.kind === 'cut' || deed.kind === 'slow') {
     const ways = deed.ways.map(({ from, to }) => `${nodeName(from)}>${nodeName(to)}`).join(' ')
     const how = deed.kind === 'slow' ? ` by ${deed.delayMs} ms, loss ${deed.lossPercent} %` : ''

@@ -6,14 +6,14 @@ import type { TargetType } from './connectors/target.ts'
 import { ConnectorWorkload } from './connectors/workload.ts'
 import { CONSUMER_SETTINGS, ConsumerDriver } from './consumers/driver.ts'
 import { DelayedWorkload } from './delayed/workload.ts'
-import { describeFault, planRound, type Round } from './plan.ts'
+import { describeFault, planRound, type Round, type RoundOptions } from './plan.ts'
 import { PRESENCE_ON, PresenceWorkload } from './presence/workload.ts'
 import { Probes } from './probes.ts'
 import { RuleDriver } from './rules/driver.ts'
 import { StreamDriver } from './streams/driver.ts'
 import { ChaosWorkload } from './workload.ts'
 
-export interface ChaosOptions extends ClusterOptions {
+export interface ChaosOptions extends ClusterOptions, Pick<RoundOptions, 'throttles' | 'slowNodeEvery'> {
   seed: number
   /** No round starts after this time, in ms. */
   ms: number
@@ -146,6 +146,8 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
         subacksProbed: probes.passed,
         stormArrivals: crowd.stormArrivals,
         delayedSyncs: cluster.delayedSyncs,
+        demotions: cluster.countLogged('Slow node: transferring its leaderships'),
+        evictions: cluster.countLogged('Slow node: moving its clients'),
         ...connectors.counts,
         ...delayed?.counts,
         ...streams?.counts,

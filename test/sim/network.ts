@@ -12,6 +12,12 @@ export interface NetworkOptions {
   duplicatePercent: number
 }
 
+/** The extra delay and the loss of one direction between two endpoints. */
+export interface SlowPath {
+  delayMs: number
+  lossPercent: number
+}
+
 export type Receive = (from: string, message: unknown) => void
 
 /**
@@ -24,6 +30,7 @@ export class Network {
   readonly #random: Random
   readonly #endpoints = new Map<string, { receive: Receive }>()
   readonly #cuts = new Set<string>()
+  readonly #slowPaths = new Map<string, SlowPath>()
   /** When the last message of each stream arrives. */
   readonly #streams = new Map<string, number>()
   sent = 0
@@ -47,12 +54,13 @@ export class Network {
   /** Sends a datagram. */
   send(from: string, to: string, message: unknown): void {
     this.sent++
-    if (this.#percent(this.options.lossPercent)) {
+    const { delayMs = 0, lossPercent = 0 } = this.#slowPaths.get(`${from}>${to}`) ?? {}
+    if (this.#percent(this.options.lossPercent + lossPercent)) {
       this.lost++
       return
     }
     const copies = this.#percent(this.options.duplicatePercent) ? 2 : 1
-    for (let copy = 0; copy < copies; copy++) this.#deliver(from, to, message, this.#delayMs())
+    for (let copy = 0; copy < copies; copy++) this.#deliver(from, to, message, this.#delayMs() + delayMs)
   }
 
   /** Sends a message on the ordered stream between two endpoints. */
@@ -68,6 +76,12 @@ export class Network {
   /** Cuts one direction. Messages in flight on it are lost. */
   cut(from: string, to: string): void {
     this.#cuts.add(`${from}>${to}`)
+  }
+
+  /** Delays and drops the datagrams of one direction. Null restores it. */
+  slow(from: string, to: string, path: SlowPath | null): void {
+    if (path === null) this.#slowPaths.delete(`${from}>${to}`)
+    else this.#slowPaths.set(`${from}>${to}`, path)
   }
 
   /** Undoes {@link cut}. */

@@ -1,9 +1,12 @@
 import { Buffer } from 'node:buffer'
 import type { AcceptWire, LinkTransport, WireEvents } from '../../src/rpc/link/transport.ts'
+import type { SlowPath } from './network.ts'
 import type { World } from './world.ts'
 
 /** The first SYN retransmission timeout. It doubles with each retry. */
 const SYN_MS = 1_000
+/** The first retransmission timeout of a lost segment. It doubles too. */
+const RETRANSMIT_MS = 200
 
 /**
  * A simulated TCP connection. Packets arrive in order until it is cut, which each end notices late or never. While a
@@ -19,6 +22,8 @@ export class SimWire {
   #cut = false
   /** Returns a fixed delay for each direction, or null for a random one. */
   delayMs: () => number | null = () => null
+  /** Returns the further delay of a packet from one side. */
+  extraMs: (side: 0 | 1) => number = () => 0
 
   /** @param isBlocked whether that side's packets are currently blocked; side 0 is the dialler */
   constructor(
@@ -88,7 +93,7 @@ export class SimWire {
     const nowMs = this.#world.clock.monotonic()
     const delayMs = this.delayMs()
     const dueMs = delayMs === null ? nowMs + 0.2 + this.#world.random.float() * 5 : nowMs + delayMs
-    const atMs = Math.max(this.#arrivals[side]!, dueMs)
+    const atMs = Math.max(this.#arrivals[side]!, dueMs + this.extraMs(side))
     this.#arrivals[side] = atMs
     this.#world.clock.after(atMs - nowMs, () => {
       if (this.#cut || !this.#open[1 - side]) return
@@ -107,6 +112,7 @@ export class Wires {
   readonly #wires = new Map<SimWire, { from: string; to: string }>()
   readonly #blocked = new Set<string>()
   readonly #silenced = new Set<string>()
+  readonly #slowPaths = new Map<string, SlowPath>()
 
   constructor(world: World) {
     this.#world = world
@@ -193,6 +199,12 @@ export class Wires {
     this.#silenced.add(`${from}>${to}`)
   }
 
+  /** Delays what `from` sends to `to`. A lost packet is retransmitted, and holds up those behind it. Null restores it. */
+  slow(from: string, to: string, path: SlowPath | null): void {
+    if (path === null) this.#slowPaths.delete(`${from}>${to}`)
+    else this.#slowPaths.set(`${from}>${to}`, path)
+  }
+
   /** Undoes {@link silence}. */
   restore(from: string, to: string): void {
     if (!this.#silenced.delete(`${from}>${to}`)) return
@@ -208,9 +220,18 @@ export class Wires {
     const isBlocked = (side: 0 | 1) => this.#silenced.has(side === 0 ? `${from}>${to}` : `${to}>${from}`)
     const wire: SimWire = new SimWire(this.#world, dialler, listener, isBlocked)
     wire.delayMs = () => this.delayMs
+    wire.extraMs = (side) => this.#extraMs(side === 0 ? `${from}>${to}` : `${to}>${from}`)
     accepted = accept({ write: (bytes) => wire.write(1, bytes), close: () => wire.close(1) })
     this.#wires.set(wire, { from, to })
     return wire
+  }
+
+  #extraMs(way: string): number {
+    const path = this.#slowPaths.get(way)
+    if (path === undefined) return 0
+    let extraMs = path.delayMs
+    for (let waitMs = RETRANSMIT_MS; this.#world.random.float() * 100 < path.lossPercent; waitMs *= 2) extraMs += waitMs
+    return extraMs
   }
 
   #end(wire: SimWire): void {

@@ -4,6 +4,7 @@ import type { RangeStats } from '../../src/kv/store/health/metrics.ts'
 import { LINK_MS } from './history.ts'
 import type { Machine } from './node.ts'
 import { type Fault, oneOf, type Plan } from './plan.ts'
+import { SLOWNESS } from './slowness.ts'
 import type { BrokerWorld } from './world.ts'
 
 /** Faults that make a node lose its unpersisted state. */
@@ -13,10 +14,13 @@ const DEADLY: readonly Fault[] = ['crash', 'power loss', 'all power lost', 'wipe
 const SEPARATE: ReadonlySet<Fault> = new Set([
   ...DEADLY,
   ...(['pause', 'slow network'] as const),
-  ...(['symmetric partition', 'asymmetric partition', 'partial partition'] as const),
+  ...(['symmetric partition', 'asymmetric partition', 'partial partition', 'cut link'] as const),
 ])
 
 const USUAL: ReadonlySet<Fault> = new Set(['transfer', 'split', 'merge', 'move'])
+
+/** A wrong wall clock or a slow node excuses nothing, so the checkers do not see these faults. */
+const UNSEEN: ReadonlySet<Fault> = new Set(['clock jump', 'slow node'])
 
 const ignore = (): void => {}
 
@@ -40,6 +44,8 @@ export class Faults {
   #calm = false
   /** The links blocked by the fault that is being injected. */
   #ways: readonly Way[] = []
+  /** Ends the active `slow node` or `cut link`. Null if there is none. */
+  #endLasting: (() => void) | null = null
 
   constructor(plan: Plan, it: BrokerWorld) {
     this.#plan = plan
@@ -53,6 +59,7 @@ export class Faults {
   calm(): void {
     const { world, machines } = this.#it
     this.#calm = true
+    this.#endLasting?.()
     this.#it.heal()
     world.network.options.delayMsMax = 5
     for (const machine of machines) {
@@ -114,8 +121,7 @@ export class Faults {
       if (forMs !== null) {
         const fromMs = this.#it.world.elapsedMs
         this.#it.count(fault)
-        // A wrong wall clock excuses nothing, so the checkers do not see it.
-        if (fault !== 'clock jump') this.troubles.push({ fault, fromMs, untilMs: fromMs + forMs, ways: this.#ways })
+        if (!UNSEEN.has(fault)) this.troubles.push({ fault, fromMs, untilMs: fromMs + forMs, ways: this.#ways })
         this.#it.note(fault)
       }
       this.#every(fault, meanMs)
@@ -159,6 +165,14 @@ export class Faults {
         return this.#for(1_500, () => {
           this.#it.world.network.options.delayMsMax = this.#plan.delayMsMax
         })
+      case 'slow node':
+        return this.#lasting(() => {
+          const [name, inject] = oneOf(this.#random, Object.entries(SLOWNESS))
+          this.#it.count(`slow node: ${name}`)
+          return inject(this.#it, machine)
+        })
+      case 'cut link':
+        return this.#lasting(() => this.#cutLink(machine))
       case 'transfer':
         return this.#transfer(machine)
       case 'split':
@@ -176,6 +190,35 @@ export class Faults {
       if (!this.#calm) undo()
     })
     return forMs
+  }
+
+  /** Injects a fault for long enough to demote a node, unless such a fault is active. */
+  #lasting(inject: () => () => void): number | null {
+    if (this.#endLasting !== null) return null
+    const end = inject()
+    const forMs = LASTING_MS_MIN + this.#random.below(LASTING_MS_MIN)
+    this.#endLasting = () => {
+      this.#endLasting = null
+      end()
+    }
+    this.#it.world.clock.after(forMs, () => this.#endLasting?.())
+    return forMs
+  }
+
+  #cutLink(one: Machine): () => void {
+    const other = oneOf(
+      this.#random,
+      this.#it.machines.filter((each) => each !== one),
+    )
+    const ways: Way[] = [
+      [one, other],
+      [other, one],
+    ]
+    for (const way of ways) this.#it.cut(...way)
+    this.#ways = ways
+    return () => {
+      for (const way of ways) this.#it.join(...way)
+    }
   }
 
   #dies(machine: Machine, powerLoss: boolean): number | null {
@@ -316,6 +359,7 @@ function isBetween(trouble: Trouble, fromMs: number, untilMs: number): boolean {
 
 /** How long the effects of a fault last after it has ended, such as reconnecting links and elections. */
 const AFTER_MS = 6_000
+const LASTING_MS_MIN = 18_000
 /** Interval of the checks whether a replica has caught up, and their maximum number. */
 const COPY_POLL_MS = 100
 const COPY_LOOKS = 50

@@ -19,7 +19,9 @@ export const FAULTS = [
 ] as const
 /** Further range operations. They are drawn last, so that adding them did not change what existing seeds do. */
 const MOVES = ['merge', 'move'] as const
-export type Fault = (typeof FAULTS)[number] | (typeof MOVES)[number]
+type DrawnFault = (typeof FAULTS)[number] | (typeof MOVES)[number]
+/** The other two last long enough to demote a node, so only {@link SLOW_NODES} has them. */
+export type Fault = DrawnFault | 'slow node' | 'cut link'
 
 /** One run, decided by its seed. */
 export interface Plan {
@@ -55,8 +57,15 @@ export const LONG: Partial<Plan> = {
   },
 }
 
+/** A plan in which one node at a time is slow, or lacks a link, for long enough to be demoted and evicted. */
+export const SLOW_NODES: Partial<Plan> = {
+  durationMs: 45_000,
+  actMs: 400,
+  meanMs: { 'slow node': 2_000, 'cut link': 10_000, transfer: 9_000, split: 30_000, crash: 90_000 },
+}
+
 /** Mean time between faults of each kind, if the plan includes it, in ms of simulated time. */
-const MEANS: Record<Fault, number> = {
+const MEANS: Record<DrawnFault, number> = {
   crash: 5_000,
   'power loss': 7_000,
   'all power lost': 14_000,
@@ -83,7 +92,7 @@ export function planOf(seed: number, given: Partial<Plan> = {}): Plan {
   const meanMs: Partial<Record<Fault, number>> = {}
   // Some runs have no faults, which allows stricter checks.
   const calm = chance(0.12)
-  const decide = (fault: Fault) => {
+  const decide = (fault: DrawnFault) => {
     const mean = MEANS[fault] * (0.4 + 0.8 * random.float())
     if (chance(SHARE) && !calm) meanMs[fault] = mean
   }

@@ -1,3 +1,4 @@
+import { slowedBy } from './budget.ts'
 import { Checks } from './checks.ts'
 import { Device } from './device.ts'
 import { checkDisk } from './disks.ts'
@@ -15,6 +16,8 @@ const SETTLE_MS_MAX = 120_000
 const LOOK_MS = 250
 /** Retained messages arrive within this time. */
 const RETAINED_MS = 500
+/** In a plan with slow nodes, work costs this many times its real CPU time, so that a tenth of a core is too little. */
+const SLOWDOWN = 5
 
 export interface RunOptions extends Partial<Plan> {
   /** See {@link SETTLE_MS_MAX}. */
@@ -35,7 +38,8 @@ export interface Outcome {
 export async function run(seed: number, options: RunOptions = {}): Promise<Outcome> {
   const { tell, settleMsMax = SETTLE_MS_MAX, ...given } = options
   const plan = planOf(seed, given)
-  const it = new BrokerWorld({ seed, nodes: plan.nodes })
+  const hasSlowNodes = plan.meanMs['slow node'] !== undefined
+  const it = new BrokerWorld({ seed, nodes: plan.nodes, ...(hasSlowNodes && { costs: slowedBy(SLOWDOWN) }) })
   if (tell !== undefined) it.onLogLine = tell
   const others = process.listeners('unhandledRejection')
   process.removeAllListeners('unhandledRejection')
@@ -74,6 +78,7 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
   })
   checks.tooMuch()
   await within(it, settleMsMax, () => time.wrong())
+  if (stillSlow(it) !== null) await within(it, settleMsMax, () => stillSlow(it))
   await checkRetained(it, ledger, checks)
   await within(it, settleMsMax, () => it.up.map(checkDisk).find((what) => what !== null) ?? null)
   for (const { outcome, qos } of ledger.publishes) it.count(`published ${qos} ${outcome}`)
@@ -84,6 +89,11 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
     simulatedMs: Math.round(world.elapsedMs),
   }
   return { counts, trace: it.trace }
+}
+
+/** Describes a node that has not returned from its demotion, or returns null. */
+function stillSlow({ up }: BrokerWorld): string | null {
+  return up.flatMap(({ node }) => node!.ranges.slowNodes.list())[0]?.message ?? null
 }
 
 /** Checks the retained messages with new clients on two nodes. */

@@ -1,6 +1,7 @@
 import type { Address } from '../../src/cluster/underlay/core/index.ts'
 import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
 import type { BrokerEvent } from '../../src/plugin/index.ts'
+import type { SlowPath } from '../sim/network.ts'
 import { Wires } from '../sim/wires.ts'
 import { World } from '../sim/world.ts'
 import type { Costs } from './budget.ts'
@@ -112,6 +113,19 @@ export class BrokerWorld {
     this.wires.restore(from.rpcAddress, to.rpcAddress)
   }
 
+  /** Delays and loses the traffic between the machine and the other nodes, in both directions. Null restores it. */
+  slowLinks(machine: Machine, path: SlowPath | null): void {
+    for (const other of this.machines.filter((each) => each !== machine)) {
+      for (const [from, to] of [
+        [machine, other],
+        [other, machine],
+      ] as const) {
+        this.world.network.slow(from.gossipAddress, to.gossipAddress, path)
+        this.wires.slow(from.rpcAddress, to.rpcAddress, path)
+      }
+    }
+  }
+
   /** Drops all traffic between the machine and the other nodes. */
   isolate(machine: Machine): void {
     for (const other of this.machines.filter((each) => each !== machine)) {
@@ -186,6 +200,7 @@ export class BrokerWorld {
   recordLog(level: string, node: string, fields: object, message: string): void {
     const { err } = fields as { err?: unknown }
     const cause = err instanceof Error ? `: ${err.message}` : ''
+    if (message.startsWith('Slow node')) this.count(message)
     this.note(`${level} ${node} ${message}${cause}`)
   }
 

@@ -38,6 +38,7 @@ export class Eviction implements ClientEviction {
     redirector.drain({
       perSecond: Math.max(perSecond, Math.ceil(connections() / EVICTION_SECONDS)),
       to: targets.map((reference) => ({ reference, count })),
+      isSlow: true,
     })
   }
 

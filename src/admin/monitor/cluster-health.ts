@@ -37,7 +37,7 @@ const NAMED_MAX = 4
  */
 export function clusterHealth(nodes: readonly NodeCondition[], tolerance: FailureTolerance): ClusterHealth {
   // A slow node may respond late and lose its links. That is neither a failure nor a partition.
-  const slow = nodes.filter((node) => node.slow && node.slow.cause !== 'link')
+  const slow = nodes.filter((node) => node.slow && node.slow.cause !== 'link' && !node.stopped)
   const up = nodes.filter((node) => node.health !== null || slow.includes(node))
   const down = nodes.filter((node) => !up.includes(node))
   const failed = down.filter(({ stopped }) => !stopped)

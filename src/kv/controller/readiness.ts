@@ -140,10 +140,10 @@ export class Readiness implements MetricSource {
     return this.#report().failedLinks
   }
 
-  /** Whether a link to a live node has been down for longer than a reconnect takes. */
-  hasFailedLink(node: string): boolean {
-    const sinceMs = this.#linkDownSinceMs.get(node as NodeId)
-    return sinceMs !== undefined && this.#options.clock.monotonic() - sinceMs >= LINK_DOWN_MS
+  /** Returns the live nodes to which a link has been down for at least `forMs`. */
+  linksDown(forMs = LINK_DOWN_MS): NodeId[] {
+    const nowMs = this.#options.clock.monotonic()
+    return [...this.#linkDownSinceMs].flatMap(([id, sinceMs]) => (nowMs - sinceMs >= forMs ? id : []))
   }
 
   tolerance(): FailureTolerance {
@@ -290,11 +290,10 @@ export class Readiness implements MetricSource {
 
   #report(): NodeReport {
     const { store, peers } = this.#options
-    const failed = [...this.#linkDownSinceMs.keys()].filter((id) => this.hasFailedLink(id))
     const halted = store.health().length === 0 ? [] : store.ranges().filter((range) => range.halted !== null)
     return {
       blocked: this.#blocking().length > 0 || this.#refusals().length > 0,
-      failedLinks: [...new Set([...failed, ...peers.clocks.apart.keys()])],
+      failedLinks: [...new Set([...this.linksDown(), ...peers.clocks.apart.keys()])],
       halted: halted.map(({ descriptor }) => descriptor.id),
     }
   }

@@ -15,11 +15,13 @@ import {
   Demotion,
   decodeSpeedReport,
   encodeSpeedReport,
+  type Finding,
   poorlyLinked,
   type Speed,
   SpeedMeter,
   type SpeedReport,
   type Stage,
+  StarvedPeers,
 } from '../slow/index.ts'
 import type { NodeUsage } from './pressure-meter.ts'
 
@@ -56,8 +58,8 @@ export interface SlowNodesOptions {
   capacity(): NodeCapacity
   /** Returns the shortest sync since the last call, or null if there was none. */
   takeSyncMs(): number | null
-  /** Returns the live nodes that this node cannot connect to. */
-  failedLinks(): readonly string[]
+  /** Returns the live members to which a link has been down for at least `forMs`. */
+  linksDown(forMs: number): string[]
   /** Whether this node is ready and not draining. */
   isServing(): boolean
   /** Whether the feature gate is open and the balancer `slow-nodes` is on. */
@@ -77,6 +79,8 @@ const STEP_MS = 1_000
 const PROBE_MS = 250
 /** A starting node is not judged, because loading its code and data takes all the CPU time that it can get. */
 const START_MS = 10_000
+/** A link counts as failed after this long. Its leaders must have moved before the node leases across it expire. */
+const LINK_FAILED_MS = 900
 /** Limits the lists in a report, which must fit in the 16 KiB of a gossiped value. */
 const PEERS_MAX = 128
 
@@ -95,12 +99,12 @@ export class SlowNodes implements MetricSource {
   readonly #options: SlowNodesOptions
   readonly #meter = new SpeedMeter()
   readonly #demotion = new Demotion()
+  readonly #starved = new StarvedPeers()
   /** The gossiped reports, including this node's. */
   readonly #reports = new Map<string, SpeedReport>()
   readonly #unwatchers: (() => void)[]
   readonly #startedMs: number
   #eviction: ClientEviction | null = null
-  #failedLinks: readonly string[] = []
   #published: string | null = null
   #isWithdrawn = false
   #demotions = 0
@@ -144,21 +148,25 @@ export class SlowNodes implements MetricSource {
   }
 
   isShortOfCpu(member: string): boolean {
-    return this.#reports.get(this.#nodeOf(member))?.symptom === 'cpu'
+    const node = this.#nodeOf(member)
+    return this.#reports.get(node)?.symptom === 'cpu' || this.#starved.has(node)
   }
 
   /** Lists the nodes that should lead no ranges, sorted by name. */
   list(): SlowNode[] {
-    if (this.#reports.size === 0) return []
-    const { underlay } = this.#options
+    const starved = this.#starved.findings
+    if (this.#reports.size + starved.size === 0) return []
     const nameOf = (id: string): string => this.#identityOf(id)?.name ?? id
-    const slow = [...this.#reports].flatMap(([id, { stage, finding }]): SlowNode[] => {
-      if (stage === 'healthy' || finding === null) return []
-      const message = `${nameOf(id)} is slow (${finding.cause}): ${finding.detail}. ${CONSEQUENCES[stage]}`
-      return [{ id, name: nameOf(id), cause: finding.cause, stage, message }]
+    const found = new Map<string, Finding & Pick<SlowNode, 'stage'>>()
+    for (const [id, finding] of starved) found.set(id, { stage: 'demoted', ...finding })
+    for (const [id, { stage, finding }] of this.#reports) {
+      if (stage !== 'healthy' && finding !== null) found.set(id, { stage, ...finding })
+    }
+    const slow = Array.from(found, ([id, { stage, cause, detail }]): SlowNode => {
+      const message = `${nameOf(id)} is slow (${cause}): ${detail}. ${CONSEQUENCES[stage]}`
+      return { id, name: nameOf(id), cause, stage, message }
     })
-    const trusted = new Map([...this.#reports].filter(([id]) => underlay.member(id as NodeId)?.state !== 'suspect'))
-    for (const [id, missed] of poorlyLinked(trusted, (other) => this.#servesClients(other))) {
+    for (const [id, missed] of this.#poorlyLinked(found)) {
       const message = `${nameOf(id)} has no link with ${missed.map(nameOf).sort().join(', ')}. ${CONSEQUENCES.demoted}`
       slow.push({ id, name: nameOf(id), cause: 'link', stage: 'demoted', message })
     }
@@ -186,7 +194,10 @@ export class SlowNodes implements MetricSource {
     const report = event.type === 'set' ? decodeSpeedReport(Buffer.from(event.value).toString()) : null
     if (report === null) this.#reports.delete(event.host)
     else this.#reports.set(event.host, report)
-    const isWithdrawn = this.isWithdrawn(this.#options.underlay.self.id)
+    const { underlay, clock } = this.#options
+    const isPeer = event.host !== underlay.self.id && parentOf(underlay.self) === undefined
+    if (report !== null && isPeer) this.#starved.reported(event.host, report, clock.monotonic())
+    const isWithdrawn = this.isWithdrawn(underlay.self.id)
     if (isWithdrawn !== this.#isWithdrawn) this.#options.withdrawalChanged((this.#isWithdrawn = isWithdrawn))
   }
 
@@ -205,38 +216,56 @@ export class SlowNodes implements MetricSource {
     const used = usage()
     this.#steppedMs = nowMs
     this.#meter.addUsage({ busyMs: used.busyMs, cpuMs: used.cpuMs, syncMs: takeSyncMs() }, nowMs)
-    const others = liveMembers(underlay).filter((member) => member.id !== self && parentOf(member) === undefined)
+    const others = this.#liveNodes().filter((id) => id !== self)
+    if (!isEnabled()) this.#starved.clear()
     // Two nodes cannot tell which of them is the slow one.
     const compares = others.length >= 2 && isEnabled()
-    if (!compares && this.#demotion.stage === 'healthy') return this.#publish(null)
+    if (!compares && this.#demotion.stage === 'healthy' && this.#starved.isEmpty) return this.#publish(null)
 
-    const peers = new Map(others.map(({ id }) => [id as string, this.#reports.get(id) ?? null]))
-    const isRequested = [...peers.values()].some((report) => report !== null && needsComparison(report))
+    const peers = new Map(others.map((id) => [id, this.#reports.get(id) ?? null]))
+    const isRequested =
+      !this.#starved.isEmpty || [...peers.values()].some((report) => report !== null && needsComparison(report))
     const needsLimits = isRequested || this.#published !== null || this.#meter.busy >= BUSY_MIN
     const limits = needsLimits ? capacity() : null
     const speed = this.#meter.read(limits?.cores ?? Number.POSITIVE_INFINITY)
+    this.#starved.step(speed, peers, nowMs)
     const connections = this.#servesClients(self) ? used.connections : null
     const comparison = compare({ self, speed, demotedFor: this.#demotion.finding?.cause ?? null, connections, peers })
+    const isJudged = compares && nowMs - this.#startedMs >= START_MS
     const before = this.#demotion.stage
     this.#demotion.step(
       {
-        isEnabled: compares && isDemotable && nowMs - this.#startedMs >= START_MS,
+        isEnabled: isJudged && isDemotable,
         hasClients: this.#eviction?.hasClients ?? false,
         ...comparison,
         restCanCarry: comparison.restCanCarry && (connections === null || this.#eviction !== null),
       },
       nowMs,
     )
-    const own = { stage: this.#demotion.stage, symptom: speed.symptom, failedLinks: this.#lastingFailedLinks(peers) }
-    this.#publish(isRequested || needsComparison(own) ? this.#reportOf(speed, own, used, limits ?? capacity()) : null)
+    const symptom = isDemotable ? speed.symptom : null
+    const own = { stage: this.#demotion.stage, symptom, failedLinks: isJudged ? this.#failedLinks(peers) : [] }
+    const publishes = isRequested || needsComparison(own) || own.failedLinks.length > 0
+    this.#publish(publishes ? this.#reportOf(speed, own, used, limits ?? capacity()) : null)
     if (own.stage !== before) this.#enter(own.stage, before)
   }
 
-  /** Returns the failed links once one has lasted a step, so that links which fail together are reported together. */
-  #lastingFailedLinks(peers: ReadonlyMap<string, unknown>): readonly string[] {
-    const before = this.#failedLinks
-    this.#failedLinks = this.#options.failedLinks().filter((id) => peers.has(id))
-    return this.#failedLinks.some((id) => before.includes(id)) ? this.#failedLinks.slice(0, PEERS_MAX) : []
+  /** The links of a slow node fail because of that node, so they count against no other. */
+  #poorlyLinked(slow: ReadonlyMap<string, unknown>): ReadonlyMap<string, string[]> {
+    if (![...this.#reports.values()].some(({ failedLinks }) => failedLinks.length > 0)) return new Map()
+    const nodes = this.#liveNodes().filter((id) => !slow.has(id) && !this.isShortOfCpu(id))
+    const failedLinks = new Map(nodes.map((id) => [id, this.#reports.get(id)?.failedLinks ?? []]))
+    return poorlyLinked(failedLinks, (id) => this.#servesClients(id))
+  }
+
+  /** Returns the live nodes, including this one, without their workers. */
+  #liveNodes(): string[] {
+    return liveMembers(this.#options.underlay).flatMap((member) => (parentOf(member) === undefined ? member.id : []))
+  }
+
+  /** Once a link has failed, returns all that are down, so that links which break together are reported together. */
+  #failedLinks(peers: ReadonlyMap<string, unknown>): string[] {
+    const down = (forMs: number): string[] => this.#options.linksDown(forMs).filter((id) => peers.has(id))
+    return down(LINK_FAILED_MS).length > 0 ? down(0).slice(0, PEERS_MAX) : []
   }
 
   #reportOf(
@@ -310,10 +339,6 @@ function refusesClients(stage: Stage): boolean {
 }
 
 /** Whether a node's report makes the other nodes publish theirs. */
-function needsComparison({
-  stage,
-  symptom,
-  failedLinks,
-}: Pick<SpeedReport, 'stage' | 'symptom' | 'failedLinks'>): boolean {
-  return stage !== 'healthy' || symptom !== null || failedLinks.length > 0
+function needsComparison({ stage, symptom }: Pick<SpeedReport, 'stage' | 'symptom'>): boolean {
+  return stage !== 'healthy' || symptom !== null
 }

@@ -62,10 +62,8 @@ function findingOf(
 ): Finding | null {
   // A demotion takes the node's work away. It must not return merely because it is idle then.
   const isShortOfCpu = speed.symptom === 'cpu' || (demotedFor === 'cpu' && speed.hasFewCores)
-  const usualCores = lowerMedian(witnesses.map(({ cores }) => cores))!
-  if (isShortOfCpu && usualCores >= CORES_RATIO * speed.cores) {
-    return { cause: 'cpu', detail: `it gets ${speed.cores} of a core, and its peers ${usualCores}` }
-  }
+  const cpu = isShortOfCpu ? cpuFinding(speed.cores, lowerMedian(witnesses.map(({ cores }) => cores))!) : null
+  if (cpu !== null) return cpu
   if (usualMs !== null && Math.min(speed.networkMs, awaitedMs) >= Math.max(LATE_MS, ROUND_TRIP_RATIO * usualMs)) {
     const detail = `its round trips take up to ${speed.networkMs} ms, and those between its peers ${usualMs} ms`
     return { cause: 'network', detail }
@@ -75,6 +73,12 @@ function findingOf(
     return { cause: 'disk', detail: `its syncs take ${speed.syncMs} ms, and those of its peers ${usualSyncMs} ms` }
   }
   return null
+}
+
+/** Compares the cores of a node that is short of CPU with those of its peers. */
+export function cpuFinding(cores: number, usualCores: number): Finding | null {
+  if (usualCores < CORES_RATIO * cores) return null
+  return { cause: 'cpu', detail: `it gets ${cores} of a core, and its peers ${usualCores}` }
 }
 
 /** Returns the median round trip between two witnesses, in the slower direction, or null if none is known. */
@@ -91,19 +95,18 @@ function usualRoundTripMs(witnesses: readonly Witness[]): number | null {
  * Finds the nodes that should not lead, because another node reaches more of the nodes that serve clients. Returns the
  * nodes that each of them cannot reach.
  *
- * A link counts only if both of its ends have a report. The survivors of a crash notice it at different times, and
- * would otherwise pass their leaderships to each other.
+ * Nodes notice a failure at different times, and must not pass their leaderships around meanwhile. A link therefore counts
+ * against a node only if both of its ends report it, and against the better node if either does.
  */
 export function poorlyLinked(
-  reports: ReadonlyMap<string, SpeedReport>,
+  failedLinks: ReadonlyMap<string, readonly string[]>,
   servesClients: (id: string) => boolean,
 ): Map<string, string[]> {
-  // The links of a slow node fail because of that node.
-  const nodes = [...reports].filter(([, { stage, symptom }]) => stage === 'healthy' && symptom !== 'cpu')
-  const missed = nodes.map(([id, own]): [string, string[]] => {
-    const cut = nodes.filter(([other, { failedLinks }]) => own.failedLinks.includes(other) || failedLinks.includes(id))
-    return [id, cut.map(([other]) => other).filter(servesClients)]
-  })
-  const fewest = Math.min(...missed.map(([, others]) => others.length))
-  return new Map(missed.filter(([, others]) => others.length > fewest))
+  const nodes = [...failedLinks.keys()]
+  const reportsOf = (a: string, b: string): number =>
+    Number(failedLinks.get(a)!.includes(b)) + Number(failedLinks.get(b)!.includes(a))
+  const missedBy = (id: string, reportsMin: number): string[] =>
+    nodes.filter((other) => reportsOf(id, other) >= reportsMin && servesClients(other))
+  const fewest = Math.min(...nodes.map((id) => missedBy(id, 1).length))
+  return new Map(nodes.map((id) => [id, missedBy(id, 2)] as const).filter(([, missed]) => missed.length > fewest))
 }

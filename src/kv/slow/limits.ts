@@ -24,13 +24,15 @@ export const SMALL_QUOTA_CORES = 0.25
 /** The limit for a process that competes with others. It is lower, because that share varies from second to second. */
 export const STARVED_CORES = 0.125
 export const CORES_RATIO = 3
+/** With this little CPU time, a node cannot keep its links or its membership. */
+export const HELPLESS_CORES = 0.05
 
-/** Round trips and syncs count for this long. */
-export const WINDOW_MS = 5_000
+/** Round trips and syncs count for this long. Like the next two, it lies between two steps, whose times jitter. */
+export const WINDOW_MS = 4_500
 /** A node is demoted when it has been slow for this much longer than it has not. */
-export const DEMOTE_MS = 8_000
+export const DEMOTE_MS = 7_500
 /** The same for evicting its clients, counted from the demotion. */
-export const EVICT_MS = 5_000
+export const EVICT_MS = 4_500
 /** A step counts for at most this long, so that one long pause is not taken for lasting slowness. */
 export const STEP_MS_MAX = 3_000
 /** The wait after the eviction, for clients that were still connecting, and for publishes and wills in flight. */

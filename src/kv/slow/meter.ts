@@ -37,6 +37,8 @@ interface RoundTrip {
 
 /** A link is rated by its third slowest round trip. That ignores a stall, but shows a loss of 15 % of the packets. */
 const ROUND_TRIP_RANK = 2
+/** A node's own verdict needs most of its links to be late at once, so it goes by the second slowest. */
+const OWN_ROUND_TRIP_RANK = 1
 /** The CPU values are the medians of this many intervals, so one pause does not change them. */
 const INTERVALS = 3
 /** The samples with a sync that the window needs before the disk is judged. */
@@ -88,7 +90,9 @@ export class SpeedMeter {
     const hasSlowSyncs = this.#syncs.length >= SYNC_SAMPLES_MIN && syncMs! >= SLOW_SYNC_MS && busy <= SYNC_BUSY_MAX
     // One late round trip to most peers is a symptom, because that starts the probes which a finding needs.
     const isLate = this.#networkMs(0) >= LATE_MS
-    const roundTrips = Array.from(this.#roundTrips, ([peer, own]) => [peer, ranked(own, 'ms', ROUND_TRIP_RANK)])
+    const roundTrips = [...this.#roundTrips]
+      .filter(([, own]) => own.length > ROUND_TRIP_RANK)
+      .map(([peer, own]) => [peer, ranked(own, 'ms', ROUND_TRIP_RANK)])
     return {
       symptom: hasFewCores && busy >= BUSY_MIN ? 'cpu' : isLate ? 'network' : hasSlowSyncs ? 'disk' : null,
       roundTripMs: Object.fromEntries(roundTrips),
@@ -97,7 +101,7 @@ export class SpeedMeter {
       busy: Number(busy.toFixed(1)),
       hasFewCores,
       hasSlowSyncs,
-      networkMs: this.#networkMs(ROUND_TRIP_RANK),
+      networkMs: this.#networkMs(OWN_ROUND_TRIP_RANK),
     }
   }
 

@@ -20,8 +20,8 @@ export interface Finding {
 }
 
 /**
- * What a node gossips so that the nodes can compare themselves. A node publishes it only while some node has a symptom
- * or a failed link, so a healthy cluster gossips nothing.
+ * What a node gossips so that the nodes can compare themselves. A node publishes it only while some node has a symptom,
+ * or while it has a failed link, so a healthy cluster gossips nothing.
  */
 export interface SpeedReport {
   stage: Stage
@@ -29,7 +29,7 @@ export interface SpeedReport {
   finding: Finding | null
   /** A measurement that is beyond its absolute limit. That is no finding yet, because the peers may be as slow. */
   symptom: Cause | null
-  /** A high percentile of the recent round trips to each peer. */
+  /** A high percentile of the recent round trips to each peer that has responded or timed out often enough. */
   roundTripMs: Readonly<Record<string, number>>
   /** The recent duration of a sync, or null if there was none. */
   syncMs: number | null

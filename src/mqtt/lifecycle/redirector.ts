@@ -8,6 +8,9 @@ import type { Refusal } from '../session/effects.ts'
 /** A request to redirect connections to other nodes. */
 export type RedirectRequest = MoveLocalConnectionsRequest
 
+/** The rate and the target servers of a drain. `isSlow` means that the node drains itself because it is slow. */
+export type DrainOrder = Pick<RedirectRequest, 'perSecond' | 'to'> & { isSlow?: boolean | undefined }
+
 /** The methods of {@link Redirector} that are used to drain a node and to rebalance connections. */
 export type RedirectControl = Pick<Redirector, 'progress' | 'begin' | 'stop' | 'drain' | 'reopen'>
 
@@ -44,7 +47,7 @@ export class Redirector {
   #stopTimer: () => void = () => {}
   #moved = 0
   /** The redirect rate and target servers while the node is draining, and null otherwise. */
-  #draining: Pick<RedirectRequest, 'perSecond' | 'to'> | null = null
+  #draining: DrainOrder | null = null
   #refused = 0
   /** The number of clients redirected to other nodes since the process started. */
   #movedTotal = 0
@@ -81,7 +84,7 @@ export class Redirector {
   }
 
   /** Drains the node: redirects all clients and refuses new ones until {@link reopen}. */
-  drain(drain: Pick<RedirectRequest, 'perSecond' | 'to'>): void {
+  drain(drain: DrainOrder): void {
     this.#draining = drain
     this.#begin({ ...drain, count: this.#connections.size, keep: 0 })
   }
@@ -96,8 +99,9 @@ export class Redirector {
   refusal(): Refusal | null {
     if (this.#draining === null) return null
     const { to } = this.#draining
-    const refusal = { reasonCode: REASON.USE_ANOTHER_SERVER, reason: 'The node is draining' }
-    return to.length === 0 ? refusal : { ...refusal, serverReference: to[this.#refused++ % to.length]!.reference }
+    const serverReference = to.length === 0 ? undefined : to[this.#refused++ % to.length]!.reference
+    const refusal = this.#reasonFor(serverReference)
+    return serverReference === undefined ? refusal : { ...refusal, serverReference }
   }
 
   #begin(request: RedirectRequest): void {
@@ -141,8 +145,18 @@ export class Redirector {
     const reference = referenceAt(request, this.#moved)
     this.#moved++
     this.#movedTotal++
+    const { reasonCode, reason } = this.#reasonFor(reference)
+    void connection.disconnect(reasonCode, reason, reference)
+  }
+
+  /** Slowness is a temporary fault, so a client that is given no other address gets a code that it retries. */
+  #reasonFor(reference: string | undefined): { reasonCode: number; reason: string } {
+    if (this.#draining?.isSlow) {
+      const reasonCode = reference === undefined ? REASON.SERVER_BUSY : REASON.USE_ANOTHER_SERVER
+      return { reasonCode, reason: 'The node is much slower than its peers: connect to another' }
+    }
     const reason = this.#draining === null ? 'Rebalancing connections between nodes' : 'The node is draining'
-    void connection.disconnect(REASON.USE_ANOTHER_SERVER, reason, reference)
+    return { reasonCode: REASON.USE_ANOTHER_SERVER, reason }
   }
 
   /**

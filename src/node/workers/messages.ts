@@ -4,7 +4,7 @@ import type { NodeId } from '../../base/ids.ts'
 import type { LogLevel } from '../../base/logging.ts'
 import type { MetricLabels } from '../../base/metrics.ts'
 import type { Config } from '../../config/index.ts'
-import type { AcceptUpdate, RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
+import type { AcceptUpdate, DrainOrder, RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type { NodeStats } from '../../telemetry/node-stats.ts'
 import type { DefinitionBarriers } from '../pending-definitions.ts'
 
@@ -31,7 +31,7 @@ export type WorkerCommand =
   | { type: 'barriers'; update: DefinitionBarriers }
   | { type: 'log-level'; level: LogLevel }
   | { type: 'move'; request: RedirectRequest | null }
-  | { type: 'drain'; drain: Pick<RedirectRequest, 'perSecond' | 'to'> | null }
+  | { type: 'drain'; drain: DrainOrder | null }
   /**
    * Asks the worker to report its readiness, connections and resource usage. `othersBytes` is the unreclaimable
    * memory of the node's other processes.

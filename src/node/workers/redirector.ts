@@ -1,7 +1,5 @@
-import type { RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
+import type { DrainOrder, RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type { WorkerPool } from './pool.ts'
-
-type Drain = Pick<RedirectRequest, 'perSecond' | 'to'>
 
 /** Divides the drain or rebalance of a node among its processes, in proportion to their connections. */
 export class NodeRedirector implements RedirectControl {
@@ -38,15 +36,15 @@ export class NodeRedirector implements RedirectControl {
     }
   }
 
-  drain(drain: Drain): void {
+  drain(drain: DrainOrder): void {
     this.#pool.draining = true
     const loads = this.#loads()
     const [own, ...others] = divideRequest({ ...drain, count: sum(loads), keep: 0 }, loads)
     // While the node is being drained, it is the main process that redirects every newly arriving client. So it gets
     // the full list of target nodes, whereas each worker process gets only a part.
-    this.#main.redirector.drain({ perSecond: own!.perSecond, to: drain.to })
+    this.#main.redirector.drain({ ...drain, perSecond: own!.perSecond })
     for (const [i, process] of this.#pool.processes.entries()) {
-      process.send({ type: 'drain', drain: others[i]! })
+      process.send({ type: 'drain', drain: { isSlow: drain.isSlow, ...others[i]! } })
       if (process.report !== null) process.report.moving = { left: others[i]!.count, moved: 0 }
     }
   }

@@ -80,6 +80,14 @@ test('the feature gate changes the defaults, and allows the rules that older nod
   expect(['spreadLoad', 'enabled.merge', 'mergeCoolDownMs'].map(shown)).toEqual(['500', 'true', '600000'])
 })
 
+test('the demotion of slow nodes can be turned off only once its gate is open', async () => {
+  const { balancerAdmin, state } = world()
+  await expect(balancerAdmin.set('enabled.slow-nodes', 'off')).rejects.toThrow('until the feature slow-nodes')
+  state.apply({ type: 'gate', gate: 'slow-nodes' })
+  await balancerAdmin.set('enabled.slow-nodes', 'off')
+  expect(balancerAdmin.list().balancers).toContainEqual({ name: 'slow-nodes', enabled: false, source: 'set' })
+})
+
 test('a rule just set through another node can be unset', async () => {
   const { balancerAdmin, state } = world({ late: true })
   state.apply({

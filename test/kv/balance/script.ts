@@ -101,6 +101,7 @@ export class ScriptedCluster {
       if (options.dead !== undefined) Object.assign(store, { alive: false, deadForMs: minutes(options.dead) })
       if (options.alive) Object.assign(store, { alive: true, deadForMs: 0 })
       if (options.draining) store.draining = true
+      if (options.slow) store.slow = true
       if (options.decommissioning) store.decommissioning = true
       if (options.roles !== undefined) store.roles = String(options.roles).split(',')
       if (options.full !== undefined) store.full = options.full !== 'no'

@@ -4,7 +4,7 @@
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { Argument, Command, InvalidArgumentError } from 'commander'
-import { LONG } from '../../world/plan.ts'
+import { LONG, SLOW_NODES } from '../../world/plan.ts'
 import type { Outcome, Task } from './worker.ts'
 
 interface Given {
@@ -13,6 +13,7 @@ interface Given {
   seed?: number
   nodes?: number
   long?: true
+  slowNodes?: true
   pairs?: number
   rate?: number
   seconds?: number
@@ -56,6 +57,7 @@ const command = new Command('sim')
     '--long',
     'broker, streams, rules, changed and consumers only: keep nodes offline for longer than a node lease',
   )
+  .option('--slow-nodes', 'broker only: make one node at a time slow, or cut one link, for long enough to demote it')
   .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber', integer)
   .option('--rate <count>', 'scale only: the most messages per simulated second (default: no limit)', integer)
   .option(
@@ -70,11 +72,25 @@ const command = new Command('sim')
   .option('--without-admission', 'overload only: remove admission control')
   .option('--workers <count>', 'processes', integer, WORKERS)
   .parse()
-const { seeds, from, seed, nodes, long, workers, scenario, devices, slowdown, presence, withoutAdmission, ...load } =
-  command.opts<Given>()
+const {
+  seeds,
+  from,
+  seed,
+  nodes,
+  long,
+  slowNodes,
+  workers,
+  scenario,
+  devices,
+  slowdown,
+  presence,
+  withoutAdmission,
+  ...load
+} = command.opts<Given>()
 const world = command.processedArgs[0] as Task['world'] | 'scale' | 'overload'
 if (long && !['broker', 'streams', 'rules', 'changed', 'consumers'].includes(world))
   command.error('error: --long is for the worlds "broker", "streams", "rules", "changed" and "consumers"')
+if (slowNodes && world !== 'broker') command.error('error: --slow-nodes is for the world "broker"')
 for (const [name, value] of Object.entries({
   scenario,
   presence,
@@ -111,7 +127,11 @@ if (world === 'overload') {
 }
 for (const name of Object.keys(sizes)) command.error(`error: --${name} is for the worlds "overload" and "scale"`)
 
-const options = { ...(long && LONG), ...(nodes !== undefined && { stores: nodes, nodes }) }
+const options = {
+  ...(long && LONG),
+  ...(slowNodes && SLOW_NODES),
+  ...(nodes !== undefined && { stores: nodes, nodes }),
+}
 const todo = seed === undefined ? Array.from({ length: seeds }, (_, i) => from + i) : [seed]
 const total = todo.length
 const sums = new Map<string, number>()
@@ -126,7 +146,8 @@ function take({ seed: at, counts, error, cpuMs: took }: Outcome): void {
   for (const [name, count] of Object.entries(counts ?? {})) sums.set(name, (sums.get(name) ?? 0) + count)
   if (counts !== null) return
   failed.push(at)
-  const more = (nodes === undefined ? '' : ` --nodes ${nodes}`) + (long ? ' --long' : '')
+  const more =
+    (nodes === undefined ? '' : ` --nodes ${nodes}`) + (long ? ' --long' : '') + (slowNodes ? ' --slow-nodes' : '')
   process.stderr.write(`\nseed ${at} failed; replay: npm run sim -- ${world} --seed ${at}${more}\n${error}\n`)
 }
 

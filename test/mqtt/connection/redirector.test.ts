@@ -150,3 +150,15 @@ test('a draining node redirects all clients and refuses new ones until it is reo
   await harness.run(5_000)
   expect(harness.server.connections).toBe(1)
 })
+
+test.each([
+  [[], { reasonCode: 0x89 }],
+  [[{ reference: 'n2:1883', count: 1 }], { reasonCode: 0x9c, properties: { serverReference: 'n2:1883' } }],
+])('a slow node redirects only if it knows another address, and otherwise asks for a retry: %j', async (to, told) => {
+  const harness = await new Harness().start()
+  const [client] = await connected(harness, {})
+  harness.server.redirector.drain({ perSecond: 10, to, isSlow: true })
+  await harness.run(100)
+  expect(client!.arrived().find(({ type }) => type === 'disconnect')).toMatchObject(told)
+  expect(harness.server.redirector.refusal()).toMatchObject({ reasonCode: told.reasonCode })
+})

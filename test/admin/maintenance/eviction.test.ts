@@ -1,0 +1,51 @@
+import { expect, test } from 'vitest'
+import { Drain, type DrainOptions } from '../../../src/admin/maintenance/drain.ts'
+import { Eviction } from '../../../src/admin/maintenance/eviction.ts'
+import { silentLogger } from '../../../src/base/logging.ts'
+import type { RedirectControl } from '../../../src/mqtt/index.ts'
+
+function setUp(connections: number, references: string[] = []) {
+  const calls: unknown[] = []
+  const redirector: RedirectControl = {
+    progress: { left: 0, moved: 0 },
+    begin: () => {},
+    stop: () => {},
+    drain: (order) => void calls.push(order),
+    reopen: () => void calls.push('reopen'),
+  }
+  const balanceController = {
+    draining: false,
+    leadersToTransfer: 0,
+    drain: async () => void (balanceController.draining = true),
+    endDrain: () => void (balanceController.draining = false),
+  }
+  const announce = (draining: boolean): void => void calls.push(draining ? 'away' : 'back')
+  const common = { redirector, announce, connections: () => connections, perSecond: 50 }
+  const eviction = new Eviction({
+    ...common,
+    references: () => references,
+    isDraining: () => balanceController.draining,
+  })
+  const local: Partial<DrainOptions> = { ...common, balanceController, isEvicting: () => true, log: silentLogger }
+  return { calls, eviction, drain: new Drain(local as DrainOptions) }
+}
+
+test('an eviction takes at most three seconds, and divides the clients between the other nodes', () => {
+  const [few, many] = [setUp(10), setUp(9_000, ['n2:1883', 'n3:1883'])]
+  few.eviction.begin()
+  few.eviction.end()
+  expect(few.calls).toEqual(['away', { perSecond: 50, to: [], isSlow: true }, 'reopen', 'back'])
+  many.eviction.begin()
+  const to = ['n2:1883', 'n3:1883'].map((reference) => ({ reference, count: 4_500 }))
+  expect(many.calls).toEqual(['away', { perSecond: 3_000, to, isSlow: true }])
+})
+
+test("an eviction and an operator's drain do not end each other", () => {
+  const { calls, eviction, drain } = setUp(10)
+  eviction.begin()
+  drain.updateLocal({ perSecond: null, to: [] })
+  calls.length = 0
+  eviction.end()
+  expect(drain.updateLocal(null).draining).toBe(false)
+  expect(calls).toEqual([])
+})

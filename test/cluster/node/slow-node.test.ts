@@ -1,0 +1,47 @@
+import { connectAsync } from 'mqtt'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { SlowDisk, skipsSlowDisk } from '../../support/slow-disk.ts'
+import { type NodeProcess, using } from './fleet.ts'
+
+const WAIT = { timeout: 150_000, interval: 1_000 }
+const ON_DISK = ['--set', 'store.engine=auto']
+const MESSAGE =
+  /n3 is slow \(disk\): its syncs take \d+ ms, and those of its peers \d+ ms\. Other nodes lead its ranges/
+
+test.skipIf(skipsSlowDisk())(
+  'status, the overview and the metrics name a node with a slow disk, until demotion is turned off',
+  { timeout: 600_000 },
+  () =>
+    using(async (fleet) => {
+      const disk = new SlowDisk()
+      onTestFinished(() => disk.end())
+      // The healthy nodes keep their data in memory, so that the machine's real disk cannot make them slow too.
+      const [first] = (await fleet.star(2)) as [NodeProcess]
+      const slow = fleet.add([...ON_DISK, '--seed', first.address], disk.prefix)
+      await slow.start()
+      await fleet.replicated(3)
+      const client = await connectAsync(`mqtt://${first.listener('tcp')}`)
+      const writer = setInterval(() => client.publish('state', 'x', { retain: true }), 250)
+      try {
+        disk.setDelay(600)
+        await vi.waitFor(async () => {
+          expect(await first.metric('flockmq_cluster_slow_node', 'node="n3",cause="disk"')).toBeGreaterThan(0)
+          expect(await slow.metric('flockmq_range_leader')).toBe(0)
+          expect(await first.get('/api/v1/overview')).toMatchObject({
+            level: 'degraded',
+            sentence: expect.stringContaining('n3 is slow (disk)'),
+            nodes: expect.arrayContaining([expect.objectContaining({ slow: expect.objectContaining({ name: 'n3' }) })]),
+          })
+          expect((await first.run('status')).stdout).toMatch(MESSAGE)
+        }, WAIT)
+        expect(await slow.metric('flockmq_node_demotions_total')).toBeGreaterThan(0)
+
+        await vi.waitFor(async () => expect((await first.run('balancers', 'off', 'slow-nodes')).code).toBe(0), WAIT)
+        await vi.waitFor(async () => expect(await first.get('/api/v1/status')).toMatchObject({ slowNodes: [] }), WAIT)
+      } finally {
+        clearInterval(writer)
+        disk.setDelay(0)
+        await client.endAsync(true)
+      }
+    }),
+)
