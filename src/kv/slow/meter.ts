@@ -37,8 +37,11 @@ interface RoundTrip {
 
 /** A link is rated by its third slowest round trip. That ignores a stall, but shows a loss of 15 % of the packets. */
 const ROUND_TRIP_RANK = 2
-/** A node's own verdict needs most of its links to be late at once, so it goes by the second slowest. */
-const OWN_ROUND_TRIP_RANK = 1
+/**
+ * Packet loss makes each link late only now and then, but a finding needs most of them. A node therefore remembers its own
+ * round trips for this long. The peers' reports, with their shorter window, show whether the fault lasts.
+ */
+const OWN_WINDOW_MS = 10_000
 /** The CPU values are the medians of this many intervals, so one pause does not change them. */
 const INTERVALS = 3
 /** The samples with a sync that the window needs before the disk is judged. */
@@ -67,11 +70,10 @@ export class SpeedMeter {
       const cores = workMs > 0 ? Math.min(1, (cpuMs - last.cpuMs) / workMs) : 1
       this.#intervals = [...this.#intervals.slice(1 - INTERVALS), { busy, cores }]
     }
-    const isRecent = ({ atMs }: { atMs: number }): boolean => nowMs - atMs < WINDOW_MS
-    this.#syncs = this.#syncs.filter(isRecent)
+    this.#syncs = this.#recent(this.#syncs)
     if (syncMs !== null) this.#syncs.push({ atMs: nowMs, ms: syncMs })
     for (const [peer, roundTrips] of this.#roundTrips) {
-      const recent = roundTrips.filter(isRecent)
+      const recent = roundTrips.filter(({ atMs }) => nowMs - atMs < OWN_WINDOW_MS)
       if (recent.length === 0) this.#roundTrips.delete(peer)
       else this.#roundTrips.set(peer, recent)
     }
@@ -88,11 +90,10 @@ export class SpeedMeter {
     const hasFewCores = quotaCores <= SMALL_QUOTA_CORES || gotCores <= STARVED_CORES
     const syncMs = lowerMedian(this.#syncs.map(({ ms }) => ms))
     const hasSlowSyncs = this.#syncs.length >= SYNC_SAMPLES_MIN && syncMs! >= SLOW_SYNC_MS && busy <= SYNC_BUSY_MAX
-    // One late round trip to most peers is a symptom, because that starts the probes which a finding needs.
-    const isLate = this.#networkMs(0) >= LATE_MS
-    const roundTrips = [...this.#roundTrips]
-      .filter(([, own]) => own.length > ROUND_TRIP_RANK)
-      .map(([peer, own]) => [peer, ranked(own, 'ms', ROUND_TRIP_RANK)])
+    const recent = Array.from(this.#roundTrips, ([peer, own]) => ({ peer, own: this.#recent(own) }))
+    // One late round trip is a symptom, because that starts the probes which a finding needs.
+    const isLate = recent.some(({ own }) => own.some(({ networkMs }) => networkMs >= LATE_MS))
+    const roundTrips = recent.flatMap(({ peer, own }) => (own.length > ROUND_TRIP_RANK ? [[peer, rated(own, 'ms')]] : []))
     return {
       symptom: hasFewCores && busy >= BUSY_MIN ? 'cpu' : isLate ? 'network' : hasSlowSyncs ? 'disk' : null,
       roundTripMs: Object.fromEntries(roundTrips),
@@ -101,18 +102,19 @@ export class SpeedMeter {
       busy: Number(busy.toFixed(1)),
       hasFewCores,
       hasSlowSyncs,
-      networkMs: this.#networkMs(OWN_ROUND_TRIP_RANK),
+      networkMs: lowerMedian(Array.from(this.#roundTrips.values(), (own) => rated(own, 'networkMs'))) ?? 0,
     }
   }
 
-  #networkMs(rank: number): number {
-    return lowerMedian(Array.from(this.#roundTrips.values(), (own) => ranked(own, 'networkMs', rank))) ?? 0
+  /** Returns the samples that were within the window at the latest usage sample. */
+  #recent<Sample extends { atMs: number }>(samples: readonly Sample[]): Sample[] {
+    return samples.filter(({ atMs }) => (this.#last?.atMs ?? atMs) - atMs < WINDOW_MS)
   }
 }
 
-/** Returns the largest value after `rank` larger ones, or 0 if there are too few. */
-function ranked(roundTrips: readonly RoundTrip[], field: 'ms' | 'networkMs', rank: number): number {
-  return rounded(roundTrips.map((each) => each[field]).sort((a, b) => b - a)[rank] ?? 0)
+/** Returns the value at {@link ROUND_TRIP_RANK}, or 0 if there are too few. */
+function rated(roundTrips: readonly RoundTrip[], field: 'ms' | 'networkMs'): number {
+  return rounded(roundTrips.map((each) => each[field]).sort((a, b) => b - a)[ROUND_TRIP_RANK] ?? 0)
 }
 
 /** Rounds a duration to two digits, so that a report changes less often. */
