@@ -32,6 +32,9 @@ node:
   # Refuse clients and publishes temporarily until the cluster has finished a `flockmq restore`, or `flockmq
   # restore --cancel` has run. The node is ready meanwhile. Afterwards the key has no effect.
   #awaitRestore: false
+  # Give up the leaderships, and then the clients, while this node is much slower than its peers. Turn it off
+  # for a node that is far away or small on purpose.
+  #demoteWhenSlow: true
   # Timeout of a graceful shutdown, after which the process exits anyway. (an integer from 1 to 600 seconds)
   #stopSecondsMax: 10
 
