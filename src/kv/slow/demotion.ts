@@ -24,7 +24,7 @@ export class Demotion {
   /** The time for which the condition of the next stage has held, less the time for which it has not. */
   #evidenceMs = 0
   #steppedMs: number | null = null
-  #foundMs = 0
+  #foundMs = Number.NEGATIVE_INFINITY
   #quietMs = QUIET_MS
 
   get stage(): Stage {
@@ -37,7 +37,9 @@ export class Demotion {
   }
 
   step(input: DemotionInput, nowMs: number): void {
-    const elapsedMs = Math.min(STEP_MS_MAX, nowMs - (this.#steppedMs ?? nowMs))
+    const sinceMs = nowMs - (this.#steppedMs ?? nowMs)
+    const wasSlow = this.#foundMs === this.#steppedMs
+    const elapsedMs = wasSlow ? sinceMs : Math.min(STEP_MS_MAX, sinceMs)
     this.#steppedMs = nowMs
     if (input.finding !== null) this.#foundMs = nowMs
     const next = this.#next(input, elapsedMs, nowMs)
@@ -64,7 +66,8 @@ export class Demotion {
         return hasLasted(mayStay && finding !== null, DEMOTE_MS) ? 'demoted' : 'healthy'
       case 'demoted':
         if (!mayStay) return 'healthy'
-        return hasLasted(finding !== null && isAwaited && restCanCarry, EVICT_MS) ? 'evicting' : 'demoted'
+        // No other node waits for a follower's disk.
+        return hasLasted(finding !== null && finding.cause !== 'disk' && isAwaited && restCanCarry, EVICT_MS) ? 'evicting' : 'demoted'
       case 'evicting':
         if (!mayStay || !hasSubstitute) return 'healthy'
         return hasLasted(!hasClients, SETTLE_MS) ? 'withdrawn' : 'evicting'

@@ -8,8 +8,8 @@ import { assert } from '../../base/assert.ts'
 export const LATE_MS = 150
 /** A late round trip is blamed on the network only if the sender's event loop was idle for this much of it. */
 export const IDLE_WAIT_MS = LATE_MS / 2
-/** Other nodes count as waiting for a demoted node if their round trips to it take this long. */
-export const AWAITED_MS = LATE_MS / 2
+/** Other nodes count as waiting for a demoted node if their round trips to it take this long. A request can need two. */
+export const AWAITED_MS = 30
 export const ROUND_TRIP_RATIO = 4
 
 export const SLOW_SYNC_MS = 100
@@ -33,7 +33,7 @@ export const WINDOW_MS = 4_500
 export const DEMOTE_MS = 7_500
 /** The same for evicting its clients, counted from the demotion. */
 export const EVICT_MS = 4_500
-/** A step counts for at most this long, so that one long pause is not taken for lasting slowness. */
+/** The step to a first finding counts for at most this long, so that one long pause is not taken for lasting slowness. */
 export const STEP_MS_MAX = 3_000
 /** The wait after the eviction, for clients that were still connecting, and for publishes and wills in flight. */
 export const SETTLE_MS = 1_500

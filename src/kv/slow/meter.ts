@@ -42,6 +42,8 @@ const ROUND_TRIP_RANK = 2
  * round trips for this long. The peers' reports, with their shorter window, show whether the fault lasts.
  */
 const OWN_WINDOW_MS = 10_000
+/** The deadline of a round trip, and the longest interval between two. */
+const TIMEOUT_MS = 1_000
 /** The CPU values are the medians of this many intervals, so one pause does not change them. */
 const INTERVALS = 3
 /** The samples with a sync that the window needs before the disk is judged. */
@@ -91,8 +93,7 @@ export class SpeedMeter {
     const syncMs = lowerMedian(this.#syncs.map(({ ms }) => ms))
     const hasSlowSyncs = this.#syncs.length >= SYNC_SAMPLES_MIN && syncMs! >= SLOW_SYNC_MS && busy <= SYNC_BUSY_MAX
     const recent = Array.from(this.#roundTrips, ([peer, own]) => ({ peer, own: this.#recent(own) }))
-    // One late round trip is a symptom, because that starts the probes which a finding needs.
-    const isLate = recent.some(({ own }) => own.some(({ networkMs }) => networkMs >= LATE_MS))
+    const isLate = recent.some(({ own }) => hasLateRoundTrip(own))
     const roundTrips = recent.flatMap(({ peer, own }) => (own.length > ROUND_TRIP_RANK ? [[peer, rated(own, 'ms')]] : []))
     return {
       symptom: hasFewCores && busy >= BUSY_MIN ? 'cpu' : isLate ? 'network' : hasSlowSyncs ? 'disk' : null,
@@ -110,6 +111,15 @@ export class SpeedMeter {
   #recent<Sample extends { atMs: number }>(samples: readonly Sample[]): Sample[] {
     return samples.filter(({ atMs }) => (this.#last?.atMs ?? atMs) - atMs < WINDOW_MS)
   }
+}
+
+/**
+ * One late response is a symptom, because that starts the probes which a finding needs. Timeouts are one only if they fill
+ * the window: the link to a dead node breaks before that.
+ */
+function hasLateRoundTrip(roundTrips: readonly RoundTrip[]): boolean {
+  const late = roundTrips.filter(({ networkMs }) => networkMs >= LATE_MS)
+  return late.some(({ ms }) => ms < TIMEOUT_MS) || late.length >= Math.floor(WINDOW_MS / TIMEOUT_MS)
 }
 
 /** Returns the value at {@link ROUND_TRIP_RANK}, or 0 if there are too few. */

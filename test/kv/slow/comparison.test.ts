@@ -104,6 +104,13 @@ describe('the finding', () => {
   })
 })
 
+test('one late response is a symptom, but the timeouts before a link breaks are not', () => {
+  const symptomAfter = (...roundTripsMs: number[]) => speedAfter(roundTripsMs.map((ms) => ({ roundTripsMs: [ms] }))).symptom
+  expect(symptomAfter(2, 2, 200)).toBe('network')
+  expect(symptomAfter(2, 1_000, 1_000, 1_000)).toBeNull()
+  expect(symptomAfter(1_000, 1_000, 1_000, 1_000)).toBe('network')
+})
+
 test('of two nodes that demote themselves at once, one stays demoted', () => {
   const peers = [peer({ stage: 'demoted' }), peer()]
   expect(compareWith(FAR, peers).isInMinority).toBe(true)
@@ -113,7 +120,7 @@ test('of two nodes that demote themselves at once, one stays demoted', () => {
 test('others wait for a node only if their round trips to it are long, and much longer than their own', () => {
   const isAwaited = (report: SpeedReport): boolean => compareWith(FAR, [report, report]).isAwaited
   const unlinked = peer({ roundTripMs: { b: 2, c: 2 } })
-  expect([peer({}, 90), unlinked, peer({}, 50), peer({}, 90, 40)].map(isAwaited)).toEqual([true, true, false, false])
+  expect([peer({}, 90), unlinked, peer({}, 20), peer({}, 90, 40)].map(isAwaited)).toEqual([true, true, false, false])
 })
 
 test.each<[string, Partial<SpeedReport>, boolean, boolean]>([

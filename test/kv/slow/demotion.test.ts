@@ -48,12 +48,20 @@ test('short or occasional slowness, and one long pause, demote nobody', () => {
   expect([...paused.run(1, SLOW, 60_000), ...paused.run(4, SLOW), ...paused.run(60, WELL)]).toEqual([])
 })
 
+test('a node whose steps take seconds needs few of them', () => {
+  expect(new Timeline().run(4, SLOW, 5_000)).toEqual(['2 demoted', '3 evicting', '4 withdrawn'])
+})
+
 test('slowness with gaps, as from packet loss, still demotes', () => {
   expect(new Timeline().run(14, (step) => (step % 5 === 0 ? WELL : SLOW))).toEqual(['12 demoted'])
 })
 
 test.each(['isAwaited', 'restCanCarry'])('a node keeps its clients unless %s', (condition) => {
   expect(new Timeline().run(600, { ...SLOW, [condition]: false })).toEqual(['8 demoted'])
+})
+
+test('a node with a slow disk keeps its clients', () => {
+  expect(new Timeline().run(600, { ...SLOW, finding: { cause: 'disk', detail: 'slow' } })).toEqual(['8 demoted'])
 })
 
 test.each(['isEnabled', 'isInMinority'])('a node is not demoted unless %s', (condition) => {
