@@ -8,6 +8,8 @@ export interface Range {
   start: string | null
   end: string | null
   voters: number
+  /** The names of the voters' nodes. */
+  voterNodes: string[]
   /** Name of the leader's node, or null if it is unknown. */
   leader: string | null
 }
@@ -33,7 +35,10 @@ export class Ranges {
   async list(): Promise<Range[]> {
     const answer = await fetch(this.#url, { headers: this.#headers })
     const { ranges } = (await answer.json()) as {
-      ranges: (Omit<Range, 'leader'> & { leader: { node: string } | null; replicas: { kind: string }[] })[]
+      ranges: (Omit<Range, 'leader' | 'voterNodes'> & {
+        leader: { node: string } | null
+        replicas: { kind: string; node: string }[]
+      })[]
     }
     return ranges.map(({ id, service, start, end, leader, replicas }) => ({
       id,
@@ -42,10 +47,11 @@ export class Ranges {
       end,
       leader: leader?.node ?? null,
       voters: replicas.filter(({ kind }) => kind === 'voter').length,
+      voterNodes: replicas.flatMap(({ kind, node }) => (kind === 'voter' ? node : [])),
     }))
   }
 
-  /** Splits every service, and assigns the leaders of its ranges to the nodes round-robin. */
+  /** Splits every service, and assigns the leaders of its ranges to the nodes round-robin, if they vote in them. */
   async spread({ clientIds, topics }: Cuts, nodes: readonly string[]): Promise<void> {
     for (const clientId of clientIds) await this.#split('inbox', `default\0${clientId}\0`)
     for (const topic of topics) {
@@ -78,10 +84,12 @@ export class Ranges {
     })
   }
 
-  /** Transfers a range's leadership to a node that votes in it. */
+  /** Transfers a range's leadership to a node. Does nothing if the range has three voters or more, all on other nodes. */
   async lead(id: string, node: string): Promise<void> {
     await until(`${node} leads ${id}`, async () => {
-      if ((await this.list()).find((range) => range.id === id)?.leader === node) return true
+      const range = (await this.list()).find((each) => each.id === id)
+      if (range?.leader === node) return true
+      if (range !== undefined && range.voters >= 3 && !range.voterNodes.includes(node)) return true
       await this.#post(`${id}/transfer`, { to: node }).catch(() => {})
       return false
     })

@@ -30,6 +30,8 @@ const PORTS = {
 /** A port on which nothing listens. */
 const NO_PORT = 1
 const WHOLE_MS_MAX = 90_000
+/** The default number of voters of a range. */
+const VOTERS = 3
 /**
  * Split keys for three ranges per service. Each range has some of the workload's sessions and filters, so a publish
  * involves all three.
@@ -260,10 +262,14 @@ export class Cluster {
       await this.#start(this.#fleet.add(args, prefix))
     }
     await this.#fleet.waitUntilFormed()
-    await this.#fleet.replicated(this.size)
+    const ranges = new Ranges(this.nodes[0]!.api, TOKEN)
+    const isReplicated = async (): Promise<boolean> => (await ranges.list()).every(({ voters }) => voters >= VOTERS)
+    // With more nodes than voters, some nodes have no replica of a range.
+    if (this.size <= VOTERS) await this.#fleet.replicated(this.size)
+    else await eventually(isReplicated, `${VOTERS} voters of each range`, WHOLE_MS_MAX)
     const names = this.nodes.map(({ name }) => name)
-    if (this.#workers > 1) await this.whole()
-    await new Ranges(this.nodes[0]!.api, TOKEN).spread(CUTS, names)
+    if (this.#workers > 1 || this.size > VOTERS) await this.whole()
+    await ranges.spread(CUTS, names)
   }
 
   async #start(node: NodeProcess): Promise<void> {

@@ -171,16 +171,19 @@ test('a withdrawn node can still get a match lease, and returns by itself', asyn
 test.each([
   ['a quota of a tenth of a core', SLOWDOWN],
   ['2 % of a shared core', 8],
-] as const)('a leader with %s is named and loses its leaders, and the others are served', async (slowness, slowdown) => {
-  const scene = await Scene.start()
-  for (const { budget } of scene.it.machines) budget!.costs.slowdown = slowdown
-  SLOWNESS[slowness](scene.it, scene.victim)
-  await scene.it.world.run(REACTION_MS)
-  expect(scene.slowNodes()).toEqual([expect.stringMatching(`^${scene.victim.name} cpu `)])
-  expect(leadsAny(scene.victim)).toBe(false)
-  expect(await scene.slowRequests()).toEqual([])
-  await scene.expectNoLoss()
-})
+] as const)(
+  'a leader with %s is named and loses its leaders, and the others are served',
+  async (slowness, slowdown) => {
+    const scene = await Scene.start()
+    for (const { budget } of scene.it.machines) budget!.costs.slowdown = slowdown
+    SLOWNESS[slowness](scene.it, scene.victim)
+    await scene.it.world.run(REACTION_MS)
+    expect(scene.slowNodes()).toEqual([expect.stringMatching(`^${scene.victim.name} cpu `)])
+    expect(leadsAny(scene.victim)).toBe(false)
+    expect(await scene.slowRequests()).toEqual([])
+    await scene.expectNoLoss()
+  },
+)
 
 test('a node with slow syncs loses its leaders and gets none back, but keeps its clients', async () => {
   const scene = await Scene.start()
@@ -282,7 +285,8 @@ test.each<[string, (scene: Scene) => void]>([
 test('the guarantees hold while nodes are demoted, evicted and brought back', async () => {
   // The seed chooses the kind of slowness, and a slow disk or a lightly loaded quota evicts no client.
   const plan = { ...SLOW_NODES, nodes: 3, durationMs: 25_000, meanMs: { 'slow node': 500 } }
-  const isEvicted = ({ counts }: Outcome): boolean => counts['Slow node: moving its clients to other nodes'] !== undefined
+  const isEvicted = ({ counts }: Outcome): boolean =>
+    counts['Slow node: moving its clients to other nodes'] !== undefined
   let outcome = await run(1, plan)
   for (let seed = 2; seed <= 10 && !isEvicted(outcome); seed++) outcome = await run(seed, plan)
   const { counts } = outcome

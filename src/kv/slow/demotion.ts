@@ -67,7 +67,9 @@ export class Demotion {
       case 'demoted':
         if (!mayStay) return 'healthy'
         // No other node waits for a follower's disk.
-        return hasLasted(finding !== null && finding.cause !== 'disk' && isAwaited && restCanCarry, EVICT_MS) ? 'evicting' : 'demoted'
+        return hasLasted(finding !== null && finding.cause !== 'disk' && isAwaited && restCanCarry, EVICT_MS)
+          ? 'evicting'
+          : 'demoted'
       case 'evicting':
         if (!mayStay || !hasSubstitute) return 'healthy'
         return hasLasted(!hasClients, SETTLE_MS) ? 'withdrawn' : 'evicting'

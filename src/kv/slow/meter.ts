@@ -94,7 +94,9 @@ export class SpeedMeter {
     const hasSlowSyncs = this.#syncs.length >= SYNC_SAMPLES_MIN && syncMs! >= SLOW_SYNC_MS && busy <= SYNC_BUSY_MAX
     const recent = Array.from(this.#roundTrips, ([peer, own]) => ({ peer, own: this.#recent(own) }))
     const isLate = recent.some(({ own }) => hasLateRoundTrip(own))
-    const roundTrips = recent.flatMap(({ peer, own }) => (own.length > ROUND_TRIP_RANK ? [[peer, rated(own, 'ms')]] : []))
+    const roundTrips = recent.flatMap(({ peer, own }) =>
+      own.length > ROUND_TRIP_RANK ? [[peer, rated(own, 'ms')]] : [],
+    )
     return {
       symptom: hasFewCores && busy >= BUSY_MIN ? 'cpu' : isLate ? 'network' : hasSlowSyncs ? 'disk' : null,
       roundTripMs: Object.fromEntries(roundTrips),

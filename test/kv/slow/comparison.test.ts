@@ -105,7 +105,8 @@ describe('the finding', () => {
 })
 
 test('one late response is a symptom, but the timeouts before a link breaks are not', () => {
-  const symptomAfter = (...roundTripsMs: number[]) => speedAfter(roundTripsMs.map((ms) => ({ roundTripsMs: [ms] }))).symptom
+  const symptomAfter = (...roundTripsMs: number[]) =>
+    speedAfter(roundTripsMs.map((ms) => ({ roundTripsMs: [ms] }))).symptom
   expect(symptomAfter(2, 2, 200)).toBe('network')
   expect(symptomAfter(2, 1_000, 1_000, 1_000)).toBeNull()
   expect(symptomAfter(1_000, 1_000, 1_000, 1_000)).toBe('network')
