@@ -5,6 +5,8 @@ import { join } from 'node:path'
 const V1_ROOT = '/sys/fs/cgroup/cpu'
 const V2_ROOT = '/sys/fs/cgroup'
 const PERIOD_MICROS = 20_000
+/** The default period of a CPU quota in Linux, Docker and Kubernetes. */
+export const DEFAULT_PERIOD_MICROS = 100_000
 
 export class CpuQuotas {
   readonly #isV1 = existsSync(join(V1_ROOT, 'cpu.cfs_quota_us'))
@@ -12,9 +14,21 @@ export class CpuQuotas {
   readonly #parent = this.#isV1 ? join(V1_ROOT, ownV1Group()) : V2_ROOT
   /** The cgroup directory of each process. */
   readonly #groups = new Map<number, string>()
+  readonly #periodMicros: number
+
+  /** Whether this process may create CPU cgroups. It tries that on itself. */
+  static isAvailable(): boolean {
+    try {
+      new CpuQuotas([process.pid]).remove()
+      return true
+    } catch {
+      return false
+    }
+  }
 
   /** Moves each process, with all its threads, into a new cgroup without a limit. */
-  constructor(pids: readonly number[]) {
+  constructor(pids: readonly number[], periodMicros = PERIOD_MICROS) {
+    this.#periodMicros = periodMicros
     process.on('exit', this.remove)
     try {
       for (const pid of pids) {
@@ -34,12 +48,12 @@ export class CpuQuotas {
 
   /** Limits each process to this many cores. Null removes the limit. */
   limit(cores: number | null): void {
-    const quota = cores === null ? null : Math.round(cores * PERIOD_MICROS)
+    const quota = cores === null ? null : Math.round(cores * this.#periodMicros)
     for (const group of this.#groups.values()) {
       if (this.#isV1) {
-        writeFileSync(join(group, 'cpu.cfs_period_us'), String(PERIOD_MICROS))
+        writeFileSync(join(group, 'cpu.cfs_period_us'), String(this.#periodMicros))
         writeFileSync(join(group, 'cpu.cfs_quota_us'), String(quota ?? -1))
-      } else writeFileSync(join(group, 'cpu.max'), `${quota ?? 'max'} ${PERIOD_MICROS}`)
+      } else writeFileSync(join(group, 'cpu.max'), `${quota ?? 'max'} ${this.#periodMicros}`)
     }
   }
 

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { Ranges } from '../../bench/cluster/ranges.ts'
 import type { Api } from '../../bench/connectors/api.ts'
+import { CpuQuotas, DEFAULT_PERIOD_MICROS } from '../../bench/scale-model/cpu-quotas.ts'
 import type { Health } from '../../src/base/health.ts'
 import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
 import { runCli } from '../cli/run-cli.ts'
@@ -29,6 +30,8 @@ const PORTS = {
 /** A port on which nothing listens. */
 const NO_PORT = 1
 const WHOLE_MS_MAX = 90_000
+/** The default number of voters of a range. */
+const VOTERS = 3
 /**
  * Split keys for three ranges per service. Each range has some of the workload's sessions and filters, so a publish
  * involves all three.
@@ -37,6 +40,8 @@ const CUTS = { clientIds: ['flapper4', 'sleeper3'], topics: ['p/5', 't/b'] }
 
 interface ActiveFault {
   deed: FaultAction
+  /** Set for `throttle`. */
+  quotas?: CpuQuotas
 }
 
 /** With `mixed`, the nodes alternate between the engines, starting with RocksDB. */
@@ -127,6 +132,11 @@ export class Cluster {
   /** The number of syncs that slow disks have delayed. */
   get delayedSyncs(): number {
     return this.#disks.reduce((sum, { delayedSyncs }) => sum + delayedSyncs, 0)
+  }
+
+  /** Returns how often the nodes have logged `message`. */
+  countLogged(message: string): number {
+    return this.nodes.reduce((sum, { allOutput }) => sum + allOutput.split(message).length - 1, 0)
   }
 
   /** The first node's HTTP API. */
@@ -252,10 +262,14 @@ export class Cluster {
       await this.#start(this.#fleet.add(args, prefix))
     }
     await this.#fleet.waitUntilFormed()
-    await this.#fleet.replicated(this.size)
+    const ranges = new Ranges(this.nodes[0]!.api, TOKEN)
+    const isReplicated = async (): Promise<boolean> => (await ranges.list()).every(({ voters }) => voters >= VOTERS)
+    // With more nodes than voters, some nodes have no replica of a range.
+    if (this.size <= VOTERS) await this.#fleet.replicated(this.size)
+    else await eventually(isReplicated, `${VOTERS} voters of each range`, WHOLE_MS_MAX)
     const names = this.nodes.map(({ name }) => name)
-    if (this.#workers > 1) await this.whole()
-    await new Ranges(this.nodes[0]!.api, TOKEN).spread(CUTS, names)
+    if (this.#workers > 1 || this.size > VOTERS) await this.whole()
+    await ranges.spread(CUTS, names)
   }
 
   async #start(node: NodeProcess): Promise<void> {
@@ -267,10 +281,18 @@ export class Cluster {
     })
   }
 
-  #begins({ deed }: ActiveFault): void {
+  #begins(fault: ActiveFault): void {
+    const { deed } = fault
     if (isOverload(deed)) return this.#delayDisks()
     for (const node of touchedBy(deed)) this.#touches[node]!++
     if ('ways' in deed) return this.#route(deed.ways)
+    if (deed.kind === 'throttle') {
+      fault.quotas = new CpuQuotas(
+        deed.nodes.map((node) => this.nodes[node]!.pid),
+        DEFAULT_PERIOD_MICROS,
+      )
+      return fault.quotas.limit(deed.cores)
+    }
     const turn = this.counts.get(deed.kind)!
     if (this.#workers > 1 && deed.kind !== 'restart' && turn % 2 === 1) this.#partial.add(deed)
     if (deed.kind === 'kill' && this.#partial.has(deed)) {
@@ -284,9 +306,10 @@ export class Cluster {
     }
   }
 
-  async #ends({ deed }: ActiveFault): Promise<void> {
+  async #ends({ deed, quotas }: ActiveFault): Promise<void> {
     if (isOverload(deed)) return this.#delayDisks()
     if ('ways' in deed) this.#route(deed.ways)
+    else if (deed.kind === 'throttle') quotas!.remove()
     else if (deed.kind !== 'kill' || !this.#partial.has(deed)) {
       await Promise.all(
         deed.nodes.map((node) => {
