@@ -18,7 +18,9 @@ import { backupCommand } from './backup/command.ts'
 import { caseNames, compareWithBaseline } from './baseline.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { clusterCommands } from './cluster/commands.ts'
+import { distanceCommand } from './cluster/distance.ts'
 import { idleNodesCommand } from './cluster/idle.ts'
+import { ordinaryCommand } from './cluster/ordinary.ts'
 import { compare } from './compare.ts'
 import { connectorCommands } from './connectors/commands.ts'
 import { consoleCommand } from './console/command.ts'
@@ -153,6 +155,8 @@ brokerOptions(program.command('goals'))
 rangesCommands(program)
 clusterCommands(program)
 idleNodesCommand(program)
+ordinaryCommand(program)
+distanceCommand(program)
 consumersCommand(program)
 fleetCommands(program)
 apiCommands(program)

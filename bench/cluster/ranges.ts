@@ -26,12 +26,12 @@ export class Ranges {
 
   /** @param api the API URL of any node, as `http://host:port` */
   constructor(api: string, token?: string) {
-    this.#url = `${api}/api/v1/ranges`
+    this.#url = `${api}/api/v1`
     this.#headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
   }
 
   async list(): Promise<Range[]> {
-    const answer = await fetch(this.#url, { headers: this.#headers })
+    const answer = await fetch(`${this.#url}/ranges`, { headers: this.#headers })
     const { ranges } = (await answer.json()) as {
       ranges: (Omit<Range, 'leader'> & { leader: { node: string } | null; replicas: { kind: string }[] })[]
     }
@@ -57,6 +57,12 @@ export class Ranges {
     }
   }
 
+  /** Moves all leaders to one node, and keeps the balancers from moving them for ten minutes. */
+  async leadAll(node: string): Promise<void> {
+    await this.#send('PUT', 'balancers/rules/coolDownMs', { value: 600_000 })
+    for (const { id } of await this.list()) await this.#lead(id, node)
+  }
+
   /** Returns the range of `service` that contains `key`. */
   async containing(service: string, key: Buffer): Promise<Range | undefined> {
     const at = key.toString('hex')
@@ -71,7 +77,7 @@ export class Ranges {
     const at = Buffer.from(key).toString('hex')
     const before = await this.#of(service)
     const range = before.find(({ start, end }) => (start ?? '') < at && (!end || at < end))!
-    await this.#post(`${range.id}/split`, { at })
+    await this.#send('POST', `ranges/${range.id}/split`, { at })
     await until('the range is split', async () => {
       const now = await this.#of(service)
       return now.length > before.length && now.every(({ leader }) => leader !== null)
@@ -81,15 +87,15 @@ export class Ranges {
   async #lead(id: string, node: string): Promise<void> {
     await until(`${node} leads ${id}`, async () => {
       if ((await this.list()).find((range) => range.id === id)?.leader === node) return true
-      await this.#post(`${id}/transfer`, { to: node }).catch(() => {})
+      await this.#send('POST', `ranges/${id}/transfer`, { to: node }).catch(() => {})
       return false
     })
   }
 
-  async #post(path: string, body: object): Promise<void> {
+  async #send(method: string, path: string, body: object): Promise<void> {
     const headers = { ...this.#headers, 'content-type': 'application/json' }
-    const answer = await fetch(`${this.#url}/${path}`, { method: 'POST', headers, body: JSON.stringify(body) })
+    const answer = await fetch(`${this.#url}/${path}`, { method, headers, body: JSON.stringify(body) })
     const text = await answer.text()
-    if (!answer.ok) throw new Error(`POST ranges/${path}: ${answer.status} ${text}`)
+    if (!answer.ok) throw new Error(`${method} ${path}: ${answer.status} ${text}`)
   }
 }

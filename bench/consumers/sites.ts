@@ -66,13 +66,13 @@ export async function startSingleNode(build: Build): Promise<Site> {
 
 /** Three nodes in network namespaces, with slow links between them and slow syncs. Clients reach them without delay. */
 export class Cloud implements Site {
-  readonly #cluster: LocalCluster
+  readonly cluster: LocalCluster
   readonly #network: Network
   readonly #release: () => void
   #consumerNode = 0
 
   private constructor(cluster: LocalCluster, network: Network, release: () => void) {
-    this.#cluster = cluster
+    this.cluster = cluster
     this.#network = network
     this.#release = release
   }
@@ -108,7 +108,7 @@ export class Cloud implements Site {
   }
 
   listeners(): Address[] {
-    return this.#cluster.running.map(({ target }) => ({ host: target.host, port: MQTT_PORT }))
+    return this.cluster.running.map(({ target }) => ({ host: target.host, port: MQTT_PORT }))
   }
 
   async place(subscription: Subscription): Promise<Address> {
@@ -119,7 +119,7 @@ export class Cloud implements Site {
   async kill(victim: Victim, subscription: Subscription): Promise<void> {
     const leader = await this.#leaderOf(subscription)
     const killed = victim === 'leader' ? leader : this.#consumerNode
-    await this.#cluster.kill(this.#cluster.nodes[killed]!)
+    await this.cluster.kill(this.cluster.nodes[killed]!)
     if (killed !== this.#consumerNode) return
     this.#consumerNode = NODES.find((node) => node !== killed && node !== leader)!
     this.#network.moveVirtualAddress(this.#consumerNode)
@@ -131,12 +131,12 @@ export class Cloud implements Site {
   }
 
   logs(): string {
-    return logsOf(this.#cluster)
+    return logsOf(this.cluster)
   }
 
   async stop(): Promise<void> {
-    await Promise.all(this.#cluster.running.map((node) => this.#cluster.kill(node)))
-    await this.#cluster.stop()
+    await Promise.all(this.cluster.running.map((node) => this.cluster.kill(node)))
+    await this.cluster.stop()
     this.#release()
   }
 
@@ -147,8 +147,8 @@ export class Cloud implements Site {
     )
     let leader = -1
     await until("the queue's range has a leader", async () => {
-      const range = await this.#cluster.ranges.containing('inbox', key)
-      leader = this.#cluster.nodes.findIndex(({ name }) => name === range?.leader)
+      const range = await this.cluster.ranges.containing('inbox', key)
+      leader = this.cluster.nodes.findIndex(({ name }) => name === range?.leader)
       return leader >= 0
     })
     return leader

@@ -1,0 +1,147 @@
+/** The `ordinary` benchmark: what a few hundred devices and one persistent back end cost, far below saturation. */
+import { setTimeout as delay } from 'node:timers/promises'
+import type { Command } from 'commander'
+import { PUBACK } from '../../src/loadgen/codec.ts'
+import { Link, setOnLost } from '../../src/loadgen/link.ts'
+import { bytesWritten, metricOf } from '../generator/disk-cost.ts'
+import { formatNumber, medianOf, table } from '../report.ts'
+import { LocalCluster } from './local-cluster.ts'
+import { TimedClient } from './timed-client.ts'
+import { until } from './until.ts'
+
+interface Given {
+  nodes: number
+  rate: number
+  devices: number
+  warmup: number
+  seconds: number
+  rounds: number
+  baseline?: string
+  nodeOption: string[]
+}
+
+type Sample = Record<string, number>
+
+/** For this long after the measurement, a further client publishes one message at a time beside the devices. */
+const SERIAL_MS = 2_000
+
+export function ordinaryCommand(program: Command): void {
+  program
+    .command('ordinary')
+    .description('CPU, frames, syncs and disk writes per message of devices that publish to one persistent back end')
+    .option('--nodes <n>', 'cluster size', Number, 3)
+    .option('--rate <n>', 'messages per second of all devices', Number, 100)
+    .option('--devices <n>', 'publishers', Number, 200)
+    .option('--warmup <n>', 'seconds of load before the measurement', Number, 10)
+    .option('--seconds <n>', 'duration of each measurement', Number, 10)
+    .option('--rounds <n>', 'runs per build; the median is reported', Number, 1)
+    .option('--baseline <directory>', 'also measure the FlockMQ built in this checkout, in alternation')
+    .option('--node-option <option...>', 'options for Node.js, as in --node-option=--cpu-prof', [])
+    .action(async (given: Given) => void process.stdout.write(`${await compare(given)}\n`))
+}
+
+async function compare(given: Given): Promise<string> {
+  const checkouts = given.baseline === undefined ? [undefined] : [undefined, given.baseline]
+  const samples = checkouts.map((): Sample[] => [])
+  for (let round = 0; round < given.rounds; round++) {
+    // Each device publishes at a fixed interval, from a random offset that is the same for both builds.
+    const phases = Array.from({ length: given.devices }, Math.random).sort((a, b) => a - b)
+    for (const [i, checkout] of checkouts.entries()) samples[i]!.push(await measure(checkout, phases, given))
+  }
+  const rows = Object.keys(samples[0]![0]!).map((name) => {
+    const [current, baseline] = samples.map((runs) => medianOf(runs.map((sample) => sample[name]!)))
+    const compared = baseline ? [formatNumber(baseline), (current! / baseline).toFixed(2)] : ['', '']
+    return [name, formatNumber(current!), ...compared]
+  })
+  return table(['', 'current', 'baseline', 'ratio'], rows)
+}
+
+class BackEnd extends Link {
+  received = 0
+
+  override onPublish(_head: number, packetId: number): void {
+    this.received++
+    this.appendAck(PUBACK, packetId)
+  }
+
+  protected override onChunkEnd(): void {
+    this.flush()
+  }
+}
+
+async function measure(checkout: string | undefined, phases: readonly number[], given: Given): Promise<Sample> {
+  const cluster = await LocalCluster.start({ nodes: given.nodes, set: [], nodeOptions: given.nodeOption, checkout })
+  const failure = new Promise<never>((_, reject) => setOnLost(reject))
+  try {
+    return await Promise.race([run(cluster, phases, given), failure])
+  } finally {
+    setOnLost(() => {})
+    await cluster.stop()
+  }
+}
+
+async function run(cluster: LocalCluster, phases: readonly number[], given: Given): Promise<Sample> {
+  const { nodes } = cluster
+  const at = (node: number, clientId: string) => {
+    const { host, port } = nodes[node % nodes.length]!.target
+    return { host, port, version: 4, clientId } as const
+  }
+  const { leader } = (await cluster.ranges.list()).find(({ service }) => service === 'inbox')!
+  const follower = nodes.findIndex(({ name }) => name === leader) + 1
+  const backEnd = new BackEnd({ ...at(follower, 'back-end'), clean: false })
+  await backEnd.open()
+  await backEnd.subscribe(['data/#'], 1)
+  const devices = phases.map((_, i) => new TimedClient(at(i, `device${i}`)))
+  const serial = new TimedClient(at(follower, 'serial'))
+  await Promise.all([...devices, serial].map((device) => device.open()))
+
+  const latencies: number[] = []
+  const periodMs = (1_000 * devices.length) / given.rate
+  const beganMs = performance.now()
+  let sent = 0
+  const dueMs = () => beganMs + periodMs * (Math.floor(sent / devices.length) + phases[sent % devices.length]!)
+  const publishDue = () => {
+    for (; dueMs() <= performance.now(); sent++) {
+      const i = sent % devices.length
+      void devices[i]!.publish(`data/${i}`).then((ms) => latencies.push(ms))
+    }
+    timer = setTimeout(publishDue, Math.max(1, dueMs() - performance.now())).unref()
+  }
+  let timer = setTimeout(publishDue)
+  await delay(given.warmup * 1_000)
+
+  // A scrape costs as much as dozens of messages, so the CPU time is read between the two scrapes.
+  const before = await readCounters(cluster)
+  const [cpuBefore, first] = [cluster.cpuMicros(), latencies.length]
+  await delay(given.seconds * 1_000)
+  const cpuMicros = cluster.cpuMicros() - cpuBefore
+  const measured = latencies.slice(first).sort((a, b) => a - b)
+  const after = await readCounters(cluster)
+  const perMessage = (name: keyof typeof after) =>
+    (after[name] - before[name]) / (((after.atMs - before.atMs) / 1_000) * given.rate)
+
+  let serialCount = 0
+  for (const endMs = performance.now() + SERIAL_MS; performance.now() < endMs; serialCount++) {
+    await serial.publish('data/serial')
+  }
+  clearTimeout(timer)
+  const isComplete = async () => latencies.length === sent && backEnd.received === sent + serialCount
+  await until('every message is acknowledged, and has arrived once', isComplete)
+  return {
+    cores: cpuMicros / given.seconds / 1e6,
+    'frames per message': perMessage('frames'),
+    'syncs per message': perMessage('syncs'),
+    'bytes written per message': perMessage('bytes'),
+    'PUBACK p50 ms': medianOf(measured),
+    'PUBACK p99 ms': measured[Math.floor(measured.length * 0.99)]!,
+    'one at a time, per second': serialCount / (SERIAL_MS / 1_000),
+  }
+}
+
+async function readCounters(cluster: LocalCluster): Promise<Record<'atMs' | 'bytes' | 'frames' | 'syncs', number>> {
+  const atMs = performance.now()
+  const bytes = cluster.nodes.reduce((sum, { child }) => sum + (bytesWritten(child.pid) ?? 0), 0)
+  const pages = (await cluster.metricPages()).join('\n')
+  const sum = (name: string) => metricOf(pages, name) ?? 0
+  return { atMs, bytes, frames: sum('flockmq_rpc_frames_sent_total'), syncs: sum('flockmq_store_syncs_total') }
+}
