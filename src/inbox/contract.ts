@@ -464,6 +464,8 @@ export interface Insert {
   allowance?: Allowance | undefined
   /** Called as soon as a target responds `full`, so that the publisher's later messages can be stopped. */
   refused?: ((target: InsertTarget) => void) | undefined
+  /** True if the commands may wait a few ms to share a write with others. */
+  mayLinger?: boolean | undefined
 }
 
 /**

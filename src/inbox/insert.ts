@@ -34,6 +34,8 @@ export interface InsertLog {
   confirmRefusal?(tenant: TenantId, command: InsertCommand): void
 }
 
+const LINGERING: MutateOptions = { mayLinger: true }
+
 export function insertAll(
   ranges: InsertLog,
   tenant: TenantId,
@@ -42,6 +44,7 @@ export function insertAll(
   done: InsertDone,
 ): void {
   const { targets, received } = insert
+  const plain = insert.mayLinger ? LINGERING : undefined
   if (targets.length === 1 && targets[0]!.qos > 0) {
     const command = toCommand(tenant, insert, targets[0]!)
     const onResponse = (error: Error | null, response: Response | null) => {
@@ -50,10 +53,10 @@ export function insertAll(
       done(error, null)
       ranges.failed?.(tenant, insert.message, error)
     }
-    ranges.mutateWith(command.key, command, onResponse, received && { received })
+    ranges.mutateWith(command.key, command, onResponse, received ? { received } : plain)
     return
   }
-  const options = received && whenAllReceived(targets, received)
+  const options = received ? whenAllReceived(targets, received) : plain
   const refused = (at: number) => onRefused(ranges, tenant, insert, at)
   const open = new PendingInsert(targets.length, refused, (error, results) => {
     done(error, results)

@@ -6,6 +6,9 @@ import type { RangeDescriptor } from '../range/coprocessor.ts'
  */
 export const HOLD_MS = 30_000
 
+/** Commands that may linger are sent this many ms after the previous batch for their range, or with an earlier batch. */
+export const LINGER_MS = 5
+
 /**
  * Sends a service's commands and queries to the Raft group (range) that stores their key, on any node. It follows
  * redirects and splits. The caller gets a response, or a BrokerError after the deadline.
@@ -74,6 +77,8 @@ export interface MutateOptions extends CallOptions {
   independent?: boolean
   /** Fails an independent command with CANCELLED, and stops sending it. It may still be applied if it was sent. */
   signal?: AbortSignal | undefined
+  /** True if the command may wait up to {@link LINGER_MS} for others, to share their log entry and sync. */
+  mayLinger?: boolean | undefined
 }
 
 export interface QueryOptions extends CallOptions {

@@ -87,6 +87,10 @@ export class ProposalStream<Command, Response> {
    * True if sending this queue's pending commands to the range is already scheduled, so that it is not scheduled twice.
    */
   dirty = false
+  /** The monotonic time in ms at which commands were last sent. */
+  sentMs = Number.NEGATIVE_INFINITY
+  /** Set while all unsent commands linger. It cancels the timer that sends them. */
+  cancelLinger: (() => void) | null = null
   /**
    * The monotonic time in ms at which the range last responded or the last attempt to send commands started, whichever
    * is later.

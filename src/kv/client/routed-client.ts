@@ -6,7 +6,7 @@ import type { QueueingDelay } from '../../base/queueing-delay.ts'
 import { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
-import { type Done, HOLD_MS, type MutateOptions, type QueryOptions, type RangeClient } from './client.ts'
+import { type Done, HOLD_MS, LINGER_MS, type MutateOptions, type QueryOptions, type RangeClient } from './client.ts'
 import { LeaderCache, suggestsWrongLeader, timeoutCode } from './leader-cache.ts'
 import { type Call, ProposalStream, type ProposalStreamLimits } from './proposal-stream.ts'
 import { ProposalStreams } from './proposal-streams.ts'
@@ -177,7 +177,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       return
     }
     if (stream === null) this.#unrouted.push(call)
-    else this.#push(stream, call)
+    else this.#push(stream, call, options?.mayLinger)
     this.#stopTick ??= this.#options.clock.after(TICK_MS, () => this.#tick())
   }
 
@@ -240,15 +240,21 @@ export class RoutedClient<Command, Response, Query, QueryResult>
     return held.commands >= commandsMax * RESERVE_SHARE || held.bytes >= bytesMax * RESERVE_SHARE
   }
 
-  #push(stream: ProposalStream<Command, Response>, call: Call<Command, Response>): void {
+  #push(stream: ProposalStream<Command, Response>, call: Call<Command, Response>, mayLinger = false): void {
     if (stream.length === 0) {
       stream.progressMs = this.#now()
       stream.answeredMs = stream.progressMs
       stream.lastError = null
       stream.timeoutFactor = 1
     }
+    if (mayLinger && stream.unsent === 0) this.#linger(stream)
     stream.push(call)
-    this.#markDirty(stream)
+    if (!mayLinger || stream.cancelLinger === null) this.#markDirty(stream)
+  }
+
+  #linger(stream: ProposalStream<Command, Response>): void {
+    const waitMs = Math.floor(stream.sentMs + LINGER_MS - this.#now())
+    if (waitMs > 0) stream.cancelLinger ??= this.#options.clock.after(waitMs, () => this.#markDirty(stream))
   }
 
   /**
@@ -321,6 +327,8 @@ export class RoutedClient<Command, Response, Query, QueryResult>
   }
 
   #markDirty(stream: ProposalStream<Command, Response>): void {
+    stream.cancelLinger?.()
+    stream.cancelLinger = null
     if (stream.dirty || stream.waiting) return
     stream.dirty = true
     this.#dirty.push(stream)
@@ -350,6 +358,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
       const delay = isBackground !== undefined && outgoing.commands.every(isBackground) ? null : this.#options.delay
       const target = this.#leaders.of(stream.descriptor)
       if (stream.sent === run.count) stream.target = target
+      stream.sentMs = sentMs
       transport.propose(target, batch, (error, responses) => {
         if (this.#closed) return
         if (error === null && responses !== null) delay?.record(id, this.#now() - sentMs, this.#now())
@@ -383,7 +392,7 @@ export class RoutedClient<Command, Response, Query, QueryResult>
         this.#finish(call, null, call.response)
       }
     }
-    if (stream.unsent > 0) this.#markDirty(stream)
+    if (stream.unsent > 0 && stream.cancelLinger === null) this.#markDirty(stream)
     if (stream.age === 0 || stream.length > 0 || !this.#proposalStreams.settle()) return
     for (const each of this.#proposalStreams.all()) if (each.unsent > 0) this.#markDirty(each)
   }

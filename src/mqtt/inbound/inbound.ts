@@ -200,12 +200,13 @@ export class Inbound implements PublishHandler {
     }
     // A rule may send the message, or an output, to another topic.
     if (fanout.mayForward || !isPlain) this.#hasForwarded = true
+    const mayLinger = qos > 0 && this.#acks.mayLinger()
     const done =
       qos === 0 ? reportOnly(this.#services, client, topic, bytes) : this.#acks.expect(qos, packetId, topic, bytes)
     const link = this.#link
-    if (isPlain) return router.pass('client', client.tenant, publication, { source: link }, done, slot)
-    if (moved !== null) return router.passMoved(client.tenant, publication, moved, { source: link }, done)
-    const context = { source: link, user: client.session.identity!.user }
+    if (isPlain) return router.pass('client', client.tenant, publication, { source: link, mayLinger }, done, slot)
+    if (moved !== null) return router.passMoved(client.tenant, publication, moved, { source: link, mayLinger }, done)
+    const context = { source: link, user: client.session.identity!.user, mayLinger }
     router.pass('client', client.tenant, publication, context, done, slot)
     link.yieldIfExhausted()
     router.ruleTime.throttle(client.tenant, link)

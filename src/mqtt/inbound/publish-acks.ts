@@ -1,6 +1,7 @@
 import { BrokerError, MessageRefused, QueueFull } from '../../base/errors.ts'
 import { IdSet } from '../../base/id-set.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
+import { LINGER_MS } from '../../kv/client/client.ts'
 import { encodeWithin, type FrameReader, PACKET, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { AckWriter } from '../connection/connection.ts'
@@ -38,6 +39,9 @@ export interface AckLink extends ReadControl, RequestLimit, AckWriter {
   readonly output: Pick<WriteBuffer, 'append'>
 }
 
+/** A publish is sporadic if its client has paused for this many ms before it. Lingering adds a tenth of that at most. */
+const SPORADIC_MS = 10 * LINGER_MS
+
 /**
  * A client that publishes. `lastInputAtMs` is the monotonic time at which its socket was last read. The latency of a
  * publish is measured from that time until its acknowledgement.
@@ -65,6 +69,8 @@ export class PublishAcks {
   /** True while reads are paused because too many of the client's publishes are unacknowledged. */
   #pausedForAcks = false
   #pendingBytes = 0
+  /** The monotonic time at which a publish last had its outcome. The first publish does not count as sporadic. */
+  #settledMs = Number.POSITIVE_INFINITY
   /** Set once a full queue has refused an MQTT 3.x client. Its further QoS 1 and 2 publishes are ignored. */
   #queueFull: QueueFull | null = null
   /** True while that client waits to be disconnected. It gets no acknowledgement, because it would be out of order. */
@@ -165,6 +171,19 @@ export class PublishAcks {
   }
 
   /**
+   * Whether the publish that was just read may wait for others, to share their write. It must be sporadic, because a
+   * client that publishes after each acknowledgement would lose rate. Publishes must also have overlapped recently,
+   * because a program that uses many connections one at a time would wait in vain.
+   */
+  mayLinger(): boolean {
+    const { counters } = this.#services
+    const nowMs = this.#client.session.lastInputAtMs
+    if (this.#pendingPublishes > 0 || nowMs - this.#settledMs < SPORADIC_MS) return false
+    if (counters.pendingPublishBytes > 0) counters.overlapMs = nowMs
+    return nowMs - counters.overlapMs < SPORADIC_MS
+  }
+
+  /**
    * Reserves a place for the acknowledgement of a QoS 1 or 2 publish. Returns a callback that must be called once with
    * the outcome.
    */
@@ -179,7 +198,8 @@ export class PublishAcks {
       this.#pendingPublishes--
       this.#pendingBytes -= bytes
       this.#services.counters.pendingPublishBytes -= bytes
-      traffic.publishLatency.observe((this.#services.clock.monotonic() - readAtMs) / 1_000)
+      this.#settledMs = this.#services.clock.monotonic()
+      traffic.publishLatency.observe((this.#settledMs - readAtMs) / 1_000)
       let reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
       const isRefused = error instanceof MessageRefused
       // An MQTT 3.x client gets a normal acknowledgement. If it were disconnected, it would retransmit without end.

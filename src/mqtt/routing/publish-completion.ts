@@ -43,6 +43,8 @@ export interface PublishContext {
   ownQueues?: string
   /** The publisher's user name, for rules. Absent if the origin has none. */
   user?: string
+  /** True if the publisher is not slowed down if the message waits a few ms to share a write with others. */
+  mayLinger?: boolean
 }
 
 /** The quotas on stored bytes that the publisher's node enforces. */

@@ -203,7 +203,7 @@ export class SessionReceiver implements Receiver {
     }
     this.#parts.inbox.insert(
       tenant,
-      { message, targets, dedup, received, sentTo, allowance, refused },
+      { message, targets, dedup, received, sentTo, allowance, refused, mayLinger: completion.context.mayLinger },
       (error, results) => {
         if (reserved > 0) use.totals.persistentSessionBytes.reserve(-reserved)
         for (let i = 0; i < (results?.length ?? 0); i++) {

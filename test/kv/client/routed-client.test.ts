@@ -94,6 +94,46 @@ test('a batch of only background commands does not count as queueing delay', asy
   expect(await delayAfter(40, 'a~', 'b')).toBeGreaterThan(5)
 })
 
+describe('commands that may linger', () => {
+  async function afterOneBatch() {
+    const it = setup()
+    const linger = (word: string) => it.call(word, undefined, { mayLinger: true })
+    const sentAfter = async (ms: number) => {
+      await it.world.run(ms)
+      return it.takeSent().map(({ shape }) => shape)
+    }
+    linger('a1')
+    await it.flush()
+    return { ...it, linger, sentAfter, first: it.takeSent()[0]! }
+  }
+
+  test('share one batch, 5 ms after the previous one, even if that has its response', async () => {
+    const { linger, sentAfter, first } = await afterOneBatch()
+    linger('a2')
+    first.ok()
+    expect(await sentAfter(2)).toEqual([])
+    linger('a3')
+    expect(await sentAfter(1)).toEqual([])
+    expect(await sentAfter(2)).toEqual(['r1[1>2] a2 a3'])
+  })
+
+  test('do not wait after a pause', async () => {
+    const { linger, sentAfter } = await afterOneBatch()
+    await sentAfter(5)
+    linger('a2')
+    expect(await sentAfter(0)).toEqual(['r1[1>2] a2'])
+  })
+
+  test('delay no other command, and keep their order', async () => {
+    const { linger, call, sentAfter } = await afterOneBatch()
+    linger('a2')
+    call('a3')
+    linger('a4')
+    expect(await sentAfter(0)).toEqual(['r1[1>2] a2 a3 a4'])
+    expect(await sentAfter(10)).toEqual([])
+  })
+})
+
 describe('when no quorum of a range is reachable', () => {
   test('calls fail 4 s after the last response, but get their full deadline if a quorum is reachable', async () => {
     const { world, client, call, takeSent, flush, done, known } = setup()
