@@ -41,6 +41,7 @@ import { checkCommand, type MetaChange, MetaObserver, metaCommandBytes, metaCopr
 import { cutFor } from '../kv/range/boundary.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
 import { COUNT_LIMITS_GATE, USERS_GATE } from '../kv/records/index.ts'
+import { READ_WITNESS } from '../kv/remote/call-codec.ts'
 import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { SHORT_LOGS, StoreLinks } from '../kv/remote/store-links.ts'
@@ -105,6 +106,7 @@ export const FEATURES: readonly string[] = [
   COUNT_LIMITS_GATE,
   SPLIT_POINTS_GATE,
   STORE_HEARTBEATS,
+  READ_WITNESS,
   CHECKSUM_MAJORITY,
   SCRUB,
   NODE_REGISTRY_GATE,
@@ -247,6 +249,7 @@ export class RangeNode implements MetricSource {
       const leader = local === undefined ? this.storeReports.leaderOf(id) : local
       return leader !== null && this.#reachableNodes().has(leader) ? leader : null
     }
+    transport.witness = ({ id }, leader) => (this.meta.state.isOpen(READ_WITNESS) ? this.store.witness(id, leader) : undefined)
     transport.isLeaderUnlinked = ({ id }) => {
       const leader = this.storeReports.leaderOf(id)
       return leader !== null && !this.#reachableNodes().has(leader) && this.#membersIn('alive').has(leader)

@@ -167,6 +167,23 @@ frozen<Batch>(
     ],
   },
 )
+frozen<{ replica: number; term: number }>(
+  'a range query behind the gate read-witness',
+  {
+    encode: (witness) =>
+      encodeRequest(
+        'inbox',
+        { range: 'r1', epochVersion: 2, key: bytes('k'), linearizable: true, query: 1, witness },
+        RESPONSE_CODEC,
+      ),
+    decode: (frame) => {
+      const cursor = createFrameReader(frame, 'a query')
+      serviceOf(cursor)
+      return decodeRequest(cursor, RESPONSE_CODEC).witness!
+    },
+  },
+  { witnessed: [{ replica: 3, term: 7 }, '010102723102016b0104010104010307'] },
+)
 frozen<{ service: ServiceName; query: unknown }>(
   'a range query',
   {

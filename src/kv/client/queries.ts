@@ -128,11 +128,13 @@ export class Queries<Query, QueryResult> {
       )
       return
     }
-    const { key, query, linearizable, here } = pending
+    const { key, query, here } = pending
     const isLocal = here && attempt === 1 && range.replicas.some(({ store }) => store === this.#transport.here)
     const { id, epoch } = range
-    const request = { range: id, epochVersion: epoch.version, key, query, linearizable: linearizable && !isLocal }
     const store = isLocal ? this.#transport.here! : this.#context.leaders.of(range)
+    const linearizable = pending.linearizable && !isLocal
+    const witness = linearizable ? this.#transport.witness?.(range, store) : undefined
+    const request = { range: id, epochVersion: epoch.version, key, query, linearizable, witness }
     pending.target = store
     this.#transport.query(store, request, (error, answer) => {
       if (!this.#pending.has(pending)) return

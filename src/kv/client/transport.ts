@@ -1,4 +1,5 @@
 import type { BrokerError } from '../../base/errors.ts'
+import type { Witness } from '../raft/index.ts'
 import type { LOST } from '../range/client-sessions.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
@@ -29,6 +30,8 @@ export interface RangeTransport<Command, Response, Query, QueryResult> {
   isLeaderUnlinked?(range: RangeDescriptor): boolean
   /** Returns the store that leads the range according to Raft or gossip, or null if none is known and reachable. */
   leaderOf?(range: RangeDescriptor): string | null
+  /** Returns this node's replica of the range, if it follows a leader on `store` at this moment. */
+  witness?(range: RangeDescriptor, store: string): Witness | undefined
   /**
    * Discards this range's commands that have timed out and are still undelivered. Otherwise they could be applied after
    * newer commands that the caller has since sent from another node. A transport that never delays commands can omit
@@ -79,6 +82,7 @@ export interface QueryRequest<Query> {
   key: Uint8Array
   query: Query
   linearizable: boolean
+  witness?: Witness | undefined
 }
 
 /**

@@ -226,6 +226,15 @@ export interface Persisted {
   hardTerm: number
 }
 
+/**
+ * A replica that still followed the leader of `term` after a read had begun. It proves what its response to a heartbeat
+ * would, so a read that comes from a follower of three voters needs no heartbeat.
+ */
+export interface Witness {
+  replica: ReplicaId
+  term: number
+}
+
 /** An input to the state machine. `context` is the driver's id for a request, and is returned with its result. */
 export type Input =
   | { type: 'tick' }
@@ -238,7 +247,7 @@ export type Input =
   | { type: 'propose'; data: Uint8Array; context: number; early?: boolean }
   | { type: 'change'; change: ConfigChange; data: Uint8Array; context: number }
   /** Requests a read index. An `urgent` read, which renews a lease, has as many places again as `readsMax`. */
-  | { type: 'read'; context: number; urgent?: boolean }
+  | { type: 'read'; context: number; urgent?: boolean; witness?: Witness | undefined }
   | { type: 'transfer'; to: ReplicaId; context: number }
   /**
    * Makes the replica start an election without waiting for the election timeout. Used in a new Raft group or after a

@@ -8,6 +8,7 @@ import type {
   PeerStatus,
   ReceivedMessage,
   ReplicaId,
+  Witness,
 } from './contract.ts'
 import { entryBytes } from './log.ts'
 import { QuiesceTimer } from './quiesce.ts'
@@ -259,10 +260,18 @@ export class Leader {
     }
   }
 
-  #read({ context, urgent = false }: Extract<Input, { type: 'read' }>): void {
-    const { out, limits } = this.#replica
-    if (this.#reads.count < limits.readsMax * (urgent ? 2 : 1)) this.#reads.request(context)
+  #read({ context, urgent = false, witness }: Extract<Input, { type: 'read' }>): void {
+    const { out, limits, log } = this.#replica
+    if (witness !== undefined && this.#isConfirmedBy(witness)) out.grant(context, log.commit)
+    else if (this.#reads.count < limits.readsMax * (urgent ? 2 : 1)) this.#reads.request(context)
     else out.refuse(context, 'OVERLOADED', `Cannot read: ${this.#reads.count} reads are already waiting for a quorum`)
+  }
+
+  /** Whether this leader and the witness are a quorum. No later leader was then elected before the read began. */
+  #isConfirmedBy(witness: Witness): boolean {
+    const { id, term, membership } = this.#replica
+    if (witness.term !== term || !this.knowsCommit()) return false
+    return membership.quorum.has((member) => member === id || member === witness.replica)
   }
 
   #startTransfer(to: ReplicaId, context: number): void {

@@ -12,6 +12,9 @@ export interface CallCodec<Command> {
   values: ResponseCodec
 }
 
+/** The feature gate for the witness at the end of a query. Older releases reject a query that has one. */
+export const READ_WITNESS = 'read-witness'
+
 const VERSION = 1
 const NAME_BYTES_MAX = 255
 const STREAM_BYTES_MAX = 1_024
@@ -101,6 +104,10 @@ export function encodeRequest<Query>(
   bytes.bytes(request.key)
   bytes.u8(request.linearizable ? 1 : 0)
   bytes.bytes(values.encode([request.query]))
+  if (request.witness !== undefined) {
+    bytes.varint(request.witness.replica)
+    bytes.varint(request.witness.term)
+  }
   return bytes.view()
 }
 
@@ -110,8 +117,9 @@ export function decodeRequest<Query>(cursor: BinaryReader, values: ResponseCodec
   const key = cursor.bytes()
   const linearizable = cursor.flag()
   const [query] = values.decode(cursor.bytes()) as Query[]
+  const witness = cursor.done ? undefined : { replica: cursor.positive(), term: cursor.varint() }
   cursor.end()
-  return { range, epochVersion, key, query: query as Query, linearizable }
+  return { range, epochVersion, key, query: query as Query, linearizable, witness }
 }
 
 /**

@@ -89,7 +89,7 @@ export class LocalTransport implements RangeTransport<unknown, unknown, unknown,
         executeVerified(replica, request, clock.now(), answer)
       else replica.queries.execute(request, clock.now(), answer)
     }
-    if (!request.linearizable || replica.read(run)) run(null)
+    if (!request.linearizable || replica.read(run, request.witness)) run(null)
     else runQueue.wake(replica)
   }
 

@@ -7,6 +7,7 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { RangeClient } from '../client/client.ts'
 import { RoutedClient } from '../client/routed-client.ts'
 import type { RangeTransport } from '../client/transport.ts'
+import type { Witness } from '../raft/index.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../range/coprocessor.ts'
 import type { ErasedCoprocessor } from './erased-types.ts'
 import { collectStore, healthOf, type RangeStats, statsOf } from './health/metrics.ts'
@@ -217,6 +218,12 @@ export class Store implements MetricSource {
   /** Returns the store that this store's replica of a range follows: null if none, undefined without such a replica. */
   leaderOf(range: string): string | null | undefined {
     return this.#registry.initializedReplica(range)?.group.leaderStore
+  }
+
+  /** Returns the local replica of a range as the witness of a read, if it follows a leader on the store `leader`. */
+  witness(range: string, leader: string): Witness | undefined {
+    const group = this.#registry.initializedReplica(range)?.group
+    return group?.leaderStore === leader && !group.leads ? { replica: group.replica, term: group.term } : undefined
   }
 
   /** Returns the problems that currently prevent ranges from serving requests. */

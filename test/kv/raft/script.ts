@@ -95,11 +95,13 @@ export class ScriptedGroup {
         return this.#drain(id)
       case 'change':
         return this.#step(id, { type: 'change', ...changeOf(words), data: bytes(''), context: ++this.#context })
-      case 'read':
+      case 'read': {
+        const witness = options.term === undefined ? undefined : { replica: ids[1]!, term: Number(options.term) }
         for (let count = Number(options.count ?? 1); count > 0; count--) {
-          this.#hosts.get(id)!.node.step({ type: 'read', context: ++this.#context })
+          this.#hosts.get(id)!.node.step({ type: 'read', context: ++this.#context, witness })
         }
         return this.#drain(id)
+      }
       case 'transfer':
         return this.#step(id, { type: 'transfer', to: ids[1]!, context: ++this.#context })
       case 'campaign':

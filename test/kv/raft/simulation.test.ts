@@ -6,7 +6,7 @@ const SEEDS = seeds(200)
 const counts: Record<string, number> = {}
 
 test.each(SEEDS)('no Raft invariant is violated, and a healed group makes progress, seed %i', (seed) => {
-  const group = new RaftWorld(optionsOf(seed))
+  const group = new RaftWorld({ ...optionsOf(seed), witnesses: seed % 4 < 2 })
   group.run(15_000)
   group.calm(group.minority())
   group.converge(30_000)

@@ -46,6 +46,8 @@ export interface RaftWorldOptions {
   coldPercent: number
   /** Whether every second proposal wants an early acknowledgement. */
   early?: boolean
+  /** Whether reads name another replica as their witness, with its term when the read begins. */
+  witnesses?: boolean
   /** Whether to check only the client-visible history. */
   blind?: boolean
   limits: Partial<RaftLimits>
@@ -414,7 +416,7 @@ export class RaftWorld {
     this.world.clock.after(this.#random.float() * 4_000, () => {
       const backlog = this.#paused.get(host)!
       this.#paused.delete(host)
-      if (host.alive) this.#submit(host, 'read', (context) => ({ type: 'read', context }))
+      if (host.alive) this.#submit(host, 'read', (context) => this.#read(host, context))
       for (const input of backlog) this.#step(host, input)
     })
   }
@@ -509,13 +511,19 @@ export class RaftWorld {
     if (host === null) return
     if (this.#random.float() * 100 < this.#options.compactPercent)
       host.compactTo = host.app.index - this.#random.below(10)
-    if (this.#random.below(3) === 0) this.#submit(host, 'read', (context) => ({ type: 'read', context }))
+    if (this.#random.below(3) === 0) this.#submit(host, 'read', (context) => this.#read(host, context))
     const { early = false } = this.#options
     for (let count = this.#random.below(4); count > 0; count--) {
       this.#submit(host, 'write', (context) => {
         return { type: 'propose', data: Buffer.from(`w${context}`), context, early: early && context % 2 === 0 }
       })
     }
+  }
+
+  #read(host: RaftDriver, context: number): Input {
+    const others = this.#options.witnesses ? [...this.hosts.values()].filter((other) => other !== host) : []
+    const other = others[context % others.length]
+    return { type: 'read', context, witness: other && { replica: other.id, term: other.node.status().term } }
   }
 
   #submit(host: RaftDriver, kind: 'write' | 'read', input: (context: number) => Input): void {

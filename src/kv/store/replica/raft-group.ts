@@ -12,6 +12,7 @@ import {
   type Role,
   type SnapshotMeta,
   type Status,
+  type Witness,
 } from '../../raft/index.ts'
 import type { ReplicaDescriptor } from '../../range/coprocessor.ts'
 import type { StoreLimits } from '../limits.ts'
@@ -213,7 +214,7 @@ export class RaftGroup {
     request:
       | { type: 'propose'; data: Uint8Array; early: boolean }
       | Omit<Extract<Input, { type: 'change' }>, 'context'>
-      | { type: 'read'; urgent?: boolean }
+      | { type: 'read'; urgent?: boolean; witness?: Witness | undefined }
       | { type: 'transfer'; to: number },
     done: (result: RaftRequestResult) => void,
   ): void {

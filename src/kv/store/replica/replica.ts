@@ -1,6 +1,6 @@
 import { BrokerError } from '../../../base/errors.ts'
 import type { BatchCallback, CommandBatch } from '../../client/transport.ts'
-import type { ConfigChange, Message, Persisted, Ready, SnapshotMeta } from '../../raft/index.ts'
+import type { ConfigChange, Message, Persisted, Ready, SnapshotMeta, Witness } from '../../raft/index.ts'
 import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry } from '../../range/entry.ts'
 import { isMerging } from '../../range/merge.ts'
@@ -170,15 +170,19 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
 
   /**
    * Starts a linearizable read. Returns true if the caller may read immediately. Otherwise `run` is called later, when
-   * the read may proceed or has failed.
+   * the read may proceed or has failed. A quiesced leader ignores the witness, because it may have been deposed long ago,
+   * and a query can return its time.
    */
-  read(run: (error: BrokerError | null) => void): boolean {
+  read(run: (error: BrokerError | null) => void, witness?: Witness): boolean {
     const { group } = this
     if (group.singleVoter && group.established) return true
     const error = this.#refusal()
     if (error !== null) run(error)
     else if (!group.leads) this.#reads.untilEstablished(run)
-    else group.submit({ type: 'read' }, (result) => this.#onReadIndex(result, run))
+    else {
+      const request = { type: 'read', witness: group.quiescent ? undefined : witness } as const
+      group.submit(request, (result) => this.#onReadIndex(result, run))
+    }
     return false
   }
 
