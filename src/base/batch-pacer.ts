@@ -115,7 +115,7 @@ export class BatchPacer {
     return Math.min(ROUND_MS_MAX, this.#delayMs() * ROUND_SHARE) * this.delay.stretch
   }
 
-  /** Returns the queueing delay, or 0 while the node is idle or its clients give up waiting. */
+  /** Returns the queueing delay, or 0 while the node is idle. */
   #delayMs(): number {
     const { clock, busyMs: readBusyMs } = this.#options
     if (readBusyMs === undefined) return 0
@@ -124,7 +124,7 @@ export class BatchPacer {
     if (atMs - last.atMs >= SAMPLE_MS) {
       const busyMs = readBusyMs()
       const isBusy = busyMs - last.busyMs >= BUSY_MIN * (atMs - last.atMs)
-      this.#sample = { atMs, busyMs, delayMs: isBusy && !this.delay.isCritical(atMs) ? this.delay.longestMs(atMs) : 0 }
+      this.#sample = { atMs, busyMs, delayMs: isBusy ? this.delay.longestMs(atMs) : 0 }
     }
     return this.#sample.delayMs
   }

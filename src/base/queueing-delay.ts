@@ -4,8 +4,6 @@ const SMOOTHING = 0.25
 const BASELINE_MS = 10_000
 /** A source counts for this long after its last sample. */
 const RECENT_MS = 500
-/** Latency stays critical for this long after a client has given up. */
-const CRITICAL_MS = 5_000
 /** The highest {@link QueueingDelay.stretch}, which keeps a write's delay well below the duration of a lease. */
 const STRETCH_MAX = 5 / 3
 
@@ -26,7 +24,6 @@ interface Source {
 export class QueueingDelay {
   readonly #sources = new Map<string, Source>()
   #periodEndsMs = 0
-  #criticalUntilMs = Number.NEGATIVE_INFINITY
   #stretch = 1
 
   /**
@@ -63,16 +60,6 @@ export class QueueingDelay {
    */
   keepBaselines(nowMs: number): void {
     this.#periodEndsMs = nowMs + BASELINE_MS
-  }
-
-  /** Records that a client has given up after a short wait. */
-  recordImpatience(nowMs: number): void {
-    this.#criticalUntilMs = nowMs + CRITICAL_MS
-  }
-
-  /** Whether clients have recently given up. Delay must then not be traded for larger batches, because it wastes work. */
-  isCritical(nowMs: number): boolean {
-    return nowMs < this.#criticalUntilMs
   }
 
   /** Returns the longest queueing delay among the sources that have completed a request recently. */

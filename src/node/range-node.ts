@@ -249,7 +249,8 @@ export class RangeNode implements MetricSource {
       const leader = local === undefined ? this.storeReports.leaderOf(id) : local
       return leader !== null && this.#reachableNodes().has(leader) ? leader : null
     }
-    transport.witness = ({ id }, leader) => (this.meta.state.isOpen(READ_WITNESS) ? this.store.witness(id, leader) : undefined)
+    transport.witness = ({ id }, leader) =>
+      this.meta.state.isOpen(READ_WITNESS) ? this.store.witness(id, leader) : undefined
     transport.isLeaderUnlinked = ({ id }) => {
       const leader = this.storeReports.leaderOf(id)
       return leader !== null && !this.#reachableNodes().has(leader) && this.#membersIn('alive').has(leader)

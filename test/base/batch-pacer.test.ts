@@ -77,14 +77,6 @@ test('nothing is held once the node is idle again', async () => {
   expect(await flushes(pacer.work)).toBe(1_000)
 })
 
-test('nothing is held for a few seconds after a client has given up', async () => {
-  const { world, pacer, run, flushes } = await pacerWith(1, 400)
-  pacer.delay.recordImpatience(world.clock.monotonic())
-  expect(await flushes(pacer.work)).toBe(1_000)
-  await run(4_000)
-  expect(await flushes(pacer.work)).toBeLessThan(50)
-})
-
 test.each([
   { nodes: 1, rounds: 40 },
   { nodes: 3, rounds: 40 },

@@ -16,7 +16,7 @@ import type { QueueingDelay } from '../../base/queueing-delay.ts'
 import type { Slot } from '../../base/slot-list.ts'
 import { type Departing, Departures } from './departures.ts'
 import { Lanes } from './lanes.ts'
-import { AdaptiveLimit, LIMIT_MIN } from './limit.ts'
+import { AdaptiveLimit, LIMIT_INITIAL } from './limit.ts'
 import { type AdmissionState, OverloadReport } from './overload-report.ts'
 import { type ListConsumers, PreferredClients } from './preferred-clients.ts'
 import { type Applicant, type ArrivingClient, Ticket } from './ticket.ts'
@@ -41,13 +41,11 @@ export const STALE_MS_MAX = 120_000
 const DEPARTURE_SHARE = 0.25
 /**
  * Scales the delay of requests against that of the event loop. A write waits in the loops of several nodes, so its delay
- * overstates how late any of them is with heartbeats and leases. Impatient clients feel all of it, so it then counts fully.
+ * overstates how late any of them is with heartbeats and leases.
  */
 const REQUEST_WEIGHT = 2 / 3
 /** The weight applies above this limit. If fewer arrivals cause a long delay, the node is slow, and more would not help. */
 const WEIGHTED_LIMIT_MIN = 64
-/** A client that gives up after a shorter wait than this is impatient. */
-const IMPATIENT_MS = 4_000
 /** Scales the latency of logins, which varies widely with a webhook, so that it must be twice as long to count. */
 const LOGIN_WEIGHT = 0.5
 
@@ -146,7 +144,7 @@ export class AdmissionControl implements MetricSource {
   end(ticket: Ticket): void {
     if (ticket.phase === 'waiting') {
       this.#queue.remove(ticket)
-      this.#abandoned(this.#options.clock.monotonic() - ticket.sinceMs)
+      this.#report.outcomes.abandoned++
     } else if (ticket.lane !== null) {
       const hasStarted = ticket.applicant === null
       if (hasStarted && ticket.phase !== 'open') this.#finished++
@@ -241,15 +239,9 @@ export class AdmissionControl implements MetricSource {
         const isThere = ticket.applicant?.onAdmitted(waitedMs) === true
         ticket.applicant = null
         if (isThere) this.#report.outcomes.admitted++
-        else this.#abandoned(waitedMs)
+        else this.#report.outcomes.abandoned++
       })
     }
-  }
-
-  #abandoned(waitedMs: number): void {
-    const { clock, delay } = this.#options
-    this.#report.outcomes.abandoned++
-    if (waitedMs < IMPATIENT_MS) delay.recordImpatience(clock.monotonic())
   }
 
   /** Waiting connections leave the last file descriptors free, so that another tenant's clients can still be accepted. */
@@ -293,12 +285,10 @@ export class AdmissionControl implements MetricSource {
     const lateMs = Math.max(0, nowMs - this.#tickDueMs)
     const stalled = this.#pollArrivals(nowMs)
     const finished = this.#finished + departures.collect()
-    const isImpatient = delay.isCritical(nowMs)
-    const countsFully = this.#limit.value <= WEIGHTED_LIMIT_MIN || isImpatient
-    const stretch = isImpatient ? 1 : delay.stretch
-    const weight = (countsFully ? 1 : REQUEST_WEIGHT) / stretch
+    const { stretch } = delay
+    const weight = (this.#limit.value > WEIGHTED_LIMIT_MIN ? REQUEST_WEIGHT : 1) / stretch
     const delayMs = Math.max(lateMs, delay.longestMs(nowMs) * weight)
-    this.#limit.step({ delayMs, isSaturated: this.#isSaturated, finished, stalled, isImpatient, stretch }, nowMs)
+    this.#limit.step({ delayMs, isSaturated: this.#isSaturated, finished, stalled, stretch }, nowMs)
     this.#finished = 0
     for (const ticket of queue.waitingSince(nowMs - WAIT_MS_MAX, EXPIRED_MAX)) {
       // A refused client ends its ticket, which may have admitted a later one of this list.
@@ -310,7 +300,7 @@ export class AdmissionControl implements MetricSource {
     }
     departures.start(this.#departuresMax(), schedule)
     this.#isSaturated = queue.waiting + departures.waiting > 0
-    if (this.#isSaturated && this.#limit.value > LIMIT_MIN) delay.keepBaselines(nowMs)
+    if (this.#isSaturated && this.#limit.value > LIMIT_INITIAL) delay.keepBaselines(nowMs)
     if (departures.waiting === 0) this.#onDeparturesStarted()
     if (!this.#isClosed) this.#report.update(this.#state(), nowMs)
     if (this.#isSaturated || this.#arrivals.size + departures.inProgress > 0 || this.#report.isOverloaded) {

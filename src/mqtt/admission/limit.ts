@@ -2,12 +2,11 @@
 export const TARGET_MS_MAX = 400
 /** The limit up to which the target is `TARGET_MS_MAX`. */
 const SMALL_LIMIT = 256
-/** The limit of a node that was idle. Bursts up to this size never wait, so a slow machine must manage them too. */
+/**
+ * The limit of a node that was idle. Bursts up to this size never wait, so a slow machine must manage them too. It is
+ * also the minimum, so that busy clients cannot keep new ones out.
+ */
 export const LIMIT_INITIAL = 16
-/** However long the delay is, this many arrivals proceed, so that busy clients cannot keep new ones out. */
-export const LIMIT_MIN = 16
-/** The minimum while clients give up waiting, because an arrival that outlasts its client's timeout is wasted. */
-export const IMPATIENT_LIMIT_MIN = 8
 export const LIMIT_MAX = 2_048
 /** The fraction by which the limit grows in one step if there is no delay at all. */
 const GROWTH = 0.5
@@ -36,8 +35,6 @@ export interface Observation {
   finished: number
   /** The number of arrivals that have taken too long. */
   stalled: number
-  /** Whether clients have recently given up after a short wait. */
-  isImpatient?: boolean
   /** The factor by which round trips may take longer than on three nodes. Fast growth makes up for that. Default 1. */
   stretch?: number
 }
@@ -71,9 +68,8 @@ export class AdaptiveLimit {
       if (nowMs < this.#cooldownEndsMs) return
       this.#growsFast = false
       this.#cooldownEndsMs = nowMs + (isStuck ? COOLDOWN_MS_MAX : Math.min(COOLDOWN_MS_MAX, 2 * delayMs))
-      const min = observation.isImpatient ? IMPATIENT_LIMIT_MIN : LIMIT_MIN
-      this.#value = Math.max(min, value * (isStuck ? 0.5 : Math.max(0.5, targetMs / delayMs)))
-    } else if (isSaturated || value < LIMIT_INITIAL) {
+      this.#value = Math.max(LIMIT_INITIAL, value * (isStuck ? 0.5 : Math.max(0.5, targetMs / delayMs)))
+    } else if (isSaturated) {
       const headroom = 1 - delayMs / targetMs
       if (headroom > DRAINED_HEADROOM && nowMs >= this.#cooldownEndsMs) this.#growsFast = true
       const growth = this.#growsFast ? FAST_GROWTH * stretch : GROWTH

@@ -1,10 +1,8 @@
 import { expect, test } from 'vitest'
 import {
   AdaptiveLimit,
-  IMPATIENT_LIMIT_MIN,
   LIMIT_INITIAL,
   LIMIT_MAX,
-  LIMIT_MIN,
   type Observation,
   targetMsOf,
 } from '../../../src/mqtt/admission/limit.ts'
@@ -28,21 +26,19 @@ test('without delay, a limit that is reached grows to its maximum within a secon
 test('it does not grow while nothing finishes, and falls when arrivals stall', () => {
   const run = stepper()
   expect(run(3_000, () => ({}))).toBe(LIMIT_INITIAL)
-  expect(run(100, () => ({ finished: 10 }))).toBeGreaterThan(2 * LIMIT_MIN)
-  expect(run(3_000, () => ({ stalled: 1 }))).toBe(LIMIT_MIN)
+  expect(run(100, () => ({ finished: 10 }))).toBeGreaterThan(2 * LIMIT_INITIAL)
+  expect(run(3_000, () => ({ stalled: 1 }))).toBe(LIMIT_INITIAL)
 })
 
 test('arrivals that stall do not lower it while others finish', () => {
   expect(stepper()(3_000, () => ({ stalled: 1, finished: 1 }))).toBeGreaterThan(LIMIT_INITIAL)
 })
 
-test('an unused limit returns to its initial value, from above and from below', () => {
+test('an unused limit returns to its initial value, and no delay lowers it further', () => {
   const run = stepper()
   run(1_000, (limit) => ({ finished: limit }))
   expect(run(3_000, () => ({ isSaturated: false, finished: 1 }))).toBe(LIMIT_INITIAL)
-  expect(run(5_000, () => ({ delayMs: 5_000 }))).toBe(LIMIT_MIN)
-  expect(run(5_000, () => ({ delayMs: 5_000, isImpatient: true }))).toBe(IMPATIENT_LIMIT_MIN)
-  expect(run(5_000, () => ({ isSaturated: false, finished: 1 }))).toBe(LIMIT_INITIAL)
+  expect(run(5_000, () => ({ delayMs: 5_000 }))).toBe(LIMIT_INITIAL)
 })
 
 test('a single pause changes nothing', () => {
