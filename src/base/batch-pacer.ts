@@ -10,10 +10,10 @@ const SAMPLE_MS = 100
 const BUSY_MIN = 0.25
 /** A write passes about five rounds, so on three nodes they add at most a third to the delay that it has anyway. */
 const ROUND_SHARE = 1 / 16
-const ROUND_MS_MAX = 25
+export const ROUND_MS_MAX = 25
 /** A broadcast needs one round trip, and usually runs beside a write, which then hides this wait. */
 const BROADCAST_SHARE = 1 / 2
-const BROADCAST_MS_MAX = 150
+export const BROADCAST_MS_MAX = 150
 
 export interface BatchPacerOptions {
   clock: Pick<Clock, 'monotonic' | 'after'>

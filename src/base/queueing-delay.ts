@@ -5,7 +5,7 @@ const BASELINE_MS = 10_000
 /** A source counts for this long after its last sample. */
 const RECENT_MS = 500
 /** The highest {@link QueueingDelay.stretch}, which keeps a write's delay well below the duration of a lease. */
-const STRETCH_MAX = 5 / 3
+export const STRETCH_MAX = 5 / 3
 
 interface Source {
   smoothedMs: number

@@ -14,6 +14,7 @@ export { createDistClient, DIST_SERVICE, type DistClient } from './client.ts'
 export type * from './contract.ts'
 export { legacyDist } from './legacy.ts'
 export { countQueues, countStored } from './match/entry.ts'
+export { WAIT_MS as MATCH_WAIT_MS } from './match-barrier.ts'
 export { DistServer } from './server.ts'
 export { type PickOptions, pickMember } from './shared-selection.ts'
 export { type RouteCoprocessor, routeCoprocessor } from './store/coprocessor.ts'
@@ -77,7 +78,7 @@ const COMMAND_BYTES = 300
  * Timeout of one attempt to change the subscription routing table. A newly elected leader can delay its response for
  * 1.5 s, until its predecessor's leases have expired. A shorter timeout would only cause useless retries.
  */
-const ATTEMPT_MS = 2_000
+export const ATTEMPT_MS = 2_000
 
 /** Creates one node's `dist` service, which routes publishes to subscribers: its ranges, route table and client. */
 export function createDist(options: DistOptions): DistService {

@@ -28,7 +28,7 @@ export interface MatchBarrierOptions {
  * Maximum time in ms that a publish waits for a match lease if another node may serve its client better, because this
  * one is starting or cut off. Otherwise the publish waits for {@link HOLD_MS}.
  */
-const WAIT_MS = 4_500
+export const WAIT_MS = 4_500
 /**
  * How often, in ms, delayed publishes check whether this node's copy of the subscriptions is up to date yet. They must
  * poll because no event reports that the subscriptions have finished loading.

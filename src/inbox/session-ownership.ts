@@ -37,7 +37,7 @@ const HEAD_MS = 4_000
  * Maximum time that a CONNECT waits for another node to release the client's session, by closing its old connection or
  * by being marked as failed.
  */
-const FREE_MS = 15_000
+export const FREE_MS = 15_000
 /**
  * Interval in ms at which a connecting client's node retries to take over a session that another node still holds. Each
  * retry also tells the leader of the session's range that a client is waiting. The interval is shortened by up to half

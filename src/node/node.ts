@@ -48,6 +48,7 @@ import { DamageWatch } from './repair/watch.ts'
 import { type Services, startServices } from './services.ts'
 import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
+import { assertTimeouts } from './timeouts.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { backupFreshness } from './wiring/backup.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
@@ -117,6 +118,7 @@ interface HttpParts {
  * server. Then announces this node to the other nodes.
  */
 export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'>> {
+  assertTimeouts()
   const { assembly, lastCopy } = await withMending(given)
   const { config, context, plugins, served, stops, budget, repair } = assembly
   const { log, hostId } = context

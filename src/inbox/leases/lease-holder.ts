@@ -42,7 +42,7 @@ const LAST_GRANT_MS = 750
  * ms, the node assumes that they have expired. Shorter sleeps are harmless, because each lease includes a safety margin
  * for closing connections.
  */
-const SLEPT_MS = 500
+export const SLEPT_MS = 500
 /** Minimum interval in ms between the extra lease requests that waiting CONNECTs cause. */
 const WANT_MS = 100
 /**

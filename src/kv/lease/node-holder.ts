@@ -43,7 +43,7 @@ interface Bulk {
 }
 
 /** The leases of a bulk are requested from their ranges again once its latest granted request is this old. */
-const BULK_OVERDUE_MS = 900
+export const BULK_OVERDUE_MS = 900
 
 interface RangeLease {
   readonly range: string

@@ -23,7 +23,7 @@ export interface BatchSchedulerOptions {
 }
 
 /** The disk counts as slow if a write takes this many ms, which is Raft's election timeout. */
-const SLOW_MS = 2_000
+export const SLOW_MS = 2_000
 /** After a slow sync, the disk counts as slow until the next fast one, but for at most this many ms. */
 const SLOW_MEMORY_MS = 30_000
 

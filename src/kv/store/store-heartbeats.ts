@@ -11,7 +11,7 @@ export const STORE_HEARTBEATS = 'store-heartbeats'
  * A confirmation that store heartbeats have not given after this many ms also asks Raft. That wakes the group, so a
  * leader without a quorum steps down.
  */
-const FALLBACK_MS = 400
+export const FALLBACK_MS = 400
 /** The numbers of rounds and revisions start at a random multiple of this, so that two processes do not share any. */
 const NUMBERS_PER_PROCESS = 2 ** 20
 

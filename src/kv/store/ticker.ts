@@ -6,7 +6,7 @@ import type { ReplicaRegistry } from './replica-registry.ts'
 import type { StoreContext } from './store-context.ts'
 
 /** The duration of a Raft tick, in ms. */
-const TICK_MS = 100
+export const TICK_MS = 100
 /** A replica that knows no leader asks for a heartbeat every this many ticks. */
 const FIND_LEADER_TICKS = 3
 /** Interval of the consistency and stale replica checks, in ms. */

@@ -12,7 +12,7 @@ const LAZY_WRITES_MAX = 4_096
  */
 const LAZY_MS = 20
 /** A lazy learner's log entries and their results can wait this many ms. It is well below Raft's limit for a slow disk. */
-const LAZY_SYNC_MS = 500
+export const LAZY_SYNC_MS = 500
 
 /** The writes collected for the storage engine's next batch, and the callbacks that wait for that batch. */
 export interface WriteBatch {

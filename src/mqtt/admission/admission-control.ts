@@ -43,7 +43,7 @@ const DEPARTURE_SHARE = 0.25
  * Scales the delay of requests against that of the event loop. A write waits in the loops of several nodes, so its delay
  * overstates how late any of them is with heartbeats and leases.
  */
-const REQUEST_WEIGHT = 2 / 3
+export const REQUEST_WEIGHT = 2 / 3
 /** The weight applies above this limit. If fewer arrivals cause a long delay, the node is slow, and more would not help. */
 const WEIGHTED_LIMIT_MIN = 64
 /** Scales the latency of logins, which varies widely with a webhook, so that it must be twice as long to count. */

@@ -4,7 +4,7 @@ import type { Lane, LaneKey, Queued } from './wait-queue.ts'
 /** An arrival stops counting after waiting this long for its client, so that silent clients cannot keep others out. */
 const CLIENT_MS_MAX = 500
 /** An arrival stops counting after waiting this long for the broker, so that one unavailable range blocks no others. */
-const BROKER_MS_MAX = 3_000
+export const BROKER_MS_MAX = 3_000
 /** A client has arrived after this many responses, which is enough for a SUBSCRIBE and a PUBLISH. */
 const FIRST_RESPONSES = 3
 
