@@ -16,7 +16,7 @@ interface Given {
 type Times = Map<string, number[]>
 
 /** These run first and together, so that links are open and code is compiled. */
-const WARMUP_CLIENTS = 20
+const WARMUP = { clients: 20, ms: 15_000 }
 /** A busy publisher sends this many messages, with the default Receive Maximum in flight. */
 const BURST = { messages: 1_024, inFlight: 128 }
 
@@ -52,7 +52,10 @@ async function run(cloud: Cloud, apartMs: number, clients: number): Promise<stri
   const { cluster } = cloud
   await cluster.ranges.leadAll(cluster.nodes[0]!.name)
   const follower = cloud.listeners().at(-1)!
-  await Promise.all(Array.from({ length: WARMUP_CLIENTS }, (_, i) => visit(follower, `warm${i}`, new Map())))
+  const warmMs = performance.now() + WARMUP.ms
+  for (let round = 0; performance.now() < warmMs; round++) {
+    await Promise.all(Array.from({ length: WARMUP.clients }, (_, i) => visit(follower, `warm${round}-${i}`, new Map())))
+  }
   const termsBefore = await cluster.metric('flockmq_range_term')
   const times: Times = new Map()
   for (let i = 0; i < clients; i++) await visit(follower, `client${i}`, times)
