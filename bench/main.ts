@@ -19,7 +19,9 @@ import { caseNames, compareWithBaseline } from './baseline.ts'
 import type { BrokerOptions } from './brokers/index.ts'
 import { bystanderCommand } from './bystander/command.ts'
 import { clusterCommands } from './cluster/commands.ts'
+import { distanceCommand } from './cluster/distance.ts'
 import { idleNodesCommand } from './cluster/idle.ts'
+import { ordinaryCommand } from './cluster/ordinary.ts'
 import { compare } from './compare.ts'
 import { connectorCommands } from './connectors/commands.ts'
 import { consoleCommand } from './console/command.ts'
@@ -155,6 +157,8 @@ brokerOptions(program.command('goals'))
 rangesCommands(program)
 clusterCommands(program)
 idleNodesCommand(program)
+ordinaryCommand(program)
+distanceCommand(program)
 consumersCommand(program)
 slowNodeCommand(program)
 fleetCommands(program)

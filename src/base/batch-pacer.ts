@@ -10,10 +10,10 @@ const SAMPLE_MS = 100
 const BUSY_MIN = 0.25
 /** A write passes about five rounds, so on three nodes they add at most a third to the delay that it has anyway. */
 const ROUND_SHARE = 1 / 16
-const ROUND_MS_MAX = 25
+export const ROUND_MS_MAX = 25
 /** A broadcast needs one round trip, and usually runs beside a write, which then hides this wait. */
 const BROADCAST_SHARE = 1 / 2
-const BROADCAST_MS_MAX = 150
+export const BROADCAST_MS_MAX = 150
 
 export interface BatchPacerOptions {
   clock: Pick<Clock, 'monotonic' | 'after'>
@@ -115,7 +115,7 @@ export class BatchPacer {
     return Math.min(ROUND_MS_MAX, this.#delayMs() * ROUND_SHARE) * this.delay.stretch
   }
 
-  /** Returns the queueing delay, or 0 while the node is idle or its clients give up waiting. */
+  /** Returns the queueing delay, or 0 while the node is idle. */
   #delayMs(): number {
     const { clock, busyMs: readBusyMs } = this.#options
     if (readBusyMs === undefined) return 0
@@ -124,7 +124,7 @@ export class BatchPacer {
     if (atMs - last.atMs >= SAMPLE_MS) {
       const busyMs = readBusyMs()
       const isBusy = busyMs - last.busyMs >= BUSY_MIN * (atMs - last.atMs)
-      this.#sample = { atMs, busyMs, delayMs: isBusy && !this.delay.isCritical(atMs) ? this.delay.longestMs(atMs) : 0 }
+      this.#sample = { atMs, busyMs, delayMs: isBusy ? this.delay.longestMs(atMs) : 0 }
     }
     return this.#sample.delayMs
   }
