@@ -66,7 +66,7 @@ export class Ranges {
   /** Moves all leaders to one node, and keeps the balancers from moving them for ten minutes. */
   async leadAll(node: string): Promise<void> {
     await this.#send('PUT', 'balancers/rules/coolDownMs', { value: 600_000 })
-    for (const { id } of await this.list()) await this.#lead(id, node)
+    for (const { id } of await this.list()) await this.lead(id, node)
   }
 
   /** Returns the range of `service` that contains `key`. */

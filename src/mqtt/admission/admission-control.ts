@@ -97,7 +97,7 @@ export class AdmissionControl implements MetricSource {
    * TCP delivers such packets late, and each would take over its client's newer connection.
    */
   get expectsStaleConnects(): boolean {
-    return this.#options.clock.monotonic() - this.#report.overloadedAtMs < STALE_MS_MAX
+    return this.#options.clock.monotonic() - this.#report.stormAtMs < STALE_MS_MAX
   }
 
   /**

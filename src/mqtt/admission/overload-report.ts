@@ -6,6 +6,8 @@ import type { MetricSink } from '../../base/metrics.ts'
 const BEGIN_MS = 2_000
 /** The overload is over when no connection has waited for this long. That outlasts the usual pause between retries. */
 const END_MS = 5_000
+/** An overload is a storm once this many connections have waited. Far more are needed to fill the kernel's backlog. */
+const STORM_MIN = 64
 
 /** The state of admission control at one moment. */
 export interface AdmissionState {
@@ -32,7 +34,7 @@ export class OverloadReport {
   /** Since when connections have been waiting without a break, or null if none waits. */
   #waitingSinceMs: number | null = null
   #lastWaitMs = 0
-  #overloadedAtMs = Number.NEGATIVE_INFINITY
+  #stormAtMs = Number.NEGATIVE_INFINITY
   /** The start of the current overload and the outcomes until then, or null if there is no overload. */
   #episode: { sinceMs: number; before: WaitOutcomes } | null = null
   #before: WaitOutcomes = { ...this.outcomes }
@@ -45,9 +47,9 @@ export class OverloadReport {
     return this.#episode !== null
   }
 
-  /** When a connection last waited during an overload, or -Infinity if there was none. */
-  get overloadedAtMs(): number {
-    return this.#overloadedAtMs
+  /** When a connection last waited during a storm, or -Infinity if there was none. */
+  get stormAtMs(): number {
+    return this.#stormAtMs
   }
 
   update({ waiting, departuresWaiting, limit, delayMs }: AdmissionState, nowMs: number): void {
@@ -60,7 +62,8 @@ export class OverloadReport {
     if (this.#waitingSinceMs === null) this.#before = { ...this.outcomes }
     const sinceMs = (this.#waitingSinceMs ??= nowMs)
     if (this.#episode === null && nowMs - sinceMs < BEGIN_MS) return
-    this.#overloadedAtMs = nowMs
+    const ended = total(this.outcomes) - total(this.#episode?.before ?? this.#before)
+    if (ended + waiting + departuresWaiting >= STORM_MIN) this.#stormAtMs = nowMs
     if (this.#episode !== null) return
     this.#episode = { sinceMs, before: this.#before }
     const fields = { waiting, departuresWaiting, limit, delayMs: Math.round(delayMs) }
@@ -113,4 +116,8 @@ export class OverloadReport {
 function overloadNotice(waiting: number, departuresWaiting: number): HealthReason {
   const message = `Overloaded: ${waiting} new connections wait to be admitted, and ${departuresWaiting} lost ones to be closed`
   return { part: 'admission', message }
+}
+
+function total({ admitted, abandoned, refused }: WaitOutcomes): number {
+  return admitted + abandoned + refused
 }

@@ -218,6 +218,17 @@ test('after an overload, a late CONNECT of a client that has given up does not t
   expect(isAccepted(later)).toBe(true)
 })
 
+test('an overload of a few connections, as behind a slow leader, delays no later CONNECT', async () => {
+  const { harness } = await storm(LIMIT_INITIAL + 3)
+  await harness.pass(2_500)
+  expect(harness.metric('flockmq_mqtt_overloaded')).toBe(1)
+  harness.inbox.attaches.open()
+  await harness.pass(10_000)
+  const later = harness.begin(DEVICE)
+  await harness.settle(20)
+  expect(isAccepted(later)).toBe(true)
+})
+
 async function vanish(count: number) {
   const { harness, devices } = await storm(count)
   harness.inbox.attaches.open()
