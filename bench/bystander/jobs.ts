@@ -65,7 +65,11 @@ async function split(site: Site) {
 /** Half as many messages as one HTTP request, which must finish within its deadline. */
 async function batch(site: Site) {
   await prepareSplit(site)
-  const messages = Array.from({ length: GATEWAYS / 2 }, (_, i) => ({ topic: `gateway/g${i}`, payload: PAYLOAD, qos: 1 }))
+  const messages = Array.from({ length: GATEWAYS / 2 }, (_, i) => ({
+    topic: `gateway/g${i}`,
+    payload: PAYLOAD,
+    qos: 1,
+  }))
   return async () => {
     const response = await request({ url: apiOf(site) }, '/api/v1/tenants/default/publish/batch', { messages })
     const text = await response.text()

@@ -96,7 +96,7 @@ export const BUGS: Record<string, Bug> = {
       })
     },
     breaks: /M12/,
-    seed: 2,
+    seed: 1,
     where: { ...BUSY, presence: true },
   },
   'a publish is acknowledged before it is committed': {
@@ -122,7 +122,7 @@ export const BUGS: Record<string, Bug> = {
   'PUBREL is sent before the PUBREC is committed': {
     plant: () => onCommand('received', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M2|M9/,
-    seed: 2,
+    seed: 4,
   },
   'a retried command is not deduplicated': {
     plant: () => {
@@ -137,7 +137,7 @@ export const BUGS: Record<string, Bug> = {
       )
     },
     breaks: /M2|M9/,
-    seed: 1,
+    seed: 4,
     where: CUTS,
   },
   'a new connection does not close the older one': {
@@ -171,7 +171,7 @@ export const BUGS: Record<string, Bug> = {
         }),
       ),
     breaks: /M6/,
-    seed: 3,
+    seed: 4,
   },
   'sent messages count as acknowledged when the session resumes': {
     plant: () => {
@@ -202,7 +202,7 @@ export const BUGS: Record<string, Bug> = {
       )
     },
     breaks: /M9/,
-    seed: 2,
+    seed: 1,
   },
   'a packet id is allocated twice': {
     plant: () => {
@@ -256,7 +256,7 @@ export const BUGS: Record<string, Bug> = {
   'a message that a member acknowledged returns to its group': {
     plant: () => onCommand('member-trim', (_command, done) => queueMicrotask(() => done(null, 'done'))),
     breaks: /M7/,
-    seed: 2,
+    seed: 5,
   },
   'a retained message is acknowledged but not stored': {
     plant: () => {

@@ -1,7 +1,7 @@
-import { Scheduler } from '../../../src/base/scheduler.ts'
 import { expect, test } from 'vitest'
 import { TopClients } from '../../../src/admin/sessions/top.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
+import { Scheduler } from '../../../src/base/scheduler.ts'
 import { formatTop } from '../../../src/cli/commands/top.ts'
 import { type BusyQuery, findBusy, type SamplingServices } from '../../../src/mqtt/metrics/top-clients.ts'
 import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'

@@ -526,10 +526,12 @@ test('a range whose writes follow each other without a gap does not starve anoth
       finished++
     }
   }
-  const busy = Promise.all([0, 1, 2, 3, 4, 5].map(async (writer) => {
-    await new Promise<void>((resolve) => world.clock.after(writer, resolve))
-    await burst(writer)
-  }))
+  const busy = Promise.all(
+    [0, 1, 2, 3, 4, 5].map(async (writer) => {
+      await new Promise<void>((resolve) => world.clock.after(writer, resolve))
+      await burst(writer)
+    }),
+  )
   await world.runUntil(() => finished >= 12)
   await world.resolve(append('z', 'x'))
   expect(finished).toBeLessThan(24)

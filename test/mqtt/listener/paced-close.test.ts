@@ -13,7 +13,10 @@ async function pair() {
   const steps: (() => void)[] = []
   paceClose(socket, { depart: (step) => void steps.push(step) } as Scheduler)
   const state = { isClosed: false }
-  socket.resume().on('error', () => {}).on('close', () => (state.isClosed = true))
+  socket
+    .resume()
+    .on('error', () => {})
+    .on('close', () => (state.isClosed = true))
   return { client, socket, steps, state }
 }
 

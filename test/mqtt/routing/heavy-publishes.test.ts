@@ -1,12 +1,7 @@
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { Scheduler } from '../../../src/base/scheduler.ts'
-import {
-  HeavyPublishes,
-  LIGHT_WRITES_MAX,
-  STALLED_MS,
-  SURPLUS_MAX,
-} from '../../../src/mqtt/routing/heavy-publishes.ts'
+import { HeavyPublishes, LIGHT_WRITES_MAX, STALLED_MS, SURPLUS_MAX } from '../../../src/mqtt/routing/heavy-publishes.ts'
 import { PublishCompletion } from '../../../src/mqtt/routing/publish-completion.ts'
 import { TenantBackpressure } from '../../../src/mqtt/routing/tenant-backpressure.ts'
 import { World } from '../../sim/world.ts'
