@@ -139,15 +139,17 @@ test('a large source is read in portions, yielding to the event loop between the
   const read: string[] = []
   const portion = (name: string): MetricSource => ({
     collect: () => {
-      for (const until = performance.now() + 6; performance.now() < until; );
+      // This is longer than any background slice.
+      for (const until = performance.now() + 11; performance.now() < until; );
       read.push(name)
       setImmediate(() => read.push('another turn'))
     },
   })
   const all = () => expect.unreachable('It is read in portions')
-  await start({ metrics: [{ collect: all, portions: () => [portion('a'), portion('b')] }], scheduler: realScheduler() })
+  await start({ metrics: [{ collect: all, portions: () => [...'abc'].map(portion) }], scheduler: realScheduler() })
   expect((await get('/metrics')).status).toBe(200)
-  expect(read.slice(0, 3)).toEqual(['a', 'another turn', 'b'])
+  // The scheduler's callback may be the first of the next turn, so only the third portion is certain to follow.
+  expect(read.slice(0, read.indexOf('c'))).toEqual(expect.arrayContaining(['a', 'b', 'another turn']))
 })
 
 test('concurrent scrapes share one result', async () => {
