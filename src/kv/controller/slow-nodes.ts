@@ -16,6 +16,7 @@ import {
   decodeSpeedReport,
   encodeSpeedReport,
   type Finding,
+  needsProbes,
   poorlyLinked,
   type Speed,
   SpeedMeter,
@@ -206,7 +207,7 @@ export class SlowNodes implements MetricSource {
     const nowMs = clock.monotonic()
     if (Math.floor(nowMs / STEP_MS) > Math.floor(this.#steppedMs / STEP_MS)) this.#step(nowMs)
     else void clocks.propagate()
-    const probes = [...this.#reports.values()].some(({ symptom }) => symptom === 'network' || symptom === 'cpu')
+    const probes = needsProbes([...this.#reports.values()])
     this.#stopTimer = atNextPeriod(clock, probes ? PROBE_MS : STEP_MS, () => this.#tick())
   }
 

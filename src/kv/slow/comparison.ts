@@ -75,6 +75,17 @@ function findingOf(
   return null
 }
 
+/**
+ * Whether more round trips could lead to a finding. A late one stands out only if the healthy links are much faster, and
+ * those are at least a third of all. In an equally loaded cluster, probes would only add to the load.
+ */
+export function needsProbes(reports: readonly SpeedReport[]): boolean {
+  if (reports.some(({ symptom }) => symptom === 'cpu')) return true
+  if (!reports.some(({ symptom }) => symptom === 'network')) return false
+  const linksMs = reports.flatMap(({ roundTripMs }) => Object.values(roundTripMs)).sort((a, b) => a - b)
+  return (linksMs[Math.ceil(linksMs.length / 3) - 1] ?? 0) * ROUND_TRIP_RATIO <= LATE_MS
+}
+
 /** Compares the cores of a node that is short of CPU with those of its peers. */
 export function cpuFinding(cores: number, usualCores: number): Finding | null {
   if (usualCores < CORES_RATIO * cores) return null

@@ -1,4 +1,4 @@
-export { compare, poorlyLinked } from './comparison.ts'
+export { compare, needsProbes, poorlyLinked } from './comparison.ts'
 export { Demotion } from './demotion.ts'
 export { BUSY_MIN } from './limits.ts'
 export { type Speed, SpeedMeter } from './meter.ts'

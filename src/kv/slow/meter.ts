@@ -93,7 +93,9 @@ export class SpeedMeter {
     const syncMs = lowerMedian(this.#syncs.map(({ ms }) => ms))
     const hasSlowSyncs = this.#syncs.length >= SYNC_SAMPLES_MIN && syncMs! >= SLOW_SYNC_MS && busy <= SYNC_BUSY_MAX
     const recent = Array.from(this.#roundTrips, ([peer, own]) => ({ peer, own: this.#recent(own) }))
-    const isLate = recent.some(({ own }) => hasLateRoundTrip(own))
+    // A few late links point to the peers at their other ends, and must not make a large cluster probe.
+    const lateLinks = recent.filter(({ own }) => hasLateRoundTrip(own)).length
+    const isLate = lateLinks > 0 && 3 * lateLinks >= recent.length
     const roundTrips = recent.flatMap(({ peer, own }) =>
       own.length > ROUND_TRIP_RANK ? [[peer, rated(own, 'ms')]] : [],
     )
@@ -116,7 +118,7 @@ export class SpeedMeter {
 }
 
 /**
- * One late response is a symptom, because that starts the probes which a finding needs. Timeouts are one only if they fill
+ * One late response makes a link late, because a finding needs the probes that follow. Timeouts do so only if they fill
  * the window: the link to a dead node breaks before that.
  */
 function hasLateRoundTrip(roundTrips: readonly RoundTrip[]): boolean {

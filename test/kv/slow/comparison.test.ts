@@ -4,6 +4,7 @@ import {
   compare,
   decodeSpeedReport,
   encodeSpeedReport,
+  needsProbes,
   poorlyLinked,
   type Speed,
   SpeedMeter,
@@ -203,4 +204,21 @@ test('the format of a report is frozen, and a malformed one is ignored', () => {
     text.replace('["c"]', '1'),
   ]
   expect(malformed.map(decodeSpeedReport)).toEqual(malformed.map(() => null))
+})
+
+test.each([
+  ['one node has late links', [200, 200], [200, 5], [200, 5], true],
+  ['all links are slow', [200, 80], [60, 200], [70, 90], false],
+])('whether a cluster probes if %s', (_, a, b, c, probes) => {
+  const reports = [a, b, c].map(([x, y]) => ({ symptom: 'network', roundTripMs: { x, y } }) as unknown as SpeedReport)
+  expect(needsProbes(reports)).toBe(probes)
+})
+
+test.each([
+  [1, null],
+  [2, 'network'],
+])('with %i late links of five, the symptom is %s', (late, symptom) => {
+  const meter = new SpeedMeter()
+  for (let peer = 0; peer < 5; peer++) meter.addRoundTrip(`n${peer}`, peer < late ? 200 : 2, 200, 0)
+  expect(meter.read(NO_QUOTA).symptom).toBe(symptom)
 })
