@@ -101,7 +101,7 @@ export interface WorkerControl {
 }
 
 /** The parts of a node through which code in the same process publishes and subscribes. */
-export interface MessagePath extends Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic' | 'scheduler'> {
+export interface MessagePath extends Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic' | 'scheduler' | 'metadata'> {
   settings: SettingsSource
   clock: Clock
 }

@@ -322,6 +322,8 @@ describe('changes', { timeout: 60_000 }, () => {
     await expect(publish('restored', 'early')).rejects.toThrow('stream "restored" is being restored; retry later')
     expect(await begin()).toEqual(stream)
     await resolve(catalogOf(2).finishRestore(acme, 'restored'))
+    // The publisher's node refuses temporarily until it has applied that change too.
+    await it.world.runUntil(() => catalogOf(1).restoring().length === 0)
     await publish('restored', 'live')
     expect(await payloadsOf(stream)).toEqual(['live'])
   })
