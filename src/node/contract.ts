@@ -101,7 +101,8 @@ export interface WorkerControl {
 }
 
 /** The parts of a node through which code in the same process publishes and subscribes. */
-export interface MessagePath extends Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic' | 'scheduler' | 'metadata'> {
+export interface MessagePath
+  extends Pick<MqttParts, 'router' | 'table' | 'retain' | 'hlc' | 'traffic' | 'scheduler' | 'metadata'> {
   settings: SettingsSource
   clock: Clock
 }
