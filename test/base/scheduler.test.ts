@@ -237,7 +237,7 @@ describe('classes', () => {
     expect(usedMs.short).toBe(usedMs.long)
   })
 
-  test('a turn ends although the clock stands still', () => {
+  test('a turn ends although the clock does not advance', () => {
     const { loop, usedMs, job } = setup()
     job('background', 't', 0)
     loop.turn()

@@ -276,7 +276,7 @@ test.each<[string, (scene: Scene) => void]>([
       process.clock().after(0, work)
     },
   ],
-])('%s demotes nobody', async (_name, change) => {
+])('%s demotes no node', async (_name, change) => {
   const scene = await Scene.start()
   change(scene)
   await scene.expectNoDemotion(REACTION_MS)

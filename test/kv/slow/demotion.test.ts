@@ -42,7 +42,7 @@ test('a slow node passes through all stages, and returns after the quiet period'
   expect(timeline.demotion.finding).toBeNull()
 })
 
-test('short or occasional slowness, and one long pause, demote nobody', () => {
+test('short or occasional slowness, and one long pause, demote no node', () => {
   expect(new Timeline().run(600, (step) => (step % 14 < 7 ? SLOW : WELL))).toEqual([])
   const paused = new Timeline()
   expect([...paused.run(1, SLOW, 60_000), ...paused.run(4, SLOW), ...paused.run(60, WELL)]).toEqual([])
