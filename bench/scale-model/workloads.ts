@@ -32,10 +32,11 @@ export interface Workload {
 
 type Start = (cluster: LocalCluster, options: WorkloadOptions) => Promise<Workload>
 
-export const WORKLOADS = { connects, persistent, retained, stream, arrivals } satisfies Record<string, Start>
+export const WORKLOADS = { connects, persistent, group, retained, stream, arrivals } satisfies Record<string, Start>
 export type WorkloadName = keyof typeof WORKLOADS
 
 const CONNECTS_IN_FLIGHT = 200
+const GROUP_MEMBERS = 12
 const PAYLOAD_BYTES = 64
 const RETAINED_TOPICS_PER_PUBLISHER = 10
 const STREAM_PARTITIONS = 6
@@ -84,6 +85,23 @@ async function persistent({ target }: LocalCluster, { pairs }: WorkloadOptions):
     const reordered = sum(subscribers.map(({ tracker }) => tracker.outOfOrder))
     if (reordered > 0) throw new Error(`${reordered} messages arrived out of order`)
     await forEach(subscribers, (subscriber) => subscriber.close(disconnectPacket))
+  })
+  return { ...load, completed: received }
+}
+
+/** QoS 1 messages for one shared group, whose members have persistent sessions. It counts the delivered ones. */
+async function group({ target }: LocalCluster, { pairs }: WorkloadOptions): Promise<Workload> {
+  const publishers = Array.from({ length: pairs }, (_, i) => new Publisher(target, i, [`fleet/${i}`], false))
+  const members = Array.from({ length: GROUP_MEMBERS }, (_, i) => new Member(target, i, publishers))
+  await forEach(members, async (member) => {
+    await member.open()
+    await member.subscribe(['$share/back-end/fleet/#'], 1)
+  })
+  const received = () => sum(publishers.map(({ subscriber }) => subscriber!.received))
+  for (const publisher of publishers) publisher.subscriber = new OrderedTracker()
+  const load = await publish(publishers, async (sent) => {
+    await reach(sent, 'received', received)
+    await forEach(members, (member) => member.close(disconnectPacket))
   })
   return { ...load, completed: received }
 }
@@ -213,5 +231,26 @@ class Subscriber extends Link {
   protected override onChunkEnd(): void {
     this.flush()
     this.#publisher.sendIfDue()
+  }
+}
+
+class Member extends Link {
+  readonly #publishers: readonly Publisher[]
+
+  constructor(target: Target, index: number, publishers: readonly Publisher[]) {
+    const { host, port } = nodeOf(target, index)
+    super({ host, port, version: 4, clientId: `member${index}`, clean: false })
+    this.#publishers = publishers
+  }
+
+  override onPublish(_head: number, packetId: number, payload: number): void {
+    const publisher = this.#publishers[this.view.getUint32(payload, true)]!
+    publisher.subscriber!.accept(this.view.getUint32(payload + 4, true))
+    this.appendAck(PUBACK, packetId)
+    publisher.sendIfDue()
+  }
+
+  protected override onChunkEnd(): void {
+    this.flush()
   }
 }

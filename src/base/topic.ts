@@ -62,17 +62,6 @@ export function parseSharedFilter(filter: string): SharedFilter | null {
 }
 
 /**
- * Whether a group keeps each publisher's messages on one member: it is an `$oshare` group, or the tenant lists its name.
- * A listed group is still a `$share` group, so its members and its queue stay when the list changes.
- */
-export function keepsOrder(
-  { group, ordered }: Pick<SharedFilter, 'group' | 'ordered'>,
-  settings: { readonly orderedGroups: readonly string[] },
-): boolean {
-  return ordered || (settings.orderedGroups.length > 0 && settings.orderedGroups.includes(group))
-}
-
-/**
  * Percent-encodes control characters and non-characters. Clients may treat a packet with one as malformed (MQTT 5.0
  * 1.5.4), as mosquitto's and Paho's do, so every string that the broker builds from a value passes through here.
  */

@@ -1,3 +1,4 @@
+import type { OrderBy } from '../base/group-order.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Message, QoS } from '../base/message.ts'
 import type { OfflineReason, PresenceState } from '../base/presence.ts'
@@ -491,6 +492,8 @@ export interface Dedup {
   floor?: number
   /** Set by the inbox client once the feature gate `recent-publishers` is open. See `store/dedup.ts`. */
   keepsRecent?: true
+  /** True if this number has certainly not been routed before. It is not stored. */
+  isFirstAttempt?: boolean
 }
 
 /** A further copy of a message in one queue, for another subscription identifier. Its QoS is 1 or 2. */
@@ -509,8 +512,8 @@ export interface InsertTarget {
   copies?: readonly InsertCopy[]
   /** True for a QoS 0 copy that follows another target for the same queue, and must not be taken for its duplicate. */
   isCopy?: boolean
-  /** True for the queue of a `$share` group that the tenant lists in `orderedGroups`. */
-  isListedOrdered?: boolean
+  /** For the queue of a group that keeps order: what it orders by. */
+  orderBy?: OrderBy
 }
 
 /**
@@ -553,6 +556,12 @@ export interface FeedOptions {
   readonly silenceMs?: number
   /** True for a `$share` group that the tenant lists in `orderedGroups`. Call {@link Feed.renew} when it changes. */
   readonly isListedOrdered?: boolean
+  /** What an ordered group orders by. By default, the publisher. Call {@link Feed.renew} when it changes. */
+  readonly orderBy?: OrderBy
+  /** Whether a group's member may receive a topic. If not, the message goes to another member. */
+  mayReceive?: (topic: string) => boolean
+  /** Called when a group's message is dropped, because no member may receive it. */
+  denied?: (topic: string, qos: QoS) => void
   /**
    * Called when delivery from a shared subscription's queue ends because the session is not a member of the group, or
    * because the queue was deleted. Never called for a session's own queue.

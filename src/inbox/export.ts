@@ -1,11 +1,12 @@
 import { isConnectorInbox } from '../base/connector-inbox.ts'
-import type { TenantId } from '../base/ids.ts'
+import type { InboxId, TenantId } from '../base/ids.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
 import type { FeedEntry, InboxKey } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
 import type { ExportKind, ExportPosition, ExportResult, InboxPart } from './store/export-types.ts'
+import { partitionIn, rootInbox, sequenceBase } from './store/partitions.ts'
 import { decodeEntry } from './store/queue-entry-codec.ts'
-import { GROUP_MARK, pageBounds, parseStart } from './store/schema.ts'
+import { GROUP_MARK, isGroupStart, nameOf, pageBounds, parseStart } from './store/schema.ts'
 
 /**
  * The exported data of one session, shared subscription queue or connector queue. An export is read in pages, and this
@@ -45,19 +46,38 @@ export class InboxExporter {
     position: ExportPosition | null,
   ): Promise<{ inboxes: ExportedInbox[]; next: ExportPosition | null }> {
     const { start, end } = tenant === null ? ALL_TENANTS : pageBounds(tenant, '', null)
-    const at = position !== null && compareBytes(position.from, start) >= 0 ? position : { from: start, inside: null }
+    const at: ExportPosition =
+      position !== null && compareBytes(position.from, start) >= 0 ? position : { from: start, inside: null }
     const { parts, next } = (await this.#ranges.query(at.from, {
       type: 'export',
       kind,
       to: end,
       ...at,
     })) as ExportResult
-    return { inboxes: parts.map(decodePart), next }
+    // The partitions of a group follow each other, and are exported as one queue. A child's entries are the newer ones.
+    let previous = at.continuesGroup ? ownerOf(at.from) : null
+    const inboxes = parts.map((part) => {
+      const continues = partitionOf(part.key) > 0 && ownerOf(part.key) === previous
+      previous = ownerOf(part.key)
+      return decodePart(continues ? { ...part, start: null } : part)
+    })
+    const continuesGroup = next !== null && partitionOf(next.from) > 0 && ownerOf(next.from) === previous
+    return { inboxes, next: continuesGroup ? { ...next, continuesGroup } : next }
   }
+}
+
+function partitionOf(key: Uint8Array): number {
+  return isGroupStart(key) ? partitionIn(nameOf(key)) : 0
+}
+
+/** Returns a name that the partitions of one group have in common. */
+function ownerOf(key: Uint8Array): string {
+  return rootInbox(nameOf(key).slice(0, -1) as InboxId)
 }
 
 function decodePart({ key, start, subscriptions, entries }: InboxPart): ExportedInbox {
   const { tenant, inbox } = parseStart(key)
+  const base = sequenceBase(partitionOf(key))
   return {
     tenant,
     inbox,
@@ -65,7 +85,7 @@ function decodePart({ key, start, subscriptions, entries }: InboxPart): Exported
     start,
     subscriptions,
     entries: entries.map(([sequence, packetId, member, value]) => {
-      return { entry: decodeEntry(sequence, packetId, packetId !== 0, value), member }
+      return { entry: decodeEntry(base + sequence, packetId, packetId !== 0, value), member }
     }),
   }
 }

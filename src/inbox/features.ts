@@ -65,6 +65,18 @@ export const SESSION_OWNERS = 'session-owners'
 /** Feature gate for the query `filling`, which names the clients that admission control prefers. */
 export const FILLING_QUEUES = 'filling-queues'
 
+/**
+ * Feature gate that divides a busy group's queue. It adds the commands `divide` and `set-share`, a depth to `insert`, the
+ * feed update `divided`, and a part of a group's record.
+ */
+export const GROUP_PARTITIONS = 'group-partitions'
+
+/**
+ * Feature gate for the tenant setting `groupOrderKeys`, and for passing on what a member may not receive. It adds the
+ * command `member-decline`, and extends `member-open` and a group's record.
+ */
+export const GROUP_SELECTION = 'group-selection'
+
 export const INBOX_FEATURES: readonly string[] = [
   QOS0_ORDER,
   TRANSIENT_MEMBERS,
@@ -81,4 +93,6 @@ export const INBOX_FEATURES: readonly string[] = [
   INDEXED_SWEEP,
   SUBSCRIPTION_SETTINGS,
   WILL_SENDER,
+  GROUP_PARTITIONS,
+  GROUP_SELECTION,
 ]

@@ -1,6 +1,7 @@
 import type { Clock } from '../base/clock.ts'
 import type { ConnectorBacklog, InboxKey } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
+import { throughPartitions } from './partitions/tree.ts'
 import { inboxStart } from './store/schema.ts'
 
 /** Interval in ms between the probes that check whether full queues accept messages again. */
@@ -69,12 +70,14 @@ export class FullQueues {
 
   async #probe(queue: FullQueue): Promise<void> {
     this.#waiting.delete(queue)
-    const key = inboxStart(queue.key.tenant, queue.key.inbox)
+    const root = inboxStart(queue.key.tenant, queue.key.inbox)
     // If the queue cannot be read, stop treating it as full. The next insert then goes to storage, so that its caller
     // gets the real error.
-    const backlog = await this.#ranges.query(key, { type: 'backlog', key }).catch(() => null)
+    const backlogs = await throughPartitions(root, (key) => this.#ranges.query(key, { type: 'backlog', key })).catch(
+      () => [],
+    )
     const isUsed = this.#clock.monotonic() - queue.usedAtMs < IDLE_MS
-    if (isUsed && (backlog as ConnectorBacklog | null)?.refuses) this.#waiting.add(queue)
+    if (isUsed && backlogs.some(({ result }) => (result as ConnectorBacklog | null)?.refuses)) this.#waiting.add(queue)
     else this.#queues.delete(nameOf(queue.key))
     this.#schedule()
   }

@@ -6,6 +6,7 @@ import type { InboxRanges } from './feed/types.ts'
 import { groupsOf } from './observer.ts'
 import type { InboxQueryResult } from './store/command.ts'
 import { decodeGroup, type GroupMember } from './store/group-record.ts'
+import { partitionIn } from './store/partitions.ts'
 import {
   GROUP_MARK,
   groupInbox,
@@ -13,6 +14,7 @@ import {
   inboxStart,
   isTransientMember,
   KIND_GROUP,
+  nameOf,
   parseGroupInbox,
   parseStart,
   rangeMetadataEnd,
@@ -100,7 +102,11 @@ export class GroupMemberGc {
     for (const member of decodeGroup(stored).members) {
       if (isTransientMember(member)) continue
       const session = { tenant: group.tenant, inbox: member.inbox as InboxKey['inbox'] }
-      if (!(await this.#isMember(session, member, group))) await this.#options.found(session, member.incarnation, group)
+      if (await this.#isMember(session, member, group)) continue
+      const { inbox, incarnation } = member
+      // The root may have ended, and with it the path to this partition.
+      if (partitionIn(nameOf(start)) === 0) await this.#options.found(session, incarnation, group)
+      else await this.#options.ranges.mutate(start, { type: 'leave', key: start, member: inbox, incarnation })
     }
   }
 

@@ -15,6 +15,7 @@ import type { Incarnations, LeasePorts } from './leases/contract.ts'
 import { NodeLeases } from './leases/node-leases.ts'
 import { InboxObserver } from './observer.ts'
 import { withOrphanedWills } from './orphaned-wills.ts'
+import { type DivisionPolicy, GroupDivider } from './partitions/divider.ts'
 import { InboxRestorer } from './restore.ts'
 import type { Command, Effect } from './store/command.ts'
 import { commandBytesOf } from './store/command-size.ts'
@@ -30,11 +31,12 @@ export {
   type QueueKind,
   type QueueReport,
   type QueueSelection,
+  type WholeQueue,
 } from './backlog/types.ts'
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
 export type { ExportedInbox, InboxExporter } from './export.ts'
-export { BACKUP_GATE, INBOX_FEATURES, SESSION_OWNERS } from './features.ts'
+export { BACKUP_GATE, GROUP_PARTITIONS, INBOX_FEATURES, SESSION_OWNERS } from './features.ts'
 export { StorageWindow } from './feed/storage-window.ts'
 export type { InboxRanges } from './feed/types.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'
@@ -47,6 +49,7 @@ export { FREE_MS } from './session-ownership.ts'
 export type { RestoredEntry, RestoredSession } from './store/command.ts'
 export { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
 export type { ExportPosition } from './store/export-types.ts'
+export { partitionInbox, sequenceBase } from './store/partitions.ts'
 export { PRESENCE_RETRY_MS } from './store/presence.ts'
 export { encodeEntry, RELEASED_VALUE } from './store/queue-entry-codec.ts'
 export { NO_CONNECTION } from './store/records.ts'
@@ -54,7 +57,9 @@ export { hasExpired } from './store/restore.ts'
 export { groupInbox, inboxStart, isSessionName, ownerNameOf } from './store/schema.ts'
 export { type SubscriptionCheck, verifyInbox } from './store/verify.ts'
 
-export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | 'observer' | 'leases'> {
+const NO_DIVISION: DivisionPolicy = { copysets: () => 1, busyLoad: () => 0, partitionsMax: () => 1 }
+
+export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | 'observer' | 'leases' | 'mayDivide'> {
   /**
    * Opens this node's replicas of the ranges that store persistent sessions. Before returning, it must pass each opened
    * range to `observer`.
@@ -68,6 +73,8 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
   scheduler: Scheduler
   /** The cluster functions through which this node obtains its leases, the time-limited rights to serve sessions. */
   leases: LeasePorts
+  /** When a busy group's queue is divided. By default, none is. */
+  division?: DivisionPolicy
 }
 
 /**
@@ -81,6 +88,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   readonly filling: FillingQueues
   readonly queues: QueueClient
   readonly queueMetrics: QueueMetrics
+  readonly divider: GroupDivider
 } {
   const { clock, defer, log, node, incarnations, leases: ports } = options
   const scheduleScan = (resume: () => void) => options.scheduler.add('background', { tenant: '', resume })
@@ -99,13 +107,24 @@ export function createInbox(options: InboxOptions): Inbox & {
   const coprocessor = withPacedTimers(sweeping, () => observer.wills.size, clock)
   const watch = withOrphanedWills(leases.leaders.watch, ports, clock)
   const ranges = options.serve(coprocessor, observer, { commandBytes: commandBytesOf(), watch })
-  const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases })
+  const { division: policy = NO_DIVISION } = options
+  const led = () => observer.readers(options.others.led())
+  const divider = new GroupDivider({ ranges, clock, log, led, policy })
+  observer.groupChanged = (name) => divider.watch(name)
+  const mayDivide = () => policy.copysets() > 1
+  const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases, mayDivide })
+  const close = client.close.bind(client)
   leases.holder.renew = (incarnation) => client.renewed(incarnation)
   return Object.assign(client, {
     exporter: new InboxExporter(ranges),
     restorer: new InboxRestorer(ranges),
     filling: new FillingQueues(ranges, clock, options.isOpen),
     queues: new QueueClient(ranges, options.isOpen),
-    queueMetrics: new QueueMetrics(observer.backlogs, () => observer.readers(options.others.led()), clock),
+    queueMetrics: new QueueMetrics(observer.backlogs, led, clock, divider),
+    divider,
+    close: () => {
+      divider.stop()
+      return close()
+    },
   })
 }

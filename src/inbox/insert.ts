@@ -135,6 +135,7 @@ export function toCommand(
     countsDrops: undefined,
   }
   if (target.copies !== undefined) command.copies = target.copies
+  if (target.orderBy !== undefined) command.orderBy = target.orderBy
   if (allowance !== undefined) command.allowance = allowance
   return command
 }

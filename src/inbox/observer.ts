@@ -4,7 +4,7 @@ import { parseSharedFilter } from '../base/topic.ts'
 import { equalKeys, subtract, within } from '../kv/engine/bytes.ts'
 import type { Bounds } from '../kv/engine/engine.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
-import { BacklogIndex } from './backlog/backlog-index.ts'
+import { BacklogIndex, kindOf } from './backlog/backlog-index.ts'
 import type { GroupKey, InboxKey, InboxStats, InboxSubscription, SessionHandle, WillPublisher } from './contract.ts'
 import type { GroupFeed } from './feed/group-feed.ts'
 import type { PacketIdBarrier } from './feed/packet-id-barrier.ts'
@@ -14,7 +14,15 @@ import type { FeedScheduler } from './feed/scheduler.ts'
 import type { Grown, SessionFeed } from './feed/session-feed.ts'
 import { HolderIndex } from './holder-index.ts'
 import type { ObservedHolders } from './indexed-sweep.ts'
-import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, WillEffect } from './store/command.ts'
+import type {
+  ContendedEffect,
+  CountEffect,
+  Effect,
+  EndedEffect,
+  NodeEffect,
+  QueueChange,
+  WillEffect,
+} from './store/command.ts'
 import { inboxStart, isTransientMember, nameOf, parseStart } from './store/schema.ts'
 import type { ScheduleScan } from './tenant-usage.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
@@ -79,6 +87,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
    * session.
    */
   freed: (name: string) => void = () => {}
+  /** Called on the leader when a partition of a group's queue has changed. */
+  groupChanged: (name: string) => void = () => {}
   nodeChanged: (range: string, effect: NodeEffect) => void = () => {}
   contended: (range: string, effect: ContendedEffect) => void = () => {}
   presenceChanged: (effect: Extract<Effect, { type: 'presence' }>) => void = () => {}
@@ -202,7 +212,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     for (const effect of effects) {
       if (effect.type === 'count') this.#count(range.id, effect, leader)
       else if (effect.type === 'holders') this.holders.set(effect.name, effect.holders)
-      else if (effect.type === 'queues') this.backlogs.apply(effect.changes, nowMs)
+      else if (effect.type === 'queues') this.#recordQueues(effect.changes, leader, nowMs)
       else if (effect.type === 'node') this.#recordNode(range.id, effect)
       else if (effect.type === 'contended') this.contended(range.id, effect)
       else {
@@ -273,6 +283,11 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     }
   }
 
+  #recordQueues(changes: readonly QueueChange[], leader: boolean, nowMs: number): void {
+    this.backlogs.apply(changes, nowMs)
+    if (leader) for (const { name } of changes) if (kindOf(name) === 'group') this.groupChanged(name)
+  }
+
   #recordReplicas({ id, replicas }: RangeDescriptor): void {
     if (replicas.length > 1) this.#replicated.add(id)
     else this.#replicated.delete(id)
@@ -335,6 +350,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
         return this.freed(effect.name)
       case 'edited':
         return this.#endEdited(effect.name, effect.connection)
+      case 'divided':
+        return this.memberFeed(effect.name, effect.connection)?.rejoin()
       case 'grown': {
         const feed = this.feeds.get(effect.name)
         if (feed === undefined) return
@@ -457,7 +474,8 @@ function isForwarded(effect: Effect): effect is ForwardedEffect {
     effect.type === 'assigned' ||
     effect.type === 'attached' ||
     effect.type === 'ended' ||
-    effect.type === 'edited'
+    effect.type === 'edited' ||
+    effect.type === 'divided'
   )
 }
 

@@ -16,6 +16,7 @@
 
 import { QueueFull } from '../base/errors.ts'
 import { Fifo } from '../base/fifo.ts'
+import { BY_PUBLISHER, orderingKey } from '../base/group-order.ts'
 import type { InboxId, NodeId, TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 import type { Done, MutateOptions } from '../kv/client/client.ts'
@@ -30,12 +31,14 @@ import type { InboxRanges } from './feed/types.ts'
 import { type InsertLog, toCommand } from './insert.ts'
 import { Locator, type Lookup } from './locator.ts'
 import type { InboxObserver } from './observer.ts'
+import type { PartitionRouter } from './partitions/router.ts'
 import type { InsertCommand, Location, Receiver, Response } from './store/command.ts'
 import { rendezvous } from './store/rendezvous.ts'
-import { GROUP_MARK, isOrderedGroup, nameOf, ownerNameOf, parseStart } from './store/schema.ts'
+import { GROUP_MARK, isGroupStart, isOrderedGroup, nameOf, ownerNameOf, parseStart } from './store/schema.ts'
 
 export interface Qos0RouterOptions {
   ranges: InboxRanges
+  partitions: PartitionRouter
   observer: InboxObserver
   scheduler: FeedScheduler
   defer: (callback: () => void) => void
@@ -75,8 +78,6 @@ interface WaitingMessage {
   type: 'message'
   tenant: TenantId
   command: InsertCommand
-  /** True if the message goes to a `$share` group that the tenant lists in `orderedGroups`. */
-  isListedOrdered: boolean
   hops: number
   bytes: number
   generation: Generation
@@ -147,8 +148,7 @@ export class Qos0Router implements InsertLog {
     // copy of the payload, so divide its size among them.
     const bytes = MESSAGE_BYTES + Math.ceil(insert.message.payload.length / insert.targets.length)
     const command = toCommand(tenant, insert, target)
-    const isListedOrdered = target.isListedOrdered === true
-    const waiting = { tenant, command, isListedOrdered, hops: 0, bytes, sentTo: insert.sentTo, done }
+    const waiting = { tenant, command, hops: 0, bytes, sentTo: insert.sentTo, done }
     return this.#enqueue(waiting) ? null : 'dropped'
   }
 
@@ -157,20 +157,25 @@ export class Qos0Router implements InsertLog {
    * earlier QoS 0 messages for that session are waiting.
    */
   mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag = 0): void {
-    const { ranges, isOpen } = this.#options
-    if (isOpen(QUEUE_ADMIN)) command.countsDrops = true
     const inbox = this.#inboxes.size === 0 ? undefined : this.#inboxes.get(nameOf(key))
-    if (inbox === undefined) return ranges.mutateWith(key, command, done, options, tag)
+    if (inbox === undefined) return this.#store(command, done, options, tag)
     const insert: WaitingInsert = {
       type: 'insert',
       publisher: publisherKey(parseStart(key).tenant, command.message),
       start: (error) => {
-        if (error === null) ranges.mutateWith(key, command, done, options, tag)
+        if (error === null) this.#store(command, done, options, tag)
         else done(error, null, tag)
       },
     }
     inbox.items.push(insert)
     this.#inserts.set(insert.publisher, (this.#inserts.get(insert.publisher) ?? new Set()).add(insert))
+  }
+
+  #store(command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag = 0): void {
+    const { ranges, partitions, isOpen } = this.#options
+    if (isOpen(QUEUE_ADMIN)) command.countsDrops = true
+    if (isGroupStart(command.key)) partitions.insert(command, done, options, tag)
+    else ranges.mutateWith(command.key, command, done, options, tag)
   }
 
   /**
@@ -186,7 +191,8 @@ export class Qos0Router implements InsertLog {
 
   confirmRefusal(tenant: TenantId, { key, incarnation, message }: InsertCommand): void {
     if (this.#inserts.size > 0) this.failed(tenant, message, new QueueFull(ownerNameOf(parseStart(key).inbox)))
-    // If this fails, the queue stops waiting at its deadline.
+    // A group's refusal is confirmed to its partition. If this fails, the queue stops waiting at its deadline.
+    if (isGroupStart(key)) return
     this.#options.ranges.mutateWith(key, { type: 'confirm-refusal', key, incarnation }, () => {})
   }
 
@@ -197,8 +203,11 @@ export class Qos0Router implements InsertLog {
   received({ name, incarnation, hops, message, retain, subscriptionIds, position }: ForwardedQos0): void {
     const key = parseStart(Buffer.from(name, 'latin1'))
     const target: InsertTarget = { inbox: key.inbox, incarnation, qos: 0, retain, subscriptionIds }
+    const orderBy = this.#options.observer.groups.get(name)?.[0]?.orderBy
+    if (orderBy !== undefined) target.orderBy = orderBy
     const command = toCommand(key.tenant, { message, targets: [target], dedup: null }, target)
-    if (!this.#inboxes.get(name)?.forwarded && this.#deliverLocally(name, command, position)) return
+    const mayDeliver = !this.#inboxes.get(name)?.forwarded && !this.#isDeniedHere(name, command)
+    if (mayDeliver && this.#deliverLocally(name, command, position)) return
     // Do not forward this QoS 0 message a second time if its client has moved to another node. The client may already
     // have received later messages there. There are two exceptions: shared subscriptions, and messages from a node on
     // an earlier release, which may have been misrouted by a stale cache.
@@ -210,7 +219,6 @@ export class Qos0Router implements InsertLog {
     const waiting = {
       tenant: key.tenant,
       command,
-      isListedOrdered: this.#options.observer.groups.get(name)?.[0]?.isListedOrdered === true,
       hops: follows ? hops + 1 : HOPS_MAX,
       bytes,
       sentTo: undefined,
@@ -235,7 +243,7 @@ export class Qos0Router implements InsertLog {
    * the tenant's waiting messages exceed the memory limit.
    */
   #enqueue(waiting: Omit<WaitingMessage, 'type' | 'generation'>): boolean {
-    const { tenant, command, isListedOrdered, hops, bytes, sentTo, done } = waiting
+    const { tenant, command, hops, bytes, sentTo, done } = waiting
     const total = (this.#bytes.get(tenant) ?? 0) + bytes
     if (total > WAITING_BYTES_MAX) return false
     this.#bytes.set(tenant, total)
@@ -244,7 +252,7 @@ export class Qos0Router implements InsertLog {
     const name = nameOf(command.key)
     const inbox = this.#inboxes.get(name) ?? this.#addInbox(name, command)
     if (hops > 0) inbox.forwarded++
-    inbox.items.push({ type: 'message', tenant, command, isListedOrdered, hops, bytes, generation, sentTo, done })
+    inbox.items.push({ type: 'message', tenant, command, hops, bytes, generation, sentTo, done })
     return true
   }
 
@@ -287,8 +295,7 @@ export class Qos0Router implements InsertLog {
         continue
       }
       storing++
-      if (this.#options.isOpen(QUEUE_ADMIN)) message.command.countsDrops = true
-      this.#options.ranges.mutateWith(inbox.key, message.command, (error, response) => {
+      this.#store(message.command, (error, response) => {
         this.#finish(inbox, message, error, response as InsertResult | null)
         stored()
         this.#flush()
@@ -340,12 +347,15 @@ export class Qos0Router implements InsertLog {
     // connected to this node.
     if (location === null) return this.#deliverLocally(name, command) ? 'ok' : 'dropped'
     const otherwise = location.queue ? 'store' : 'dropped'
-    const receiver = this.#choose(name, message, location.receivers)
+    const isDenied = this.#isDeniedHere(name, command)
+    const receiver = isDenied
+      ? this.#nextNode(location.receivers, hops)
+      : this.#choose(name, message, location.receivers)
     const position = receiver && { inbox: receiver.inbox, after: receiver.after }
     if (receiver === undefined || receiver.node === scheduler.options.node) {
       return this.#deliverLocally(name, command, position) ? 'ok' : otherwise
     }
-    if (hops >= HOPS_MAX) return otherwise
+    if (hops >= HOPS_MAX && !isDenied) return otherwise
     const { incarnation, retain, subscriptionIds } = command
     const forwarded: ForwardedQos0 = {
       type: 'pass',
@@ -362,15 +372,24 @@ export class Qos0Router implements InsertLog {
     return 'ok'
   }
 
+  /** Whether this node has members of the group, and none of them may receive the message. */
+  #isDeniedHere(name: string, { message }: InsertCommand): boolean {
+    return this.#options.observer.groups.get(name)?.some((member) => member.mayReceive(message)) === false
+  }
+
+  /** A denied message visits the other nodes that have members, in the order of their ids, until it has seen all. */
+  #nextNode(receivers: readonly Receiver[], hops: number): Receiver | undefined {
+    const self = this.#options.scheduler.options.node
+    const others = receivers.filter(({ node }) => node !== self).sort((a, b) => (a.node < b.node ? -1 : 1))
+    if (hops > new Set(others.map(({ node }) => node)).size) return undefined
+    return others.find(({ node }) => node > self) ?? others[0]
+  }
+
   /**
    * Chooses which subscriber gets a QoS 0 message. An ordered shared subscription (`$oshare`) picks it with the same
    * hash as for queued messages. One publisher's messages thus reach the same subscriber at every QoS.
    */
-  #choose(
-    name: string,
-    { command, isListedOrdered, hops }: WaitingMessage,
-    receivers: readonly Receiver[],
-  ): Receiver | undefined {
+  #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
     const { forwarder, scheduler, observer } = this.#options
     // Choose this node only if one of its clients can really take the shared subscription's message. The list of
@@ -380,7 +399,8 @@ export class Qos0Router implements InsertLog {
       node === scheduler.options.node ? isHere : forwarder.reaches(node as NodeId),
     )
     let candidates = usable.length > 0 ? usable : receivers
-    if (isListedOrdered || isOrderedGroup(command.key)) return rendezvous(command.message.publisher, candidates)
+    const orderBy = command.orderBy ?? (isOrderedGroup(command.key) ? BY_PUBLISHER : undefined)
+    if (orderBy !== undefined) return rendezvous(orderingKey(orderBy, command.message), candidates)
     const local = hops > 0 && isHere ? candidates.filter(({ node }) => node === scheduler.options.node) : []
     if (local.length > 0) candidates = local
     return candidates[this.#turn++ % candidates.length]
@@ -394,17 +414,22 @@ export class Qos0Router implements InsertLog {
     const { feeds, groups } = this.#options.observer
     const feed = feeds.get(name)
     if (feed !== undefined) return deliverToFeed(feed, command.message, command, position?.after ?? 0)
-    const members = groups.get(name)?.filter(({ acceptsQos0 }) => acceptsQos0) ?? []
-    if (members.length === 0) return false
+    const ready = groups.get(name)?.filter(({ acceptsQos0 }) => acceptsQos0) ?? []
+    if (ready.length === 0) return false
+    // If none may receive the message, one of them reports the drop.
+    const allowed = ready.filter((member) => member.mayReceive(command.message))
+    const members = allowed.length > 0 ? allowed : ready
     const named = members.find(({ inbox }) => inbox === position?.inbox)
     const member = named ?? this.#anyMember(command, members)
     member.deliverQos0(command.message, command, named === undefined ? 0 : position!.after)
     return true
   }
 
-  #anyMember({ key, message }: InsertCommand, members: readonly GroupFeed[]): GroupFeed {
-    const isOrdered = members[0]!.isListedOrdered || isOrderedGroup(key)
-    return isOrdered ? rendezvous(message.publisher, members) : members[this.#turn++ % members.length]!
+  #anyMember({ message }: InsertCommand, members: readonly GroupFeed[]): GroupFeed {
+    const { orderBy } = members[0]!
+    return orderBy === undefined
+      ? members[this.#turn++ % members.length]!
+      : rendezvous(orderingKey(orderBy, message), members)
   }
 }
 

@@ -52,7 +52,8 @@ import {
   WILL_LISTENER,
   WILL_SENDER,
 } from './features.ts'
-import { GroupFeed, type GroupMemberOptions } from './feed/group-feed.ts'
+import { GroupFeed } from './feed/group-feed.ts'
+import { MemberFeeds, type MemberFeedsOptions } from './feed/member-feeds.ts'
 import { PacketIdBarrier } from './feed/packet-id-barrier.ts'
 import type { FeedUpdate } from './feed/remote/codec.ts'
 import { Qos0Forwarder } from './feed/remote/qos0-forwarder.ts'
@@ -67,6 +68,8 @@ import { type InsertDone, insertAll } from './insert.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { NodeLeases } from './leases/node-leases.ts'
 import { groupsOf, type InboxObserver } from './observer.ts'
+import { PartitionRouter } from './partitions/router.ts'
+import { throughPartitions } from './partitions/tree.ts'
 import { Qos0Router } from './qos0-router.ts'
 import { SessionLookups } from './session-lookups.ts'
 import { SessionOwnership } from './session-ownership.ts'
@@ -105,6 +108,8 @@ export interface InboxStoreClientOptions {
   leases: NodeLeases
   /** Returns whether all nodes of the cluster support the named feature, so that it can be used. */
   isOpen: (gate: string) => boolean
+  /** Whether the cluster is large enough to divide a group's queue. By default it is not. */
+  mayDivide?: () => boolean
 }
 
 /**
@@ -168,6 +173,7 @@ export class InboxStoreClient implements Inbox {
     others,
     leases,
     isOpen,
+    mayDivide = () => false,
   }: InboxStoreClientOptions) {
     this.#isOpen = isOpen
     this.#leases = leases
@@ -214,6 +220,7 @@ export class InboxStoreClient implements Inbox {
     }
     this.#qos0 = new Qos0Router({
       ranges,
+      partitions: new PartitionRouter(ranges, mayDivide),
       observer,
       scheduler: this.#scheduler,
       defer,
@@ -397,7 +404,7 @@ export class InboxStoreClient implements Inbox {
 
   async setLimits(queue: SessionHandle, limits: InboxLimits): Promise<void> {
     const fence = fenceOf(queue)
-    await this.#ranges.mutate(fence.key, { type: 'set-limits', ...fence, limits })
+    await this.#mutateAll({ type: 'set-limits', ...fence, limits })
   }
 
   #storable(limits: InboxLimits): InboxLimits {
@@ -456,7 +463,7 @@ export class InboxStoreClient implements Inbox {
       options,
       limits,
     } as const
-    const response = await this.#ranges.mutate(key, command)
+    const response = await this.#mutateAll(command)
     if (response === 'quota') {
       const text = `Cannot join shared group "${group.group}": it has reached its limit of ${own.groupMembersMax} sessions (groupMembersMax)`
       throw new BrokerError('QUOTA_EXCEEDED', text)
@@ -469,19 +476,25 @@ export class InboxStoreClient implements Inbox {
     const inbox = groupInbox(group)
     const key = inboxStart(group.tenant, inbox)
     const command = { type: 'leave', key, member: member.inbox, incarnation: incarnation ?? null } as const
-    const { endedIncarnation } = (await this.#ranges.mutate(key, command)) as Extract<Response, { type: 'left' }>
+    const { endedIncarnation } = (await this.#mutateAll(command)) as Extract<Response, { type: 'left' }>
     return { ended: endedIncarnation === null ? null : { inbox, incarnation: endedIncarnation } }
+  }
+
+  /** Proposes a command to every partition of a queue. Returns the root's response. */
+  async #mutateAll(command: Command): Promise<Response> {
+    const [root] = await throughPartitions(command.key, (key) => this.#ranges.mutate(key, { ...command, key }))
+    return root!.result
   }
 
   openGroup(group: GroupKey, member: SessionHandle, options: FeedOptions, sink: FeedSink): Feed {
     const key = inboxStart(group.tenant, groupInbox(group))
     const name = nameOf(key)
-    const open = this.#observer.memberFeed(name, member.connection)
+    const open = this.#observer.memberFeed(name, member.connection)?.membership
     if (open !== undefined) {
       open.rejoin()
       return open
     }
-    return this.#openMember(key, { owner: member, options, sink, gate: this.#barrierOf(member) })
+    return this.#openMember(key, { owner: member, options, sink, barrier: this.#barrierOf(member) })
   }
 
   get acceptsSubscriptionSettings(): boolean {
@@ -498,18 +511,15 @@ export class InboxStoreClient implements Inbox {
     const key = inboxStart(group.tenant, groupInbox(group))
     // A clean session has no messages to resend, so this shared subscription can start delivering immediately. Those of
     // a persistent session must wait until the packet ids of all messages to resend are reserved.
-    return this.#openMember(key, { owner, options, sink, gate: new PacketIdBarrier(owner) })
+    return this.#openMember(key, { owner, options, sink, barrier: new PacketIdBarrier(owner) })
   }
 
-  #openMember(key: Uint8Array, member: GroupMemberOptions): Feed {
-    const name = nameOf(key)
-    const feed = new GroupFeed(this.#scheduler, { key, name }, member)
-    member.gate.add(feed)
-    const feeds = this.#observer.groups.get(name)
-    if (feeds === undefined) this.#observer.groups.set(name, [feed])
-    else feeds.push(feed)
-    feed.open()
-    return feed
+  #openMember(key: Uint8Array, member: Omit<MemberFeedsOptions, 'register'>): Feed {
+    const { groups } = this.#observer
+    const register = (feed: GroupFeed): void => {
+      if (groups.get(feed.name)?.push(feed) === undefined) groups.set(feed.name, [feed])
+    }
+    return new MemberFeeds(this.#scheduler, key, { register, ...member })
   }
 
   async list(tenant: TenantId, page: InboxPage): Promise<{ heads: InboxHead[]; next: InboxId | null }> {
@@ -553,11 +563,14 @@ export class InboxStoreClient implements Inbox {
   }
 
   async queued(key: InboxKey, msMax?: number, membersMax?: number): Promise<QueueSize | null> {
-    const start = startOf(key)
     const options = msMax === undefined ? {} : { deadlineMs: msMax }
     const members = membersMax === undefined ? {} : { membersMax }
-    const response = await this.#ranges.query(start, { type: 'queue', key: start, ...members }, options)
-    return response as Extract<InboxQueryResult, { type: 'queue' }> | null
+    const results = await throughPartitions(startOf(key), (each) =>
+      this.#ranges.query(each, { type: 'queue', key: each, ...members }, options),
+    )
+    const [size, ...others] = results.map(({ result }) => result as QueueSize | null)
+    for (const other of others) if (other !== null) addSize(size!, other)
+    return size ?? null
   }
 
   async peek(
@@ -683,6 +696,13 @@ export class InboxStoreClient implements Inbox {
 
 function startOf({ tenant, inbox }: InboxKey): Buffer {
   return inboxStart(tenant, inbox)
+}
+
+function addSize(total: QueueSize, { messages, bytes, members }: QueueSize): void {
+  total.messages += messages
+  total.bytes += bytes
+  const inFlight = new Map(members?.listed.map((member) => [member.client, member.inFlight]))
+  for (const member of total.members?.listed ?? []) member.inFlight += inFlight.get(member.client) ?? 0
 }
 
 function presenceChange(ranges: InboxRanges, name: string, record: PresenceRecord): PresenceChange {

@@ -8,6 +8,7 @@ import type { InboxUsage, InboxUsageByTenant } from './contract.ts'
 import type { HolderIndex } from './holder-index.ts'
 import { decodeGroup } from './store/group-record.ts'
 import { groupHolders, sessionHolders } from './store/holders.ts'
+import { partitionIn } from './store/partitions.ts'
 import { countSession, decodeQueueState, decodeSession } from './store/records.ts'
 import { skipInbox } from './store/scan.ts'
 import {
@@ -253,7 +254,8 @@ export class InboxUsageScan {
     }
     if (this.#more && inbox.startsWith(GROUP_MARK) && cursor.seek(withKind(start, KIND_GROUP)) && isAt(KIND_GROUP)) {
       const group = decodeGroup(cursor.value)
-      stored.members += group.members.filter((member) => !isTransientMember(member)).length
+      if (partitionIn(inbox) === 0)
+        stored.members += group.members.filter((member) => !isTransientMember(member)).length
       this.#holders.add(nameOf(start), groupHolders(group))
     }
     if (!isConnectorInbox(inbox)) this.#found(tenant, stored)

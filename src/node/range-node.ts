@@ -16,6 +16,7 @@ import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '..
 import { BRIDGE_STATE_GATE, CONNECTORS_GATE, KIND_GATES } from '../connectors/manager/index.ts'
 import type { LeasePorts } from '../inbox/index.ts'
 import { CPU_BALANCING, isEnabled, LOAD_BALANCING, type Rules, SLOW_NODES } from '../kv/balance/index.ts'
+import { serviceRules } from '../kv/balance/rules.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import type { RecordStore } from '../kv/client/record-store.ts'
@@ -210,6 +211,13 @@ export class RangeNode implements MetricSource {
   /** Whether a member has no clients because it is slow. Nothing that clients do elsewhere may wait for it. */
   isWithdrawn(member: string): boolean {
     return this.slowNodes.isWithdrawn(member)
+  }
+
+  copysets(service: 'inbox'): number {
+    const { underlay } = this.#options.cluster
+    const alive = [underlay.self, ...underlay.members().filter(({ state }) => state === 'alive')]
+    const stores = alive.filter((member) => rolesOf(member).includes(service))
+    return Math.ceil(stores.length / serviceRules(this.rules(), service).voters)
   }
 
   keySpace(name: KeySpaceName): KeySpace {

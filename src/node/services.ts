@@ -13,6 +13,7 @@ import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
   createInbox,
+  GROUP_PARTITIONS,
   type InboxExporter,
   type InboxRestorer,
   type InboxUsage,
@@ -170,6 +171,9 @@ export interface RangeLayer extends MetricSource, ServiceRanges {
   readiness: Pick<Readiness, 'require' | 'health'> & Partial<Pick<Readiness, 'linksDown'>>
   /** Whether a member has no clients because it is slow. By default, none is. */
   isWithdrawn?(member: string): boolean
+  /** For how many disjoint sets of a service's voters the cluster has nodes, rounded up. By default, one. */
+  copysets?(service: 'inbox'): number
+  rules?(): { spreadLoad: number }
   metadata: MqttParts['metadata']
   close(): Promise<void>
   /** Stops serving the ranges that are already open, without further disk writes. Used when node startup fails. */
@@ -212,6 +216,11 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     leases: options.leases,
     others: { peers, led: () => ranges.led('inbox') },
     isOpen: (gate) => ranges.isOpen(gate),
+    division: {
+      copysets: () => (ranges.isOpen(GROUP_PARTITIONS) ? (ranges.copysets?.('inbox') ?? 1) : 1),
+      busyLoad: () => ranges.rules?.().spreadLoad ?? 0,
+      partitionsMax: (tenant) => plugins.settings.of(tenant).groupPartitionsMax,
+    },
   })
   const isSkipped = (member: string): boolean =>
     ranges.isWithdrawn?.(member) === true || ranges.readiness.linksDown?.().some((id) => id === member) === true

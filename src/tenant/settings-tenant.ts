@@ -1,3 +1,4 @@
+import { ORDER_KEY_PATTERN } from '../base/group-order.ts'
 import { KEY_SPACES } from '../base/key-spaces.ts'
 import { PRESENCE_CLIENT_IDS_GATE, PRESENCE_GATE } from '../base/presence.ts'
 import { CLIENT_SETTINGS, QUEUE_LIMITS_GATE } from './settings-client.ts'
@@ -178,6 +179,27 @@ export const TENANT_SETTINGS = {
     live: true,
     sentence:
       "Names of $share groups that behave like $oshare: all messages of one publisher go to one member. A change applies to a group's current members and queue.",
+  },
+  groupOrderKeys: {
+    type: 'list',
+    default: [],
+    pattern: ORDER_KEY_PATTERN,
+    itemsMax: 100,
+    gate: 'group-selection',
+    allowed: 'a list of up to 100 entries GROUP:KEY, where KEY is publisher, topic, or one of level1 to level99',
+    live: true,
+    sentence:
+      'What groups order by, such as jobs:topic or meters:level2. All messages with one key go to one member, also in a $share group.',
+  },
+  groupPartitionsMax: {
+    type: 'integer',
+    default: 32,
+    min: 1,
+    max: 32,
+    unit: 'count',
+    gate: 'group-partitions',
+    live: true,
+    sentence: "Maximum partitions into which a busy group's queue is divided. Lowering it merges none.",
   },
   sessionOwner: {
     type: 'choice',

@@ -41,6 +41,8 @@ const SHARED_ONLY: readonly SettingName[] = [
   'ackTimeoutSeconds',
   'groupStrategy',
   'orderedGroups',
+  'groupOrderKeys',
+  'groupPartitionsMax',
   'sharedSubscriptionsMax',
 ]
 

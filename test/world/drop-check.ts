@@ -51,7 +51,8 @@ export async function runConsumers(seed: number, options: ConsumerRunOptions = {
   const it = await settledCluster(seed, plan.nodes)
   const { world } = it
   if (tell !== undefined) it.onLogLine = tell
-  const limits = { queueMessagesMax: QUEUE_MESSAGES_MAX * scale, queueDropPolicy: policy }
+  // Only large queues are divided, so no drop is excused then.
+  const limits = { queueMessagesMax: plan.divides ? 100_000 : QUEUE_MESSAGES_MAX * scale, queueDropPolicy: policy }
   const hasAckTimeout = seed % 5 < 2
   const settings = { ...limits, ackTimeoutSeconds: hasAckTimeout ? ACK_TIMEOUT_SECONDS : 0 }
   it.onStart = (node) => node.settings.configure({ [TENANT]: settings })

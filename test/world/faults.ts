@@ -1,6 +1,7 @@
 import type { Random } from '../../src/base/clock.ts'
 import { areAdjacent } from '../../src/kv/range/merge.ts'
 import type { RangeStats } from '../../src/kv/store/health/metrics.ts'
+import { divideAnyGroup } from './partitions.ts'
 import { LINK_MS } from './history.ts'
 import type { Machine } from './node.ts'
 import { type Fault, oneOf, type Plan } from './plan.ts'
@@ -19,8 +20,8 @@ const SEPARATE: ReadonlySet<Fault> = new Set([
 
 const USUAL: ReadonlySet<Fault> = new Set(['transfer', 'split', 'merge', 'move'])
 
-/** A wrong wall clock or a slow node excuses nothing, so the checkers do not see these faults. */
-const UNSEEN: ReadonlySet<Fault> = new Set(['clock jump', 'slow node'])
+/** A wrong wall clock, a slow node or a division excuses nothing, so the checkers do not see these faults. */
+const UNSEEN: ReadonlySet<Fault> = new Set(['clock jump', 'slow node', 'divide'])
 
 const ignore = (): void => {}
 
@@ -181,6 +182,9 @@ export class Faults {
         return this.#merge(machine)
       case 'move':
         return this.#move(machine)
+      case 'divide':
+        divideAnyGroup(this.#it, machine).catch(ignore)
+        return 0
     }
   }
 

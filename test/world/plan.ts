@@ -20,8 +20,8 @@ export const FAULTS = [
 /** Further range operations. They are drawn last, so that adding them did not change what existing seeds do. */
 const MOVES = ['merge', 'move'] as const
 type DrawnFault = (typeof FAULTS)[number] | (typeof MOVES)[number]
-/** The other two last long enough to demote a node, so only {@link SLOW_NODES} has them. */
-export type Fault = DrawnFault | 'slow node' | 'cut link'
+/** The next two last long enough to demote a node, so only {@link SLOW_NODES} has them. The last needs `divides`. */
+export type Fault = DrawnFault | 'slow node' | 'cut link' | 'divide'
 
 /** One run, decided by its seed. */
 export interface Plan {
@@ -42,6 +42,8 @@ export interface Plan {
   probes: boolean
   /** Whether further devices come and go in a tenant that has presence. By default they do in a third of the seeds. */
   presence: boolean
+  /** Whether the queues of groups are divided, whatever their load. By default they are not. */
+  divides?: boolean
 }
 
 /** A plan in which most outages last longer than a node lease. */
@@ -83,6 +85,7 @@ const MEANS: Record<DrawnFault, number> = {
   merge: 3_000,
   move: 3_000,
 }
+const DIVIDE_MS = 300
 /** The probability that a plan includes a given kind of fault. */
 const SHARE = 0.4
 
@@ -110,7 +113,8 @@ export function planOf(seed: number, given: Partial<Plan> = {}): Plan {
     splits: ['a\0k', 'a\0p', 'b', 'a\0k2'].filter(() => chance(0.4)),
   }
   MOVES.forEach(decide)
-  return { ...plan, ...given }
+  const chosen = { ...plan, ...given }
+  return chosen.divides ? { ...chosen, meanMs: { ...chosen.meanMs, divide: DIVIDE_MS } } : chosen
 }
 
 export function oneOf<Item>(random: Random, items: readonly Item[]): Item {

@@ -17,6 +17,8 @@ export interface ScaleOptions {
   seed: number
   nodes: number
   pairs: number
+  /** If set, all publishers send to one shared group with this many persistent members. */
+  members?: number
   /** The most messages per simulated second. By default the pairs saturate the cluster. */
   rate?: number
   devices: number
@@ -87,7 +89,7 @@ async function measure(options: ScaleOptions, log: Log): Promise<ScaleResult> {
   await it.world.run(IDLE_MS)
   const idle = per(idleWork(), (nodes * IDLE_MS) / 1_000)
 
-  const pairs = await Pairs.connect(it, options.pairs)
+  const pairs = await Pairs.connect(it, options.pairs, options.members)
   for (const { budget } of it.machines) Object.assign(budget!.costs, slowedBy(slowdown))
   pairs.start(options.rate)
   const messages = await measureMessages(it, counts, pairs, options, log)

@@ -17,11 +17,13 @@ export interface BackupCursor {
 }
 
 const VERSION = 1
+/** Replaces the version if the position has `continuesGroup` (feature gate `group-partitions`). */
+const CONTINUES_GROUP = 2
 export const CURSOR_FORMAT = binaryFormat('the backup cursor', 'INVALID_ARGUMENT')
 
 export function encodeCursor({ stages }: BackupFormat, { cluster, stage, position }: BackupCursor): string {
   const writer = new BinaryWriter()
-  writer.u8(VERSION)
+  writer.u8(position?.continuesGroup ? CONTINUES_GROUP : VERSION)
   writer.text(cluster)
   writer.u8(stages.find(({ name }) => name === stage)!.export!.code)
   if (position !== null) writer.bytes(position.from)
@@ -36,14 +38,15 @@ export function encodeCursor({ stages }: BackupFormat, { cluster, stage, positio
 /** Throws INVALID_ARGUMENT if the text is not a cursor. */
 export function decodeCursor({ stages }: BackupFormat, text: string): BackupCursor {
   const reader = new BinaryReader(Buffer.from(text, 'base64url'), CURSOR_FORMAT)
-  if (reader.u8() !== VERSION) throw invalid()
+  const version = reader.u8()
+  if (version !== VERSION && version !== CONTINUES_GROUP) throw invalid()
   const cluster = reader.text()
   const code = reader.u8()
   const stage = stages.find((each) => each.export?.code === code)?.name
   if (stage === undefined) throw invalid()
   if (reader.done) return { cluster, stage, position: null }
-  const from = reader.bytes()
-  if (reader.done) return { cluster, stage, position: { from, inside: null } }
+  const start = { from: reader.bytes(), ...(version === CONTINUES_GROUP && { continuesGroup: true as const }) }
+  if (reader.done) return { cluster, stage, position: { ...start, inside: null } }
   const inside = {
     incarnation: reader.varint(),
     tail: reader.varint(),
@@ -52,7 +55,7 @@ export function decodeCursor({ stages }: BackupFormat, text: string): BackupCurs
     filter: reader.done ? null : reader.text(),
   }
   reader.end()
-  return { cluster, stage, position: { from, inside } }
+  return { cluster, stage, position: { ...start, inside } }
 }
 
 function invalid(): BrokerError {

@@ -8,10 +8,13 @@ import {
   type Inbox,
   type InboxKey,
   isSessionName,
+  partitionInbox,
   type QueueClient,
   type QueueKind,
   type QueueReport,
   type QueueSelection,
+  sequenceBase,
+  type WholeQueue,
 } from '../../inbox/index.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
@@ -86,17 +89,23 @@ export class QueueAdmin {
     payload: boolean,
   ): Promise<{ messages: { sequence: number; message: MessageOutput | null }[]; next: string | null }> {
     const { inbox, clock } = this.#parts
-    const queue = await this.#stored(name)
-    const after = Math.max(page.after, queue.firstSequence - 1)
+    const remaining = (await this.#partitions(name)).filter(({ base, appended }) => page.after < base + appended)
+    const [queue, ...later] = remaining.filter(({ messages }) => messages > 0)
+    if (queue === undefined) return { messages: [], next: null }
+    const { base } = queue
+    const after = Math.max(page.after - base, queue.firstSequence - 1)
     const { entries, next } = await inbox.peek(queue, { after, limit: page.limit, bytesMax: PAGE_BYTES })
     const messages = entries.map(({ sequence, message, qos, retain }) => {
-      return { sequence, message: message && showMessage({ ...message, qos, retain }, clock, payload) }
+      return { sequence: base + sequence, message: message && showMessage({ ...message, qos, retain }, clock, payload) }
     })
-    return { messages, next: next === null || next >= queue.appended ? null : String(next) }
+    if (next !== null && next < queue.appended) return { messages, next: String(base + next) }
+    if (later.length === 0 || messages.length > 0) return { messages, next: later[0]?.base.toString() ?? null }
+    return await this.peek(name, { after: later[0]!.base, limit: page.limit }, payload)
   }
 
   async delete(name: QueueName, sequence: number): Promise<{ deleted: number }> {
-    const deleted = await this.#parts.inbox.queues.discard(await this.#stored(name), sequence)
+    const queue = (await this.#partitions(name)).findLast(({ base }) => base <= sequence)!
+    const deleted = await this.#parts.inbox.queues.discard(queue, sequence - queue.base)
     if (deleted > 0) return { deleted }
     throw new BrokerError(
       'NOT_FOUND',
@@ -105,19 +114,26 @@ export class QueueAdmin {
   }
 
   async purge(name: QueueName): Promise<{ purged: number }> {
-    return { purged: await this.#parts.inbox.queues.discard(await this.#stored(name), null) }
+    let purged = 0
+    for (const queue of await this.#partitions(name)) purged += await this.#parts.inbox.queues.discard(queue, null)
+    return { purged }
   }
 
-  async #report(name: QueueName): Promise<QueueReport | null> {
+  async #report(name: QueueName): Promise<WholeQueue | null> {
     const report = await this.#parts.inbox.queues.report(keyOf(name))
     // A clean session is stored only for its will or its presence.
     return report?.kind === 'session' && !report.members[0]!.persistent && report.appended === 0 ? null : report
   }
 
-  async #stored(name: QueueName): Promise<InboxKey & QueueReport> {
+  /** Returns a queue's partitions. Operators see each sequence number with the `base` of its partition added. */
+  async #partitions(name: QueueName): Promise<(InboxKey & QueueReport & { base: number })[]> {
     const report = await this.#report(name)
     if (report === null) throw notFound(name)
-    return { ...keyOf(name), ...report }
+    const { tenant, inbox } = keyOf(name)
+    return report.partitions.map((each) => {
+      const partition = each.division?.partition ?? 0
+      return { tenant, inbox: partitionInbox(inbox, partition), base: sequenceBase(partition), ...each }
+    })
   }
 
   /** Collects the groups that have only clean members. `only` is the one to find, or empty for all. */

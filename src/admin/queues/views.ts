@@ -1,4 +1,4 @@
-import type { QueueReport } from '../../inbox/index.ts'
+import type { QueueReport, WholeQueue } from '../../inbox/index.ts'
 import type { LocalGroup } from '../../rpc/generated/topics.ts'
 import type { NodeNames } from '../node-names.ts'
 
@@ -13,6 +13,7 @@ const NOT_STORED = {
   outPerSecond: null,
   droppedPerSecond: null,
   dropped: null,
+  partitions: null,
 }
 
 export interface QueueView
@@ -23,11 +24,12 @@ export interface QueueView
 
 export interface QueueDetails extends QueueView, Pick<QueueReport, 'members'> {}
 
-export function storedView(report: QueueReport, names: Pick<NodeNames, 'of'>): QueueDetails {
+export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>): QueueDetails {
   const { incarnation: _incarnation, appended: _appended, firstSequence: _first, members, ...shown } = report
   return {
     ...shown,
     stored: true,
+    partitions: report.partitions.length,
     members: members.map((each) => ({ ...each, node: each.node && names.of(each.node) })),
   }
 }

@@ -1,5 +1,5 @@
+import { keepsOrder } from '../../base/group-order.ts'
 import type { InboxId, NodeId, TenantId } from '../../base/ids.ts'
-import { keepsOrder } from '../../base/topic.ts'
 import { groupInbox, type InboxClient, inboxStart } from '../../inbox/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import { within } from '../../kv/engine/bytes.ts'

@@ -38,6 +38,7 @@ const QUEUE = object({
   outPerSecond: orNull('number', 'Messages that were acknowledged or had expired, over the last 5 to 10 s.'),
   droppedPerSecond: orNull('number'),
   dropped: orNull('integer', 'Messages dropped because the queue was full, since it was created.'),
+  partitions: orNull('integer', "More than 1 if a busy group's queue has been divided."),
   consumers: field('integer', 'Connected consumers.'),
   unacknowledged: orNull(
     'integer',

@@ -39,6 +39,7 @@ export function formatQueue(queue: Result<'GET /tenants/{tenant}/queues/{queue}'
           `${formatRate(inPerSecond)} in, ${formatRate(outPerSecond)} out, ${formatRate(droppedPerSecond)} dropped`,
         ],
         ['dropped', formatNumber(queue.dropped)],
+        ...((queue.partitions ?? 1) > 1 ? [['partitions', String(queue.partitions)]] : []),
       ]
     : [['messages', `${messages}, in memory only: no member has a persistent session`]]
   const members = queue.members.map(({ client, persistent, node, unacknowledged }) => {

@@ -133,6 +133,6 @@ export function tenantOf(name: string): string {
   return name.slice(0, name.indexOf('\0'))
 }
 
-function kindOf(name: string): QueueKind {
+export function kindOf(name: string): QueueKind {
   return name[name.indexOf('\0') + 1] === GROUP_MARK ? 'group' : 'session'
 }

@@ -1,11 +1,13 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
+import { parseSharedFilter } from '../../base/topic.ts'
 import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { InboxKey } from '../contract.ts'
 import { QUEUE_ADMIN } from '../features.ts'
 import type { InboxRanges } from '../feed/types.ts'
-import { inboxStart, pageBounds } from '../store/schema.ts'
-import { type BacklogResult, furthestBehind, type QueueReport, type QueueSelection } from './types.ts'
+import { readPartitions, wholeQueue } from '../partitions/reports.ts'
+import { groupInbox, inboxStart, pageBounds } from '../store/schema.ts'
+import { type BacklogResult, furthestBehind, type QueueSelection, type WholeQueue } from './types.ts'
 
 /** Maximum commands of one purge. Only entries in flight need more than one. */
 const PURGE_STEPS_MAX = 1_000
@@ -23,26 +25,35 @@ export class QueueClient {
   async list(
     tenant: TenantId,
     selection: QueueSelection,
-  ): Promise<Pick<BacklogResult, 'queues' | 'more' | 'indexing'>> {
+  ): Promise<{ queues: WholeQueue[]; more: boolean; indexing: boolean }> {
     this.#checkGate()
     const { start, end } = pageBounds(tenant, '', null)
     const pages: BacklogResult[] = []
     for (let from: Uint8Array | null = start; from !== null && compareBytes(from, end) < 0; from = pages.at(-1)!.end) {
       pages.push((await this.#ranges.query(from, { type: 'queues', tenant, ...selection })) as BacklogResult)
     }
-    // A queue is reported twice if its range was merged in between.
+    // A queue is reported once for each partition, and twice if its range was merged in between.
     const queues = new Map(pages.flatMap((page) => page.queues).map((queue) => [`${queue.kind} ${queue.name}`, queue]))
+    const whole = await Promise.all(
+      [...queues.values()].map((queue) => {
+        if (queue.division === undefined) return wholeQueue([queue])
+        return this.report({ tenant, inbox: groupInbox({ tenant, ...parseSharedFilter(queue.name)! }) })
+      }),
+    )
     return {
-      queues: [...queues.values()].sort(furthestBehind(selection.sort)).slice(0, selection.limit),
+      queues: whole
+        .filter((queue) => queue !== null)
+        .sort(furthestBehind(selection.sort))
+        .slice(0, selection.limit),
       more: queues.size > selection.limit || pages.some(({ more }) => more),
       indexing: pages.some(({ indexing }) => indexing),
     }
   }
 
-  async report({ tenant, inbox }: InboxKey): Promise<QueueReport | null> {
+  async report({ tenant, inbox }: InboxKey): Promise<WholeQueue | null> {
     this.#checkGate()
-    const key = inboxStart(tenant, inbox)
-    return ((await this.#ranges.query(key, { type: 'report', key })) as BacklogResult).queues[0] ?? null
+    const partitions = await readPartitions(this.#ranges, inboxStart(tenant, inbox))
+    return partitions.length === 0 ? null : wholeQueue(partitions)
   }
 
   /** Deletes the message with this sequence number, or all messages if it is null. Returns how many were deleted. */

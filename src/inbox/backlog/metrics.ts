@@ -3,11 +3,14 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
+import type { GroupDivider } from '../partitions/divider.ts'
+import { wholeQueue } from '../partitions/reports.ts'
+import { partitionIn } from '../store/partitions.ts'
 import { keyOf } from '../store/schema.ts'
 import { type BacklogIndex, tenantOf } from './backlog-index.ts'
 import { readReport } from './report.ts'
 import { scoreOf, selectQueues } from './tracked-queue.ts'
-import { QUEUE_KINDS, type QueueReport } from './types.ts'
+import { QUEUE_KINDS, type WholeQueue } from './types.ts'
 
 /**
  * How many queues a node exports, and from which score. A session needs 100 messages or 1 % of its limit, so that
@@ -17,17 +20,20 @@ const EXPORTED = { group: { max: 500, scoreMin: 0 }, session: { max: 100, scoreM
 /** A queue with a longer storage name is not exported. */
 const NAME_BYTES_MAX = 512
 
-/** Exports the queues that are furthest behind. Only a range's leader reports them, so each has one series. */
+/** Exports the queues that are furthest behind. Only the leader of a queue's root reports it, so each has one series. */
 export class QueueMetrics {
   readonly #index: BacklogIndex
   readonly #led: () => readonly { bounds: Bounds; reader: Reader }[]
   readonly #clock: Pick<Clock, 'now'>
+  readonly #divider: Pick<GroupDivider, 'othersOf'>
 
   constructor(
     index: BacklogIndex,
     led: () => readonly { bounds: Bounds; reader: Reader }[],
     clock: Pick<Clock, 'now'>,
+    divider: Pick<GroupDivider, 'othersOf'>,
   ) {
+    this.#divider = divider
     this.#index = index
     this.#led = led
     this.#clock = clock
@@ -39,7 +45,7 @@ export class QueueMetrics {
       const { max, scoreMin } = EXPORTED[kind]
       const all = this.#led()
         .flatMap(({ bounds }) => this.#index.within(bounds, kind))
-        .filter(({ state }) => scoreOf(state) >= scoreMin)
+        .filter(({ name, state }) => scoreOf(state) >= scoreMin && (kind === 'session' || partitionIn(name) === 0))
       const named = all.filter(({ name }) => name.length <= NAME_BYTES_MAX)
       const chosen = selectQueues(named, max / 2, max / 2, this.#clock.now())
       const help = 'Indexed queues in ranges that this node leads that have no series, because of the limit on series'
@@ -54,11 +60,13 @@ export class QueueMetrics {
     const key = keyOf(name)
     const range = this.#led().find(({ bounds }) => within(key, bounds))
     const report = range && readReport(this.#index, name, range.reader, this.#clock.now())
-    if (report) collectQueue(sink, tenantOf(name), report)
+    if (!report) return
+    const others = report.division === undefined ? [] : this.#divider.othersOf(name)
+    if (others !== null) collectQueue(sink, tenantOf(name), wholeQueue([report, ...others]))
   }
 }
 
-function collectQueue(sink: MetricSink, tenant: string, queue: QueueReport): void {
+function collectQueue(sink: MetricSink, tenant: string, queue: WholeQueue): void {
   const labels = { tenant, kind: queue.kind, queue: queue.name }
   const gauge = (name: string, help: string, value: number) => sink.gauge(name, help, value, labels)
   gauge('flockmq_queue_messages', 'Messages in the queue, including unacknowledged ones', queue.messages)

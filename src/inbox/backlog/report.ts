@@ -1,15 +1,14 @@
 import { hlcToMs } from '../../base/hlc.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import { decodeGroup } from '../store/group-record.ts'
-import { readQueueState, readSession } from '../store/query.ts'
+import type { Division, SharedGroupRecord } from '../store/group-record.ts'
+import { childrenOf, partitionIn } from '../store/partitions.ts'
+import { readGroup, readQueueState, readSession } from '../store/query.ts'
 import { decodeEntry } from '../store/queue-entry-codec.ts'
 import type { QueueState } from '../store/records.ts'
 import {
   after,
-  isGroupStart,
   isTransientMember,
-  KIND_GROUP,
   keyOf,
   ownerNameOf,
   PART_ENTRY,
@@ -18,7 +17,6 @@ import {
   sequenceKey,
   sequenceOf,
   transientClientOf,
-  withKind,
 } from '../store/schema.ts'
 import type { BacklogIndex } from './backlog-index.ts'
 import { fillOf, TrackedQueue } from './tracked-queue.ts'
@@ -33,8 +31,9 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
   if (state === null) return null
   const tracked = index.get(name) ?? new TrackedQueue(name, state)
   if (!tracked.isLive) tracked.state = state
-  const isGroup = isGroupStart(key)
-  const members = isGroup ? groupMembers(key, reader) : [sessionMember(key, reader)]
+  const group = readGroup(reader, key)
+  const isGroup = group !== null
+  const members = isGroup ? groupMembers(group) : [sessionMember(key, reader)]
   return {
     name: ownerNameOf(parseStart(key).inbox),
     kind: isGroup ? 'group' : 'session',
@@ -52,7 +51,13 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
     consumers: members.filter(({ node }) => node !== null).length,
     unacknowledged: isGroup ? members.reduce((sum, member) => sum + member.unacknowledged!, 0) : null,
     members,
+    ...(group?.division && { division: describeDivision(partitionIn(name), group.division) }),
   }
+}
+
+function describeDivision(partition: number, division: Division): NonNullable<QueueReport['division']> {
+  const { plannedDepth, share, messagesMax, bytesMax } = division
+  return { partition, children: childrenOf(partition, plannedDepth), share, messagesMax, bytesMax }
 }
 
 /** Returns the time since the queue's first message was published, or 0 if it has none. */
@@ -83,8 +88,8 @@ function sessionMember(key: Uint8Array, reader: Reader): QueueMember {
   return { client: parseStart(key).inbox, persistent, node: attached ? node : null, unacknowledged: null }
 }
 
-function groupMembers(key: Uint8Array, reader: Reader): QueueMember[] {
-  return decodeGroup(reader.get(withKind(key, KIND_GROUP))!).members.map((member) => ({
+function groupMembers({ members }: SharedGroupRecord): QueueMember[] {
+  return members.map((member) => ({
     client: isTransientMember(member) ? transientClientOf(member.connection) : member.inbox,
     persistent: !isTransientMember(member),
     node: member.connection === '' ? null : member.node,

@@ -53,6 +53,13 @@ export interface QueueReport extends QueueRates {
   /** The messages that are assigned to a group's members. Null for a session, whose node alone knows what it has sent. */
   unacknowledged: number | null
   members: QueueMember[]
+  /** Set in the report of one partition of a divided queue. Its limits are those of the whole group. */
+  division?: { partition: number; children: number[]; share: number; messagesMax: number; bytesMax: number }
+}
+
+/** A whole queue, with the reports of its partitions in their order. An undivided queue has one. */
+export interface WholeQueue extends Omit<QueueReport, 'division'> {
+  partitions: QueueReport[]
 }
 
 export interface QueueMember {

@@ -2,6 +2,12 @@ import { ClientWindow } from '../../base/client-window.ts'
 import type { FeedEntry, FeedOptions, FeedSink } from '../contract.ts'
 import { StorageWindow } from './storage-window.ts'
 
+/** The client window of a group's member, which the feeds of all partitions share. */
+export interface SharedWindow {
+  readonly client: ClientWindow
+  readonly consumers: Consumer[]
+}
+
 /**
  * A feed's view of its consumer: the entries in flight, and the two windows that follow the consumer's speed. Sessions,
  * group members and connectors share it.
@@ -15,10 +21,23 @@ export class Consumer {
   readonly #options: FeedOptions
   #isDelivering = false
   #hasSkipped = false
+  readonly #sharers: readonly Consumer[] | undefined
+  readonly #base: number
 
-  constructor(options: FeedOptions, firstProbeMs?: number) {
-    this.client = new ClientWindow(firstProbeMs)
+  /** @param shared `base` is added to this feed's sequence numbers, to make them unique in the window */
+  constructor(options: FeedOptions, shared?: { window: SharedWindow; base: number }) {
+    this.client = shared?.window.client ?? new ClientWindow()
     this.#options = options
+    this.#sharers = shared?.window.consumers
+    this.#base = shared?.base ?? 0
+  }
+
+  /** The number of entries that take a place in the client's window, including those of other partitions. */
+  get held(): number {
+    if (this.#sharers === undefined) return this.inFlight.size
+    let held = 0
+    for (const { inFlight } of this.#sharers) held += inFlight.size
+    return held
   }
 
   /** Maximum entries in flight at the moment. */
@@ -29,7 +48,7 @@ export class Consumer {
 
   sent(sequence: number, value: number, nowMs: number): void {
     this.inFlight.set(sequence, value)
-    this.client.sent(sequence, this.inFlight.size, nowMs)
+    this.client.sent(this.#base + sequence, this.held, nowMs)
   }
 
   /** Returns the entry's value, or undefined if it was not in flight. */
@@ -39,7 +58,7 @@ export class Consumer {
     if (this.#isDelivering) {
       this.#hasSkipped = true
       this.client.skipped()
-    } else this.client.acknowledged(sequence, this.inFlight.size, nowMs)
+    } else this.client.acknowledged(this.#base + sequence, this.held, nowMs)
     this.inFlight.delete(sequence)
     this.acknowledgedCount++
     this.storage.acknowledged(nowMs)
@@ -50,7 +69,7 @@ export class Consumer {
    * Passes entries to the sink. Returns true if it skipped some, for example as denied or too large, by acknowledging
    * them during the call. The feed then continues immediately, so skipped entries take no place in the client's window.
    */
-  deliver(sink: FeedSink, entries: readonly FeedEntry[]): boolean {
+  deliver(sink: Pick<FeedSink, 'entries'>, entries: readonly FeedEntry[]): boolean {
     this.#hasSkipped = false
     this.#isDelivering = true
     sink.entries(entries)

@@ -1,16 +1,17 @@
 import { BrokerError } from '../../base/errors.ts'
+import { BY_PUBLISHER, type OrderBy } from '../../base/group-order.ts'
 import type { Message } from '../../base/message.ts'
 import { remainingExpirySeconds } from '../../base/message.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, InsertTarget, SessionHandle } from '../contract.ts'
 import { conflict } from '../errors.ts'
-import { DELIVERY_WINDOWS } from '../features.ts'
+import { DELIVERY_WINDOWS, GROUP_SELECTION } from '../features.ts'
 import { HeldQos0 } from '../held-qos0.ts'
-import type { Command, MemberDemand, MemberTrimCommand, Response } from '../store/command.ts'
+import type { Command, MemberDemand, MemberTrimCommand, OpenedResponse, Response } from '../store/command.ts'
 import { ASSIGN_MAX, forMember } from '../store/group-entries.ts'
 import { unqueuedEntry } from '../store/queue-entry-codec.ts'
-import { isOrderedGroup, isTransientMember, parseStart } from '../store/schema.ts'
+import { isOrderedGroup, isTransientMember, nameOf, parseStart } from '../store/schema.ts'
 import { AckTimeout, NO_TIMEOUT } from './ack-timeout.ts'
-import { Consumer } from './consumer.ts'
+import type { Consumer } from './consumer.ts'
 import { MemberWindow } from './member-window.ts'
 import type { PacketIdBarrier } from './packet-id-barrier.ts'
 import type { WatchingFeed } from './remote/watch-client.ts'
@@ -27,11 +28,6 @@ const TRIM_MAX = 512
 const CHECK_MS = 100
 /** A member that has been silent for this many ms is checked ten times less often. */
 const DORMANT_MS = 10_000
-/**
- * A new member that is silent for this many ms gets enough messages for a batch. That is later than for a session: a
- * group's queue is large, and a worker with long jobs would keep those messages from the others.
- */
-const FIRST_PROBE_MS = 1_500
 
 /**
  * Maximum QoS 0 messages that are buffered for a shared group member while it is still being registered with its group.
@@ -43,15 +39,28 @@ const EARLY_MAX = 1_024
  */
 const HOLD_MS_MAX = 2_000
 
-export interface GroupMemberOptions {
-  owner: SessionHandle
-  options: FeedOptions
-  sink: FeedSink
-  /**
-   * Keeps a connection from allocating a packet id that is already in use. New ids are held back until each of the
-   * connection's shared subscriptions has loaded its in-flight messages and reserved their ids.
-   */
-  gate: PacketIdBarrier<GroupFeed>
+/** What the feeds of one member have in common. `member-feeds.ts` implements it. */
+export interface Membership extends Feed {
+  readonly owner: SessionHandle
+  readonly options: FeedOptions
+  readonly barrier: PacketIdBarrier<GroupFeed>
+  rejoin(): void
+  /** Opens the children that the response names. */
+  opened(feed: GroupFeed, response: OpenedResponse): void
+  /** The client has stopped acknowledging, so it must leave all partitions. */
+  fellSilent(): void
+  /** The feed's partition has ended, or does not list the member. */
+  absent(feed: GroupFeed): void
+  lost: FeedSink['lost']
+}
+
+export interface FedPartition {
+  key: Uint8Array
+  consumer: Consumer
+  sink: Pick<FeedSink, 'entries'>
+  /** The feed of the partition from which this one was divided. Its entries up to `cut` are older, and are sent first. */
+  parent: GroupFeed | null
+  cut: number
 }
 
 /** A QoS 2 queue entry, and the packet id chosen for delivering it to the client. */
@@ -61,18 +70,21 @@ interface Binding {
 }
 
 /**
- * Sends one client its share of the messages queued for a shared subscription. The queue assigns entries ahead of the
+ * Sends one client its share of the messages in one partition of a group's queue. The queue assigns entries ahead of the
  * client, up to the credit that each trim reports, and the feed returns those that the client will not reach soon. If
  * the MQTT layer provides packet ids, a QoS 2 message is sent only after its id is committed through Raft.
  */
-export class GroupFeed implements Feed, WatchingFeed {
+export class GroupFeed implements WatchingFeed {
   readonly member: SessionHandle
   readonly key: Uint8Array
   readonly name: string
+  readonly membership: Membership
+  readonly parent: GroupFeed | null
   remote = false
+  readonly #cut: number
   readonly #scheduler: FeedScheduler
   readonly #options: FeedOptions
-  readonly #sink: FeedSink
+  readonly #sink: FedPartition['sink']
   readonly #barrier: PacketIdBarrier<GroupFeed>
   /**
    * The state of delivery to this shared group member. `silent` means that the client has stopped acknowledging, and
@@ -136,19 +148,22 @@ export class GroupFeed implements Feed, WatchingFeed {
    * The id stays reserved and is proposed again. Later messages also wait here, to keep the order.
    */
   #retrying: Binding[] = []
-  /** The `isListedOrdered` of the latest `member-open` command, or null before the first. */
-  #openedOrdered: boolean | null = null
+  /** The {@link orderBy} of the latest `member-open` command, or null before the first. */
+  #openedOrder: OrderBy | undefined | null = null
 
-  constructor(scheduler: FeedScheduler, group: { key: Uint8Array; name: string }, member: GroupMemberOptions) {
+  constructor(scheduler: FeedScheduler, membership: Membership, { key, consumer, sink, parent, cut }: FedPartition) {
     this.#scheduler = scheduler
-    this.key = group.key
-    this.name = group.name
-    this.member = member.owner
-    this.#options = member.options
-    this.#sink = member.sink
-    this.#barrier = member.gate
-    this.#held = new HeldQos0(member.options.bytesMax)
-    this.#consumer = new Consumer(member.options, FIRST_PROBE_MS)
+    this.key = key
+    this.name = nameOf(key)
+    this.membership = membership
+    this.member = membership.owner
+    this.parent = parent
+    this.#cut = cut
+    this.#options = membership.options
+    this.#sink = sink
+    this.#barrier = membership.barrier
+    this.#held = new HeldQos0(membership.options.bytesMax)
+    this.#consumer = consumer
     this.#window = new MemberWindow(this.#consumer, scheduler.budget)
     this.#ackTimeout = new AckTimeout(this.#consumer)
   }
@@ -170,12 +185,26 @@ export class GroupFeed implements Feed, WatchingFeed {
     return this.member.inbox
   }
 
-  get isListedOrdered(): boolean {
-    return this.#options.isListedOrdered === true
+  get isOpening(): boolean {
+    return this.#state === 'opening'
+  }
+
+  get isClosed(): boolean {
+    return this.#state === 'closed'
+  }
+
+  /** What the group orders by, or undefined if it keeps no order. */
+  get orderBy(): OrderBy | undefined {
+    const { orderBy = BY_PUBLISHER, isListedOrdered } = this.#options
+    return isListedOrdered === true || isOrderedGroup(this.key) ? orderBy : undefined
   }
 
   get #isOrdered(): boolean {
-    return this.isListedOrdered || isOrderedGroup(this.key)
+    return this.orderBy !== undefined
+  }
+
+  mayReceive({ topic }: Message): boolean {
+    return this.#options.mayReceive?.(topic) !== false
   }
 
   /** Without the feature gate, the credit is fixed, and every assigned entry is sent immediately. */
@@ -224,15 +253,17 @@ export class GroupFeed implements Feed, WatchingFeed {
       nodeIncarnation: this.#scheduler.options.nodeIncarnation(),
       credit: this.#credit,
     }
-    this.#openedOrdered = this.isListedOrdered
-    if (this.#openedOrdered) command.isListedOrdered = true
+    const { orderBy } = this
+    this.#openedOrder = orderBy
+    if (this.#options.isListedOrdered) command.isListedOrdered = true
+    if (orderBy) command.orderBy = orderBy
     if (isUpToDate) command.isUpToDate = true
     this.#proposals++
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       this.#proposals--
       if (this.#state === 'closed') return
       if (error !== null) return this.#scheduler.retry(this, () => this.resync(), error)
-      if (typeof response === 'object' && response?.type === 'opened') this.#opened(response.owed)
+      if (typeof response === 'object' && response?.type === 'opened') this.#opened(response)
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'edited') this.lost(response)
       else if (response === 'quota') this.lost('removed')
@@ -242,13 +273,13 @@ export class GroupFeed implements Feed, WatchingFeed {
         this.#end()
         if (!isTransientMember(this))
           this.#scheduler.refused(this, 'the session is not a member of the shared subscription group')
-        this.#options.absent?.()
+        this.membership.absent(this)
       }
     })
   }
 
   renew(): void {
-    if (this.#openedOrdered === null || this.#openedOrdered === this.isListedOrdered) return
+    if (this.#openedOrder === null || this.#openedOrder === this.orderBy) return
     this.rejoin()
     if (this.#consumer.inFlight.size > 0) this.#watchClient()
   }
@@ -280,7 +311,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     const sentMs = this.#consumer.acknowledged(sequence, this.#scheduler.nowMs())
     if (sentMs === undefined) return
     this.#ackTimeout.acknowledged(sentMs)
-    this.#recordActivity()
+    this.recordActivity()
     if (this.#state === 'closed') return this.#free(sequence)
     // An entry that has timed out is deleted too. Otherwise a job that takes longer than the timeout would never end.
     if (!this.#known.has(sequence)) this.#known.set(sequence, 0)
@@ -290,7 +321,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void {
     if (this.#left) return done(null)
-    this.#recordActivity()
+    this.recordActivity()
     const command = { type: 'member-bind', ...this.#names(), sequence, packetId, released: true } as const
     this.#receiving++
     this.#scheduler.wake(this)
@@ -309,7 +340,7 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   run(): void {
     if (this.#state !== 'open') return
-    if (this.#isParked && this.#consumer.inFlight.size < this.#limit) return this.#reopen()
+    if (this.#isParked && this.#consumer.held < this.#limit) return this.#reopen()
     const nowMs = this.#scheduler.nowMs()
     do this.#takeFetched(nowMs)
     while (this.#deliver(nowMs) && this.#state === 'open')
@@ -359,7 +390,7 @@ export class GroupFeed implements Feed, WatchingFeed {
    */
   #leave(): void {
     this.#scheduler.ranges.mutateWith(this.key, { type: 'member-close', ...this.#names() }, (error, response) => {
-      if (hasEnded(response)) this.#options.absent?.()
+      if (hasEnded(response)) this.membership.absent(this)
       if (error === null || (error instanceof BrokerError && error.code === 'CLOSED'))
         return this.#scheduler.options.countClosing(-1)
       const again = () => (this.#scheduler.isMember(this) ? this.#scheduler.options.countClosing(-1) : this.#leave())
@@ -373,15 +404,18 @@ export class GroupFeed implements Feed, WatchingFeed {
     // in-flight messages complete. For a persistent session, end delivery immediately.
     if (isTransientMember(this) && reason !== 'closed') this.close()
     else this.#end()
-    this.#sink.lost(reason)
+    this.membership.lost(reason)
   }
 
   #names() {
     return { key: this.key, member: this.member.inbox, connection: this.member.connection }
   }
 
-  #opened(owed: readonly FeedEntry[]): void {
+  #opened(response: OpenedResponse): void {
+    const { owed } = response
     this.#state = 'open'
+    // The children join the packet id barrier before this feed leaves it.
+    this.membership.opened(this, response)
     for (const entry of owed) if (entry.packetId > 0 && !this.#known.has(entry.sequence)) this.#push(entry)
     for (const { sequence } of this.#batch) this.#takenUpTo = Math.max(this.#takenUpTo, sequence)
     // Some QoS 2 entries already have a packet id from an earlier delivery. Push them first, so that the MQTT layer
@@ -412,19 +446,24 @@ export class GroupFeed implements Feed, WatchingFeed {
       // time, and nothing waits for a commit. Otherwise restart the timer.
       if (this.#hasAcknowledged || this.#unbound.size + this.#acknowledged.length + this.#proposals > 0)
         this.#watchClient()
-      else this.#fallSilent()
+      else this.#onSilence()
     })
   }
 
-  #fallSilent(): void {
+  #onSilence(): void {
     this.run()
     if (this.#state !== 'open') return this.#watchClient()
+    this.#scheduler.silent(this, this.#consumer.held)
+    this.membership.fellSilent()
+  }
+
+  fallSilent(): void {
+    if (this.#state !== 'open') return
     this.#state = 'silent'
     this.#progress = null
     this.#unbindUnsent()
     for (const { sequence } of this.#batch.splice(0)) this.#free(sequence)
     for (const sequence of this.#window.fetched.truncate(0)) this.#free(sequence)
-    this.#scheduler.silent(this, this.#consumer.inFlight.size)
     this.#releaseShare()
   }
 
@@ -439,7 +478,7 @@ export class GroupFeed implements Feed, WatchingFeed {
    * Records that the client has acknowledged a message. If the client was excluded from the shared subscription as
    * unresponsive, it now rejoins. Messages that it already has are not sent again.
    */
-  #recordActivity(): void {
+  recordActivity(): void {
     this.#hasAcknowledged = true
     if (this.#state === 'silent') this.#reopen()
   }
@@ -479,17 +518,25 @@ export class GroupFeed implements Feed, WatchingFeed {
     })
   }
 
+  /** Whether an ancestor has an unsent entry that is older than those of this partition. */
+  get #waitsForParent(): boolean {
+    const { parent } = this
+    if (parent === null) return false
+    const next = parent.#batch[0] ?? parent.#window.fetched.peek()
+    return (next !== undefined && next.sequence > 0 && next.sequence <= this.#cut) || parent.#waitsForParent
+  }
+
   /** Moves fetched entries into the batch, as far as the client's window allows. */
   #takeFetched(nowMs: number): void {
     const { fetched } = this.#window
-    const { inFlight } = this.#consumer
-    const free = this.#limit - inFlight.size
+    const { held } = this.#consumer
+    const free = this.#waitsForParent ? 0 : this.#limit - held
     for (let next = fetched.peek(); next !== undefined; next = fetched.peek()) {
       if (this.#batch.length >= free + (next.qos === 2 ? this.#receiving : 0)) break
       this.#take(fetched.shift().entry, nowMs)
     }
     // QoS 0 messages do not wait for a client whose Receive Maximum is exhausted.
-    const isExhausted = fetched.length > 0 && inFlight.size >= this.#options.credit
+    const isExhausted = fetched.length > 0 && held >= this.#options.credit
     this.#release(isExhausted ? Number.POSITIVE_INFINITY : this.#takenUpTo)
   }
 
@@ -500,7 +547,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     let count = 0
     for (const entry of this.#batch) {
       // A resent entry does not wait here, because the connection must reserve its packet id.
-      if (this.#unbound.has(entry) || (entry.qos > 0 && !entry.dup && consumer.inFlight.size >= limit)) break
+      if (this.#unbound.has(entry) || (entry.qos > 0 && !entry.dup && consumer.held >= limit)) break
       if (entry.qos > 0) consumer.sent(entry.sequence, entry.qos === 1 ? nowMs : NO_TIMEOUT, nowMs)
       else if (entry.sequence > 0) this.#skip(entry.sequence, nowMs)
       count++
@@ -527,12 +574,29 @@ export class GroupFeed implements Feed, WatchingFeed {
     ) {
       this.#scheduler.options.expired(this.member, 1)
       this.#skip(entry.sequence, nowMs)
+    } else if (message !== null && !this.mayReceive(message) && this.#scheduler.options.isOpen(GROUP_SELECTION)) {
+      this.#decline(entry.sequence, () => this.#options.denied?.(message.topic, entry.qos))
+      this.#consumer.storage.consumed(1, nowMs)
     } else if (entry.qos === 2 && this.#options.packetIds !== undefined) {
       const { packetIds } = this.#options
       this.#unbound.add(entry)
       this.#batch.push(entry)
       this.#barrier.whenOpen(() => this.#bind(entry, packetIds))
     } else this.#push(entry)
+  }
+
+  /** Gives an entry that this member may not receive to another one. */
+  #decline(sequence: number, onDropped: () => void): void {
+    this.#known.delete(sequence)
+    this.#scheduler.ranges.mutateWith(
+      this.key,
+      { type: 'member-decline', ...this.#names(), sequence },
+      (error, response) => {
+        if (response === 'dropped') onDropped()
+        // The entry may still be assigned to this member. The response to `member-open` lists it.
+        if (error !== null) this.resync()
+      },
+    )
   }
 
   #bind(entry: FeedEntry, packetIds: NonNullable<FeedOptions['packetIds']>): void {
@@ -615,8 +679,8 @@ export class GroupFeed implements Feed, WatchingFeed {
 
   /** Reports a change of the client's speed that no acknowledgement has shown, and returns entries to the group. */
   #check(nowMs: number): void {
-    const { client, inFlight } = this.#consumer
-    client.probe(inFlight.size, nowMs)
+    const { client, held } = this.#consumer
+    client.probe(held, nowMs)
     const isOrdered = this.#isOrdered
     const overdue = isOrdered ? [] : this.#ackTimeout.takeOverdue(this.#options.ackTimeoutMs ?? 0, nowMs)
     if (overdue.length > 0) {
@@ -674,7 +738,7 @@ export class GroupFeed implements Feed, WatchingFeed {
     if (response === 'edited') return this.lost(response)
     if (response !== 'conflict' || isTransientMember(this)) for (const sequence of sequences) this.#free(sequence)
     if (response === 'conflict') this.lost('taken-over')
-    else if (hasEnded(response)) this.#options.absent?.()
+    else if (hasEnded(response)) this.membership.absent(this)
   }
 
   #free(sequence: number): void {

@@ -31,16 +31,15 @@ export class MemberWindow {
 
   /** Returns how many entries the member should have: the client's window and the storage window. */
   credit(nowMs: number): number {
-    const inFlight = Math.min(this.#consumer.limit, Math.ceil(IN_FLIGHT_BYTES_MAX / this.#entryBytes))
+    const { limit, held, inFlight: own } = this.#consumer
+    const inFlight = Math.max(0, Math.min(limit, Math.ceil(IN_FLIGHT_BYTES_MAX / this.#entryBytes)) - (held - own.size))
     return Math.min(SEQUENCES_MAX, inFlight + this.#ahead(nowMs))
   }
 
   /** An ordered group admits new members despite a stalled one, so there it must have no unsent entries. */
   progress(nowMs: number, isOrdered: boolean): MemberDemand['progress'] {
-    const { client, inFlight } = this.#consumer
-    const isStalled = isOrdered
-      ? this.#isSilent(nowMs) && this.fetched.length === 0
-      : client.isStalled(inFlight.size, nowMs)
+    const { client, held } = this.#consumer
+    const isStalled = isOrdered ? this.#isSilent(nowMs) && this.fetched.length === 0 : client.isStalled(held, nowMs)
     return isStalled ? 'stalled' : client.isBatching ? 'batching' : 'steady'
   }
 
@@ -53,8 +52,8 @@ export class MemberWindow {
   }
 
   #isSilent(nowMs: number): boolean {
-    const { client, inFlight } = this.#consumer
-    return inFlight.size > 0 && client.silenceMs(nowMs) >= STALL_MS
+    const { client, held } = this.#consumer
+    return held > 0 && client.silenceMs(nowMs) >= STALL_MS
   }
 
   #ahead(nowMs: number): number {

@@ -1,6 +1,14 @@
 import { type Mend, under } from '../../kv/mend/mend.ts'
-import { publisherIn } from '../store/group-entries.ts'
-import { decodeGroup, encodeGroup, type GroupMember } from '../store/group-record.ts'
+import { newDivision } from '../store/group-division.ts'
+import { orderingKeyIn } from '../store/group-entries.ts'
+import {
+  decodeGroup,
+  encodeGroup,
+  type GroupMember,
+  type SharedGroupRecord,
+  WHOLE_SHARE,
+} from '../store/group-record.ts'
+import { childrenOf, firstDepth, PARTITIONS_MAX, partitionIn, partitionInbox, rootInbox } from '../store/partitions.ts'
 import { readSession } from '../store/query.ts'
 import type { QueueState } from '../store/records.ts'
 import {
@@ -17,6 +25,7 @@ import {
   withKind,
 } from '../store/schema.ts'
 import { FIRST_WINDOW } from '../store/session.ts'
+import { storedIncarnation } from './queue.ts'
 import { storedSubscriptions } from './routes.ts'
 
 const OFFLINE = { connection: '', node: '', nodeIncarnation: 0 }
@@ -24,11 +33,7 @@ const OFFLINE = { connection: '', node: '', nodeIncarnation: 0 }
 /** Rebuilds a shared subscription's members and counts. An entry whose assignment is lost is assigned again. */
 export function mendGroup(mend: Mend, start: Buffer, queue: QueueState): void {
   const prefixOf = (part: number) => partStart(start, queue.incarnation, part)
-  const group = mend.read('inbox', withKind(start, KIND_GROUP), decodeGroup) ?? {
-    members: subscribersOf(mend, start),
-    turn: 0,
-    returned: 0,
-  }
+  const group = mend.read('inbox', withKind(start, KIND_GROUP), decodeGroup) ?? rebuildGroup(mend, start, queue)
   const members = new Map(
     group.members.map((member) => [member.inbox, Object.assign(member, { assigned: 0, waiting: 0 })]),
   )
@@ -55,10 +60,23 @@ export function mendGroup(mend: Mend, start: Buffer, queue: QueueState): void {
   const handedOut = { start: prefixOf(PART_ENTRY), end: sequenceKey(prefixOf(PART_ENTRY), queue.window + 1) }
   for (const { key, value } of mend.rows('inbox', handedOut)) {
     if (placed.has(sequenceOf(key))) continue
-    mend.set('inbox', sequenceKey(prefixOf(PART_RETURNED), sequenceOf(key)), Buffer.from(publisherIn(value)))
+    mend.set('inbox', sequenceKey(prefixOf(PART_RETURNED), sequenceOf(key)), Buffer.from(orderingKeyIn(group, value)))
     group.returned++
   }
   mend.set('inbox', withKind(start, KIND_GROUP), encodeGroup(group))
+}
+
+/** A partition's depth follows from the children that it has. The next member's connection sets the real limits. */
+function rebuildGroup(mend: Mend, start: Buffer, queue: QueueState): SharedGroupRecord {
+  const group: SharedGroupRecord = { members: subscribersOf(mend, start), turn: 0, returned: 0 }
+  const { tenant, inbox } = parseStart(start)
+  const partition = partitionIn(inbox)
+  const exists = (child: number) =>
+    storedIncarnation(mend, inboxStart(tenant, partitionInbox(rootInbox(inbox), child))) !== null
+  const depth = firstDepth(childrenOf(partition, Math.log2(PARTITIONS_MAX)).findLast(exists) ?? partition)
+  const depths = { plannedDepth: depth, depth, readableDepth: depth }
+  if (depth > 0) group.division = { ...newDivision(partition, queue.limits), ...depths, share: WHOLE_SHARE }
+  return group
 }
 
 /** Returns the persistent sessions that subscribe to the group. Those that are connected keep receiving. */

@@ -20,12 +20,14 @@ import type {
   Command,
   DetachCommand,
   InsertCommand,
+  MemberOpenCommand,
   MemberTrimCommand,
   RestoreCommand,
   RestoredSession,
   TrimCommand,
 } from './command.ts'
 import { readProgress, writeProgress } from './group-record.ts'
+import { PARTITIONS_MAX } from './partitions.ts'
 import { readReason, writeReason } from './presence-record.ts'
 import { decodeSubscription, encodeSubscription, readPosition, writePosition } from './records.ts'
 import { TIMERS } from './schema.ts'
@@ -74,9 +76,16 @@ const TYPES: readonly Command['type'][] = [
   'set-limits',
   'discard',
   'confirm-refusal',
+  'member-decline',
+  'divide',
+  'set-share',
 ]
-/** The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). */
+/**
+ * The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). Its depth is
+ * added to the code (feature gate `group-partitions`).
+ */
 const COUNTING_INSERT = 128
+const DEEPEST_INSERT = COUNTING_INSERT + Math.log2(PARTITIONS_MAX)
 const TYPE_NUMBERS = new Map(TYPES.map((type, i) => [type, i]))
 
 const RETAIN = 4
@@ -99,6 +108,8 @@ const DROP_POLICY_FLAGS = { oldest: 0, newest: 1, refuse: 4 } as const
 const LISTED_ORDERED = 2 ** 32
 /** Added to the same credit (feature gate `delivery-windows`). */
 const UP_TO_DATE = 2 ** 33
+/** Added to the same credit, times `orderBy` (feature gate `group-selection`). */
+const ORDER_BY = 2 ** 34
 /**
  * Added to the length of the list in a `trim` that has a lag report after it, and in a `member-trim` that ends with the
  * member's demand (feature gate `delivery-windows`).
@@ -124,7 +135,11 @@ export function encodeCommands(commands: readonly Command[]): Uint8Array {
   for (const command of commands) {
     const message = messageOf(command)
     if (message !== null && message !== messages[messageIndex]) messageIndex++
-    writer.u8(command.type === 'insert' && command.countsDrops ? COUNTING_INSERT : TYPE_NUMBERS.get(command.type)!)
+    writer.u8(
+      command.type === 'insert' && command.countsDrops
+        ? COUNTING_INSERT + (command.depth ?? 0)
+        : TYPE_NUMBERS.get(command.type)!,
+    )
     writer.bytes(command.key)
     writeCommand(writer, command, messageIndex)
   }
@@ -196,12 +211,7 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
       writer.varint(command.dueMs)
       return writer.varint(command.number)
     case 'configure':
-      writer.varint(command.version)
-      writer.u8(command.routed ? 1 : 0)
-      writeLimits(writer, command.limits)
-      writer.varint(command.subscriptions.length)
-      for (const subscription of command.subscriptions) writeSubscription(writer, subscription)
-      return
+      return writeConfigure(writer, command)
     case 'set-limits':
       writeFence(writer, command)
       return writeLimits(writer, command.limits)
@@ -210,6 +220,11 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
       return writeOptional(writer, command.sequence)
     case 'restore':
       return writeRestore(writer, command)
+    case 'divide':
+      writer.u8(command.step === 'cut' ? 1 : 0)
+      return writer.u8(command.depth)
+    case 'set-share':
+      return writer.varint(command.share)
     case 'confirm-refusal':
     case 'finish-restore':
       return writer.varint(command.incarnation)
@@ -230,6 +245,14 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
   }
 }
 
+function writeConfigure(writer: BinaryWriter, command: Extract<Command, { type: 'configure' }>): void {
+  writer.varint(command.version)
+  writer.u8(command.routed ? 1 : 0)
+  writeLimits(writer, command.limits)
+  writer.varint(command.subscriptions.length)
+  for (const subscription of command.subscriptions) writeSubscription(writer, subscription)
+}
+
 type MemberCommand = Extract<Command, { member: string }>
 
 function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void {
@@ -248,12 +271,17 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
       writer.text(command.node)
       writer.varint(command.nodeIncarnation)
       return writer.varint(
-        command.credit + (command.isListedOrdered ? LISTED_ORDERED : 0) + (command.isUpToDate ? UP_TO_DATE : 0),
+        command.credit +
+          (command.isListedOrdered ? LISTED_ORDERED : 0) +
+          (command.isUpToDate ? UP_TO_DATE : 0) +
+          (command.orderBy ?? 0) * ORDER_BY,
       )
     case 'member-close':
       return
     case 'member-trim':
       return writeMemberTrim(writer, command)
+    case 'member-decline':
+      return writer.varint(command.sequence)
     case 'member-bind':
       writer.varint(command.sequence)
       writer.varint(command.packetId)
@@ -392,10 +420,11 @@ export function decodeCommands(entry: Uint8Array): Command[] {
   const commands: Command[] = []
   for (let left = reader.varint(); left > 0; left--) {
     const code = reader.u8()
-    const type = code === COUNTING_INSERT ? 'insert' : TYPES[code]
+    const type = code >= COUNTING_INSERT && code <= DEEPEST_INSERT ? 'insert' : TYPES[code]
     if (type === undefined) throw damaged('a command in the log entry has an unknown type code')
     const command = readCommand(reader, type, reader.bytes(), messages)
-    if (code === COUNTING_INSERT) (command as InsertCommand).countsDrops = true
+    if (code >= COUNTING_INSERT) (command as InsertCommand).countsDrops = true
+    if (code > COUNTING_INSERT) (command as InsertCommand).depth = code - COUNTING_INSERT
     commands.push(command)
   }
   reader.end()
@@ -461,6 +490,10 @@ function readCommand(
       return { type, key, incarnation: reader.varint(), sequence: readOptional(reader) }
     case 'restore':
       return readRestore(reader, key)
+    case 'divide':
+      return { type, key, step: reader.u8() === 1 ? 'cut' : 'plan', depth: reader.u8() }
+    case 'set-share':
+      return { type, key, share: reader.varint() }
     case 'confirm-refusal':
     case 'finish-restore':
       return { type, key, incarnation: reader.varint() }
@@ -509,6 +542,8 @@ function readMemberCommand(reader: RecordReader, type: MemberCommand['type'], ke
       return { type, key, member, connection }
     case 'member-trim':
       return { type, key, member, connection, ...readMemberTrim(reader) }
+    case 'member-decline':
+      return { type, key, member, connection, sequence: reader.varint() }
     case 'member-bind': {
       const sequence = reader.varint()
       return { type, key, member, connection, sequence, packetId: reader.varint(), released: reader.u8() === 1 }
@@ -575,12 +610,15 @@ function readMemberTrim(reader: RecordReader): Pick<MemberTrimCommand, 'sequence
   return { sequences, demand: { credit: reader.varint(), progress: readProgress(reader), returned: reader.varints() } }
 }
 
-function readCredit(reader: RecordReader): { credit: number; isListedOrdered?: true; isUpToDate?: true } {
+function readCredit(
+  reader: RecordReader,
+): Pick<MemberOpenCommand, 'credit' | 'isListedOrdered' | 'isUpToDate' | 'orderBy'> {
   const value = reader.varint()
   return {
     credit: value % LISTED_ORDERED,
     ...(value % UP_TO_DATE >= LISTED_ORDERED && { isListedOrdered: true }),
-    ...(value >= UP_TO_DATE && { isUpToDate: true }),
+    ...(value % ORDER_BY >= UP_TO_DATE && { isUpToDate: true }),
+    ...(value >= ORDER_BY && { orderBy: Math.floor(value / ORDER_BY) }),
   }
 }
 

@@ -1,3 +1,4 @@
+import type { OrderBy } from '../../base/group-order.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { OfflineReason } from '../../base/presence.ts'
@@ -73,6 +74,11 @@ export type Command =
   | (Member & { type: 'member-close' })
   | MemberTrimCommand
   | (Member & { type: 'member-bind'; sequence: number; packetId: number; released: boolean })
+  /** The member may not receive this entry, which goes to another one (feature gate `group-selection`). */
+  | (Member & { type: 'member-decline'; sequence: number })
+  | DivideCommand
+  /** Sets the part of a group's limits that one partition may use (feature gate `group-partitions`). */
+  | { type: 'set-share'; key: Uint8Array; share: number }
   | DueCommand
   | { type: 'index'; key: Uint8Array }
   | NodeCommand
@@ -275,6 +281,23 @@ export interface InsertCommand {
   copies?: readonly InsertCopy[]
   /** Used only once the feature gate `queue-limits` is open. */
   allowance?: Allowance
+  /** For a partition of a group's queue: the depth by which the node chose it (feature gate `group-partitions`). */
+  depth?: number
+  /** For an ordered group: what selects the partition and the member. It is not stored. */
+  orderBy?: OrderBy
+}
+
+/** One step of dividing the partition of a group's queue that has this depth (feature gate `group-partitions`). */
+export interface DivideCommand {
+  type: 'divide'
+  key: Uint8Array
+  step: 'plan' | 'cut'
+  depth: number
+}
+
+/** A response of a divided queue's partition names its children. */
+export interface HasChildren {
+  children?: number[]
 }
 
 /**
@@ -332,6 +355,8 @@ export interface MemberOpenCommand extends Member {
   isListedOrdered?: true
   /** The connection has missed no assignment, so the response need not list them (feature gate `delivery-windows`). */
   isUpToDate?: true
+  /** What an ordered group orders by, if not the publisher (feature gate `group-selection`). */
+  orderBy?: OrderBy
 }
 
 export interface MemberTrimCommand extends Member {
@@ -404,10 +429,21 @@ export type Response =
   | { type: 'unsubscribed'; existed: boolean[] }
   | (PublishNumber & { type: 'number' })
   | { type: 'trimmed'; droppedTo: number; window?: number; messagesMax?: number }
-  | { type: 'joined'; incarnation: number; created: boolean }
-  | { type: 'left'; endedIncarnation: number | null }
-  | { type: 'opened'; owed: FeedEntry[] }
+  | (HasChildren & { type: 'joined'; incarnation: number; created: boolean })
+  | (HasChildren & { type: 'left'; endedIncarnation: number | null })
+  | (HasChildren & { type: 'limited' })
+  | OpenedResponse
+  /** The insert was not stored, because the partition has been divided and now has this depth. */
+  | { type: 'moved'; depth: number }
+  | { type: 'planned'; members: Pick<JoinCommand, 'member' | 'incarnation' | 'options'>[]; limits: InboxLimits }
   | (ConnectorInboxState & { type: 'configured' })
+
+export interface OpenedResponse extends HasChildren {
+  type: 'opened'
+  owed: FeedEntry[]
+  /** The entries up to this sequence number are older than those of the last child. */
+  cut?: number
+}
 
 export interface AttachResponse {
   type: 'attached'
@@ -525,8 +561,8 @@ export type InboxQueryResult =
   /** A session's encoded will, or null if it has none. */
   | { type: 'will'; value: Uint8Array | null }
   | { type: 'filters'; subscriptions: InboxSubscription[] }
-  | (QueueSize & { type: 'queue' })
-  | (ConnectorBacklog & { type: 'backlog' })
+  | (QueueSize & HasChildren & { type: 'queue' })
+  | (ConnectorBacklog & HasChildren & { type: 'backlog' })
   | BacklogResult
   | FillingResult
   | ExportResult
@@ -569,6 +605,8 @@ export type Effect =
   | { type: 'holders'; name: string; holders: readonly Holder[] }
   /** An operator has deleted entries that this connection's feed may hold, so the feed must end. */
   | { type: 'edited'; name: string; connection: string }
+  /** The member with this connection can read a further partition of its group's queue. */
+  | { type: 'divided'; name: string; connection: string }
   | { type: 'queues'; changes: QueueChange[] }
   | EndedEffect
   | WillEffect

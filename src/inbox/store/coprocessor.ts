@@ -6,7 +6,7 @@ import { configure, retire } from './connector.ts'
 import { discard, explainConflict, isFeedRevoked } from './discard.ts'
 import { sweep, sweepInbox, swept } from './fence-cleanup.ts'
 import { enter, exit, fence, routed } from './fencing.ts'
-import { bind, closeMember, join, leave, openMember, trimMember } from './group.ts'
+import { bind, closeMember, declineEntry, divideGroup, join, leave, openMember, setShare, trimMember } from './group.ts'
 import { presencePublished } from './presence.ts'
 import { receive, refuse, release } from './qos2.ts'
 import { query, scanOf } from './query.ts'
@@ -76,6 +76,7 @@ function mayRepeat({ type }: Effect): boolean {
   return (
     type === 'grown' ||
     type === 'assigned' ||
+    type === 'divided' ||
     type === 'count' ||
     type === 'attached' ||
     type === 'freed' ||
@@ -132,6 +133,12 @@ function apply(txn: InboxTxn, command: Command): Response {
       return explainConflict(txn, command, trimMember(txn, command))
     case 'member-bind':
       return bind(txn, command)
+    case 'member-decline':
+      return declineEntry(txn, command)
+    case 'divide':
+      return divideGroup(txn, command)
+    case 'set-share':
+      return setShare(txn, command)
     case 'due':
       return due(txn, command)
     case 'index':

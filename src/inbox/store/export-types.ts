@@ -16,6 +16,8 @@ export interface ExportPosition {
    * end partway through one.
    */
   inside: InboxPosition | null
+  /** True if `from` is a partition of the group that was exported last. */
+  continuesGroup?: true
 }
 
 /**

@@ -5,6 +5,7 @@
 
 import type { Assigned } from './assignments.ts'
 import { chooseLeastLoaded, endHandoverIfDone, totalCapacity } from './group-demand.ts'
+import { releaseChildIfDue } from './group-division.ts'
 import {
   ASSIGN_MAX,
   assignEntry,
@@ -12,20 +13,18 @@ import {
   assignmentsOf,
   capacityOf,
   type GroupContext,
+  isOrdered,
   onlineMembers,
-  publisherIn,
+  orderingKeyIn,
   putReturned,
   returnedEntries,
+  unplacedCount,
 } from './group-entries.ts'
-import { assignBacklogs, place, returnBacklog } from './group-ordered.ts'
+import { assignBacklogs, BACKLOGS_MAX, place, returnBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import type { QueueState } from './records.ts'
-import { isOrderedGroup, sequenceOf } from './schema.ts'
+import { sequenceOf } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
-
-export function isOrdered({ inbox, group }: GroupContext): boolean {
-  return group.isListedOrdered === true || isOrderedGroup(inbox.key)
-}
 
 /** Turns the order of a `$share` group on or off. Messages in flight stay with their members. */
 export function setListedOrdered(txn: InboxTxn, opened: GroupContext, isListed: boolean): void {
@@ -53,9 +52,10 @@ export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   const online = onlineMembers(opened.group)
   if (online.length === 0) return
   endHandoverIfDone(online)
-  if (!isOrdered(opened)) return assignAny(txn, opened, online)
   assignBacklogs(txn, opened, online)
-  place(txn, opened, online)
+  if (isOrdered(opened)) place(txn, opened, online)
+  else assignAny(txn, opened, online)
+  releaseChildIfDue(txn, opened)
 }
 
 /** Assigns the queued messages of an unordered shared subscription to the members that can take more. */
@@ -64,7 +64,8 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   let left = ASSIGN_MAX
   const capacity = Math.min(left, totalCapacity(opened, online))
   if (capacity === 0) return
-  const returned = group.returned === 0 ? [] : returnedEntries(txn, opened, group.followsDemand ? capacity : left)
+  const limit = Math.min(unplacedCount(group), group.followsDemand ? capacity : left)
+  const returned = limit === 0 ? [] : returnedEntries(txn, opened, limit)
   for (const { key } of returned) {
     const member = choose(opened, online)
     if (member === null) return
@@ -74,7 +75,7 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   }
   // Messages that a member of the shared subscription left unacknowledged must be redelivered before any new message,
   // to keep the order.
-  if (group.returned > 0) return
+  if (unplacedCount(group) > 0 || group.returned >= BACKLOGS_MAX) return
   if (queue.tail - queue.window > 1) loadBacklog(opened, capacity)
   while (left > 0 && queue.window < queue.tail) {
     const sequence = queue.window + 1
@@ -123,6 +124,6 @@ export function unassign(txn: InboxTxn, opened: GroupContext, member: GroupMembe
     assignmentsOf(opened, member).delete(sequence)
     member.assigned--
     const value = txn.entry(opened.inbox, opened.queue.incarnation, sequence)
-    if (value !== undefined) putReturned(txn, opened, sequence, ordered ? publisherIn(value) : '')
+    if (value !== undefined) putReturned(txn, opened, sequence, ordered ? orderingKeyIn(opened.group, value) : '')
   }
 }

@@ -3,12 +3,13 @@
  * `group.ts`.
  */
 
+import { BY_PUBLISHER, orderingKey } from '../../base/group-order.ts'
 import type { FeedEntry } from '../contract.ts'
 import type { Assigned, Assignments } from './assignments.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
-import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf } from './schema.ts'
+import { after, isOrderedGroup, PART_RETURNED, partStart, sequenceKey, sequenceOf } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /**
@@ -21,6 +22,10 @@ export interface GroupContext {
   inbox: InboxState
   queue: QueueState
   group: SharedGroupRecord
+}
+
+export function isOrdered({ inbox, group }: GroupContext): boolean {
+  return group.isListedOrdered === true || isOrderedGroup(inbox.key)
 }
 
 export function onlineMembers({ members }: SharedGroupRecord): GroupMember[] {
@@ -47,11 +52,18 @@ export function capacityOf(
   return Math.min(credit, Math.max(1, Math.floor(fitting / (online + 1)))) - assigned
 }
 
-export function assignEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequence: number): boolean {
+export function assignEntry(
+  txn: InboxTxn,
+  opened: GroupContext,
+  member: GroupMember,
+  sequence: number,
+  wasDeclined = false,
+): boolean {
   const { inbox, queue } = opened
   const value = txn.entry(inbox, queue.incarnation, sequence)
   if (value === undefined) return false
-  assignmentsOf(opened, member).add(sequence, value.length, opened.group.followsDemand === true)
+  if (wasDeclined) assignmentsOf(opened, member).addDeclined(sequence)
+  else assignmentsOf(opened, member).add(sequence, value.length, opened.group.followsDemand === true)
   member.assigned++
   txn.effects.push({
     type: 'assigned',
@@ -113,13 +125,14 @@ export function dropReturned(txn: InboxTxn, opened: GroupContext): boolean {
   return txn.removeEntry(inbox, queue, sequence)
 }
 
-export function putReturned(txn: InboxTxn, opened: GroupContext, sequence: number, publisher: string): void {
+export function putReturned(txn: InboxTxn, opened: GroupContext, sequence: number, key: string): void {
   const prefix = partStart(opened.inbox.key, opened.queue.incarnation, PART_RETURNED)
-  txn.put(sequenceKey(prefix, sequence), Buffer.from(publisher))
+  txn.put(sequenceKey(prefix, sequence), Buffer.from(key))
   opened.inbox.returnedFrom = Math.min(opened.inbox.returnedFrom, sequence)
   opened.group.returned++
 }
 
-export function publisherIn(value: Uint8Array): string {
-  return decodeEntry(0, 0, false, value).message?.publisher ?? ''
+export function orderingKeyIn({ orderBy = BY_PUBLISHER }: SharedGroupRecord, value: Uint8Array): string {
+  const { message } = decodeEntry(0, 0, false, value)
+  return message === null ? '' : orderingKey(orderBy, message)
 }

@@ -1,18 +1,21 @@
 /**
- * Delivery for ordered shared subscriptions (`$oshare`), in which all messages of one publisher go to one member.
+ * Delivery for ordered shared subscriptions (`$oshare`), in which all messages with one ordering key go to one member.
  *
  * If that member is at its in-flight limit, the queue entries wait in the member's own backlog. A slow member therefore
- * does not delay the others, and each publisher's order is kept. Entries are distributed in queue order: first those
+ * does not delay the others, and each key's order is kept. Entries are distributed in queue order: first those
  * that members gave back, then those that were never distributed.
  */
 
+import { BY_PUBLISHER, orderingKey } from '../../base/group-order.ts'
+import type { Message } from '../../base/message.ts'
 import {
   ASSIGN_MAX,
   assignEntry,
   capacityOf,
   type GroupContext,
+  isOnline,
   onlineMembers,
-  publisherIn,
+  orderingKeyIn,
   putReturned,
   returnedEntries,
   unplacedCount,
@@ -26,10 +29,14 @@ import type { InboxTxn } from './transaction.ts'
  * Maximum entries in the backlogs of all members. Later ones wait in the queue. One command moves the backlogs when a
  * member joins or leaves, so this bounds its work.
  */
-const BACKLOGS_MAX = 20_000
+export const BACKLOGS_MAX = 20_000
+/** Stored instead of the ordering key of a backlog entry that another member has declined. No key contains U+0000. */
+export const DECLINED = '\0'
+
+type Row = { key: Uint8Array; value: Uint8Array }
 
 /**
- * Distributes the queued messages of an ordered shared subscription. A hash of the publisher selects the member. If
+ * Distributes the queued messages of an ordered shared subscription. A hash of the ordering key selects the member. If
  * that member cannot take the message yet, the message waits in the member's backlog. Called after a message is queued
  * or the membership changes.
  */
@@ -51,16 +58,22 @@ function placeSome(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
     txn.delete(key)
     group.returned--
     const sequence = sequenceOf(key)
-    // An entry that was returned before the group became ordered has no publisher beside it.
+    // An entry that was returned before the group became ordered has no key beside it.
     const entry = value.length === 0 ? txn.entry(inbox, queue.incarnation, sequence) : undefined
-    placeOne(txn, opened, online, sequence, entry === undefined ? Buffer.from(value).toString() : publisherIn(entry))
+    placeOne(
+      txn,
+      opened,
+      online,
+      sequence,
+      entry === undefined ? Buffer.from(value).toString() : orderingKeyIn(group, entry),
+    )
   }
   if (returned.length > 0) return true
   queue.window = Math.max(queue.window, Math.min(queue.droppedTo, queue.tail))
   for (let left = ASSIGN_MAX; left > 0 && queue.window < queue.tail; left--) {
     if (group.followsDemand && group.returned >= BACKLOGS_MAX) return false
     const value = txn.entry(inbox, queue.incarnation, ++queue.window)
-    if (value !== undefined) placeOne(txn, opened, online, queue.window, publisherIn(value))
+    if (value !== undefined) placeOne(txn, opened, online, queue.window, orderingKeyIn(group, value))
   }
   return queue.window < queue.tail
 }
@@ -70,14 +83,21 @@ export function placeOne(
   opened: GroupContext,
   online: readonly GroupMember[],
   sequence: number,
-  publisher: string,
+  key: string,
 ): void {
-  const member = rendezvous(publisher, online)
-  if (member.waiting === 0 && capacityOf(opened, member, online.length) > 0) {
-    assignEntry(txn, opened, member, sequence)
-    return
-  }
-  txn.put(sequenceKey(backlogPrefix(opened, member), sequence), Buffer.from(publisher))
+  const member = rendezvous(key, online)
+  if (member.waiting === 0 && capacityOf(opened, member, online.length) > 0) assignEntry(txn, opened, member, sequence)
+  else addToBacklog(txn, opened, member, sequence, key)
+}
+
+export function addToBacklog(
+  txn: InboxTxn,
+  opened: GroupContext,
+  member: GroupMember,
+  sequence: number,
+  key: string,
+): void {
+  txn.put(sequenceKey(backlogPrefix(opened, member), sequence), Buffer.from(key))
   member.waitsFrom = member.waiting === 0 ? sequence : Math.min(member.waitsFrom, sequence)
   if (member.waitsBefore !== undefined && sequence >= member.waitsBefore) member.waitsBefore = undefined
   member.waiting++
@@ -85,26 +105,25 @@ export function placeOne(
 }
 
 /**
- * In an ordered shared subscription, each member has a backlog of messages that wait for it. This hands those messages
- * to each connected member, up to the member's in-flight limit.
+ * Hands each connected member the messages of its backlog, up to its in-flight limit.
  */
 export function assignBacklogs(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
   for (const member of online) {
     if (member.waiting === 0) continue
     const capacity = Math.min(capacityOf(opened, member, online.length), ASSIGN_MAX)
     if (capacity <= 0) continue
-    for (const { key } of waitingFor(txn, opened, member, capacity)) {
+    for (const { key, value } of waitingFor(txn, opened, member, capacity)) {
       const sequence = sequenceOf(key)
       removeFromBacklog(txn, opened, member, key)
       member.waitsFrom = sequence + 1
-      assignEntry(txn, opened, member, sequence)
+      assignEntry(txn, opened, member, sequence, isDeclined(value))
     }
   }
 }
 
 /**
- * Redistributes the waiting messages of an ordered shared subscription after `member` connects. Some publishers now
- * hash to the new member, so their messages are taken out of the other members' backlogs.
+ * Redistributes the waiting messages after `member` connects. Some keys now hash to it, and it may receive what the
+ * others have declined.
  */
 export function rebalanceBacklogs(
   txn: InboxTxn,
@@ -112,11 +131,13 @@ export function rebalanceBacklogs(
   online: readonly GroupMember[],
   member: GroupMember,
 ): void {
-  for (const other of online) {
+  for (const other of opened.group.members) {
     if (other === member || other.waiting === 0) continue
-    for (const { key, value } of waitingFor(txn, opened, other)) {
-      const publisher = Buffer.from(value).toString()
-      if (rendezvous(publisher, online) === member) returnFromBacklog(txn, opened, other, key, publisher)
+    for (const row of waitingFor(txn, opened, other)) {
+      const moves = isDeclined(row.value)
+        ? !isOnline(other)
+        : rendezvous(Buffer.from(row.value).toString(), online) === member
+      if (moves) returnFromBacklog(txn, opened, other, row)
     }
   }
 }
@@ -127,9 +148,7 @@ export function rebalanceBacklogs(
  */
 export function returnBacklog(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
   if (member.waiting === 0) return
-  for (const { key, value } of waitingFor(txn, opened, member)) {
-    returnFromBacklog(txn, opened, member, key, Buffer.from(value).toString())
-  }
+  for (const row of waitingFor(txn, opened, member)) returnFromBacklog(txn, opened, member, row)
 }
 
 /**
@@ -151,10 +170,12 @@ export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): bool
  * longest backlog. Used for the drop policy `newest`. Returns false if the incoming message should be dropped instead,
  * because its recipient's backlog would be the longest or equal to it.
  */
-export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, publisher: string): boolean {
+export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, message: Message): boolean {
   const longest = longestBacklog(opened.group)
-  if (longest.waiting === 0) return false
-  if (rendezvous(publisher, onlineMembers(opened.group)).waiting + 1 >= longest.waiting) return false
+  const online = onlineMembers(opened.group)
+  if (longest.waiting === 0 || online.length === 0) return false
+  const key = orderingKey(opened.group.orderBy ?? BY_PUBLISHER, message)
+  if (rendezvous(key, online).waiting + 1 >= longest.waiting) return false
   const backlog = backlogPrefix(opened, longest)
   const { waitsFrom, waitsBefore } = longest
   const end = waitsBefore === undefined ? after(backlog) : sequenceKey(backlog, waitsBefore)
@@ -173,7 +194,11 @@ function longestBacklog({ members }: SharedGroupRecord): GroupMember {
   return members.reduce((a, b) => (b.waiting > a.waiting ? b : a))
 }
 
-function waitingFor(txn: InboxTxn, opened: GroupContext, member: GroupMember, limit?: number) {
+function isDeclined(value: Uint8Array): boolean {
+  return value[0] === 0
+}
+
+export function waitingFor(txn: InboxTxn, opened: GroupContext, member: GroupMember, limit?: number): Row[] {
   const backlog = backlogPrefix(opened, member)
   return txn.scan({ start: sequenceKey(backlog, member.waitsFrom), end: after(backlog) }, limit)
 }
@@ -190,15 +215,9 @@ export function removeFromBacklog(
   member.waiting--
 }
 
-function returnFromBacklog(
-  txn: InboxTxn,
-  opened: GroupContext,
-  member: GroupMember,
-  key: Uint8Array,
-  publisher: string,
-): void {
+function returnFromBacklog(txn: InboxTxn, opened: GroupContext, member: GroupMember, { key, value }: Row): void {
   removeFromBacklog(txn, opened, member, key)
-  putReturned(txn, opened, sequenceOf(key), publisher)
+  putReturned(txn, opened, sequenceOf(key), isDeclined(value) ? '' : Buffer.from(value).toString())
 }
 
 export function backlogPrefix({ inbox, queue }: GroupContext, member: GroupMember): Buffer {

@@ -1,4 +1,5 @@
 import { BinaryWriter } from '../../base/binary.ts'
+import type { OrderBy } from '../../base/group-order.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { decodeSubscription, encodeSubscription, open } from './records.ts'
 import { damaged, type RecordReader } from './wire.ts'
@@ -28,7 +29,44 @@ export interface SharedGroupRecord {
   isListedOrdered?: boolean
   /** True once a member has reported its demand (feature gate `delivery-windows`). Until then, members take turns. */
   followsDemand?: true
+  /** What an ordered group orders by (feature gate `group-selection`). By default, the publisher. */
+  orderBy?: OrderBy
+  /** Set in every partition of a divided queue (feature gate `group-partitions`). */
+  division?: Division
 }
+
+export const WHOLE_SHARE = 65_536
+
+/** The state of one partition. `group-division.ts` describes the steps that raise its three depths. */
+export interface Division {
+  /** The depth by which members join and leave children. */
+  plannedDepth: number
+  /** The depth that an insert must name. */
+  depth: number
+  /** The depth by which members read children. */
+  readableDepth: number
+  /** The sequence number of the last entry before the latest division. */
+  cut: number
+  /** Since when all entries up to `cut` have been assigned, or 0. */
+  assignedAtMs: number
+  /** The part of the group's limits that this partition may use, of {@link WHOLE_SHARE}. */
+  share: number
+  /** The limits of the whole group. */
+  messagesMax: number
+  bytesMax: number
+}
+
+/** The stored fields of a division, in order. */
+const DIVISION_FIELDS = [
+  'plannedDepth',
+  'depth',
+  'readableDepth',
+  'cut',
+  'assignedAtMs',
+  'share',
+  'messagesMax',
+  'bytesMax',
+] as const satisfies readonly (keyof Division)[]
 
 export interface GroupMember {
   /** The client id of the shared subscription member, which also names its stored session. */
@@ -76,6 +114,8 @@ export interface GroupMember {
 const VERSION = 1
 const LISTED_ORDERED = 1
 const FOLLOWS_DEMAND = 2
+const HAS_ORDER_BY = 4
+const DIVIDED = 8
 
 export function writeProgress(writer: BinaryWriter, progress: MemberProgress): void {
   writer.u8(PROGRESS.indexOf(progress))
@@ -104,13 +144,20 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
     writer.varint(member.assigned)
   }
   for (const { nodeIncarnation } of group.members) writer.varint(nodeIncarnation)
-  const flags = (group.isListedOrdered ? LISTED_ORDERED : 0) | (group.followsDemand ? FOLLOWS_DEMAND : 0)
+  const { orderBy, division } = group
+  const flags =
+    (group.isListedOrdered ? LISTED_ORDERED : 0) |
+    (group.followsDemand ? FOLLOWS_DEMAND : 0) |
+    (orderBy ? HAS_ORDER_BY : 0) |
+    (division ? DIVIDED : 0)
   if (flags === 0 && group.members.every(({ waiting }) => waiting === 0)) return writer.finish()
   for (const { waiting, waitsFrom } of group.members) {
     writer.varint(waiting)
     writer.varint(waitsFrom)
   }
   if (flags !== 0) writer.u8(flags)
+  if (orderBy) writer.varint(orderBy)
+  if (division) for (const field of DIVISION_FIELDS) writer.varint(division[field])
   if (!group.followsDemand) return writer.finish()
   for (const { progress = 'steady', stalledCredit = 0, handover = 0 } of group.members) {
     writeProgress(writer, progress)
@@ -149,6 +196,11 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
   }
   const flags = reader.left > 0 ? reader.u8() : 0
   if ((flags & LISTED_ORDERED) !== 0) group.isListedOrdered = true
+  if ((flags & HAS_ORDER_BY) !== 0) group.orderBy = reader.varint()
+  if ((flags & DIVIDED) !== 0) {
+    group.division = {} as Division
+    for (const field of DIVISION_FIELDS) group.division[field] = reader.varint()
+  }
   if ((flags & FOLLOWS_DEMAND) === 0) return group
   group.followsDemand = true
   for (const member of group.members) {

@@ -1,6 +1,13 @@
 /** Entries that a connected member gives back to its group (feature gate `delivery-windows`). */
-import { isOrdered, unassign } from './group-assign.ts'
-import { assignedTo, assignmentsOf, type GroupContext, onlineMembers, publisherIn } from './group-entries.ts'
+import { unassign } from './group-assign.ts'
+import {
+  assignedTo,
+  assignmentsOf,
+  type GroupContext,
+  isOrdered,
+  onlineMembers,
+  orderingKeyIn,
+} from './group-entries.ts'
 import { backlogPrefix, placeOne, removeFromBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import { PART_RETURNED, partStart, sequenceKey } from './schema.ts'
@@ -31,7 +38,7 @@ export function returnListed(
     assignmentsOf(opened, member).delete(sequence)
     member.assigned--
     const value = txn.entry(opened.inbox, opened.queue.incarnation, sequence)
-    if (value !== undefined) placeOne(txn, opened, online, sequence, publisherIn(value))
+    if (value !== undefined) placeOne(txn, opened, online, sequence, orderingKeyIn(opened.group, value))
   }
 }
 

@@ -6,7 +6,7 @@
  * If a member stops consuming, its unacknowledged messages go back to the queue. A QoS 2 message whose delivery has
  * begun is the exception: it waits for the same member [MQTT-4.8.2-4] and goes to no other [MQTT-4.8.2-5].
  *
- * In an ordered shared subscription, all messages of one publisher are reserved for one member, even while that member
+ * In an ordered shared subscription, all messages with one ordering key are reserved for one member, even while that member
  * is at its limit.
  *
  * The queue's `window` is the last sequence number considered for assignment. Later messages were never assigned and
@@ -19,17 +19,27 @@
 
 import type { FeedEntry } from '../contract.ts'
 import type { Assigned } from './assignments.ts'
-import type { Command, JoinCommand, Member, MemberOpenCommand, MemberTrimCommand, Response } from './command.ts'
+import type {
+  Command,
+  DivideCommand,
+  JoinCommand,
+  Member,
+  MemberOpenCommand,
+  MemberTrimCommand,
+  Response,
+} from './command.ts'
 import { admit } from './fencing.ts'
-import { assignAll, isOrdered, returnEntries, setListedOrdered } from './group-assign.ts'
+import { assignAll, returnEntries, setListedOrdered } from './group-assign.ts'
+import { decline } from './group-decline.ts'
 import { beginHandover, recordDemand } from './group-demand.ts'
-import { assignedTo, assignmentsOf, forMember, type GroupContext, onlineMembers } from './group-entries.ts'
+import { applyGroupLimits, applyShare, childrenField, divide, newDivision } from './group-division.ts'
+import { assignedTo, assignmentsOf, forMember, type GroupContext, isOrdered, onlineMembers } from './group-entries.ts'
 import { rebalanceBacklogs } from './group-ordered.ts'
-import type { GroupMember } from './group-record.ts'
+import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { endReturned, returnListed } from './group-return.ts'
+import { childrenOf } from './partitions.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import { newQueueState, toQueueLimits } from './records.ts'
-import { applyLimits } from './refusal.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
 import { nextIncarnation } from './timers.ts'
 import type { InboxTxn } from './transaction.ts'
@@ -57,40 +67,75 @@ export function join(txn: InboxTxn, command: JoinCommand): Response {
   const inbox = txn.inbox(command.key)
   const { filtersMax: membersMax } = command.limits
   const members = inbox.group.get()?.members.filter((member) => !isTransientMember(member)) ?? []
-  if (membersMax > 0 && members.length >= membersMax && !members.some((each) => each.inbox === command.member)) {
+  const isRoot = inbox.partition === 0
+  if (
+    isRoot &&
+    membersMax > 0 &&
+    members.length >= membersMax &&
+    !members.some((each) => each.inbox === command.member)
+  ) {
     return 'quota'
   }
   const known = inbox.queue.get()
   const queue = known ?? newQueueState(nextIncarnation(txn), toQueueLimits(command.limits))
-  applyLimits(queue, command.limits)
   inbox.queue.set(queue)
-  const group = inbox.group.get() ?? { members: [], turn: 0, returned: 0 }
+  const group: SharedGroupRecord = inbox.group.get() ?? { members: [], turn: 0, returned: 0 }
+  if (!isRoot) group.division ??= newDivision(inbox.partition, command.limits)
+  applyGroupLimits({ inbox, queue, group }, command.limits)
   const { member: name, incarnation, options } = command
   const member = group.members.find((each) => each.inbox === name)
   if (member === undefined) {
     group.members.push({ inbox: name, incarnation, options, connection: '', attachment: 0, ...OFFLINE })
-    txn.count.members++
+    if (isRoot) txn.count.members++
   } else if (member.incarnation <= incarnation) {
     if (member.incarnation < incarnation) member.attachment = 0
     member.incarnation = incarnation
     member.options = options
   }
   inbox.group.set(group)
-  return { type: 'joined', incarnation: queue.incarnation, created: known === null }
+  return {
+    type: 'joined',
+    incarnation: queue.incarnation,
+    created: known === null,
+    ...childrenField(inbox.partition, group.division),
+  }
 }
 
 export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }>): Response {
   const opened = open(txn, command.key)
-  const at = opened?.group.members.findIndex((each) => each.inbox === command.member) ?? -1
-  if (opened === null || at < 0) return { type: 'left', endedIncarnation: null }
-  const member = opened.group.members[at]!
+  if (opened === null) return { type: 'left', endedIncarnation: null }
+  const children = childrenField(opened.inbox.partition, opened.group.division)
+  const member = opened.group.members.find((each) => each.inbox === command.member)
   // Ignore an outdated request to leave the shared subscription: it comes from an old session, and a newer session with
   // the same client id has joined since.
-  if (command.incarnation !== null && member.incarnation > command.incarnation) {
-    return { type: 'left', endedIncarnation: null }
+  if (member === undefined || (command.incarnation !== null && member.incarnation > command.incarnation)) {
+    return { type: 'left', endedIncarnation: null, ...children }
   }
-  txn.count.members--
-  return { type: 'left', endedIncarnation: removeMember(txn, opened, member) }
+  if (opened.inbox.partition === 0) txn.count.members--
+  return { type: 'left', endedIncarnation: removeMember(txn, opened, member), ...children }
+}
+
+/** Takes one step of a division, and releases the child if it is due. */
+export function divideGroup(txn: InboxTxn, command: DivideCommand): Response {
+  const opened = open(txn, command.key)
+  if (opened === null) return 'none'
+  const response = divide(opened, command)
+  assignAll(txn, opened)
+  return response
+}
+
+export function setShare(txn: InboxTxn, { key, share }: Extract<Command, { type: 'set-share' }>): Response {
+  const opened = open(txn, key)
+  if (opened?.group.division === undefined) return 'none'
+  applyShare(opened, share)
+  return 'done'
+}
+
+export function setGroupLimits(txn: InboxTxn, { key, limits }: Extract<Command, { type: 'set-limits' }>): Response {
+  const opened = open(txn, key)!
+  applyGroupLimits(opened, limits)
+  const { division } = opened.group
+  return division === undefined ? 'done' : { type: 'limited', ...childrenField(opened.inbox.partition, division) }
 }
 
 /**
@@ -111,10 +156,10 @@ function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
  * more, deletes the subscription instead and returns its incarnation number.
  */
 function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
-  const { members } = opened.group
-  if (members.length === 0 || (opened.queue.messages === 0 && members.every(isTransientMember))) {
-    return endGroup(txn, opened)
-  }
+  const { members, division } = opened.group
+  // An empty partition stays for clean members, because the others may have a backlog.
+  const isDrained = opened.queue.messages === 0 && division === undefined
+  if (members.length === 0 || (isDrained && members.every(isTransientMember))) return endGroup(txn, opened)
   assignAll(txn, opened)
   return null
 }
@@ -148,6 +193,8 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   if (opened === null || member === undefined || command.incarnation > member.incarnation) return 'none'
   if (command.incarnation < member.incarnation || command.attachment < member.attachment) return 'conflict'
   setListedOrdered(txn, opened, command.isListedOrdered === true)
+  if (command.orderBy === undefined) delete opened.group.orderBy
+  else opened.group.orderBy = command.orderBy
   const wasOffline = member.connection === ''
   const isUpToDate = command.isUpToDate === true && member.connection === command.connection
   if (member.connection !== command.connection) {
@@ -167,7 +214,15 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   if (wasOffline) rebalanceBacklogs(txn, opened, onlineMembers(opened.group), member)
   const owed = isUpToDate ? [] : assignedTo(opened, member).map((each) => assignedEntry(txn, opened, member, each))
   assignAll(txn, opened)
-  return { type: 'opened', owed: owed.filter((entry) => entry !== null) }
+  const response = { type: 'opened', owed: owed.filter((entry) => entry !== null) } as const
+  const { division } = opened.group
+  if (division === undefined) return response
+  const { depth, readableDepth, cut } = division
+  return {
+    ...response,
+    children: childrenOf(opened.inbox.partition, readableDepth),
+    cut: depth === readableDepth ? cut : 0,
+  }
 }
 
 export function closeMember(txn: InboxTxn, command: Extract<Command, { type: 'member-close' }>): Response {
@@ -209,6 +264,14 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
     recordDemand(found.opened, found.member, command.demand, command.sequences)
   }
   return doneOrEnded(assignOrEnd(txn, found.opened))
+}
+
+export function declineEntry(txn: InboxTxn, command: Extract<Command, { type: 'member-decline' }>): Response {
+  const found = findMember(txn, command)
+  if (found === null) return 'conflict'
+  const response = decline(txn, found.opened, found.member, command.sequence)
+  assignAll(txn, found.opened)
+  return response
 }
 
 /**

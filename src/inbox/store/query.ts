@@ -10,10 +10,12 @@ import { getMany } from '../../kv/range/boundary.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription, PersistentMembers } from '../contract.ts'
 import { lastAssigned } from './assignments.ts'
-import type { InboxQueryResult, InboxRef, Location, Query } from './command.ts'
+import type { HasChildren, InboxQueryResult, InboxRef, Location, Query } from './command.ts'
 import { isFeedRevoked } from './discard.ts'
 import { exportPage, exportScan } from './export.ts'
-import { decodeGroup } from './group-record.ts'
+import { childrenField } from './group-division.ts'
+import { decodeGroup, type SharedGroupRecord } from './group-record.ts'
+import { partitionIn } from './partitions.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
 import {
   decodeConnector,
@@ -40,6 +42,7 @@ import {
   KIND_QUEUE_STATE,
   KIND_SESSION,
   KIND_WILL,
+  nameOf,
   PART_ENTRY,
   PART_FILTER,
   parseStart,
@@ -88,8 +91,9 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
     case 'queue': {
       const queueState = readQueueState(reader, request.key)
       if (queueState === null) return null
-      const size = { type: 'queue', messages: queueState.messages, bytes: queueState.bytes } as const
       const { key, membersMax } = request
+      const { messages, bytes } = queueState
+      const size = { type: 'queue', messages, bytes, ...readChildren(key, reader) } as const
       return membersMax === undefined ? size : { ...size, members: readMembers(key, reader, membersMax) }
     }
     case 'backlog':
@@ -111,8 +115,7 @@ function readWill(key: Uint8Array, reader: Reader): InboxQueryResult {
 }
 
 function readMembers(key: Uint8Array, reader: Reader, listedMax: number): PersistentMembers {
-  const stored = reader.get(withKind(key, KIND_GROUP))
-  const members = stored === undefined ? [] : decodeGroup(stored).members.filter((each) => !isTransientMember(each))
+  const members = readGroup(reader, key)?.members.filter((each) => !isTransientMember(each)) ?? []
   const listed = members.slice(0, listedMax).map(({ inbox, connection, node, assigned }) => {
     return { client: inbox, node: connection === '' ? null : node, inFlight: assigned }
   })
@@ -127,7 +130,24 @@ function readBacklog(key: Uint8Array, reader: Reader, nowMs: number): InboxQuery
   const { messages, bytes } = queue
   const oldestTimestamp = messages === 0 || record === null ? null : readOldestTimestamp(key, queue, reader)
   const refuses = refusesMessages(queue, record, nowMs)
-  return { type: 'backlog', messages, bytes, oldestTimestamp, dropped: record?.dropped ?? 0, refuses }
+  return {
+    type: 'backlog',
+    messages,
+    bytes,
+    oldestTimestamp,
+    dropped: record?.dropped ?? 0,
+    refuses,
+    ...readChildren(key, reader),
+  }
+}
+
+export function readGroup(reader: Reader, key: Uint8Array): SharedGroupRecord | null {
+  const stored = isGroupStart(key) ? reader.get(withKind(key, KIND_GROUP)) : undefined
+  return stored === undefined ? null : decodeGroup(stored)
+}
+
+function readChildren(key: Uint8Array, reader: Reader): HasChildren {
+  return childrenField(partitionIn(nameOf(key)), readGroup(reader, key)?.division)
 }
 
 function readOldestTimestamp(key: Uint8Array, { incarnation, head }: QueueState, reader: Reader): number | null {
@@ -142,8 +162,7 @@ function locate({ key, incarnation }: InboxRef, reader: Reader): Location {
   const queue = queueState.limits.queueQos0
   if (queueState.attached)
     return { receivers: [{ inbox: '', node: readSession(reader, key)!.node, after: queueState.tail }], queue }
-  const group = isGroupStart(key) ? reader.get(withKind(key, KIND_GROUP)) : undefined
-  const online = group === undefined ? [] : decodeGroup(group).members.filter(({ connection }) => connection !== '')
+  const online = readGroup(reader, key)?.members.filter(({ connection }) => connection !== '') ?? []
   const receivers = online.map(({ inbox, node, assigned }) => {
     return { inbox, node, after: assigned === 0 ? 0 : lastAssigned(reader, assignedPrefix(key, incarnation, inbox)) }
   })

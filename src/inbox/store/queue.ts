@@ -6,8 +6,10 @@
  * queue's state only once. A trim deletes entries by key, without reading them.
  */
 
+import type { Message } from '../../base/message.ts'
 import type { Command, InsertCommand, Response, TrimCommand } from './command.ts'
 import { isRepeated, remember } from './dedup.ts'
+import { setGroupLimits } from './group.ts'
 import { assign } from './group-assign.ts'
 import { dropReturned, isOnline } from './group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
@@ -25,12 +27,12 @@ const DROPS_MAX = 1_024
 
 export function insert(txn: InboxTxn, command: InsertCommand): Response {
   const inbox = txn.inbox(command.key)
-  const queue = inbox.queue.get()
-  // Reject a message that was meant for an earlier, deleted queue with the same name. Connector queues need no such
-  // check, because their names are never reused.
-  if (queue === null || (queue.incarnation !== command.incarnation && !inbox.isConnector)) return 'absent'
+  const queue = inbox.queueOf(command.incarnation)
+  if (queue === null) return 'absent'
   if (command.qos === 0 && !queue.limits.queueQos0) return 'dropped'
   if (command.dedup !== null && isRepeated(txn, inbox, queue, command.dedup)) return 'repeated'
+  const depth = inbox.isGroup ? (inbox.group.get()?.division?.depth ?? 0) : 0
+  if (depth > (command.depth ?? 0)) return { type: 'moved', depth }
   const admission = admitMessage(txn, inbox, queue, command)
   if (admission === 'full' || admission === 'dropped') return admission
   if (command.dedup !== null) remember(txn, inbox, queue, command.dedup)
@@ -74,9 +76,10 @@ function hasConsumer(inbox: InboxState, queue: QueueState): boolean {
 /** Replaces a queue's limits. A queue that exceeds the new ones shrinks, or refuses, from the next insert. */
 export function setLimits(txn: InboxTxn, command: Extract<Command, { type: 'set-limits' }>): Response {
   const inbox = txn.inbox(command.key)
-  const queue = inbox.queue.get()
-  if (queue?.incarnation !== command.incarnation) return 'none'
-  if (!inbox.isGroup && inbox.session.get()!.connection !== command.connection) return 'conflict'
+  const queue = inbox.queueOf(command.incarnation)
+  if (queue === null) return 'none'
+  if (inbox.isGroup) return setGroupLimits(txn, command)
+  if (inbox.session.get()!.connection !== command.connection) return 'conflict'
   applyLimits(queue, command.limits)
   endGrace(queue, false) // The feed learns the new limit with its next trim.
   inbox.queue.set(queue)
@@ -99,7 +102,7 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, command: Ins
     // Stop dropping old messages after DROPS_MAX, provided that they freed enough bytes for the new one. A queue whose
     // size limit was just lowered therefore shrinks gradually.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break
-    const gone = dropOne(txn, inbox, queue, command.message.publisher)
+    const gone = dropOne(txn, inbox, queue, command.message)
     if (gone === null) fits = false
     else if (gone) dropped++
   }
@@ -124,10 +127,10 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, command: Ins
  * - false if the picked entry no longer existed, so that the caller should try again
  * - null if the queue has no entry that is allowed to be dropped
  */
-function dropOne(txn: InboxTxn, inbox: InboxState, queue: QueueState, publisher: string): boolean | null {
+function dropOne(txn: InboxTxn, inbox: InboxState, queue: QueueState, message: Message): boolean | null {
   const group = inbox.isGroup ? inbox.group.get() : null
   const opened = group === null ? null : { inbox, queue, group }
-  if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, publisher)) || null
+  if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, message)) || null
   if (opened !== null && dropReturned(txn, opened)) return true
   // Drop the oldest message that cannot be in flight. Those numbered up to `queue.window` may already have been sent to
   // the client.

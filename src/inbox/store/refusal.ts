@@ -54,8 +54,8 @@ export function admitMessage(
 
 export function confirmRefusal(txn: InboxTxn, key: Uint8Array, incarnation: number): 'done' | 'none' {
   const inbox = txn.inbox(key)
-  const queue = inbox.queue.get()
-  if (queue?.incarnation !== incarnation || !queue.limits.refuses || !queue.unconfirmedRefusals) return 'none'
+  const queue = inbox.queueOf(incarnation)
+  if (!queue?.limits.refuses || !queue.unconfirmedRefusals) return 'none'
   if (--queue.unconfirmedRefusals === 0) queue.refusingUntilMs = 0
   inbox.queue.set(queue)
   return 'done'

@@ -9,7 +9,7 @@ import { within } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { Response, RestoreCommand, RestoredEntry, RestoredSession, RestoreOutcome } from './command.ts'
 import { assignAll } from './group-assign.ts'
-import { assignedTo, assignmentsOf, type GroupContext, publisherIn, putReturned } from './group-entries.ts'
+import { assignedTo, assignmentsOf, type GroupContext, orderingKeyIn, putReturned } from './group-entries.ts'
 import { decodeEntry, isReleased, packetIdOf, qosOf, SEQUENCES_MAX } from './queue-entry-codec.ts'
 import {
   countSession,
@@ -247,7 +247,7 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
     // it. Mark earlier unsent messages for redelivery, or they would be skipped permanently.
     for (let sequence = Math.max(queue.window, queue.droppedTo) + 1; sequence <= queue.tail; sequence++) {
       const waiting = txn.entry(inbox, queue.incarnation, sequence)
-      if (waiting !== undefined) putReturned(txn, opened, sequence, publisherIn(waiting))
+      if (waiting !== undefined) putReturned(txn, opened, sequence, orderingKeyIn(group, waiting))
     }
     store(txn, inbox, queue, value)
     queue.window = queue.tail

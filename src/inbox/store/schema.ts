@@ -5,6 +5,7 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import { isStreamInbox, parseStreamInbox, streamClientId } from '../../base/stream-inbox.ts'
 import { utf8Length, writeUtf8 } from '../../base/utf8.ts'
 import type { GroupKey, InboxKey } from '../contract.ts'
+import { rootInbox } from './partitions.ts'
 import { damaged } from './wire.ts'
 
 /**
@@ -27,14 +28,15 @@ import { damaged } from './wire.ts'
  *                                                      | 0x02 filter                      -> subscription
  *                                                      | 0x03 publisher                   -> deduplication marks
  *                                                      | 0x04 member 0x00 row u64 BE      -> see `assignments.ts`
- *                                                      | 0x05 sequence u64 BE             -> publisher of a returned entry
- *                                                      | 0x05 member 0x00 sequence u64 BE -> publisher of a backlog entry
+ *                                                      | 0x05 sequence u64 BE             -> ordering key of a returned entry
+ *                                                      | 0x05 member 0x00 sequence u64 BE -> ordering key of a backlog entry
  *     start of the range     | 0x00 | 0x00                                                -> head of the time index
  *                            | 0x00 | 0x01 due ms u64 BE | kind u8 | number u64 BE | tenant 0x00 inbox 0x00 -> (empty)
  *                            | 0x00 | 0x02 node                                           -> node record, for fencing
  *
  * In a shared subscription, a returned entry is one that a member gave back for reassignment. A backlog entry waits for
- * one particular member, to keep its publisher's order.
+ * one particular member, to keep the order or because others have declined it. Each partition of a group's queue is an inbox
+ * of its own: see `partitions.ts`.
  *
  * All keys of an inbox share a prefix, and ranges start at such a prefix ({@link inboxStart}), so a split never divides
  * an inbox. The time index lists a range's timers by due time. It must lie inside its range, so it precedes the range's
@@ -325,13 +327,15 @@ export function groupInbox(group: GroupKey): InboxId {
 export function ownerNameOf(inbox: InboxId): string {
   if (isStreamInbox(inbox)) return streamClientId(parseStreamInbox(inbox).name)
   if (isConnectorInbox(inbox)) return connectorClientId(parseConnectorInbox(inbox).name)
-  return inbox.startsWith(GROUP_MARK) ? `${inbox[1] === 'o' ? '$oshare' : '$share'}/${inbox.slice(2)}` : inbox
+  return inbox.startsWith(GROUP_MARK)
+    ? `${inbox[1] === 'o' ? '$oshare' : '$share'}/${rootInbox(inbox).slice(2)}`
+    : inbox
 }
 
 export function parseGroupInbox({ tenant, inbox }: InboxKey): GroupKey | null {
   if (!inbox.startsWith(GROUP_MARK) || isConnectorInbox(inbox)) return null
   const cut = inbox.indexOf('/')
-  return { tenant, group: inbox.slice(2, cut), filter: inbox.slice(cut + 1), ordered: inbox[1] === 'o' }
+  return { tenant, group: inbox.slice(2, cut), filter: rootInbox(inbox).slice(cut + 1), ordered: inbox[1] === 'o' }
 }
 
 /**

@@ -7,6 +7,7 @@ import { Assignments } from './assignments.ts'
 import type { CountEffect, Effect, Fenced, QueueChange } from './command.ts'
 import { decodeGroup, encodeGroup, type SharedGroupRecord } from './group-record.ts'
 import { groupHolders, type Holder, sessionHolders } from './holders.ts'
+import { partitionIn } from './partitions.ts'
 import { decodePresenceRecord, encodePresenceRecord, type PresenceRecord } from './presence-record.ts'
 import { EntryCache, isReleased, RELEASED_VALUE } from './queue-entry-codec.ts'
 import {
@@ -151,6 +152,7 @@ export class InboxState {
   discarded = 0
   readonly #reader: Reader
   readonly #writes: Write[]
+  #partition: number | null = null
   #session: Slot<Session> | null = null
   #will: Slot<StoredWill> | null = null
   #numbers: Slot<PublishNumbers> | null = null
@@ -181,6 +183,20 @@ export class InboxState {
    */
   get isGroup(): boolean {
     return this.name.charCodeAt(this.name.indexOf('\0') + 1) === 1 && !this.isConnector
+  }
+
+  /** The number of this partition of a group's queue. It is 0 for the root, and for any other queue. */
+  get partition(): number {
+    return (this.#partition ??= this.isGroup ? partitionIn(this.name) : 0)
+  }
+
+  /**
+   * Returns the queue, unless it has another incarnation. A command for a partition names the incarnation of the root,
+   * and the name of a connector's queue is never reused, so neither is checked.
+   */
+  queueOf(incarnation: number): QueueState | null {
+    const queue = this.queue.get()
+    return queue?.incarnation === incarnation || this.isConnector || this.partition > 0 ? queue : null
   }
 
   get session(): Slot<Session> {

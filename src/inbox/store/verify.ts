@@ -8,6 +8,7 @@ import type { InboxKey, InboxSubscription } from '../contract.ts'
 import { assignedIn } from './assignments.ts'
 import { decodeNode } from './fencing.ts'
 import { decodeGroup, type SharedGroupRecord } from './group-record.ts'
+import { partitionIn } from './partitions.ts'
 import { decodePresenceRecord, type PresenceRecord } from './presence-record.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import {
@@ -39,6 +40,7 @@ import {
   KIND_RESTORE,
   KIND_SESSION,
   KIND_WILL,
+  nameOf,
   nodesStart,
   PART_ASSIGNED,
   PART_ENTRY,
@@ -175,7 +177,7 @@ class Verifier {
       if (records.queue !== null) report.count(tenant, 'connectorQueues')
       return report.count(tenant, 'connectorQueued', records.entries)
     }
-    if (records.group !== null) report.count(tenant, 'groups')
+    if (records.group !== null && partitionIn(nameOf(records.start)) === 0) report.count(tenant, 'groups')
     // A session that ends with its connection is stored only for its will, and is not a persistent session.
     if (records.session !== null && records.session.expirySeconds > 0) {
       report.count(tenant, 'sessions')

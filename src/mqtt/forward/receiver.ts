@@ -5,6 +5,7 @@
  * packets are copied unchanged to subscribers that need no individual encoding (bench/micro/deliver.ts).
  */
 
+import { orderOf } from '../../base/group-order.ts'
 import { hlcToMs } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { NO_BYTES, NO_EXPIRY, type QoS } from '../../base/message.ts'
@@ -16,7 +17,7 @@ import { Fanout } from '../routing/fanout.ts'
 import type { LocalTable } from '../routing/local-table.ts'
 import { Publication } from '../routing/publication.ts'
 import { deliverToMember } from '../routing/shared-delivery.ts'
-import { pickLocalMember } from '../routing/shared-selection.ts'
+import { isDenied, pickAllowedMember } from '../routing/shared-selection.ts'
 import { equalBytes } from '../routing/topic-cache.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { BatchReader, readTopicBlock } from './batch-reader.ts'
@@ -36,9 +37,11 @@ const QOS0_PUBLISH = PACKET.PUBLISH << 4
 
 /**
  * The outcome that a node reports for each shared subscription message forwarded to it: delivered, no member with
- * capacity, or no member on this node.
+ * capacity, no member on this node, or none that may receive it.
  */
-export const OUTCOME = { taken: 0, full: 1, absent: 2 } as const
+export const OUTCOME = { taken: 0, full: 1, absent: 2, denied: 3 } as const
+
+const NO_ORDER = { orderedGroups: [], groupOrderKeys: [] }
 
 export interface ReceiverParts {
   node: string
@@ -234,7 +237,7 @@ export class Receiver {
     if (topic.names.group !== null) {
       const outcome = this.#toMember(topic, outcomes === null || reader.force)
       if (outcomes !== null) outcomes.push(outcome)
-      else if (outcome !== OUTCOME.taken) this.#redeliver(topic)
+      else if (outcome !== OUTCOME.taken) this.#redeliver(topic, outcome === OUTCOME.denied)
       return
     }
     const { fanout } = topic
@@ -245,11 +248,11 @@ export class Receiver {
 
   /**
    * Redelivers or drops a forwarded shared subscription message whose group has no member left on this node. This
-   * happens when the sending node has not yet learned that the last member left.
+   * happens when the sending node has not yet learned that the last member left. A denied message is offered to the other nodes.
    */
-  #redeliver({ tenant, names }: ReceivedTopic): void {
+  #redeliver({ tenant, names }: ReceivedTopic, wasDenied: boolean): void {
     const { qos, force } = reader
-    if (qos === 0 || force) return this.#parts.dropped('unroutable', tenant, names.topic, qos, 1)
+    if (!wasDenied && (qos === 0 || force)) return this.#parts.dropped('unroutable', tenant, names.topic, qos, 1)
     const { name: group, ordered } = names.group!
     const key = { tenant, group, filter: names.filters[0]!, ordered }
     this.#parts.redeliver({ group: key, message: publication.message(), redirected: true })
@@ -260,8 +263,9 @@ export class Receiver {
     const local = this.#parts.table.group(topic.tenant, group!.name, filters[0]!, group!.ordered)
     if (local === undefined) return OUTCOME.absent
     const settings = this.#parts.settings?.of(topic.tenant)
-    const ordered = local.ordered || settings?.orderedGroups.includes(group!.name) === true
-    const chosen = pickLocalMember(local, publication.publisher, ignoreCapacity, ordered)
+    if (isDenied(local, publication.topic)) return OUTCOME.denied
+    const orderBy = orderOf({ group: group!.name, ordered: local.ordered }, settings ?? NO_ORDER)
+    const chosen = pickAllowedMember(local, publication, ignoreCapacity, orderBy)
     if (chosen === null) return OUTCOME.full
     this.delivered++
     deliverToMember(local, publication, chosen)

@@ -63,6 +63,8 @@ interface Offer {
    * for it.
    */
   force: boolean
+  /** True if the members of some process may not receive it. */
+  isDenied: boolean
 }
 
 interface Batch {
@@ -140,7 +142,7 @@ export class SharedDispatcher {
     }
     this.#messages++
     this.#bytes += bytes
-    this.#next({ groupMessage, bytes, tried: [], full: [], force: false })
+    this.#next({ groupMessage, bytes, tried: [], full: [], force: false, isDenied: groupMessage.isDeniedHere === true })
     return true
   }
 
@@ -156,7 +158,8 @@ export class SharedDispatcher {
 
   #next(offer: Offer): void {
     const { groupMessage, tried } = offer
-    const { siblings, message } = groupMessage
+    const { siblings, message, key } = groupMessage
+    if (key !== undefined) return this.#nextInOrder(offer, key)
     // A sibling declined the message. This process comes before other nodes, because it is part of the same node.
     if (tried.length > 0 && siblings?.has(tried.at(-1)!) && groupMessage.takeHere(message, false))
       return this.#done(offer)
@@ -172,10 +175,27 @@ export class SharedDispatcher {
     this.#done(offer)
     const fullNode = this.#findFullNode(offer)
     if ((fullNode === null || !groupMessage.isStalledHere) && groupMessage.takeHere(message, true)) return
-    if (fullNode === null) return this.#link.lost('unroutable', groupMessage)
+    if (fullNode === null) return this.#link.lost(offer.isDenied ? 'not-authorized' : 'unroutable', groupMessage)
     this.#messages++
     this.#bytes += offer.bytes
     this.#add(fullNode, { ...offer, force: true })
+  }
+
+  #nextInOrder(offer: Offer, publisherKey: string): void {
+    const { groupMessage, tried } = offer
+    const untried = groupMessage.group.members.filter(
+      (member) => member.kind === 'node' && !tried.includes(member.node) && this.#link.reaches(member.node),
+    )
+    const member = pickMember(untried, {
+      ordered: true,
+      publisherKey,
+      random: this.#random,
+      localNode: '',
+      creditOf: () => 1,
+    })
+    if (member?.kind === 'node') return this.#add(member.node, { ...offer, force: true })
+    this.#done(offer)
+    this.#link.lost('not-authorized', groupMessage)
   }
 
   /**
@@ -232,7 +252,9 @@ export class SharedDispatcher {
       const offer = batch[i]!
       const outcome = outcomes?.[i]
       if (outcome === OUTCOME.taken) this.#done(offer)
-      else if (offer.force) this.#drop(offer)
+      else if (outcome === OUTCOME.denied) {
+        this.#offerAgain({ ...offer, full: offer.full.filter((each) => each !== node), force: false, isDenied: true })
+      } else if (offer.force) this.#drop(offer)
       else if (outcome === OUTCOME.full || outcome === OUTCOME.absent) {
         this.#skip(node, offer.groupMessage.group)
         if (outcome === OUTCOME.full) offer.full.push(node)

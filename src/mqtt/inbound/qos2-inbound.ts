@@ -91,7 +91,7 @@ export class Qos2Inbound {
           }
         }
         this.#whenRoutable(publish, refuse, () => {
-          this.#pass(message, { publisher: owner.inbox, ...assigned }, (error, matched) => {
+          this.#pass(message, { publisher: owner.inbox, isFirstAttempt: !assigned.repeated, ...assigned }, (error, matched) => {
             if (error instanceof MessageRefused) return refuseFinally(error)
             // With its number kept, the retransmission would count as repeated, and skip the clean subscribers.
             if (error instanceof QueueFull && error.isUndelivered) return refuse(error)

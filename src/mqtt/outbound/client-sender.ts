@@ -137,7 +137,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     // Check the ACL here only for shared subscriptions, because their subscriber is chosen per message. Other
     // subscriptions were checked when the topic's subscribers were looked up.
     if (this.filtersDeliveries && target.group !== null && !this.mayReceive(message.topic, true)) {
-      return this.#reportDenied(message.topic, message.qos)
+      return this.reportDenied(message.topic, message.qos)
     }
     this.#retained?.noteLive(message.topic, message.timestamp, target.subscriptionIds)
     if (target.overlapping !== null && this.#copiesEach(target)) return this.#deliverCopies(message, target)
@@ -172,16 +172,13 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     const { message, qos, dup, packetId, sequence } = entry
     if (message === null || this.mayReceive(message.topic, queue === 'shared')) return entry
     if (dup && qos === 2 && packetId !== 0) return { ...entry, message: null, released: true }
-    if (queue === 'shared') this.#reportDenied(message.topic, qos)
+    if (queue === 'shared') this.reportDenied(message.topic, qos)
     if (qos > 0) feed.acknowledge(sequence)
     return []
   }
 
-  /**
-   * Reports that a shared subscription's message was dropped because this client's ACL denies its topic. The message is
-   * not passed to another member of the group.
-   */
-  #reportDenied(topic: string, qos: number): void {
+  /** Reports that a shared subscription's message was dropped, because no member that was tried may receive it. */
+  reportDenied(topic: string, qos: number): void {
     this.#services.events.drop('not-authorized', this.#client.tenant, this.clientId, topic, qos as QoS)
   }
 

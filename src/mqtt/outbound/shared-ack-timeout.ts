@@ -1,4 +1,4 @@
-import { keepsOrder } from '../../base/topic.ts'
+import { keepsOrder } from '../../base/group-order.ts'
 import type { GroupKey } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'

@@ -48,6 +48,10 @@ export interface GroupMessage {
   siblings: ReadonlySet<string> | undefined
   /** True if the members of this process have stopped acknowledging, so that full members elsewhere come first. */
   isStalledHere?: boolean
+  /** True if no member of this process may receive the message. It can then have any QoS, and an ordered group. */
+  isDeniedHere?: boolean
+  /** The ordering key, which decides the order in which the nodes are tried. They must then take it even if full. */
+  key?: string | undefined
   /**
    * Delivers a shared subscription's message to a member of this process. Returns false if none takes it.
    * @param ignoreCapacity true to deliver even if the member's send buffer or in-flight window is full. This is the last

@@ -1,6 +1,7 @@
 import { assert } from '../../base/assert.ts'
 import { type Clock, type Random, systemRandom } from '../../base/clock.ts'
 import { type BrokerError, QueueFull } from '../../base/errors.ts'
+import { orderOf } from '../../base/group-order.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Message } from '../../base/message.ts'
@@ -334,6 +335,7 @@ function groupTarget(group: MatchedGroup, publication: Publication, settings: Te
   const { inbox, incarnation } = member
   const { qos, retain } = publication
   const target: InsertTarget = { inbox, incarnation, qos, retain, subscriptionIds: NO_IDS }
-  if (settings.orderedGroups.includes(group.group)) target.isListedOrdered = true
+  const orderBy = orderOf(group, settings)
+  if (orderBy !== undefined) target.orderBy = orderBy
   return target
 }

@@ -1,15 +1,15 @@
 import type { Random } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { type OrderBy, orderingKey, orderOf } from '../../base/group-order.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
-import { keepsOrder } from '../../base/topic.ts'
 import { type GroupMember, type MatchedGroup, type PickOptions, pickMember } from '../../dist/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { deliverTo } from './deliver.ts'
 import { activeMemberCount, type LocalGroup, type LocalTable } from './local-table.ts'
 import { Publication } from './publication.ts'
 import type { DeliveryReceipts, NodeRoute, OtherNodes } from './remote-route.ts'
-import { isStalled, pickLocalMember } from './shared-selection.ts'
+import { isDenied, isStalled, pickAllowedMember } from './shared-selection.ts'
 import type { LocalTarget } from './subscriber.ts'
 
 export interface GroupDeliveryParts {
@@ -47,7 +47,8 @@ const late = new Publication()
  *
  * If the group has a stored queue, every message goes there, and the queue assigns it to a connected member. That
  * applies once all nodes run a release in which clean sessions can read such a queue. In all other cases:
- * - An ordered group (`$oshare`, or listed in `orderedGroups`) chooses by rendezvous hashing of the publisher over all
+ * - A message that no member of this process may receive is offered to the other nodes in turn.
+ * - An ordered group (`$oshare`, or listed in `orderedGroups`) chooses by rendezvous hashing of the ordering key over all
  *   members, regardless of capacity.
  * - An unordered group (`$share`) first tries a member of this process that has capacity, in proportion to this
  *   process's share of the members. With `groupStrategy: local`, only the members on this node count, on whichever of
@@ -91,8 +92,17 @@ export class GroupDelivery {
     const { table, others, node } = this.#parts
     const local = table.group(tenant, group.group, group.filter, group.ordered)
     const settings = this.#parts.settings.of(tenant)
-    if (keepsOrder(group, settings)) return this.#deliverOrdered(tenant, publication, group, local, expect)
-    if (!group.members.some((member) => member.kind === 'node' && member.node !== node)) {
+    const orderBy = orderOf(group, settings)
+    const hasOtherNodes = group.members.some((member) => member.kind === 'node' && member.node !== node)
+    if (hasOtherNodes && local !== undefined && isDenied(local, publication.topic)) {
+      const message = publication.message()
+      const key = orderBy === undefined ? undefined : orderingKey(orderBy, message)
+      const offer = { tenant, group, message, siblings: undefined, isDeniedHere: true, key, takeHere: () => false }
+      if (!others.dispatchShared(offer)) expect()(tooManyPending(group))
+      return 'taken'
+    }
+    if (orderBy !== undefined) return this.#deliverOrdered(tenant, publication, group, local, orderBy, expect)
+    if (!hasOtherNodes) {
       // Prefer a connected member on this node that has capacity. If there is none, the message goes to the group's
       // stored queue, if it has one.
       return deliverToLocalMember(local, publication, rest === 'nobody') ? 'taken' : rest
@@ -111,10 +121,7 @@ export class GroupDelivery {
       isStalledHere: local !== undefined && isStalled(local),
       takeHere: (late, ignoreCapacity) => this.#takeHere(tenant, group, late, ignoreCapacity),
     })
-    if (!taken && !deliverToLocalMember(local, publication, false)) {
-      const text = `Cannot send to shared group "${group.group}": too many messages are pending; try again later`
-      expect()(new BrokerError('OVERLOADED', text))
-    }
+    if (!taken && !deliverToLocalMember(local, publication, false)) expect()(tooManyPending(group))
     return 'taken'
   }
 
@@ -142,17 +149,19 @@ export class GroupDelivery {
     publication: Publication,
     group: MatchedGroup,
     local: LocalGroup | undefined,
+    orderBy: OrderBy,
     expect: Expect,
   ): GroupOutcome {
     const { node } = this.#parts
-    let member = this.#pick(group, publication.publisher, true)
+    const key = orderingKey(orderBy, publication)
+    let member = this.#pick(group, key, true)
     if (member?.kind === 'node' && this.#isIdle(member.node, local)) {
       const members = group.members.filter((other) => other.kind === 'inbox' || !this.#isIdle(other.node, local))
-      member = this.#pick({ ...group, members }, publication.publisher, true)
+      member = this.#pick({ ...group, members }, key, true)
     }
     if (member?.kind === 'inbox') return 'inbox'
     if (member === null || member.node === node) {
-      return deliverToLocalMember(local, publication, true, true) ? 'taken' : hasInbox(group) ? 'inbox' : 'nobody'
+      return deliverToLocalMember(local, publication, true, orderBy) ? 'taken' : hasInbox(group) ? 'inbox' : 'nobody'
     }
     const route = this.#route(member.node, tenant, publication.topic, group)
     const sent = route.send(publication)
@@ -213,6 +222,13 @@ export class GroupDelivery {
   }
 }
 
+function tooManyPending({ group }: MatchedGroup): BrokerError {
+  return new BrokerError(
+    'OVERLOADED',
+    `Cannot send to shared group "${group}": too many messages are pending; try again later`,
+  )
+}
+
 function hasInbox(group: MatchedGroup): boolean {
   return group.members.some((member) => member.kind === 'inbox')
 }
@@ -231,9 +247,9 @@ function deliverToLocalMember(
   local: LocalGroup | undefined,
   publication: Publication,
   ignoreCapacity: boolean,
-  ordered = false,
+  orderBy?: OrderBy,
 ): boolean {
-  const chosen = local === undefined ? null : pickLocalMember(local, publication.publisher, ignoreCapacity, ordered)
+  const chosen = local === undefined ? null : pickAllowedMember(local, publication, ignoreCapacity, orderBy)
   if (chosen === null) return false
   deliverToMember(local!, publication, chosen)
   return true

@@ -1,3 +1,4 @@
+import { type OrderBy, orderingKey } from '../../base/group-order.ts'
 import { FNV_OFFSET, hashText, pickByRendezvous } from '../../base/hash.ts'
 import type { LocalGroup } from './local-table.ts'
 import type { LocalTarget, Subscriber } from './subscriber.ts'
@@ -13,20 +14,20 @@ const PENALTY = 2 ** 32
  * Chooses which member of a shared subscription on this node gets the next message.
  *
  * In an unordered group, it is the one with the smallest backlog. In an ordered group, the member is chosen by
- * rendezvous hashing of the publisher. A publisher thus stays with one member, and few publishers move when members
+ * rendezvous hashing of the ordering key. A key thus stays with one member, and few keys move when members
  * join or leave. Members that are suspended for not acknowledging messages are left out of the hashing.
  * @param ignoreCapacity true to choose a member even if none has capacity
  * @param ordered also true for a `$share` group that the tenant lists in `orderedGroups`
  */
 export function pickLocalMember(
   group: LocalGroup,
-  publisher: string,
+  key: string,
   ignoreCapacity: boolean,
   ordered: boolean = group.ordered,
 ): LocalTarget | null {
   const members = group.members
   if (members.length === 0) return null
-  if (ordered) return pickByRendezvous(activeMembers(group), hashName(publisher, FNV_OFFSET), scoreOf)
+  if (ordered) return pickByRendezvous(activeMembers(group), hashName(key, FNV_OFFSET), scoreOf)
   let chosen = -1
   let least = ignoreCapacity ? Number.POSITIVE_INFINITY : PENALTY
   for (let i = 0, candidates = 0; i < members.length && least > 0 && candidates < CANDIDATES_MAX; i++) {
@@ -39,6 +40,37 @@ export function pickLocalMember(
   }
   group.next = (chosen + 1) % members.length
   return members[chosen] ?? null
+}
+
+/**
+ * Chooses a member like {@link pickLocalMember}, among those that may receive the message. If there is none, it chooses
+ * among all, and that member reports the drop.
+ * @param orderBy undefined for an unordered group
+ */
+export function pickAllowedMember(
+  group: LocalGroup,
+  message: { publisher: string; topic: string },
+  ignoreCapacity: boolean,
+  orderBy: OrderBy | undefined,
+): LocalTarget | null {
+  const ordered = orderBy !== undefined
+  const key = ordered ? orderingKey(orderBy, message) : ''
+  const chosen = pickLocalMember(group, key, ignoreCapacity, ordered)
+  if (chosen === null || mayReceive(chosen, message.topic)) return chosen
+  const members = group.members.filter((member) => mayReceive(member, message.topic))
+  if (members.length === 0) return chosen
+  const suspended = new Set(members.flatMap(({ subscriber }) => (group.suspended.has(subscriber) ? subscriber : [])))
+  return pickLocalMember({ ...group, members, suspended }, key, ignoreCapacity, ordered)
+}
+
+/** Whether no member of this process may receive the topic. */
+export function isDenied({ members }: LocalGroup, topic: string): boolean {
+  for (const member of members) if (mayReceive(member, topic)) return false
+  return members.length > 0
+}
+
+function mayReceive({ subscriber }: LocalTarget, topic: string): boolean {
+  return subscriber.mayReceive?.(topic, true) !== false
 }
 
 /** Whether every member of this process has stopped acknowledging. */
@@ -71,8 +103,8 @@ function activeMembers({ members, suspended }: LocalGroup): readonly LocalTarget
   return members.filter(({ subscriber }) => !suspended.has(subscriber))
 }
 
-function scoreOf(member: LocalTarget, publisherHash: number): number {
-  return hashName(member.subscriber.clientId, publisherHash)
+function scoreOf(member: LocalTarget, keyHash: number): number {
+  return hashName(member.subscriber.clientId, keyHash)
 }
 
 function hashName(name: string, seed: number): number {

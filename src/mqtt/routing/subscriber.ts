@@ -32,7 +32,7 @@ export interface Subscriber {
    * False if the subscriber's ACL denies a topic that its subscription matches. The result is cached with the topic's
    * list of subscribers. If the method is absent, the subscriber receives every topic.
    */
-  mayReceive?(topic: string): boolean
+  mayReceive?(topic: string, isShared?: boolean): boolean
   noteLive(topic: string, timestamp: number): void
   /**
    * Counts dropped messages: the client reads too slowly, the packet is too large for it, or its tenant exceeded a

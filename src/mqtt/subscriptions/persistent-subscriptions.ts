@@ -374,7 +374,7 @@ export class PersistentSubscriptions implements Subscriptions {
       ...new ClientFeedOptions(this.#client, this.#sender),
       absent: () => this.#rejoin(filter),
     }
-    return inbox.openGroup(group, this.#owner, withGroupOrder(options, group, this.#client, inbox), sink)
+    return inbox.openGroup(group, this.#owner, withGroupOrder(options, group, this.#client, this.#sender, inbox), sink)
   }
 
   /**

@@ -85,7 +85,7 @@ export class QueueMembership {
     const feed: Feed = inbox.openTransient(
       group,
       nextConnectionId(),
-      withGroupOrder(options, group, this.#client, inbox),
+      withGroupOrder(options, group, this.#client, this.#sender, inbox),
       {
         entries: (entries) => this.#deliver(feed, entries),
         lost: (reason) => {

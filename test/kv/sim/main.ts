@@ -13,6 +13,8 @@ interface Given {
   seed?: number
   nodes?: number
   long?: true
+  divide?: true
+  members?: number
   slowNodes?: true
   pairs?: number
   rate?: number
@@ -58,6 +60,8 @@ const command = new Command('sim')
     'broker, streams, rules, changed and consumers only: keep nodes offline for longer than a node lease',
   )
   .option('--slow-nodes', 'broker only: make one node at a time slow, or cut one link, for long enough to demote it')
+  .option('--divide', "broker and consumers only: keep dividing the groups' queues, and splitting their ranges")
+  .option('--members <count>', 'scale only: deliver all messages to one shared group with this many members', integer)
   .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber', integer)
   .option('--rate <count>', 'scale only: the most messages per simulated second (default: no limit)', integer)
   .option(
@@ -79,6 +83,7 @@ const {
   nodes,
   long,
   slowNodes,
+  divide,
   workers,
   scenario,
   devices,
@@ -130,6 +135,7 @@ for (const name of Object.keys(sizes)) command.error(`error: --${name} is for th
 const options = {
   ...(long && LONG),
   ...(slowNodes && SLOW_NODES),
+  ...(divide && { divides: true }),
   ...(nodes !== undefined && { stores: nodes, nodes }),
 }
 const todo = seed === undefined ? Array.from({ length: seeds }, (_, i) => from + i) : [seed]
@@ -147,7 +153,7 @@ function take({ seed: at, counts, error, cpuMs: took }: Outcome): void {
   if (counts !== null) return
   failed.push(at)
   const more =
-    (nodes === undefined ? '' : ` --nodes ${nodes}`) + (long ? ' --long' : '') + (slowNodes ? ' --slow-nodes' : '')
+    (nodes === undefined ? '' : ` --nodes ${nodes}`) + (long ? ' --long' : '') + (slowNodes ? ' --slow-nodes' : '') + (divide ? ' --divide' : '')
   process.stderr.write(`\nseed ${at} failed; replay: npm run sim -- ${world} --seed ${at}${more}\n${error}\n`)
 }
 

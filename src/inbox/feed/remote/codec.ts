@@ -76,6 +76,8 @@ export type FeedUpdate =
   | { type: 'attached'; name: string; incarnation: number; connection: string; attachment: number | undefined }
   /** Sent only once the feature gate `queue-admin` is enabled. */
   | { type: 'edited'; name: string; connection: string }
+  /** Sent only once the feature gate `group-partitions` is enabled. */
+  | { type: 'divided'; name: string; connection: string }
   | { type: 'ended'; name: string; incarnation: number; reason: EndedEffect['reason'] }
 
 const REQUESTS_FORMAT = 1
@@ -85,7 +87,17 @@ const REQUESTS_FORMAT = 1
  */
 export const FEED_UPDATE_FORMAT = 3
 const REQUEST_TYPES = ['watch', 'unwatch', 'limit', 'pass', 'pass-after'] as const
-const UPDATE_TYPES = ['watching', 'lost', 'tail', 'grown', 'assigned', 'attached', 'ended', 'edited'] as const
+const UPDATE_TYPES = [
+  'watching',
+  'lost',
+  'tail',
+  'grown',
+  'assigned',
+  'attached',
+  'ended',
+  'edited',
+  'divided',
+] as const
 const REASONS = ['expired', 'removed', 'replaced'] as const
 
 /**
@@ -183,7 +195,7 @@ export class FeedUpdateWriter {
     return this.#empty ? 0 : this.#writer.length
   }
 
-  watch(type: 'watching' | 'lost', name: string, connection: string): void {
+  watch(type: 'watching' | 'lost' | 'divided', name: string, connection: string): void {
     this.#begin(type, name)
     this.#writer.text(connection)
   }

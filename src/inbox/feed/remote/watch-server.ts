@@ -23,7 +23,10 @@ export interface FeedWatchServerOptions {
 /**
  * The changes to a stored session queue that are forwarded to another node, when the queue's client is connected there.
  */
-export type ForwardedEffect = Extract<Effect, { type: 'grown' | 'assigned' | 'attached' | 'ended' | 'edited' }>
+export type ForwardedEffect = Extract<
+  Effect,
+  { type: 'grown' | 'assigned' | 'attached' | 'ended' | 'edited' | 'divided' }
+>
 
 /** Another node's request to be notified of changes to one stored message queue. */
 interface Watch {
@@ -100,7 +103,8 @@ export class FeedWatchServer {
     const watches = this.#watches.get(effect.name)
     if (watches === undefined) return
     for (const watch of watches) {
-      const isForMember = effect.type === 'assigned' || (effect.type === 'edited' && watch.connection !== '')
+      const isForMember =
+        effect.type === 'assigned' || effect.type === 'divided' || (effect.type === 'edited' && watch.connection !== '')
       if (isForMember ? effect.connection !== watch.connection : watch.connection !== '') continue
       if (watch.stream.writeEffect(watch, effect)) this.pushed++
     }
@@ -331,6 +335,9 @@ class Stream {
       case 'assigned':
         writer.assigned(name, effect.member, effect.connection, effect.entry)
         return true
+      case 'divided':
+        writer.watch('divided', name, effect.connection)
+        return false
       case 'edited':
         writer.edited(name, effect.connection)
         return false

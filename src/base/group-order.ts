@@ -1,0 +1,48 @@
+/** Which shared subscriptions keep order, and by which key. Messages with the same key go to one member. */
+import type { SharedFilter } from './topic.ts'
+
+/** What a group orders by: the publisher, the topic, or with `BY_TOPIC + n` the topic's level `n`, counted from 1. */
+export type OrderBy = number
+export const BY_PUBLISHER: OrderBy = 0
+export const BY_TOPIC: OrderBy = 1
+
+/** An entry of the tenant setting `groupOrderKeys`. */
+export const ORDER_KEY_PATTERN = '^([^/+#]{1,128}):(publisher|topic|level([1-9][0-9]?))$'
+
+interface OrderSettings {
+  readonly orderedGroups: readonly string[]
+  readonly groupOrderKeys: readonly string[]
+}
+
+const parsedKeys = new WeakMap<readonly string[], ReadonlyMap<string, OrderBy>>()
+
+/** Returns what a group orders by, or undefined if it keeps no order. */
+export function orderOf(
+  { group, ordered }: Pick<SharedFilter, 'group' | 'ordered'>,
+  { orderedGroups, groupOrderKeys }: OrderSettings,
+): OrderBy | undefined {
+  const listed = groupOrderKeys.length === 0 ? undefined : parse(groupOrderKeys).get(group)
+  if (listed !== undefined) return listed
+  return ordered || (orderedGroups.length > 0 && orderedGroups.includes(group)) ? BY_PUBLISHER : undefined
+}
+
+export function keepsOrder(group: Pick<SharedFilter, 'group' | 'ordered'>, settings: OrderSettings): boolean {
+  return orderOf(group, settings) !== undefined
+}
+
+/** Returns a message's ordering key. A topic that lacks the level is its own key. */
+export function orderingKey(orderBy: OrderBy, { publisher, topic }: { publisher: string; topic: string }): string {
+  if (orderBy === BY_PUBLISHER) return publisher
+  return orderBy === BY_TOPIC ? topic : (topic.split('/', orderBy - BY_TOPIC)[orderBy - BY_TOPIC - 1] ?? topic)
+}
+
+function parse(entries: readonly string[]): ReadonlyMap<string, OrderBy> {
+  let keys = parsedKeys.get(entries)
+  if (keys === undefined) parsedKeys.set(entries, (keys = new Map(entries.map(parseEntry))))
+  return keys
+}
+
+function parseEntry(entry: string): [string, OrderBy] {
+  const [, group = '', key, level = 0] = new RegExp(ORDER_KEY_PATTERN, 'u').exec(entry) ?? []
+  return [group, key === 'publisher' ? BY_PUBLISHER : BY_TOPIC + Number(level)]
+}

@@ -1,0 +1,38 @@
+/**
+ * Passes on an entry that a member may not receive (feature gate `group-selection`). The connected members are tried in
+ * the order of their rendezvous scores. If all decline, the entry waits in the backlog of an offline member, and the
+ * round begins again whenever a member connects.
+ */
+import type { Response } from './command.ts'
+import { assignmentsOf, type GroupContext, isOnline, isOrdered, orderingKeyIn } from './group-entries.ts'
+import { addToBacklog, DECLINED } from './group-ordered.ts'
+import type { GroupMember } from './group-record.ts'
+import { byRendezvous } from './rendezvous.ts'
+import type { InboxTxn } from './transaction.ts'
+
+/** Maximum declined entries that wait for offline members. One command moves them all when a member connects. */
+const WAITING_FOR_OFFLINE_MAX = 10_000
+
+/** Returns `dropped` if no member is left for the entry. */
+export function decline(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequence: number): Response {
+  const { inbox, queue, group } = opened
+  const assignments = assignmentsOf(opened, member)
+  if (assignments.packetId(sequence) !== 0) return 'none'
+  const key = isOrdered(opened) ? orderingKeyIn(group, txn.entry(inbox, queue.incarnation, sequence)!) : `${sequence}`
+  const ranked = byRendezvous(key, group.members)
+  const untried = assignments.wasDeclined(sequence) ? ranked.slice(ranked.indexOf(member)) : ranked
+  assignments.delete(sequence)
+  member.assigned--
+  const next = untried.find((other) => other !== member && isOnline(other)) ?? offlineMember(ranked)
+  if (next === undefined) {
+    txn.removeEntry(inbox, queue, sequence)
+    return 'dropped'
+  }
+  addToBacklog(txn, opened, next, sequence, DECLINED)
+  return 'done'
+}
+
+function offlineMember(members: readonly GroupMember[]): GroupMember | undefined {
+  const offline = members.filter((member) => !isOnline(member))
+  return offline.reduce((sum, { waiting }) => sum + waiting, 0) < WAITING_FOR_OFFLINE_MAX ? offline[0] : undefined
+}

@@ -1,0 +1,107 @@
+/**
+ * Divides a partition of a group's queue in two (feature gate `group-partitions`). No entry moves:
+ *
+ * 1. `plan`: from now on, members join and leave the child too. The caller adds the present members to it.
+ * 2. `cut`: the partition rejects inserts that name its old depth, so their nodes send them again by the new one.
+ * 3. Release: members are told to read the child, once the entries from before the cut cannot be overtaken.
+ */
+import type { InboxLimits } from '../contract.ts'
+import type { DivideCommand, Response } from './command.ts'
+import {
+  assignedTo,
+  type GroupContext,
+  isOrdered,
+  onlineMembers,
+  returnedEntries,
+  unplacedCount,
+} from './group-entries.ts'
+import { waitingFor } from './group-ordered.ts'
+import { type Division, WHOLE_SHARE } from './group-record.ts'
+import { childrenOf, firstDepth } from './partitions.ts'
+import { applyLimits } from './refusal.ts'
+import { isTransientMember, sequenceOf } from './schema.ts'
+import type { InboxTxn } from './transaction.ts'
+
+/**
+ * How long the release of an ordered group's child waits for older entries that are assigned. Those that remain have
+ * been sent, or their node sends them before the child's, so a PUBACK that never comes does not block the child.
+ */
+const ACKNOWLEDGEMENT_MS_MAX = 10_000
+
+export function newDivision(
+  partition: number,
+  { messagesMax, bytesMax }: Pick<InboxLimits, 'messagesMax' | 'bytesMax'>,
+): Division {
+  const depth = firstDepth(partition)
+  const depths = { depth, plannedDepth: depth, readableDepth: depth }
+  return { ...depths, cut: 0, assignedAtMs: 0, share: WHOLE_SHARE / 2 ** depth, messagesMax, bytesMax }
+}
+
+/** Returns the field with which a response names a partition's children. It is absent in an undivided group. */
+export function childrenField(partition: number, division: Division | undefined): { children?: number[] } {
+  return division === undefined ? {} : { children: childrenOf(partition, division.plannedDepth) }
+}
+
+/** Replaces a group's limits. A partition applies its share of them. */
+export function applyGroupLimits(opened: GroupContext, limits: InboxLimits): void {
+  applyLimits(opened.queue, limits)
+  const { division } = opened.group
+  if (division === undefined) return
+  division.messagesMax = limits.messagesMax
+  division.bytesMax = limits.bytesMax
+  applyShare(opened, division.share)
+}
+
+export function applyShare({ queue, group }: GroupContext, share: number): void {
+  const division = group.division!
+  division.share = share
+  const part = (limit: number): number => Math.max(1, Math.floor(limit * (share / WHOLE_SHARE)))
+  queue.limits = { ...queue.limits, messagesMax: part(division.messagesMax), bytesMax: part(division.bytesMax) }
+}
+
+/** Each step names the depth before the division, so a repeated or late one changes nothing. */
+export function divide({ inbox, queue, group }: GroupContext, { step, depth }: DivideCommand): Response {
+  if (step === 'plan') group.division ??= newDivision(inbox.partition, queue.limits)
+  const { division } = group
+  if (division?.depth !== depth || division.readableDepth !== depth) return 'none'
+  if (step === 'cut') {
+    division.depth = division.plannedDepth
+    division.cut = queue.tail
+    division.assignedAtMs = 0
+    return 'done'
+  }
+  division.plannedDepth = depth + 1
+  const { refuses, dropNewest, queueQos0 } = queue.limits
+  const dropPolicy = refuses ? 'refuse' : dropNewest ? 'newest' : 'oldest'
+  const members = group.members.filter((member) => !isTransientMember(member))
+  return {
+    type: 'planned',
+    members: members.map(({ inbox: member, incarnation, options }) => ({ member, incarnation, options })),
+    limits: { messagesMax: division.messagesMax, bytesMax: division.bytesMax, dropPolicy, queueQos0, filtersMax: 0 },
+  }
+}
+
+export function releaseChildIfDue(txn: InboxTxn, opened: GroupContext): void {
+  const { inbox, queue, group } = opened
+  const { division } = group
+  if (division === undefined || division.readableDepth === division.depth) return
+  if (Math.max(queue.window, queue.droppedTo) < division.cut) return
+  if (isOrdered(opened) && holdsOlder(txn, opened, division)) return
+  division.readableDepth = division.depth
+  for (const { connection } of onlineMembers(group)) txn.effects.push({ type: 'divided', name: inbox.name, connection })
+}
+
+/** Whether entries from before the cut may still be sent, possibly to another member than the present one. */
+function holdsOlder(txn: InboxTxn, opened: GroupContext, division: Division): boolean {
+  const online = onlineMembers(opened.group)
+  const isOlder = ({ key }: { key: Uint8Array }): boolean => sequenceOf(key) <= division.cut
+  const isWaiting =
+    (unplacedCount(opened.group) > 0 && returnedEntries(txn, opened, 1).some(isOlder)) ||
+    online.some((member) => member.waiting > 0 && waitingFor(txn, opened, member, 1).some(isOlder))
+  division.assignedAtMs = isWaiting ? 0 : division.assignedAtMs || Math.ceil(txn.nowMs)
+  if (isWaiting) return true
+  if (txn.nowMs - division.assignedAtMs >= ACKNOWLEDGEMENT_MS_MAX) return false
+  return online.some((member) =>
+    assignedTo(opened, member).some(({ sequence, packetId }) => sequence <= division.cut && packetId === 0),
+  )
+}
