@@ -20,7 +20,7 @@ import {
   type InboxUsageByTenant,
   type Incarnations,
   type LeasePorts,
-  type QueueClient,
+  type GroupDivider, type QueueClient,
 } from '../inbox/index.ts'
 import type { Readiness } from '../kv/controller/readiness.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
@@ -127,7 +127,12 @@ export interface Services extends MetricSource {
       userConnections: UserConnections
       barriers: Barriers
       dist: DistService
-      inbox: { readonly exporter: InboxExporter; readonly restorer: InboxRestorer; readonly queues: QueueClient }
+      inbox: {
+        readonly exporter: InboxExporter
+        readonly restorer: InboxRestorer
+        readonly queues: QueueClient
+        readonly divider: GroupDivider
+      }
       retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
     }
   /** One entry for each descriptor in `SERVICES`, in the same order. */

@@ -1,4 +1,5 @@
 import type { Random } from '../../src/base/clock.ts'
+import { BrokerError } from '../../src/base/errors.ts'
 import { areAdjacent } from '../../src/kv/range/merge.ts'
 import type { RangeStats } from '../../src/kv/store/health/metrics.ts'
 import { divideAnyGroup } from './partitions.ts'
@@ -183,7 +184,7 @@ export class Faults {
       case 'move':
         return this.#move(machine)
       case 'divide':
-        divideAnyGroup(this.#it, machine).catch(ignore)
+        divideAnyGroup(this.#it, machine).catch((error) => error instanceof BrokerError || this.#it.world.fail(error))
         return 0
     }
   }

@@ -18,7 +18,7 @@ export function partitionKey(tenant: string, queue: string, partition = 0): Buff
 
 /** Divides one partition with the shipped steps, without waiting for load. */
 export function divide(node: Node, tenant: string, queue: string, partition: number, depth: number): Promise<void> {
-  return node.services.inbox.divider.divide(nameOf(partitionKey(tenant, queue, partition)), depth)
+  return node.services.parts.inbox.divider.divide(nameOf(partitionKey(tenant, queue, partition)), depth)
 }
 
 /** Divides a random partition, and often gives the new one a range of its own. */
@@ -27,7 +27,7 @@ export async function divideAnyGroup(it: BrokerWorld, { node }: Machine): Promis
   const { random } = it.world
   const groups: [TenantId, WholeQueue][] = []
   for (const tenant of TENANTS) {
-    const { queues } = await node.services.inbox.queues.list(tenant, { kind: 'group', sort: 'messages', limit: 20 })
+    const { queues } = await node.services.parts.inbox.queues.list(tenant, { kind: 'group', sort: 'messages', limit: 20 })
     for (const queue of queues) groups.push([tenant, queue])
   }
   if (groups.length === 0) return
@@ -40,5 +40,9 @@ export async function divideAnyGroup(it: BrokerWorld, { node }: Machine): Promis
   await divide(node, tenant, name, partition, depth)
   it.count('divisions')
   const child = partitionKey(tenant, name, partition + 2 ** depth)
-  if (random.below(3) === 0) await Promise.any(it.up.map((each) => each.node!.ranges.store.split('inbox', child)))
+  if (random.below(3) === 0) await splitAt(it, child)
+}
+
+export function splitAt({ up }: BrokerWorld, key: Buffer): Promise<unknown> {
+  return Promise.allSettled(up.map(({ node }) => node!.ranges.store.split('inbox', key)))
 }
