@@ -9,3 +9,8 @@ export function markdownTable(header: readonly string[], rows: readonly (readonl
 export function markdownText(text: string): string {
   return text.replaceAll(/`[^`]*`|[<*$]/g, (match) => (match.length === 1 ? `\\${match}` : match))
 }
+
+/** Lists names as code in a sentence: "`a`, `b` and `c`". */
+export function markdownNames(names: readonly string[]): string {
+  return new Intl.ListFormat('en-GB').format(names.map((name) => `\`${name}\``))
+}

@@ -13,7 +13,8 @@ import { exampleFile } from '../../src/config/index.ts'
 import { INPUT_ROOT } from '../../src/config/input-schema.ts'
 import { isScalar } from '../../src/config/keys.ts'
 import { scalar } from '../../src/config/print.ts'
-import { markdownTable, markdownText } from './markdown.ts'
+import { SETTINGS } from '../../src/tenant/index.ts'
+import { markdownNames, markdownTable, markdownText } from './markdown.ts'
 
 const INTRODUCTION = `# Configuration reference
 
@@ -23,8 +24,8 @@ Every configuration key, by section. [Configuration](configuration.md) explains 
 The key \`port\` in the section \`api\` is \`api: { port: 9000 }\` in YAML, \`--set api.port=9000\` on the command line, and
 \`FLOCKMQ_API_PORT=9000\` in the environment. \`NAME\` stands for a name of your choice, and \`INDEX\` for a position in a list, from 0.
 
-The column "reload" shows whether a [reload](configuration.md#changes-without-a-restart) applies a change. "If set" means that it applies
-a new path in place of the old one, but setting or unsetting the key needs a restart.`
+A changed key needs a restart, unless its section, or one that contains it, says that a [reload](configuration.md#changes-without-a-restart) applies it. Where a reload
+applies "a new path", setting or unsetting the key still needs a restart.`
 
 function typeOf(spec: ScalarOption): string {
   if (isSecret(spec)) return spec.type === 'list' ? 'list of secrets' : 'secret'
@@ -52,51 +53,96 @@ function defaultOf(spec: ScalarOption): string {
   return `\`${spec.type === 'integer' ? formatInteger(spec, spec.default) : scalar(spec.default)}\``
 }
 
-const RELOAD_CELLS = { always: 'yes', 'if-set': 'if set', never: 'no' }
+type Section = GroupOption | MapOption | RecordsOption
+type Key = [name: string, spec: ScalarOption]
 
-function sections(
-  key: string,
-  spec: GroupOption | MapOption | RecordsOption,
-  suffix = '',
-  inherited?: Reload,
-): string[] {
-  const reload = spec.reload ?? inherited
-  const path = spec.type === 'map' ? `${key}.NAME` : spec.type === 'records' ? `${key}.INDEX` : key
-  const options = Object.entries(spec.type === 'group' ? spec.options : spec.entries)
-  const rows = options.flatMap(([name, option]) =>
-    isScalar(option)
-      ? [
-          [
-            `\`${name}\``,
-            typeOf(option),
-            defaultOf(option),
-            RELOAD_CELLS[option.reload ?? reload ?? 'never'],
-            markdownText(option.sentence),
-          ],
-        ]
-      : [],
-  )
-  const hasDefaults = spec.type === 'map' && Object.keys(spec.default).length > 0
+/** A section refers to an earlier one only if that saves this many rows. */
+const BORROWED_ROWS_MIN = 2
+
+function names(keys: readonly Key[]): string {
+  return markdownNames(keys.map(([name]) => name))
+}
+
+function row([name, spec]: Key): string[] {
+  return [`\`${name}\``, typeOf(spec), defaultOf(spec), markdownText(spec.sentence)]
+}
+
+function reloadNotes(section: Section, keys: readonly Key[], inherited?: Reload): string[] {
+  const reload = section.reload ?? inherited ?? 'never'
+  const having = (kind: Reload) => keys.filter(([, spec]) => (spec.reload ?? reload) === kind)
+  const [always, ifSet] = [having('always'), having('if-set')]
+  if (inherited === 'always' || reload === 'always') {
+    expect(always, 'the note on a whole section must hold for every key below it').toEqual(keys)
+    return inherited === 'always' ? [] : ['A reload applies all keys in and below this section.']
+  }
   return [
-    `${key.includes('.') ? '###' : '##'} ${path}${suffix}`,
-    markdownText(spec.sentence) + (hasDefaults ? ` Default entries: \`${scalar(spec.default)}\`.` : ''),
-    ...(rows.length === 0 ? [] : [markdownTable(['key', 'type', 'default', 'reload', 'description'], rows)]),
-    ...options.flatMap(([name, option]) =>
-      isScalar(option) ? [] : sections(`${path}.${name}`, option, suffix, reload),
-    ),
-    ...Object.entries((spec.type === 'map' && spec.variants) || {}).flatMap(([type, variant]) =>
-      sections(
-        path,
-        { type: 'group', sentence: `Further options with \`type: ${type}\`.`, options: variant },
-        ` (${type})`,
-        reload,
-      ),
-    ),
+    ...(always.length === 0
+      ? []
+      : [`A reload applies ${always.length === keys.length ? 'these keys' : names(always)}.`]),
+    ...(ifSet.length === 0 ? [] : [`A reload applies a new path in ${names(ifSet)}.`]),
   ]
 }
 
+/** Writes the sections in page order, and remembers which rows each has. */
+class Sections {
+  private readonly rowsByTitle = new Map<string, Set<string>>()
+
+  of(key: string, spec: Section, suffix = '', inherited?: Reload): string[] {
+    const reload = spec.reload ?? inherited
+    const path = spec.type === 'map' ? `${key}.NAME` : spec.type === 'records' ? `${key}.INDEX` : key
+    const options = Object.entries(spec.type === 'group' ? spec.options : spec.entries)
+    const keys = options.filter((entry): entry is Key => isScalar(entry[1]))
+    const hasDefaults = spec.type === 'map' && Object.keys(spec.default).length > 0
+    const summary = [
+      markdownText(spec.sentence),
+      ...(hasDefaults ? [`Default entries: \`${scalar(spec.default)}\`.`] : []),
+      ...reloadNotes(spec, keys, inherited),
+    ]
+    return [
+      `${key.includes('.') ? '###' : '##'} ${path}${suffix}`,
+      summary.join(' '),
+      ...(key === 'tenants' ? [tenantKeys(keys)] : this.describe(path + suffix, keys)),
+      ...options.flatMap(([name, option]) =>
+        isScalar(option) ? [] : this.of(`${path}.${name}`, option, suffix, reload),
+      ),
+      ...Object.entries((spec.type === 'map' && spec.variants) || {}).flatMap(([type, variant]) =>
+        this.of(
+          path,
+          { type: 'group', sentence: `Further options with \`type: ${type}\`.`, options: variant },
+          ` (${type})`,
+          reload,
+        ),
+      ),
+    ]
+  }
+
+  /** Returns a table of the keys, except for those that it can leave to the most similar earlier section. */
+  private describe(title: string, keys: readonly Key[]): string[] {
+    const [similar] = [...this.rowsByTitle]
+      .map(([source, rows]) => ({ source, same: keys.filter((key) => rows.has(row(key).join())) }))
+      .filter(({ same }) => same.length >= BORROWED_ROWS_MIN)
+      // A secret and its file are found in many unrelated sections.
+      .filter(({ same }) => !same.every(([name, spec]) => isSecret(spec) || name.endsWith('File')))
+      .sort((a, b) => b.same.length - a.same.length)
+    const rows = keys.filter((key) => !similar?.same.includes(key)).map(row)
+    this.rowsByTitle.set(title, new Set(rows.map((cells) => cells.join())))
+    const anchor = similar?.source.toLowerCase().replace(/[.()]/g, '').replaceAll(' ', '-')
+    return [
+      ...(similar ? [`${names(similar.same)} are as in [${similar.source}](#${anchor}).`] : []),
+      ...(rows.length === 0 ? [] : [markdownTable(['key', 'type', 'default', 'description'], rows)]),
+    ]
+  }
+}
+
+/** The tenant settings have their own generated page. */
+function tenantKeys(keys: readonly Key[]): string {
+  expect(keys.map(([name]) => name)).toEqual(Object.keys(SETTINGS))
+  return `[Tenant settings](tenant-settings.md) describes the keys: ${names(keys)}.`
+}
+
 test('docs/configuration-reference.md is current', async () => {
-  const body = Object.entries(INPUT_ROOT.options).flatMap(([key, spec]) => sections(key, spec as GroupOption))
+  const sections = new Sections()
+  const body = Object.entries(INPUT_ROOT.options).flatMap(([key, spec]) => sections.of(key, spec as GroupOption))
   await expect(`${[INTRODUCTION, ...body].join('\n\n')}\n`).toMatchFileSnapshot('../../docs/configuration-reference.md')
 })
 
