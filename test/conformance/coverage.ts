@@ -39,48 +39,42 @@ export function listTests(folder: string): NamedTest[] {
 
 /** Renders docs/conformance.md. */
 export function render(tests: readonly NamedTest[]): string {
-  const rows = (tag: string) => cellsOf(tests, tag)
-  const statements = (of: '3.1.1' | '5.0') =>
-    STATEMENTS.filter(({ id }) => id.startsWith('v3:') === (of === '3.1.1')).map(({ id, words }) =>
-      row([id.replace('v3:', ''), words, ...rows(id)]),
-    )
-  const head = ['Tests', 'Result']
   return [
     INTRODUCTION,
     summary(tests),
-    '## MQTT 5.0\n',
-    ...table(['Statement', 'First words', ...head], statements('5.0')),
-    '\n## MQTT 3.1.1\n',
-    ...table(['Statement', 'In short', ...head], statements('3.1.1')),
-    '\n## Common broker mistakes\n',
     ...table(
-      ['', 'Item', ...head],
-      OFTEN_FAILED.map((text, index) => row([`${index + 1}`, text, ...rows(`fails:${index + 1}`)])),
-    ),
-    "\n## Scenarios of Eclipse Paho's interoperability suites\n",
-    ...table(
-      ['Version', 'Equivalent Paho test', ...head],
-      (['paho3', 'paho5'] as const).flatMap((suite) =>
-        PAHO[suite].map((name) =>
-          row([suite === 'paho3' ? '3.1.1' : '5.0', `\`${name}\``, ...rows(`${suite}:${name}`)]),
-        ),
+      ['Version', 'Statement', 'Beginning', 'Why it has no test'],
+      STATEMENTS.filter(({ id }) => id in REASONS).map(({ id, words }) =>
+        row([id.startsWith('v3:') ? '3.1.1' : '5.0', id.replace('v3:', ''), words, REASONS[id]!]),
       ),
     ),
     '\n## Tests',
     ...[...new Set(tests.map(({ file }) => file))].flatMap((file) => [
       `\n### ${groupOf(file)}\n`,
-      ...testsIn(tests, file).map(({ title, result }, index) => {
-        return `${index + 1}. ${plainTitle(title)}${result === 'passed' ? '' : ` (**${result}**)`}`
-      }),
+      ...table(['Test', 'MQTT 5.0', 'MQTT 3.1.1'], testsIn(tests, file).map(testRow)),
     ]),
+    '\n## Common broker mistakes\n',
+    ...table(
+      ['Item', 'Tests'],
+      OFTEN_FAILED.map((text, index) => row([text, linksTo(tests, `fails:${index + 1}`)])),
+    ),
+    "\n## Scenarios of Eclipse Paho's interoperability suites\n",
+    ...table(
+      ['Version', 'Equivalent Paho test', 'Tests'],
+      (['paho3', 'paho5'] as const).flatMap((suite) =>
+        PAHO[suite].map((name) =>
+          row([suite === 'paho3' ? '3.1.1' : '5.0', `\`${name}\``, linksTo(tests, `${suite}:${name}`)]),
+        ),
+      ),
+    ),
     '',
   ].join('\n')
 }
 
 const INTRODUCTION = `# MQTT conformance
 
-FlockMQ supports MQTT 3.1, 3.1.1 and 5.0. This page lists every normative statement of MQTT 5.0 and 3.1.1 with the
-tests that check it. The project wrote these tests itself; they are not a certification.
+FlockMQ supports MQTT 3.1, 3.1.1 and 5.0. This page lists each test with the normative statements of MQTT 5.0 and 3.1.1 that it
+checks, by their ids in the specifications. The project wrote these tests itself; they are not a certification.
 
 The tests in \`test/conformance\` send hand-built packets to a complete broker over TCP and WebSocket, and validate every
 packet that comes back. Their client shares no code with the broker. To check the tests themselves, a list of one-line
@@ -107,26 +101,34 @@ bugs is planted in a copy of the broker, and each must make a named test fail.
 | Very large packets | More than 16,384 filters or user properties in a packet other than PUBLISH are refused with 0x97. |
 
 ## Coverage
-
-Tests are numbered as in the [list](#tests) below. A statement that a broker test cannot check has the reason in *italics* instead of a test.
 `
 
 function summary(tests: readonly NamedTest[]): string {
   const tested = STATEMENTS.filter(({ id }) => !(id in REASONS)).length
   const reasons = STATEMENTS.length - tested
-  return `${STATEMENTS.length} statements: ${tested} are checked by ${tests.length} tests, and ${reasons} have a reason instead.\n`
+  const passed = tests.filter(({ result }) => result === 'passed').length
+  return `Of the ${STATEMENTS.length} statements, ${tested} are checked by the ${tests.length} [tests](#tests), of which ${passed} pass. A broker test cannot check the other ${reasons}:\n`
 }
 
-/** Returns two table cells for a tag: its tests and their result. */
-function cellsOf(tests: readonly NamedTest[], tag: string): [string, string] {
-  const found = tests.filter(({ title }) => tagsOf(title).includes(tag))
-  if (found.length === 0) return [`*${REASONS[tag] ?? 'nothing'}*`, '']
-  const bad = found.find(({ result }) => result !== 'passed')
-  const links = found.map((test) => {
-    const group = groupOf(test.file)
-    return `[${group}-${testsIn(tests, test.file).indexOf(test) + 1}](#${group})`
-  })
-  return [links.join(', '), bad?.result ?? 'passed']
+function testRow({ title, result }: NamedTest, index: number): string {
+  const ids = (prefix: string) =>
+    tagsOf(title)
+      .filter((tag) => tag.startsWith(prefix))
+      .map((tag) => tag.replace('v3:', ''))
+      .join(', ')
+  const failure = result === 'passed' ? '' : ` (**${result}**)`
+  return row([`${index + 1}. ${plainTitle(title)}${failure}`, ids('MQTT-'), ids('v3:')])
+}
+
+/** Returns links to the tests that have a tag. */
+function linksTo(tests: readonly NamedTest[], tag: string): string {
+  const links = tests
+    .filter(({ title }) => tagsOf(title).includes(tag))
+    .map((test) => {
+      const group = groupOf(test.file)
+      return `[${group}-${testsIn(tests, test.file).indexOf(test) + 1}](#${group})`
+    })
+  return links.join(', ')
 }
 
 function testsIn(tests: readonly NamedTest[], file: string): NamedTest[] {

@@ -38,3 +38,8 @@ test('test titles are unique and use only known tags', () => {
 test('docs/conformance.md is current: run `npm run conformance:table`', () => {
   expect(readFileSync('docs/conformance.md', 'utf8')).toBe(render(tests))
 })
+
+test('the page names every statement', () => {
+  const named = new Set(render(tests).match(/MQTT-[\d.]+-\d+/g))
+  expect(STATEMENTS.filter(({ id }) => !named.has(id.replace('v3:', '')))).toEqual([])
+})
