@@ -1,4 +1,4 @@
-/** What a stored service declares, and what the node gives it. docs/contributing.md describes how to add one. */
+/** What a stored service declares, and what the node gives it. README.md describes how to add one. */
 
 import type { BackupStage } from '../admin/backup/stage.ts'
 import type { NodeNames } from '../admin/node-names.ts'

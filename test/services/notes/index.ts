@@ -1,4 +1,4 @@
-/** A small stored service, and the example for docs/contributing.md. Nothing outside this folder knows it. */
+/** A small stored service, and the example for src/services/README.md. Nothing outside this folder knows it. */
 import { sectionStage } from '../../../src/admin/backup/stages/section.ts'
 import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
 import type { RunningService, ServiceDescriptor } from '../../../src/services/descriptor.ts'
