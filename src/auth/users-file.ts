@@ -127,9 +127,11 @@ function readUsers(reader: Reader, readName: UserNameReader): Map<string, FileUs
     const hash = given.password === undefined ? null : reader.text([...path, 'password'])
     const superuser = given.superuser === undefined ? false : reader.flag([...path, 'superuser'])
     const at = [...path, 'limits']
-    const limits = parseUserLimits(given.limits && reader.fields(at, USER_LIMIT_NAMES), (problem) =>
-      reader.error(at, problem),
-    )
+    const givenLimits = given.limits ? reader.fields(at, USER_LIMIT_NAMES) : null
+    // Commenting out the last network must not open all of them.
+    if (givenLimits?.networks === null)
+      throw reader.error(at, 'limit "networks" is empty: list a network, or remove the key')
+    const limits = parseUserLimits(givenLimits ?? given.limits, (problem) => reader.error(at, problem))
     addUser(users, { tenant, name: user, hash, superuser, limits }, (problem) => reader.error(path, problem))
   }
   return users

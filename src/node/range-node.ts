@@ -55,6 +55,7 @@ import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import { NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Peers } from '../rpc/index.ts'
 import { SERVICES } from '../services/index.ts'
+import { USER_NETWORKS_GATE } from '../tenant/index.ts'
 import { TimelineKeeper } from './timeline-keeper.ts'
 
 /** The part of `ClusterNode` that the range layer uses. */
@@ -121,6 +122,7 @@ export const FEATURES: readonly string[] = [
   MEMBER_PROFILES_GATE,
   BACKUP_TIMES_GATE,
   SLOW_NODES,
+  USER_NETWORKS_GATE,
   ...SERVICES.flatMap(({ gates = [] }) => gates),
 ]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */

@@ -24,3 +24,4 @@ export {
   SettingsSource,
 } from './settings-source.ts'
 export { type UserLimits, withUserLimits } from './user-limits.ts'
+export { isInNetworks, UNIX_NETWORK, USER_NETWORKS_GATE } from './user-networks.ts'

@@ -2,7 +2,9 @@
 import { isMapping } from '../base/mapping.ts'
 import { ambiguityOf, formatInteger, parseOption } from '../base/option-value.ts'
 import { SETTINGS, type TenantSettings } from './settings.ts'
+import { parseNetworks } from './user-networks.ts'
 
+/** The limits that correspond to a tenant setting. The only other one is `networks`. */
 export const USER_LIMIT_OPTIONS = {
   queueMessagesMax: SETTINGS.queueMessagesMax,
   queueBytesMax: SETTINGS.queueBytesMax,
@@ -16,21 +18,30 @@ export const USER_LIMIT_OPTIONS = {
 } as const
 
 type Name = keyof typeof USER_LIMIT_OPTIONS
-export type UserLimits = Partial<Pick<TenantSettings, Name>>
+export type UserLimits = Partial<Pick<TenantSettings, Name>> & {
+  /** The IP addresses and CIDR ranges from which the user may connect, and `unix` for Unix sockets. Default: any. */
+  networks?: string[]
+}
 /** Limits before validation. A number may be text with a unit, and null stands for a limit that is not set. */
-export type UserLimitsInput = { readonly [Key in Name]?: string | number | null }
+export type UserLimitsInput = { readonly [Key in Name]?: string | number | null } & {
+  readonly networks?: string | readonly string[] | null
+}
 
-export const USER_LIMIT_NAMES = Object.keys(USER_LIMIT_OPTIONS) as Name[]
+export const USER_LIMIT_NAMES: readonly (keyof UserLimits)[] = [
+  ...(Object.keys(USER_LIMIT_OPTIONS) as Name[]),
+  'networks',
+]
 
 /** Validates limits. Returns undefined if none is set, and throws the error that `fail` makes of the first problem. */
 export function parseUserLimits(raw: unknown, fail: (problem: string) => Error): UserLimits | undefined {
   if (raw === undefined || raw === null) return undefined
   if (!isMapping(raw)) throw fail('the limits must be an object, such as {"queueMessagesMax": 1000000}')
-  const unknown = Object.keys(raw).find((name) => !Object.hasOwn(USER_LIMIT_OPTIONS, name))
+  const unknown = Object.keys(raw).find((name) => !USER_LIMIT_NAMES.includes(name as Name))
   if (unknown !== undefined) {
     throw fail(`unknown limit ${JSON.stringify(unknown.slice(0, 40))}: expected ${USER_LIMIT_NAMES.join(', ')}`)
   }
   const entries = USER_LIMIT_NAMES.filter((name) => (raw[name] ?? null) !== null).map((name) => {
+    if (name === 'networks') return [name, parseNetworks(raw[name], fail)]
     const parsed = parseOption(USER_LIMIT_OPTIONS[name], raw[name])
     if (!parsed.ok) throw fail(`limit "${name}" must be ${parsed.allowed}${parsed.cause ? ` (${parsed.cause})` : ''}`)
     const ambiguity = ambiguityOf(USER_LIMIT_OPTIONS[name], raw[name])
@@ -66,7 +77,7 @@ const cache = new WeakMap<TenantSettings, Map<string, TenantSettings>>()
  */
 export function withUserLimits(tenant: TenantSettings, limits: UserLimits | undefined): TenantSettings {
   if (limits === undefined) return tenant
-  const { connectionsMax: _, ...own } = limits
+  const { connectionsMax: _, networks: _networks, ...own } = limits
   const key = JSON.stringify(own)
   const known = cache.get(tenant) ?? new Map<string, TenantSettings>()
   if (known.has(key)) return known.get(key)!

@@ -3,7 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { roleWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type NameQuery, scanOf } from './paging.ts'
-import { hasLimits, type UserInput } from './user-input.ts'
+import { hasLimits, hasNetworks, type LimitsGate, type UserInput } from './user-input.ts'
 
 export interface RoleInfo extends Role, Warned {
   /**
@@ -27,10 +27,9 @@ const ATTEMPTS_MAX = 20
 /** Manages the roles of `plugins.auth: builtin`. */
 export class RoleAdmin {
   readonly #records: RecordStore
-  readonly #requireLimitsGate: (() => Promise<void>) | undefined
+  readonly #requireLimitsGate: LimitsGate | undefined
 
-  /** @param requireLimitsGate fails unless limits may be stored */
-  constructor(records: RecordStore, requireLimitsGate?: () => Promise<void>) {
+  constructor(records: RecordStore, requireLimitsGate?: LimitsGate) {
     this.#requireLimitsGate = requireLimitsGate
     this.#records = records
   }
@@ -69,7 +68,7 @@ export class RoleAdmin {
       throw new BrokerError('INVALID_ARGUMENT', 'A role needs "rules", "limits" or both')
     }
     encodeRole({ rules: [], ...change }) // Invalid input is reported even without a quorum.
-    if (change.rules === undefined || hasLimits(change)) await this.#requireLimitsGate?.()
+    if (change.rules === undefined || hasLimits(change)) await this.#requireLimitsGate?.(hasNetworks(change))
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       await this.#records.sync()
       const expected = this.#records.get({ table: 'roles', tenant, name })?.version ?? 0

@@ -11,7 +11,7 @@ import { parseUserLimits, type UserLimits } from '../../tenant/user-limits.ts'
 import { userWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import type { ConflictPolicy } from './files/formats.ts'
 import { type NameQuery, scanOf } from './paging.ts'
-import { hasLimits, type UserInput, validateUserInput } from './user-input.ts'
+import { hasLimits, hasNetworks, type LimitsGate, type UserInput, validateUserInput } from './user-input.ts'
 
 /** A user as the API shows it, without the password hash. */
 export interface UserInfo extends Omit<User, 'passwordHash'>, Warned {
@@ -55,8 +55,7 @@ export interface UserAdminOptions {
   usersMax?: number
   /** Whether the text before a `/` in a login is the tenant. Default: true. */
   tenantFromUser?: boolean
-  /** Fails unless limits may be stored. */
-  requireLimitsGate?: () => Promise<void>
+  requireLimitsGate?: LimitsGate
 }
 
 const USERS_MAX = 5_000_000
@@ -243,7 +242,7 @@ export class UserAdmin {
     const roles = new Set([DEFAULT_ROLE])
     let added = 0
     await this.#records.sync()
-    if (inputs.some(hasLimits)) await this.#requireLimitsGate?.()
+    if (inputs.some(hasLimits)) await this.#requireLimitsGate?.(inputs.some(hasNetworks))
     const mayNotFit = mayCreate && this.#records.count('users', tenant) + inputs.length > this.#usersMax
     for (const batch of batchesOf(inputs)) {
       if (names.size > 0) await checkpoint?.()

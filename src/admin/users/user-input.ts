@@ -44,6 +44,13 @@ export function validateUserInput(input: UserInput): void {
   }
 }
 
+/** Fails unless the feature gates allow storing limits, and the limit `networks` if they include it. */
+export type LimitsGate = (hasNetworks?: boolean) => Promise<void>
+
+export function hasNetworks({ limits }: Pick<UserInput, 'limits'>): boolean {
+  return (limits?.networks ?? null) !== null
+}
+
 export function hasLimits({ limits }: Pick<UserInput, 'limits'>): boolean {
   return Object.values(limits ?? {}).some((value) => value !== null)
 }

@@ -5,12 +5,7 @@ import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import { PASSWORD_CHARS_MAX } from '../../admin/users/user-input.ts'
 import { USER_LIMITS } from '../../auth/builtin/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
-import {
-  USER_LIMIT_NAMES,
-  USER_LIMIT_OPTIONS,
-  type UserLimits,
-  type UserLimitsInput,
-} from '../../tenant/user-limits.ts'
+import { USER_LIMIT_OPTIONS, type UserLimits, type UserLimitsInput } from '../../tenant/user-limits.ts'
 import { API_ROLES } from '../routes.ts'
 import { choice, field, list, object, optional, orNull, refine, TEXT } from '../schema.ts'
 import { NEXT } from './session-schemas.ts'
@@ -40,22 +35,32 @@ export function warned<Fields extends TProperties>(properties: Fields) {
 }
 
 function limitFields(typeOf: (isNumber: boolean) => string | string[]) {
-  const entries = USER_LIMIT_NAMES.map((name) => {
-    const { type, sentence } = USER_LIMIT_OPTIONS[name]
+  const entries = Object.entries(USER_LIMIT_OPTIONS).map(([name, { type, sentence }]) => {
     return [name, { type: typeOf(type === 'integer'), description: sentence }]
   })
   return Object.fromEntries(entries)
 }
 
+const NETWORKS = {
+  items: TEXT,
+  description:
+    'The IP addresses and CIDR ranges from which the user may connect, and `unix` for Unix sockets. Its other clients are disconnected.',
+}
 const LIMITS = Type.Unsafe<UserLimits>({
   type: 'object',
-  properties: limitFields((isNumber) => (isNumber ? 'integer' : 'string')),
+  properties: {
+    ...limitFields((isNumber) => (isNumber ? 'integer' : 'string')),
+    networks: { type: 'array', ...NETWORKS },
+  },
   description: "Limits in place of the tenant's. Absent if there are none.",
 })
 export const NEW_LIMITS = Type.Unsafe<UserLimitsInput | null>({
   type: ['object', 'null'],
-  properties: limitFields((isNumber) => [...(isNumber ? ['integer'] : []), 'string', 'null']),
-  description: 'Replaces all limits. A size may have a unit, as in "1GiB".',
+  properties: {
+    ...limitFields((isNumber) => [...(isNumber ? ['integer'] : []), 'string', 'null']),
+    networks: { type: ['array', 'string', 'null'], ...NETWORKS },
+  },
+  description: 'Replaces all limits, including `networks`. A size may have a unit, as in "1GiB".',
 })
 
 const SETTABLE = {

@@ -1,4 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
+import { formatRange, parseAddress, parseRange } from '../../base/io/ip-ranges.ts'
 import {
   RECORD_LIMITS,
   type RecordKey,
@@ -7,7 +8,6 @@ import {
   type RecordWrite,
   type StoredRecord,
 } from '../../kv/records/index.ts'
-import { formatRange, parseAddress, parseRange } from './addresses.ts'
 import { type BanKind, banName, canonicalFingerprint, decodeBan, isExpired } from './records.ts'
 
 /** The attributes of a client that are compared with the bans. */

@@ -3,9 +3,9 @@
  * `KIND:VALUE` with the value in canonical form, and its value is a JSON object with the other fields.
  */
 import { BrokerError } from '../../base/errors.ts'
+import { formatRange, parseRange } from '../../base/io/ip-ranges.ts'
 import type { RecordKey, RecordWrite, StoredRecord } from '../../kv/records/index.ts'
 import { validateTenant } from '../identity.ts'
-import { formatRange, parseRange } from './addresses.ts'
 
 export const BAN_KINDS = ['client', 'user', 'address', 'certificate'] as const
 export type BanKind = (typeof BAN_KINDS)[number]

@@ -1,5 +1,6 @@
-import type { BanKind, BanList } from '../../auth/index.ts'
+import { type BanKind, type BanList, currentLimits } from '../../auth/index.ts'
 import type { Identity } from '../../plugin/index.ts'
+import { isInNetworks, UNIX_NETWORK } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { ConnectionInfo, Listener } from '../listener/index.ts'
 import type { Barriers } from '../routing/barriers.ts'
@@ -15,6 +16,10 @@ const BANNED: Readonly<Record<BanKind, Refusal>> = {
   certificate: { reasonCode: REASON.BANNED, reason: 'The client certificate is banned' },
 }
 const REVOKED: Refusal = { reasonCode: REASON.NOT_AUTHORIZED, reason: 'The client certificate is revoked' }
+const OTHER_NETWORK: Refusal = {
+  reasonCode: REASON.NOT_AUTHORIZED,
+  reason: 'The user may not connect from this network',
+}
 const NOT_LOADED: Refusal = {
   reasonCode: REASON.SERVER_UNAVAILABLE,
   reason: 'This node has not loaded the ban list of the cluster yet',
@@ -33,8 +38,8 @@ interface Connecting {
 }
 
 /**
- * Decides whether a client is refused because it is banned, or because its certificate is revoked by the listener's
- * CRL. This overrides the auth plugin.
+ * Decides whether a client is refused because it is banned, because its certificate is revoked by the listener's CRL, or
+ * because it is outside its user's networks. This overrides the auth plugin.
  */
 export class Exclusions {
   readonly #bans: BanList | null
@@ -104,7 +109,7 @@ export class Exclusions {
   }
 
   /**
-   * Returns why the client is shut out, or null if no known ban or CRL applies.
+   * Returns why the client is shut out, or null if no known ban, CRL or limit on networks applies.
    * @param identity null before authentication, when the tenant and the user are unknown
    */
   check({ clientId, socket }: Connecting, identity: Identity | null): Refusal | null {
@@ -112,6 +117,12 @@ export class Exclusions {
     if (certificate !== null && this.#listeners.get(socket.listener)?.revocations?.problemOf(certificate))
       return REVOKED
     const kind = this.#bans?.match({ clientId, address, fingerprint: certificate?.fingerprint ?? null, identity })
-    return kind ? BANNED[kind] : null
+    if (kind) return BANNED[kind]
+    const networks = identity && currentLimits(identity)?.networks
+    if (!networks) return null
+    // A Unix socket has an address only if a PROXY header supplied one.
+    return isInNetworks(networks, socket.type === 'unix' && address === '' ? UNIX_NETWORK : address)
+      ? null
+      : OTHER_NETWORK
   }
 }

@@ -376,7 +376,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   /**
-   * Closes the connection if the client is now banned, its certificate is revoked, or its presence is not recorded. A client that
+   * Closes the connection if the client is now excluded, or its presence is not recorded. A client that
    * is still authenticating is skipped, because it is checked when authentication completes.
    */
   enforceExclusions(): void {

@@ -1,12 +1,13 @@
 import { RoleAdmin } from '../../admin/users/role-admin.ts'
 import { Tokens } from '../../admin/users/tokens.ts'
 import { UserAdmin } from '../../admin/users/user-admin.ts'
+import type { LimitsGate } from '../../admin/users/user-input.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { userRoutes } from '../../api/v1/users.ts'
 import { civilClock } from '../../base/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
-import { QUEUE_LIMITS_GATE } from '../../tenant/index.ts'
+import { QUEUE_LIMITS_GATE, USER_NETWORKS_GATE } from '../../tenant/index.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Returns the routes for users, roles and tokens, and makes the gRPC services accept stored tokens. */
@@ -33,8 +34,10 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
   })
 }
 
-/** Returns a function that fails unless the limits of users and roles may be stored. */
-export function limitsGateOf({ ranges, clock }: Pick<NodeParts, 'ranges' | 'clock'>): () => Promise<void> {
+export function limitsGateOf({ ranges, clock }: Pick<NodeParts, 'ranges' | 'clock'>): LimitsGate {
   const gates = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
-  return () => gates.requireGate(QUEUE_LIMITS_GATE, 'Cannot set the limits of a user or role yet')
+  return async (hasNetworks = false) => {
+    await gates.requireGate(QUEUE_LIMITS_GATE, 'Cannot set the limits of a user or role yet')
+    if (hasNetworks) await gates.requireGate(USER_NETWORKS_GATE, 'Cannot limit a user or role to networks yet')
+  }
 }

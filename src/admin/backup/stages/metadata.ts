@@ -14,7 +14,7 @@ import type { ExportPosition } from '../../../inbox/index.ts'
 import { ANY_KEY } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
-import { DEFAULT_PREFIXES, gateOfSetting, QUEUE_LIMITS_GATE } from '../../../tenant/index.ts'
+import { DEFAULT_PREFIXES, gateOfSetting, QUEUE_LIMITS_GATE, USER_NETWORKS_GATE } from '../../../tenant/index.ts'
 import { decodeSettings, encodeSettings, TENANT_SECTION } from '../../tenants/records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
 import {
@@ -36,6 +36,7 @@ import {
   type RestoreParts,
   type RestoreStep,
 } from '../stage.ts'
+import { isNetworkLimited, toBackupRow, toStoredRow } from './network-limited-rows.ts'
 import { readInOrder, settingsIn, textOf } from './section.ts'
 
 /** Maximum number of settings that a restore reads or writes concurrently. */
@@ -94,11 +95,16 @@ export const SETTINGS_STAGE: BackupStage = {
 
 /** Each table is exported as a stage of its own. The first stage restores the rows of all tables. */
 export const ROW_STAGES: readonly BackupStage[] = [
-  { ...tableStage('roles', 1), types: [ROW], restore: restoreRows },
+  { ...tableStage('roles', 1), types: [ROW], requiredGates: gatesOfRows, restore: restoreRows },
   tableStage('users', 2),
   tableStage('tokens', 3),
   tableStage('bans', 4),
 ]
+
+/** Other limits are skipped while their gate is closed. Skipping `networks` would grant access, so it refuses the batch. */
+function gatesOfRows(records: RestoreStep['records']): string[] {
+  return ofType(records, 'row').some(isNetworkLimited) ? [QUEUE_LIMITS_GATE, USER_NETWORKS_GATE] : []
+}
 
 function tableStage(table: RecordTable, code: number): BackupStage {
   return { name: table, order: 20, export: { code, read: (step) => exportRows(step, table) } }
@@ -125,7 +131,7 @@ function exportRows({ parts, scope, position, add }: ExportStep, table: RecordTa
   const [tenant = '', name = ''] = textOf(position).split(/\0(.*)/s)
   const after = position === null ? null : { tenant: scope.tenant ?? tenant, name }
   const { records, next } = parts.records.scan({ table, tenant: scope.tenant ?? undefined, after, limit: ROWS_MAX })
-  for (const { tenant, name, value } of records) add({ type: 'row', table, tenant, name, value })
+  for (const { tenant, name, value } of records) add(toBackupRow({ type: 'row', table, tenant, name, value }))
   return positionAt(next && `${next.tenant}\0${next.name}`)
 }
 
@@ -166,7 +172,7 @@ export async function restoreSettings({ parts, records, options, report }: Resto
 }
 
 async function restoreRows({ parts: { records, meta }, records: batch, options, report }: RestoreStep): Promise<void> {
-  const rows = ofType(batch, 'row')
+  const rows = ofType(batch, 'row').map(toStoredRow)
   if (rows.length === 0) return
   await records.sync()
   let writes: RecordWrite[] = []

@@ -18,9 +18,10 @@ function jsonLine({ name, passwordHash, roles, disabled, clientId, limits }: Use
   return `${JSON.stringify({ name, passwordHash, roles, disabled, clientId, limits })}\n`
 }
 
-function mosquittoLine({ name, passwordHash, disabled }: User): string {
+function mosquittoLine({ name, passwordHash, disabled, limits }: User): string {
   const omitted = (reason: string) => `${OMITTED}${JSON.stringify(name)}: ${reason}\n`
   if (disabled) return omitted('the user is disabled')
+  if (limits?.networks) return omitted('the user is limited to networks')
   if (!/^\$[67]\$/.test(passwordHash ?? '')) return omitted('it has no password hash that mosquitto can read')
   if (/[:/]|^[\s#]|\s$/.test(name)) return omitted('the format cannot hold this name')
   return `${name}:${passwordHash}\n`

@@ -13,17 +13,20 @@ const LABELS: Record<Name, string> = {
   queueDropPolicy: 'When the queue is full',
   publishesPerSecondMax: 'Publishes per second',
   connectionsMax: 'Connections',
+  networks: 'Source networks',
 }
 const HINTS = {
   queueMessagesMax: 'Per session.',
   queueBytesMax: 'Per session, such as 1GiB.',
   publishesPerSecondMax: 'Per connection; 0 is no limit.',
   connectionsMax: 'Per user, on all nodes.',
+  networks: 'Such as 10.0.0.0/8, fd00::/8 or unix. Clients elsewhere are disconnected.',
 } as const
 
 export function limitTexts(limits: Limits = {}): LimitTexts {
   const texts: LimitTexts = Object.fromEntries(Object.entries(limits).map(([name, value]) => [name, String(value)]))
-  const { queueBytesMax: bytes } = limits
+  const { queueBytesMax: bytes, networks } = limits
+  if (networks !== undefined) texts.networks = networks.join(', ')
   for (const [at, unit] of ['KiB', 'MiB', 'GiB'].entries()) {
     const factor = 1024 ** (at + 1)
     if (bytes !== undefined && bytes % factor === 0) texts.queueBytesMax = `${bytes / factor}${unit}`
