@@ -111,14 +111,15 @@ mqtt:
   # Client listeners, each with a name of your choice. `enabled: false` disables a default listener.
   listeners:
     tcp:
-      # Whether the node opens this MQTT listener at start-up.
+      # Whether the node opens this listener at start-up.
       #enabled: true
-      # Transport of the listener. (one of tcp, tls, ws, wss, unix)
+      # Transport of the listener. With http and https, devices publish by POST instead of MQTT
+      # (docs/http-devices.md). (one of tcp, tls, ws, wss, unix, http, https)
       #type: tcp
       # Address to listen on; 0.0.0.0 or :: for all.
       #host: 127.0.0.1
       # TCP port; 0 picks a free one. (an integer from 0 to 65535) If unset: tcp 1883, tls 8883, ws 8083, wss
-      # 8084.
+      # 8084, http 8080, https 8443.
       #port: 1883
       # URL path of a ws or wss listener (* for any path), or socket file of a unix listener. If unset: /mqtt
       # for ws and wss.
@@ -131,10 +132,11 @@ mqtt:
       # Maximum concurrent connections on this listener. (an integer from 1 to 10000000) If unset: only
       # mqtt.limits.connectionsMax applies.
       #connectionsMax:
-      # Browser origins allowed to connect over ws and wss, such as https://example.org. An empty list allows
-      # all.
+      # Browser origins allowed to connect, such as https://example.org. An empty list allows all on ws and
+      # wss, and none on http and https.
       #origins: []
-      # IP addresses or CIDR ranges of the HTTP proxies whose X-Forwarded-For header is trusted on ws and wss.
+      # IP addresses or CIDR ranges of the HTTP proxies whose X-Forwarded-For header is trusted on ws, wss,
+      # http and https.
       #trustedProxies: []
       # Authentication and authorization provider of this listener: 'none', 'builtin', 'file', 'jwt', 'http',
       # 'postgres', or a module. Its options are under `plugins`. If unset: plugins.auth applies.
@@ -152,11 +154,11 @@ mqtt:
         # a user name, and unlisted adds every name that is not in the users file. The ACL applies to them.
         # (one of none, anonymous, unlisted)
         #guests: none
-      # Certificates of a tls or wss listener. Changed files are reloaded without a restart.
+      # Certificates of a tls, wss or https listener. Changed files are reloaded without a restart.
       tls:
-        # PEM file: certificate chain. If unset: required for tls and wss.
+        # PEM file: certificate chain. If unset: required for tls, wss and https.
         #cert:
-        # PEM file: private key. If unset: required for tls and wss.
+        # PEM file: private key. If unset: required for tls, wss and https.
         #key:
         # PEM file: CA certificates that sign client certificates. If unset: the public CAs that Node.js
         # includes.

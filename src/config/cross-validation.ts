@@ -12,6 +12,7 @@ import { SECRETS_MAX } from '../cluster/underlay/shell/keyring.ts'
 import { CONNECTORS_MAX, checkDefinition, isConnectorName, NAME_RULE } from '../connectors/definition.ts'
 import { checkSink } from '../events/sinks/filter.ts'
 import { checkTrustedProxies } from '../mqtt/listener/trusted-proxies.ts'
+import { servesHttp, usesTls, usesWebSocket } from '../mqtt/listener/types.ts'
 import {
   checkStreamOptions,
   isStreamName,
@@ -102,12 +103,13 @@ function checkStreams({ streams }: Config): string[] {
 function checkListener(key: string, listener: ListenerConfig): string[] {
   const problems: string[] = []
   const { type, tls, path } = listener
-  const secure = type === 'tls' || type === 'wss'
+  const secure = usesTls(type)
   if (secure && (tls.cert === null || tls.key === null)) {
     problems.push(`${key}.tls: a ${type} listener needs tls.cert and tls.key, two PEM files`)
   }
   if (!secure && (tls.cert !== null || tls.key !== null || tls.ca !== null)) {
-    problems.push(`${key}.type: "${type}" does not use certificates; set it to tls or wss, or remove the tls options`)
+    const wanted = type === 'http' ? 'https' : 'tls or wss'
+    problems.push(`${key}.type: "${type}" does not use certificates; set it to ${wanted}, or remove the tls options`)
   }
   if (tls.requireClientCert && tls.ca === null) {
     problems.push(`${key}.tls.ca: is required with tls.requireClientCert, to verify client certificates`)
@@ -126,12 +128,12 @@ function checkListener(key: string, listener: ListenerConfig): string[] {
   problems.push(...checkTrustedProxies(listener.trustedProxies).map((problem) => `${key}.${problem}`))
   if (type === 'unix' && path === null)
     problems.push(`${key}.path: is required with type unix: the path of the socket file`)
-  if ((type === 'ws' || type === 'wss') && path !== null && path !== '*' && !path.startsWith('/')) {
+  if (usesWebSocket(type) && path !== null && path !== '*' && !path.startsWith('/')) {
     problems.push(
       `${key}.path: "${path}" is not allowed; the path of a ${type} listener must begin with /, or be * for any path`,
     )
   }
-  if ((type === 'tcp' || type === 'tls') && path !== null) {
+  if ((type === 'tcp' || type === 'tls' || servesHttp(type)) && path !== null) {
     problems.push(`${key}.path: a ${type} listener has no path; remove it, or use ws, wss or unix`)
   }
   return problems

@@ -181,7 +181,15 @@ function isServiceLink(name: string, text: string): boolean {
  */
 const PROCESS_BYTES_MIN = 256 * 1024 * 1024
 const HELD_BYTES_MIN = 64 * 1024 * 1024
-const DEFAULT_PORTS: Record<ListenerConfig['type'], number> = { tcp: 1883, tls: 8883, ws: 8083, wss: 8084, unix: 0 }
+const DEFAULT_PORTS: Record<ListenerConfig['type'], number> = {
+  tcp: 1883,
+  tls: 8883,
+  ws: 8083,
+  wss: 8084,
+  unix: 0,
+  http: 8080,
+  https: 8443,
+}
 
 /** Fills in the defaults that depend on the machine or on other options. */
 function complete(config: Config, machine: Machine): Config {

@@ -1,20 +1,22 @@
 import { AUTH_FILE_OPTIONS } from '../auth/file-options.ts'
 import type { OptionTable } from '../base/option.ts'
+import { LISTENER_TYPES } from '../mqtt/listener/types.ts'
 
 /** The options of one listener. */
 export const LISTENER_OPTIONS = {
-  enabled: { type: 'boolean', default: true, sentence: 'Whether the node opens this MQTT listener at start-up.' },
+  enabled: { type: 'boolean', default: true, sentence: 'Whether the node opens this listener at start-up.' },
   type: {
     type: 'choice',
     default: 'tcp',
-    choices: ['tcp', 'tls', 'ws', 'wss', 'unix'],
-    sentence: 'Transport of the listener.',
+    choices: LISTENER_TYPES,
+    sentence:
+      'Transport of the listener. With http and https, devices publish by POST instead of MQTT (docs/http-devices.md).',
   },
   host: { type: 'string', default: '127.0.0.1', sentence: 'Address to listen on; 0.0.0.0 or :: for all.' },
   port: {
     type: 'integer',
     default: null,
-    absent: 'tcp 1883, tls 8883, ws 8083, wss 8084',
+    absent: 'tcp 1883, tls 8883, ws 8083, wss 8084, http 8080, https 8443',
     min: 0,
     max: 65_535,
     sentence: 'TCP port; 0 picks a free one.',
@@ -55,12 +57,13 @@ export const LISTENER_OPTIONS = {
     type: 'list',
     default: [],
     sentence:
-      'Browser origins allowed to connect over ws and wss, such as https://example.org. An empty list allows all.',
+      'Browser origins allowed to connect, such as https://example.org. An empty list allows all on ws and wss, and none on http and https.',
   },
   trustedProxies: {
     type: 'list',
     default: [],
-    sentence: 'IP addresses or CIDR ranges of the HTTP proxies whose X-Forwarded-For header is trusted on ws and wss.',
+    sentence:
+      'IP addresses or CIDR ranges of the HTTP proxies whose X-Forwarded-For header is trusted on ws, wss, http and https.',
   },
   auth: {
     type: 'string',
@@ -79,14 +82,14 @@ export const LISTENER_OPTIONS = {
   },
   tls: {
     type: 'group',
-    sentence: 'Certificates of a tls or wss listener. Changed files are reloaded without a restart.',
+    sentence: 'Certificates of a tls, wss or https listener. Changed files are reloaded without a restart.',
     options: {
       cert: {
         type: 'string',
         reload: 'if-set',
         path: true,
         default: null,
-        absent: 'required for tls and wss',
+        absent: 'required for tls, wss and https',
         sentence: 'PEM file: certificate chain.',
       },
       key: {
@@ -94,7 +97,7 @@ export const LISTENER_OPTIONS = {
         reload: 'if-set',
         path: true,
         default: null,
-        absent: 'required for tls and wss',
+        absent: 'required for tls, wss and https',
         sentence: 'PEM file: private key.',
       },
       ca: {

@@ -1,6 +1,7 @@
 import { postgresWarnings } from '../base/io/postgres.ts'
 import { findStrayInFilter, strayWarnings } from '../base/stray-characters.ts'
 import { ruleFilterWarnings } from '../connectors/filter-warnings.ts'
+import { servesHttp, usesTls, usesWebSocket } from '../mqtt/listener/types.ts'
 import { presencePatternWarnings } from '../tenant/presence-clients.ts'
 import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
 import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
@@ -129,13 +130,14 @@ function unusedOfSinks({ plugins }: Config): Unused[] {
 
 function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, ListenerConfig][]): Unused[] {
   const unused: Unused[] = []
-  if (!listeners.some(([, listener]) => isSecure(listener))) {
+  if (!listeners.some(([, { type }]) => usesTls(type))) {
     unused.push([['mqtt.limits.handshakesMax'], 'without a listener of type tls or wss'])
   }
   for (const [name, listener] of listeners) {
     const key = `mqtt.listeners.${name}`
     const { type, tls, connectionsMax } = listener
-    if (!isWebSocket(listener)) unused.push([under(key, 'origins', 'trustedProxies'), `on a listener of type ${type}`])
+    if (!usesWebSocket(type) && !servesHttp(type))
+      unused.push([under(key, 'origins', 'trustedProxies'), `on a listener of type ${type}`])
     if (type === 'unix') unused.push([under(key, 'host', 'port'), 'on a listener of type unix'])
     if (connectionsMax !== null && connectionsMax > mqtt.limits.connectionsMax) {
       unused.push([under(key, 'connectionsMax'), `above mqtt.limits.connectionsMax (${mqtt.limits.connectionsMax})`])
@@ -148,7 +150,7 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     // Warn that `tls.ca` has no effect only if the authentication method is known to ignore client certificates. That
     // is not known for a webhook or a plugin module, because they receive the certificate and might check it.
     const ignoresCertificate = ['none', 'builtin', 'file', 'jwt'].includes(auth) && tls.userFromCert === 'none'
-    if (isSecure(listener) && ignoresCertificate && !tls.requireClientCert) {
+    if (usesTls(type) && ignoresCertificate && !tls.requireClientCert) {
       unused.push([
         under(key, 'tls.ca'),
         'without tls.requireClientCert: true; clients without a certificate are accepted',
@@ -156,14 +158,6 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     }
   }
   return unused
-}
-
-function isSecure({ type }: ListenerConfig): boolean {
-  return type === 'tls' || type === 'wss'
-}
-
-function isWebSocket({ type }: ListenerConfig): boolean {
-  return type === 'ws' || type === 'wss'
 }
 
 /** Warns if a listener's name or port suggests a type, such as TLS or WebSocket, that it is not configured with. */
@@ -182,14 +176,19 @@ function checkListeners(listeners: [string, ListenerConfig][]): string[] {
     // Warn about a listener without TLS on a standard TLS port, unless it uses the PROXY protocol. In that case it is
     // behind a proxy that may terminate TLS.
     const hasTlsPort = (port === 8883 || port === 8084) && proxyProtocol === 'off' && type !== 'unix'
-    if (!isSecure(listener) && (namedTls || hasTlsPort)) {
-      const plain = { tcp: 'TCP', ws: 'WebSocket', unix: 'Unix socket' }[type as 'tcp' | 'ws' | 'unix']
-      const wanted = namedWebSocket || type === 'ws' ? 'wss' : 'tls'
+    if (!usesTls(type) && (namedTls || hasTlsPort)) {
+      const plain = { tcp: 'TCP', ws: 'WebSocket', unix: 'Unix socket', http: 'HTTP' }[
+        type as 'tcp' | 'ws' | 'unix' | 'http'
+      ]
+      const wanted = type === 'http' ? 'https' : namedWebSocket || type === 'ws' ? 'wss' : 'tls'
       const hint = namedTls ? 'its name' : `port ${port}`
       return [`${key}: is plain ${plain} without TLS, despite ${hint}; set type: ${wanted}, tls.cert and tls.key`]
     }
-    if (!namedWebSocket || isWebSocket(listener)) return []
-    return [`${key}: does not accept WebSocket, despite its name; set type: ${isSecure(listener) ? 'wss' : 'ws'}`]
+    if (name === 'http' && !usesWebSocket(type) && !servesHttp(type)) {
+      return [`${key}: accepts only MQTT, despite its name; set type: ${usesTls(type) ? 'https' : 'http'}`]
+    }
+    if (!namedWebSocket || usesWebSocket(type)) return []
+    return [`${key}: does not accept WebSocket, despite its name; set type: ${usesTls(type) ? 'wss' : 'ws'}`]
   })
 }
 

@@ -13,6 +13,7 @@ import { AdmissionControl, type Ticket } from './admission/index.ts'
 import { REASON } from './codec/index.ts'
 import { FlushQueue } from './connection/flush-queue.ts'
 import type { MqttOptions, MqttParts } from './contract.ts'
+import { HttpDeviceServer } from './http/server.ts'
 import { DeferredCleanStarts } from './lifecycle/deferred-clean-start.ts'
 import { Exclusions } from './lifecycle/exclusions.ts'
 import { ConnectionSweep } from './lifecycle/keep-alive.ts'
@@ -29,7 +30,9 @@ import {
   ListenerMetrics,
   Offload,
   openListeners,
+  servesHttp,
   type Transport,
+  usesTls,
 } from './listener/index.ts'
 import { MemoryGuard } from './memory-guard.ts'
 import { ClientEvents } from './metrics/client-events.ts'
@@ -54,6 +57,10 @@ const SHUTDOWN = {
   reasonCode: REASON.SERVER_SHUTTING_DOWN,
   reason: 'The server is shutting down',
 } as const
+const NOT_JOINED: Refusal = {
+  reasonCode: REASON.SERVER_UNAVAILABLE,
+  reason: 'This node has not joined its cluster yet',
+}
 
 /** The MQTT server of a node. It owns the listeners and all client connections. */
 export class MqttServer implements MetricSource {
@@ -73,6 +80,8 @@ export class MqttServer implements MetricSource {
    * disabled.
    */
   readonly #offload: Offload | null
+  /** Null if no listener serves HTTP. */
+  readonly #http: HttpDeviceServer | null
   #listeners: Listener[] = []
   #listenerMetrics: ListenerMetrics | null = null
   #endTicks: () => void = () => {}
@@ -101,7 +110,7 @@ export class MqttServer implements MetricSource {
     this.#admission = new Admission(options.connectionsMax)
     this.#memory = new MemoryGuard(options.heapBytesMax ?? Number.POSITIVE_INFINITY, parts.clock)
     const { tlsProcesses, listeners } = options
-    const offloads = tlsProcesses?.processesMax && listeners.some(({ type }) => type === 'tls' || type === 'wss')
+    const offloads = tlsProcesses?.processesMax && listeners.some(({ type }) => usesTls(type))
     this.#offload = offloads ? new Offload({ ...tlsProcesses, clock: wallClock(parts.clock), logger: parts.log }) : null
     this.redirector = new Redirector(
       this.#connections,
@@ -111,6 +120,9 @@ export class MqttServer implements MetricSource {
     this.#services = this.#createServices()
     this.sessions = new OpenSessions(this.#localClients, this.#services)
     this.#aclRevocation = new AclRevocation(this.#connections, this.#services)
+    const forHttp = listeners.filter(({ type }) => servesHttp(type))
+    this.#http =
+      forHttp.length === 0 ? null : new HttpDeviceServer(forHttp, this.#services, () => this.#unavailability())
   }
 
   /** Opens the listeners and starts accepting clients. */
@@ -160,10 +172,12 @@ export class MqttServer implements MetricSource {
     const after = (ms: number) =>
       new Promise<true>((resolve) => timers.push(this.#parts.clock.after(ms, () => resolve(true))))
     const overdue = after(msMax)
+    const answered = this.#http?.stop(overdue)
     for (const driver of connections) driver.leave(SHUTDOWN)
     this.#leavesWills = (await Promise.race([admission.departuresStarted(), after(msMax * STOP_PACED_SHARE)])) === true
     const released = connections.map((driver) => driver.disconnect(SHUTDOWN.reasonCode, SHUTDOWN.reason))
     await Promise.race([Promise.all(released), overdue])
+    await answered
     if (this.#offload !== null) await Promise.race([this.#offload.stop(), overdue])
     for (const cancel of timers) cancel()
     admission.stop()
@@ -189,6 +203,7 @@ export class MqttServer implements MetricSource {
   /** Starts serving a connection that a listener has accepted. It has a ticket if it is admitted already. */
   accept(transport: Transport, info: ConnectionInfo, ticket: Ticket | null = null): void {
     if (this.#stopping) return transport.destroy()
+    if (servesHttp(info.type)) return this.#http!.accept(transport, info, ticket)
     const driver = new SessionDriver(transport, info, this.#services, ticket)
     driver.whenReleased(this.#connections.add(driver))
   }
@@ -213,6 +228,7 @@ export class MqttServer implements MetricSource {
     this.#services.counters.collect(sink)
     this.#listenerMetrics?.collect(sink)
     this.#offload?.collect(sink)
+    this.#http?.collect(sink)
     const help = 'Bytes buffered for clients: unprocessed input and unsent output'
     sink.gauge('flockmq_mqtt_held_bytes', help, this.#heldBytes)
     sink.counter(
@@ -300,6 +316,18 @@ export class MqttServer implements MetricSource {
     }
   }
 
+  /** Returns why this process takes no HTTP request of any tenant, or null if it does. */
+  #unavailability(): Refusal | null {
+    if (this.#stopping) return SHUTDOWN
+    if (this.#services.exclusions.lacksMetadata) return NOT_JOINED
+    return this.redirector.refusal() ?? this.#overloadRefusal() ?? this.#services.exclusions.barred(null)
+  }
+
+  #overloadRefusal(): Refusal | null {
+    if (this.#overload === null) return null
+    return { reasonCode: REASON.SERVER_BUSY, reason: `The server is overloaded: ${this.#overload}` }
+  }
+
   #checkAdmission(flapping: FlapGuard, tenant: TenantId, clientId: string): Refusal | null {
     const draining = this.redirector.refusal()
     if (draining !== null) return draining
@@ -310,9 +338,7 @@ export class MqttServer implements MetricSource {
       }
     }
     if (this.#localClients.get(tenant, clientId) !== undefined) return null
-    if (this.#overload !== null) {
-      return { reasonCode: REASON.SERVER_BUSY, reason: `The server is overloaded: ${this.#overload}` }
-    }
+    if (this.#overload !== null) return this.#overloadRefusal()
     const { connections, sessionMemoryBytes } = this.#parts.table.quotas.of(tenant).totals
     if (!connections.fits()) return temporaryQuotaRefusal('The tenant has reached its connection quota')
     return sessionMemoryBytes.fits() ? null : temporaryQuotaRefusal('The tenant has reached its session memory quota')

@@ -17,6 +17,7 @@ import type { Config } from '../config/index.ts'
 import { EventBus } from '../events/event-bus.ts'
 import { makeSinks } from '../events/sinks/index.ts'
 import { loadCredentials, type PemFiles } from '../mqtt/listener/certificates.ts'
+import { usesTls } from '../mqtt/listener/types.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
 import { loadPlugin, type PluginKind } from '../plugin/loader.ts'
 import { prepareDataDirectory } from './data-dir/data-dir.ts'
@@ -62,7 +63,7 @@ async function checkEndpoints({ node, mqtt, api, rpc }: Config): Promise<string[
   for (const [name, { enabled, type, tls, path }] of Object.entries(mqtt.listeners)) {
     if (!enabled || !node.roles.includes('mqtt')) continue
     const key = `mqtt.listeners.${name}`
-    if (type === 'tls' || type === 'wss') problems.push(...(await checkCertificates(key, tls)))
+    if (usesTls(type)) problems.push(...(await checkCertificates(key, tls)))
     if (type === 'unix' && path !== null) problems.push(...checkSocketDirectory(`${key}.path`, path))
   }
   problems.push(...(await checkCertificates('api', { ...api.tls, ca: null })))

@@ -155,6 +155,13 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     expect(all.get('Service/flockmq').metadata.annotations).toEqual(EVERYTHING.service.annotations)
   })
 
+  test('httpDevices adds the HTTP listeners, and their ports to the service', async () => {
+    const all = await render({ httpDevices: { enabled: true }, tls: { secretName: 'server', keepPlaintext: true } })
+    expect(configIn(all).mqtt.listeners).toMatchObject({ http: { type: 'http' }, https: { type: 'https' } })
+    const names = all.get('Service/flockmq').spec.ports.map(({ name }: Document) => name)
+    expect(names).toEqual(['http-8080', 'https-8443', 'mqtt', 'mqtts', 'ws', 'wss'])
+  })
+
   test('another authentication provider needs no users file', async () => {
     const all = await render({ config: { plugins: { auth: 'none', authNone: { beyondLoopback: true } } } })
     expect(configIn(all).plugins.auth).toBe('none')

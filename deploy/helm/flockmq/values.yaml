@@ -40,6 +40,10 @@ tls:
   # Keep the plaintext listeners on 1883 and 8083 open beside the TLS listeners.
   keepPlaintext: false
 
+# Devices publish by HTTP POST, on port 8080, or on 8443 with the settings under `tls`. See docs/http-devices.md.
+httpDevices:
+  enabled: false
+
 # Mutual TLS between nodes.
 rpcTls:
   # A Secret with the keys tls.crt, tls.key and ca.crt. Use a CA that signs nothing else.

@@ -4,7 +4,8 @@ import type { PublishDecision } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import { pauseUntil } from '../connection/read-control.ts'
-import type { DedupKey, Published, Sender, Source } from '../routing/publish-completion.ts'
+import type { DedupKey, Published, Source } from '../routing/publish-completion.ts'
+import { senderOf } from '../routing/sender.ts'
 import type { Services } from '../services.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import type { HeldPublish } from './packet-loader.ts'
@@ -145,23 +146,13 @@ export class HeldPublishes {
     this.hasForwarded = true
     const client = this.#client
     const { user } = client.session.identity!
-    const context = { dedup, source, sender: () => this.#sender(), user }
+    const context = { dedup, source, sender: () => senderOf(this.#services.auth, user, client.socket), user }
     const { router, scheduler } = this.#services
     router.pass('client', client.tenant, message, context, done)
     // Each held publish ends a run of parsing, so the connection never reaches its own check of the budget.
     if (!scheduler.exhausted() || !router.topics.hasRules(client.tenant, message.topic)) return
     this.#link.pause()
     scheduler.add('live', { tenant: client.tenant, resume: () => this.#link.resume() })
-  }
-
-  #sender(): Sender {
-    const { listener, remoteAddress: address, certificate } = this.#client.socket
-    return {
-      user: this.#client.session.identity!.user,
-      listener: this.#services.auth.hasOwnProvider?.(listener) ? listener : '',
-      address,
-      fingerprint: certificate?.fingerprint ?? '',
-    }
   }
 
   #refuse({ message: { qos, topic, payload }, packetId }: HeldPublish, error: Error): void {

@@ -1,11 +1,11 @@
-import { civilNow } from '../../base/civil-time.ts'
 import type { Message } from '../../base/message.ts'
 import type { UserPropertiesPlugin } from '../../plugin/index.ts'
-import { decodeForwarded, encodeForwarded, PublishView } from '../codec/index.ts'
+import { PublishView } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import { Publication } from '../routing/publication.ts'
 import type { TopicSlot } from '../routing/topic-cache.ts'
 import type { Services } from '../services.ts'
+import { customizedProperties } from './user-properties.ts'
 
 /**
  * The PUBLISH packet that is being handled. All connections share it and `publication`, which is safe because each
@@ -60,15 +60,9 @@ export class PacketLoader {
   /** Replaces the message's user properties with those that the plugin returns. */
   #customize(plugin: UserPropertiesPlugin): void {
     const { tenant, clientId, session } = this.#client
-    const { topic, properties } = publication
-    const given = decodeForwarded(properties)
-    const { user } = session.identity!
-    const timeMs = civilNow(this.#services.clock)
-    const { userProperties: before = [] } = given
-    const after = plugin.userProperties({ tenant, clientId, user, topic, timeMs, userProperties: before })
-    if (after === null) return
-    const userProperties = after.map(([name, value]): [string, string] => [name, value])
-    publication.fromMessage({ ...publication.message(), properties: encodeForwarded({ ...given, userProperties }) })
+    const publisher = { tenant, clientId, user: session.identity!.user }
+    const properties = customizedProperties(plugin, this.#services.clock, publisher, publication)
+    if (properties !== null) publication.fromMessage({ ...publication.message(), properties })
   }
 }
 

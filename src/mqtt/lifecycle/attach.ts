@@ -189,8 +189,8 @@ export async function attach(
 }
 
 /** Returns null if the store is unavailable and the client has set Clean Start, because it may need no stored session. */
-async function lookUpAccess(
-  { inbox }: AttachServices,
+export async function lookUpAccess(
+  { inbox }: Services<'inbox'>,
   key: InboxKey,
   rights: SessionAccess,
   cleanStart: boolean,
@@ -201,7 +201,7 @@ async function lookUpAccess(
   return head === undefined ? null : rights.withSession(head)
 }
 
-function isRefusal(access: Access | Refusal | null): access is Refusal {
+export function isRefusal(access: Access | Refusal | null): access is Refusal {
   return access !== null && typeof access === 'object'
 }
 

@@ -1,4 +1,4 @@
-import type { AuthRequest, ExtendedAuthResult } from '../../plugin/index.ts'
+import type { AuthRequest, AuthResult, ExtendedAuthResult } from '../../plugin/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 
@@ -20,10 +20,10 @@ export function toAuthRequest(packet: Connect, clientId: string, info: Connectio
  * Refuses an identity whose tenant differs from the tenant in the client certificate, so that a token or webhook cannot
  * override it.
  */
-export function checkCertificateTenant(
-  result: ExtendedAuthResult,
+export function checkCertificateTenant<Result extends AuthResult | ExtendedAuthResult>(
+  result: Result,
   { certificateTenant }: ConnectionInfo,
-): ExtendedAuthResult {
+): Result | Extract<AuthResult, { result: 'refused' }> {
   if (result.result !== 'accepted' || certificateTenant === null) return result
   if (result.identity.tenant === certificateTenant) return result
   const reason = 'The client certificate belongs to a different tenant than the credentials'

@@ -3,6 +3,7 @@ import type { MetricSource } from '../../base/metrics.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
 import type { Ticket } from '../admission/index.ts'
 import type { Handle } from './node-internals.ts'
+import type { ListenerType } from './types.ts'
 
 /**
  * A byte stream to a client, independent of TCP, TLS or WebSocket. Its handlers are plain fields, which must be
@@ -92,8 +93,6 @@ export interface RevocationCheck {
   problemOf(certificate: CertificateInfo): string | null
 }
 
-export type ListenerType = 'tcp' | 'tls' | 'ws' | 'wss' | 'unix'
-
 /** One entry of `mqtt.listeners`. */
 export interface ListenerOptions {
   name: string
@@ -109,8 +108,8 @@ export interface ListenerOptions {
   connectionsMax: number | null
   tls: TlsOptions
   /**
-   * Origins from which browsers may open a WebSocket. Absent or empty allows all. Clients that send no origin are
-   * always accepted.
+   * Origins from which browsers may open a WebSocket. Absent or empty allows all, but none for HTTP requests.
+   * Clients that send no origin are always accepted.
    */
   origins?: readonly string[]
   /** Addresses and CIDR ranges of the proxies whose `X-Forwarded-For` is trusted. Absent or empty trusts none. */

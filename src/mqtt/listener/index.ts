@@ -1,5 +1,5 @@
 /**
- * Listeners accept tcp, tls, ws, wss and unix connections and turn each into a `Transport`.
+ * Listeners accept connections of every type in `types.ts` and turn each into a `Transport`.
  *
  *     accept -> limits -> [wait for admission] -> [PROXY header] -> [TLS] -> [HTTP upgrade] -> handler(transport, info)
  *
@@ -36,6 +36,7 @@ export type { ListenerContext } from './listener.ts'
 export { ListenerMetrics } from './metrics.ts'
 export type { ServerHandle } from './node-internals.ts'
 export { Offload } from './tls-offload/offload.ts'
+export { type ListenerType, servesHttp, usesTls } from './types.ts'
 
 /**
  * Opens all listeners, or none if one fails. `handler` gets each connection after its handshakes, and must set the

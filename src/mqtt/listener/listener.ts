@@ -13,7 +13,6 @@ import type {
   Listener,
   ListenerCounters,
   ListenerOptions,
-  ListenerType,
   RevocationCheck,
   StageContext,
   Transport,
@@ -39,6 +38,7 @@ import { SocketTransport } from './socket-transport.ts'
 import { Stages } from './stages.ts'
 import type { Port } from './tls-offload/messages.ts'
 import type { Offload } from './tls-offload/offload.ts'
+import { type ListenerType, usesTls } from './types.ts'
 import { clearUnixPath } from './unix-path.ts'
 
 /** TCP keep-alive idle time. It detects dead peers that have disabled MQTT keep-alive. */
@@ -140,7 +140,7 @@ export class OpenListener implements Listener {
   /** Starts listening. Rejects with CONFIG_INVALID if that is not possible with the configured options. */
   async open(): Promise<void> {
     const { type, tls, path, name } = this.#options
-    if (type === 'tls' || type === 'wss') {
+    if (usesTls(type)) {
       const { clock, logger, certificateCheckMs: everyMs } = this.#context
       const endpoint = `mqtt.listeners.${name}`
       this.#certificates = await CertificateReloader.open({
@@ -306,13 +306,13 @@ export class OpenListener implements Listener {
     return (this.#connectionsMax ?? Infinity) - this.counters.open - this.#reserved
   }
 
-  /** True if the raw socket carries MQTT, without TLS or WebSocket. */
+  /** True if the raw socket carries the listener's protocol, without TLS or WebSocket. */
   get #readsDirectly(): boolean {
-    return this.type === 'tcp' || this.type === 'unix'
+    return this.type === 'tcp' || this.type === 'unix' || this.type === 'http'
   }
 
   get #startsWithConnect(): boolean {
-    return this.#readsDirectly && this.#options.proxyProtocol === 'off'
+    return this.#readsDirectly && this.type !== 'http' && this.#options.proxyProtocol === 'off'
   }
 
   /**
@@ -373,7 +373,7 @@ export class OpenListener implements Listener {
     const peer = peerOf(handle)
     const origin = this.#originOf(peer.address, peer.port)
     const transport = new HandleTransport(handle, this.#onSocketClosed, this.#context.scheduler)
-    if (this.#startsWithConnect) {
+    if (this.#options.proxyProtocol === 'off') {
       this.#handOver(origin, transport, ticket)
       if (received !== null) transport.onData(received)
       return transport.start()

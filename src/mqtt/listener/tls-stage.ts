@@ -58,7 +58,7 @@ export class TlsStage {
     this.#issuers = options.tls.crl ? issuersOf(credentials) : null
     this.#server = createServer({
       ...secureOptions(credentials),
-      ALPNProtocols: [options.type === 'wss' ? 'http/1.1' : 'mqtt'],
+      ALPNProtocols: [options.type === 'tls' ? 'mqtt' : 'http/1.1'],
       // Leave `rejectUnauthorized` off, because it would drop a client with a bad certificate without reporting why.
       // Node.js still verifies the certificate, and #onSecure acts on the result.
       requestCert: credentials.ca !== null,

@@ -12,7 +12,7 @@ export function checkTrustedProxies(entries: readonly string[]): string[] {
     .map((entry) => `trustedProxies: "${entry}" is not allowed; must be an IP address or a range such as 10.0.0.0/8`)
 }
 
-/** The reverse proxies whose `X-Forwarded-For` header a WebSocket listener believes. */
+/** The reverse proxies whose `X-Forwarded-For` header a WebSocket or HTTP listener believes. */
 export class TrustedProxies {
   readonly #ranges = new BlockList()
 

@@ -1,7 +1,7 @@
 import { type UserNameReader, userNameReader } from '../../auth/index.ts'
 import { BrokerError, MessageRefused } from '../../base/errors.ts'
 import { type EventDetail, eventFailureReason } from '../../events/index.ts'
-import { REASON, reasonName } from '../codec/index.ts'
+import { type Connect, REASON, reasonName } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
 import type { Attachment, Effect, FilterOutcome } from '../session/effects.ts'
@@ -9,6 +9,17 @@ import { isTemporaryReason } from '../session/refusals.ts'
 import { disconnectEventReason, refusalEventReason } from './disconnect-reasons.ts'
 
 type EventServices = Services<'auth' | 'clock' | 'events' | 'flapping' | 'stopping' | 'traffic'>
+
+/** What is known of a client whose login has failed. */
+interface RefusedClient extends Pick<ClientInfo, 'tenant' | 'clientId' | 'version' | 'socket'> {
+  readonly session: Pick<ClientInfo['session'], 'identity'> & {
+    readonly connect: Pick<Connect, 'username' | 'properties'> | null
+  }
+}
+
+interface PublishingClient extends Pick<ClientInfo, 'tenant' | 'clientId'> {
+  readonly session: Pick<ClientInfo['session'], 'state'>
+}
 
 /** Emits the events about client connections to the event bus. All connections of a node share one instance. */
 export class ClientEvents {
@@ -37,7 +48,10 @@ export class ClientEvents {
   }
 
   /** Reports a connection that ended before its CONNECT was accepted. */
-  refused(client: ClientInfo, effect: Extract<Effect, { type: 'close' }>): void {
+  refused(
+    client: RefusedClient,
+    effect: Pick<Extract<Effect, { type: 'close' }>, 'reasonCode' | 'reason' | 'initiator'>,
+  ): void {
     const { events } = this.#services
     const { tenant, clientId, session } = client
     const { reasonCode, initiator } = effect
@@ -129,7 +143,12 @@ export class ClientEvents {
    * Emits the event for the outcome of a publish. Called only if the publish failed or if per-message events have a
    * listener.
    */
-  published(client: ClientInfo, { topic, qos, bytes }: PublishedMessage, error: Error | null, receivers: number): void {
+  published(
+    client: PublishingClient,
+    { topic, qos, bytes }: PublishedMessage,
+    error: Error | null,
+    receivers: number,
+  ): void {
     const { events } = this.#services
     const { tenant, clientId, session } = client
     // A rule's refusal is no failure of the broker, and the router has reported it as a drop.
@@ -146,13 +165,13 @@ export class ClientEvents {
   }
 }
 
-function claimedTenant(client: ClientInfo, readName: UserNameReader): string {
+function claimedTenant(client: RefusedClient, readName: UserNameReader): string {
   const { identity, connect } = client.session
   return identity?.tenant ?? client.socket.certificateTenant ?? readName(withoutToken(connect?.username ?? '')).tenant
 }
 
 /** The user and tenant that a refused client presented. They are unverified if authentication did not succeed. */
-function login(client: ClientInfo, readName: UserNameReader): { user?: string; claimedTenant?: string } {
+function login(client: RefusedClient, readName: UserNameReader): { user?: string; claimedTenant?: string } {
   const { identity, connect } = client.session
   if (identity !== null) return { user: identity.user, claimedTenant: identity.tenant }
   if (connect === null) return {}
@@ -190,7 +209,7 @@ function brokerReason<Reason extends string>(reason: Reason): Reason | 'internal
  * Hides a user name that looks like a JWT, which clients send if `tokenFrom: username` is configured. The token is a
  * credential, so it must not appear in logs or events.
  */
-function withoutToken(username: string): string {
+export function withoutToken(username: string): string {
   return /(?<![\w-])e[wy][\w-]{14,}\.[\w-]+\./.test(username) ? '[token]' : username
 }
 

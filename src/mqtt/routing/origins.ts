@@ -35,7 +35,16 @@ export const ORIGINS = {
     isRefusable: true,
     durability: 'tenant',
   },
-  /** HTTP, gRPC and the library. */
+  /** A POST to a listener of type `http` or `https`. Waiting for the commit bounds a connection to one pending message. */
+  device: {
+    authorizer: 'connection',
+    isBroker: false,
+    prefixes: 'apply',
+    rates: 'refuse',
+    isRefusable: true,
+    durability: 'commit',
+  },
+  /** The HTTP API, gRPC and the library. */
   api: { ...CALLER, isBroker: false, prefixes: 'apply', rates: 'refuse' },
   /** A delayed message does not record its connector, and could loop back to it. Storing prefixes are therefore refused. */
   connector: { ...CALLER, isBroker: false, prefixes: 'refuse', rates: 'refuse' },

@@ -377,7 +377,7 @@ export class Router {
     { topic, qos, publisher }: Message | Publication,
     done: Published,
   ): void {
-    if (origin.authorizer !== 'connection')
+    if (origin !== ORIGINS.client)
       return done(new BrokerError('INVALID_ARGUMENT', `Cannot publish to "${topic}": ${prefix.reason}`), 0)
     // A failed publish would block the client's later ones, and make an MQTT 3.x client resend it.
     this.#parts.events.drop('not-authorized', tenant, publisher, topic, qos)

@@ -4,7 +4,7 @@ import { type Connack, type Connect, hasControlCharacters, type ProtocolVersion,
 /** The largest packet that MQTT can encode. It applies if the client sets no Maximum Packet Size. */
 const PACKET_BYTES_CEILING = 268_435_460
 /** Longer client ids are refused, because client ids are part of storage keys. */
-const CLIENT_ID_BYTES_MAX = 1024
+export const CLIENT_ID_BYTES_MAX = 1024
 
 /** What client and broker agreed on at CONNECT. */
 export interface Agreement {

@@ -153,12 +153,12 @@ function stopperOf({ node }: Config, log: Logger, stopNode: () => Promise<void>)
   return { stop, closed }
 }
 
-/** Returns the URL of the first MQTT listener, which is `tcp` unless that is disabled. */
+/** Returns the URL of the first MQTT listener, which is `tcp` unless that is disabled. Without one, it is an HTTP listener's. */
 function urlOf(listeners: readonly ListenerInfo[], { mqtt }: Config): string {
-  const { name, type, address } = listeners[0]!
+  const { name, type, address } = listeners.find((listener) => listener.type in SCHEMES) ?? listeners[0]!
   // Replace a wildcard listen address with loopback, because some systems do not let a client connect to `0.0.0.0` or
   // `::`.
   const reachable = address.replace(/^0\.0\.0\.0:/, '127.0.0.1:').replace(/^\[::\]:/, '[::1]:')
   const path = type === 'ws' || type === 'wss' ? mqtt.listeners[name]!.path : ''
-  return `${SCHEMES[type]}://${reachable}${path}`
+  return `${SCHEMES[type] ?? type}://${reachable}${path}`
 }

@@ -19,7 +19,7 @@ export interface Message {
 export type Outcome = string
 
 /** A key of the stage's table of origins, or `qos0` for a client without acknowledgements. Its rows behave alike. */
-export type Kind = 'qos0' | 'client' | 'will' | 'api' | 'connector' | 'delayed'
+export type Kind = 'qos0' | 'client' | 'device' | 'will' | 'api' | 'connector' | 'delayed'
 
 export interface Origin {
   name: string
@@ -45,6 +45,7 @@ export const ORIGINS: readonly Origin[] = [
   },
   { name: 'PUBLISH behind an asynchronous authorizer', kind: 'client', send: publisher(1, 'async') },
   { name: 'will', kind: 'will', send: sendWill },
+  { name: 'POST of a device', kind: 'device', send: sendPost },
   { name: 'HTTP', kind: 'api', send: sendHttp },
   { name: 'gRPC', kind: 'api', send: sendGrpc },
   { name: 'library', kind: 'api', send: sendFromLibrary },
@@ -96,6 +97,16 @@ function publisher(qos: 0 | 1 | 2, user = 'device', options: IClientOptions = {}
 function sendWill(tenant: Tenant, { topic, payload, retain = false }: Message): Promise<Outcome> {
   const connecting = tenant.connect('device', { will: { topic, payload: Buffer.from(payload), qos: 1, retain } })
   return outcomeOf(connecting.then((client) => client.stream.destroy()))
+}
+
+async function sendPost({ rig, name }: Tenant, { topic, payload, retain = false }: Message): Promise<Outcome> {
+  const response = await fetch(`http://${rig.broker.addresses.http}/${topic}?retain=${retain}`, {
+    method: 'POST',
+    headers: { authorization: `Basic ${btoa(`${name}/device:`)}` },
+    body: payload,
+  })
+  const { reasonCode } = (await response.json()) as { reasonCode: number }
+  return response.ok ? 'accepted' : `0x${reasonCode.toString(16)}`
 }
 
 async function sendHttp(tenant: Tenant, message: Message): Promise<Outcome> {

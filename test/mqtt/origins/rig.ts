@@ -55,7 +55,10 @@ export class Rig {
     const recorder = { name: 'recorder', types: EVENT_TYPES, report: (event: BrokerEvent) => void events.push(event) }
     const broker = await startBroker({
       log: { level: 'error' },
-      mqtt: { sys: { enabled: true, periodSeconds: 1, tenant: SYS_TENANT } },
+      mqtt: {
+        listeners: { http: { type: 'http', port: 0 } },
+        sys: { enabled: true, periodSeconds: 1, tenant: SYS_TENANT },
+      },
       plugins: {
         auth: AUTH,
         events: [recorder],

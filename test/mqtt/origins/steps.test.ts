@@ -44,7 +44,15 @@ function step<Expected>(
 }
 
 function forAll<Expected>(expected: Expected): Record<Kind, Expected> {
-  return { qos0: expected, client: expected, will: expected, api: expected, connector: expected, delayed: expected }
+  return {
+    qos0: expected,
+    client: expected,
+    device: expected,
+    will: expected,
+    api: expected,
+    connector: expected,
+    delayed: expected,
+  }
 }
 
 /** What became of one message. */
@@ -103,6 +111,7 @@ describe.concurrent('permission', () => {
       ...DELIVERED,
       qos0: refused('sent', ...DENIED),
       client: refused('0x87', ...DENIED),
+      device: refused('0x87', ...DENIED),
       will: refused('0x87'),
       delayed: refused('0x87', ...DENIED),
     },
@@ -121,6 +130,7 @@ describe.concurrent('reserved topics', () => {
   const RESERVED: Record<Kind, Fate> = {
     qos0: refused('sent', ...DENIED),
     client: refused('0x87', ...DENIED),
+    device: refused('0x87', ...DENIED),
     will: refused('0x87'),
     api: refused('INVALID_ARGUMENT'),
     connector: deadLetter(refused('sent'), /reserved/),
@@ -160,6 +170,7 @@ describe.concurrent('rules', () => {
     {
       qos0: refused('sent', BY_RULE),
       client: refused('0x99', BY_RULE),
+      device: refused('0x99', BY_RULE),
       will: refused('accepted', BY_RULE),
       api: refused('INVALID_ARGUMENT', BY_RULE),
       connector: deadLetter(refused('sent', BY_RULE), /"valid"/),
@@ -214,6 +225,7 @@ describe.concurrent('quotas', () => {
     {
       qos0: delivered('sent', ...NOT_RETAINED),
       client: delivered('0x97', ...NOT_RETAINED),
+      device: delivered('0x97', ...NOT_RETAINED),
       will: delivered('accepted', ...NOT_RETAINED),
       api: delivered('QUOTA_EXCEEDED', ...NOT_RETAINED),
       connector: deadLetter(delivered('sent', ...NOT_RETAINED), /retain/i),
@@ -233,6 +245,7 @@ describe.concurrent('quotas', () => {
       // A QoS 0 message is only not queued, so the clean session still gets it.
       qos0: delivered('sent', OVER_FANOUT),
       client: refused('0x97', OVER_FANOUT),
+      device: refused('0x97', OVER_FANOUT),
       will: refused('accepted', OVER_FANOUT),
       api: refused('QUOTA_EXCEEDED', OVER_FANOUT),
       connector: deadLetter(refused('sent', OVER_FANOUT), /queueFanoutMax/),
@@ -245,7 +258,7 @@ describe.concurrent('quotas', () => {
     { queueFanoutMax: 1 },
   )
 
-  const OVER_RATE: Record<Kind, OverRate> = { ...forAll<OverRate>('waits'), api: 'refused' }
+  const OVER_RATE: Record<Kind, OverRate> = { ...forAll<OverRate>('waits'), api: 'refused', device: 'refused' }
   // tenants.md: the inbound rates count what a client, an API, a connector or a program publishes, and so no will.
   rateStep('inboundBytesPerSecondMax', { ...OVER_RATE, will: 'passes' }, false)
   rateStep('retainSetBytesPerSecondMax', OVER_RATE, true)
@@ -280,6 +293,7 @@ step(
     // events.md: only a client's PUBLISH emits `publish.routed`.
     qos0: ['publish.routed'],
     client: ['publish.routed', 'publish.acknowledged'],
+    device: ['publish.routed', 'publish.acknowledged'],
     will: ['will.published'],
     api: [],
     connector: [],
@@ -346,7 +360,7 @@ function rateStep(setting: string, expectations: Record<Kind, OverRate>, retain:
     const sending = origin.send(tenant, second)
     if (expected !== 'passes') {
       await tenant.untilReceived('queued/first')
-      if (expected === 'refused') expect(await sending).toBe('QUOTA_EXCEEDED')
+      if (expected === 'refused') expect(await sending).toBe(origin.kind === 'device' ? '0x97' : 'QUOTA_EXCEEDED')
       await sleep(WAITING_MS)
       expect(tenant.countOf(second.topic)).toBe(0)
       await tenant.set({ [setting]: 0 })

@@ -186,6 +186,24 @@ mqtt:
         {{- end }}
     {{- end }}
     {{- end }}
+    {{- if dig "enabled" false (.Values.httpDevices | default dict) }}
+    {{- if $plaintext }}
+    http: { type: http, host: {{ $mqttHost }}, port: 8080 }
+    {{- end }}
+    {{- if $tls.secretName }}
+    https:
+      type: https
+      host: {{ $mqttHost }}
+      port: 8443
+      tls:
+        cert: /etc/flockmq/tls/tls.crt
+        key: /etc/flockmq/tls/tls.key
+        {{- if $tls.requireClientCert }}
+        ca: /etc/flockmq/tls/ca.crt
+        requireClientCert: true
+        {{- end }}
+    {{- end }}
+    {{- end }}
 api:
   host: 0.0.0.0
   port: 8091
@@ -222,7 +240,9 @@ log:
 {{- if not (and $listener.host $listener.port) -}}
 {{- fail (printf "config.mqtt.listeners.%s needs a port and a host, such as 0.0.0.0" $name) -}}
 {{- end -}}
-{{- $portName := get (dict "tcp" "mqtt" "ws" "ws" "tls" "mqtts" "wss" "wss") $name | default (printf "mqtt-%v" $listener.port) -}}
+{{- $type := dig "type" "tcp" $listener -}}
+{{- $protocol := hasPrefix "http" $type | ternary $type "mqtt" -}}
+{{- $portName := get (dict "tcp" "mqtt" "ws" "ws" "tls" "mqtts" "wss" "wss") $name | default (printf "%s-%v" $protocol $listener.port) -}}
 {{- $_ := set $ports $portName $listener.port -}}
 {{- end -}}
 {{- end -}}

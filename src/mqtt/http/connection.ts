@@ -1,0 +1,163 @@
+import { STATUS_CODES } from 'node:http'
+import type { Clock } from '../../base/clock.ts'
+import type { Transport } from '../listener/index.ts'
+import type { Exchange } from './exchange.ts'
+import { problemResponse, RequestRefused, type Response, SAFETY_HEADERS } from './responses.ts'
+import { TransportStream } from './transport-stream.ts'
+
+/**
+ * Time from a response to the next request's last header. It exceeds the 60 s after which common proxies close an idle
+ * connection, so that they never send a request on a closing one.
+ */
+export const IDLE_MS = 75_000
+/** Time from a request's headers until the client has taken its response. */
+const REQUEST_MS = 60_000
+/** Maximum pipelined requests. The connection closes after them, and the client repeats the rest (RFC 9112 9.3.2). */
+const PIPELINED_MAX = 16
+/** Maximum consecutive requests of a connection that has never logged in, or whose credentials are refused. */
+const ANONYMOUS_REQUESTS_MAX = 4
+/** The unread body of a refused request is skipped up to this size. A larger one closes the connection. */
+const SKIPPED_BYTES_MAX = 65_536
+
+/** What a connection needs from the server. */
+export interface RequestHandler {
+  /** True once a request of the connection has logged in. */
+  readonly hasLoggedIn: boolean
+  /** Never rejects. */
+  respond(exchange: Exchange): Promise<Response>
+  /** Called for each response that is sent. */
+  responded(status: number): void
+  closed(): void
+}
+
+/** Serves the requests of one connection one at a time, so that its messages keep their order, and enforces the deadlines. */
+export class HttpConnection {
+  readonly stream: TransportStream
+  readonly #handler: RequestHandler
+  readonly #clock: Clock
+  readonly #connectTimeoutMs: number
+  /** The request that is being served, followed by the pipelined ones. */
+  readonly #pending: Exchange[] = []
+  #anonymousRequests = 0
+  #acceptsRequests = true
+  #cancelDeadline: () => void = () => {}
+  #onSent: () => void = () => {}
+
+  /** @param parse attaches the HTTP parser to the stream */
+  constructor(
+    transport: Transport,
+    handler: RequestHandler,
+    { clock, connectTimeoutMs }: { clock: Clock; connectTimeoutMs: number },
+    parse: (stream: TransportStream) => void,
+  ) {
+    this.#handler = handler
+    this.#clock = clock
+    this.#connectTimeoutMs = connectTimeoutMs
+    // The parser reports progress in ticks, which run before microtasks.
+    const flow = () => queueMicrotask(() => this.#flow())
+    this.stream = new TransportStream(transport, flow)
+    parse(this.stream)
+    this.stream.on('data', flow)
+    this.stream.once('close', () => {
+      this.#cancelDeadline()
+      this.#onSent()
+      handler.closed()
+    })
+    this.#awaitRequest()
+  }
+
+  enqueue(exchange: Exchange): void {
+    if (!this.#acceptsRequests) return
+    if (this.#pending.push(exchange) === PIPELINED_MAX) this.#acceptsRequests = false
+    if (this.#pending.length === 1) void this.#serve()
+  }
+
+  /** Accepts no further request. Resolves when those that have begun are answered. */
+  async stop(): Promise<void> {
+    this.#finish()
+    if (this.#pending.length > 0) await new Promise((resolve) => this.stream.once('close', resolve))
+  }
+
+  /** Closes the connection because of input that cannot be parsed, or that is late. Complete requests are still served. */
+  refuse(refusal: RequestRefused): void {
+    if (this.#pending.at(-1)?.request.complete === false && this.#pending.length > 1) this.#pending.pop()
+    const [current] = this.#pending
+    if (current?.request.complete || current?.response.headersSent) return this.#finish()
+    if (!this.stream.writable) return
+    this.#acceptsRequests = false
+    const { status, headers, body } = problemResponse(refusal)
+    const fields = Object.entries({ 'Content-Length': body.length, Connection: 'close', ...SAFETY_HEADERS, ...headers })
+    const lines = [`HTTP/1.1 ${status} ${STATUS_CODES[status]}`, ...fields.map((field) => field.join(': '))]
+    this.stream.end(Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`), body]))
+    this.#handler.responded(status)
+  }
+
+  #finish(): void {
+    this.#acceptsRequests = false
+    if (this.#pending.length === 0) this.stream.end()
+  }
+
+  async #serve(): Promise<void> {
+    while (this.#pending.length > 0 && this.stream.writable) {
+      const exchange = this.#pending[0]!
+      this.#setDeadline(REQUEST_MS, () => this.#onLate(exchange))
+      this.#flow()
+      const response = await this.#handler.respond(exchange)
+      if (this.stream.writable) await this.#send(exchange, response)
+      exchange.release()
+      this.#pending.shift()
+    }
+    this.#pending.length = 0
+    if (this.stream.destroyed) return
+    if (!this.#acceptsRequests) this.stream.end()
+    this.#awaitRequest()
+    this.#flow()
+  }
+
+  /** Resolves when the transport has taken the response, or has closed. */
+  #send(exchange: Exchange, { status, headers, body }: Response): Promise<void> {
+    const { request, response, declaredBytes } = exchange
+    const isUnread = !request.complete && (declaredBytes ?? Number.POSITIVE_INFINITY) > SKIPPED_BYTES_MAX
+    this.#anonymousRequests = this.#handler.hasLoggedIn && status !== 401 ? 0 : this.#anonymousRequests + 1
+    const isAnonymous = this.#anonymousRequests >= ANONYMOUS_REQUESTS_MAX
+    // After a 503, a new connection may reach a node that works.
+    const isLast = isUnread || isAnonymous || status === 503 || (!this.#acceptsRequests && this.#pending.length === 1)
+    if (isLast) response.setHeader('Connection', 'close')
+    response.writeHead(status, { 'Content-Length': body.length, ...SAFETY_HEADERS, ...headers })
+    this.#handler.responded(status)
+    return new Promise((resolve) => {
+      this.#onSent = resolve
+      response.end(body, resolve)
+    })
+  }
+
+  /**
+   * Pauses reads while a complete request is served. That bounds pipelined input, and a client that has closed only its
+   * sending side still gets its response. A request whose client has disconnected is served if all of it has arrived.
+   */
+  #flow(): void {
+    const { stream } = this
+    const isServing = this.#pending[0]?.request.complete === true
+    if (!stream.isDisconnected) stream.hold(isServing)
+    else if (!isServing && (stream.readableLength === 0 || stream.writableEnded)) stream.destroy()
+  }
+
+  #awaitRequest(): void {
+    this.#setDeadline(this.#handler.hasLoggedIn ? IDLE_MS : this.#connectTimeoutMs, () => {
+      this.#finish()
+      this.#setDeadline(this.#connectTimeoutMs, () => this.stream.destroy())
+    })
+  }
+
+  #onLate({ request, response }: Exchange): void {
+    if (request.complete || response.headersSent) return void this.stream.destroy()
+    this.refuse(new RequestRefused(408, `The body did not arrive within ${REQUEST_MS / 1000} s`))
+    // A client that reads nothing would keep the response, and so the close, pending.
+    this.#setDeadline(this.#connectTimeoutMs, () => this.stream.destroy())
+  }
+
+  #setDeadline(ms: number, expired: () => void): void {
+    this.#cancelDeadline()
+    this.#cancelDeadline = this.#clock.after(ms, expired)
+  }
+}

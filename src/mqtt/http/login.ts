@@ -1,0 +1,260 @@
+import { createHash } from 'node:crypto'
+import { currentLimits, userNameReader, withSparkplugPermissions } from '../../auth/index.ts'
+import { wallClock } from '../../base/clock.ts'
+import type { InboxId, TenantId } from '../../base/ids.ts'
+import type { AuthResult, Identity, TenantSettings } from '../../plugin/index.ts'
+import { withUserLimits } from '../../tenant/index.ts'
+import { BUSY, type Ticket } from '../admission/index.ts'
+import { hasControlCharacters, REASON } from '../codec/index.ts'
+import { isRefusal, lookUpAccess } from '../lifecycle/attach.ts'
+import { checkCertificateTenant } from '../lifecycle/auth-request.ts'
+import { SessionAccess } from '../lifecycle/session-access.ts'
+import type { ConnectionInfo } from '../listener/index.ts'
+import { type ClientEvents, withoutToken } from '../metrics/client-events.ts'
+import type { Services } from '../services.ts'
+import type { Refusal } from '../session/effects.ts'
+import { type Credentials, isClientId, readCredentials } from './request.ts'
+import { RequestRefused, refusedAs } from './responses.ts'
+
+/** Maximum time that a connection reuses a login. A webhook or database reports no changes, so it must be asked again. */
+const REUSE_MS = 60_000
+/** Maximum time that a login waits for the tenant's connection rate. */
+const RATE_WAIT_MS = 1_000
+/** Providers and events see a request as a login of this MQTT version, because it gets that version's reason codes. */
+const PROTOCOL = 5
+
+const EXPIRED: Refusal = { reasonCode: REASON.BAD_USER_NAME_OR_PASSWORD, reason: 'The credentials have expired' }
+const REVOKED: Refusal = { reasonCode: REASON.NOT_AUTHORIZED, reason: "The user's access was revoked" }
+const TOO_FAST: Refusal = {
+  reasonCode: REASON.CONNECTION_RATE_EXCEEDED,
+  reason: 'The tenant has exceeded its connection rate limit',
+}
+const CONTROL_CHARACTERS: Refusal = {
+  reasonCode: REASON.CLIENT_IDENTIFIER_NOT_VALID,
+  reason: 'The client id or user name contains a control character or a non-character',
+}
+
+export type LoginServices = Services<
+  'admission' | 'assignClientId' | 'auth' | 'checkAdmission' | 'clock' | 'exclusions' | 'inbox' | 'settings' | 'table'
+> & { clientEvents: Pick<ClientEvents, 'refused'> }
+
+/** Who a request claims to be from. */
+interface Claim extends Credentials {
+  readonly socket: ConnectionInfo
+  readonly clientId: string
+  /** True if the broker made up the client id. */
+  readonly isAssigned: boolean
+}
+
+/** The authenticated sender of a request. */
+export interface Device extends Pick<Claim, 'socket' | 'clientId' | 'isAssigned'> {
+  readonly tenant: TenantId
+  readonly identity: Identity
+  /** The tenant's settings, with the user's limits. */
+  readonly settings: TenantSettings
+}
+
+interface Login {
+  /** A digest of the credentials, client id and address. A proxy may send requests of many clients on one connection. */
+  readonly key: string
+  readonly claim: Claim
+  readonly identity: Identity
+  readonly generation: number
+  readonly untilMs: number
+}
+
+/** Authenticates the requests of one connection, with the checks of a CONNECT. It reuses the last accepted login. */
+export class ConnectionLogin {
+  hasLoggedIn = false
+  readonly #services: LoginServices
+  /** The connection's place in admission control, from its TLS handshake. */
+  #ticket: Ticket | null
+  #last: Login | null = null
+
+  constructor(services: LoginServices, ticket: Ticket | null) {
+    this.#services = services
+    this.#ticket = ticket
+  }
+
+  /** Rejects with {@link RequestRefused}. */
+  async authenticate(
+    socket: ConnectionInfo,
+    authorization: string | undefined,
+    clientId: string | null,
+  ): Promise<Device> {
+    const { auth, clock } = this.#services
+    const key = createHash('sha256')
+      .update(JSON.stringify([authorization, clientId, socket.remoteAddress]))
+      .digest('base64')
+    const last = this.#last
+    const isKnown = last?.key === key
+    if (!isKnown || last.generation !== auth.generation || clock.monotonic() >= last.untilMs) {
+      this.#last = null
+      const { generation } = auth
+      const claim = this.#claimOf(socket, readCredentials(authorization), clientId)
+      const identity = await this.#logIn(claim, !isKnown)
+      // The password is needed no longer.
+      this.#last = {
+        key,
+        claim: { ...claim, password: null },
+        identity,
+        generation,
+        untilMs: clock.monotonic() + REUSE_MS,
+      }
+    }
+    const device = this.current()
+    this.hasLoggedIn = true
+    return device
+  }
+
+  /** Returns the sender of the current request, or throws if it has been shut out since its login. */
+  current(): Device {
+    const { exclusions, checkAdmission, settings: tenants, clock } = this.#services
+    const { claim, identity } = this.#last!
+    const { tenant, expiresAtMs = null } = identity
+    const refusal =
+      exclusions.admit(claim, identity) ??
+      exclusions.barred(tenant) ??
+      (identity.permissions.revoked === true ? REVOKED : null) ??
+      (expiresAtMs !== null && wallClock(clock).now() >= expiresAtMs ? EXPIRED : null) ??
+      checkAdmission(tenant, claim.clientId)
+    if (refusal !== null) {
+      this.#last = null
+      throw this.#refuse(claim, identity, refusal)
+    }
+    const settings = withUserLimits(tenants.of(tenant), currentLimits(identity))
+    const { socket, clientId, isAssigned } = claim
+    const permitted = withSparkplugPermissions(identity, settings.sparkplugAware)
+    return { socket, clientId, isAssigned, tenant, identity: permitted, settings }
+  }
+
+  /** Gives up the connection's place in admission control, if no login has used it. */
+  endArrival(): void {
+    if (this.#ticket !== null) this.#services.admission.end(this.#ticket)
+    this.#ticket = null
+  }
+
+  /** The default client id is the user name, or else the certificate's. A token must not become one, because ids are logged. */
+  #claimOf(socket: ConnectionInfo, { username, password }: Credentials, given: string | null): Claim {
+    const { auth, assignClientId } = this.#services
+    const user =
+      username !== null && withoutToken(username) === username && userNameReader(auth.tenantFromUser)(username).user
+    const name = given ?? (user || socket.certificate?.commonName) ?? ''
+    const isAssigned = !isClientId(name)
+    return { socket, username, password, clientId: isAssigned ? assignClientId() : name, isAssigned }
+  }
+
+  /** @param isNew false if the connection only renews its login, which does not count as a new connection */
+  async #logIn(claim: Claim, isNew: boolean): Promise<Identity> {
+    const { admission, exclusions, settings } = this.#services
+    // A banned client costs no password hash or webhook call.
+    const exclusion = exclusions.check(claim, null) ?? exclusions.barred(null)
+    if (exclusion !== null) throw this.#refuse(claim, null, exclusion)
+    const ticket = await this.#admit(claim)
+    const result = await this.#verify(claim).finally(() => admission.end(ticket))
+    if (result.result === 'refused') {
+      const isDenied =
+        result.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || result.reasonCode === REASON.NOT_AUTHORIZED
+      const isAnonymous = claim.username === null && claim.password === null
+      if (!isDenied || !isAnonymous) throw this.#refuse(claim, null, result)
+      // Many clients send credentials only after this challenge, so it is no failed login unless a certificate was refused.
+      if (claim.socket.certificate !== null) this.#report(claim, null, result)
+      throw new RequestRefused(401, result.reason, result.reasonCode)
+    }
+    const { identity } = result
+    admission.lanes.accepted(claim.socket.listener, identity.tenant)
+    await exclusions.loading()
+    const hasBadName =
+      settings.of(identity.tenant).rejectControlCharacters &&
+      hasControlCharacters(claim.clientId + (claim.username ?? ''))
+    const refusal =
+      exclusions.admit(claim, identity) ??
+      (hasBadName ? CONTROL_CHARACTERS : null) ??
+      (isNew ? await this.#checkRate(identity.tenant) : null) ??
+      (await this.#checkClientId(claim, identity))
+    if (refusal !== null) throw this.#refuse(claim, identity, refusal)
+    return identity
+  }
+
+  /** Waits for admission control, which divides the logins between tenants and distrusts addresses with failed ones. */
+  #admit({ socket, username }: Claim): Promise<Ticket> {
+    const { admission, auth } = this.#services
+    const admitted = this.#ticket
+    this.#ticket = null
+    return new Promise((resolve, reject) => {
+      if (admitted !== null) {
+        admission.resume(admitted)
+        return resolve(admitted)
+      }
+      const onAdmitted = () => {
+        resolve(ticket)
+        return true
+      }
+      const lane = admission.lanes.ofClaim(
+        socket.listener,
+        auth.tenantFromUser === false ? null : username,
+        socket.remoteAddress,
+      )
+      const ticket = admission.enter({ onAdmitted, onRefused: () => reject(refusedAs(BUSY)) }, lane, 0)
+      if (ticket.phase !== 'waiting') resolve(ticket)
+    })
+  }
+
+  async #verify({ socket, clientId, username, password }: Claim): Promise<AuthResult> {
+    const { admission, auth, clock } = this.#services
+    const { remoteAddress: address, listener, certificate } = socket
+    const startedMs = clock.monotonic()
+    const response = auth.authenticate({
+      protocol: PROTOCOL,
+      clientId,
+      username,
+      password,
+      address,
+      listener,
+      certificate,
+      userProperties: [],
+    })
+    const result = await response
+    if (response instanceof Promise) admission.loginTook(clock.monotonic() - startedMs)
+    return checkCertificateTenant(result, socket)
+  }
+
+  #checkRate(tenant: TenantId): Promise<Refusal | null> {
+    const { table, clock } = this.#services
+    const { connectsPerSecond } = table.quotas.of(tenant).rates
+    return new Promise((resolve) =>
+      connectsPerSecond.acquire(1, clock.monotonic() + RATE_WAIT_MS, (granted) => resolve(granted ? null : TOO_FAST)),
+    )
+  }
+
+  /** Refuses a client id that is reserved for another user, because permissions with `%c` would grant that user's topics. */
+  async #checkClientId({ clientId, isAssigned }: Claim, identity: Identity): Promise<Refusal | null> {
+    if (isAssigned) return null
+    const services = this.#services
+    const key = { tenant: identity.tenant, inbox: clientId as InboxId }
+    const { sessionOwner } = services.settings.of(key.tenant)
+    const rights = new SessionAccess(services, { key, identity, cleanStart: true, sessionOwner })
+    const access = rights.withoutSession() ?? (await lookUpAccess(services, key, rights, true))
+    return isRefusal(access) ? access : null
+  }
+
+  #refuse(claim: Claim, identity: Identity | null, refusal: Refusal): RequestRefused {
+    if (refusal.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || refusal.reasonCode === REASON.NOT_AUTHORIZED) {
+      this.#services.admission.lanes.failed(claim.socket.remoteAddress)
+    }
+    this.#report(claim, identity, refusal)
+    return refusedAs(refusal)
+  }
+
+  #report({ socket, clientId, username }: Claim, identity: Identity | null, { reasonCode, reason }: Refusal): void {
+    const session = { identity, connect: { username, properties: {} } }
+    const client = {
+      tenant: identity?.tenant ?? ('' as TenantId),
+      clientId,
+      version: PROTOCOL,
+      socket,
+      session,
+    } as const
+    this.#services.clientEvents.refused(client, { reasonCode, reason, initiator: 'broker' })
+  }
+}

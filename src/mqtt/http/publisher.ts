@@ -1,0 +1,119 @@
+import { BrokerError } from '../../base/errors.ts'
+import { type Message, NO_BYTES } from '../../base/message.ts'
+import { encodeForwarded, REASON } from '../codec/index.ts'
+import { customizedProperties } from '../inbound/user-properties.ts'
+import type { ClientEvents } from '../metrics/client-events.ts'
+import { packetBytes } from '../routing/publication.ts'
+import { PublishAuthorizer } from '../routing/publish-authorizer.ts'
+import { senderOf } from '../routing/sender.ts'
+import type { Services } from '../services.ts'
+import { DeviceRates } from './device-rates.ts'
+import type { Device } from './login.ts'
+import type { PublishOptions } from './request.ts'
+import { type RequestRefused, refusedAs } from './responses.ts'
+
+export type PublisherServices = Services<
+  'auth' | 'clock' | 'events' | 'hlc' | 'limits' | 'router' | 'userProperties'
+> & { clientEvents: Pick<ClientEvents, 'published'> }
+
+const OPEN = { state: 'open' } as const
+
+/** Takes the body of a POST through the publish stage, as the origin `device`. */
+export class DevicePublisher {
+  readonly #services: PublisherServices
+  readonly #rates: DeviceRates
+
+  constructor(services: PublisherServices) {
+    this.#services = services
+    this.#rates = new DeviceRates(services)
+  }
+
+  /** The limit on the PUBLISH packet that the request stands for. */
+  packetBytesMax({ settings }: Device): number {
+    return Math.min(settings.packetBytesMax, this.#services.limits.packetBytesMax)
+  }
+
+  /** Resolves with the number of receivers, once every write is committed. */
+  async publish(device: Device, topic: string, options: PublishOptions, payload: Buffer): Promise<number> {
+    const { router, auth, clientEvents, events } = this.#services
+    const { tenant, clientId, identity, socket } = device
+    const message = this.#messageOf(device, topic, options, payload)
+    this.#rates.take(device, 'publishesPerSecondMax', 1)
+    this.#rates.take(device, 'readBytesPerSecondMax', packetBytes(message))
+    await this.#authorize(device, message)
+    const report = (error: Error | null, receivers: number) => {
+      const published = { topic, qos: message.qos, bytes: payload.length }
+      clientEvents.published({ tenant, clientId, session: OPEN }, published, error, receivers)
+    }
+    try {
+      // This origin never waits for a rate, so the callback runs synchronously.
+      router.admit('device', tenant, message, (error) => {
+        if (error) throw error
+      })
+      const context = { user: identity.user, sender: () => senderOf(auth, identity.user, socket) }
+      const receivers = await router.publish('device', tenant, message, context)
+      if (events.messages) report(null, receivers)
+      return receivers
+    } catch (error) {
+      if (error instanceof BrokerError) report(error, 0)
+      throw error
+    }
+  }
+
+  /** Builds the message, and checks it against the tenant's settings. */
+  #messageOf(device: Device, topic: string, options: PublishOptions, payload: Buffer): Message {
+    const { router, hlc, clock, userProperties } = this.#services
+    const { tenant, clientId, settings } = device
+    const { retain, expirySeconds, contentType } = options
+    const bytes = Buffer.from(topic)
+    const slot = router.topics.find(tenant, bytes, 0, bytes.length)
+    if (typeof slot === 'number')
+      throw refused(REASON.TOPIC_NAME_INVALID, "The topic exceeds the tenant's topic limits")
+    if (slot.hasControlCharacters && settings.rejectControlCharacters) {
+      throw refused(REASON.TOPIC_NAME_INVALID, 'The topic contains a control character or a non-character')
+    }
+    const qos = options.qos ?? (settings.maximumQos === 0 ? 0 : 1)
+    if (qos > settings.maximumQos) {
+      throw refused(REASON.QOS_NOT_SUPPORTED, `The tenant's maximum QoS is ${settings.maximumQos}`)
+    }
+    if (retain && !settings.retainEnabled) throw refused(REASON.RETAIN_NOT_SUPPORTED, 'Retained messages are disabled')
+    const properties = contentType === null ? NO_BYTES : encodeForwarded({ contentType })
+    const timestamp = hlc.next(clock.now())
+    const message = {
+      topic: slot.entry.topic,
+      payload,
+      qos,
+      retain,
+      properties,
+      expirySeconds,
+      timestamp,
+      publisher: clientId,
+    }
+    const [size, sizeMax] = [packetBytes(message), this.packetBytesMax(device)]
+    if (size > sizeMax) {
+      throw refused(REASON.PACKET_TOO_LARGE, `The message takes ${size} bytes, more than packetBytesMax (${sizeMax})`)
+    }
+    if (userProperties) {
+      const publisher = { tenant, clientId, user: device.identity.user }
+      message.properties = customizedProperties(userProperties, clock, publisher, message) ?? properties
+    }
+    return message
+  }
+
+  async #authorize({ tenant, clientId, identity: { permissions } }: Device, message: Message): Promise<void> {
+    const { router } = this.#services
+    const authorizer = permissions.all ? null : new PublishAuthorizer(permissions)
+    const decision = await router.authorize('device', tenant, message, authorizer)
+    if (decision === true) return
+    if (decision instanceof BrokerError) throw decision
+    if (decision === null) throw refused(REASON.SERVER_UNAVAILABLE, 'Authorization is not available: retry later')
+    router.reportDenied(tenant, clientId, message)
+    const reason =
+      decision === false ? 'Not authorized to publish to this topic' : 'The topic is reserved for the broker'
+    throw refused(REASON.NOT_AUTHORIZED, reason)
+  }
+}
+
+function refused(reasonCode: number, reason: string): RequestRefused {
+  return refusedAs({ reasonCode, reason })
+}

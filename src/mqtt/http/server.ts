@@ -1,0 +1,122 @@
+/**
+ * Serves the listeners of type `http` and `https`: see docs/http-devices.md. They accept connections like any other
+ * listener, so limits, PROXY protocol, TLS and workers are the same. The server of `node:http` only parses.
+ *
+ *     transport -> HttpConnection -> DeviceHandler -> ConnectionLogin -+- POST -> DevicePublisher -> publish stage
+ *                                                                      +- GET --> readRetained ----> retain
+ *
+ * A connection has no session, so it takes over no MQTT client, and has no will or presence.
+ */
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
+import type { Duplex } from 'node:stream'
+import { wallClock } from '../../base/clock.ts'
+import { FairPool } from '../../base/fair-pool.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { Ticket } from '../admission/index.ts'
+import type { ConnectionInfo, ListenerOptions, Transport } from '../listener/index.ts'
+import { TrustedProxies } from '../listener/trusted-proxies.ts'
+import type { Refusal } from '../session/effects.ts'
+import { HttpConnection, IDLE_MS, type RequestHandler } from './connection.ts'
+import { Exchange } from './exchange.ts'
+import { DeviceHandler, type HandlerServices, type Peer } from './handler.ts'
+import { ConnectionLogin, type LoginServices } from './login.ts'
+import { RequestRefused } from './responses.ts'
+
+/** Maximum size of the URL and the headers together. It fits a large JWT. */
+const HEADER_BYTES_MAX = 16 * 1024
+/** Maximum payload bytes of all pending requests and responses of a process. */
+const PAYLOAD_BYTES_MAX = 128 * 1024 * 1024
+
+type ParseError = NodeJS.ErrnoException & { reason?: string }
+
+interface HttpListener extends Pick<Peer, 'origins' | 'proxies'> {
+  /** The number of responses by status. */
+  readonly responses: Map<number, number>
+}
+
+export class HttpDeviceServer implements MetricSource {
+  readonly #services: HandlerServices & LoginServices
+  readonly #handler: DeviceHandler
+  readonly #parser: Server
+  readonly #listeners = new Map<string, HttpListener>()
+  readonly #connections = new Map<Duplex, HttpConnection>()
+  readonly #memory = new FairPool({
+    capacity: PAYLOAD_BYTES_MAX,
+    reserve: 0,
+    refusal: 'Too many HTTP payloads are pending on this node',
+  })
+
+  /** @param unavailability returns why this process takes no requests, or null if it does */
+  constructor(
+    listeners: readonly ListenerOptions[],
+    services: HandlerServices & LoginServices,
+    unavailability: () => Refusal | null,
+  ) {
+    this.#services = services
+    this.#handler = new DeviceHandler(services, unavailability)
+    for (const { name, origins = [], trustedProxies = [] } of listeners) {
+      const proxies = new TrustedProxies(name, trustedProxies)
+      this.#listeners.set(name, { origins, proxies, responses: new Map([[200, 0]]) })
+    }
+    // A device that writes its request by hand often omits the Host header, which has no use here.
+    this.#parser = createServer({
+      maxHeaderSize: HEADER_BYTES_MAX,
+      requireHostHeader: false,
+      keepAliveTimeout: IDLE_MS,
+    })
+    this.#parser.on('request', (request, response) => this.#enqueue(request, response, false))
+    this.#parser.on('checkContinue', (request, response) => this.#enqueue(request, response, true))
+    // Node.js would answer an unknown expectation itself, outside the connection's limits. RFC 9110 allows ignoring it.
+    this.#parser.on('checkExpectation', (request, response) => this.#enqueue(request, response, false))
+    this.#parser.on('clientError', (error, stream) => this.#connections.get(stream)?.refuse(refusalOfInput(error)))
+  }
+
+  accept(transport: Transport, socket: ConnectionInfo, ticket: Ticket | null): void {
+    const { origins, proxies, responses } = this.#listeners.get(socket.listener)!
+    const login = new ConnectionLogin(this.#services, ticket)
+    const peer = { socket, login, origins, proxies }
+    const handler: RequestHandler = {
+      get hasLoggedIn() {
+        return login.hasLoggedIn
+      },
+      respond: (exchange) => this.#handler.respond(exchange, peer),
+      responded: (status) => void responses.set(status, (responses.get(status) ?? 0) + 1),
+      closed: () => {
+        login.endArrival()
+        this.#connections.delete(connection.stream)
+      },
+    }
+    const timing = { clock: wallClock(this.#services.clock), connectTimeoutMs: this.#services.limits.connectTimeoutMs }
+    const connection = new HttpConnection(transport, handler, timing, (stream) =>
+      this.#parser.emit('connection', stream),
+    )
+    this.#connections.set(connection.stream, connection)
+  }
+
+  /** Closes all connections. The requests that have begun are answered, unless `overdue` resolves first. */
+  async stop(overdue: Promise<unknown>): Promise<void> {
+    const connections = [...this.#connections.values()]
+    await Promise.race([Promise.all(connections.map((connection) => connection.stop())), overdue])
+    for (const { stream } of connections) stream.destroy()
+  }
+
+  collect(sink: MetricSink): void {
+    const help = 'Responses of http and https listeners, by status'
+    for (const [listener, { responses }] of this.#listeners) {
+      for (const [status, count] of responses) {
+        sink.counter('flockmq_listener_http_responses_total', help, count, { listener, status: String(status) })
+      }
+    }
+  }
+
+  #enqueue(request: IncomingMessage, response: ServerResponse, expectsContinue: boolean): void {
+    this.#connections.get(request.socket)?.enqueue(new Exchange(request, response, expectsContinue, this.#memory))
+  }
+}
+
+function refusalOfInput({ code, reason }: ParseError): RequestRefused {
+  if (code === 'HPE_HEADER_OVERFLOW') {
+    return new RequestRefused(431, `The URL and the headers exceed ${HEADER_BYTES_MAX} bytes`)
+  }
+  return new RequestRefused(400, `The request is not valid HTTP/1.1: ${reason ?? code}`)
+}
