@@ -20,7 +20,7 @@ import {
 } from './responses.ts'
 import { type RetainedServices, readRetained } from './retained.ts'
 
-export type HandlerServices = PublisherServices & RetainedServices & Services<'log' | 'scheduler'>
+export type HandlerServices = PublisherServices & RetainedServices & Services<'exclusions' | 'log' | 'scheduler'>
 
 /** The connection that a request arrived on, with the options of its listener. */
 export interface Peer {
@@ -67,6 +67,8 @@ export class DeviceHandler {
     }
     const target = readTarget(request)
     const { topic } = target
+    // A node that has just started gets a moment to receive the cluster's metadata, as for a CONNECT.
+    await this.#services.exclusions.loading()
     const unavailability = this.#unavailability()
     if (unavailability !== null) throw refusedAs(unavailability)
     if (topic === '') {
