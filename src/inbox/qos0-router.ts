@@ -387,7 +387,7 @@ export class Qos0Router implements InsertLog {
 
   /**
    * Chooses which subscriber gets a QoS 0 message. An ordered shared subscription (`$oshare`) picks it with the same
-   * hash as for queued messages. One publisher's messages thus reach the same subscriber at every QoS.
+   * hash as for queued messages. The messages with one key thus reach the same subscriber at every QoS.
    */
   #choose(name: string, { command, hops }: WaitingMessage, receivers: readonly Receiver[]): Receiver | undefined {
     if (receivers.length <= 1) return receivers[0]
@@ -399,10 +399,10 @@ export class Qos0Router implements InsertLog {
       node === scheduler.options.node ? isHere : forwarder.reaches(node as NodeId),
     )
     let candidates = usable.length > 0 ? usable : receivers
-    const orderBy = command.orderBy ?? (isOrderedGroup(command.key) ? BY_PUBLISHER : undefined)
-    if (orderBy !== undefined) return rendezvous(orderingKey(orderBy, command.message), candidates)
     const local = hops > 0 && isHere ? candidates.filter(({ node }) => node === scheduler.options.node) : []
     if (local.length > 0) candidates = local
+    const orderBy = command.orderBy ?? (isOrderedGroup(command.key) ? BY_PUBLISHER : undefined)
+    if (orderBy !== undefined) return rendezvous(orderingKey(orderBy, command.message), candidates)
     return candidates[this.#turn++ % candidates.length]
   }
 

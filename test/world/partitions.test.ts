@@ -94,8 +94,8 @@ class Group {
 const upTo = (count: number) => Array.from({ length: count }, (_, i) => i)
 const withWindow = (receiveMaximum: number) => ({ clean: false, properties: { sessionExpiryInterval: 3_600, receiveMaximum } })
 
-/** Divides a group three times while devices publish, behind a backlog. Returns the numbers that each topic delivered. */
-async function divideUnderLoad(name: string, members: number): Promise<number[][]> {
+/** Divides a group three times while devices publish, behind a backlog. */
+async function divideUnderLoad(name: string, members: number): Promise<Group> {
   const group = new Group(name)
   ;(await group.join('m0')).leave('disconnect')
   const devices = await group.devices(12)
@@ -110,17 +110,18 @@ async function divideUnderLoad(name: string, members: number): Promise<number[][
   await it.world.resolve(load)
   await until(it, () => group.arrivals.length >= 12 * 80)
   await it.world.run(500)
-  const { partitions, messages } = (await group.report())!
-  expect(partitions.map(({ appended }) => appended > 0)).toEqual([true, true, true, true])
-  expect(messages).toBe(0)
-  return group.byTopic()
+  return group
 }
 
 test.each([
   ['$oshare/g/j/#', 3],
   ['$share/g/j/#', 1],
 ])('%s keeps its backlog and its order through divisions', async (name, members) => {
-  expect(await divideUnderLoad(name, members)).toEqual(upTo(12).map(() => upTo(80)))
+  const group = await divideUnderLoad(name, members)
+  expect(group.byTopic()).toEqual(upTo(12).map(() => upTo(80)))
+  const { partitions, messages } = (await group.report())!
+  expect(partitions.map(({ appended }) => appended > 0)).toEqual([true, true, true, true])
+  expect(messages).toBe(0)
 })
 
 test('planted bug: members that read a child without waiting for its parent break the order', async () => {
@@ -129,7 +130,7 @@ test('planted bug: members that read a child without waiting for its parent brea
   vi.spyOn(MemberFeeds.prototype, 'opened').mockImplementation(function (this: MemberFeeds, feed, response) {
     opened.call(this, feed, feed.parent === null && response.children?.length === 0 ? { ...response, children: [1] } : response)
   })
-  expect(await divideUnderLoad('$oshare/g/j/#', 3)).not.toEqual(upTo(12).map(() => upTo(80)))
+  expect((await divideUnderLoad('$oshare/g/j/#', 3)).byTopic()).not.toEqual(upTo(12).map(() => upTo(80)))
 })
 
 /** Returns how often a member gets 12 QoS 2 messages that are retransmitted after a division. */

@@ -23,7 +23,7 @@ const nodes: Broker[] = []
 const clients: MqttClient[] = []
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-groups-'))
 const users = join(directory, 'users.yml')
-writeFileSync(users, JSON.stringify({ acl: ACL }))
+writeFileSync(users, JSON.stringify({ users: [], acl: ACL }))
 
 function startNode(name: string, seeds: string[]): Promise<Broker> {
   return startBroker({ node: { name }, cluster: { seeds }, api: { token: TOKEN }, plugins: { auth: 'file', authFile: { path: users, guests: 'unlisted' } }, log: { level: 'error' } })
