@@ -188,6 +188,7 @@ test.each([3, 6])('the rounds with a slow node have every kind of slowness and e
   expect(new Set(slow.map(({ kind }) => kind))).toEqual(new Set(['slow', 'throttle', 'cut', 'slow-disk']))
   const victims = slow.map((deed) => ('ways' in deed ? deed.ways[0]!.from : 'nodes' in deed ? deed.nodes[0] : null))
   expect(new Set(victims.filter((node) => node !== null)).size).toBe(nodes)
+  expect(new Set(rounds.map((round) => round[0]!.demotes))).toEqual(new Set(Array(nodes).keys()))
   expect(rounds.flatMap((round) => round.slice(1)).every(({ deed }) => deed.kind === 'restart')).toBe(true)
   expect(planRound(1, 3, { ...options, slowNodeEvery: 4 })).toEqual(planRound(1, 3, options))
 })

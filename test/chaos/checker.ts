@@ -30,6 +30,7 @@ export const checkNames = [
   'suback',
   'stuck',
   'unhealed',
+  'demotion',
   'crash',
   'damage',
 ] as const
@@ -49,6 +50,7 @@ export type CheckName = (typeof checkNames)[number]
  * - `suback`: a publish accepted after a SUBACK was not delivered.
  * - `stuck`: a client got no response although no fault was active.
  * - `unhealed`: the cluster did not recover.
+ * - `demotion`: a slow node was not demoted, or did not return.
  * - `crash`: a process exited unexpectedly.
  * - `damage`: `flockmq check` found corruption.
  */

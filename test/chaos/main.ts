@@ -73,7 +73,7 @@ const given = new Command('chaos')
   .option('--no-slow-disks', 'slow no disks')
   .option(
     '--slow-node-every <rounds>',
-    'make one node slow for 32 s in every nth round, instead of other faults',
+    'make one node slow until it is demoted in every nth round, instead of other faults',
     count,
     4,
   )

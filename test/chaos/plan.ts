@@ -42,6 +42,8 @@ export interface Fault {
   /** Duration until the fault is repaired. */
   forMs: number
   deed: FaultAction
+  /** The node that the fault must get demoted. Only the first fault of a round can have it. The others follow its repair. */
+  demotes?: number
 }
 
 /** Sorted by `atMs`. */
@@ -51,7 +53,7 @@ export type Round = Fault[]
 const LONGEST_MS = 14_000
 const STORM_MS_MAX = 3_000
 const SYNC_MS_MAX = 8_000
-/** A slow node stays slow for this long, which is enough to demote it and to evict its clients. */
+/** A slow node stays slow for at least this long, which is enough to demote it and to evict its clients. */
 const SLOW_NODE_MS = 32_000
 
 /** Plans the faults of a round. The same seed and round always give the same plan. */
@@ -75,17 +77,20 @@ function planSlowNode(seed: number, turn: number, { nodes, powers, slowDisks, th
   const visit = Math.floor((turn - 1) / nodes)
   const node = (seed + turn) % nodes
   const ways = Array.from({ length: nodes }, (_, other) => (other === node ? [] : bothWays(node, other))).flat()
+  // A node is compared with its peers. Where the nodes saturate one machine, a delay of 150 ms does not stand out.
   const offered: [isPossible: boolean | undefined, FaultAction][] = [
-    [powers.slows, { kind: 'slow', ways, delayMs: 150, lossPercent: 0 }],
+    [powers.slows, { kind: 'slow', ways, delayMs: 400, lossPercent: 0 }],
     [throttles, { kind: 'throttle', nodes: [node], cores: 0.1 }],
-    [powers.slows, { kind: 'slow', ways, delayMs: 0, lossPercent: 15 }],
+    [powers.slows, { kind: 'slow', ways, delayMs: 300, lossPercent: 15 }],
     [powers.cuts, { kind: 'cut', ways: bothWays(node, (node + 1) % nodes) }],
     [throttles, { kind: 'throttle', nodes: [node], cores: 0.02 }],
     [slowDisks, { kind: 'slow-disk', disks: [node], delayMs: 300 }],
   ]
   const deeds = offered.flatMap(([isPossible, deed]) => (isPossible ? [deed] : []))
   if (deeds.length === 0) return []
-  const slow = { atMs: 1_000, forMs: SLOW_NODE_MS, deed: deeds[(seed + turn - 2 + visit) % deeds.length]! }
+  const slow: Fault = { atMs: 1_000, forMs: SLOW_NODE_MS, deed: deeds[(seed + turn - 2 + visit) % deeds.length]! }
+  // Two nodes cannot tell which of them is the slow one.
+  if (nodes >= 3) slow.demotes = node
   // Each relapse doubles a node's quiet period. A restart at every second visit ends that, and tests a stop while demoted.
   const restart: Fault = { atMs: 2_000 + SLOW_NODE_MS, forMs: 500, deed: { kind: 'restart', nodes: [node] } }
   return visit % 2 === 0 ? [slow] : [slow, restart]

@@ -10,6 +10,7 @@ import { describeFault, planRound, type Round, type RoundOptions } from './plan.
 import { PRESENCE_ON, PresenceWorkload } from './presence/workload.ts'
 import { Probes } from './probes.ts'
 import { RuleDriver } from './rules/driver.ts'
+import { performFaults } from './slow-node.ts'
 import { StreamDriver } from './streams/driver.ts'
 import { ChaosWorkload } from './workload.ts'
 
@@ -205,7 +206,7 @@ async function playRound(
   rules?.begin()
   presence?.begin()
   await Promise.all([
-    cluster.perform(plan, log),
+    performFaults(plan, { cluster, checker, log }),
     connectors.perform(outages),
     consumers?.load(ms),
     options.script?.(cluster, crowd.history),
