@@ -52,6 +52,29 @@ export function clusterTests(harness: Harness): void {
     expect(await page.getByRole('heading', { level: 1 }).textContent()).toBe(`${MARKUP}\\u0007`)
   })
 
+  test('names a slow node and the cause', async () => {
+    const message =
+      'n2 is slow (network): its round trips take up to 310 ms, and those between its peers 2 ms. It serves no clients until it has recovered'
+    // A real demotion takes half a minute, so the tab gets the overview that one produces.
+    const real = await cluster.api<{ nodes: { id: string; name: string }[] }>('GET', '/overview')
+    const nodes = real.nodes.map((node) => {
+      if (node.name !== 'n2') return node
+      const slow = { id: node.id, name: node.name, cause: 'network', stage: 'withdrawn', message }
+      return { ...node, slow, connections: 0, health: { ready: false, reasons: [{ part: 'slow', message }] } }
+    })
+    const page = await harness.open('/cluster')
+    await page.route('**/api/v1/overview', (route) =>
+      route.fulfill({ json: { ...real, nodes, level: 'degraded', sentence: message } }),
+    )
+    await page.getByRole('region', { name: 'Cluster health' }).getByText(message).waitFor()
+    const n2 = rowOf(page, 'Nodes', 'n2')
+    await n2.getByText('Slow', { exact: true }).waitFor()
+    await n2.getByRole('link').click()
+    await page.getByRole('heading', { level: 1 }).getByText('Slow', { exact: true }).waitFor()
+    expect(await page.getByText(message).count()).toBe(1)
+    await harness.checkAccessibility(page)
+  })
+
   test('marks a killed node and its replicas, and recovers when the node restarts', async () => {
     const { api } = cluster.nodes[2]!
     const page = await harness.open('/cluster')
