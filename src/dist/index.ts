@@ -82,10 +82,10 @@ export const ATTEMPT_MS = 2_000
 export function createDist(options: DistOptions): DistService {
   const table = new RouteTable(options)
   const commandBytes = ({ key, value }: RouteCommand) => COMMAND_BYTES + key.length + value.length
-  const { serve, leased, defer, changed } = options
+  const { serve, leased, scheduler, changed } = options
   const barrier = new MatchBarrier({
     ...leased,
-    defer,
+    scheduler,
     isLoaded: (range) => table.isLoaded(range),
     isCutOff: (key): boolean => ranges.isCutOff(key),
   })

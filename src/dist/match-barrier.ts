@@ -2,6 +2,7 @@ import type { Clock } from '../base/clock.ts'
 import { coalesce } from '../base/coalesce.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
+import type { Scheduler } from '../base/scheduler.ts'
 import { HOLD_MS } from '../kv/client/client.ts'
 import { FIRST_KEY, overlaps, subtract } from '../kv/engine/bytes.ts'
 import type { LeasedSpan, MatchLeases } from '../kv/lease-driver/match-leases.ts'
@@ -20,8 +21,7 @@ export interface MatchBarrierOptions {
   /** Whether this node is cut off from the range that contains `key`. */
   isCutOff(key: Uint8Array): boolean
   clock: Clock
-  /** Runs a callback after the current task. */
-  defer(callback: () => void): void
+  scheduler: Scheduler
 }
 
 /**
@@ -37,8 +37,6 @@ const POLL_MS = 50
 /** A client's reads pause while its publish waits, so there must be space for one from every connection. */
 const WAITING_MAX = 262_144
 const WAITING_BYTES_MAX = 64 * 1024 * 1024
-/** Maximum number of publishes that end their wait in one event loop turn, so that heartbeats are not delayed. */
-const RELEASE_SLICE = 1_024
 /**
  * Maximum number of tenants for which this node caches how long its copy of their subscriptions is guaranteed to be
  * current.
@@ -96,7 +94,8 @@ export class MatchBarrier {
 
   constructor(options: MatchBarrierOptions) {
     this.#options = options
-    this.#schedule = coalesce(options.defer, () => this.#releaseWaiting())
+    const addStep = (resume: () => void): void => options.scheduler.add('live', { tenant: '\0match leases', resume })
+    this.#schedule = coalesce(addStep, () => this.#releaseWaiting())
     options.leases.onChange(() => {
       this.#starting &&= untilOf(this.#held(options.leases.now()), FIRST_KEY, LAST_KEY) === null
       this.#clearCachedExpiry()
@@ -195,7 +194,7 @@ export class MatchBarrier {
    * those that can now be routed, and rejects those that have timed out.
    */
   #releaseWaiting(): void {
-    const { leases, isCutOff } = this.#options
+    const { leases, isCutOff, scheduler } = this.#options
     const all = this.#waiting
     const count = all.length
     const kept: Waiting[] = []
@@ -203,7 +202,8 @@ export class MatchBarrier {
     const unleased = new Map<TenantId, boolean>()
     let nowMs = leases.now()
     let at = 0
-    for (; at < count && at - kept.length < RELEASE_SLICE; at++) {
+    // A step ends at least one wait, so that it makes progress however many publishes it has to pass.
+    for (; at < count && (at === kept.length || !scheduler.exhausted()); at++) {
       const waiting = all[at]!
       const { tenant } = waiting
       if (!unleased.has(tenant)) {
@@ -225,7 +225,7 @@ export class MatchBarrier {
     if (this.#waiting.length === 0) return
     this.#stopPoll ??= this.#options.clock.after(POLL_MS, () => {
       this.#stopPoll = null
-      this.#releaseWaiting()
+      this.#schedule()
     })
   }
 

@@ -1,4 +1,6 @@
 import type { Clock } from '../base/clock.ts'
+import type { Scheduler } from '../base/scheduler.ts'
+import { within } from '../kv/engine/bytes.ts'
 import type { Bounds } from '../kv/engine/engine.ts'
 import type { Reader } from '../kv/range/coprocessor.ts'
 import type { GroupKey, InboxHead, InboxKey } from './contract.ts'
@@ -25,11 +27,6 @@ import {
  * costs one short read per member.
  */
 const CHECK_MS = 5 * 60_000
-/**
- * Number of shared subscriptions that the background scan for stale members checks in one step. That takes about 1 ms
- * of reads. Skipping a tenant that has no shared subscriptions counts as one check.
- */
-const SLICE = 64
 
 /**
  * A range (shard) of the session store that this node leads. This node scans it for members of shared subscriptions
@@ -42,8 +39,7 @@ export interface LedRange {
 
 export interface GroupMemberGcOptions {
   clock: Clock
-  /** Runs a callback after the current task. */
-  defer: (callback: () => void) => void
+  scheduler: Scheduler
   ranges: InboxRanges
   led: () => readonly LedRange[]
   /** Called for each stale member of a shared subscription: one whose session has ended or has unsubscribed. */
@@ -82,13 +78,13 @@ export class GroupMemberGc {
 
   async #check(): Promise<void> {
     for (const { bounds, reader } of this.#options.led()) {
-      for (let rest: Bounds | null = bounds; rest !== null && !this.#stopped; ) {
-        const { groups, next } = groupsIn(reader, rest)
-        // If checking a shared subscription for stale members fails, ignore the error. The next periodic scan tries
-        // again.
-        for (const start of groups) await this.#checkGroup(start, reader).catch(() => {})
-        rest = next === null ? null : { ...bounds, start: next }
-        await new Promise<void>((resolve) => this.#options.defer(resolve))
+      for (let found = firstIn(reader, bounds); found !== null; ) {
+        const { group, next } = found
+        // The next periodic scan repeats a check that fails.
+        if (group !== null) await this.#checkGroup(group, reader).catch(() => {})
+        await this.#options.scheduler.turn('background', '')
+        if (this.#stopped) return
+        found = within(next, bounds) ? firstIn(reader, { ...bounds, start: next }) : null
       }
     }
   }
@@ -121,31 +117,21 @@ export class GroupMemberGc {
 }
 
 /**
- * Scans the session store for the next batch of shared subscription groups. Returns their keys, and the key to continue
- * from. Each tenant's groups sort before its sessions, so the scan can skip the sessions.
+ * Reads the first session or group within the bounds. Returns its key if it is a group, and the key to continue from. A
+ * tenant's groups sort before its sessions, so the first session ends that tenant.
  */
-function groupsIn(reader: Reader, bounds: Bounds): { groups: Buffer[]; next: Buffer | null } {
-  const groups: Buffer[] = []
+function firstIn(reader: Reader, bounds: Bounds): { group: Buffer | null; next: Uint8Array } | null {
   const cursor = reader.cursor(bounds)
   try {
-    let more = cursor.next()
-    for (let left = SLICE; more; left--) {
-      const own = startOf(cursor.key)
-      if (own === null) {
-        // Skip to the first key that belongs to a tenant. The first range also holds metadata keys, which sort before
-        // all tenants.
-        more = cursor.seek(rangeMetadataEnd(undefined))
-        continue
-      }
-      const start = Buffer.from(own)
-      if (left <= 0) return { groups, next: start }
-      const { tenant, inbox } = parseStart(start)
-      const isGroup = inbox.startsWith(GROUP_MARK)
-      if (isGroup) groups.push(start)
-      more = cursor.seek(isGroup ? inboxEnd(start) : Buffer.from(`${tenant}\x01`))
-    }
+    if (!cursor.next()) return null
+    const own = startOf(cursor.key)
+    // The first range also holds metadata keys, which sort before all tenants.
+    if (own === null) return { group: null, next: rangeMetadataEnd(undefined) }
+    const start = Buffer.from(own)
+    const { tenant, inbox } = parseStart(start)
+    if (inbox.startsWith(GROUP_MARK)) return { group: start, next: inboxEnd(start) }
+    return { group: null, next: Buffer.from(`${tenant}\x01`) }
   } finally {
     cursor.close()
   }
-  return { groups, next: null }
 }

@@ -1,16 +1,25 @@
 import type { Clock, Random } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
+import type { Scheduler } from '../base/scheduler.ts'
+import { WriteWindow } from '../base/write-window.ts'
 import type { AttachRequest, InboxHead } from './contract.ts'
-import { DetachWindow } from './detach-window.ts'
 import type { InboxRanges } from './feed/types.ts'
 import type { InboxLeaseHolder } from './leases/lease-holder.ts'
 import type { AttachCommand, AttachResponse, DetachCommand, Response } from './store/command.ts'
 import { nameOf } from './store/schema.ts'
 
+/**
+ * Maximum detaches that one process has in flight. A leader applies this many in about 20 ms. A fleet that disconnects
+ * together would otherwise queue tens of thousands there, ahead of publishes and lease renewals.
+ */
+export const DETACHES_IN_FLIGHT_MAX = 512
+const DETACHES = '\0detaches'
+
 export interface SessionOwnershipOptions {
   ranges: InboxRanges
   clock: Clock
   random: Random
+  scheduler: Scheduler
   /** The leases that permit this node to serve persistent sessions. */
   leases: InboxLeaseHolder
 }
@@ -62,10 +71,13 @@ export class SessionOwnership {
    * signalled when that node releases the session.
    */
   readonly #waiting = new Map<string, Set<Signal>>()
-  readonly #detaches = new DetachWindow()
+  readonly #window: WriteWindow
+  /** By session name: the function that starts a detach which waits for the window. Each belongs to a connection. */
+  readonly #detaches = new Map<string, () => void>()
 
   constructor(options: SessionOwnershipOptions) {
     this.#options = options
+    this.#window = new WriteWindow(options.clock, options.scheduler, { writesMax: DETACHES_IN_FLIGHT_MAX })
   }
 
   async attach(command: Omit<AttachCommand, 'nodeIncarnation'>, connecting: Connecting): Promise<AttachResponse> {
@@ -108,7 +120,7 @@ export class SessionOwnership {
     const { key, connection } = command
     const { clock, ranges, leases } = this.#options
     const { lost = () => {}, suspend = () => {}, waitedMs = 0 } = connecting
-    this.#detaches.startNow(nameOf(key))
+    this.#startDetach(nameOf(key))
     await leases.ready(key, Math.max(LEASE_WAIT_MS_MIN, LEASE_WAIT_MS - waitedMs))
     const { incarnation: nodeIncarnation, discontinuities } = leases
     leases.owners.settleSession(nameOf(key), ranges, nodeIncarnation)
@@ -130,8 +142,12 @@ export class SessionOwnership {
     const { owners } = leases
     const nodeIncarnation = owners.remove(command.connection)?.nodeIncarnation ?? leases.incarnation
     const untilMs = clock.monotonic() + COMMAND_OPTIONS.deadlineMs
-    const turn = this.#detaches.enter(nameOf(command.key))
-    if (turn !== null) await turn
+    const session = nameOf(command.key)
+    this.#startDetach(session)
+    if (this.#window.isFull(DETACHES) || this.#window.hasWaiting(DETACHES)) {
+      this.#window.wait(DETACHES, () => this.#startDetach(session))
+      await new Promise<void>((start) => this.#detaches.set(session, start))
+    } else this.#window.add(DETACHES, 1)
     try {
       // The cluster has declared this node failed since the client connected. That releases all of the node's sessions,
       // so this one needs no command of its own.
@@ -143,10 +159,19 @@ export class SessionOwnership {
     } catch (error) {
       if (error instanceof BrokerError && error.code === 'CLOSED') throw error
     } finally {
-      this.#detaches.leave()
+      this.#window.remove(DETACHES, 1)
     }
     owners.queueDetach(command, nodeIncarnation)
     return 'done'
+  }
+
+  /** Starts the session's waiting detach, if it has one. A later command for that session calls this to follow it. */
+  #startDetach(session: string): void {
+    const start = this.#detaches.get(session)
+    if (start === undefined) return
+    this.#detaches.delete(session)
+    this.#window.add(DETACHES, 1)
+    start()
   }
 
   async #whenFree(command: AttachCommand, { left }: Connecting): Promise<AttachResponse> {

@@ -4,6 +4,7 @@ import { BrokerError } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import { PRESENCE_GATE, type PresenceState } from '../base/presence.ts'
+import type { Scheduler } from '../base/scheduler.ts'
 import { shortLived } from '../base/slab.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
@@ -97,6 +98,7 @@ export interface InboxStoreClientOptions {
   clock: Clock
   random?: Random
   defer: (callback: () => void) => void
+  scheduler: Scheduler
   log: Logger
   /** The id of this node. */
   node: string
@@ -163,6 +165,7 @@ export class InboxStoreClient implements Inbox {
     clock,
     random = systemRandom,
     defer,
+    scheduler,
     log,
     node,
     others,
@@ -172,7 +175,7 @@ export class InboxStoreClient implements Inbox {
     this.#isOpen = isOpen
     this.#leases = leases
     this.lease = leases.holder
-    this.#ownership = new SessionOwnership({ ranges, clock, random, leases: leases.holder })
+    this.#ownership = new SessionOwnership({ ranges, clock, random, scheduler, leases: leases.holder })
     this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, clock, node })
     this.fullQueues = new FullQueues(ranges, clock)
     this.#lookups = new SessionLookups(ranges, clock)
@@ -227,7 +230,7 @@ export class InboxStoreClient implements Inbox {
       new Promise<void>((resolve) => ranges.mutateWith(key, { type: 'fired', key, number }, () => resolve()))
     this.#memberGc = new GroupMemberGc({
       clock,
-      defer,
+      scheduler,
       ranges,
       led: () => observer.readers(others.led()),
       found: async (session, incarnation, group) => this.#publisher?.memberLost(session, incarnation, group),

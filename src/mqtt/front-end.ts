@@ -103,11 +103,7 @@ export class MqttServer implements MetricSource {
     const { tlsProcesses, listeners } = options
     const offloads = tlsProcesses?.processesMax && listeners.some(({ type }) => type === 'tls' || type === 'wss')
     this.#offload = offloads ? new Offload({ ...tlsProcesses, clock: wallClock(parts.clock), logger: parts.log }) : null
-    this.redirector = new Redirector(
-      this.#connections,
-      parts.clock,
-      (tenant) => parts.balancer.places?.(tenant) === true,
-    )
+    this.redirector = new Redirector(this.#connections, parts, (tenant) => parts.balancer.places?.(tenant) === true)
     this.#services = this.#createServices()
     this.sessions = new OpenSessions(this.#localClients, this.#services)
     this.#aclRevocation = new AclRevocation(this.#connections, this.#services)

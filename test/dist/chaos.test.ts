@@ -56,7 +56,8 @@ class Scene {
     })
     const { clock, defer } = this.world
     const leases = new ClusterOfOne('store', clock, defer).matchLeases
-    const barrier = new MatchBarrier({ leases, clock, defer, isLoaded: () => true, isCutOff: () => false })
+    const scheduler = new Scheduler(this.world)
+    const barrier = new MatchBarrier({ leases, clock, scheduler, isLoaded: () => true, isCutOff: () => false })
     this.#dist = new DistStoreClient(this.chaos.client, this.table, barrier)
     const sample = { seed, numRuns: 400 }
     this.#changes = fc.sample(routes, sample).map((route) => ({ ...route, op: 'add', filter: this.#one(FILTERS) }))

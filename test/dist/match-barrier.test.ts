@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
+import { Scheduler } from '../../src/base/scheduler.ts'
 import { MatchBarrier } from '../../src/dist/match-barrier.ts'
 import type { LeasedSpan } from '../../src/kv/lease-driver/match-leases.ts'
 import { World } from '../sim/world.ts'
@@ -16,6 +17,9 @@ function setup() {
   ]
   const loaded = new Set(['left', 'right'])
   const held = { checks: 0, requests: 0, isCutOff: false, onWant: () => {}, changed: () => {} }
+  const log: string[] = []
+  // Each publish that ends its wait takes 1/256 ms.
+  const clock = { monotonic: () => log.length / 256, after: () => () => {} }
   const certainty = new MatchBarrier({
     leases: {
       watch: () => {
@@ -37,9 +41,8 @@ function setup() {
     isLoaded: (range) => loaded.has(range),
     isCutOff: () => held.isCutOff,
     clock: world.clock,
-    defer: world.defer,
+    scheduler: new Scheduler({ clock, defer: world.defer, budgetMs: 1_023 / 256 }),
   })
-  const log: string[] = []
   const wait = (tenant: TenantId, name: string, bytes = 10) =>
     certainty.awaitMatchLease(tenant, bytes, (error) => log.push(error === null ? name : `${name}: ${error.message}`))
   return { world, spans, loaded, held, certainty, log, wait }

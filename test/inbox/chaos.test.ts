@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
+import { Scheduler } from '../../src/base/scheduler.ts'
 import { InboxObserver } from '../../src/inbox/observer.ts'
 import type { Command, Effect, InboxQueryResult, Query, Response } from '../../src/inbox/store/command.ts'
 import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
@@ -66,6 +67,7 @@ const apart: Setup = ({ chaos, observer }, watcher) => {
     observer,
     clock,
     defer,
+    scheduler: new Scheduler({ clock, defer }),
     log: silentLogger,
     node: 'store',
     others: others('store'),

@@ -1,5 +1,6 @@
 import { silentLogger } from '../../src/base/logging.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../src/base/message.ts'
+import { Scheduler } from '../../src/base/scheduler.ts'
 import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import type {
   Dedup,
@@ -46,6 +47,7 @@ export class Fleet implements WillPublisher {
       observer,
       clock: world.clock,
       defer: world.defer,
+      scheduler: new Scheduler(world),
       log: silentLogger,
       node: 'n1',
       others,

@@ -1,15 +1,16 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../src/base/clock.ts'
-import { DETACHES_IN_FLIGHT_MAX } from '../../src/inbox/detach-window.ts'
+import { Scheduler } from '../../src/base/scheduler.ts'
 import type { InboxRanges } from '../../src/inbox/feed/types.ts'
 import { AttachedSessions } from '../../src/inbox/leases/attached-sessions.ts'
 import type { InboxLeaseHolder } from '../../src/inbox/leases/lease-holder.ts'
-import { SessionOwnership } from '../../src/inbox/session-ownership.ts'
+import { DETACHES_IN_FLIGHT_MAX, SessionOwnership } from '../../src/inbox/session-ownership.ts'
 import type { AttachCommand, Command, DetachCommand } from '../../src/inbox/store/command.ts'
 import { TestClock } from './harness.ts'
 
 const key = Buffer.from('session')
+const scheduler = new Scheduler({ clock: new TestClock(), defer: setImmediate })
 
 test('a detach that could not be stored is proposed before the next attach, so that its will stays withdrawn', async () => {
   const proposed: Command['type'][] = []
@@ -29,7 +30,7 @@ test('a detach that could not be stored is proposed before the next attach, so t
     check: () => {},
     addOwner: () => {},
   } as unknown as InboxLeaseHolder
-  const attaching = new SessionOwnership({ ranges, clock: new TestClock(), random: seededRandom(1), leases })
+  const attaching = new SessionOwnership({ ranges, clock: new TestClock(), random: seededRandom(1), scheduler, leases })
 
   await attaching.detach({ type: 'detach', key, connection: 'old', discardWill: true } as DetachCommand)
   expect(proposed).toEqual([])
@@ -53,12 +54,14 @@ function massDisconnect() {
   const owners = new AttachedSessions()
   const leases = { owners, incarnation: 1, holds: () => true, ready: async () => {}, check() {}, addOwner() {} }
   const clock = new TestClock()
-  const ownership = new SessionOwnership({ ranges, clock, random: seededRandom(1), leases: leases as never })
+  const ownership = new SessionOwnership({ ranges, clock, random: seededRandom(1), scheduler, leases: leases as never })
   const detached = Array.from({ length: 2 * DETACHES_IN_FLIGHT_MAX }, (_, i) =>
     ownership.detach({ type: 'detach', key: Buffer.from(`s${i}`), connection: `c${i}` } as DetachCommand),
   )
   const respond = async (count: number) => {
     for (const response of responses.splice(0, count)) response()
+    await nextTurn()
+    // The scheduler starts the next detaches in the following turn.
     await nextTurn()
   }
   return { ownership, owners, ranges, clock, proposed, detached, respond }

@@ -31,7 +31,7 @@ describe('a planted bug is caught', { timeout: 120_000 }, () => {
   /** A missing will or delayed message would prove nothing, because these short runs do not wait for its retry. */
   const LOST_OUTPUT = /lost: rules\/out\/.*rules-(publish|api|connector)-/
   const unawaited = ({ dedup }: PublishCompletion) =>
-    new PublishCompletion(new TenantBackpressure({ addSurplus() {}, removeSurplus() {} }), 'none', () => {}, { dedup })
+    new PublishCompletion(new TenantBackpressure({ add() {}, remove() {} }), 'none', () => {}, { dedup })
   const withoutIdentity = (completion: PublishCompletion) => Object.assign(completion, { dedup: null })
   const withInputIdentity = (completion: PublishCompletion) =>
     Object.assign(completion, { dedup: completion.context.dedup ?? null })

@@ -183,7 +183,7 @@ export class UserAdmin {
     return counts
   }
 
-  /** Reads all users of a tenant with their hashes, one page per turn of the event loop. */
+  /** Reads all users of a tenant with their hashes. The caller yields between the pages. */
   async *export(tenant: string): AsyncGenerator<User[]> {
     await this.#records.sync()
     let after: string | undefined
@@ -191,7 +191,6 @@ export class UserAdmin {
       const { records, next } = this.#records.scan(scanOf('users', tenant, { after, limit: EXPORT_PAGE }))
       yield records.map(decodeUser)
       after = next?.name
-      await yieldToEventLoop()
     } while (after !== undefined)
   }
 

@@ -2,17 +2,6 @@ import type { Slot, SlotList } from '../../base/slot-list.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
 
-/**
- * Minimum number of connections whose keep-alive is checked per event loop turn. Checking this many takes about 0.05
- * ms.
- */
-const SLICE = 128
-/**
- * The periodic check of all connections should take about this many ms. It is spread over many event loop turns, so
- * when the turns are slow, it checks more connections in each.
- */
-const SWEEP_MS = 200
-
 /** The part of a client's connection that the periodic sweep reads and checks. */
 export interface SweptClient extends Pick<ClientInfo, 'traffic' | 'quota'> {
   readonly heldBytes: number
@@ -26,21 +15,21 @@ export interface SweptClient extends Pick<ClientInfo, 'traffic' | 'quota'> {
   onDeadline(): void
 }
 
-export type SweepServices = Services<'clock' | 'defer'>
+export type SweepServices = Services<'clock' | 'scheduler'>
 
 /**
- * Checks the deadlines of all connections and adds up their buffered bytes. The work is spread over several event loop
- * turns, because 15,000 clients would otherwise delay all messages by 5 ms (bench: `isolation`).
+ * Checks the deadlines of all connections and adds up their buffered bytes. It runs as background work,
+ * because 15,000 clients would otherwise delay all messages by 5 ms (bench: `isolation`).
  *
  * A check reads a dozen objects that are not in the CPU cache, so idle connections are skipped until their deadline.
  */
 export class ConnectionSweep {
   readonly #services: SweepServices
   readonly #rest: Iterator<Readonly<Slot<SweptClient>>>
-  readonly #size: number
   readonly #round: number
   readonly #beganMs: number
-  #seen = 0
+  /** Counts down from the initial number of connections, so that new ones cannot keep the sweep from ending. */
+  #left: number
   #heldBytes = 0
 
   /**
@@ -50,7 +39,7 @@ export class ConnectionSweep {
   constructor(connections: Pick<SlotList<SweptClient>, 'slots' | 'size'>, services: SweepServices, round: number) {
     this.#services = services
     this.#rest = connections.slots()
-    this.#size = connections.size
+    this.#left = connections.size
     this.#round = round
     this.#beganMs = services.clock.monotonic()
   }
@@ -61,15 +50,16 @@ export class ConnectionSweep {
    * for later
    */
   run(done: (heldBytes: number) => void): void {
-    const due = (this.#size * (this.#services.clock.monotonic() - this.#beganMs)) / SWEEP_MS
-    const until = Math.min(this.#size, Math.max(this.#seen + SLICE, due))
-    for (; this.#seen < until; this.#seen++) {
+    const { clock, scheduler } = this.#services
+    const untilMs = clock.monotonic() + scheduler.backgroundMs
+    while (this.#left-- > 0) {
       const next = this.#rest.next()
-      if (next.done) return done(this.#heldBytes)
+      if (next.done) break
       this.#check(next.value.item!)
+      if (clock.monotonic() > untilMs)
+        return scheduler.add('background', { tenant: '\0sweep', resume: () => this.run(done) })
     }
-    if (this.#seen < this.#size) this.#services.defer(() => this.run(done))
-    else done(this.#heldBytes)
+    done(this.#heldBytes)
   }
 
   #check(connection: SweptClient): void {

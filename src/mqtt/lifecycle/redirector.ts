@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import type { TenantId } from '../../base/ids.ts'
+import type { Scheduler } from '../../base/scheduler.ts'
 import type { MoveLocalConnectionsRequest } from '../../rpc/generated/node.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -28,8 +29,6 @@ const TICK_MS = 100
  * still connecting.
  */
 const PASS_MS = 1_000
-/** Connections scanned per timer tick in the search for clients to redirect, which takes about 1 ms. */
-const SLICE = 16_384
 
 /**
  * Closes connections at a limited rate, so that their clients reconnect to another node. MQTT 5 clients get a reason
@@ -39,6 +38,7 @@ const SLICE = 16_384
 export class Redirector {
   readonly #connections: Connections
   readonly #clock: Clock
+  readonly #scheduler: Scheduler
   readonly #isPlacedByPlugin: (tenant: TenantId) => boolean
   #request: RedirectRequest | null = null
   #beganMs = 0
@@ -56,9 +56,14 @@ export class Redirector {
    * @param isPlacedByPlugin returns true if the balancer plugin decides where a tenant's clients connect. Such clients
    * are redirected only when the node is drained.
    */
-  constructor(connections: Connections, clock: Clock, isPlacedByPlugin: (tenant: TenantId) => boolean) {
+  constructor(
+    connections: Connections,
+    { clock, scheduler }: { clock: Clock; scheduler: Scheduler },
+    isPlacedByPlugin: (tenant: TenantId) => boolean,
+  ) {
     this.#connections = connections
     this.#clock = clock
+    this.#scheduler = scheduler
     this.#isPlacedByPlugin = isPlacedByPlugin
   }
 
@@ -129,13 +134,18 @@ export class Redirector {
 
   #tick(): void {
     const request = this.#request!
+    const candidates = this.#candidates
+    const untilMs = this.#clock.monotonic() + this.#scheduler.backgroundMs
     while (this.#tokens >= 1) {
-      const next =
-        this.#connections.size <= request.keep || this.#moved >= request.count ? null : this.#candidates.next()
+      const next = this.#connections.size <= request.keep || this.#moved >= request.count ? null : candidates.next()
       if (next === null || next.done) return this.#endPass()
-      if (next.value === null) break
-      this.#tokens--
-      this.#move(next.value, request)
+      if (next.value !== null) {
+        this.#tokens--
+        this.#move(next.value, request)
+      } else if (this.#clock.monotonic() > untilMs) {
+        const resume = () => this.#request !== null && this.#candidates === candidates && this.#tick()
+        return this.#scheduler.add('background', { tenant: '\0redirects', resume })
+      }
     }
     this.#tokens += (request.perSecond * TICK_MS) / 1_000
     this.#stopTimer = this.#clock.after(TICK_MS, () => this.#tick())
@@ -162,19 +172,20 @@ export class Redirector {
   /**
    * Yields the connections to redirect to other nodes: those accepted before the request began. Clients whose will has
    * no delay come last, because disconnecting them publishes the will. Otherwise, MQTT 5 clients come first. Yields
-   * null to pause the scan until the next timer tick.
+   * null for every other connection, so that the scan can pause.
    */
   *#candidatesInOrder(): Generator<Redirectable | null> {
-    let seen = 0
     for (const willFires of [false, true]) {
       for (const isVersion5 of [true, false]) {
         for (const connection of this.#connections) {
-          if (++seen % SLICE === 0) yield null
           const { session, tenant, openedAtMs, willDelaySeconds } = connection
-          if (session.state !== 'open' || openedAtMs >= this.#beganMs) continue
-          if (this.#draining === null && this.#isPlacedByPlugin(tenant)) continue
-          if ((willDelaySeconds === 0) !== willFires) continue
-          if ((session.agreement!.version === 5) === isVersion5) yield connection
+          const isCandidate =
+            session.state === 'open' &&
+            openedAtMs < this.#beganMs &&
+            (this.#draining !== null || !this.#isPlacedByPlugin(tenant)) &&
+            (willDelaySeconds === 0) === willFires &&
+            (session.agreement!.version === 5) === isVersion5
+          yield isCandidate ? connection : null
         }
       }
     }

@@ -38,7 +38,7 @@ const FIRST_MESSAGE: RetainPageRequest = {
   deadlineMs: 4_000,
 }
 
-export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain'>
+export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain' | 'scheduler'>
 
 /** The sending side of a client's connection, to which retained messages are written. */
 export interface RetainedTarget {
@@ -345,8 +345,7 @@ export class RetainedStream {
         traffic.retainMatched++
         traffic.retainMatchedBytes += message.payload.length
       }
-      // Let the event loop serve other clients between two pages of retained messages.
-      if (scan.hasMore) await new Promise<void>((resolve) => this.#services.defer(resolve))
+      if (scan.hasMore) await this.#services.scheduler.turn('background', tenant)
     } while (scan.hasMore && this.#isWanted(job))
     if (scan.isTruncated) {
       this.#services.events.report('tenant.quota', tenant, clientId, 0, {

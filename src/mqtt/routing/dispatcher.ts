@@ -3,12 +3,12 @@
 import { type BrokerError, QueueFull } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type Message, messageBytes } from '../../base/message.ts'
+import type { WriteWindow } from '../../base/write-window.ts'
 import type { MatchedGroup, MatchedPlugin, TopicEntry } from '../../dist/index.ts'
 import type { SubBrokerDispatcher } from '../../plugin/index.ts'
 import { deliverLocal } from './deliver.ts'
 import type { Fanout } from './fanout.ts'
 import { fanoutExcess } from './fanout-limits.ts'
-import type { HeavyPublishes } from './heavy-publishes.ts'
 import type { Origin } from './origins.ts'
 import { Publication, type PublicationSource } from './publication.ts'
 import { type DedupKey, PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
@@ -61,7 +61,7 @@ export class Dispatcher {
   /** The reused publication. It is null while in use, because a delivery can publish an event before it returns. */
   #spare: Publication | null = null
 
-  constructor(parts: DispatcherParts, stage: Stage, heavy: HeavyPublishes) {
+  constructor(parts: DispatcherParts, stage: Stage, heavy: WriteWindow) {
     this.backlog = new TenantBackpressure(heavy)
     this.#parts = parts
     this.#stage = stage

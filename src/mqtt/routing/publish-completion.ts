@@ -130,15 +130,15 @@ export class PublishCompletion {
     const backlog = this.#backlog
     this.#writes += commands
     const surplus = Math.min(commands, this.#writes - LIGHT_WRITES_MAX)
-    if (surplus > 0) backlog.heavy.addSurplus(tenant, surplus)
-    if (source === undefined) return surplus > 0 ? () => backlog.heavy.removeSurplus(tenant, surplus) : ignore
+    if (surplus > 0) backlog.heavy.add(tenant, surplus)
+    if (source === undefined) return surplus > 0 ? () => backlog.heavy.remove(tenant, surplus) : ignore
     const size = commands + (bytes >> 10)
     const isOver = backlog.add(tenant, size) || mustPause
     if (isOver) source.pause()
     if (!this.waits) source.requestBegan(size)
     return () => {
       backlog.remove(tenant, size)
-      if (surplus > 0) backlog.heavy.removeSurplus(tenant, surplus)
+      if (surplus > 0) backlog.heavy.remove(tenant, surplus)
       if (!this.waits) source.requestEnded(size)
       if (isOver) source.resume()
     }

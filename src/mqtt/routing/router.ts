@@ -19,6 +19,7 @@ import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import type { MetricSink } from '../../base/metrics.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
+import { WriteWindow } from '../../base/write-window.ts'
 import { countStored, type TopicEntry } from '../../dist/index.ts'
 import type { PublishDecision } from '../../plugin/index.ts'
 import type { Retain, RetainResult } from '../../retain/index.ts'
@@ -28,7 +29,7 @@ import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { deliverLocal } from './deliver.ts'
 import { Dispatcher, type DispatcherParts, type MessageTap } from './dispatcher.ts'
 import type { Fanout } from './fanout.ts'
-import { HeavyPublishes, LIGHT_WRITES_MAX } from './heavy-publishes.ts'
+import { LIGHT_WRITES_MAX, SURPLUS_LIMIT } from './heavy-publishes.ts'
 import { ORIGINS, type Origin, type OriginName } from './origins.ts'
 import { asOrdinary, ownerOf } from './owned-prefixes.ts'
 import { Publication, type PublicationSource, packetBytes } from './publication.ts'
@@ -48,6 +49,8 @@ export interface RouterParts extends DispatcherParts, Pick<RuleRunnerParts, 'pac
   auth?: Pick<ClientAuth, 'mayPublishWill'> | undefined
   /** The time that the cluster's nodes share. Message timestamps are corrected when it jumps. */
   clock: Clock
+  /** Whether this node refuses clients because it is slow. Default: never. */
+  isEvicted?(): boolean
 }
 
 /** The client that sent a will or a delayed message. It may be offline by now. */
@@ -69,7 +72,7 @@ export class Router {
   readonly checkRuled: RuleRunner['check']
   readonly #parts: RouterParts
   readonly #rules: RuleRunner
-  readonly #heavy: HeavyPublishes
+  readonly #heavy: WriteWindow
   readonly #dispatcher: Dispatcher
   readonly #rulings: RulingRouter
 
@@ -77,7 +80,7 @@ export class Router {
     this.#parts = parts
     this.topics = new Topics(parts)
     this.#rules = new RuleRunner(parts, this.topics)
-    this.#heavy = new HeavyPublishes(parts.clock, parts.scheduler)
+    this.#heavy = new WriteWindow(parts.clock, parts.scheduler, SURPLUS_LIMIT)
     this.checkRuled = this.#rules.check
     this.retainer = new Retainer({ ...parts, quotas: parts.table.quotas })
     this.#dispatcher = new Dispatcher(parts, this, this.#heavy)
@@ -191,14 +194,14 @@ export class Router {
   #inTurn(tenant: TenantId, { topic }: Message, run: () => void): void {
     const { scheduler } = this.#parts
     scheduler.begin()
-    const isBusy = scheduler.exhausted() || this.#heavy.isBacklogged(tenant)
+    const isBusy = scheduler.exhausted() || this.#heavy.isFull(tenant)
     if (this.#heavy.hasWaiting(tenant) || (isBusy && this.#isHeavy(tenant, topic))) this.#heavy.wait(tenant, run)
     else run()
   }
 
   /** Pauses a connection's reads, and returns true, if its next message is heavy and must wait for earlier writes. */
   holdsBack(tenant: TenantId, topic: string, reads: Pick<Source, 'pause' | 'resume'>): boolean {
-    if (!this.#heavy.isBacklogged(tenant) || !this.#isHeavy(tenant, topic)) return false
+    if (!this.#heavy.isFull(tenant) || !this.#isHeavy(tenant, topic)) return false
     reads.pause()
     this.#heavy.wait(tenant, () => reads.resume())
     return true
@@ -245,9 +248,18 @@ export class Router {
   publish(name: OriginName, tenant: TenantId, message: Message, context: PublishContext = {}): Promise<number> {
     return new Promise((resolve, reject) => {
       const done: Published = (error, matched) => (error ? reject(error) : resolve(matched))
-      const pass = (error: Error | null) => (error ? reject(error) : this.pass(name, tenant, message, context, done))
       const kind = this.topics.activePrefix(tenant, message.topic)?.kind
-      if (kind === 'storing' && ORIGINS[name].prefixes !== 'ignore') return pass(null)
+      if (kind === 'storing' && ORIGINS[name].prefixes !== 'ignore')
+        return this.pass(name, tenant, message, context, done)
+      const refusal = () => this.#refuseIfEvicted(ORIGINS[name], tenant, message, kind !== 'reserved')
+      const pass = (error: Error | null) => {
+        const failure = error ?? refusal()
+        if (failure === null) this.pass(name, tenant, message, context, done)
+        else reject(failure)
+      }
+      // The first check keeps the node from requesting a match lease. The second covers an eviction during the wait.
+      const refused = refusal()
+      if (refused !== null) return reject(refused)
       // A node that is starting gets a moment to receive the rules. A client has had it before its CONNACK.
       const arrival = kind === 'reserved' ? null : this.#parts.metadata?.arrival()
       if (arrival) void arrival.then(() => this.awaitTurn(tenant, message, pass))
@@ -255,6 +267,19 @@ export class Router {
       else if (ORIGINS[name].rates === 'wait' && this.hasRates(tenant)) this.awaitMatchLease(tenant, message, pass)
       else this.awaitTurn(tenant, message, pass)
     })
+  }
+
+  /**
+   * Returns the error for a message that a slow node must not route, because other nodes stop waiting for that node. Their
+   * subscriptions could miss its retained message, its clock could be behind theirs, and a match lease would delay their
+   * SUBACKs. Messages that were accepted earlier come from range leaders, and a slow node leads no range.
+   */
+  #refuseIfEvicted(origin: Origin, tenant: TenantId, message: Message, meetsRules: boolean): MessageBarred | null {
+    if (!origin.isRefusable || this.#parts.isEvicted?.() !== true) return null
+    const { topic, qos, retain, publisher } = message
+    if (qos === 0 && !retain && !(meetsRules && this.topics.hasRules(tenant, topic))) return null
+    if (qos === 0 && meetsRules) this.#parts.events.drop('unavailable', tenant, publisher, topic, 0)
+    return new MessageBarred('this node is much slower than its peers, so use another')
   }
 
   /**
@@ -345,6 +370,8 @@ export class Router {
       await this.#parts.metadata?.arrival()
       await new Promise<void>((resolve) => this.#inTurn(tenant, message, resolve))
     }
+    const refusal = this.#refuseIfEvicted(ORIGINS.api, tenant, message, true)
+    if (refusal !== null) throw refusal
     const barrier = this.topics.barrierOf(tenant, message.topic)
     if (barrier !== null) throw new MessageBarred(barrier.cause)
     if (this.#rules.applies(tenant, message.topic)) return this.#rulings.retain(tenant, message)

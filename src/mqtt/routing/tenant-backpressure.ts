@@ -1,5 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
-import type { HeavyPublishes } from './heavy-publishes.ts'
+import type { WriteWindow } from '../../base/write-window.ts'
 
 /**
  * The limit on a tenant's pending storage writes while other tenants are writing too. Above it, the tenant's publishers
@@ -25,7 +25,7 @@ const ALONE_AFTER = 262_144
  * counts as 1, plus its payload size in KiB.
  */
 export class TenantBackpressure {
-  readonly heavy: Pick<HeavyPublishes, 'addSurplus' | 'removeSurplus'>
+  readonly heavy: Pick<WriteWindow, 'add' | 'remove'>
   readonly #sizes = new Map<TenantId, number>()
   #last: TenantId | null = null
   /**

@@ -31,6 +31,7 @@ export interface ReaderServiceOptions extends SchedulerParts {
   store: Pick<StreamStore, 'status' | 'seek' | 'read' | 'watch' | 'localNextOffset' | 'leader'>
   catalog: Pick<StreamCatalog, 'get' | 'watch'>
   peers: Peers
+  defer(callback: () => void): void
   events: Pick<EventBus, 'report'>
   random: Random
   log: Logger

@@ -2,6 +2,7 @@ import type { Clock } from '../../base/clock.ts'
 import { coalesce } from '../../base/coalesce.ts'
 import { TenantFairQueue } from '../../base/fair-queue.ts'
 import { QueueingDelay } from '../../base/queueing-delay.ts'
+import type { Scheduler } from '../../base/scheduler.ts'
 
 /** The bounds of the window: the bytes that all catch-up reads in flight may return or scan. */
 const WINDOW_BYTES_MIN = 256 * 1024
@@ -41,7 +42,7 @@ export interface ReadRequester {
 
 export interface SchedulerParts {
   clock: Clock
-  defer(callback: () => void): void
+  scheduler: Scheduler
   /** The queueing delay of this node's writes. */
   delay: Pick<QueueingDelay, 'longestMs'>
 }
@@ -49,7 +50,7 @@ export interface SchedulerParts {
 /**
  * Paces the catch-up reads of a node. Tenants take turns, and so do the readers of each tenant.
  *
- * Reads start only between event loop turns, and only within the window. Live traffic therefore waits for about a quarter
+ * Reads start only as background work, and only within the window. Live traffic therefore waits for about a quarter
  * of a window of reading per turn, here and on a leader. There are no pauses: a lone replay is limited only by its round
  * trips, and under overload the smallest window still completes once per round trip.
  */
@@ -71,7 +72,9 @@ export class CatchUpScheduler {
 
   constructor(parts: SchedulerParts) {
     this.#parts = parts
-    this.#fillSoon = coalesce(parts.defer, () => this.#fill())
+    const addStep = (resume: () => void): void =>
+      parts.scheduler.add('background', { tenant: '\0catch-up', continuesAsync: true, resume })
+    this.#fillSoon = coalesce(addStep, () => this.#fill())
   }
 
   /** Queues a requester for one turn. */

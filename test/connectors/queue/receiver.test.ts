@@ -28,7 +28,7 @@ test("each copy in a connector's queue is charged to the tenant's fan-out rate",
     tenant,
     publication,
     { connectors: queues } as never,
-    new PublishCompletion(new TenantBackpressure({ addSurplus() {}, removeSurplus() {} }), 'none', () => {}),
+    new PublishCompletion(new TenantBackpressure({ add() {}, remove() {} }), 'none', () => {}),
   )
   expect([rate.used, use.slowed]).toEqual([300, true])
 })

@@ -1,49 +1,60 @@
 import { expect, test, vi } from 'vitest'
+import { Scheduler } from '../../../src/base/scheduler.ts'
 import { SlotList } from '../../../src/base/slot-list.ts'
 import { Connection } from '../../../src/mqtt/connection/connection.ts'
 import { ConnectionSweep, type SweepServices, type SweptClient } from '../../../src/mqtt/lifecycle/keep-alive.ts'
 import { TrafficCounters } from '../../../src/mqtt/metrics/traffic-counters.ts'
+import { Loop } from '../../support/scheduler.ts'
 import { Harness } from './harness.ts'
 
-/** Sweeps connections that buffer one byte each, in turns of `turnMs`. `between` is called between turns. */
-function sweep(count: number, turnMs: number, between = (_add: () => void, _removes: (() => void)[]) => {}) {
+/** The time of one check, at which 128 connections exceed the shortest background slice. */
+const CHECK_MS = 0.25 / 127.5
+
+/** Sweeps connections that buffer one byte each. Live work takes `liveMs` in each turn, and `between` is called then. */
+function sweep(count: number, liveMs: number, between = (_add: () => void, _removes: (() => void)[]) => {}) {
   const connections = new SlotList<SweptClient>()
   const perTurn = [0]
+  let nowMs = 0
   const connection = {
     heldBytes: 1,
     traffic: new TrafficCounters(),
     inFlight: 0,
     deadlineMs: Infinity,
     quota: { addMemory: () => {} },
-    checkOutput: () => perTurn[perTurn.length - 1]!++,
+    checkOutput: () => {
+      perTurn[perTurn.length - 1]!++
+      nowMs += CHECK_MS
+    },
   } as unknown as SweptClient
   const removes = Array.from({ length: count }, () => connections.add(connection))
-  const later: (() => void)[] = []
-  const clock = { monotonic: () => (perTurn.length - 1) * turnMs }
-  const services = { clock, defer: (next: () => void) => void later.push(next) } as SweepServices
+  const loop = new Loop()
+  const clock = { monotonic: () => nowMs, after: () => () => {} }
+  const services = { clock, scheduler: new Scheduler({ clock, defer: loop.defer }) } as unknown as SweepServices
   const told: number[] = []
   new ConnectionSweep(connections, services, 1).run((heldBytes) => told.push(heldBytes))
-  while (later.length > 0) {
+  while (told.length === 0) {
     between(() => connections.add(connection), removes)
     perTurn.push(0)
-    later.shift()!()
+    nowMs += liveMs
+    loop.turn()
   }
-  return { perTurn, told }
+  return { perTurn, told, nowMs }
 }
 
 test('a few connections are swept synchronously', () => {
-  expect(sweep(0, 0)).toEqual({ perTurn: [0], told: [0] })
-  expect(sweep(128, 0)).toEqual({ perTurn: [128], told: [128] })
+  expect(sweep(0, 0)).toMatchObject({ perTurn: [0], told: [0] })
+  expect(sweep(127, 0)).toMatchObject({ perTurn: [127], told: [127] })
 })
 
-test('the sweep yields to an idle event loop after every 128 connections', () => {
+test('the sweep yields to an idle event loop after the shortest background slice', () => {
   const { perTurn, told } = sweep(100_000, 0.1)
   expect([Math.max(...perTurn), told]).toEqual([128, [100_000]])
 })
 
-test('on a busy event loop the sweep uses larger slices and finishes before the next tick', () => {
-  const { perTurn, told } = sweep(100_000, 10)
-  expect([Math.max(...perTurn), (perTurn.length - 1) * 10, told]).toEqual([5_000, 200, [100_000]])
+test('on a busy event loop the sweep uses larger slices, and 40 ms of checks finish before the next tick', () => {
+  const { perTurn, told, nowMs } = sweep(20_000, 10)
+  expect([Math.round(Math.max(...perTurn) * CHECK_MS * 10), told]).toEqual([25, [20_000]])
+  expect(nowMs).toBeLessThanOrEqual(200)
 })
 
 test('the sweep ends even if connections are added or all are removed meanwhile', () => {

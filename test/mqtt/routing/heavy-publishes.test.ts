@@ -1,16 +1,18 @@
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { Scheduler } from '../../../src/base/scheduler.ts'
-import { HeavyPublishes, LIGHT_WRITES_MAX, STALLED_MS, SURPLUS_MAX } from '../../../src/mqtt/routing/heavy-publishes.ts'
+import { WriteWindow } from '../../../src/base/write-window.ts'
+import { LIGHT_WRITES_MAX, SURPLUS_LIMIT } from '../../../src/mqtt/routing/heavy-publishes.ts'
 import { PublishCompletion } from '../../../src/mqtt/routing/publish-completion.ts'
 import { TenantBackpressure } from '../../../src/mqtt/routing/tenant-backpressure.ts'
 import { World } from '../../sim/world.ts'
 
 const [A, B] = ['a', 'b'] as [TenantId, TenantId]
+const { writesMax: SURPLUS_MAX, stalledMs: STALLED_MS } = SURPLUS_LIMIT
 
 function setup() {
   const world = new World({ seed: 1 })
-  const heavy = new HeavyPublishes(world.clock, new Scheduler(world))
+  const heavy = new WriteWindow(world.clock, new Scheduler(world), SURPLUS_LIMIT)
   const backlog = new TenantBackpressure(heavy)
   /** Starts a publish with one write per output, and returns the function that finishes them. */
   const publish = (tenant: TenantId, outputs: number) => {
@@ -26,7 +28,7 @@ function setup() {
 test('light publishes never make a tenant wait', () => {
   const { heavy, publish } = setup()
   for (let i = 0; i < SURPLUS_MAX; i++) publish(A, LIGHT_WRITES_MAX)
-  expect(heavy.isBacklogged(A)).toBe(false)
+  expect(heavy.isFull(A)).toBe(false)
 })
 
 test('heavy publishes start in order as earlier writes finish, and hold up no other tenant', async () => {
@@ -58,5 +60,5 @@ test('writes that make no progress stop holding the others', async () => {
   await world.run(STALLED_MS - 1)
   expect(isStarted).toBe(false)
   await world.run(2)
-  expect([isStarted, heavy.isBacklogged(A)]).toEqual([true, false])
+  expect([isStarted, heavy.isFull(A)]).toEqual([true, false])
 })

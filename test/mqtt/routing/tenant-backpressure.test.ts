@@ -5,7 +5,7 @@ import { TenantBackpressure } from '../../../src/mqtt/routing/tenant-backpressur
 const [a, b] = ['a', 'b'] as [TenantId, TenantId]
 
 test('a tenant may have a large backlog while it is the only writer, and a small one otherwise', () => {
-  const backlog = new TenantBackpressure({ addSurplus() {}, removeSurplus() {} })
+  const backlog = new TenantBackpressure({ add() {}, remove() {} })
   const isOver = (tenant: TenantId, size: number) => {
     const over = backlog.add(tenant, size)
     backlog.remove(tenant, size)
@@ -18,6 +18,6 @@ test('a tenant may have a large backlog while it is the only writer, and a small
 })
 
 test('the backlog is counted separately for each tenant', () => {
-  const backlog = new TenantBackpressure({ addSurplus() {}, removeSurplus() {} })
+  const backlog = new TenantBackpressure({ add() {}, remove() {} })
   expect([b, a, a, b].map((tenant) => backlog.add(tenant, tenant === a ? 600 : 1))).toEqual([false, false, true, false])
 })

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
+import { Scheduler } from '../../../src/base/scheduler.ts'
 import { planRecovery, recoveryWrites } from '../../../src/kv/store/offline/unsafe-recovery.ts'
 import { StreamObserver } from '../../../src/stream/observer.ts'
 import { StreamReaders } from '../../../src/stream/read/readers.ts'
@@ -72,6 +73,7 @@ test.each(['record', 'split'])(
       clock,
       random,
       defer: (callback) => void clock.after(0, callback),
+      scheduler: new Scheduler({ clock, defer: (callback) => void clock.after(0, callback) }),
       delay: { longestMs: () => 0 },
       events: { report() {} },
       log: silentLogger,
