@@ -16,6 +16,7 @@ import type { monitorRoutes } from '../api/v1/monitor.ts'
 import type { queueRoutes } from '../api/v1/queues.ts'
 import type { rangeRoutes } from '../api/v1/ranges.ts'
 import type { rebalanceRoutes } from '../api/v1/rebalance.ts'
+import type { requestRoutes } from '../api/v1/requests.ts'
 import type { restorePhaseRoutes, restoreRoute } from '../api/v1/restore.ts'
 import type { retainedRoutes } from '../api/v1/retained.ts'
 import type { clientRoutes, tenantsRoute } from '../api/v1/sessions.ts'
@@ -48,6 +49,7 @@ type Route =
         | typeof gateRoutes
         | typeof maintenanceRoutes
         | typeof publishRoutes
+        | typeof requestRoutes
         | typeof monitorRoutes
         | typeof queueRoutes
         | typeof rangeRoutes

@@ -85,6 +85,8 @@ export class AdmittedRequest {
   #failure: Error | null = null
   #stopWaiting: (() => void) | null = null
   #turnEndMs = 0
+  /** Created on demand, because few handlers wait. */
+  #aborter: AbortController | null = null
 
   constructor(admission: Admission, response: ServerResponse, holder: Holder, grant: Grant) {
     this.holder = holder
@@ -95,7 +97,8 @@ export class AdmittedRequest {
     response.once('close', () => {
       this.#isClosed = true
       // A change is carried out even if its client does not wait for the response.
-      if (this.#isRead) this.#fail(new BrokerError('CANCELLED', 'Request cancelled: the client disconnected'))
+      if (this.#isRead) this.#fail(disconnected())
+      if (this.#isHandling) this.#aborter?.abort(disconnected())
       this.#releaseIfDone()
     })
   }
@@ -110,7 +113,7 @@ export class AdmittedRequest {
    * @param usesLane whether the request counts towards its tenant's running requests
    */
   async run<Result>(usesLane: boolean, handler: () => Promise<Result>): Promise<Result> {
-    if (this.#isClosed) throw new BrokerError('CANCELLED', 'Request cancelled: the client disconnected')
+    if (this.#isClosed) throw disconnected()
     this.#isHandling = true
     try {
       if (usesLane && !this.holder.isOperator && this.#failure === null) {
@@ -132,6 +135,13 @@ export class AdmittedRequest {
   readonly checkpoint = async (): Promise<void> => {
     if (this.#failure !== null) throw this.#failure
     if (this.#admission.clock.monotonic() >= this.#turnEndMs) await this.#takeTurn('background')
+  }
+
+  /** See `ApiRequest.signal`. */
+  readonly signal = (): AbortSignal => {
+    this.#aborter ??= new AbortController()
+    if (this.#failure !== null || this.#isClosed) this.#aborter.abort(this.#failure ?? disconnected())
+    return this.#aborter.signal
   }
 
   get #isRead(): boolean {
@@ -161,6 +171,7 @@ export class AdmittedRequest {
   #fail(error: Error): void {
     this.#failure ??= error
     this.#stopWaiting?.()
+    this.#aborter?.abort(error)
     // If the body is still arriving, the error makes Fastify stop reading it, respond, and close the connection.
     const { req } = this.#response
     if (!req.complete && req.listenerCount('error') > 0) req.emit('error', error)
@@ -171,6 +182,10 @@ export class AdmittedRequest {
     for (const share of this.#shares) share.release()
     for (const cleanup of this.#cleanups.splice(0)) cleanup()
   }
+}
+
+function disconnected(): BrokerError {
+  return new BrokerError('CANCELLED', 'Request cancelled: the client disconnected')
 }
 
 function revoked(): HttpError {

@@ -8,6 +8,7 @@ type HttpCode =
   | 'HEADERS_TOO_LARGE'
   | 'INTERNAL'
   | 'METHOD_NOT_ALLOWED'
+  | 'NO_REPLY'
   | 'TOKEN_NEEDED'
   | 'TOO_MANY_GUESSES'
 
@@ -41,6 +42,7 @@ export const PROBLEMS: Readonly<Record<ProblemCode, { status: number; title: str
   SEQUENCE_GAP: { status: 503, title: 'A write arrived out of order and was not applied' },
   STORAGE_FAILED: { status: 503, title: 'Storage failure' },
   UNAVAILABLE: { status: 503, title: 'Temporarily unavailable' },
+  NO_REPLY: { status: 504, title: 'The command was published, but no reply arrived in time' },
   TIMEOUT: { status: 504, title: 'The operation timed out' },
 }
 

@@ -21,6 +21,8 @@ export interface ApiRequest<Params = Readonly<Record<string, string>>, Query = u
    * if the token was revoked or the client of a GET has left.
    */
   checkpoint(): Promise<void>
+  /** For a handler that waits: returns a signal that aborts when the client leaves or its token is revoked. */
+  signal(): AbortSignal
 }
 
 /**

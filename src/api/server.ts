@@ -170,7 +170,7 @@ function takeParamsFromQuery(request: FastifyRequest): void {
   }
 }
 
-function toApiRequest(request: FastifyRequest, { holder, grant, checkpoint }: AdmittedRequest): ApiRequest {
+function toApiRequest(request: FastifyRequest, { holder, grant, checkpoint, signal }: AdmittedRequest): ApiRequest {
   return {
     params: request.params as ApiRequest['params'],
     query: request.query,
@@ -179,6 +179,7 @@ function toApiRequest(request: FastifyRequest, { holder, grant, checkpoint }: Ad
     holder,
     grant,
     checkpoint,
+    signal,
   }
 }
 

@@ -88,6 +88,7 @@ export const ROLE_OF = {
   'POST /tenants/{tenant}/publish': 'publish',
   'POST /tenants/{tenant}/publish/batch': 'publish',
   'GET /tenants/{tenant}/quotas': 'read',
+  'POST /tenants/{tenant}/request': 'publish',
   'GET /tenants/{tenant}/retained': 'read',
   'DELETE /tenants/{tenant}/retained': 'publish',
   'POST /tenants/{tenant}/retained/expire': 'publish',

@@ -47,12 +47,13 @@ Exit codes:
   3  no running node was found
   4  status: the node is not ready; members: it is not in a cluster yet;
      ranges: a range has no leader, or none exists yet; explain: the list may be incomplete;
-     safe-to-stop: a quorum needs the node; salvage: the backup may be incomplete`
+     safe-to-stop: a quorum needs the node; salvage: the backup may be incomplete;
+     request: no reply arrived in time`
 
 /** The headings of `flockmq --help` with their commands, in display order. */
 const COMMAND_GROUPS = {
   'Node:': ['init', 'start', 'stop', 'status', 'log-level', 'drain', 'safe-to-stop'],
-  'Messages:': ['pub', 'sub', 'retained', 'delayed', 'rules', 'streams', 'connectors', 'bench'],
+  'Messages:': ['pub', 'sub', 'request', 'retained', 'delayed', 'rules', 'streams', 'connectors', 'bench'],
   'Clients:': ['sessions', 'queues', 'presence', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': [
     'tenants',

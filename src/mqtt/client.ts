@@ -35,12 +35,15 @@ interface Page {
  */
 export class MqttServiceClient {
   readonly #client: ServiceClient<MqttRpc>
+  readonly #isEvicted: () => boolean
 
   /**
    * Creates a client that calls the `Mqtt` gRPC service on the cluster's nodes.
    * @param control The fallback for nodes of an older release, which take JSON requests instead of gRPC.
+   * @param isEvicted Whether this node is slow, and must leave publishes to another.
    */
-  constructor(host: ServiceHost, control: Pick<LegacyControl, 'request'>) {
+  constructor(host: ServiceHost, control: Pick<LegacyControl, 'request'>, isEvicted: () => boolean = () => false) {
+    this.#isEvicted = isEvicted
     this.#client = host.client(MQTT_SERVICE, legacyMqttAdapter(control))
   }
 
@@ -130,6 +133,7 @@ export class MqttServiceClient {
   }
 
   #publisher(): Stub<MqttRpc> {
+    if (this.#isEvicted()) return this.#client.remote
     if (this.#client.alive().length > 0) return this.#client.any
     throw new BrokerError('UNAVAILABLE', 'Cannot publish: no live node has the role "mqtt" in node.roles; start one')
   }

@@ -212,6 +212,11 @@ export class RangeNode implements MetricSource {
     return this.slowNodes.isWithdrawn(member)
   }
 
+  /** Whether this node refuses clients and publishes because it is slow. */
+  isEvicted(): boolean {
+    return this.slowNodes.isEvicted
+  }
+
   keySpace(name: KeySpaceName): KeySpace {
     return this.#keySpaces.get(name)!
   }

@@ -170,6 +170,8 @@ export interface RangeLayer extends MetricSource, ServiceRanges {
   readiness: Pick<Readiness, 'require' | 'health'> & Partial<Pick<Readiness, 'linksDown'>>
   /** Whether a member has no clients because it is slow. By default, none is. */
   isWithdrawn?(member: string): boolean
+  /** Whether this node refuses clients because it is slow. Default false. */
+  isEvicted?(): boolean
   metadata: MqttParts['metadata']
   close(): Promise<void>
   /** Stops serving the ranges that are already open, without further disk writes. Used when node startup fails. */
@@ -272,6 +274,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
     metadata: ranges.metadata,
     barriers,
     scheduler,
+    isEvicted: () => ranges.isEvicted?.() === true,
     packetBytesMax: options.packetBytesMax,
     auth: plugins.auth,
     table,

@@ -57,4 +57,6 @@ export const CHANNEL = {
   streamTail: 18,
   /** Carries requests for the number of a user's connections (feature gate `queue-limits`). */
   userConnections: 19,
+  /** Carries API requests that publish a command and wait for its reply. */
+  commandRequests: 20,
 } as const

@@ -6,4 +6,5 @@ export { describeClockSkew, describeRefusedClock } from './peers/clock-skew-moni
 export { bytesCodec, jsonCodec } from './peers/codec.ts'
 export type * from './registry/contract.ts'
 export { EVERY_TENANT, ServiceDirectory, type TrafficRule } from './registry/directory.ts'
+export { rendezvous } from './registry/rendezvous.ts'
 export type * from './services/contract.ts'

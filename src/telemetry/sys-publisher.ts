@@ -89,8 +89,10 @@ export class SysPublisher {
     const later: Member[] = []
     const self = alive.find((member) => member.self)
     for (const member of alive.toSorted((a, b) => (a.id < b.id ? -1 : 1))) {
-      if (member.self) await this.#queryNode(member, stats)
-      else if (self !== undefined && member.id > self.id) later.push(member)
+      if (member.self) {
+        // A slow node reports that it does not publish, and the next node takes over.
+        if (!(await this.#queryNode(member, stats)) && stats.has(member.id)) return null
+      } else if (self !== undefined && member.id > self.id) later.push(member)
       else if (await this.#queryNode(member, stats)) return null
     }
     await Promise.all(later.map((member) => this.#queryNode(member, stats)))
@@ -98,7 +100,7 @@ export class SysPublisher {
   }
 
   /**
-   * Queries a node's statistics and adds them to `stats`. Returns true if the node responds and is configured to
+   * Queries a node's statistics and adds them to `stats`. Returns true if the node responds and is able to
    * publish the `$SYS` topics.
    */
   async #queryNode({ id }: Member, stats: Map<string, NodeStats>): Promise<boolean> {

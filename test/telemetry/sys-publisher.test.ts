@@ -11,11 +11,12 @@ import { World } from '../sim/world.ts'
 function clusterOf(names: string, enabled: string) {
   const world = new World({ seed: 1 })
   const dead = new Set<string>()
+  const slow = new Set<string>()
   const published: { by: string; tenant: string; message: Message }[] = []
   for (const id of names) {
     const statistics = async (node: string) => {
       if (dead.has(node)) throw new Error('It is gone')
-      return { ...parseNodeStats({ connections: 1 }), publishes: enabled.includes(node) }
+      return { ...parseNodeStats({ connections: 1 }), publishes: enabled.includes(node) && !slow.has(node) }
     }
     const members = () =>
       [...names].map(
@@ -45,7 +46,7 @@ function clusterOf(names: string, enabled: string) {
     const found = published.filter(({ message }) => message.topic === `$SYS/broker/${topic}`)
     return found.map(({ by, tenant, message }) => `${by} ${tenant} ${Buffer.from(message.payload)}`)
   }
-  return { next, dead, published }
+  return { next, dead, slow, published }
 }
 
 test('only the enabled node with the lowest id publishes', async () => {
@@ -54,6 +55,9 @@ test('only the enabled node with the lowest id publishes', async () => {
   expect(await cluster.next('nodes/count')).toEqual(['b ops 4'])
   expect(await cluster.next('nodes/node_c/clients/connected')).toEqual(['b ops 1'])
   expect(cluster.published.every(({ message }) => message.retain && message.expirySeconds === 30)).toBe(true)
+  cluster.slow.add('b')
+  expect(await cluster.next('clients/connected')).toEqual(['d ops 4'])
+  cluster.slow.clear()
   cluster.dead.add('b')
   expect(await cluster.next('clients/connected')).toEqual(['d ops 3'])
   expect(await cluster.next('nodes/node_b/clients/connected')).toEqual([])

@@ -1,5 +1,7 @@
 /** A slow node costs no more than a dead one. All times are simulated. */
 import { expect, test } from 'vitest'
+import { DEFAULT_TENANT } from '../../src/base/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
 import { slowedBy } from './budget.ts'
 import type { Machine } from './node.ts'
 import { SLOW_NODES } from './plan.ts'
@@ -139,7 +141,7 @@ test.each([
   await scene.expectNoLoss()
 })
 
-test('a withdrawn node can still get a match lease, and returns by itself', async () => {
+test('a withdrawn node refuses publishes that others would have to wait for, and returns by itself', async () => {
   const scene = await Scene.start()
   const { it, victim, others } = scene
   await scene.expectNoDemotion(1_000)
@@ -150,6 +152,23 @@ test('a withdrawn node can still get a match lease, and returns by itself', asyn
   await it.world.run(2_000)
   const { matchLeases } = victim.node!.ranges
   const hasLease = (): boolean => matchLeases.spans().every(({ untilMs }) => untilMs > matchLeases.now())
+  const { router, hlc } = victim.node!.services.parts
+  const messageOf = (fields: Partial<Message>): Message => {
+    const plain = { qos: 0, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, publisher: '' } as const
+    return { topic: 'state', payload: Buffer.from('x'), timestamp: hlc.next(it.world.clock.now()), ...plain, ...fields }
+  }
+  const outcomeOf = (call: Promise<unknown>) =>
+    it.world.resolve(
+      call.then(
+        () => 'ok',
+        ({ code }) => code as string,
+      ),
+    )
+  const publish = (fields: Partial<Message>) => outcomeOf(router.publish('api', DEFAULT_TENANT, messageOf(fields)))
+  expect([await publish({ retain: true }), await publish({ qos: 1 })]).toEqual(['UNAVAILABLE', 'UNAVAILABLE'])
+  expect(await outcomeOf(router.retain(DEFAULT_TENANT, messageOf({ retain: true })))).toBe('UNAVAILABLE')
+  expect(await publish({})).toBe('ok')
+  await it.world.run(600)
   expect(hasLease()).toBe(false)
   matchLeases.want()
   await it.world.run(600)
@@ -162,6 +181,7 @@ test('a withdrawn node can still get a match lease, and returns by itself', asyn
   expect(healthOf(victim).ready).toBe(false)
   await until(it, () => healthOf(victim).ready && leadsAny(victim), 20_000)
   expect([healthOf(victim).degraded, hasLease(), scene.slowNodes()]).toEqual([false, true, []])
+  expect(await publish({ qos: 1, retain: true })).toBe('ok')
   const subscriber = await connected(it, others[0]!, { id: 'subscriber', filters: ['back'] })
   await it.world.resolve((await connected(it, victim, { id: 'returned' })).publish('back', 'again'))
   await it.world.run(100)

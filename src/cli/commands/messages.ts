@@ -1,4 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import { REQUEST_SECONDS } from '../../base/request-timeout.ts'
 import {
   collect,
   examples,
@@ -14,10 +15,11 @@ import { clearRetained, getRetained, listRetained, setRetained } from './retaine
 
 type Finish = (exitCode: number) => void
 
-/** Adds `pub`, `sub`, `retained` and `delayed`. The MQTT client is imported lazily, so that other commands start faster. */
+/** Adds `pub`, `sub`, `request`, `retained` and `delayed`. The MQTT client is imported lazily, so that other commands start faster. */
 export function addMessages(program: Command, finish: Finish): void {
   addPub(program, finish)
   addSub(program, finish)
+  addRequest(program, finish)
   addRetained(program, finish)
   addDelayed(program, finish)
 }
@@ -79,6 +81,41 @@ function addSub(program: Command, finish: Finish): void {
     .action(async (flags) => {
       const { sub } = await import('./sub.ts')
       finish(await sub(flags))
+    })
+}
+
+function addRequest(program: Command, finish: Finish): void {
+  withTenant(program.command('request'), 'tenant of the device')
+    .description('Publish a command through the HTTP API, wait for the reply, and print it.')
+    .requiredOption('-t, --topic <topic>', 'topic of the command')
+    .option('-m, --message <text>', 'publish this text')
+    .option('-f, --file <path>', 'publish the contents of this file')
+    .option('-s, --stdin', 'publish all of standard input')
+    .option('-e, --empty', 'publish an empty message')
+    .option('-q, --qos <level>', 'quality of service: 0, 1 or 2', qos, 1)
+    .option('-W, --timeout <seconds>', 'how long to wait for the reply', requestSeconds, REQUEST_SECONDS.default)
+    .addOption(
+      new Option(
+        '--reply-topic <topic>',
+        'for an MQTT 3 device: the next message on this topic is the reply',
+      ).conflicts(['responseTopic', 'correlation']),
+    )
+    .option('--response-topic <topic>', 'MQTT 5 response topic (default: flockmq/replies/RANDOM)')
+    .option('--correlation <text>', 'correlation data (default: random)')
+    .option('--expiry <seconds>', 'message expiry interval (default: the timeout)', integerFrom(0))
+    .option('--content-type <type>', 'content type, such as application/json')
+    .addOption(new Option('--property <name=value>', 'user property; may be repeated').argParser(collect))
+    .addHelpText(
+      'after',
+      examples(
+        'flockmq request -t commands/lamp-1 -m status',
+        'flockmq request -t cmnd/plug-1/POWER -m ON --reply-topic stat/plug-1/RESULT',
+        'flockmq request -t commands/camera-1 -m snapshot -W 30 > snapshot.jpg',
+      ),
+    )
+    .action(async (flags) => {
+      const { request } = await import('./request.ts')
+      finish(await request(flags))
     })
 }
 
@@ -148,6 +185,12 @@ function addRetained(program: Command, finish: Finish): void {
     .option('--older-than <seconds>', 'delete all messages older than this, instead of using a filter', integerFrom(0))
     .addHelpText('after', examples("flockmq retained clear 'sensors/#'", 'flockmq retained clear --older-than 86400'))
     .action(async (filter, _flags, own: Command) => finish(await clearRetained(filter, own.optsWithGlobals())))
+}
+
+function requestSeconds(text: string): number {
+  const { minimum, maximum } = REQUEST_SECONDS
+  if (Number(text) >= minimum && Number(text) <= maximum) return Number(text)
+  throw new InvalidArgumentError(`It must be from ${minimum} to ${maximum} seconds.`)
 }
 
 function qos(text: string): number {

@@ -1,45 +1,18 @@
-import { createInterface } from 'node:readline'
-import { Readable } from 'node:stream'
 import { showProperties } from '../../admin/messages/dto.ts'
-import { errorMessage } from '../../base/errors.ts'
-import { readBounded } from '../../base/io/bounded-read.ts'
 import type { QoS } from '../../base/message.ts'
 import { type PublishProperties, REASON, reasonName } from '../../mqtt/codec/index.ts'
 import { describeReasonCode, type MqttClient } from '../../mqtt-client/client.ts'
 import { CommandError, EXIT } from '../exit.ts'
-import {
-  type ClientFlags,
-  checkTopic,
-  connectClient,
-  readFile,
-  toUserProperty,
-  unlessLost,
-} from '../mqtt-connection.ts'
+import { type MessageFlags, type Payloads, payloadsOf, propertiesOf } from '../message-flags.ts'
+import { type ClientFlags, checkTopic, connectClient, unlessLost } from '../mqtt-connection.ts'
 import { publishOverApi, type TenantEndpoint, tenantEndpointOf } from '../pubsub-http.ts'
 import { printFailure } from '../report-error.ts'
 import { likelyRefusal, subscriptionPrefixWarning } from '../reserved-topics.ts'
 
-/** The most that an MQTT packet can hold. */
-const PAYLOAD_BYTES_MAX = 268_435_455
-/** A line is held as a string, which takes heap space. */
-const LINE_BYTES_MAX = 32 * 1024 * 1024
-
-export interface PubFlags extends ClientFlags {
+export interface PubFlags extends ClientFlags, MessageFlags {
   topic: string
   qos: QoS
   retain?: boolean
-  message?: string
-  file?: string
-  /** If true, each line of standard input is published as a message. */
-  lines?: boolean
-  /** If true, all of standard input is published as one message. */
-  stdin?: boolean
-  empty?: boolean
-  expiry?: number
-  contentType?: string
-  responseTopic?: string
-  correlation?: string
-  property?: string[]
   json?: boolean
 }
 
@@ -48,7 +21,7 @@ export async function pub(flags: PubFlags): Promise<number> {
   checkTopic(flags.topic)
   const warning = subscriptionPrefixWarning(flags.topic)
   if (warning !== null) printFailure(`warning: ${warning}`)
-  const payloads = payloadsOf(flags)
+  const payloads = payloadsOf(flags, '--message, --file, --stdin, --lines and --empty')
   const properties = propertiesOf(flags)
   const place = await tenantEndpointOf(flags)
   const explanations = new Map<number, string | undefined>()
@@ -72,7 +45,6 @@ export async function pub(flags: PubFlags): Promise<number> {
 /** Number of messages acknowledged with each reason code. */
 type Reasons = Map<number, number>
 
-type Payloads = Iterable<Buffer> | AsyncIterable<Buffer>
 type PublishOptions = PubFlags & { properties: PublishProperties; onRefusal(reason: number, text?: string): void }
 
 async function asClient(payloads: Payloads, options: PublishOptions): Promise<Reasons> {
@@ -130,54 +102,6 @@ async function publishAll(
   await Promise.all(open)
   await client.settled()
   return reasons
-}
-
-function payloadsOf(flags: PubFlags): Payloads {
-  const { message, file, lines, stdin, empty } = flags
-  if ([message, file, lines, stdin, empty].filter((given) => given !== undefined).length !== 1) {
-    throw new CommandError(
-      EXIT.usage,
-      'No payload given: use exactly one of --message, --file, --stdin, --lines and --empty',
-    )
-  }
-  if (message !== undefined) return [Buffer.from(message)]
-  if (file !== undefined) return [readFile(file, PAYLOAD_BYTES_MAX)]
-  if (lines) return linesOfStdin()
-  return stdin ? allOfStdin() : [Buffer.alloc(0)]
-}
-
-async function* linesOfStdin(): AsyncGenerator<Buffer> {
-  const input = Readable.from(withShortLines(process.stdin))
-  for await (const line of createInterface({ input, crlfDelay: Number.POSITIVE_INFINITY })) yield Buffer.from(line)
-}
-
-async function* withShortLines(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  let lineBytes = 0
-  for await (const chunk of source) {
-    const lastEnd = Math.max(chunk.lastIndexOf('\n'), chunk.lastIndexOf('\r'))
-    lineBytes = lastEnd < 0 ? lineBytes + chunk.length : chunk.length - lastEnd - 1
-    if (lineBytes > LINE_BYTES_MAX) {
-      throw new CommandError(EXIT.usage, `Cannot read standard input: a line is longer than ${LINE_BYTES_MAX} bytes`)
-    }
-    yield chunk
-  }
-}
-
-async function* allOfStdin(): AsyncGenerator<Buffer> {
-  yield await readBounded(process.stdin, PAYLOAD_BYTES_MAX).catch((error) => {
-    throw new CommandError(EXIT.usage, `Cannot read standard input: ${errorMessage(error)}`)
-  })
-}
-
-function propertiesOf({ expiry, contentType, responseTopic, correlation, property = [] }: PubFlags): PublishProperties {
-  if (responseTopic !== undefined) checkTopic(responseTopic)
-  return {
-    ...(expiry === undefined ? {} : { messageExpiryInterval: expiry }),
-    ...(contentType === undefined ? {} : { contentType }),
-    ...(responseTopic === undefined ? {} : { responseTopic }),
-    ...(correlation === undefined ? {} : { correlationData: Buffer.from(correlation) }),
-    ...(property.length === 0 ? {} : { userProperties: property.map(toUserProperty) }),
-  }
 }
 
 function summaryOf({ topic, qos }: PubFlags, reasons: Reasons): object {

@@ -143,6 +143,13 @@ export class SlowNodes implements MetricSource {
     return refusesClients(this.#demotion.stage)
   }
 
+  /** Like {@link refusesClients}, but also true in a worker of such a node. */
+  get isEvicted(): boolean {
+    if (this.#reports.size === 0) return this.refusesClients
+    const stage = this.#reports.get(this.#nodeOf(this.#options.underlay.self.id))?.stage
+    return this.refusesClients || refusesClients(stage ?? 'healthy')
+  }
+
   /** Whether a member, or the node whose worker it is, has no clients and must not be waited for. */
   isWithdrawn(member: string): boolean {
     return this.#reports.size > 0 && this.#reports.get(this.#nodeOf(member))?.stage === 'withdrawn'

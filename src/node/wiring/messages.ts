@@ -27,6 +27,8 @@ export interface MessagesParts {
   /** The roles of this node, from the `node.roles` setting. */
   roles: readonly string[]
   cluster: { services: ServiceHost; members(): readonly Member[] }
+  /** Whether this node refuses publishes because it is slow. */
+  isEvicted(): boolean
 }
 
 /** API routes that publish and stream messages and manage retained messages. They work on a node with any roles. */
@@ -40,6 +42,7 @@ export function messageRoutes({
   packetBytesMax,
   roles,
   cluster,
+  isEvicted,
 }: MessagesParts): ApiRoute[] {
   const { table, retain, router } = services
   const retainServer = new RetainServer({
@@ -52,7 +55,7 @@ export function messageRoutes({
   // Serve the retained message RPCs on every node that accepts MQTT clients, even if it has no `retain` role. Such a
   // node tracks the tenants' cluster-wide quotas, so the messages written through it count towards them.
   if (hasClients || roles.includes('retain')) cluster.services.serve(RETAIN_SERVICE, retainServer)
-  const retained = new RetainedAdmin(createRetainClient(cluster.services, retainServer))
+  const retained = new RetainedAdmin(createRetainClient(cluster.services, retainServer, isEvicted))
   const live = new LiveMessages({
     table,
     retain,

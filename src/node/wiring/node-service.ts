@@ -50,7 +50,7 @@ export function serveNodeService(parts: NodeServiceParts): {
     quotas: new QuotaAdmin({ nodes, quotas, settings, retain }),
     statistics: () => ({
       ...statistics(),
-      publishes: config.mqtt.sys.enabled,
+      publishes: config.mqtt.sys.enabled && !parts.ranges.isEvicted(),
     }),
   }
   cluster.services.serve(NODE_SERVICE, new NodeServer(server))

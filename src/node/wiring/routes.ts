@@ -5,6 +5,7 @@ import { MqttServiceClient } from '../../mqtt/index.ts'
 import { wireBackup } from './backup.ts'
 import { messageRoutes } from './messages.ts'
 import type { NodeParts } from './parts.ts'
+import { wireRequests } from './requests.ts'
 import { sessionRoutes } from './sessions.ts'
 import { tenantRoutes } from './tenants.ts'
 import { wireTopics } from './topics.ts'
@@ -17,7 +18,8 @@ export function nodeRoutes(parts: NodeParts, rangeAdmin: RangeAdminServices): Ap
   const { packetBytesMax } = config.mqtt.limits
   const { router, hlc } = services.parts
   const publisher = new ApiPublisher({ router, settings, hlc, clock, packetBytesMax })
-  const mqttClient = new MqttServiceClient(cluster.services, cluster.control)
+  const isEvicted = (): boolean => parts.ranges.isEvicted()
+  const mqttClient = new MqttServiceClient(cluster.services, cluster.control, isEvicted)
   const context = { names: cluster.names, rpc: cluster.services, hasClients: parts.mqtt !== null }
   return [
     ...rangeRoutes(rangeAdmin),
@@ -32,7 +34,9 @@ export function nodeRoutes(parts: NodeParts, rangeAdmin: RangeAdminServices): Ap
       packetBytesMax,
       roles: config.node.roles,
       cluster,
+      isEvicted,
     }),
+    ...wireRequests(parts, publisher),
     ...wireTopics(parts),
     ...tenantRoutes(parts),
     ...wireUsers(parts),

@@ -68,6 +68,7 @@ class TestNode {
       packetBytesMax: 1 << 20,
       roles: through === null ? ['mqtt'] : ['api'],
       cluster: { services: hub, members: () => MEMBERS },
+      isEvicted: () => false,
     })
   }
 
