@@ -4,6 +4,7 @@
 import fc from 'fast-check'
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { REQUEST_SECONDS } from '../../src/base/request-timeout.ts'
 import { recordingLogger } from '../plugin/helpers.ts'
 import { startBroker, TEST_AUTH, type TestBroker } from '../support/broker.ts'
 import { type Operation, operationsOf, requestsOf, type Sent } from './requests.ts'
@@ -33,6 +34,8 @@ const RUNS_OF_TOP = 4
 const BUSY: Readonly<Record<string, object>> = {
   'POST /api/v1/tenants/{tenant}/traces': { code: 'OVERLOADED', detail: expect.stringMatching(/16 traces are open/) },
 }
+/** No device replies here, so a valid call of this operation ends with its timeout. */
+const REQUEST = '/api/v1/tenants/{tenant}/request'
 /** DELETE runs last, so that the other methods find data. */
 const ORDER = ['GET', 'PUT', 'POST', 'DELETE']
 
@@ -67,6 +70,18 @@ async function ask(token: string, method: string, { path, body }: Sent, streams 
   return { status: response.status, text: '' }
 }
 
+/** Gives a request the shortest timeout, unless its own is invalid. */
+function withShortTimeout(sent: Sent): Sent {
+  try {
+    const { timeoutSeconds = REQUEST_SECONDS.default, ...rest } = JSON.parse(sent.body!)
+    const { minimum, maximum } = REQUEST_SECONDS
+    const wouldWait = rest.topic !== undefined && timeoutSeconds >= minimum && timeoutSeconds <= maximum
+    return wouldWait ? { ...sent, body: JSON.stringify({ timeoutSeconds: minimum, ...rest }) } : sent
+  } catch {
+    return sent
+  }
+}
+
 function rankOf({ method, path }: Operation): number {
   // A restore that has begun makes the node refuse its tenants' publishes.
   const phase = path.startsWith('/api/v1/restore') ? 2 : path.endsWith('/expire') ? 1 : 0
@@ -79,9 +94,11 @@ async function askAll(token: string, check: (answer: { status: number; text: str
   for (const operation of operations) {
     const { method, streams } = operation
     const property = fc.asyncProperty(requestsOf(operation, KNOWN), async (sent) => {
-      const answer = await ask(token, method, sent, streams)
+      const waits = operation.path === REQUEST
+      const answer = await ask(token, method, waits ? withShortTimeout(sent) : sent, streams)
       const busy = answer.status === 503 ? BUSY[`${method} ${operation.path}`] : undefined
-      if (busy === undefined) expect(answer.status, answer.text).toBeLessThan(500)
+      if (waits && answer.status === 504) expect(JSON.parse(answer.text).detail).toMatch(/ (within|after) 0\.1 s: /)
+      else if (busy === undefined) expect(answer.status, answer.text).toBeLessThan(500)
       else expect(JSON.parse(answer.text)).toMatchObject(busy)
       if (answer.status === 200) mismatches.push(...schemas.mismatchesOf(method, sent.path, answer.text))
       check(answer, sent)

@@ -115,7 +115,10 @@ function arbitraryOf(schema: Schema, known: Known = {}): fc.Arbitrary<unknown> {
     case 'integer':
     case 'number': {
       const { minimum = -3, maximum = 0xffff_ffff } = schema as { minimum?: number; maximum?: number }
-      return fc.oneof(fc.constantFrom(minimum, minimum + 1, maximum), fc.integer({ min: minimum, max: maximum }))
+      return fc.oneof(
+        fc.constantFrom(minimum, minimum + 1, maximum),
+        fc.integer({ min: Math.ceil(minimum), max: maximum }),
+      )
     }
     case 'boolean':
       return fc.boolean()
