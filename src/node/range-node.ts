@@ -222,6 +222,11 @@ export class RangeNode implements MetricSource {
     return Math.ceil(stores.length / serviceRules(this.rules(), service).voters)
   }
 
+  /** Whether this node refuses clients and publishes because it is slow. */
+  isEvicted(): boolean {
+    return this.slowNodes.isEvicted
+  }
+
   keySpace(name: KeySpaceName): KeySpace {
     return this.#keySpaces.get(name)!
   }

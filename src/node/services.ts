@@ -179,6 +179,8 @@ export interface RangeLayer extends MetricSource, ServiceRanges {
   /** For how many disjoint sets of a service's voters the cluster has nodes, rounded up. By default, one. */
   copysets?(service: 'inbox'): number
   rules?(): { spreadLoad: number }
+  /** Whether this node refuses clients because it is slow. Default false. */
+  isEvicted?(): boolean
   metadata: MqttParts['metadata']
   close(): Promise<void>
   /** Stops serving the ranges that are already open, without further disk writes. Used when node startup fails. */
@@ -286,6 +288,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
     metadata: ranges.metadata,
     barriers,
     scheduler,
+    isEvicted: () => ranges.isEvicted?.() === true,
     packetBytesMax: options.packetBytesMax,
     auth: plugins.auth,
     table,
