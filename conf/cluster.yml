@@ -743,6 +743,12 @@ tenants:
     # Names of $share groups that behave like $oshare: all messages of one publisher go to one member. A
     # change applies to a group's current members and queue.
     #orderedGroups: []
+    # What groups order by, such as jobs:topic or meters:level2. All messages with one key go to one member,
+    # also in a $share group.
+    #groupOrderKeys: []
+    # Maximum partitions into which a busy group's queue is divided. Lowering it merges none. (an integer from
+    # 1 to 32)
+    #groupPartitionsMax: 32
     # Who may resume a stored session: only its 'user', or with 'client-id' any user who may use its client id
     # and its subscriptions. Use 'client-id' if a client's user name changes between logins. (one of user,
     # client-id)

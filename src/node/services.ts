@@ -14,13 +14,14 @@ import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
   createInbox,
   GROUP_PARTITIONS,
+  type GroupDivider,
   type InboxExporter,
   type InboxRestorer,
   type InboxUsage,
   type InboxUsageByTenant,
   type Incarnations,
   type LeasePorts,
-  type GroupDivider, type QueueClient,
+  type QueueClient,
 } from '../inbox/index.ts'
 import type { Readiness } from '../kv/controller/readiness.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'

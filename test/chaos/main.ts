@@ -34,6 +34,7 @@ interface Given {
   streams: boolean
   rules: boolean
   consumers: boolean
+  divide?: true
   set: string[]
   without: CheckName[]
   connectors?: TargetType[] | false
@@ -80,6 +81,7 @@ const given = new Command('chaos')
   .option('--no-presence', 'leave presence off, so that clean sessions without a will are not stored')
   .option('--no-delayed', 'publish no delayed messages')
   .option('--no-streams', 'write and read no streams')
+  .option('--divide', "with four nodes or more: divide the shared group's queue, and balance the ranges by load")
   .option('--no-rules', 'send no messages through rules')
   .option('--no-consumers', 'run no consumers with small windows and queues')
   .option(

@@ -34,6 +34,8 @@ export interface ChaosOptions extends ClusterOptions, Pick<RoundOptions, 'thrott
   rules?: boolean
   /** Whether to run consumers with small windows and queues, and check what is dropped. Default false. */
   consumers?: boolean
+  /** Whether the workload's small load counts as busy, so that its group's queue is divided. That needs four nodes. */
+  divide?: boolean
   /** The connectors to run. Default: none. */
   connectors?: readonly TargetType[]
   /**
@@ -112,6 +114,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
     if (cluster.noNetwork !== null) log(`network faults are disabled: ${cluster.noNetwork}`)
     await connectors.start(cluster, options.connectors ?? [])
     await presence?.start(cluster)
+    if (options.divide) await cluster.api.call('PUT', '/balancers/rules/spreadLoad', { value: '20' })
     await crowd.start()
     await delayed?.start()
     await streams?.start()
@@ -149,6 +152,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
         delayedSyncs: cluster.delayedSyncs,
         demotions: cluster.countLogged('Slow node: transferring its leaderships'),
         evictions: cluster.countLogged('Slow node: moving its clients'),
+        divisions: cluster.countLogged('Added a partition'),
         ...connectors.counts,
         ...delayed?.counts,
         ...streams?.counts,

@@ -13,9 +13,10 @@ import {
   WatchRequestWriter,
 } from '../../src/inbox/feed/remote/codec.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
-import type { Command, InboxQueryResult, Query, Response } from '../../src/inbox/store/command.ts'
+import type { Command, InboxQueryResult, InsertCommand, Query, Response } from '../../src/inbox/store/command.ts'
 import { decodeNode, encodeNode, type NodeRecord } from '../../src/inbox/store/fencing.ts'
 import { decodeGroup, encodeGroup, type SharedGroupRecord } from '../../src/inbox/store/group-record.ts'
+import { partitionInbox } from '../../src/inbox/store/partitions.ts'
 import {
   decodePresenceRecord,
   encodePresenceRecord,
@@ -49,6 +50,9 @@ const position = { id: 's1', offsets: [0, 300] }
 // --- the log
 
 const commands: EachType<Command> = {
+  divide: [{ type: 'divide', key, step: 'cut', depth: 2 }, '010001 28 057400633100 01 02'],
+  'set-share': [{ type: 'set-share', key, share: 300 }, '010001 29 057400633100 ac02'],
+  'member-decline': [{ type: 'member-decline', ...member, sequence: 3 }, '010001 27 057400633100 026332 027832 03'],
   insert: [
     {
       type: 'insert',
@@ -500,6 +504,10 @@ frozen<Command>(
       { ...commands['member-open'][0], isListedOrdered: true, isUpToDate: true },
       '0100010e057400633100026332027832ac0202026e3103 9083808030',
     ],
+    'member-open with an ordering key': [
+      { ...commands['member-open'][0], orderBy: 1 },
+      '0100010e057400633100026332027832ac0202026e3103 9083808040',
+    ],
     'member-trim with a demand': [
       {
         type: 'member-trim',
@@ -513,6 +521,41 @@ frozen<Command>(
     ],
   },
 )
+frozen<SharedGroupRecord>(
+  'the record of a partition that orders by topic',
+  { encode: encodeGroup, decode: decodeGroup },
+  {
+    group: [
+      {
+        turn: 0,
+        returned: 0,
+        members: [],
+        orderBy: 1,
+        division: {
+          plannedDepth: 3,
+          depth: 2,
+          readableDepth: 1,
+          cut: 4,
+          assignedAtMs: 5,
+          share: 6,
+          messagesMax: 7,
+          bytesMax: 8,
+        },
+      },
+      '01 00 00 00 0c 01 03 02 01 04 05 06 07 08',
+    ],
+  },
+)
+test("the names of a group's partitions, and the depth in an insert", () => {
+  expect([0, 5].map((partition) => partitionInbox('\u0001sg/a/#' as InboxId, partition))).toEqual([
+    '\u0001sg/a/#',
+    '\u0001sg/a/#\u0001+05',
+  ])
+  const insert = { ...commands.insert[0], countsDrops: true } as InsertCommand
+  const [plain, deep] = [insert, { ...insert, depth: 5 }].map((command) => Buffer.from(encodeCommands([command])))
+  expect([...deep!].filter((byte, i) => byte !== plain![i])).toEqual([133])
+  expect(decodeCommands(deep!)).toMatchObject([{ type: 'insert', countsDrops: true, depth: 5 }])
+})
 frozen<NodeRecord>(
   'a node record on disk',
   { encode: encodeNode, decode: decodeNode },

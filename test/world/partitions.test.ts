@@ -74,7 +74,12 @@ class Group {
   }
 
   async intoFour(): Promise<void> {
-    for (const [partition, depth] of [[0, 0], [0, 1], [1, 1]]) await it.world.resolve(this.divide(partition!, depth!))
+    for (const [partition, depth] of [
+      [0, 0],
+      [0, 1],
+      [1, 1],
+    ])
+      await it.world.resolve(this.divide(partition!, depth!))
     await it.world.run(300)
     expect((await this.report())!.partitions).toHaveLength(4)
   }
@@ -87,12 +92,17 @@ class Group {
   /** Returns the numbers that have arrived on each topic. */
   byTopic(): number[][] {
     const topics = [...new Set(this.arrivals.map(([topic]) => topic))]
-    return topics.map((wanted) => this.arrivals.flatMap(([topic, payload]) => (topic === wanted ? Number(payload) : [])))
+    return topics.map((wanted) =>
+      this.arrivals.flatMap(([topic, payload]) => (topic === wanted ? Number(payload) : [])),
+    )
   }
 }
 
 const upTo = (count: number) => Array.from({ length: count }, (_, i) => i)
-const withWindow = (receiveMaximum: number) => ({ clean: false, properties: { sessionExpiryInterval: 3_600, receiveMaximum } })
+const withWindow = (receiveMaximum: number) => ({
+  clean: false,
+  properties: { sessionExpiryInterval: 3_600, receiveMaximum },
+})
 
 /** Divides a group three times while devices publish, behind a backlog. */
 async function divideUnderLoad(name: string, members: number): Promise<Group> {
@@ -128,7 +138,11 @@ test('planted bug: members that read a child without waiting for its parent brea
   onTestFinished(() => void vi.restoreAllMocks())
   const { opened } = MemberFeeds.prototype
   vi.spyOn(MemberFeeds.prototype, 'opened').mockImplementation(function (this: MemberFeeds, feed, response) {
-    opened.call(this, feed, feed.parent === null && response.children?.length === 0 ? { ...response, children: [1] } : response)
+    opened.call(
+      this,
+      feed,
+      feed.parent === null && response.children?.length === 0 ? { ...response, children: [1] } : response,
+    )
   })
   expect((await divideUnderLoad('$oshare/g/j/#', 3)).byTopic()).not.toEqual(upTo(12).map(() => upTo(80)))
 })
@@ -265,7 +279,8 @@ describe.each([
     const [gateway] = await group.devices(1)
     for (const number of upTo(5)) for (const i of upTo(24)) void gateway!.publish(`j/${i % 8}/${i}`, String(number))
     await until(it, () => group.arrivals.length === 120)
-    for (const i of upTo(24)) gateway!.send({ cmd: 'publish', topic: `j/${i % 8}/${i}`, payload: '5', qos: 0, retain: false, dup: false })
+    for (const i of upTo(24))
+      gateway!.send({ cmd: 'publish', topic: `j/${i % 8}/${i}`, payload: '5', qos: 0, retain: false, dup: false })
     await until(it, () => group.arrivals.length === 144)
     expect(group.byTopic()).toEqual(upTo(24).map(() => upTo(6)))
     expect(new Set(group.arrivals.map(([topic, , member]) => `${keyOf(topic)} ${member}`)).size).toBe(keys)
@@ -283,7 +298,9 @@ test('sustained load divides a large queue once for each set of voters, and no o
     await group.join('m')
     devices.push(await group.devices(4))
   }
-  const loads = groups.map((group, i) => (i < 3 ? group.publish(devices[i]!, 0, 100, 250) : group.publish(devices[i]!, 0, 20, 1_000)))
+  const loads = groups.map((group, i) =>
+    i < 3 ? group.publish(devices[i]!, 0, 100, 250) : group.publish(devices[i]!, 0, 20, 1_000),
+  )
   await it.world.resolve(Promise.all(loads))
   const partitions = []
   for (const group of groups) partitions.push((await group.report())!.partitions.length)

@@ -27,7 +27,11 @@ export async function divideAnyGroup(it: BrokerWorld, { node }: Machine): Promis
   const { random } = it.world
   const groups: [TenantId, WholeQueue][] = []
   for (const tenant of TENANTS) {
-    const { queues } = await node.services.parts.inbox.queues.list(tenant, { kind: 'group', sort: 'messages', limit: 20 })
+    const { queues } = await node.services.parts.inbox.queues.list(tenant, {
+      kind: 'group',
+      sort: 'messages',
+      limit: 20,
+    })
     for (const queue of queues) groups.push([tenant, queue])
   }
   if (groups.length === 0) return

@@ -91,15 +91,19 @@ export class Qos2Inbound {
           }
         }
         this.#whenRoutable(publish, refuse, () => {
-          this.#pass(message, { publisher: owner.inbox, isFirstAttempt: !assigned.repeated, ...assigned }, (error, matched) => {
-            if (error instanceof MessageRefused) return refuseFinally(error)
-            // With its number kept, the retransmission would count as repeated, and skip the clean subscribers.
-            if (error instanceof QueueFull && error.isUndelivered) return refuse(error)
-            // Routing failed, but some subscribers may have the message. Keep the publish's deduplication number, so
-            // that their queues drop a retransmission.
-            if (error !== null) fail(error, true)
-            else settle(null, matched)
-          })
+          this.#pass(
+            message,
+            { publisher: owner.inbox, isFirstAttempt: !assigned.repeated, ...assigned },
+            (error, matched) => {
+              if (error instanceof MessageRefused) return refuseFinally(error)
+              // With its number kept, the retransmission would count as repeated, and skip the clean subscribers.
+              if (error instanceof QueueFull && error.isUndelivered) return refuse(error)
+              // Routing failed, but some subscribers may have the message. Keep the publish's deduplication number, so
+              // that their queues drop a retransmission.
+              if (error !== null) fail(error, true)
+              else settle(null, matched)
+            },
+          )
         })
       },
       // Despite the error, the session may have stored this publish's deduplication number. Keep the number, so that a

@@ -26,7 +26,13 @@ const users = join(directory, 'users.yml')
 writeFileSync(users, JSON.stringify({ users: [], acl: ACL }))
 
 function startNode(name: string, seeds: string[]): Promise<Broker> {
-  return startBroker({ node: { name }, cluster: { seeds }, api: { token: TOKEN }, plugins: { auth: 'file', authFile: { path: users, guests: 'unlisted' } }, log: { level: 'error' } })
+  return startBroker({
+    node: { name },
+    cluster: { seeds },
+    api: { token: TOKEN },
+    plugins: { auth: 'file', authFile: { path: users, guests: 'unlisted' } },
+    log: { level: 'error' },
+  })
 }
 
 function send(method: string, path: string, body?: object, node = nodes[0]!): Promise<Response> {
@@ -42,7 +48,9 @@ async function api(method: string, path: string, body?: object) {
 }
 
 async function cli(node: Broker, ...args: string[]): Promise<string> {
-  const { code, stdout, stderr } = await runCli([...args, '--api', node.addresses.api!], { env: { FLOCKMQ_API_TOKEN: TOKEN } })
+  const { code, stdout, stderr } = await runCli([...args, '--api', node.addresses.api!], {
+    env: { FLOCKMQ_API_TOKEN: TOKEN },
+  })
   expect(code, stderr).toBe(0)
   return stdout
 }
@@ -75,7 +83,11 @@ describe.each(['$share', '$oshare'])('%s', (prefix) => {
     for (const at of [0, 0, 1, 2, 3]) {
       const options = { clientId: `${filter} ${clients.length}`.replace(/\W/g, ''), clean }
       const isSenior = clients.length === 4
-      const member = await connect(nodes[at]!, { ...options, username: isSenior ? 'senior' : 'junior' }, isSenior ? senior : juniors)
+      const member = await connect(
+        nodes[at]!,
+        { ...options, username: isSenior ? 'senior' : 'junior' },
+        isSenior ? senior : juniors,
+      )
       await member.subscribeAsync(filter, { qos: 2 })
     }
     const members = [...clients]
@@ -139,8 +151,12 @@ test('operators see one queue, and its backup restores in order', async () => {
   for (let i = 0; i < 8; i++) await publish(60_000)
 
   const messages = sent.length
-  expect((await api('GET', '/tenants/default/queues?kind=group')).queues).toMatchObject([{ name, messages, messagesMax: 1_000_000 }])
-  expect(await cli(nodes[3]!, 'queues', 'show', name)).toMatch(new RegExp(`messages +${messages} of 1000000.*partitions +2`, 's'))
+  expect((await api('GET', '/tenants/default/queues?kind=group')).queues).toMatchObject([
+    { name, messages, messagesMax: 1_000_000 },
+  ])
+  expect(await cli(nodes[3]!, 'queues', 'show', name)).toMatch(
+    new RegExp(`messages +${messages} of 1000000.*partitions +2`, 's'),
+  )
   await vi.waitFor(async () => {
     const pages = await Promise.all(nodes.map(async (node) => (await send('GET', '/metrics', undefined, node)).text()))
     const series = pages.flatMap((page) => page.match(/^flockmq_queue_messages\{.*meters.*$/gm) ?? [])

@@ -153,7 +153,10 @@ function take({ seed: at, counts, error, cpuMs: took }: Outcome): void {
   if (counts !== null) return
   failed.push(at)
   const more =
-    (nodes === undefined ? '' : ` --nodes ${nodes}`) + (long ? ' --long' : '') + (slowNodes ? ' --slow-nodes' : '') + (divide ? ' --divide' : '')
+    (nodes === undefined ? '' : ` --nodes ${nodes}`) +
+    (long ? ' --long' : '') +
+    (slowNodes ? ' --slow-nodes' : '') +
+    (divide ? ' --divide' : '')
   process.stderr.write(`\nseed ${at} failed; replay: npm run sim -- ${world} --seed ${at}${more}\n${error}\n`)
 }
 
