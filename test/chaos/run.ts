@@ -114,7 +114,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
     if (cluster.noNetwork !== null) log(`network faults are disabled: ${cluster.noNetwork}`)
     await connectors.start(cluster, options.connectors ?? [])
     await presence?.start(cluster)
-    if (options.divide) await cluster.api.call('PUT', '/balancers/rules/spreadLoad', { value: '20' })
+    if (options.divide) await countAsBusy(cluster)
     await crowd.start()
     await delayed?.start()
     await streams?.start()
@@ -174,6 +174,13 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
     await cluster.end()
     await connectors.end()
   }
+}
+
+async function countAsBusy({ api }: Cluster): Promise<void> {
+  const headers = { authorization: `Bearer ${api.token}`, 'content-type': 'application/json' }
+  const request = { method: 'PUT', headers, body: JSON.stringify({ value: 20 }) }
+  const response = await fetch(`${api.url}/api/v1/balancers/rules/spreadLoad`, request)
+  if (!response.ok) throw new Error(`Cannot set spreadLoad: ${await response.text()}`)
 }
 
 interface Stage {

@@ -26,6 +26,7 @@ import type {
   WillPublisher,
 } from '../../src/inbox/index.ts'
 import { createInbox, inboxStart } from '../../src/inbox/index.ts'
+import type { InboxObserver } from '../../src/inbox/observer.ts'
 import type { InboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
 import { KIND_INDEX, nameOf, startOf } from '../../src/inbox/store/schema.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
@@ -169,6 +170,7 @@ export class World implements WillPublisher {
 
   /** The range client, for use by other simulated nodes. */
   ranges!: InboxRanges
+  observer!: InboxObserver
 
   /** @param peers the links to other nodes, if there are any */
   constructor(engine = new MemoryEngine(), splits: readonly string[] = ['h', 'p'], peers?: Peers) {
@@ -192,6 +194,7 @@ export class World implements WillPublisher {
       // This clock runs so fast that a scan does one step per turn.
       scheduler: realScheduler({ monotonic: () => readings++ }),
       serve: (coprocessor, observer, serving) => {
+        this.observer = observer as InboxObserver
         this.ranges = this.store.serve(checkingShortLived(coprocessor), observer, { initialSplits, ...serving })
         return this.ranges
       },

@@ -3,7 +3,6 @@ import type { InboxId } from '../../src/base/ids.ts'
 import type { QoS } from '../../src/base/message.ts'
 import type { MetricLabels } from '../../src/base/metrics.ts'
 import { KEPT_MAX } from '../../src/inbox/backlog/backlog-index.ts'
-import type { GroupFeed } from '../../src/inbox/feed/group-feed.ts'
 import type { SessionFeed } from '../../src/inbox/feed/session-feed.ts'
 import {
   type createInbox,
@@ -11,6 +10,7 @@ import {
   INBOX_FEATURES,
   type InboxKey,
   inboxStart,
+  nameOf,
   type QueueSelection,
   verifyInbox,
 } from '../../src/inbox/index.ts'
@@ -204,7 +204,7 @@ describe.each([false, true])('a group (ordered: %s)', (ordered) => {
     const other = world.openGroup(group, (await join(group, 'b')).owner)
     await world.settle()
     await queues.discard(queue, 1)
-    ;(missed.feed as GroupFeed).resync()
+    world.observer.memberFeed(nameOf(inboxStart(queue.tenant, queue.inbox)), owner.connection)!.resync()
     await world.settle()
     expect([missed.lostBy, other.seen]).toEqual(['edited', ['y']])
     expect(await damage()).toEqual([])

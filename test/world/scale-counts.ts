@@ -18,7 +18,7 @@ export interface Counts {
 
 /** Counts the work and the balancer actions of a cluster whose nodes all keep running. */
 export class ScaleCounts {
-  /** The splits, merges, replica changes and leadership transfers that were started, in order. */
+  /** The divisions of a group, and the splits, merges, replica changes and leadership transfers that were started, in order. */
   readonly actions: string[] = []
   readonly #it: BrokerWorld
   /** The commit index of each range, including the ranges that were merged away. */
@@ -49,11 +49,19 @@ export class ScaleCounts {
     return totals
   }
 
-  #watch({ ranges: { store }, machine }: Node): void {
+  #watch({ ranges: { store }, services, machine }: Node): void {
+    const note = (what: string) =>
+      this.actions.push(`${(this.#it.world.elapsedMs / 1_000).toFixed(1)} s: ${machine.name}: ${what}`)
+    const { divider } = services.parts.inbox
+    const divide = divider.divide.bind(divider)
+    divider.divide = (name, depth) => {
+      note(`divide at depth ${depth}`)
+      return divide(name, depth)
+    }
     for (const action of ACTIONS) {
       const perform = store[action].bind(store) as (...args: unknown[]) => Promise<void>
       store[action] = (...args: unknown[]) => {
-        this.actions.push(`${(this.#it.world.elapsedMs / 1_000).toFixed(1)} s: ${machine.name}: ${action} ${args[0]}`)
+        note(`${action} ${args[0]}`)
         return perform(...args)
       }
     }

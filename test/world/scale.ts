@@ -41,6 +41,8 @@ export const SCALE_DEFAULTS: ScaleOptions = {
 }
 
 const STEP_MS = 5_000
+/** At the simulated rates, it takes this much longer until a new partition appears in the sample that selects a split key. */
+const SAMPLING_SECONDS = 20
 const IDLE_MS = 3_000
 /** The number of devices that arrive at the same time. */
 const ARRIVING = 50
@@ -107,7 +109,8 @@ async function measureMessages(it: BrokerWorld, counts: ScaleCounts, pairs: Pair
     const { messagesPerSecond, inboxRanges, lateActions, cpuPercents } = windows.at(-1)!()
     const state = `messages/s=${Math.round(messagesPerSecond)} inboxRanges=${inboxRanges} actions=${lateActions.length}`
     log(`${ms / 1_000} s: ${state} cpu=${cpuPercents.join('/')}%`)
-    const result = windows.at(-Math.ceil((options.windowSeconds * 1_000) / STEP_MS))?.()
+    const windowSeconds = options.windowSeconds + (options.members === undefined ? 0 : SAMPLING_SECONDS)
+    const result = windows.at(-Math.ceil((windowSeconds * 1_000) / STEP_MS))?.()
     if (result !== undefined && (result.lateActions.length === 0 || ms >= options.seconds * 1_000)) return result
   }
 }

@@ -20,8 +20,10 @@ import { inboxStart, keyOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import { readPartitions } from './reports.ts'
 
 const CHECK_MS = 1_000
-/** A partition is divided after it was busy at this many consecutive checks. */
-const BUSY_CHECKS = 10
+/** Load is measured over this period, because a saturated range commits in bursts. */
+const PERIOD_MS = 5_000
+/** A partition is divided after it was busy in this many consecutive periods. */
+const BUSY_PERIODS = 2
 /** A divided group's partitions are read for its metrics at every so many checks. */
 const REPORT_CHECKS = 3
 /** From this fill on, a partition gets a larger share of the limits, and is not divided. */
@@ -50,11 +52,10 @@ export interface GroupDividerOptions {
 }
 
 interface Watched {
-  /** The queue's tail at the last check, or null before the first. */
-  tail: number | null
-  atMs: number
+  /** The queue's tail and the time at the start of the current period, or null before the first check. */
+  period: { tail: number; atMs: number } | null
   checks: number
-  busyChecks: number
+  busyPeriods: number
   isActing: boolean
   /** For the root of a divided group: the latest reports of the other partitions. */
   others: QueueReport[] | null
@@ -73,7 +74,7 @@ export class GroupDivider {
   /** Watches a partition until it is idle. The root of a divided group stays watched, for its metrics. */
   watch(name: string): void {
     if (this.#watched.has(name) || this.#isStopped) return
-    this.#watched.set(name, { tail: null, atMs: 0, checks: 0, busyChecks: 0, isActing: false, others: null })
+    this.#watched.set(name, { period: null, checks: 0, busyPeriods: 0, isActing: false, others: null })
     this.#checkLater()
   }
 
@@ -108,7 +109,7 @@ export class GroupDivider {
     try {
       if (!(await this.#check(name, watched, reader))) this.#watched.delete(name)
     } catch (error) {
-      watched.busyChecks = 0
+      watched.busyPeriods = 0
       this.#options.log.debug({ err: error, ...fieldsOf(name) }, "Cannot manage the partitions of a group's queue")
     }
     watched.isActing = false
@@ -116,24 +117,19 @@ export class GroupDivider {
 
   /** Returns false if the partition needs no further check. */
   async #check(name: string, watched: Watched, reader: Reader): Promise<boolean> {
-    const { clock, policy, ranges } = this.#options
+    const { ranges } = this.#options
     const key = keyOf(name)
     const queue = readQueueState(reader, key)
     if (queue === null) return false
     const group = readGroup(reader, key)!
     const { division } = group
     const depth = division?.depth ?? 0
-    const nowMs = clock.monotonic()
-    const isActive = queue.tail !== watched.tail
-    const load = ((queue.tail - (watched.tail ?? queue.tail)) * 1_000) / Math.max(1, nowMs - watched.atMs)
-    // The bound for a partition is lower, because a saturated range gives each of its partitions only a part of its rate.
-    const isBusy = policy.busyLoad() > 0 && load >= policy.busyLoad() / Math.min(2, 2 ** depth)
-    Object.assign(watched, { tail: queue.tail, atMs: nowMs, busyChecks: isBusy ? watched.busyChecks + 1 : 0 })
+    const isActive = this.#measure(watched, queue, depth)
     if (division !== undefined && division.readableDepth < depth) {
       // This changes nothing but the time, which may release the child.
       await ranges.mutate(key, { type: 'divide', key, step: 'cut', depth: depth - 1 }, { independent: true })
-    } else if (watched.busyChecks >= BUSY_CHECKS && this.#mayDivide(name, queue, group)) {
-      watched.busyChecks = 0
+    } else if (watched.busyPeriods >= BUSY_PERIODS && this.#mayDivide(name, queue, group)) {
+      watched.busyPeriods = 0
       await this.divide(name, depth)
     }
     if (division === undefined) return isActive
@@ -141,6 +137,19 @@ export class GroupDivider {
     const isRoot = partitionIn(name) === 0
     if (isRoot && watched.checks++ % REPORT_CHECKS === 0) watched.others = (await readPartitions(ranges, key)).slice(1)
     return isActive || isRoot || division.readableDepth < depth
+  }
+
+  /** Ends the current period if it is over. Returns false if the partition got no message in it. */
+  #measure(watched: Watched, { tail }: QueueState, depth: number): boolean {
+    const atMs = this.#options.clock.monotonic()
+    const period = (watched.period ??= { tail, atMs })
+    if (atMs - period.atMs < PERIOD_MS) return true
+    const load = ((tail - period.tail) * 1_000) / (atMs - period.atMs)
+    // The bound for a partition is lower, because a saturated range gives each of its partitions only a part of its rate.
+    const busyLoad = this.#options.policy.busyLoad() / (depth === 0 ? 1 : 2)
+    watched.busyPeriods = busyLoad > 0 && load >= busyLoad ? watched.busyPeriods + 1 : 0
+    watched.period = { tail, atMs }
+    return load > 0
   }
 
   #mayDivide(name: string, queue: QueueState, { members, division }: SharedGroupRecord): boolean {
