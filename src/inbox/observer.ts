@@ -216,7 +216,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       else if (effect.type === 'node') this.#recordNode(range.id, effect)
       else if (effect.type === 'contended') this.contended(range.id, effect)
       else {
-        this.#apply(effect, leader)
+        this.#apply(effect, leader, nowMs)
         if (source !== null && isForwarded(effect)) source.forward(effect)
       }
     }
@@ -344,6 +344,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       | Grown
       | Claim,
     leader: boolean,
+    nowMs?: number,
   ): void {
     switch (effect.type) {
       case 'freed':
@@ -362,7 +363,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       case 'assigned':
         for (const feed of this.groups.get(effect.name) ?? []) {
           if (feed.member.inbox === effect.member && feed.member.connection === effect.connection) {
-            feed.assigned(effect.entry)
+            feed.assigned(effect.entry, nowMs)
             this.#scheduler!.touch(feed)
           }
         }

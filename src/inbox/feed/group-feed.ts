@@ -28,6 +28,8 @@ const TRIM_MAX = 512
 const CHECK_MS = 100
 /** A member that has been silent for this many ms is checked ten times less often. */
 const DORMANT_MS = 10_000
+/** Delay in ms after an assignment that seemed outdated, before the feed fetches its entries again. */
+const RELIST_MS = 1_000
 
 /**
  * Maximum QoS 0 messages that are buffered for a shared group member while it is still being registered with its group.
@@ -105,11 +107,13 @@ export class GroupFeed implements WatchingFeed {
   #takenUpTo = 0
   #cancelHold: (() => void) | null = null
   readonly #onOpen: (() => void)[] = []
-  /**
-   * Messages that arrived while this client was still joining the shared subscription. They wait for the response to
-   * the join, because it carries older messages that must be delivered first.
-   */
-  #early: FeedEntry[] = []
+  /** The `member-open` command whose response will list all assigned entries, or null if none is in flight. */
+  #listing: Command | null = null
+  /** The assignments that arrived meanwhile. They wait for that response, because it may carry older entries. */
+  #early: { entry: FeedEntry; atMs: number }[] = []
+  /** The time of the log entry that listed all assigned entries. A replica that catches up repeats earlier assignments. */
+  #listedAtMs = 0
+  #cancelRelisting: (() => void) | null = null
   /**
    * The queued messages that are assigned to this subscriber, as a map from sequence number to packet id (0 if it has
    * none). A message stays here until its deletion from the queue is committed.
@@ -258,11 +262,16 @@ export class GroupFeed implements WatchingFeed {
     if (this.#options.isListedOrdered) command.isListedOrdered = true
     if (orderBy) command.orderBy = orderBy
     if (isUpToDate) command.isUpToDate = true
+    else {
+      this.#listing = command
+      this.#early = []
+    }
     this.#proposals++
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
       this.#proposals--
       if (this.#state === 'closed') return
       if (error !== null) return this.#scheduler.retry(this, () => this.resync(), error)
+      if (this.#listing === command) this.#listing = null
       if (typeof response === 'object' && response?.type === 'opened') this.#opened(response)
       else if (response === 'conflict') this.lost('taken-over')
       else if (response === 'edited') this.lost(response)
@@ -284,17 +293,27 @@ export class GroupFeed implements WatchingFeed {
     if (this.#consumer.inFlight.size > 0) this.#watchClient()
   }
 
-  assigned(entry: FeedEntry): void {
-    if (this.#state === 'opening') this.#early.push(entry)
-    else if (this.#state === 'open' && !this.#isParked) {
-      const { sequence } = entry
-      if (this.#known.has(sequence)) return
-      this.#known.set(sequence, 0)
-      const { inFlight } = this.#consumer
-      // An entry that timed out can come back to the client that still has it.
-      if (inFlight.has(sequence)) inFlight.set(sequence, this.#scheduler.nowMs())
-      else this.#window.add(this.#adapt(entry))
+  /** @param atMs the time of the log entry, if the assignment comes from a local replica */
+  assigned(entry: FeedEntry, atMs = Number.POSITIVE_INFINITY): void {
+    if (this.#state === 'opening' || this.#listing !== null) this.#early.push({ entry, atMs })
+    else if (atMs >= this.#listedAtMs) this.#add(entry)
+    else {
+      // After a merge, a range's time can be slightly earlier, so the assignment may be new after all.
+      this.#cancelRelisting ??= this.#scheduler.options.clock.after(RELIST_MS, () => {
+        this.#cancelRelisting = null
+        this.resync()
+      })
     }
+  }
+
+  #add(entry: FeedEntry): void {
+    const { sequence } = entry
+    if (this.#state !== 'open' || this.#isParked || this.#known.has(sequence)) return
+    this.#known.set(sequence, 0)
+    const { inFlight } = this.#consumer
+    // An entry that timed out can come back to the client that still has it.
+    if (inFlight.has(sequence)) inFlight.set(sequence, this.#scheduler.nowMs())
+    else this.#window.add(this.#adapt(entry))
   }
 
   /**
@@ -422,9 +441,9 @@ export class GroupFeed implements WatchingFeed {
     // reserves their ids before it allocates new ones.
     this.run()
     this.#barrier.opened(this)
-    for (const entry of owed) this.assigned(entry)
-    for (const entry of this.#early) this.assigned(entry)
-    this.#early = []
+    for (const entry of owed) this.#add(entry)
+    this.#listedAtMs = response.listedAtMs ?? this.#listedAtMs
+    for (const { entry, atMs } of this.#early.splice(0)) this.assigned(entry, atMs)
     this.#release(this.#takenUpTo)
     this.run()
     this.#notifyOpen()
@@ -753,6 +772,7 @@ export class GroupFeed implements WatchingFeed {
     this.#retrying = []
     this.#window.fetched.truncate(0)
     this.#cancelCheck?.()
+    this.#cancelRelisting?.()
     if (this.#held.length > 0) this.#scheduler.options.undelivered(parseStart(this.key), this.#held.length)
     this.#held.release(Number.POSITIVE_INFINITY, [])
     this.#cancelHold?.()

@@ -441,6 +441,8 @@ export type Response =
 export interface OpenedResponse extends HasChildren {
   type: 'opened'
   owed: FeedEntry[]
+  /** The time of the log entry, if `owed` is complete (feature gate `delivery-windows`). */
+  listedAtMs?: number
   /** The entries up to this sequence number are older than those of the last child. */
   cut?: number
 }

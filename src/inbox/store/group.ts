@@ -25,7 +25,7 @@ import type {
   JoinCommand,
   Member,
   MemberOpenCommand,
-  MemberTrimCommand,
+  MemberTrimCommand, OpenedResponse,
   Response,
 } from './command.ts'
 import { admit } from './fencing.ts'
@@ -214,7 +214,8 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   if (wasOffline) rebalanceBacklogs(txn, opened, onlineMembers(opened.group), member)
   const owed = isUpToDate ? [] : assignedTo(opened, member).map((each) => assignedEntry(txn, opened, member, each))
   assignAll(txn, opened)
-  const response = { type: 'opened', owed: owed.filter((entry) => entry !== null) } as const
+  const response: OpenedResponse = { type: 'opened', owed: owed.filter((entry) => entry !== null) }
+  if (opened.group.followsDemand && !isUpToDate) response.listedAtMs = txn.nowMs
   const { division } = opened.group
   if (division === undefined) return response
   const { depth, readableDepth, cut } = division
