@@ -218,7 +218,9 @@ function sendProblem(reply: FastifyReply, problem: Problem): FastifyReply {
 
 /** Responds to a request that is malformed, too slow, or has oversized headers. */
 function rejectMalformedRequest({ code }: Error & { code?: string }, socket: Socket): void {
-  if (!socket.writable) return void socket.destroy()
+  // Browsers open connections in advance. One that timed out unused gets no response, because the browser would read
+  // that as the response to its next request.
+  if (!socket.writable || socket.bytesRead === 0) return void socket.destroy()
   const tooLarge = code === 'HPE_HEADER_OVERFLOW'
   const problem = tooLarge
     ? problemOf('HEADERS_TOO_LARGE', `The URL and headers together must not exceed ${HEADER_BYTES_MAX} bytes`)
