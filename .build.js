@@ -8,7 +8,7 @@
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { dirname, join, relative } from 'node:path'
+import { dirname, join, relative, resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
 
 const THREADS = [
@@ -25,6 +25,13 @@ const PROCESSES = {
   'mqtt/listener/tls-offload/main': 'src/mqtt/listener/tls-offload/main.ts',
   'node/repair/probe-main': 'src/node/repair/probe-main.ts',
   'node/workers/main': 'src/node/workers/main.ts',
+}
+/** Every entry point but the command line, by its path in build/. */
+const OTHER_ENTRIES = {
+  index: 'src/index.ts',
+  'node/embedded/broker': 'src/node/embedded/broker.ts',
+  ...PROCESSES,
+  ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.ts`])),
 }
 /** The only packages whose code may be copied into build/, each with its reason. */
 const BUNDLED = {
@@ -72,14 +79,10 @@ async function bundle() {
   const browserOutput = await bundleConsole()
   const { build } = await import('rolldown')
   const { output } = await build({
-    input: {
-      main: 'src/main.ts',
-      index: 'src/index.ts',
-      'node/embedded/broker': 'src/node/embedded/broker.ts',
-      ...PROCESSES,
-      ...Object.fromEntries(THREADS.map((name) => [name, `src/${name}.ts`])),
-    },
+    input: { main: 'src/main.ts', ...OTHER_ENTRIES },
     platform: 'node',
+    preserveEntrySignatures: 'allow-extension',
+    plugins: [httpWithoutUndici()],
     external: (id) => INSTALLED.some((name) => id === name || id.startsWith(`${name}/`)),
     output: {
       dir: 'build',
@@ -89,15 +92,75 @@ async function bundle() {
       comments: { jsdoc: false },
       sourcemap: true,
       sourcemapExcludeSources: true,
-      chunkFileNames: ({ facadeModuleId, moduleIds }) => placeOf(facadeModuleId ?? moduleIds.at(-1) ?? '.'),
+      codeSplitting: { groups: [startupChunks()] },
+      // The startup chunks are in node/, because they include src/node/options.ts with its relative URLs.
+      chunkFileNames: ({ name, facadeModuleId, moduleIds }) =>
+        name.startsWith('startup-') ? 'node/[name].js' : placeOf(facadeModuleId ?? moduleIds.at(-1) ?? '.'),
     },
   })
+  checkRelativeUrls(output)
   chmodSync('build/main.js', 0o755)
   writeFileSync('build/build-id', `${idOf(output)}\n`)
   writeFileSync('build/index.cjs', REQUIRE_ENTRY)
   const packages = packagesIn([...output, ...browserOutput])
   writeFileSync('build/THIRD-PARTY-NOTICES.txt', noticesOf(packages))
   writeFileSync('build/sbom.cdx.json', `${JSON.stringify(sbomOf(packages), null, 2)}\n`)
+}
+
+/**
+ * Merges the modules that every command loads, which the lazy imports of the commands would split into a hundred chunks.
+ * Modules share a chunk if the same other entry points use them, so that a thread or a process loads nothing extra.
+ */
+function startupChunks() {
+  let names
+  const nameAll = (graph) => {
+    const reachable = (entry, importsOf) => {
+      const ids = new Set([resolve(entry)])
+      for (const id of ids) for (const next of importsOf(graph.getModuleInfo(id))) ids.add(next)
+      return ids
+    }
+    const eager = (module) => module?.importedIds ?? []
+    const all = (module) => [...eager(module), ...(module?.dynamicallyImportedIds ?? [])]
+    const [, ...startup] = reachable('src/main.ts', eager)
+    const others = Object.values(OTHER_ENTRIES).map((entry) => reachable(entry, all))
+    const usersOf = (id) => others.reduce((bits, ids) => 2 * bits + Number(ids.has(id)), 0)
+    return new Map(startup.map((id) => [id, `startup-${usersOf(id).toString(16)}`]))
+  }
+  return {
+    debugName: 'startup',
+    name: (id, graph) => (names ??= nameAll(graph)).get(id),
+    includeDependenciesRecursively: false,
+  }
+}
+
+/**
+ * Replaces imports of node:http with reads of its properties. An import also evaluates the module's getters, and from
+ * Node.js 22 on those load all of Undici, which takes a tenth of a command's CPU time.
+ */
+function httpWithoutUndici() {
+  const properties = Object.getOwnPropertyDescriptors(process.getBuiltinModule('node:http'))
+  const names = Object.keys(properties).filter((name) => 'value' in properties[name])
+  const code = [
+    "const fromHttp = (name) => process.getBuiltinModule('node:http')[name]",
+    ...names.sort().map((name) => `export const ${name} = /* @__PURE__ */ fromHttp('${name}')`),
+  ].join('\n')
+  return {
+    name: 'http-without-undici',
+    resolveId: { filter: { id: /^node:http$/ }, handler: () => '\0http' },
+    load: { filter: { id: /^\0http$/ }, handler: () => code },
+  }
+}
+
+/** Fails if a module has moved to a chunk from which its relative URL of a thread or a process does not resolve. */
+function checkRelativeUrls(files) {
+  const paths = new Set(files.map(({ fileName }) => join(fileName)))
+  for (const { fileName, code = '' } of files) {
+    for (const [, url] of code.matchAll(/new URL\("(\.[^"]*)", import\.meta\.url\)/g)) {
+      // Only a run from the sources uses the script in test/.
+      if (!url.includes('/test/') && !paths.has(join(dirname(fileName), url)))
+        fail(`build/${fileName} refers to ${url}, which does not exist: see chunkFileNames in .build.js`)
+    }
+  }
 }
 
 /** Writes the web console to build/console. Each file also gets a gzipped copy, so that no node has to compress it. */
@@ -160,12 +223,11 @@ function fail(message) {
   process.exit(1)
 }
 
-/** Compiles the declarations of all sources, and deletes those that the public ones do not import. */
+/** Compiles the public declarations, and deletes those that they do not import. */
 function emitPublicTypes() {
-  const compile = ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.json', '--declaration', '--emitDeclarationOnly']
-  // `npm run check` does the type check, which would slow down every install from git. Each thread of the compiler infers
-  // the same types again, so one thread halves the CPU time.
-  runNode([...compile, '--noCheck', '--singleThreaded'], 'The type declarations could not be compiled')
+  // src/index.ts mentions the type of the whole broker, which its own declarations do not need. So it is compiled alone.
+  compileDeclarations(['src/node/embedded/types.ts', 'src/plugin/contract.ts', 'src/base/errors.ts'])
+  compileDeclarations(['src/index.ts'], { noResolve: true, types: [] })
   const texts = new Map(PUBLIC_TYPES.map((path) => [join(path), readFileSync(path, 'utf8')]))
   for (const [path, text] of texts) {
     for (const [, module] of text.matchAll(/(?:from |import ?\(?)['"](\.[^'"]*)\.[jt]s['"]/g)) {
@@ -178,6 +240,19 @@ function emitPublicTypes() {
     mkdirSync(dirname(path), { recursive: true })
     writeFileSync(path, text)
   }
+}
+
+/** Writes the declarations of these sources, and of the sources that they import, to build/types. */
+function compileDeclarations(sources, options = {}) {
+  const project = 'build/tsconfig.json'
+  // `npm run check` does the type check, which would slow down every install from git.
+  const compilerOptions = { declaration: true, emitDeclarationOnly: true, noCheck: true, ...options }
+  const files = sources.map((path) => `../${path}`)
+  writeFileSync(project, JSON.stringify({ extends: '../tsconfig.json', compilerOptions, files, include: [] }))
+  // Each thread of the compiler infers the same types again, so one thread halves the CPU time.
+  const compile = ['node_modules/typescript/bin/tsc', '-p', project, '--singleThreaded']
+  runNode(compile, 'The type declarations could not be compiled')
+  rmSync(project)
 }
 
 /** Describes the packages that have code in the output. Fails for one that is not in `BUNDLED`, or has no licence text. */
