@@ -3,6 +3,7 @@ import { configDefaults, defineConfig } from 'vitest/config'
 import { BaseSequencer, parseCLI, type TestSpecification } from 'vitest/node'
 import { plainExports } from './plain-exports.ts'
 import { expectedSeconds, filesOf } from './suite/groups.ts'
+import { WAIT_MS_MAX } from './suite/timeouts.ts'
 
 /** Starts the longest files first, so that no worker is idle at the end of a run. */
 class LongestFirst extends BaseSequencer {
@@ -25,7 +26,9 @@ export default defineConfig(({ mode }) => ({
   plugins: [plainExports],
   test: {
     include: included(mode),
-    setupFiles: ['test/suite/property-seed.ts'],
+    globalSetup: ['test/suite/await-tools.ts'],
+    setupFiles: ['test/suite/property-seed.ts', 'test/suite/wait-timeout.ts'],
+    expect: { poll: { timeout: WAIT_MS_MAX } },
     execArgv: [
       // The simulations allocate many short-lived objects, and run faster with a larger young generation.
       '--min-semi-space-size=64',
