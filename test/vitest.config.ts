@@ -26,7 +26,7 @@ export default defineConfig(({ mode }) => ({
   plugins: [plainExports],
   test: {
     include: included(mode),
-    globalSetup: ['test/suite/await-tools.ts'],
+    globalSetup: ['test/suite/await-tools.ts', 'test/worker-sources.js'],
     setupFiles: ['test/suite/property-seed.ts', 'test/suite/wait-timeout.ts'],
     expect: { poll: { timeout: WAIT_MS_MAX } },
     execArgv: [

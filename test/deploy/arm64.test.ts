@@ -22,6 +22,8 @@ const CPU = 'cortex-a72'
 /** Debian's cross packages install the arm64 C and C++ libraries here. */
 const SYSROOT = '/usr/aarch64-linux-gnu'
 const ARM64_NODE = resolve(process.env.ARM64_NODE_DIR ?? '', 'bin/node')
+/** QEMU must translate all code that V8 compiles. For nodes with so little work, the interpreter is cheaper. */
+const V8_FLAGS = '--no-opt --no-sparkplug'
 
 const WAIT_MS_MAX = 120_000
 const TEST_MS_MAX = 900_000
@@ -152,9 +154,8 @@ describe.skipIf(skipsArm64())('the tarball, installed for linux-arm64', { timeou
 
     // The command's launcher looks for `node` on the PATH. The shell drops the x64 Node.js that a fleet puts first.
     const bin = release.directory('bin')
-    writeFileSync(join(bin, 'node'), `#!/bin/sh\nexec ${QEMU} -cpu ${CPU} -L ${SYSROOT} '${ARM64_NODE}' "$@"\n`, {
-      mode: 0o755,
-    })
+    const node = `${QEMU} -cpu ${CPU} -L ${SYSROOT} '${ARM64_NODE}' ${V8_FLAGS}`
+    writeFileSync(join(bin, 'node'), `#!/bin/sh\nexec ${node} "$@"\n`, { mode: 0o755 })
     emulated = ['env', `PATH=${bin}:${process.env.PATH}`, 'sh', '-c', 'shift; exec "$@"', 'sh']
   }, INSTALL_MS_MAX)
 

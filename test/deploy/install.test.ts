@@ -16,7 +16,7 @@ const { scratch, repository, tarball } = release
 const run = release.run.bind(release)
 const directory = release.directory.bind(release)
 
-beforeAll(() => release.pack(), INSTALL_MS_MAX)
+beforeAll(() => release.pack({ withRepository: true }), INSTALL_MS_MAX)
 afterAll(() => release.remove(), INSTALL_MS_MAX)
 
 /** Starts a node with the installed command, stores a message in it, reads it back, and loads its console. */

@@ -24,8 +24,8 @@ export class PackedRelease {
   readonly repository = `git+file://${this.#source}`
   readonly tarball = join(this.scratch, `flockmq-${VERSION}.tgz`)
 
-  /** Creates the repository and the tarball. */
-  async pack(): Promise<void> {
+  /** Creates the tarball, and the repository if it is wanted. */
+  async pack({ withRepository = false } = {}): Promise<void> {
     // The private cache shares the downloaded packages, but keeps what npx installs out of the user's cache.
     const downloads = join(execFileSync('npm', ['config', 'get', 'cache'], { encoding: 'utf8' }).trim(), '_cacache')
     const cache = this.directory('cache')
@@ -36,14 +36,19 @@ export class PackedRelease {
     for (const name of readdirSync('.')) {
       if (!skipped.includes(name)) cpSync(name, join(source, name), { recursive: true })
     }
+    if (withRepository) await this.#commit()
+    symlinkSync(resolve('node_modules'), join(source, 'node_modules'))
+    await this.run(source, 'npm', 'pack', `--pack-destination=${this.scratch}`)
+  }
+
+  async #commit(): Promise<void> {
+    const source = this.#source
     const identity = ['-c', 'user.name=test', '-c', 'user.email=test@example.org', '-c', 'commit.gpgsign=false']
     await this.run(source, 'git', 'init', '--quiet')
     await this.run(source, 'git', 'add', '--all')
     await this.run(source, 'git', ...identity, 'commit', '--quiet', '--message=Copy')
     // Without a pack file, every clone would compress all files again.
     await this.run(source, 'git', 'repack', '--quiet', '-d')
-    symlinkSync(resolve('node_modules'), join(source, 'node_modules'))
-    await this.run(source, 'npm', 'pack', `--pack-destination=${this.scratch}`)
   }
 
   /** Runs a command without the variables that `npm test` sets, and returns its output. npm must warn about no other engine. */

@@ -66,9 +66,12 @@ export class Fleet {
   async replicated(voters: number): Promise<void> {
     const up = this.nodes.filter((node) => node.up)
     await eventually(async () => {
-      const texts = await Promise.all(up.map((node) => node.metrics()))
-      const counts = texts.flatMap((text) => RANGES.map((range) => sumOf(text, 'flockmq_range_voters', `"${range}"`)))
-      return counts.every((count) => count === voters)
+      // A scrape is expensive, so a poll ends at the first node that is not there yet.
+      for (const node of up) {
+        const text = await node.metrics()
+        if (RANGES.some((range) => sumOf(text, 'flockmq_range_voters', `"${range}"`) !== voters)) return false
+      }
+      return true
     }, `${voters} voters of each range`)
   }
 
