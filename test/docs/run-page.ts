@@ -82,7 +82,8 @@ export class Terminal {
     mkdirSync(this.home)
     this.#shell = shell
     const path = [this.#root, dirname(process.execPath), process.env.PATH].join(delimiter)
-    this.#env = { ...env, HOME: this.home, PATH: path }
+    const { NODE_COMPILE_CACHE } = process.env
+    this.#env = { ...env, HOME: this.home, PATH: path, ...(NODE_COMPILE_CACHE && { NODE_COMPILE_CACHE }) }
     for (const [i, [variable, port]] of defaults.entries()) {
       this.#env[variable] = String(free[i])
       this.#ports.set(String(port), String(free[i]))

@@ -23,8 +23,13 @@ async function publish(node: NodeProcess, count: number): Promise<void> {
 }
 
 async function lead(node: NodeProcess): Promise<void> {
+  const headers = { 'content-type': 'application/json' }
+  const request = { method: 'POST', headers, body: JSON.stringify({ to: node.name }) }
   const leads = async () => {
-    await node.run('ranges', 'transfer', 'stream-1', '--to', node.name)
+    // The transfer fails until the node has a healthy voter.
+    await fetch(`${node.api}/api/v1/ranges/stream-1/transfer`, request)
+      .then((response) => response.text())
+      .catch(() => {})
     return (await node.metric('flockmq_range_leader', '"stream-1"')) === 1
   }
   await eventually(leads, `${node.name} leads the stream`, 120_000)

@@ -105,7 +105,13 @@ test.each([2, 3])('the one good copy of a range among %i nodes wins', SLOW, asyn
     await fleet.replicated(count === 3 ? 3 : 1)
     await retain(nodes[0]!, 'a')
     const isBalanced = async () => ((await nodes[0]!.get('/api/v1/status')) as NodeStatus).balancing!.finished
+    const balancers = (...args: string[]) =>
+      eventually(async () => (await nodes[0]!.run('balancers', ...args)).code === 0, 'the rule is changed')
+    // By default, leaders are spread only after half a minute.
+    await balancers('set', 'coolDownMs', '1000')
     await eventually(isBalanced, 'the balancers rest', WAIT_MS)
+    await balancers('unset', 'coolDownMs')
+    await eventually(isBalanced, 'the balancers rest with the default rules', WAIT_MS)
     const isCopied = async () => nodes.every(({ data }) => readRecord(data)?.lastCopies?.length === 0)
     await eventually(isCopied, 'no node has a last copy')
     const leads = await Promise.all(nodes.map((node) => node.metric('flockmq_range_leader', '"retain-1"')))
