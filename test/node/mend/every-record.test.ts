@@ -9,6 +9,7 @@ import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { keyAfter, within } from '../../../src/kv/engine/bytes.ts'
 import { type Damage, DamageLog, damagedRecord } from '../../../src/kv/engine/damage.ts'
 import { type Engine, FAMILIES, type Family } from '../../../src/kv/engine/engine.ts'
+import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { rowsOf } from '../../../src/kv/engine/scan.ts'
 import { MendingEngine } from '../../../src/kv/mend/engine.ts'
 import type { Row } from '../../../src/kv/mend/mend.ts'
@@ -33,14 +34,12 @@ import {
 type Stored = Row & { family: Family; name: string }
 
 let engine = new DamagedEngine()
-vi.mock('../../../src/kv/engine/lmdb/engine.ts', () => ({
-  LmdbEngine: {
-    open: async ({ path }: { path: string }) => {
-      mkdirSync(path, { recursive: true })
-      return engine
-    },
-  },
-}))
+// A module mock would stay in place for the files that this worker runs next.
+const open = vi.spyOn(LmdbEngine, 'open').mockImplementation(async ({ path }) => {
+  mkdirSync(path, { recursive: true })
+  return engine as unknown as LmdbEngine
+})
+afterAll(() => open.mockRestore())
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-mend-'))
 afterAll(() => rmSync(directory, { recursive: true, force: true }))
