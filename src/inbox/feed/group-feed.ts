@@ -28,8 +28,8 @@ const TRIM_MAX = 512
 const CHECK_MS = 100
 /** A member that has been silent for this many ms is checked ten times less often. */
 const DORMANT_MS = 10_000
-/** Delay in ms after an assignment that seemed outdated, before the feed fetches its entries again. */
-const RELIST_MS = 1_000
+/** If the latest assignment seemed outdated, the feed fetches its entries again after this many ms. */
+const RELIST_MS = 5_000
 
 /**
  * Maximum QoS 0 messages that are buffered for a shared group member while it is still being registered with its group.
@@ -295,15 +295,15 @@ export class GroupFeed implements WatchingFeed {
 
   /** @param atMs the time of the log entry, if the assignment comes from a local replica */
   assigned(entry: FeedEntry, atMs = Number.POSITIVE_INFINITY): void {
-    if (this.#state === 'opening' || this.#listing !== null) this.#early.push({ entry, atMs })
-    else if (atMs >= this.#listedAtMs) this.#add(entry)
-    else {
-      // After a merge, a range's time can be slightly earlier, so the assignment may be new after all.
-      this.#cancelRelisting ??= this.#scheduler.options.clock.after(RELIST_MS, () => {
-        this.#cancelRelisting = null
-        this.resync()
-      })
+    if (this.#state === 'opening' || this.#listing !== null) return void this.#early.push({ entry, atMs })
+    this.#cancelRelisting?.()
+    this.#cancelRelisting = null
+    if (atMs >= this.#listedAtMs) {
+      this.#listedAtMs = 0
+      return this.#add(entry)
     }
+    // After a merge, a range's time can be slightly earlier, so the assignment may be new after all.
+    this.#cancelRelisting = this.#scheduler.options.clock.after(RELIST_MS, () => this.resync())
   }
 
   #add(entry: FeedEntry): void {
