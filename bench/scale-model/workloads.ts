@@ -236,6 +236,7 @@ class Subscriber extends Link {
 
 class Member extends Link {
   readonly #publishers: readonly Publisher[]
+  readonly #served: Publisher[] = []
 
   constructor(target: Target, index: number, publishers: readonly Publisher[]) {
     const { host, port } = nodeOf(target, index)
@@ -247,10 +248,12 @@ class Member extends Link {
     const publisher = this.#publishers[this.view.getUint32(payload, true)]!
     publisher.subscriber!.accept(this.view.getUint32(payload + 4, true))
     this.appendAck(PUBACK, packetId)
-    publisher.sendIfDue()
+    this.#served.push(publisher)
   }
 
   protected override onChunkEnd(): void {
+    // All links share one write buffer, so the acknowledgements are sent first.
     this.flush()
+    for (const publisher of this.#served.splice(0)) publisher.sendIfDue()
   }
 }
