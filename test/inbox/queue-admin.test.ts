@@ -15,8 +15,8 @@ import {
 } from '../../src/inbox/index.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
 import { STEP_ENTRIES_MAX } from '../../src/inbox/store/discard.ts'
-import { engineReader } from '../../src/kv/range/boundary.ts'
 import { nameOf } from '../../src/inbox/store/schema.ts'
+import { engineReader } from '../../src/kv/range/boundary.ts'
 import { Client, code, LIMITS, lastingEngine, message, TENANT, World } from './harness.ts'
 
 type Queue = InboxKey & { incarnation: number }

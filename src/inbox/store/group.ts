@@ -25,7 +25,8 @@ import type {
   JoinCommand,
   Member,
   MemberOpenCommand,
-  MemberTrimCommand, OpenedResponse,
+  MemberTrimCommand,
+  OpenedResponse,
   Response,
 } from './command.ts'
 import { admit } from './fencing.ts'

@@ -423,8 +423,7 @@ const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
     file: 'inbox/store/queue.ts',
     before:
       'if (queue.limits.dropNewest) return (opened !== null && dropNewestFromBacklog(txn, opened, message)) || null',
-    after:
-      'if (queue.limits.dropNewest && opened !== null) return dropNewestFromBacklog(txn, opened, message) || null',
+    after: 'if (queue.limits.dropNewest && opened !== null) return dropNewestFromBacklog(txn, opened, message) || null',
     caughtBy: 'a full queue drops the oldest or the newest message, as the tenant has configured',
   },
   {
