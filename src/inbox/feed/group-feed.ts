@@ -200,7 +200,9 @@ export class GroupFeed implements WatchingFeed {
   /** What the group orders by, or undefined if it keeps no order. */
   get orderBy(): OrderBy | undefined {
     const { orderBy = BY_PUBLISHER, isListedOrdered } = this.#options
-    return isListedOrdered === true || isOrderedGroup(this.key) ? orderBy : undefined
+    if (isListedOrdered !== true && !isOrderedGroup(this.key)) return undefined
+    // A configuration file can have the setting before its gate is open.
+    return orderBy === BY_PUBLISHER || this.#scheduler.options.isOpen(GROUP_SELECTION) ? orderBy : BY_PUBLISHER
   }
 
   get #isOrdered(): boolean {
