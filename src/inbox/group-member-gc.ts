@@ -7,6 +7,7 @@ import type { GroupKey, InboxHead, InboxKey } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
 import { groupsOf } from './observer.ts'
 import type { InboxQueryResult } from './store/command.ts'
+import { NO_MEMBER } from './store/group.ts'
 import { decodeGroup, type GroupMember } from './store/group-record.ts'
 import { partitionIn } from './store/partitions.ts'
 import {
@@ -95,7 +96,9 @@ export class GroupMemberGc {
     const stored = reader.get(withKind(start, KIND_GROUP))
     const group = parseGroupInbox(parseStart(start))
     if (stored === undefined || group === null) return
-    for (const member of decodeGroup(stored).members) {
+    const { members } = decodeGroup(stored)
+    if (members.length === 0) await this.#endIfOrphaned(start, group)
+    for (const member of members) {
       if (isTransientMember(member)) continue
       const session = { tenant: group.tenant, inbox: member.inbox as InboxKey['inbox'] }
       if (await this.#isMember(session, member, group)) continue
@@ -104,6 +107,13 @@ export class GroupMemberGc {
       if (partitionIn(nameOf(start)) === 0) await this.#options.found(session, incarnation, group)
       else await this.#options.ranges.mutate(start, { type: 'leave', key: start, member: inbox, incarnation })
     }
+  }
+
+  async #endIfOrphaned(key: Uint8Array, group: GroupKey): Promise<void> {
+    const { ranges } = this.#options
+    const root = inboxStart(group.tenant, groupInbox(group))
+    if ((await ranges.query(root, { type: 'queue', key: root })) !== null) return
+    await ranges.mutate(key, { type: 'leave', key, member: NO_MEMBER, incarnation: null })
   }
 
   async #isMember(session: InboxKey, { incarnation, connection }: GroupMember, group: GroupKey): Promise<boolean> {

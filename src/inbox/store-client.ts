@@ -75,6 +75,8 @@ import { Qos0Router } from './qos0-router.ts'
 import { SessionLookups } from './session-lookups.ts'
 import { SessionOwnership } from './session-ownership.ts'
 import type { Command, DetachCommand, Fenced, InboxQueryResult, Response } from './store/command.ts'
+import { NO_MEMBER } from './store/group.ts'
+import { partitionStart } from './store/partitions.ts'
 import type { PresenceRecord } from './store/presence-record.ts'
 import { decodeEntry } from './store/queue-entry-codec.ts'
 import { decodeWill, type StoredWill } from './store/records.ts'
@@ -479,7 +481,14 @@ export class InboxStoreClient implements Inbox {
     const inbox = groupInbox(group)
     const key = inboxStart(group.tenant, inbox)
     const command = { type: 'leave', key, member: member.inbox, incarnation: incarnation ?? null } as const
-    const { endedIncarnation } = (await this.#mutateAll(command)) as Extract<Response, { type: 'left' }>
+    const [root, ...others] = await throughPartitions(key, (each) =>
+      this.#ranges.mutate(each, { ...command, key: each }),
+    )
+    const { endedIncarnation } = root!.result as Extract<Response, { type: 'left' }>
+    for (const { partition } of endedIncarnation === null ? [] : others) {
+      const start = partitionStart(key, partition)
+      await this.#ranges.mutate(start, { ...command, key: start, member: NO_MEMBER })
+    }
     return { ended: endedIncarnation === null ? null : { inbox, incarnation: endedIncarnation } }
   }
 

@@ -736,3 +736,37 @@ describe('a group that is listed in orderedGroups', () => {
     expect(payloads(await team.join('b'))).toEqual(['m1', 'm2'])
   })
 })
+
+describe.each([GROUP, ORDERED])('a message that a member may not receive (ordered: $ordered)', (group) => {
+  const denied: Partial<FeedOptions> = { mayReceive: () => false }
+
+  test('reaches an allowed member that connects while it is being passed on', async () => {
+    const team = new Team(group)
+    team.world.openGates.add('group-selection')
+    const allowed = await team.join('c')
+    allowed.client.feed.close()
+    const dropped: string[] = []
+    await team.join('a', { ...denied, denied: (topic) => dropped.push(topic) })
+    const slow = { credit: 1, bytesMax: 1_000_000, ...denied, denied: (topic: string) => dropped.push(topic) }
+    await team.join('b', slow)
+    const sent = Array.from({ length: 40 }, (_, i) => `m${i}`)
+    const inserts = sent.map((payload) =>
+      team.world.insert(message(payload, { qos: 1, publisher: payload }), [{ ...team.target!, qos: 1 }]),
+    )
+    await Promise.all(inserts)
+    const returned = team.world.openGroup(group, allowed.owner, { credit: 100 })
+    await team.world.settle()
+    expect(returned.got.map((entry) => text(entry.message)).toSorted()).toEqual(sent.toSorted())
+    expect(dropped).toEqual([])
+  })
+
+  test('is dropped and reported once if no member may', async () => {
+    const team = new Team(group)
+    team.world.openGates.add('group-selection')
+    const dropped: string[] = []
+    for (const name of 'abc') await team.join(name, { ...denied, denied: (topic) => dropped.push(topic) })
+    await team.put('x')
+    expect(dropped).toHaveLength(1)
+    expect(await team.world.inbox.queued({ tenant: TENANT, inbox: team.target!.inbox })).toMatchObject({ messages: 0 })
+  })
+})

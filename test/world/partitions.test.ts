@@ -264,6 +264,44 @@ test('members join and leave every partition, and the last one ends them all', a
   expect(it.up.map(checkDisk)).toEqual([null, null, null, null])
 })
 
+test('clean members drain a child that the last persistent member leaves before its release', async () => {
+  const group = new Group('$share/g/j/#')
+  ;(await group.join('persistent')).leave('disconnect')
+  const clean = await group.join('clean', { clean: true, properties: { receiveMaximum: 1 } })
+  const held: number[] = []
+  clean.acknowledges = false
+  clean.onPacket = ({ messageId }) => void held.push(messageId!)
+  const devices = await group.devices(16)
+  await it.world.resolve(group.publish(devices, 0, 2))
+  await it.world.resolve(group.divide(0, 0))
+  await it.world.resolve(group.publish(devices, 2, 4))
+  await group.connect('persistent')
+  await it.world.run(500)
+  clean.acknowledges = true
+  clean.send({ cmd: 'puback', messageId: held[0]! })
+  await until(it, () => clean.got.length === 64)
+  expect(new Set(group.arrivals.map(String)).size).toBe(64)
+})
+
+test('a partition that was never read ends with the group, and shares become equal once a backlog is gone', async () => {
+  const group = new Group('$oshare/g/j/#', { groupQueueMessagesMax: 100 })
+  ;(await group.join('m')).leave('disconnect')
+  await it.world.resolve(group.divide(0, 0))
+  const devices = await group.devices(8)
+  await it.world.resolve(group.publish(devices, 0, 1))
+  await group.connect('m')
+  await it.world.run(500)
+  expect([await group.report(0), await group.report(1)]).toEqual([null, null])
+
+  const member = await group.join('m')
+  await it.world.resolve(group.divide(0, 0))
+  member.leave('disconnect')
+  await it.world.resolve(group.publish(devices.slice(0, 1), 0, 80, 100))
+  await group.join('m')
+  await it.world.run(5_000)
+  expect((await group.report())!.partitions.map(({ messagesMax }) => messagesMax)).toEqual([50, 50])
+})
+
 describe.each([
   ['with a queue', PERSISTENT_SESSION, false],
   ['with a divided queue', PERSISTENT_SESSION, true],

@@ -24,7 +24,7 @@ const CHECK_MS = 1_000
 const PERIOD_MS = 5_000
 /** A partition is divided after it was busy in this many consecutive periods. */
 const BUSY_PERIODS = 2
-/** A divided group's partitions are read for its metrics at every so many checks. */
+/** A divided group's partitions are read, for its metrics and its shares, at every so many checks. */
 const REPORT_CHECKS = 3
 /** From this fill on, a partition gets a larger share of the limits, and is not divided. */
 const FILL_MAX = 0.5
@@ -71,7 +71,7 @@ export class GroupDivider {
     this.#options = options
   }
 
-  /** Watches a partition until it is idle. The root of a divided group stays watched, for its metrics. */
+  /** Watches a partition until it is idle. The root of a divided group stays watched. */
   watch(name: string): void {
     if (this.#watched.has(name) || this.#isStopped) return
     this.#watched.set(name, { period: null, checks: 0, busyPeriods: 0, isActing: false, others: null })
@@ -133,9 +133,9 @@ export class GroupDivider {
       await this.divide(name, depth)
     }
     if (division === undefined) return isActive
-    if (fillOf(queue) >= FILL_MAX) await this.#shareLimits(rootOf(name))
     const isRoot = partitionIn(name) === 0
-    if (isRoot && watched.checks++ % REPORT_CHECKS === 0) watched.others = (await readPartitions(ranges, key)).slice(1)
+    const isDue = isRoot && watched.checks++ % REPORT_CHECKS === 0
+    if (isDue || fillOf(queue) >= FILL_MAX) watched.others = (await this.#shareLimits(rootOf(name))).slice(1)
     return isActive || isRoot || division.readableDepth < depth
   }
 
@@ -180,11 +180,11 @@ export class GroupDivider {
     log.info({ ...fieldsOf(name), partition }, "Added a partition to a busy group's queue")
   }
 
-  /** Gives each partition the part of the group's limits that it uses, and an equal part of the rest. */
-  async #shareLimits(root: Uint8Array): Promise<void> {
+  /** Gives each partition the part of the group's limits that it uses, and an equal part of the rest. Returns their reports. */
+  async #shareLimits(root: Uint8Array): Promise<QueueReport[]> {
     const { ranges } = this.#options
     const reports = await readPartitions(ranges, root)
-    if (reports[0]?.division === undefined) return
+    if (reports[0]?.division === undefined) return reports
     const { messagesMax, bytesMax } = reports[0].division
     const used = reports.map(({ messages, bytes }) => Math.max(messages / messagesMax, bytes / bytesMax))
     const total = used.reduce((sum, each) => sum + each)
@@ -195,6 +195,7 @@ export class GroupDivider {
       return share === division!.share ? [] : ({ type: 'set-share', key, share } as const)
     })
     await Promise.all(changes.map((command) => ranges.mutate(command.key, command, { independent: true })))
+    return reports
   }
 }
 

@@ -16,7 +16,7 @@ import type { InsertCommand, Response } from '../store/command.ts'
 import { childFor, firstDepth, partitionStart } from '../store/partitions.ts'
 import { nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
 
-/** Maximum divided groups whose depths are cached. Above it, all are forgotten and learned again. */
+/** Maximum groups whose depths are cached. Above it, all are forgotten and learned again. */
 const GROUPS_MAX = 10_000
 /** In place of a depth: the partition has ended with its last member, so its parent takes its messages. */
 const ENDED = -1
@@ -25,7 +25,7 @@ const ENDED = -1
 type Depths = ReadonlyMap<number, number>
 const UNDIVIDED: Depths = new Map()
 
-interface DividedGroup {
+interface KnownGroup {
   incarnation: number
   depths: Depths
   keys: Uint8Array[]
@@ -65,7 +65,7 @@ class Lane {
 export class PartitionRouter {
   readonly #ranges: Pick<InboxRanges, 'mutateWith'>
   readonly #mayDivide: () => boolean
-  readonly #groups = new Map<string, DividedGroup>()
+  readonly #groups = new Map<string, KnownGroup>()
   readonly #lanes = new Map<string, Lane>()
 
   /** @param mayDivide whether the cluster is large enough to divide groups */
@@ -98,7 +98,7 @@ export class PartitionRouter {
         : { ...insert.command, key: this.#keyOf(lane, insert.command, partition), countsDrops: true, depth }
     let { options } = insert
     // A command that a quorum has received may still be rejected, so only its response acknowledges it.
-    const received = options?.received !== undefined && (depth > 0 || this.#mayDivide()) ? options.received : undefined
+    const received = options?.received !== undefined && this.#mayBeMoved(lane, command) ? options.received : undefined
     if (received !== undefined) options = { ...options, received: undefined }
     lane.inFlight++
     lane.sentUpTo = Math.max(lane.sentUpTo, insert.number + 1)
@@ -109,12 +109,19 @@ export class PartitionRouter {
         lane.waiting.push(insert)
       } else {
         if (error === null) received?.(insert.tag)
+        if (received !== undefined && response === 'ok' && depth === 0) this.#groupOf(lane, command.incarnation)
         this.#finish(lane, insert, command.key, error, response)
       }
       lane.inFlight--
       this.#resume(lane)
     }
     this.#ranges.mutateWith(command.key, command, onResponse, options, insert.tag)
+  }
+
+  /** A queue stays divided when the cluster shrinks, so only a response shows that it is not. */
+  #mayBeMoved({ group }: Lane, { incarnation }: InsertCommand): boolean {
+    const known = this.#groups.get(group)
+    return known?.incarnation !== incarnation || known.depths !== UNDIVIDED || this.#mayDivide()
   }
 
   #finish(lane: Lane, insert: PendingInsert, key: Uint8Array, error: Error | null, response: Response | null): void {
@@ -156,14 +163,18 @@ export class PartitionRouter {
 
   #learn(lane: Lane, incarnation: number, partition: number, depth: number): void {
     lane.learned = new Map(lane.learned).set(partition, depth)
-    let known = this.#groups.get(lane.group)
     // An ended partition may be created again with fewer children.
     if (depth === ENDED) return void this.#groups.delete(lane.group)
-    if (known?.incarnation !== incarnation) {
-      if (this.#groups.size >= GROUPS_MAX) this.#groups.clear()
-      this.#groups.set(lane.group, (known = { incarnation, depths: UNDIVIDED, keys: [] }))
-    }
+    const known = this.#groupOf(lane, incarnation)
     if (depth > (known.depths.get(partition) ?? 0)) known.depths = new Map(known.depths).set(partition, depth)
+  }
+
+  #groupOf({ group }: Lane, incarnation: number): KnownGroup {
+    let known = this.#groups.get(group)
+    if (known?.incarnation === incarnation) return known
+    if (this.#groups.size >= GROUPS_MAX) this.#groups.clear()
+    this.#groups.set(group, (known = { incarnation, depths: UNDIVIDED, keys: [] }))
+    return known
   }
 
   #keyOf({ group }: Lane, { key }: InsertCommand, partition: number): Uint8Array {

@@ -2,7 +2,7 @@
  * The entries of a group's queue that are assigned to one member. Its table has two kinds of row:
  *
  *     sequence                 -> (empty), or the packet id (varint) of a QoS 2 delivery that has begun,
- *                                 or 0x00 0x01 if another member has declined the entry
+ *                                 or 0x00 and the id of a round (u32): see `group-decline.ts`
  *     2^52 + sequence div 64   -> 0x00, then for each entry: sequence mod 64 (u8), the entry's size (varint)
  *
  * The second kind is a *block* (feature gate `delivery-windows`). With it, a batch of entries takes few writes, and
@@ -18,7 +18,6 @@ import { createRecordReader } from './wire.ts'
 const FIRST_BLOCK = 2 ** 52
 const BLOCK_ENTRIES = 64
 const NOTHING: Uint8Array = Buffer.alloc(0)
-const DECLINED: Uint8Array = Buffer.of(0, 1)
 
 export interface Assigned {
   sequence: number
@@ -47,13 +46,12 @@ export class Assignments {
     else this.#table.put(sequence, NOTHING)
   }
 
-  addDeclined(sequence: number): void {
-    this.#table.put(sequence, DECLINED)
+  addDeclined(sequence: number, round: Uint8Array): void {
+    this.#table.put(sequence, round)
   }
 
-  wasDeclined(sequence: number): boolean {
-    const row = this.#table.get(sequence)
-    return row !== undefined && Buffer.compare(row, DECLINED) === 0
+  isInRound(sequence: number, round: Uint8Array): boolean {
+    return Buffer.compare(this.#table.get(sequence) ?? NOTHING, round) === 0
   }
 
   bind(sequence: number, packetId: number): void {

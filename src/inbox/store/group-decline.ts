@@ -1,11 +1,12 @@
 /**
  * Passes on an entry that a member may not receive (feature gate `group-selection`). The connected members are tried in
- * the order of their rendezvous scores. If all decline, the entry waits in the backlog of an offline member, and the
- * round begins again whenever a member connects.
+ * the order of their rendezvous scores. An entry carries the id of that order, so its *round* begins again when the
+ * order changes. If all decline, it waits in the backlog of an offline member until any member connects.
  */
+import { hashText } from '../../base/hash.ts'
 import type { Response } from './command.ts'
 import { assignmentsOf, type GroupContext, isOnline, isOrdered, orderingKeyIn } from './group-entries.ts'
-import { addToBacklog, DECLINED } from './group-ordered.ts'
+import { addToBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import { byRendezvous } from './rendezvous.ts'
 import type { InboxTxn } from './transaction.ts'
@@ -20,15 +21,20 @@ export function decline(txn: InboxTxn, opened: GroupContext, member: GroupMember
   if (assignments.packetId(sequence) !== 0) return 'none'
   const key = isOrdered(opened) ? orderingKeyIn(group, txn.entry(inbox, queue.incarnation, sequence)!) : `${sequence}`
   const ranked = byRendezvous(key, group.members)
-  const untried = assignments.wasDeclined(sequence) ? ranked.slice(ranked.indexOf(member)) : ranked
+  const online = ranked.filter(isOnline)
+  if (!isOrdered(opened)) online.sort((a, b) => Number(a.progress === 'stalled') - Number(b.progress === 'stalled'))
+  const round = Buffer.alloc(5)
+  round.writeInt32BE(hashText(online.map(({ connection }) => connection).join('\0')), 1)
+  const untried = assignments.isInRound(sequence, round) ? online.slice(online.indexOf(member)) : online
   assignments.delete(sequence)
   member.assigned--
-  const next = untried.find((other) => other !== member && isOnline(other)) ?? offlineMember(ranked)
+  if (member.handover) member.handover--
+  const next = untried.find((other) => other !== member) ?? offlineMember(ranked)
   if (next === undefined) {
     txn.removeEntry(inbox, queue, sequence)
     return 'dropped'
   }
-  addToBacklog(txn, opened, next, sequence, DECLINED)
+  addToBacklog(txn, opened, next, sequence, round)
   return 'done'
 }
 

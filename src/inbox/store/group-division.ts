@@ -23,8 +23,8 @@ import { isTransientMember, sequenceOf } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /**
- * How long the release of an ordered group's child waits for older entries that are assigned. Those that remain have
- * been sent, or their node sends them before the child's, so a PUBACK that never comes does not block the child.
+ * How long the release of an ordered group's child waits while none of the older entries is acknowledged. A silent
+ * member returns its unsent entries, so those that remain have been sent, and their PUBACKs may never come.
  */
 const ACKNOWLEDGEMENT_MS_MAX = 10_000
 

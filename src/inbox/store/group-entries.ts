@@ -57,12 +57,12 @@ export function assignEntry(
   opened: GroupContext,
   member: GroupMember,
   sequence: number,
-  wasDeclined = false,
+  round?: Uint8Array,
 ): boolean {
   const { inbox, queue } = opened
   const value = txn.entry(inbox, queue.incarnation, sequence)
   if (value === undefined) return false
-  if (wasDeclined) assignmentsOf(opened, member).addDeclined(sequence)
+  if (round !== undefined) assignmentsOf(opened, member).addDeclined(sequence, round)
   else assignmentsOf(opened, member).add(sequence, value.length, opened.group.followsDemand === true)
   member.assigned++
   txn.effects.push({

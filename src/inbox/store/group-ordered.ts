@@ -30,8 +30,6 @@ import type { InboxTxn } from './transaction.ts'
  * member joins or leaves, so this bounds its work.
  */
 export const BACKLOGS_MAX = 20_000
-/** Stored instead of the ordering key of a backlog entry that another member has declined. No key contains U+0000. */
-export const DECLINED = '\0'
 
 type Row = { key: Uint8Array; value: Uint8Array }
 
@@ -87,7 +85,7 @@ export function placeOne(
 ): void {
   const member = rendezvous(key, online)
   if (member.waiting === 0 && capacityOf(opened, member, online.length) > 0) assignEntry(txn, opened, member, sequence)
-  else addToBacklog(txn, opened, member, sequence, key)
+  else addToBacklog(txn, opened, member, sequence, Buffer.from(key))
 }
 
 export function addToBacklog(
@@ -95,9 +93,9 @@ export function addToBacklog(
   opened: GroupContext,
   member: GroupMember,
   sequence: number,
-  key: string,
+  value: Uint8Array,
 ): void {
-  txn.put(sequenceKey(backlogPrefix(opened, member), sequence), Buffer.from(key))
+  txn.put(sequenceKey(backlogPrefix(opened, member), sequence), value)
   member.waitsFrom = member.waiting === 0 ? sequence : Math.min(member.waitsFrom, sequence)
   if (member.waitsBefore !== undefined && sequence >= member.waitsBefore) member.waitsBefore = undefined
   member.waiting++
@@ -116,7 +114,7 @@ export function assignBacklogs(txn: InboxTxn, opened: GroupContext, online: read
       const sequence = sequenceOf(key)
       removeFromBacklog(txn, opened, member, key)
       member.waitsFrom = sequence + 1
-      assignEntry(txn, opened, member, sequence, isDeclined(value))
+      assignEntry(txn, opened, member, sequence, isDeclined(value) ? value : undefined)
     }
   }
 }
@@ -194,6 +192,7 @@ function longestBacklog({ members }: SharedGroupRecord): GroupMember {
   return members.reduce((a, b) => (b.waiting > a.waiting ? b : a))
 }
 
+/** A declined entry has its round in place of its ordering key. A round begins with 0x00, which no key contains. */
 function isDeclined(value: Uint8Array): boolean {
   return value[0] === 0
 }

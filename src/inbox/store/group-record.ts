@@ -47,7 +47,7 @@ export interface Division {
   readableDepth: number
   /** The sequence number of the last entry before the latest division. */
   cut: number
-  /** Since when all entries up to `cut` have been assigned, or 0. */
+  /** Since when all entries up to `cut` have been assigned, and none was acknowledged. Otherwise 0. */
   assignedAtMs: number
   /** The part of the group's limits that this partition may use, of {@link WHOLE_SHARE}. */
   share: number

@@ -35,7 +35,7 @@ import { decline } from './group-decline.ts'
 import { beginHandover, recordDemand } from './group-demand.ts'
 import { applyGroupLimits, applyShare, childrenField, divide, newDivision } from './group-division.ts'
 import { assignedTo, assignmentsOf, forMember, type GroupContext, isOrdered, onlineMembers } from './group-entries.ts'
-import { rebalanceBacklogs } from './group-ordered.ts'
+import { rebalanceBacklogs, returnBacklog } from './group-ordered.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { endReturned, returnListed } from './group-return.ts'
 import { childrenOf } from './partitions.ts'
@@ -44,6 +44,9 @@ import { newQueueState, toQueueLimits } from './records.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
 import { nextIncarnation } from './timers.ts'
 import type { InboxTxn } from './transaction.ts'
+
+/** A `leave` with this name ends a partition that has no member. It is sent once the root has ended. */
+export const NO_MEMBER = ''
 
 const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
 
@@ -107,6 +110,7 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
   if (opened === null) return { type: 'left', endedIncarnation: null }
   const children = childrenField(opened.inbox.partition, opened.group.division)
   const member = opened.group.members.find((each) => each.inbox === command.member)
+  if (command.member === NO_MEMBER && opened.group.members.length === 0) endGroup(txn, opened)
   // Ignore an outdated request to leave the shared subscription: it comes from an old session, and a newer session with
   // the same client id has joined since.
   if (member === undefined || (command.incarnation !== null && member.incarnation > command.incarnation)) {
@@ -160,7 +164,9 @@ function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
   const { members, division } = opened.group
   // An empty partition stays for clean members, because the others may have a backlog.
   const isDrained = opened.queue.messages === 0 && division === undefined
-  if (members.length === 0 || (isDrained && members.every(isTransientMember))) return endGroup(txn, opened)
+  // Clean members have not joined a child that was never read, so it waits for them until the root has ended.
+  const isUnread = opened.inbox.partition > 0 && opened.queue.messages > 0 && !opened.group.followsDemand
+  if (members.length === 0 ? !isUnread : isDrained && members.every(isTransientMember)) return endGroup(txn, opened)
   assignAll(txn, opened)
   return null
 }
@@ -263,8 +269,14 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
   if (command.demand !== undefined) {
     for (const sequence of unassigned) endReturned(txn, found.opened, sequence)
     returnListed(txn, found.opened, found.member, command.demand.returned)
+    // In an unordered group, a backlog holds only declined entries, which another member may be able to take.
+    const hasStalled = command.demand.progress === 'stalled' && found.member.progress !== 'stalled'
+    if (hasStalled && !isOrdered(found.opened)) returnBacklog(txn, found.opened, found.member)
     recordDemand(found.opened, found.member, command.demand, command.sequences)
   }
+  const { division } = found.opened.group
+  if (division?.assignedAtMs && command.sequences.some((sequence) => sequence <= division.cut))
+    division.assignedAtMs = 0
   return doneOrEnded(assignOrEnd(txn, found.opened))
 }
 

@@ -254,7 +254,8 @@ export class SharedDispatcher {
       if (outcome === OUTCOME.taken) this.#done(offer)
       else if (outcome === OUTCOME.denied) {
         this.#offerAgain({ ...offer, full: offer.full.filter((each) => each !== node), force: false, isDenied: true })
-      } else if (offer.force) this.#drop(offer)
+      } else if (outcome === OUTCOME.absent && offer.groupMessage.key !== undefined) this.#offerAgain(offer)
+      else if (offer.force) this.#drop(offer)
       else if (outcome === OUTCOME.full || outcome === OUTCOME.absent) {
         this.#skip(node, offer.groupMessage.group)
         if (outcome === OUTCOME.full) offer.full.push(node)
