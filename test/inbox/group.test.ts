@@ -755,7 +755,8 @@ describe.each([GROUP, ORDERED])('a message that a member may not receive (ordere
     )
     await Promise.all(inserts)
     const returned = team.world.openGroup(group, allowed.owner, { credit: 100 })
-    await team.world.settle()
+    // With its credit of 1, b declines one message per commit.
+    for (const _ of sent) await team.world.settle()
     expect(returned.got.map((entry) => text(entry.message)).toSorted()).toEqual(sent.toSorted())
     expect(dropped).toEqual([])
   })
