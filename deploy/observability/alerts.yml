@@ -226,8 +226,10 @@ groups:
           do: Replace the files, and the node reloads them automatically. Remove a retired CA from tls.ca.
       - alert: FlockmqCertificateReloadFailed
         # A check that falls between the writes of certificate and key fails once, and the next one succeeds.
+        # A restart resets the count, and succeeds only with usable files.
         expr: >-
           increase(flockmq_certificate_reloads_total{result="failed"}[1h]) > 0
+          and flockmq_certificate_reloads_total > 0
           unless ignoring (result) increase(flockmq_certificate_reloads_total{result="ok"}[1h]) > 0
         for: 5m
         labels: { severity: warning }
