@@ -133,6 +133,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
       })
       if (crowd.checker.findings.length > FINDINGS_MAX) break
     }
+    const partitions = options.divide ? await countPartitions(cluster) : null
     crowd.end()
     presence?.end()
     delayed?.end()
@@ -152,7 +153,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
         delayedSyncs: cluster.delayedSyncs,
         demotions: cluster.countLogged('Slow node: transferring its leaderships'),
         evictions: cluster.countLogged('Slow node: moving its clients'),
-        divisions: cluster.countLogged('Added a partition'),
+        ...(partitions !== null && { partitions }),
         ...connectors.counts,
         ...delayed?.counts,
         ...streams?.counts,
@@ -181,6 +182,12 @@ async function countAsBusy({ api }: Cluster): Promise<void> {
   const request = { method: 'PUT', headers, body: JSON.stringify({ value: 20 }) }
   const response = await fetch(`${api.url}/api/v1/balancers/rules/spreadLoad`, request)
   if (!response.ok) throw new Error(`Cannot set spreadLoad: ${await response.text()}`)
+}
+
+async function countPartitions({ api }: Cluster): Promise<number> {
+  const url = `${api.url}/api/v1/tenants/default/queues/${encodeURIComponent('$share/g/t/#')}`
+  const response = await fetch(url, { headers: { authorization: `Bearer ${api.token}` } })
+  return ((await response.json()) as { partitions: number }).partitions
 }
 
 interface Stage {
