@@ -94,7 +94,7 @@ export class Requester {
           if (stage !== 'subscribing') return
           if (error !== null) return reject(error)
           stage = 'publishing'
-          // A device that was offline must not carry out a command whose caller has already been told of a timeout.
+          // A device that was offline must not carry out a command whose caller has already received a timeout.
           command.expirySeconds ??= Math.max(1, Math.ceil((deadlineMs - clock.monotonic()) / 1_000))
           publisher.publish(tenant, command, !holder.isOperator).then(({ reasonCode }) => {
             if (stage === 'publishing') stage = 'published'

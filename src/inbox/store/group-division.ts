@@ -3,7 +3,7 @@
  *
  * 1. `plan`: from now on, members join and leave the child too. The caller adds the present members to it.
  * 2. `cut`: the partition rejects inserts that name its old depth, so their nodes send them again by the new one.
- * 3. Release: members are told to read the child, once the entries from before the cut cannot be overtaken.
+ * 3. Release: members are notified to read the child, once the entries from before the cut cannot be overtaken.
  */
 import type { InboxLimits } from '../contract.ts'
 import type { DivideCommand, Response } from './command.ts'
