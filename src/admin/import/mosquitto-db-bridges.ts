@@ -2,6 +2,10 @@
 import { topicMatches } from '../../base/topic.ts'
 import type { ConnectorDefinition } from '../../connectors/contract.ts'
 import { localFilter } from '../../connectors/options.ts'
+import type { DbEntry } from './mosquitto-db-file.ts'
+
+/** Each message in flight has its own packet id. */
+const IN_FLIGHT_MAX = 65_535
 
 /** A mosquitto bridge that was converted to a connector. */
 export interface ImportedBridge {
@@ -52,4 +56,21 @@ export function findBridgeSessions(
 /** True if a rule of the bridge's connector forwards messages of this local topic. */
 export function forwards({ definition }: ImportedBridge, topic: string): boolean {
   return definition.out.some((rule) => topicMatches(localFilter(rule), topic))
+}
+
+/**
+ * Yields a bridge's queue in the order in which mosquitto received the messages. The file lists those in flight first,
+ * and a message that arrives during a connection attempt gets in flight ahead of older ones.
+ */
+export function* inPublishOrder<Entry extends Pick<DbEntry, 'messageId'>>(queue: Iterable<Entry>): Generator<Entry> {
+  const rest = queue[Symbol.iterator]()
+  const head: Entry[] = []
+  let next = rest.next()
+  for (; !next.done && head.length < IN_FLIGHT_MAX; next = rest.next()) head.push(next.value)
+  head.sort((a, b) => Number(a.messageId - b.messageId))
+  for (const entry of head) {
+    for (; !next.done && next.value.messageId < entry.messageId; next = rest.next()) yield next.value
+    yield entry
+  }
+  for (; !next.done; next = rest.next()) yield next.value
 }

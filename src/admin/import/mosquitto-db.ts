@@ -9,7 +9,7 @@ import { toStoredJson } from '../../connectors/manager/records.ts'
 import type { BackupRecord, QueuedRecord, SessionRecord } from '../backup/format/index.ts'
 import { CORE_FORMAT } from '../backup/stages/index.ts'
 import { SESSION_PACKET_IDS } from '../backup/stages/queues.ts'
-import { findBridgeSessions, forwards, type ImportedBridge } from './mosquitto-db-bridges.ts'
+import { findBridgeSessions, forwards, type ImportedBridge, inPublishOrder } from './mosquitto-db-bridges.ts'
 import { type ByteSource, type DbClient, type DbEntry, MosquittoDb, unreadable } from './mosquitto-db-file.ts'
 
 export interface MosquittoDbOptions {
@@ -123,7 +123,7 @@ class Converter {
     const { tenant } = this.#options
     const { name, definition } = bridge
     let sequence = 0
-    for (const { stage, messageId, qos, retain } of this.#queueOf(client)) {
+    for (const { stage, messageId, qos, retain } of inPublishOrder(this.#queueOf(client))) {
       const message = stage === 'queued' || stage === 'sent' ? this.#message(messageId, false) : null
       if (message === null) continue
       if (!forwards(bridge, message.topic)) {

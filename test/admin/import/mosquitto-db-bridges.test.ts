@@ -6,7 +6,11 @@ import { type AddressInfo, createServer } from 'node:net'
 import { hostname, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { findBridgeSessions, type ImportedBridge } from '../../../src/admin/import/mosquitto-db-bridges.ts'
+import {
+  findBridgeSessions,
+  type ImportedBridge,
+  inPublishOrder,
+} from '../../../src/admin/import/mosquitto-db-bridges.ts'
 import { ANY_PORTS, runCli } from '../../cli/run-cli.ts'
 import * as wire from '../../conformance/wire.ts'
 import { canRunMosquitto, startMosquitto } from '../../support/mosquitto.ts'
@@ -92,4 +96,10 @@ test.each([
   const found = findBridgeSessions(bridges as ImportedBridge[], clients, (text) => warned.push(text))
   expect(Object.fromEntries([...found].map(([id, { name }]) => [id, name]))).toEqual(expected)
   expect(warned).toHaveLength(warnings)
+})
+
+test.each([0, 20, 70_000])('a message that got in flight ahead of %i older ones follows them', (older) => {
+  const ids = Array.from({ length: older + 3 }, (_, at) => BigInt(at))
+  const queue = [ids[older]!, ...ids.toSpliced(older, 1)].map((messageId) => ({ messageId }))
+  expect([...inPublishOrder(queue)].map(({ messageId }) => messageId)).toEqual(ids)
 })
