@@ -138,7 +138,7 @@ test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rej
     await ready(n2)
     const port = Number(n1.listener('tcp').split(':')[1])
     const clients: Client[] = []
-    for (let i = 0; i < 20; i++) clients.push(await connect(port, `c${i}`, 4))
+    for (let i = 0; i < 60; i++) clients.push(await connect(port, `c${i}`, 4))
     const gone = () => clients.filter(({ mqtt }) => !mqtt.connected).length
     const post = (body: object) => {
       const headers = { 'content-type': 'application/json' }
@@ -147,14 +147,18 @@ test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rej
     for (const wrong of [{ perSecond: 0 }, { spreadPercent: 'much' }]) {
       expect((await post(wrong)).status).toBe(400)
     }
+    const beganMs = performance.now()
     const begun = (await (await post({ perSecond: 1 })).json()) as RebalanceInfo
-    expect(begun.nodes[0]).toMatchObject({ name: 'n1', excess: 10, moving: { left: 9, moved: 1 } })
-    await eventually(async () => gone() === 2, 'a second one')
+    const { name, excess, moving } = begun.nodes[0]!
+    expect([name, excess, moving.left + moving.moved]).toEqual(['n1', 30, 30])
+    await eventually(async () => gone() >= 2, 'a second one')
     const cancelled = await n2.run('rebalance', '--cancel')
     expect(cancelled).toMatchObject({ code: 0, stderr: '' })
     const left = ((await n1.get('/api/v1/rebalance')) as RebalanceInfo).nodes[0]!
     expect(left.moving.left).toBe(0)
-    expect(left.moving.moved).toBeLessThan(10)
+    expect(left.moving.moved).toBeLessThan(30)
+    // The first client moves immediately, and at most one more in each second.
+    expect(left.moving.moved).toBeLessThanOrEqual(1 + Math.ceil((performance.now() - beganMs) / 1_000))
     await eventually(async () => left.moving.moved === gone(), 'all departures are known')
     await Promise.all(clients.map(({ mqtt }) => mqtt.endAsync(true)))
   })
