@@ -22,9 +22,7 @@ async function star(cluster: ProcessCluster, count: number): Promise<void> {
   for (const host of cluster.hosts) host.start()
 }
 
-test('nine processes form a cluster, and handle a kill, a stall and a clean restart', {
-  timeout: 90_000,
-}, async () => {
+test('nine processes form a cluster, and handle a kill, a stall and a clean restart', async () => {
   await using(async (cluster) => {
     const begin = performance.now()
     await star(cluster, 9)

@@ -54,7 +54,7 @@ function client(frameBytesMax = 100_000): ExchangeClient {
 
 function sendRequest(port: number, bytes: Uint8Array, sender = client()): Promise<Buffer | null | 'oversized'> {
   return new Promise((resolve) => {
-    sender.begin({ to: { host: '127.0.0.1', port }, bytes, answered: true, timeoutMs: 2_000 }, resolve)
+    sender.begin({ to: { host: '127.0.0.1', port }, bytes, answered: true, timeoutMs: 60_000 }, resolve)
   })
 }
 

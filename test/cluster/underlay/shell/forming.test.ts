@@ -32,7 +32,8 @@ describe.concurrent('forming', () => {
       async (cluster) => {
         for (const host of cluster.hosts.toReversed()) {
           await host.start()
-          await pause(200)
+          if (host === cluster.hosts[0]) continue
+          await until(() => host.lines.some((line) => line.startsWith('Waiting')), 'the node waits for its seed')
         }
         await until(() => cluster.whole, 'one cluster')
         expect(cluster.founders).toEqual([cluster.hosts[0]])

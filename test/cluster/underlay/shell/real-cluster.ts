@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { freePort } from '../../../../bench/brokers/child.ts'
 import { systemClock, systemRandom } from '../../../../src/base/clock.ts'
 import type { NodeId } from '../../../../src/base/ids.ts'
 import { type Logger, silentLogger } from '../../../../src/base/logging.ts'
@@ -138,7 +138,7 @@ export class RealHost {
 }
 
 /** Waits until the condition holds. The timeout is generous, because the simulation is what checks timing. */
-export async function until(condition: () => boolean, what: string, maxMs = 25_000): Promise<number> {
+export async function until(condition: () => boolean, what: string, maxMs = 60_000): Promise<number> {
   const start = performance.now()
   while (!condition()) {
     if (performance.now() - start > maxMs) throw new Error(`Not within ${maxMs} ms: ${what}`)
@@ -147,20 +147,12 @@ export async function until(condition: () => boolean, what: string, maxMs = 25_0
   return performance.now() - start
 }
 
-/** Returns loopback TCP ports that were free a moment ago. */
-export async function freePorts(count: number): Promise<number[]> {
-  const servers = await Promise.all(
-    Array.from(
-      { length: count },
-      () =>
-        new Promise<ReturnType<typeof createServer>>((resolve) => {
-          const server = createServer().listen(0, '127.0.0.1', () => resolve(server))
-        }),
-    ),
-  )
-  const ports = servers.map((server) => (server.address() as { port: number }).port)
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))))
-  return ports
+/**
+ * Returns ports that were free a moment ago. They are outside the ephemeral range and no two calls return the same one,
+ * so they stay free until their nodes start or restart.
+ */
+export function freePorts(count: number): Promise<number[]> {
+  return Promise.all(Array.from({ length: count }, () => freePort()))
 }
 
 /** Runs a test with a cluster and always stops it afterwards. */

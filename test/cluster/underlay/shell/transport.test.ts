@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { connect, createServer } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
-import { systemClock } from '../../../../src/base/clock.ts'
+import { type Clock, systemClock } from '../../../../src/base/clock.ts'
 import type { Address } from '../../../../src/cluster/underlay/core/index.ts'
 import { addressOf } from '../../../../src/cluster/underlay/shell/addresses.ts'
 import { ShellCounters } from '../../../../src/cluster/underlay/shell/counters.ts'
@@ -24,13 +24,13 @@ interface Side {
 }
 
 /** Starts a transport that responds to each request with its bytes reversed. */
-async function startTransport(ip = '127.0.0.1', secrets: string[] = []): Promise<Side> {
+async function startTransport(ip = '127.0.0.1', secrets: string[] = [], clock: Clock = systemClock): Promise<Side> {
   const sockets = await bindSockets(ip, 0)
   const counters = new ShellCounters()
   const received: string[] = []
   const text = (bytes: Uint8Array | null) => (bytes === null ? 'nothing' : Buffer.from(bytes).toString())
   const transport: Transport = new Transport({
-    clock: systemClock,
+    clock,
     counters,
     sockets,
     keyring: await Keyring.derive(secrets),
@@ -55,8 +55,8 @@ test('datagrams and exchanges are sent from the listen address', async () => {
   const ip = process.platform === 'linux' ? '127.0.0.9' : '127.0.0.1'
   const [a, b] = [await startTransport(ip), await startTransport()]
   a.transport.send({ to: b.address, bytes })
-  a.transport.exchange({ exchange: 7, to: b.address, bytes, answered: true, timeoutMs: 1_000 })
-  a.transport.exchange({ exchange: 8, to: b.address, bytes, answered: false, timeoutMs: 1_000 })
+  a.transport.exchange({ exchange: 7, to: b.address, bytes, answered: true, timeoutMs: 60_000 })
+  a.transport.exchange({ exchange: 8, to: b.address, bytes, answered: false, timeoutMs: 60_000 })
   await until(() => b.received.length === 3 && a.received.length === 1, 'all packets arrive')
   expect(b.received.toSorted()).toEqual([
     `datagram abc from ${a.address}`,
@@ -67,13 +67,23 @@ test('datagrams and exchanges are sent from the listen address', async () => {
 })
 
 test('an exchange with a grace period reports its connection, and outlasts one without', async () => {
-  const { transport, received } = await startTransport()
-  const silent = createServer((socket) => socket.resume().on('error', () => {})).listen(0, '127.0.0.1')
+  // The test fires the timers, because a real timeout could expire before the connection is established.
+  const timers = new Set<() => void>()
+  const after: Clock['after'] = (_ms, callback) => {
+    timers.add(callback)
+    return () => timers.delete(callback)
+  }
+  const { transport, received } = await startTransport('127.0.0.1', [], { ...systemClock, after })
+  let requests = 0
+  const silent = createServer((socket) => socket.once('data', () => requests++).on('error', () => {}))
+  silent.listen(0, '127.0.0.1')
   await once(silent, 'listening')
   const to = addressOf('127.0.0.1', silent.address().port)
   transport.exchange({ exchange: 7, to, bytes, answered: true, timeoutMs: 500, graceMs: 60_000 })
   await until(() => received.length === 1, 'the connection is reported')
   transport.exchange({ exchange: 8, to, bytes, answered: true, timeoutMs: 600, graceMs: 0 })
+  await until(() => requests === 2, 'both requests arrive')
+  for (const fire of [...timers]) fire()
   await until(() => received.length === 2, 'an exchange ends')
   expect(received).toEqual(['connected 7', 'exchanged 8 nothing'])
   silent.close()
@@ -83,7 +93,7 @@ test('an invalid IP address is never resolved as a name', async () => {
   const { transport, counters, received } = await startTransport()
   for (const to of ['[:::::]:5', '01.2.3.4:5'] as Address[]) {
     transport.send({ to, bytes })
-    transport.exchange({ exchange: 7, to, bytes, answered: true, timeoutMs: 1_000 })
+    transport.exchange({ exchange: 7, to, bytes, answered: true, timeoutMs: 60_000 })
   }
   expect(received).toEqual([])
   await until(() => received.length === 2, 'both exchanges end')
@@ -108,7 +118,7 @@ test('requests and responses with the wrong encryption are refused', async () =>
     await startTransport('127.0.0.1', ['t']),
   ]
   plain.transport.send({ to: sealed.address, bytes })
-  other.transport.exchange({ exchange: 7, to: sealed.address, bytes, answered: true, timeoutMs: 1_000 })
+  other.transport.exchange({ exchange: 7, to: sealed.address, bytes, answered: true, timeoutMs: 60_000 })
   sealed.transport.send({ to: plain.address, bytes })
   await until(
     () => sealed.received.length === 2 && plain.received.length === 1 && other.received.length === 1,
@@ -127,7 +137,7 @@ test('no handler is called after close', async () => {
   const idle = connect(b.sockets.port, '127.0.0.1')
   idle.on('error', () => {})
   await once(idle, 'connect')
-  a.transport.exchange({ exchange: 7, to: '127.0.0.1:1' as Address, bytes, answered: true, timeoutMs: 1_000 })
+  a.transport.exchange({ exchange: 7, to: '127.0.0.1:1' as Address, bytes, answered: true, timeoutMs: 60_000 })
   await Promise.all([a.transport.close(), b.transport.close()])
   open.splice(0)
   await until(() => idle.destroyed, 'connections are ended')

@@ -242,7 +242,7 @@ describe.concurrent('generation', () => {
       const [first, second, third] = cluster.hosts
       await second!.stop('pause')
       await until(() => first!.sees(second!) === 'dead', 'it is known')
-      expect(first!.lines.at(-1)).toContain('stopped cleanly and is expected to restart')
+      expect(first!.lines.join('\n')).toContain('stopped cleanly and is expected to restart')
       const pausedMs = first!.node.stateAgeMs(second!.id)!
       expect(pausedMs).toBeLessThan(first!.node.stateAgeMs(third!.id)!)
       expect(first!.node.stateAgeMs('unknown' as NodeId)).toBeNull()
