@@ -99,6 +99,7 @@ test.skipIf(skipsPostgres())(
       const main = new Machine(fleet, 'main', -24 * HOUR_MS)
       const standby = new Machine(fleet, 'standby', -48 * HOUR_MS)
       await Promise.all([main.node.start(), standby.node.start()])
+      await fleet.gatesOpen()
       await main.call('POST', `${TENANT}/streams`, { name: 's', filters: ['t/#'] })
       const out = [{ filter: 't/#', table: 'rows', columns: { id: 'id', time: 'time', name: 'clientId' } }]
       await main.call('POST', `${TENANT}/connectors`, {

@@ -38,14 +38,14 @@ async function lead(node: NodeProcess): Promise<void> {
 /** Waits until the node has a healthy voter, and counts the different messages in it. A QoS 1 publish may be repeated. */
 async function recordsOn(node: NodeProcess): Promise<number> {
   await lead(node)
-  const { stdout } = await node.run('streams', 'read', 's', '--from', '-1h')
+  const { stdout } = await node.runUntilOk('streams', 'read', 's', '--from', '-1h')
   return new Set(stdout.match(/reading-\d+-\d+/g)).size
 }
 
 test('a leader whose MANIFEST was cut is rebuilt', { timeout: 400_000 }, async () => {
   await using(async (fleet) => {
     const [a, b, c] = await start(fleet, 'rocksdb')
-    await a.run('balancers', 'off', 'leader-spread')
+    await a.runUntilOk('balancers', 'off', 'leader-spread')
     await lead(c)
     await publish(c, 300)
     await c.kill('SIGTERM')

@@ -22,6 +22,7 @@ test('one purged message and a deleted stream leave every node, also one that is
     const nodes = await fleet.star(3, ['--set', 'store.engine=rocksdb'])
     const [first, , last] = nodes as [NodeProcess, NodeProcess, NodeProcess]
     await fleet.replicated(3)
+    await fleet.gatesOpen()
     for (const name of ['a', 'b']) await call(first, 'POST', '', { name, filters: [`${name}/#`] })
     await eventually(async () => (await first.metric('flockmq_range_voters', '"stream-1"')) === 3, 'three voters')
     const payloads = { 'a/kept': randomBytes(64), 'a/purged': randomBytes(64), 'b/deleted': randomBytes(64) }

@@ -7,6 +7,11 @@ import { ANY_PORTS, type CliProcess, type Finished, runCli, spawnCli } from '../
 
 const POLL_MS = 50
 const POLL_MS_MAX = 250
+/** Only ends a hang. */
+const WAIT_MS_MAX = 120_000
+
+/** Options of `vi.waitFor` and `expect.poll` for a state of the cluster. */
+export const WAIT = { timeout: WAIT_MS_MAX, interval: POLL_MS_MAX }
 
 /** The nodes that were started and not killed since. */
 const started = new Set<NodeProcess>()
@@ -73,6 +78,16 @@ export class Fleet {
       }
       return true
     }, `${voters} voters of each range`)
+  }
+
+  /** Waits until every running node reports that all feature gates are open. */
+  async gatesOpen(): Promise<void> {
+    for (const node of this.nodes.filter(({ up }) => up)) {
+      await eventually(async () => {
+        const { gates = [] } = (await node.get('/api/v1/gates')) as { gates?: { open: boolean }[] }
+        return gates.length > 0 && gates.every(({ open }) => open)
+      }, `the feature gates are open on ${node.name}`)
+    }
   }
 
   async end(): Promise<void> {
@@ -178,6 +193,19 @@ export class NodeProcess {
     return runCli([...args, '--data', this.data], { prefix: this.#options.prefix })
   }
 
+  /** Repeats an idempotent CLI command until it succeeds. It can fail during an election or a stall. */
+  async runUntilOk(...args: string[]): Promise<Finished> {
+    let last: Finished | undefined
+    const succeeds = async () => {
+      last = await this.run(...args)
+      return last.code === 0
+    }
+    await eventually(succeeds, `"${args.join(' ')}" succeeds`).catch((cause: unknown) => {
+      throw new Error(`${cause}\n${last?.stdout}${last?.stderr}`, { cause })
+    })
+    return last!
+  }
+
   async members(): Promise<MemberList> {
     return (await this.get('/api/v1/members')) as MemberList
   }
@@ -232,7 +260,11 @@ function isAlive(members: readonly Member[], node: NodeProcess): boolean {
 }
 
 /** Polls until the condition holds, and returns how long that took in ms. A failure names the nodes that exited. */
-export async function eventually(condition: () => Promise<boolean>, what: string, maxMs = 40_000): Promise<number> {
+export async function eventually(
+  condition: () => Promise<boolean>,
+  what: string,
+  maxMs = WAIT_MS_MAX,
+): Promise<number> {
   const begin = performance.now()
   try {
     while (!(await condition())) {

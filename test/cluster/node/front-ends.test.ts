@@ -26,7 +26,7 @@ test('a node advertises its RPC address from its first announcement', async () =
   await using(async (fleet) => {
     const [first] = await fleet.star(1)
     const second = fleet.add(['--seed', first!.address])
-    const addresses = new Set<string | null | undefined>()
+    const addresses = new Set([(await first!.sees(second))?.rpc])
     const addressChanged = eventually(
       async () => addresses.add((await first!.sees(second))?.rpc).size > 1,
       'the new address is gossiped',
@@ -39,6 +39,8 @@ test('a node advertises its RPC address from its first announcement', async () =
 test('three nodes behave as one broker for their clients', async () => {
   await using(async (fleet) => {
     const nodes = (await fleet.star(3)) as [NodeProcess, NodeProcess, NodeProcess]
+    // QoS 0 messages for a node that gossip has not announced yet are dropped.
+    await fleet.waitUntilFormed()
     await fleet.replicated(3)
     const clients = await Promise.all(nodes.map((node, i) => connect(node, `c${i}`)))
     for (const { mqtt } of clients) await mqtt.subscribeAsync('all/#', { qos: 2 })

@@ -67,6 +67,13 @@ beforeAll(async () => {
   const first = await startNode('n1', [])
   const others = ['n2', 'n3', 'n4'].map((name) => startNode(name, [first.addresses.cluster!]))
   nodes.push(first, ...(await Promise.all(others)))
+  // QoS 0 messages for a node that gossip has not announced yet are dropped.
+  await vi.waitFor(async () => {
+    for (const node of nodes) {
+      const response = await send('GET', '/api/v1/members', undefined, node)
+      expect(await response.json()).toMatchObject({ members: nodes.map(() => ({ state: 'alive' })) })
+    }
+  }, WAIT)
 })
 
 afterEach(() => Promise.all(clients.splice(0).map((client) => client.endAsync(true))))

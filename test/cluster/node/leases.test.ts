@@ -1,7 +1,7 @@
 import { connect as begin, type IClientOptions, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
 import { accepted } from '../../support/accepted.ts'
-import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
+import { eventually, type Fleet, type NodeProcess, using, WAIT } from './fleet.ts'
 
 type Nodes = [NodeProcess, NodeProcess, NodeProcess]
 
@@ -58,6 +58,8 @@ test('the sessions and routes of a killed node are released, and its wills fire 
     await connect(c, 'plain', will('will/plain', 0))
     const lost = await connect(c, 'lost')
     await lost.mqtt.subscribeAsync('lost/#')
+    // A SUBACK does not wait for a node whose match lease has expired.
+    await eventually(async () => (await a.metric('flockmq_dist_routes')) >= 3, 'the three routes are applied')
     const routes = await a.metric('flockmq_dist_routes')
 
     await c.kill()
@@ -106,7 +108,7 @@ test('a paused node drops its lost sessions when it resumes, and its subscribers
       return plain.got.includes('plain/again ')
     }, 'subscribers of the node receive again')
     expect(plain.mqtt.connected).toBe(true)
-    expect(await c.metric('flockmq_node_held_for_gone_total')).toBeGreaterThan(0)
+    await expect.poll(() => c.metric('flockmq_node_held_for_gone_total'), WAIT).toBeGreaterThan(0)
     await publisher.mqtt.publishAsync('queue/2', 'x', { qos: 1 })
     await publisher.mqtt.publishAsync('will/after', '', { qos: 1 })
     await eventually(

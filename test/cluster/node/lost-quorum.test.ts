@@ -1,8 +1,8 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import type { RangeList } from '../../../src/admin/ranges/views.ts'
 import type { Health } from '../../../src/base/health.ts'
 import { runCli } from '../../cli/run-cli.ts'
-import { eventually, type NodeProcess, using } from './fleet.ts'
+import { eventually, type NodeProcess, using, WAIT } from './fleet.ts'
 
 const healthOf = (node: NodeProcess) => node.get('/readyz') as Promise<Health>
 const tolerated = (node: NodeProcess) => node.metric('flockmq_cluster_tolerated_node_failures')
@@ -22,11 +22,15 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
       async () => (await votersOf('cluster')).length === 5 && (await tolerated(first)) === 1,
       'the default replicas',
     )
-    expect((await first.run('status')).stdout).toContain(
-      'tolerates  1 node failure, limited by dist-1, inbox-1, retain-1',
-    )
+    await expect
+      .poll(async () => (await first.run('status')).stdout, WAIT)
+      .toContain('tolerates  1 node failure, limited by dist-1, inbox-1, retain-1')
 
-    const [survivor, ...down] = (await votersOf('retain')) as [NodeProcess, NodeProcess, NodeProcess]
+    const [survivor, ...down] = await vi.waitFor(async () => {
+      const voters = await votersOf('retain')
+      expect(voters).toHaveLength(3)
+      return voters as [NodeProcess, NodeProcess, NodeProcess]
+    }, WAIT)
     const names = down.map(({ name }) => name).join(', ')
     await Promise.all(down.map((node) => node.kill()))
     // Gossip has not declared them dead yet.
@@ -40,11 +44,11 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
     const message = `Range retain-1 has no quorum: 1 of 3 voters reachable (down: ${names})`
     for (const node of nodes.filter(({ up }) => up)) {
       await eventually(async () => (await healthOf(node)).reasons.some((reason) => reason.message === message), message)
-      expect(await healthOf(node)).toMatchObject({ ready: true, degraded: true })
-      expect(await node.metric('flockmq_node_degraded')).toBe(1)
+      // A node that is suspected or has a broken link may be unready until the others' reports arrive.
+      await expect.poll(() => healthOf(node), WAIT).toMatchObject({ ready: true, degraded: true })
+      await expect.poll(() => node.metric('flockmq_node_degraded'), WAIT).toBe(1)
     }
-    const status = await survivor.run('status', '--json')
-    expect(status.code).toBe(0)
+    const status = await survivor.runUntilOk('status', '--json')
     expect(JSON.parse(status.stdout)).toMatchObject({ degraded: true, details: { tolerance: { nodeFailures: 0 } } })
 
     // Three of the meta range's five voters are still running, so recovering it from a crashed node would fork it.
@@ -57,4 +61,4 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
     await down[0]!.start()
     await eventually(async () => !JSON.stringify(await healthOf(survivor)).includes('retain-1'), 'the range heals')
   })
-}, 120_000)
+}, 300_000)

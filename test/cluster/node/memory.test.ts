@@ -5,7 +5,7 @@ import { type NodeProcess, using } from './fleet.ts'
 
 beforeAll(async () => {
   await builtMain()
-}, 60_000)
+})
 
 /** Every node exceeds this limit, because it counts the memory that the module below allocates. */
 const LIMIT = ['--set', 'mqtt.limits.processBytesMax=64MiB']

@@ -49,7 +49,6 @@ test.skipIf(reason !== null)(
     await eventually(
       async () => (await isDead(c, a)) && (await isDead(c, b)) && (await isDead(a, c)) && (await isDead(b, c)),
       'c is dead to a and b, and they to c',
-      60_000,
     )
     network.join()
     // The time to heal is checked in simulated time: see test/cluster/underlay/simulation.test.ts.
@@ -57,4 +56,5 @@ test.skipIf(reason !== null)(
       expect(members.map(({ state }) => state)).toEqual(['alive', 'alive', 'alive'])
     }
   },
+  300_000,
 )

@@ -1,8 +1,10 @@
-import { beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, test, vi } from 'vitest'
 import type { StoreList } from '../../../src/admin/ranges/stores.ts'
 import type { RangeInfo, RangeList } from '../../../src/admin/ranges/views.ts'
 import { builtMain } from '../../build.ts'
-import { eventually, using } from './fleet.ts'
+import { eventually, using, WAIT } from './fleet.ts'
+
+const NAMES = ['n1', 'n2', 'n3', 'n4']
 
 beforeAll(async () => {
   await builtMain()
@@ -19,21 +21,10 @@ test('ranges can be inspected and changed from any node, and a decommissioned no
       return list.ranges.length === 4 && list.ranges.every(isWhole)
     }
     await eventually(whole, 'three voters of each range')
-    const { ranges, nodes, next } = (await third!.get('/api/v1/ranges?service=retain')) as RangeList
-    expect(nodes.map(({ name, error }) => [name, error])).toEqual(['n1', 'n2', 'n3', 'n4'].map((name) => [name, null]))
-    expect([ranges.length, ranges[0]!.replicas.length, next]).toEqual([1, 3, null])
-    const { stdout: table } = await second!.run('ranges', '--service', 'retain')
-    expect(table).toMatch(/^retain-1 +n\d\* +voter +leader /m)
-    const { stores } = (await third!.get('/api/v1/stores')) as StoreList
-    expect(stores.map(({ node, alive, full }) => [node, alive, full])).toEqual(
-      ['n1', 'n2', 'n3', 'n4'].map((name) => [name, true, false]),
-    )
-    expect(stores.reduce((sum, { leaders }) => sum + leaders, 0)).toBe(4)
-    expect((await second!.run('stores')).stdout).toMatch(/^n1 +- +ok +[\d.]+ [GT]iB /m)
 
     // Balancer settings are cluster-wide, so they can be set on any node. After this, nothing moves automatically.
     for (const name of ['range-spread', 'leader-spread']) {
-      expect(await second!.run('balancers', 'off', name)).toMatchObject({
+      expect(await second!.runUntilOk('balancers', 'off', name)).toMatchObject({
         code: 0,
         stdout: `enabled.${name} is false (set)\n`,
       })
@@ -41,22 +32,46 @@ test('ranges can be inspected and changed from any node, and a decommissioned no
     const off = async () => /^leader-spread +off +set/m.test((await third!.run('balancers')).stdout)
     await eventually(off, 'the third node knows of it')
 
-    const voters = ranges[0]!.replicas.map(({ node }) => node)
-    const [heir] = voters.filter((name) => name !== ranges[0]!.leader!.node)
-    expect(await second!.run('ranges', 'transfer', 'retain-1', '--to', heir!)).toMatchObject({ code: 0, stderr: '' })
+    // A stalled node is listed with an error, and the stores' statistics arrive by gossip.
+    await vi.waitFor(async () => {
+      const { ranges, nodes, next } = (await third!.get('/api/v1/ranges?service=retain')) as RangeList
+      expect(nodes.map(({ name, error }) => [name, error])).toEqual(NAMES.map((name) => [name, null]))
+      expect([ranges.length, ranges[0]!.replicas.length, next]).toEqual([1, 3, null])
+    }, WAIT)
+    const table = async (...args: string[]) => (await second!.run(...args)).stdout
+    await expect.poll(() => table('ranges', '--service', 'retain'), WAIT).toMatch(/^retain-1 +n\d\* +voter +leader /m)
+    await vi.waitFor(async () => {
+      const { stores } = (await third!.get('/api/v1/stores')) as StoreList
+      expect(stores.map(({ node, alive, full }) => [node, alive, full])).toEqual(
+        NAMES.map((name) => [name, true, false]),
+      )
+      expect(stores.reduce((sum, { leaders }) => sum + leaders, 0)).toBe(4)
+    }, WAIT)
+    await expect.poll(() => table('stores'), WAIT).toMatch(/^n1 +- +ok +[\d.]+ [GT]iB /m)
+
+    // A transfer that fails may still take effect, so each attempt chooses its target again.
+    const heir = await vi.waitFor(async () => {
+      const { leader, replicas } = ((await third!.get('/api/v1/ranges?service=retain')) as RangeList).ranges[0]!
+      const { node } = replicas.find((replica) => replica.node !== leader!.node)!
+      expect(await second!.run('ranges', 'transfer', 'retain-1', '--to', node)).toMatchObject({ code: 0, stderr: '' })
+      return node
+    }, WAIT)
     const leads = async () => (await third!.run('ranges', 'explain', 'retain-1')).stdout.includes(`Leader: ${heir}`)
     await eventually(leads, 'another leader')
 
-    const ended = await second!.run('decommission', 'n1')
+    const ended = await second!.runUntilOk('decommission', 'n1')
     expect(ended).toMatchObject({ code: 0, stdout: expect.stringContaining('n1 is decommissioned') })
-    expect(await first!.kill('SIGTERM')).toMatchObject({ code: 0 })
+    // The node exits by itself. A signal could reach it after it has removed its handlers.
+    expect(await first!.ended).toMatchObject({ code: 0 })
     await expect(first!.start()).rejects.toThrow(
       /this node has left cluster "flockmq" permanently; start with an empty data directory/,
     )
-    const left = (await third!.get('/api/v1/ranges')) as RangeList
-    for (const { leader, replicas } of left.ranges) {
-      expect(leader).not.toBeNull()
-      expect(replicas.map(({ node }) => node)).not.toContain('n1')
-    }
+    await vi.waitFor(async () => {
+      const left = (await third!.get('/api/v1/ranges')) as RangeList
+      for (const { leader, replicas } of left.ranges) {
+        expect(leader).not.toBeNull()
+        expect(replicas.map(({ node }) => node)).not.toContain('n1')
+      }
+    }, WAIT)
   })
-})
+}, 400_000)

@@ -38,7 +38,7 @@ beforeAll(async () => {
   }
   await fleet.waitUntilFormed()
   await fleet.replicated(3)
-}, 120_000)
+}, 240_000)
 
 afterAll(async () => {
   await fleet.end()

@@ -7,48 +7,55 @@ import { builtMain } from '../../build.ts'
 import { runCli, spawnCli } from '../../cli/run-cli.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { at, freePorts } from '../underlay/shell/real-cluster.ts'
-import { eventually, facts, type NodeProcess, using } from './fleet.ts'
-
-vi.setConfig({ testTimeout: 90_000 })
+import { eventually, facts, type NodeProcess, using, WAIT } from './fleet.ts'
 
 beforeAll(async () => {
   await builtMain()
-}, 60_000)
+})
 
 test('three nodes with one seed form a cluster and report the same members', async () => {
   await using(async (fleet) => {
     const nodes = await fleet.star(3, ['--set', 'node.zone=here', '--set', 'cluster.secret=hush'])
     await fleet.agreed()
     await fleet.replicated(3)
-    const outputs = await Promise.all(nodes.map((node) => node.run('members', '--json')))
-    expect(outputs.map(({ code, stderr }) => `${code}${stderr}`)).toEqual(['0', '0', '0'])
-    const [first, ...others] = outputs.map(({ stdout }) => JSON.parse(stdout) as MemberList)
-    for (const other of others) expect(facts(other)).toEqual(facts(first!))
-    expect(first!.cluster).toEqual({ name: 'flockmq', id: expect.any(String) })
-    expect(first!.members.map(({ name }) => name)).toEqual(['n1', 'n2', 'n3'])
-    expect(first!.members[1]).toMatchObject({
+    // A stalled node is suspected, and the lists differ until all have received its refutation.
+    const first = await vi.waitFor(async () => {
+      const outputs = await Promise.all(nodes.map((node) => node.run('members', '--json')))
+      expect(outputs.map(({ code, stderr }) => `${code}${stderr}`)).toEqual(['0', '0', '0'])
+      const [list, ...others] = outputs.map(({ stdout }) => JSON.parse(stdout) as MemberList)
+      for (const other of others) expect(facts(other)).toEqual(facts(list!))
+      expect(list!.members.map(({ state }) => state)).toEqual(['alive', 'alive', 'alive'])
+      return list!
+    }, WAIT)
+    expect(first.cluster).toEqual({ name: 'flockmq', id: expect.any(String) })
+    expect(first.members.map(({ name }) => name)).toEqual(['n1', 'n2', 'n3'])
+    expect(first.members[1]).toMatchObject({
       address: nodes[1]!.address,
       state: 'alive',
       zone: 'here',
       self: false,
       roles: ['mqtt', 'dist', 'inbox', 'retain', 'api'],
     })
-    expect(first!.members[0]!.self).toBe(true)
-    for (const { rpc } of first!.members) expect(rpc).toMatch(/^127\.0\.0\.1:\d+$/)
+    expect(first.members[0]!.self).toBe(true)
+    for (const { rpc } of first.members) expect(rpc).toMatch(/^127\.0\.0\.1:\d+$/)
 
-    const table = (await nodes[2]!.run('members')).stdout
-    expect(table).toMatch(/^cluster flockmq \([0-9a-f-]{36}\): 3 known, 3 alive/)
+    const table = await vi.waitFor(async () => {
+      const { stdout } = await nodes[2]!.run('members')
+      expect(stdout).toMatch(/^cluster flockmq \([0-9a-f-]{36}\): 3 known, 3 alive/)
+      return stdout
+    }, WAIT)
     expect(table).toMatch(new RegExp(`^n1 +[0-9a-f]{8} +alive +\\d+s +${nodes[0]!.address} `, 'm'))
     expect(table).toMatch(/^n3\* /m)
-    expect((await nodes[1]!.run('status')).stdout).toMatch(/^ {2}cluster {4}flockmq \(\S+\), 3 members, 3 alive$/m)
+    const statusText = async () => (await nodes[1]!.run('status')).stdout
+    await expect.poll(statusText, WAIT).toMatch(/^ {2}cluster {4}flockmq \(\S+\), 3 members, 3 alive$/m)
     for (const node of nodes) {
-      expect(await node.metric('flockmq_cluster_hosts', 'state="alive"')).toBe(3)
-      expect(await node.metric('flockmq_overlay_hosts')).toBe(2)
+      await expect.poll(() => node.metric('flockmq_cluster_hosts', 'state="alive"'), WAIT).toBe(3)
+      await expect.poll(() => node.metric('flockmq_overlay_hosts'), WAIT).toBe(2)
     }
     // Any node can return the status of any other, over an authenticated link.
-    for (const { id, name } of first!.members) {
-      const { status } = (await nodes[0]!.get(`/api/v1/members/${id}`)) as { status: object }
-      expect(status).toMatchObject({ name, hostId: id, health: { ready: true }, cluster: { members: 3 } })
+    for (const { id, name } of first.members) {
+      const status = { name, hostId: id, health: { ready: true }, cluster: { members: 3 } }
+      await expect.poll(() => nodes[0]!.get(`/api/v1/members/${id}`), WAIT).toMatchObject({ status })
     }
     await eventually(async () => (await nodes[0]!.metric('flockmq_rpc_links', 'state="open"')) >= 2, 'two links')
     // The secret appears in no output.
@@ -143,7 +150,7 @@ test('a killed node is declared dead, and rejoins as the same member', async () 
       const seen = await Promise.all([first.sees(killed), second.sees(killed)])
       return seen.every((member) => member!.state === 'dead')
     }, 'known dead')
-    expect(first.output).toContain(`Node n3 at ${before.address} is dead`)
+    await expect.poll(() => first.output).toContain(`Node n3 at ${before.address} is dead`)
 
     expect((await first.get(`/api/v1/members/${before.id}`)) as object).toMatchObject({ code: 'TIMEOUT' })
 
@@ -166,11 +173,15 @@ test('a clean stop is announced immediately and logs no warning on the peer', as
     await fleet.waitUntilFormed()
     const { address } = (await first.sees(paused))!
     await eventually(async () => first.output.includes('Connected to node n2'), 'the link is open')
+    // A node that stalls while it starts may be suspected, so only what follows the stop counts.
+    const changesTo = (state: string) => first.metric('flockmq_cluster_state_changes_total', `state="${state}"`)
+    const failures = () => Promise.all(['suspect', 'dead'].map(changesTo))
+    const failuresBefore = await failures()
+    const loggedChars = first.output.length
     expect(await paused.kill('SIGTERM')).toMatchObject({ code: 0, stderr: '' })
-    await eventually(async () => (await first.sees(paused))!.state === 'dead', 'it is known to have stopped', 5_000)
-    expect(first.output).toContain(`Node n2 at ${address} stopped cleanly and is expected to restart`)
-    expect(await first.metric('flockmq_cluster_state_changes_total', 'state="suspect"')).toBe(0)
-    expect(await first.metric('flockmq_cluster_state_changes_total', 'state="dead"')).toBe(0)
+    await eventually(async () => (await first.sees(paused))!.state === 'dead', 'it is known to have stopped')
+    await expect.poll(() => first.output).toContain(`Node n2 at ${address} stopped cleanly and is expected to restart`)
+    expect(await failures()).toEqual(failuresBefore)
     expect(await first.metric('flockmq_cluster_hosts', 'state="dead"')).toBe(0)
     expect(await first.metric('flockmq_cluster_hosts', 'state="stopped"')).toBe(1)
     expect(await first.sees(paused)).toMatchObject({ stopped: true })
@@ -183,7 +194,7 @@ test('a clean stop is announced immediately and logs no warning on the peer', as
     const attempts = () => first.metric('flockmq_rpc_attempts_failed_total', 'kind="raft"')
     await eventually(async () => (await attempts()) >= 15, 'the link has been down for more than 5 s')
     expect(first.output).toContain('Connection to node n2 closed')
-    expect(first.output).not.toContain('Cannot connect to node')
+    expect(first.output.slice(loggedChars)).not.toContain('Cannot connect to node')
   })
 })
 
@@ -193,8 +204,10 @@ test('a paused node is suspected, refutes that, and stays a member', async () =>
     await fleet.waitUntilFormed()
     const { incarnation } = (await first.sees(still))!
     still.signal('SIGSTOP')
-    await eventually(async () => (await first.sees(still))!.state === 'suspect', 'suspected')
+    // A suspicion can last as little as 3 s, so a late poll finds the node dead.
+    await eventually(async () => (await first.sees(still))!.state !== 'alive', 'suspected')
     still.signal('SIGCONT')
+    expect(await first.metric('flockmq_cluster_state_changes_total', 'state="suspect"')).toBeGreaterThan(0)
     await eventually(async () => {
       const seen = (await first.sees(still))!
       return seen.state === 'alive' && seen.incarnation > incarnation

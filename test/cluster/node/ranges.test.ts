@@ -2,6 +2,7 @@ import { readdirSync, statSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
 import { connect, connectAsync, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
+import type { RangeList } from '../../../src/admin/ranges/views.ts'
 import { accepted } from '../../support/accepted.ts'
 import { eventually, type NodeProcess, using } from './fleet.ts'
 
@@ -56,6 +57,14 @@ test('a node whose disk has lost writes discards its replicas and rebuilds them 
     await fleet.waitUntilFormed()
     expect(third.output).toMatch(/Replica dropped: .*the disk has lost writes/)
     await fleet.replicated(3)
+    // A descriptor can list three voters before the new one has its data, or while the old ones are still needed.
+    await eventually(async () => {
+      const { ranges } = (await second.get('/api/v1/ranges')) as RangeList
+      return ranges.every(
+        ({ joint, replicas }) =>
+          !joint && replicas.filter(({ kind, note }) => kind === 'voter' && note === 'ok').length === 3,
+      )
+    }, 'three healthy voters of each range')
     // Killing the first node loses nothing, because the third has been rebuilt.
     await first.kill()
     await publish(third, ['3'])

@@ -1,10 +1,10 @@
 import { connect as begin, type IConnackPacket, type IDisconnectPacket, type MqttClient } from 'mqtt'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import type { RebalanceInfo } from '../../../src/admin/rebalance/rebalance.ts'
 import type { ServiceInstance } from '../../../src/rpc/index.ts'
 import { accepted } from '../../support/accepted.ts'
 import { freePorts } from '../../support/free-ports.ts'
-import { eventually, type NodeProcess, using } from './fleet.ts'
+import { eventually, type NodeProcess, using, WAIT } from './fleet.ts'
 
 interface Client {
   id: string
@@ -48,7 +48,7 @@ async function ready(node: NodeProcess): Promise<void> {
   }, 'two nodes that are ready')
 }
 
-test('rebalancing moves clients and their sessions to a new node', { timeout: 120_000 }, async () => {
+test('rebalancing moves clients and their sessions to a new node', async () => {
   await using(async (fleet) => {
     const [first, second] = (await freePorts(2)) as [number, number]
     const at = (port: number) =>
@@ -62,10 +62,13 @@ test('rebalancing moves clients and their sessions to a new node', { timeout: 12
     await n2.start()
     await ready(n2)
 
-    const dryRun = await n2.run('rebalance', '--dry-run')
-    expect(dryRun).toMatchObject({ code: 0, stderr: '' })
-    expect(dryRun.stdout).toMatch(/^n1 +12 +6 +-$/m)
-    expect(dryRun.stdout).toMatch(/^n2 +0 +- +-$/m)
+    // A node that does not report its load within 3 s is listed with an error.
+    await vi.waitFor(async () => {
+      const dryRun = await n2.run('rebalance', '--dry-run')
+      expect(dryRun).toMatchObject({ code: 0, stderr: '' })
+      expect(dryRun.stdout).toMatch(/^n1 +12 +6 +-$/m)
+      expect(dryRun.stdout).toMatch(/^n2 +0 +- +-$/m)
+    }, WAIT)
     expect(clients.every(({ mqtt }) => mqtt.connected)).toBe(true)
 
     // Send the command to a different node than the one that sheds clients.
@@ -87,9 +90,11 @@ test('rebalancing moves clients and their sessions to a new node', { timeout: 12
       Object.assign(client, await connect(port, client.id, 5))
       await eventually(async () => client.got.includes(client.id), `what waits for ${client.id}`)
     }
-    const even = (await n1.get('/api/v1/rebalance')) as RebalanceInfo
-    expect(counts(even)).toEqual([6, 6])
-    expect(even.nodes.every(({ excess, error }) => excess === 0 && error === null)).toBe(true)
+    await vi.waitFor(async () => {
+      const even = (await n1.get('/api/v1/rebalance')) as RebalanceInfo
+      expect(counts(even)).toEqual([6, 6])
+      expect(even.nodes.every(({ excess, error }) => excess === 0 && error === null)).toBe(true)
+    }, WAIT)
 
     expect((await n1.run('rebalance')).stdout).toContain('No node is more than 20 % above the mean.')
     expect(moved()).toEqual([])
@@ -130,9 +135,7 @@ test('rebalancing moves clients and their sessions to a new node', { timeout: 12
   })
 })
 
-test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rejects invalid requests', {
-  timeout: 120_000,
-}, async () => {
+test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rejects invalid requests', async () => {
   await using(async (fleet) => {
     const [n1, n2] = (await fleet.star(2)) as [NodeProcess, NodeProcess]
     await ready(n2)

@@ -37,10 +37,7 @@ function withWill(clientId: string): IClientOptions {
 
 async function settled(fleet: Fleet): Promise<Nodes> {
   await fleet.replicated(3)
-  await eventually(async () => {
-    const { gates } = (await fleet.nodes[0]!.get('/api/v1/gates')) as { gates: { open: boolean }[] }
-    return gates.length > 0 && gates.every(({ open }) => open)
-  }, 'the feature gates are open')
+  await fleet.gatesOpen()
   return fleet.nodes as Nodes
 }
 

@@ -28,13 +28,16 @@ test('a copy of a running node and a decommissioned node refuse to start', async
     third.signal('SIGSTOP')
     cpSync(third.data, copy.data, { recursive: true, filter: (path) => !path.endsWith('flockmq.pid') })
     third.signal('SIGCONT')
+    // A slow copy pauses the node for long enough to be suspected.
+    await fleet.waitUntilFormed()
     expectRefusal(await copy.ends(), new RegExp(`in use at ${third.address}, so this data directory is a copy`))
-    expect(await first.sees(third)).toMatchObject({ state: 'alive', address: before!.address, rpc: before!.rpc })
+    expect(await first.sees(third)).toMatchObject({ address: before!.address, rpc: before!.rpc })
+    await eventually(async () => (await first.sees(third))!.state === 'alive', 'the original is alive')
     expect(first.output).not.toContain('restarted')
 
     await third.kill('SIGTERM')
     await eventually(async () => (await first.sees(third))!.state === 'dead', 'it is down')
-    expect(await first.run('decommission', 'n3', '--yes')).toMatchObject({ code: 0, stderr: '' })
+    expect((await first.runUntilOk('decommission', 'n3', '--yes')).stderr).toBe('')
     expectRefusal(await third.ends(), /was decommissioned/)
     expectRefusal(
       await runCli(['start', '--daemon', '--data', third.data, ...ANY_PORTS, ...third.args]),

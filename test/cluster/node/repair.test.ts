@@ -225,7 +225,8 @@ test('an embedded node keeps its subscriptions and plugins through a repair', SL
       const get = async (path: string) => await (await fetch(broker.addresses.api + path)).json()
       await reaches({ name: 'embedded', get, allOutput: '' }, 'repaired')
       await eventually(async () => {
-        await broker.publish('t', 'x', { qos: 1 })
+        // The restarted modules refuse a publish that has waited 4.5 s for their first match lease.
+        await broker.publish('t', 'x', { qos: 1 }).catch(() => {})
         return topics.length > 0
       }, 'the subscription receives again')
       expect(stops).toBe(0)

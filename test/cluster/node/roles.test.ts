@@ -1,14 +1,12 @@
 import { connect as begin, type IClientOptions, type MqttClient } from 'mqtt'
-import { beforeAll, expect, test, vi } from 'vitest'
+import { beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
 import { accepted } from '../../support/accepted.ts'
-import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
-
-vi.setConfig({ testTimeout: 120_000 })
+import { eventually, type Fleet, type NodeProcess, using, WAIT } from './fleet.ts'
 
 beforeAll(async () => {
   await builtMain()
-}, 60_000)
+})
 
 const FRONT_END = ['--set', 'node.roles=mqtt,api']
 const STORES = ['--set', 'node.roles=dist,inbox,retain,api']
@@ -79,7 +77,7 @@ test('two MQTT nodes and three storage nodes behave as one broker', async () => 
 
     // The MQTT nodes replicate routes but no queues.
     for (const frontEnd of frontEnds) {
-      expect(await frontEnd.metric('flockmq_range_voters', '"dist-1"')).toBe(3)
+      await expect.poll(() => frontEnd.metric('flockmq_range_voters', '"dist-1"'), WAIT).toBe(3)
       expect(await frontEnd.metric('flockmq_range_voters', '"inbox-1"')).toBe(0)
     }
 
@@ -140,6 +138,6 @@ test('a service that no node runs is reported until one does, and a node without
     const refused = await fetch(`${second.api}/api/v1/status`)
     expect(refused.status).toBe(404)
     expect(await refused.text()).toMatch(/its node.roles lacks .*api/)
-    expect(await second.metric('flockmq_range_voters', '"retain-1"')).toBe(1)
+    await expect.poll(() => second.metric('flockmq_range_voters', '"retain-1"'), WAIT).toBe(1)
   })
 })
