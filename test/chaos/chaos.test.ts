@@ -64,12 +64,12 @@ async function nextAcknowledger(cluster: Cluster, { publishes }: History, msMax:
 
 beforeAll(async () => {
   await builtMain()
-}, 60_000)
+})
 
-function run(
-  scenario: Pick<ChaosOptions, 'set' | 'connectors' | 'delayed' | 'streams' | 'rules' | 'plan' | 'script'>,
-): Promise<ChaosReport> {
-  const options = { seed: SEED, ms: 1, roundMs: 5_000, rate: 100, nodes: 3, network: false, silenceMs: 12_000 }
+type ScenarioKey = 'set' | 'connectors' | 'delayed' | 'streams' | 'rules' | 'plan' | 'script' | 'silenceMs'
+
+function run(scenario: Pick<ChaosOptions, ScenarioKey>): Promise<ChaosReport> {
+  const options = { seed: SEED, ms: 1, roundMs: 5_000, rate: 100, nodes: 3, network: false }
   return chaos({ ...options, without: [], ...scenario }, () => {})
 }
 
@@ -98,6 +98,8 @@ test(`a node that is isolated and then killed loses no acknowledged message, see
 })
 
 test('a broker that acknowledges before a majority has the message is caught', { timeout: RUN_MS_MAX }, async () => {
-  const { findings } = await run({ set: ['tenants.default.durability=none'], plan: [[]], script: loseMinorityWrite })
+  // This run waits out the silence, because messages are really lost.
+  const set = ['tenants.default.durability=none']
+  const { findings } = await run({ set, plan: [[]], script: loseMinorityWrite, silenceMs: 12_000 })
   expect(findings.map(({ kind }) => kind)).toContain('lost')
 })

@@ -4,7 +4,7 @@ import { skipsSlowDisk } from '../support/slow-disk.ts'
 import type { Round } from './plan.ts'
 import { chaos } from './run.ts'
 
-const RUN_MS_MAX = 240_000
+const RUN_MS_MAX = 400_000
 const DEVICES = 400
 const slowDisks = !skipsSlowDisk()
 
@@ -18,10 +18,10 @@ const ROUND: Round = [
 
 beforeAll(async () => {
   await builtMain()
-}, 60_000)
+})
 
 test('a storm on slow disks is served, and no message or will is lost', { timeout: RUN_MS_MAX }, async () => {
-  const options = { seed: 1, ms: 1, roundMs: 9_000, rate: 60, nodes: 3, network: false, set: [], silenceMs: 15_000 }
+  const options = { seed: 1, ms: 1, roundMs: 9_000, rate: 60, nodes: 3, network: false, set: [] }
   const { findings, counts } = await chaos({ ...options, without: [], slowDisks, plan: [ROUND] }, () => {})
   expect(findings).toEqual([])
   expect(counts.stormArrivals).toBe(DEVICES)

@@ -24,7 +24,7 @@ const PARTITIONS: Record<string, Round> = {
 
 beforeAll(async () => {
   if (reason === null) await builtMain()
-}, 60_000)
+})
 
 test.skipIf(reason !== null)(
   `the cluster recovers from partitions under load: ${Object.keys(PARTITIONS).join('; ')}${reason === null ? '' : ` (skipped: ${reason})`}`,
@@ -32,7 +32,7 @@ test.skipIf(reason !== null)(
   async () => {
     const plan = Object.values(PARTITIONS)
     const options = { seed: 1, ms: RUN_MS_MAX, roundMs: 2_000, rate: 60, nodes: 3, network: true, set: [], plan }
-    const { findings, rounds, counts } = await chaos({ ...options, without: [], silenceMs: 15_000 }, () => {})
+    const { findings, rounds, counts } = await chaos({ ...options, without: [] }, () => {})
     expect(findings).toEqual([])
     expect(rounds).toHaveLength(plan.length)
     expect(counts.acknowledged).toBeGreaterThan(50)

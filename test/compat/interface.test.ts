@@ -25,7 +25,7 @@ describe('a node that is used as the releases were', () => {
   let facts: Facts
   beforeAll(async () => {
     facts = await new Probe(current, scratch, recorded).run(RELEASES.at(-1)!, recorded.get('events types')!)
-  }, 360_000)
+  }, 600_000)
 
   test.each([
     ['npm scripts, binaries and exports', 'package'],

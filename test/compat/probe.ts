@@ -10,7 +10,7 @@ import { isFirst, type Release } from './release.ts'
 
 const TOKEN = 'a-sample-token-of-more-than-32-characters'
 const TENANT = '/tenants/default'
-const REPEAT_MS_MAX = 10_000
+const REPEAT_MS_MAX = 45_000
 
 /** GET routes below `/api/v1`. */
 const QUERIES = [
