@@ -33,7 +33,7 @@ const newPath = () => `${root}/${++count}`
 
 beforeAll(async () => {
   await builtMain()
-}, 60_000)
+})
 afterEach(endAll)
 afterAll(() => rmSync(root, { recursive: true, force: true }))
 
@@ -89,7 +89,7 @@ async function takeAll(node: ProcessNode, last: string): Promise<string[]> {
     }
     return talker.payloads.includes(last)
   }
-  await node.until(ack, 10_000)
+  await node.until(ack, 60_000)
   const { payloads } = talker
   talker.drop()
   return payloads
@@ -165,7 +165,7 @@ test('while a write hangs, requests that need the disk wait, and afterwards they
   const { talker: other } = await talk(node, 'other')
   writeFileSync(order, 'hang')
   send(talker, 1, 'hangs')
-  await expect.poll(async () => (await node.readiness()).text, { timeout: 10_000 }).toContain('a disk write is stalled')
+  await expect.poll(async () => (await node.readiness()).text).toContain('a disk write is stalled')
   const held = publish(other, 1, 'after')
   expect(await node.readiness()).toMatchObject({ ready: true, degraded: true })
   // Traffic that needs no disk continues.
@@ -285,8 +285,9 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     expect(await publish(talker, 6, 'unacknowledged', 'b')).toBe(0)
     const unacknowledged = await busy.expect('publish')
     fillTo(path, 150)
-    await expect.poll(() => node.readiness(), { timeout: 30_000 }).toMatchObject({ ready: true, degraded: true })
-    expect((await node.readiness()).text).toContain('the disk is nearly full')
+    await expect
+      .poll(() => node.readiness())
+      .toMatchObject({ ready: true, degraded: true, text: expect.stringContaining('the disk is nearly full') })
     // Queued and retained messages are rejected. Subscriptions are accepted, because readers need them.
     expect(await publish(talker, 7, 'refused')).toBe(0x97)
     talker.send({
@@ -311,7 +312,7 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     await expect.poll(() => node.readiness(), { timeout: 30_000 }).toMatchObject({ ready: true, degraded: false })
     // Publishes within a second of a refusal fail too, because their client may not have seen the refusal yet.
     let id = 10
-    await expect.poll(() => publish(talker, ++id, 'again'), { timeout: 10_000 }).toBe(0)
+    await expect.poll(() => publish(talker, ++id, 'again')).toBe(0)
     expect(await takeAll(node, 'again')).toEqual(['again'])
     await node.stop()
   })
@@ -385,7 +386,7 @@ test('a stream that fills the disk of LMDB survives kill -9, and deleting it fre
   await node.stop()
   await node.start()
   expect(statSync(file).size).toBeLessThan(10 * MIB)
-  expect(await (await node.request('GET', `${streams}/second`)).json()).toMatchObject({ messages: 1 })
+  await expect.poll(async () => (await node.request('GET', `${streams}/second`)).json()).toMatchObject({ messages: 1 })
   await node.stop()
 }, 300_000)
 

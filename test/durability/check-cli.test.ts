@@ -36,7 +36,7 @@ beforeAll(async () => {
   expect(running).toMatchObject({ code: 1, stdout: '' })
   expect(running.stderr).toMatch(/^flockmq: Cannot use the data directory .*: it is in use by process \d+/)
   await node.kill()
-}, 60_000)
+})
 
 afterEach(endAll)
 afterAll(() => rmSync(root, { recursive: true, force: true }))
@@ -56,7 +56,7 @@ test('checks and counts the records of a killed node, which then starts again', 
   const node = new ProcessNode(data)
   await node.start()
   await node.stop()
-}, 60_000)
+})
 
 test('reports damage by key, and exits with an error code', async () => {
   const queueStateKey = withKind(inboxStart('default' as TenantId, 'c' as InboxId), KIND_QUEUE_STATE)
@@ -77,7 +77,7 @@ test('reports damage by key, and exits with an error code', async () => {
     key: queueStateKey.toString('hex'),
     reason: expect.stringContaining('a queue state record has the wrong length or an unsupported format version (9)'),
   })
-}, 60_000)
+})
 
 test('refuses a database that has lost durable writes', async () => {
   const node = new ProcessNode(`${root}/lost`)
@@ -91,7 +91,7 @@ test('refuses a database that has lost durable writes', async () => {
   expect(stderr).toMatch(
     /^flockmq: Cannot open the database .* acknowledged writes are lost; use --accept-loss to start without them\. .*`flockmq salvage .* first, .*\n$/,
   )
-}, 60_000)
+})
 
 function digestsOf(directory: string): string[] {
   const files = readdirSync(directory, { recursive: true }).map((name) => `${directory}/${name}`)
@@ -140,4 +140,4 @@ test('handles a directory that is not a data directory, and one without a store'
     code: 0,
     stdout: expect.stringMatching(/, 0 records\nno damage\n$/),
   })
-}, 60_000)
+})

@@ -1,4 +1,4 @@
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import { check, type History, type Violation } from './checker.ts'
 import { Fleet, skewed } from './fleet.ts'
@@ -14,9 +14,6 @@ interface Run {
   health: string[]
   acknowledged: number
 }
-
-// Simulated time is cheap, but the timeout must allow for a busy machine.
-vi.setConfig({ testTimeout: 120_000 })
 
 type RunOptions = Omit<SimulatedNodeOptions, 'world'>
 

@@ -13,6 +13,10 @@ const LONG_SECONDS = 1_000
  */
 export async function expiryScenario(stage: Stage): Promise<string[]> {
   const wrong: string[] = []
+  const { talker: subscriber } = await mustConnect(stage, 'watcher')
+  await subscriber.subscribe('detached', 1)
+  subscriber.drop()
+  await mustConnect(stage, 'witness', { will: { topic: 'detached', payload: 'will', qos: 1 } })
   const names: { name: string; expirySeconds: number; present: boolean }[] = []
   for (const how of ['connected', 'left']) {
     for (const [kind, expirySeconds, present] of [
@@ -29,7 +33,11 @@ export async function expiryScenario(stage: Stage): Promise<string[]> {
   }
   await stage.crash()
   await stage.start()
-  // A session that was online is detached at startup, so its expiry interval runs from then at the latest.
+  // The sessions that were online are detached together after the start, so their expiry intervals run from then at the
+  // latest. The witness's will shows that this has happened.
+  const { talker: watcher } = await mustConnect(stage, 'watcher')
+  if (!(await stage.until(() => watcher.payloads.length > 0))) wrong.push('witness: its will was not published')
+  watcher.drop()
   await stage.pause(SHORT_SECONDS * 1_000 + 500)
   await stage.crash()
   await stage.start()
@@ -39,7 +47,7 @@ export async function expiryScenario(stage: Stage): Promise<string[]> {
     const { talker, sessionPresent } = await mustConnect(stage, name)
     if (sessionPresent !== present) wrong.push(`${name}: Session Present is ${sessionPresent}`)
     if (present) {
-      await stage.until(() => talker.payloads.length > 0, 10_000)
+      await stage.until(() => talker.payloads.length > 0)
       if (talker.payloads.join() !== name) wrong.push(`${name}: its subscription gave "${talker.payloads.join()}"`)
     } else if (talker.payloads.length > 0) wrong.push(`${name}: the queue of the previous session still exists`)
     talker.drop()

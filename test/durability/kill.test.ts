@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { setTimeout as delay } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { seededRandom } from '../../src/base/clock.ts'
 import { builtMain } from '../build.ts'
 import { endAll, runCli } from '../cli/run-cli.ts'
 import { check } from './checker.ts'
@@ -29,7 +30,7 @@ function newPath(): string {
 
 beforeAll(async () => {
   await builtMain()
-}, 60_000)
+})
 
 afterEach(endAll)
 afterAll(() => rmSync(directory, { recursive: true, force: true }))
@@ -74,22 +75,23 @@ test(
 test('due wills are published once across kill -9', async () => {
   const stage = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
   await stage.start()
-  const scenario = new WillScenario(stage)
+  // The stage's generator also serves reconnects and acknowledgements, whose number depends on real time.
+  const scenario = new WillScenario(stage, seededRandom(SEED))
   expect(await scenario.run(2)).toEqual([])
   expect(scenario.due).toBeGreaterThan(3)
   expect(stage.node.errors).toBe('')
-}, 120_000)
+})
 
 test('sessions expire on time across kill -9', async () => {
   const stage = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
   await stage.start()
   expect(await expiryScenario(stage)).toEqual([])
   expect(stage.node.errors).toBe('')
-}, 60_000)
+})
 
 test('acknowledged retained messages survive kill -9', async () => {
   const stage = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
   await stage.start()
   expect(await retainScenario(stage, 2)).toEqual([])
   expect(stage.node.errors).toBe('')
-}, 60_000)
+})

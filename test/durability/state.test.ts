@@ -1,4 +1,4 @@
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import { expiryScenario } from './expiry-scenario.ts'
 import { NoFsyncDisk } from './no-fsync-disk.ts'
@@ -6,9 +6,6 @@ import { retainScenario } from './retain-scenario.ts'
 import { damageOf } from './simulated-node.ts'
 import { Simulation } from './simulation.ts'
 import { WillScenario } from './will-scenario.ts'
-
-// Simulated time is cheap, but the timeout must allow for a busy machine.
-vi.setConfig({ testTimeout: 30_000 })
 
 test.each(seeds(10))('every due will is published once despite crashes, seed %i', async (seed) => {
   const simulation = new Simulation(seed)

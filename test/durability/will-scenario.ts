@@ -1,3 +1,4 @@
+import type { Random } from '../../src/base/clock.ts'
 import { check, type Publish, type Violation } from './checker.ts'
 import { payloadOf } from './peer.ts'
 import { mustConnect, type Stage, tryConnect } from './stage.ts'
@@ -29,12 +30,15 @@ export class WillScenario {
   /** The number of wills that had to be published. */
   due = 0
   readonly #stage: Stage
+  readonly #random: Random
   readonly #watchers: Subscriber[]
   readonly #bearers: Bearer[]
   #wills = 0
 
-  constructor(stage: Stage) {
+  /** @param random decides which clients leave, and when the node crashes */
+  constructor(stage: Stage, random = stage.surroundings.random) {
     this.#stage = stage
+    this.#random = random
     const { surroundings } = stage
     this.#watchers = ['awake', 'asleep'].map(
       (clientId) => new Subscriber({ clientId, version: 5, surroundings, filter: 'w/#', qos: 2, ackMsMax: 3 }),
@@ -67,10 +71,10 @@ export class WillScenario {
     for (let round = 0; round < rounds; round++) {
       for (const bearer of this.#bearers) await this.#come(bearer)
       for (const bearer of this.#bearers) await this.#maybeGo(bearer)
-      await stage.pause(surroundings.random.float() * 10)
+      await stage.pause(this.#random.float() * 10)
       await stage.crash()
       for (const bearer of this.#bearers) this.#lose(bearer)
-      await stage.pause(surroundings.random.float() * 50)
+      await stage.pause(this.#random.float() * 50)
       await stage.start()
     }
     for (const bearer of this.#bearers) if (bearer.will !== null) this.#mustFire(bearer)
@@ -132,10 +136,10 @@ export class WillScenario {
   }
 
   async #maybeGo(bearer: Bearer): Promise<void> {
-    const { random, history } = this.#stage.surroundings
+    const { history } = this.#stage.surroundings
     const { connection, will } = bearer
-    if (connection === null || random.below(2) === 0) return
-    if (random.below(2) === 0) {
+    if (connection === null || this.#random.below(2) === 0) return
+    if (this.#random.below(2) === 0) {
       connection.drop()
       this.#lose(bearer)
       return

@@ -97,7 +97,7 @@ describe('one broker with the defaults', () => {
     const received = await collect(joined, 'shared')
     await separate.publish('shared', 'separate', { qos: 1 })
     await broker.publish('shared', 'clustered', { qos: 1 })
-    await vi.waitFor(() => expect(payloads(received)).toEqual(['clustered']), 10_000)
+    await vi.waitFor(() => expect(payloads(received)).toEqual(['clustered']))
   })
 })
 
