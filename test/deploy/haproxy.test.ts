@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { setTimeout as delay } from 'node:timers/promises'
 import { MqttClient } from 'mqtt'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { type CliProcess, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { SECRETS, textOf } from './examples.ts'
@@ -54,7 +54,7 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     rmSync(folder, { recursive: true, force: true })
   })
 
-  test('clients are spread, and each node sees the address of its clients', { timeout: 60_000 }, async () => {
+  test('clients are spread, and each node sees the address of its clients', async () => {
     const clients: MqttClient[] = []
     // HAProxy may skip a busy node briefly, so keep connecting until every node has clients.
     let online: Online[] = []
@@ -76,9 +76,7 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     await Promise.all(clients.map((each) => each.endAsync(true)))
   })
 
-  test('a drained node gets no new clients, and disconnects its own at the given rate', {
-    timeout: 60_000,
-  }, async () => {
+  test('a drained node gets no new clients, and disconnects its own at the given rate', async () => {
     const clients = await Promise.all(Array.from({ length: 36 }, (_, i) => client(behind.port, `127.0.4.${i + 1}`)))
     const counts = await until(async () => {
       const each = await Promise.all(behind.nodes.map(connectionsOf))
@@ -95,23 +93,24 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     await until(async () => ((await stateOf(behind.socket, node.name)) === 'NOLB' ? true : null))
     expect(await drained).toMatchObject({ code: 0 })
     await until(() => (clients.every((each) => each.connected) ? true : null))
-    expect(reasonCodes).toEqual(Array(count).fill(USE_ANOTHER_SERVER))
+    await expect.poll(() => reasonCodes).toEqual(Array(count).fill(USE_ANOTHER_SERVER))
 
     expect(await runCli(['drain', '--cancel', ...api], { env: SECRETS })).toMatchObject({ code: 0 })
     await until(async () => ((await stateOf(behind.socket, node.name)) === 'UP' ? true : null))
     await Promise.all(clients.map((each) => each.endAsync(true)))
   })
 
-  test('a node that is killed leaves the rotation, and its clients reconnect to other nodes', {
-    timeout: 60_000,
-  }, async () => {
+  test('a node that is killed leaves the rotation, and its clients reconnect to other nodes', async () => {
+    // A node is ready before every range has three voters.
+    for (const node of behind.nodes) await until(async () => ((await toleratedBy(node)) === 1 ? true : null))
     const clients = await Promise.all([1, 2, 3].map((i) => client(behind.port, `127.0.2.${i}`)))
     const [first] = await untilOnline(behind.nodes[0]!, clients)
     const victim = behind.nodes.find(({ name }) => name === first!.node)!
     victim.cli.kill('SIGKILL')
     await until(async () => ((await stateOf(behind.socket, victim.name)) === 'DOWN' ? true : null))
     await until(() => (clients.every((each) => each.connected) ? true : null))
-    await Promise.all(clients.map((each) => each.publishAsync('a/b', 'still', { qos: 1 })))
+    // A node may refuse publishes until the victim's ranges have new leaders.
+    await Promise.all(clients.map((each) => vi.waitFor(() => each.publishAsync('a/b', 'still', { qos: 1 }))))
     const more = await Promise.all([1, 2, 3, 4].map((i) => client(behind.port, `127.0.3.${i}`)))
     const survivor = behind.nodes.find((node) => node !== victim)!
     const online = await untilOnline(survivor, [...clients, ...more])
@@ -205,6 +204,10 @@ async function get<Body>({ ports }: Node, path: string): Promise<Body> {
 
 async function connectionsOf(node: Node): Promise<number> {
   return (await get<{ connections: number }>(node, '/status')).connections
+}
+
+async function toleratedBy(node: Node): Promise<number> {
+  return (await get<{ tolerance: { nodeFailures: number } }>(node, '/status')).tolerance.nodeFailures
 }
 
 /** Waits until the API lists all these clients as online. The log cannot show this, because it is rate limited. */

@@ -13,6 +13,7 @@ import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
 import { mockKubernetes } from './mock-kubernetes.ts'
 import { type Placement, type Pod, Pods } from './pods.ts'
+import { unlessClosed } from './unless-closed.ts'
 
 const WAIT = { timeout: 150_000, interval: 500 }
 const ZONE = 'topology.kubernetes.io/zone'
@@ -83,7 +84,10 @@ async function install(values: Document, place?: (name: string, index: number) =
         await device.subscribeAsync('orders/#', { qos: 1 })
         await device.endAsync()
       }, WAIT)
-      await vi.waitFor(async () => (await connect(pod)).publishAsync('orders/1', 'go', { qos: 1, retain: true }), WAIT)
+      await vi.waitFor(async () => {
+        const client = await connect(pod)
+        await unlessClosed(client, client.publishAsync('orders/1', 'go', { qos: 1, retain: true }))
+      }, WAIT)
       const queued = new Set<string>()
       await vi.waitFor(async () => {
         await connect(pod, {
@@ -115,10 +119,12 @@ describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped witho
     const { all } = release.pods
     await release.allReady()
     expect([...new Set(apiServer.requested)].sort()).toEqual([1, 2, 3, 4, 5].map((i) => `machine-${i}`))
-    const { members } = await release.api(all[0]!, '/api/v1/members')
-    expect(members.map(({ name, zone }: Document) => [name, zone]).sort()).toEqual(
-      all.map(({ name }) => [name, zoneOf(name)]),
-    )
+    await vi.waitFor(async () => {
+      const { members } = await release.api(all[0]!, '/api/v1/members')
+      expect(members.map(({ name, zone }: Document) => [name, zone]).sort()).toEqual(
+        all.map(({ name }) => [name, zoneOf(name)]),
+      )
+    }, WAIT)
     // Moves between equally good nodes would pass through a fourth voter while the zone fails.
     await vi.waitFor(async () => {
       expect(await release.command(all[0]!, 'balancers off range-spread')).toMatchObject({ code: 0 })

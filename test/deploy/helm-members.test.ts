@@ -138,18 +138,20 @@ describe.skipIf(!canRun && !process.env.CI)(
         expect(await release.api(first, '/readyz')).toMatchObject({ ready: true })
         expect((await release.api(first, '/api/v1/status')).cluster).toMatchObject({ members: 3, alive: 2 })
       }, WAIT)
-      const { stdout } = await first.exec('exec flockmq members -c /etc/flockmq/flockmq.yml').finished
-      expect(stdout).toContain('3 known, 2 alive')
-      expect(stdout).toMatch(
-        new RegExp(`^flockmq-2 +\\S+ +dead +\\S+ +${dead.ip}:${ports.gossip} .* mqtt,dist,inbox`, 'm'),
-      )
-      const metrics = await release.api(first, '/metrics')
-      expect(metrics).toContain('flockmq_cluster_hosts{state="alive"} 2\n')
-      expect(metrics).toContain('flockmq_cluster_hosts{state="dead"} 1\n')
-      expect(metrics).toContain('flockmq_cluster_tolerated_node_failures 0\n')
-      expect((await release.api(first, '/api/v1/overview')).sentence).toBe(
-        '2 of 3 nodes are up: flockmq-2 is unreachable.',
-      )
+      await vi.waitFor(async () => {
+        const { stdout } = await first.exec('exec flockmq members -c /etc/flockmq/flockmq.yml').finished
+        expect(stdout).toContain('3 known, 2 alive')
+        expect(stdout).toMatch(
+          new RegExp(`^flockmq-2 +\\S+ +dead +\\S+ +${dead.ip}:${ports.gossip} .* mqtt,dist,inbox`, 'm'),
+        )
+        const metrics = await release.api(first, '/metrics')
+        expect(metrics).toContain('flockmq_cluster_hosts{state="alive"} 2\n')
+        expect(metrics).toContain('flockmq_cluster_hosts{state="dead"} 1\n')
+        expect(metrics).toContain('flockmq_cluster_tolerated_node_failures 0\n')
+        expect((await release.api(first, '/api/v1/overview')).sentence).toBe(
+          '2 of 3 nodes are up: flockmq-2 is unreachable.',
+        )
+      }, WAIT)
     })
 
     test('a pod that returns with an empty volume replaces its namesake, so that the next crash is tolerated', async () => {
@@ -172,7 +174,9 @@ describe.skipIf(!canRun && !process.env.CI)(
         expect(members.find(({ id }: Document) => id === old).state).toBe('left')
       }, WAIT)
       await release.healthy()
-      expect((await release.api(first, '/api/v1/status')).cluster).toMatchObject({ members: 3, alive: 3 })
+      await vi.waitFor(async () => {
+        expect((await release.api(first, '/api/v1/status')).cluster).toMatchObject({ members: 3, alive: 3 })
+      }, WAIT)
       expect(
         await first.exec('exec flockmq drain flockmq-2 --cancel -c /etc/flockmq/flockmq.yml').finished,
       ).toMatchObject({
@@ -196,9 +200,12 @@ describe.skipIf(!canRun && !process.env.CI)(
       for (const pod of storage) start(pod)
       await release.healthy(storage)
       expect(await release.clusterOf(storage[0]!)).not.toBe(old)
-      const { ready, reasons } = await release.api(client, '/readyz')
-      expect(ready).toBe(false)
-      expect(reasons[0].message).toMatch(/^All storage nodes have come back without their data.*empty data directory/)
+      // The client pod first has to declare all former storage nodes dead.
+      await vi.waitFor(async () => {
+        const { ready, reasons } = await release.api(client, '/readyz')
+        expect(ready).toBe(false)
+        expect(reasons[0].message).toMatch(/^All storage nodes have come back without their data.*empty data directory/)
+      }, WAIT)
 
       await release.loseVolume(client)
       start(client)

@@ -13,6 +13,7 @@ import { freePorts } from '../support/free-ports.ts'
 import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
 import { type Pod, Pods } from './pods.ts'
+import { unlessClosed } from './unless-closed.ts'
 
 const WAIT = { timeout: 120_000, interval: 250 }
 const PERSISTENT = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 600 } }
@@ -67,7 +68,8 @@ async function connect({ ip }: Pod, options: IClientOptions = {}) {
 /** Publishes a retained message, which the offline persistent session also queues. */
 const store = (text: string) =>
   vi.waitFor(async () => {
-    await (await connect(pods.behind('flockmq')[0]!)).publishAsync(`orders/${text}`, text, { qos: 1, retain: true })
+    const client = await connect(pods.behind('flockmq')[0]!)
+    await unlessClosed(client, client.publishAsync(`orders/${text}`, text, { qos: 1, retain: true }))
   }, WAIT)
 
 const canRun = process.platform === 'linux' && hasHelm
@@ -96,9 +98,11 @@ describe.skipIf(!canRun && !process.env.CI)(
       expect(pods.behind('flockmq').map(({ name }) => name)).toEqual(['flockmq-clients-0'])
       await expect(connect(pods.all[0]!)).rejects.toMatchObject({ code: 'ECONNREFUSED' })
 
-      const device = await connect(pods.behind('flockmq')[0]!, PERSISTENT)
-      await device.subscribeAsync('orders/#', { qos: 1 })
-      await device.endAsync()
+      await vi.waitFor(async () => {
+        const device = await connect(pods.behind('flockmq')[0]!, PERSISTENT)
+        await unlessClosed(device, device.subscribeAsync('orders/#', { qos: 1 }))
+        await device.endAsync()
+      }, WAIT)
       await store('first')
     })
 
@@ -151,13 +155,12 @@ describe.skipIf(!canRun && !process.env.CI)(
       const { messages } = await api(pods.behind('flockmq-api')[0]!, '/api/v1/tenants/default/retained')
       expect(messages).toHaveLength(3)
       const queued = new Set<string>()
-      const device = await connect(pods.behind('flockmq')[0]!, {
-        ...PERSISTENT,
-        customHandleAcks: (_topic, payload, _packet, done) => {
-          queued.add(String(payload))
-          done(0)
-        },
-      })
+      const customHandleAcks: IClientOptions['customHandleAcks'] = (_topic, payload, _packet, done) => {
+        queued.add(String(payload))
+        done(0)
+      }
+      const resume = () => connect(pods.behind('flockmq')[0]!, { ...PERSISTENT, customHandleAcks })
+      const device = await vi.waitFor(resume, WAIT)
       await vi.waitFor(() => expect([...queued]).toEqual(['first', 'second', 'third']), WAIT)
       await device.endAsync()
     })

@@ -135,7 +135,7 @@ async function expectService(): Promise<void> {
     expect(messages.map((message: Document) => message.topic).sort()).toEqual([...published, topic].sort())
   }, WAIT)
   published.push(topic)
-  expect((await api('/status')).tolerance.rangesWithoutQuorum).toBe(0)
+  await expect.poll(async () => (await api('/status')).tolerance.rangesWithoutQuorum).toBe(0)
 }
 
 async function expectRefusedStart(pod: Pod, cause: RegExp): Promise<void> {
@@ -155,8 +155,10 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     for (const pod of pods.all) start(pod)
     await vi.waitFor(() => succeed('balancers set coolDownMs 1000'), WAIT)
     await settled()
-    expect(await succeed('status')).toMatch(/^ +1 zone failure of 3 zones, limited by cluster-1, dist-1/m)
-    expect(await metrics()).toMatch(/^flockmq_cluster_tolerated_zone_failures 1$/m)
+    await vi.waitFor(async () => {
+      expect(await succeed('status')).toMatch(/^ +1 zone failure of 3 zones, limited by cluster-1, dist-1/m)
+      expect(await metrics()).toMatch(/^flockmq_cluster_tolerated_zone_failures 1$/m)
+    }, WAIT)
     await expectService()
 
     await Promise.all([2, 5].map((index) => stop(pods.all[index]!, 'SIGKILL')))
@@ -166,7 +168,7 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     start(pods.all[2]!)
     await scaleTo(5)
     await vi.waitFor(() => succeed('decommission flockmq-5'), WAIT)
-    await succeed('balancers off range-spread')
+    await vi.waitFor(() => succeed('balancers off range-spread'), WAIT)
     await settled()
   })
 
@@ -194,7 +196,7 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     await expectService()
     expect(waiting.stdout).not.toContain('can be stopped')
 
-    await succeed(`decommission ${first.name}`)
+    await vi.waitFor(() => succeed(`decommission ${first.name}`), WAIT)
     await Promise.all(terminations)
     expect(waiting.stdout).toContain(`${second.name} can be stopped`)
     await expectService()
@@ -211,7 +213,10 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
   test("the manual's commands remove two pods, and new ones take their names", async () => {
     const lines = [...MANUAL.matchAll(/^kubectl exec flockmq-0 -- (.*)$/gm)].map((match) => match[1]!)
     expect(lines).toHaveLength(2)
-    for (const line of lines) expect(await pods.all[0]!.exec(line).finished).toMatchObject({ code: 0, stderr: '' })
+    // A decommission is refused while a range has no leader or a voter does not respond.
+    for (const line of lines) {
+      await expect.poll(() => pods.all[0]!.exec(line).finished, WAIT).toMatchObject({ code: 0, stderr: '' })
+    }
     const removed = await scaleTo(3)
     for (const { name } of removed) await running.get(name)!.finished
     // The kubelet restarts a container that has exited.

@@ -26,7 +26,7 @@ test('the example plugin stores a message before its publisher is acknowledged',
   await vi.waitFor(async () => {
     await client.publishAsync('a/first', '', { qos: 1 })
     expect(topics()).toContain('a/first')
-  }, 10_000)
+  })
   await client.publishAsync('b', 'x', { qos: 1 })
   await client.publishAsync('a/b', 'good morning', { qos: 1 })
   const last = JSON.parse(readFileSync(file, 'utf8').trimEnd().split('\n').at(-1)!)

@@ -4,6 +4,7 @@ import { connectAsync, type IClientOptions } from 'mqtt'
 import { expect, vi } from 'vitest'
 import { hashPassword } from '../../src/auth/password.ts'
 import { blocksOf } from '../docs/run-page.ts'
+import { unlessClosed } from './unless-closed.ts'
 
 export const WAIT = { timeout: 120_000, interval: 250 }
 const LOGIN = { username: 'alice', password: 'secret', protocolVersion: 5, reconnectPeriod: 0 } as const
@@ -41,8 +42,7 @@ export async function subscribeDevice(url: string): Promise<void> {
 export async function order(url: string, text: string): Promise<void> {
   await vi.waitFor(async () => {
     const client = await connect(url, {})
-    const closed = new Promise((_resolve, reject) => client.once('close', () => reject(new Error('Disconnected'))))
-    await Promise.race([client.publishAsync('orders/new', text, { qos: 1 }), closed]).finally(() => client.end(true))
+    await unlessClosed(client, client.publishAsync('orders/new', text, { qos: 1 })).finally(() => client.end(true))
   }, WAIT)
 }
 
