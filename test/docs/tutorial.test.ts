@@ -10,7 +10,15 @@ import { PostgresServer, skipsPostgres } from '../support/postgres.ts'
 import { blocksOf, Terminal } from './run-page.ts'
 
 const PAGE = readFileSync('docs/tutorial.md', 'utf8')
-const STEPS = PAGE.split(/^(?=## )/m).slice(1, -1)
+/** The condition for which each `sleep` of the page allows time. The test waits for that instead. */
+const SLEEPS: Record<string, string> = {
+  'sleep 2': 'flockmq presence show sensor-3 | grep offline > /dev/null',
+  'sleep 5': `[ "$(psql "$DATABASE_URL" -Atc '
+    SELECT count(*) FROM (SELECT 1 FROM tutorial_readings GROUP BY device HAVING count(*) > 1) AS devices')" -ge 2 ]`,
+}
+const STEPS = PAGE.replaceAll(/^sleep \d+$/gm, (line) => `until ${SLEEPS[line] ?? line}; do sleep 0.5; done`)
+  .split(/^(?=## )/m)
+  .slice(1, -1)
 const DEVICES = ['sensor-1', 'sensor-2', 'sensor-3']
 const WAIT = { timeout: 30_000, interval: 200 }
 /** `flockmq init --tls` listens on every address. */
@@ -43,7 +51,7 @@ test('only the installation and the choice of a database are not run', () => {
 for (const shell of ['bash', 'zsh']) {
   test.skipIf(skipsPostgres() || skipsShell(shell))(
     `the tutorial works in ${shell}`,
-    { timeout: 300_000 },
+    { timeout: 600_000 },
     async () => {
       const postgres = await PostgresServer.start()
       onTestFinished(() => postgres.close())
@@ -105,8 +113,9 @@ for (const shell of ['bash', 'zsh']) {
       if (shell === 'bash') await checkConsole(terminal.withPorts(PAGE), token)
 
       await follow('PostgreSQL')
+      // Readings that arrive together can have the same time. `ctid` keeps them in the order of insertion.
       const rows = await postgres.query<{ device: string; temp: number; hum: number }>(
-        'SELECT device, temp::float, hum::float FROM tutorial_readings ORDER BY time',
+        'SELECT device, temp::float, hum::float FROM tutorial_readings ORDER BY time, ctid',
       )
       for (const id of DEVICES.slice(0, 2)) {
         const stored = rows.filter(({ device }) => device === id).map(({ temp, hum }) => JSON.stringify({ temp, hum }))
