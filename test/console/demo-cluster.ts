@@ -5,11 +5,14 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
 import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
+import { freePorts } from '../support/free-ports.ts'
 
 /** The admin token. The nodes listen only on loopback. */
 export const TOKEN = 'console-demo-token'
 export const PASSWORD = 'demo-password'
 const WAIT_MS = 60_000
+/** The ports that a node keeps when it restarts. */
+const KEPT_PORTS = ['api.port', 'mqtt.listeners.tcp.port', 'cluster.port']
 
 export interface DemoNode {
   name: string
@@ -46,10 +49,14 @@ export class DemoCluster {
 
   /** Resolves when every range has three voters. With `isSingle`, only n1 is started. */
   async start(isSingle = false): Promise<void> {
-    this.nodes.push(await this.#spawn('n1', []))
+    // The system could give an ephemeral port to another process while its node is down.
+    const free = await freePorts(3 * KEPT_PORTS.length)
+    const portsOf = (node: number) => KEPT_PORTS.map((key, i) => `${key}=${free[node * KEPT_PORTS.length + i]}`)
+    this.nodes.push(await this.#spawn('n1', portsOf(0)))
     if (isSingle) return
-    const seeds = [`cluster.seeds=[${this.nodes[0]!.seed}]`]
-    this.nodes.push(...(await Promise.all([this.#spawn('n2', seeds), this.#spawn('n3', seeds)])))
+    const seeds = `cluster.seeds=[${this.nodes[0]!.seed}]`
+    const others = [1, 2].map((node) => this.#spawn(`n${node + 1}`, [seeds, ...portsOf(node)]))
+    this.nodes.push(...(await Promise.all(others)))
     await retry(async () => {
       type Range = { leader: object | null; replicas: { kind: string }[] }
       const { ranges } = await this.api<{ ranges: Range[] }>('GET', '/ranges')
@@ -114,8 +121,7 @@ export class DemoCluster {
   /** Starts a killed node again, on its previous API, MQTT and gossip ports. */
   async restart(index: number): Promise<void> {
     const { name, api, mqtt, seed } = this.nodes[index]!
-    const portOf = (address: string) => address.split(':').at(-1)
-    const ports = [`api.port=${portOf(api)}`, `mqtt.listeners.tcp.port=${portOf(mqtt)}`, `cluster.port=${portOf(seed)}`]
+    const ports = [api, mqtt, seed].map((address, i) => `${KEPT_PORTS[i]}=${address.split(':').at(-1)}`)
     this.nodes[index] = await this.#spawn(name, ports)
   }
 

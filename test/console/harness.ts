@@ -54,7 +54,8 @@ export class Harness {
       ...options.context,
     })
     this.#pages.push(page)
-    page.setDefaultTimeout(30_000)
+    // Some data is polled only every 30 s, and a wait must outlast a poll that came too early.
+    page.setDefaultTimeout(90_000)
     page.on('pageerror', (error) => this.#errors.push(error.stack ?? error.message))
     page.on('dialog', (dialog) => this.#errors.push(`A script opened a dialog: ${dialog.message()}`))
     page.on('console', (message) => {

@@ -147,8 +147,13 @@ test('shows progress, and never takes a response that was cut off as complete', 
   await chart.button('hum').click()
   await chart.page.getByText('40 % · 1,234 messages read').waitFor()
   expect(await chart.button('CSV').isDisabled()).toBe(true)
-  await chart.page.evaluate('cut()')
-  await chart.page.getByText('The response was cut off.').waitFor()
+  // The retry after 2 s removes the error, so it is held until the error has been seen.
+  const seen = chart.page.getByText('The response was cut off.').waitFor()
+  await chart.page.route(/\/fields\?/, async (route) => {
+    await seen.catch(() => {})
+    await route.continue()
+  })
+  await Promise.all([seen, chart.page.evaluate('cut()')])
   await chart.loaded(HALL_MESSAGES)
   expect(await chart.legend()).toHaveLength(1)
 })
@@ -269,8 +274,10 @@ test('applies a time zone to the axis, cursor, range, messages and CSV, across t
   await page.keyboard.press('Enter')
   await expect.poll(labels, SLOW).toContain('01:00 02:00 02:00 03:00')
   expect(await page.getByLabel('To', { exact: true }).inputValue()).toBe(`${day}T05:00`)
-  const times = await page.getByRole('table', { name: 'Stored messages' }).getByRole('button').allTextContents()
-  expect(times).toEqual(['03:30:00', '02:30:00 +01:00', '02:30:00 +02:00', '01:30:00'].map((time) => `${day} ${time}`))
+  const times = () => page.getByRole('table', { name: 'Stored messages' }).getByRole('button').allTextContents()
+  await expect
+    .poll(times, SLOW)
+    .toEqual(['03:30:00', '02:30:00 +01:00', '02:30:00 +02:00', '01:30:00'].map((time) => `${day} ${time}`))
   for (const _ of [1, 2]) await chart.plot.press('ArrowLeft')
   await page.locator('.history-readout').getByText(`${day} 02:30 UTC+01:00`).waitFor()
   await page.getByLabel('From', { exact: true }).fill(`${day}T01:45`)

@@ -101,12 +101,16 @@ export function clusterTests(harness: Harness): void {
     await orphan.getByText('Last known state').waitFor()
     expect(await cluster.api('GET', '/history?seconds=60')).toMatchObject({ silent: [{ node: 'n3' }] })
 
+    // The restarted node serves its API before it has reached the other nodes.
+    harness.allowFailedRequest(new RegExp(`status of 50[34] .* ${api}/`))
     await Promise.all([harness.checkAccessibility(page), cluster.restart(2)])
     for (const tab of [page, orphan]) await tab.getByRole('heading', { name: 'Healthy' }).waitFor()
   })
 
-  // This test comes last, because a decommission starts to remove replicas before it is cancelled.
+  // This test comes last, because it turns a balancer off.
   test('transfers a leadership, and decommissions a node only after its name is typed', async () => {
+    // The replicas then stay on the node, so the decommission cannot finish before it is cancelled.
+    await cluster.api('PUT', '/balancers/rules/enabled.decommission', { value: false })
     const page = await harness.open('/cluster/ranges/retain-1')
     const dialog = page.getByRole('dialog')
     await button(rowOf(page, 'Replicas', 'n1').or(rowOf(page, 'Replicas', 'n2')), 'Make leader')

@@ -4,6 +4,7 @@ import type { AddressInfo } from 'node:net'
 import type { Page } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../support/broker.ts'
+import { freePorts } from '../../support/free-ports.ts'
 import { TOKEN } from '../demo-cluster.ts'
 import type { Harness } from '../harness.ts'
 
@@ -83,13 +84,12 @@ export function shellTests(harness: Harness): void {
     await page.keyboard.press('Enter')
     await page.waitForURL(/#\/clients\?tenant=unlisted$/)
     await page.goBack()
-    await expect
-      .poll(() => page.getByLabel('Tenant', { exact: true }).inputValue(), { timeout: 10_000 })
-      .toBe('default')
+    await expect.poll(() => page.getByLabel('Tenant', { exact: true }).inputValue()).toBe('default')
   })
 
   test('opens directly on loopback without a token, and recovers when its node restarts', async () => {
-    let broker = await startBroker()
+    const set = [`api.port=${(await freePorts(1))[0]}`]
+    let broker = await startBroker({ set })
     onTestFinished(() => broker.stop())
     const page = await harness.open('/clients', { token: null, base: broker.api })
     await page.getByText('Local access').waitFor()
@@ -97,7 +97,7 @@ export function shellTests(harness: Harness): void {
     await broker.stop()
     const banner = page.getByText('This node does not respond.')
     await banner.waitFor()
-    broker = await startBroker({ set: [`api.port=${new URL(broker.api).port}`] })
+    broker = await startBroker({ set })
     await banner.waitFor({ state: 'detached' })
     await page.getByText('Stale data.').first().waitFor({ state: 'detached' })
   })

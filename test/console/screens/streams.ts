@@ -19,7 +19,7 @@ export function streamsTests(harness: Harness): void {
       Promise.all(some.map((each) => client.publishAsync('room/air', each, { qos: 1 })))
     for (let at = 0; at < payloads.length; at += 100) await publish(payloads.slice(at, at + 100))
     await page.locator('.history[data-messages="5020"]').waitFor()
-    expect(await page.locator('.history-last').allTextContents()).toEqual(['5,019', '40'])
+    await expect.poll(() => page.locator('.history-last').allTextContents()).toEqual(['5,019', '40'])
     await page.getByLabel('Time range').selectOption('1h')
     const history = page.locator('.card', { has: page.getByRole('heading', { name: 'History' }) })
     await history.getByText(payloads[5_019]!).waitFor()

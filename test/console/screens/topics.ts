@@ -107,7 +107,7 @@ export function topicsTests(harness: Harness): void {
     await groups.getByText('on n2, clean session').waitFor()
     const workers = groups.getByRole('row', { name: 'workers' })
     await workers.getByText(`${MARKUP} offline`).waitFor()
-    expect(await workers.locator('td.number').innerText()).toMatch(/^1\n/)
+    await expect.poll(() => workers.locator('td.number').innerText(), WAIT).toMatch(/^1\n/)
     await harness.checkAccessibility(page)
   })
 
