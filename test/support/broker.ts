@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { totalmem } from 'node:os'
 import { join, resolve } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { type Logger, silentLogger } from '../../src/base/logging.ts'
 import { loadConfig } from '../../src/config/index.ts'
 import type { ListenerInfo } from '../../src/node/contract.ts'
@@ -86,6 +87,8 @@ async function startInside(settings: readonly string[], log: Logger, file: strin
     version: 'test',
   }
   const node = await startNode(config, context)
+  // A founder refuses publishes, and all its feature gates are closed, until it has written its cluster's metadata.
+  while (config.cluster.seeds.length === 0 && node.messagePath.metadata.missing) await delay(5)
   directory.lock.publish(node.listeners.find(({ name }) => name === 'api')!.address)
   return {
     pid: process.pid,
