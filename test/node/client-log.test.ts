@@ -19,10 +19,15 @@ const data = join(root, 'data')
 const clients: MqttClient[] = []
 let node: CliProcess
 
+async function start(directory: string, setting: string): Promise<CliProcess> {
+  const settings = ['--set', 'log.format=json', '--set', setting]
+  const started = await spawnCli(['start', '--data', directory, ...ANY_PORTS, ...settings])
+  await started.waitFor(/"Ready"/)
+  return started
+}
+
 beforeAll(async () => {
-  const settings = [TEST_AUTH, 'log.format=json', 'mqtt.limits.connectTimeoutSeconds=2']
-  node = await spawnCli(['start', '--data', data, ...ANY_PORTS, ...settings.flatMap((set) => ['--set', set])])
-  await node.waitFor(/"Ready"/)
+  node = await start(data, TEST_AUTH)
 })
 
 afterAll(async () => {
@@ -32,13 +37,13 @@ afterAll(async () => {
 })
 
 /** Waits for the first log line that matches. */
-async function logged(pattern: RegExp): Promise<Record<string, unknown>> {
-  const [line] = await node.waitFor(new RegExp(`^.*${pattern.source}.*\\n`, 'm'))
+async function logged(pattern: RegExp, by = node): Promise<Record<string, unknown>> {
+  const [line] = await by.waitFor(new RegExp(`^.*${pattern.source}.*\\n`, 'm'))
   return JSON.parse(line)
 }
 
-async function addressOf(listener: string): Promise<string> {
-  return (await logged(new RegExp(`"name":"${listener}"`))).address as string
+async function addressOf(listener: string, of = node): Promise<string> {
+  return (await logged(new RegExp(`"name":"${listener}"`), of)).address as string
 }
 
 async function connect(clientId: string, options: IClientOptions = {}): Promise<MqttClient> {
@@ -81,15 +86,21 @@ test('a failed login is logged with the user name, and never with a password or 
   expect(node.stdout).not.toMatch(/hunter2|eyJ/)
 })
 
-test('a missing CONNECT and a WebSocket text message are logged', async () => {
-  const [host, port] = (await addressOf('tcp')).split(':')
+test('a missing CONNECT is logged', async () => {
+  // The short timeout needs its own node, because it would also apply to the clients of the other tests.
+  const impatient = await start(join(root, 'impatient'), 'mqtt.limits.connectTimeoutSeconds=1')
+  const [host, port] = (await addressOf('tcp', impatient)).split(':')
   const silent = connectTcp(Number(port), host).resume()
+  expect(await logged(/"reason":"timeout"/, impatient)).toMatchObject({ msg: 'Connection refused', listener: 'tcp' })
+  silent.destroy()
+  impatient.kill('SIGKILL')
+})
+
+test('a WebSocket text message is logged', async () => {
   const socket = new WebSocket(`ws://${await addressOf('ws')}/mqtt`, 'mqtt')
   await once(socket, 'open')
   socket.send('text')
   expect(await logged(/WS_ERR_TEXT_MESSAGE/)).toMatchObject({ reason: 'protocol-error', initiator: 'broker' })
-  expect(await logged(/"reason":"timeout"/)).toMatchObject({ msg: 'Connection refused', listener: 'tcp' })
-  silent.destroy()
 })
 
 test('control and bidirectional characters of a client id are escaped in the log and by commands', async () => {

@@ -46,13 +46,13 @@ beforeAll(async () => {
     expect(new Set(voters)).toEqual(new Set([3]))
     for (const { api } of nodes) expect((await fetch(`${api}/readyz`)).status).toBe(200)
   }, WAIT)
-}, 90_000)
+})
 
 afterAll(async () => {
   for (const channel of channels) channel.close()
   await Promise.all(clients.map((client) => client.endAsync(true)))
   await Promise.all(nodes.map((node) => node.stop()))
-}, 60_000)
+})
 
 function methodOf(name: string): MethodDefinition<object, object> {
   const [service, method] = name.split('.') as [string, string]
@@ -143,12 +143,20 @@ async function storeSession(clientId: string, filters: string[]): Promise<void> 
   )
 }
 
+/** Calls `Dist.Match` until the route table of node 1, which follows the leader's with a delay, has these receivers. */
+function matched(topic: string, receivers: object): Promise<MatchResponse> {
+  return vi.waitFor(async () => {
+    const match = await call<MatchResponse>('Dist.Match', { topic })
+    expect(match).toMatchObject(receivers)
+    return match
+  }, WAIT)
+}
+
 describe('Dist', () => {
   test('matches a topic and lists routes, and a node without a route table explains the topic', async () => {
     await storeSession('stored', ['d/+', '$share/g/d/#'])
     await (await connect(0, 'live')).subscribeAsync('d/1')
-    const match = await call<MatchResponse>('Dist.Match', { topic: 'd/1' })
-    expect(match).toMatchObject({
+    const match = await matched('d/1', {
       more: 0,
       nodes: [{ filters: ['d/1'] }],
       sessions: [{ clientId: 'stored', subscriptions: [{ filter: 'd/+', qos: 1 }] }],
@@ -162,7 +170,8 @@ describe('Dist', () => {
     expect(await call('Dist.ListRoutes', { after: first.next })).toEqual({
       routes: [expect.objectContaining({ filter: 'd/1', node: { nodeId: match.nodes[0]!.nodeId } })],
     })
-    expect(await http('GET', '/tenants/default/explain?topic=d/1')).toMatchObject({
+    const explained = () => http('GET', '/tenants/default/explain?topic=d/1')
+    await expect.poll(explained, WAIT).toMatchObject({
       receivers: [
         { kind: 'clients', node: 'n1', clients: ['live'] },
         { kind: 'session', client: 'stored', queuedMessages: 0 },
@@ -174,6 +183,8 @@ describe('Dist', () => {
   test('a watch sends the snapshot and then the changes made on another node', async () => {
     const client = await connect(0, 'watched')
     await client.subscribeAsync('w/old')
+    // A route that the node applies after the watch has opened appears both in the snapshot and as a change.
+    await matched('w/old', { nodes: [{ filters: ['w/old'] }] })
     const { stream, seen, ended } = watch(1)
     await vi.waitFor(() => expect(seen).toContain('|'), WAIT)
     await client.subscribeAsync('w/new')
@@ -217,7 +228,7 @@ describe('Inbox', () => {
     expect(await call('Inbox.Unsubscribe', { ...of, filter: 'e/1' })).toEqual({ existed: true })
     const page = await call<ListSubscriptionsResponse>('Inbox.ListSubscriptions', { ...of, limit: 1 })
     expect(page).toMatchObject({ subscriptions: [{ filter: 'e/2', qos: 2 }], next: 'e/2' })
-    expect(await call('Dist.Match', { topic: 'e/3' })).toMatchObject({ sessions: [of] })
+    await matched('e/3', { sessions: [of] })
     await connect(2, 'edited', PERSISTENT)
     expect(await codeOf(call('Inbox.Subscribe', { ...of, subscription: { filter: 'e/4' } }))).toBe(status.ABORTED)
   })

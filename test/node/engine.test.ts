@@ -10,7 +10,6 @@ import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { RocksEngine } from '../../src/kv/engine/rocksdb/engine.ts'
 import { openEngine, storePath } from '../../src/node/engine.ts'
 
-vi.setConfig({ testTimeout: 30_000 })
 afterEach(() => vi.unstubAllGlobals())
 
 const MIB = 1024 * 1024

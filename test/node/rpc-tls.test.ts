@@ -23,7 +23,7 @@ afterAll(() => {
 })
 
 const CHANNEL = messages()
-const eventually = (check: () => void) => vi.waitFor(check, 20_000)
+const eventually = (check: () => void) => vi.waitFor(check)
 
 async function startPeer(name: string, issued: Pem, authority: { ca: Pem }) {
   const folder = temporaryDirectory()

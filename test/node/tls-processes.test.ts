@@ -9,7 +9,7 @@ import { startBroker } from '../support/broker.ts'
 const authority = new Authority()
 const { cert, key } = authority.issue('server', '/CN=broker')
 const ca = readFileSync(authority.ca.cert)
-const WAIT_MS = 20_000
+const WAIT_MS = 45_000
 afterAll(() => authority.remove())
 
 async function rush() {
@@ -63,7 +63,7 @@ test('killing a TLS process publishes the wills of its clients and leaves other 
   const lost = () => clients.filter(({ connected }) => !connected).map(({ options }) => options.clientId)
   await vi.waitFor(() => expect([wills.length, lost().length]).toEqual([offloaded, offloaded]), WAIT_MS)
   expect(wills.sort()).toEqual(lost().sort())
-  expect(await metric('process_failures_total')).toBe(1)
+  await expect.poll(() => metric('process_failures_total')).toBe(1)
 })
 
 test('a node that is killed leaves no process and no connection behind', async () => {

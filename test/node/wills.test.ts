@@ -147,7 +147,7 @@ test('wills of offline clients are authorized against the current ACL', async ()
   const draft = `${path}.new`
   writeFileSync(draft, users('{ deny: publish, topics: denied }, { allow: both, topics: "#" }'))
   renameSync(draft, path)
-  await expect.poll(() => seen, { timeout: 20_000 }).toEqual(['allowed'])
+  await expect.poll(() => seen).toEqual(['allowed'])
 })
 
 test('the retry of a failed will keeps its user, and a will that a rule refuses is not retried', async () => {

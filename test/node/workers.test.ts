@@ -83,6 +83,27 @@ const LISTENERS = [
 ]
 let a: Awaited<ReturnType<typeof startNode>>
 
+/**
+ * Connects clients to node `a`, half of them to each worker. A node avoids a worker that has stalled, so clients that
+ * were spread unevenly disconnect and try again.
+ */
+async function spread(ids: string[], optionsOf: (id: string) => IClientOptions = () => ({})): Promise<MqttClient[]> {
+  const loadsAt = (total: number) =>
+    vi.waitFor(async () => {
+      const loads = (await a.metric('worker_connections')) as [number, number]
+      expect(loads[0] + loads[1]).toBe(total)
+      return loads
+    }, WAIT)
+  for (;;) {
+    await loadsAt(0)
+    const clients: MqttClient[] = []
+    for (const id of ids) clients.push(await a.client(id, optionsOf(id)))
+    const [first, second] = await loadsAt(ids.length)
+    if (first === second) return clients
+    await Promise.all(clients.map((client) => client.endAsync()))
+  }
+}
+
 test('workers serve every kind of listener, and the node appears once', async () => {
   a = await startNode('a', 2, LISTENERS)
   const local = new MqttClient(() => connect(socketPath), { clientId: 'unix', reconnectPeriod: 0 })
@@ -100,14 +121,17 @@ test('workers serve every kind of listener, and the node appears once', async ()
   await vi.waitFor(() => expect(texts).toEqual(Array(4).fill(['m0', 'm1', 'm2', 'm3'])), WAIT)
 
   await vi.waitFor(async () => expect(await a.metric('worker_connections')).toEqual([2, 2]), WAIT)
-  expect(await a.metric('listener_sockets')).toEqual([1, 1, 1, 1])
-  expect(await a.metric('tenant_connections')).toEqual([4])
-  expect(await a.metric('cluster_hosts')).toEqual([1, 0, 0, 0, 0])
-  expect(await a.api('/status')).toMatchObject({ connections: 4, cluster: { members: 1 }, health: { reasons: [] } })
+  // While a worker stalls, its metrics are old and the node is degraded.
+  await vi.waitFor(async () => {
+    expect(await a.metric('listener_sockets')).toEqual([1, 1, 1, 1])
+    expect(await a.metric('tenant_connections')).toEqual([4])
+    expect(await a.metric('cluster_hosts')).toEqual([1, 0, 0, 0, 0])
+    expect(await a.api('/status')).toMatchObject({ connections: 4, cluster: { members: 1 }, health: { reasons: [] } })
+    expect(await a.api('/overview')).toMatchObject({ level: 'healthy', nodes: [{ name: 'a', connections: 4 }] })
+  }, WAIT)
   expect((await a.api('/members')).members).toMatchObject([{ name: 'a' }])
   expect((await a.api('/stores')).stores).toMatchObject([{ node: 'a' }])
   expect((await a.api('/services')).services.mqtt).toHaveLength(1)
-  expect(await a.api('/overview')).toMatchObject({ level: 'healthy', nodes: [{ name: 'a', connections: 4 }] })
   for (const { replicas } of (await a.api('/ranges')).ranges) expect(replicas).toMatchObject([{ kind: 'voter' }])
   // On a loaded machine, a worker can miss the deadline of its first call. The response then lists it under `silent`.
   const listed = async (query: string) => {
@@ -137,15 +161,11 @@ test.each([
 ] as const)(
   'the %s members of a $share group on two workers all get messages at QoS %i',
   async (kind, qos, session) => {
-    await vi.waitFor(async () => expect(await a.metric('worker_connections')).toEqual([0, 0]), WAIT)
     const topic = `jobs/${kind}/${qos}`
-    const texts: string[][] = []
-    for (let i = 0; i < 4; i++) {
-      const member = await a.client(`${topic}/${i}`, session)
-      texts.push(received(member))
-      await member.subscribeAsync(`$share/g/${topic}`, { qos })
-    }
-    await vi.waitFor(async () => expect(await a.metric('worker_connections')).toEqual([2, 2]), WAIT)
+    const ids = [0, 1, 2, 3].map((i) => `${topic}/${i}`)
+    const members = await spread(ids, () => session)
+    const texts = members.map(received)
+    for (const member of members) await member.subscribeAsync(`$share/g/${topic}`, { qos })
     const publisher = await a.client('dispatcher')
     const sent = Array.from({ length: 400 }, (_, i) => String(i))
     for (const text of sent) await publisher.publishAsync(topic, text, { qos })
@@ -169,11 +189,11 @@ test('a reload reaches the workers, and the connection limit counts the whole no
 
 test('a killed worker loses only its own clients, publishes their wills, and is restarted', async () => {
   await vi.waitFor(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]), WAIT)
-  const clients: MqttClient[] = []
-  for (const id of ['c0', 'c1', 'c2', 'c3']) {
-    clients.push(await a.client(id, { ...PERSISTENT, will: { topic: 'wills', payload: Buffer.from(id), qos: 1 } }))
-    await clients.at(-1)!.subscribeAsync(['wills', 'orders'], { qos: 1 })
-  }
+  const clients = await spread(['c0', 'c1', 'c2', 'c3'], (id) => ({
+    ...PERSISTENT,
+    will: { topic: 'wills', payload: Buffer.from(id), qos: 1 },
+  }))
+  for (const client of clients) await client.subscribeAsync(['wills', 'orders'], { qos: 1 })
   const texts = clients.map(received)
   const [before] = await a.metric('tenant_connects_total')
   process.kill(childrenOf(a.pid)[0]!, 'SIGKILL')
@@ -210,8 +230,7 @@ test('a node that is frozen with its workers for longer than a lease keeps its c
 
 test('a worker that was stopped until it was fenced disconnects its clean subscribers', async () => {
   await vi.waitFor(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]), WAIT)
-  // Consecutive connections go to different workers.
-  const clients = [await a.client('s0'), await a.client('s1')]
+  const clients = await spread(['s0', 's1'])
   for (const client of clients) await client.subscribeAsync('live', { qos: 1 })
   const texts = clients.map(received)
   const worker = childrenOf(a.pid)[0]!
@@ -330,7 +349,7 @@ test('in a burst the workers accept evenly and within the limit, and the main pr
     expect(Math.abs(first - second)).toBeLessThan(2 * WINDOW_MIN)
   }, WAIT)
   expect(await burst(450)).toBe(400)
-  expect(await node.metric('listener_accepted_total')).toContain(900)
+  await vi.waitFor(async () => expect(await node.metric('listener_accepted_total')).toContain(900), WAIT)
 
   for (const pid of childrenOf(node.pid)) process.kill(pid, 'SIGKILL')
   await vi.waitFor(async () => expect(await node.metric('worker_restarts_total')).toEqual([1, 1]), WAIT)
