@@ -40,7 +40,7 @@ test('concurrent downloads are limited, and a client that leaves ends its downlo
   const responses = await Promise.all(Array.from({ length: 9 }, () => fetch(url)))
   expect(responses.map(({ status }) => status).sort()).toEqual([...Array(8).fill(200), 503])
   for (const { body } of responses) await body!.cancel()
-  await vi.waitFor(() => expect(running).toBe(0), { timeout: 10_000 })
+  await vi.waitFor(() => expect(running).toBe(0))
   const again = await fetch(url)
   expect(again.status).toBe(200)
   await again.body!.cancel()

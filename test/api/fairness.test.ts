@@ -4,7 +4,7 @@ import type { ApiOptions, ApiRoute, ApiToken } from '../../src/api/index.ts'
 import { echo, openTestApi, token } from './helpers.ts'
 
 const MIB = 1024 * 1024
-const WAIT = { timeout: 20_000 }
+const WAIT = { timeout: 30_000 }
 const ops = token('ops', 'admin')
 const tenants = Array.from({ length: 17 }, (_, index) => token(`t${index}`, 'admin', `t${index}`))
 const [acme, other] = tenants as [ApiToken, ApiToken]

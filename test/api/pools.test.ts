@@ -96,7 +96,7 @@ test("a tenant's imports leave room for another tenant, and a reserve for the op
   const pending: Promise<string>[] = []
   const admit = async (tenant: string, by: 'tenant' | 'operator') => {
     pending.push(upload(tenant, by))
-    await vi.waitFor(() => expect(write).toHaveBeenCalledTimes(pending.length), 20_000)
+    await vi.waitFor(() => expect(write).toHaveBeenCalledTimes(pending.length))
   }
   await admit('a', 'tenant')
   expect(await upload('a', 'tenant')).toBe('OVERLOADED')

@@ -24,9 +24,8 @@ async function listen(serve: (socket: Socket) => void): Promise<LinkOptions> {
   return { host: '127.0.0.1', port, version: 4, clientId: 'c' }
 }
 
-/** Retries the check for up to 5 s. */
 function eventually(check: () => void): Promise<void> {
-  return vi.waitFor(check, { timeout: 5000, interval: 5 })
+  return vi.waitFor(check, { interval: 5 })
 }
 
 const connack = Buffer.from([0x20, 2, 0, 0])

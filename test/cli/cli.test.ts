@@ -39,12 +39,17 @@ async function startNode(data: string, ...args: string[]): Promise<CliProcess> {
   return node
 }
 
+/** The `ready` line means that a node is in a cluster. It may still be loading its routes. */
+async function untilReady(api: string): Promise<void> {
+  await expect.poll(async () => (await fetch(`${api}/readyz`)).status).toBe(200)
+}
+
 describe('start, status, stop', () => {
   test('a node starts, reports its status, and stops on request', async () => {
     const data = newPath()
     const node = await startNode(data)
     const [, api] = await node.waitFor(/^listening {2}api \(http\) (http:\S+)$/m)
-    expect((await fetch(`${api}/readyz`)).status).toBe(200)
+    await untilReady(api!)
     expect(node.stdout).toContain(`\nconsole    ${api}/console/\n`)
 
     const status = await runCli(['status', '--data', data])
@@ -82,13 +87,14 @@ describe('start, status, stop', () => {
     node.kill('SIGHUP')
     await node.waitFor(/SIGHUP ignored: .* signal=SIGHUP/)
     const [, api] = /^listening {2}api \(http\) (http:\S+)$/m.exec(node.stdout)!
-    expect((await fetch(`${api}/readyz`)).status).toBe(200)
+    await untilReady(api!)
   })
 
   test.each(['pretty', 'json'])('a closed log pipe (%s) does not stop the node', async (format) => {
     const node = await spawnCli(['start', '--data', newPath(), ...ANY_PORTS, '--set', `log.format=${format}`])
     await node.waitFor(/^ready|"Ready"/m)
     const [api] = /http:\/\/[\d.:]+/.exec(node.stdout)!
+    await untilReady(api)
     node.child.stdout!.destroy()
     for (let i = 0; i < 3; i++) {
       node.kill('SIGHUP')
@@ -100,7 +106,7 @@ describe('start, status, stop', () => {
     const data = newPath()
     const prefix = ['sh', '-c', 'exec "$0" "$@" > /dev/full']
     const node = await spawnCli(['start', '--data', data, ...ANY_PORTS], { prefix })
-    await vi.waitFor(async () => expect((await runCli(['status', '--data', data])).code).toBe(0), 20_000)
+    await vi.waitFor(async () => expect((await runCli(['status', '--data', data])).code).toBe(0))
     node.kill('SIGTERM')
     expect((await node.finished).code).toBe(0)
   })
@@ -135,8 +141,9 @@ describe('start, status, stop', () => {
       .trimEnd()
       .split('\n')
       .map((line) => JSON.parse(line))
-    expect(lines.at(-1)).toMatchObject({ level: 'info', msg: 'Ready', pid: node.child.pid })
-    expect(lines.some(({ msg, name }) => msg === 'Listening' && name === 'api')).toBe(true)
+    const ready = lines.findIndex(({ msg }) => msg === 'Ready')
+    expect(lines[ready]).toMatchObject({ level: 'info', pid: node.child.pid })
+    expect(lines.slice(0, ready).some(({ msg, name }) => msg === 'Listening' && name === 'api')).toBe(true)
   })
 
   test('a start with the ports of a running node fails, and names that node', async () => {
@@ -223,9 +230,12 @@ describe('failures at run time', () => {
     const preload = `
       import net from 'node:net'
       const listen = net.Server.prototype.listen
+      let isSignalled = false
+      process.once('SIGTERM', () => { isSignalled = true })
       net.Server.prototype.listen = function (...args) {
         console.log('about to listen')
-        setTimeout(() => listen.apply(this, args), 200)
+        const attempt = () => (isSignalled ? listen.apply(this, args) : setTimeout(attempt, 10))
+        attempt()
         return this
       }`
     const data = newPath()

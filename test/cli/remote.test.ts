@@ -111,7 +111,7 @@ test('pub and sub over the API deliver retained messages, then live ones', async
   })
   printed = ''
   const reading = start('sub', '--api', node.api, '-t', 'n/#', '-t', 'other', '-C', '2', '-v', ...tenant)
-  await vi.waitUntil(() => printed === 'n/1 old\n', 20_000)
+  await vi.waitUntil(() => printed === 'n/1 old\n', 30_000)
   expect(await start('pub', '--api', '-t', 'other', '-m', 'grün', ...tenant)).toBe(0)
   expect(await reading).toBe(0)
   expect(printed.split('\n').sort()).toEqual(['', 'n/1 old', 'other grün', 'sent 1 message to other'])

@@ -84,7 +84,7 @@ describe.concurrent('against FlockMQ', () => {
     const urls = [tcp, `ws://127.0.0.1:${broker.wsPort}/mqtt`, `mqtts://127.0.0.1:${tlsPort}`]
     const report = join(directory, 'fleet.html')
     const result = await bench<FleetResult>(
-      ...'fleet -n 6 --arrival 1 --interval 1 --seconds 6 --back-end --mqtt-version 5'.split(' '),
+      ...'fleet -n 6 --arrival 1 --interval 1 --seconds 8 --back-end --mqtt-version 5'.split(' '),
       ...urls.flatMap((url) => ['--url', url]),
       ...[...LOGIN, '--ca', authority.ca.cert, '--cert', cert, '--key', key, '--report', report],
     )

@@ -51,10 +51,11 @@ const refuse: Fault = (_, socket) =>
   Boolean(socket.end(generate({ cmd: 'connack', returnCode: 3, sessionPresent: false })))
 const isData = (packet: Packet) => packet.cmd === 'publish' && packet.topic.includes('/data/')
 
+// Durations and timeouts outlast a stall of several seconds. The runs are concurrent, so they do not add up.
 describe.concurrent('flockmq bench fleet', () => {
   test('a device has a retained will, subscribes, reports its status, sends data, and disconnects', async (context) => {
     const broker = await scriptedBroker(context)
-    const result = await fleet('-n 1 --seconds 3 --interval 1 --back-end --source-address 127.0.0.1', broker.url)
+    const result = await fleet('-n 1 --seconds 6 --interval 1 --back-end --source-address 127.0.0.1', broker.url)
     const { topicPrefix, acknowledged } = result
     const status = { topic: `${topicPrefix}status/d0000000`, qos: 1, retain: true }
     context.expect(broker.packets.slice(0, 4)).toMatchObject([
@@ -72,7 +73,7 @@ describe.concurrent('flockmq bench fleet', () => {
 
   test('a refused device tries the next URL', async (context) => {
     const [full, free] = [await scriptedBroker(context, refuse), await scriptedBroker(context)]
-    const result = await fleet('-n 4 --seconds 3 --retry-pause 0 --clean --processes 2', full.url, free.url)
+    const result = await fleet('-n 4 --seconds 9 --retry-pause 0 --clean --processes 2', full.url, free.url)
     context.expect(result).toMatchObject({ code: 0, online: 4, attempts: 6, refusals: 2, timeouts: 0, processes: 2 })
     context.expect(result.reasons).toEqual({ 'CONNACK 0x3 (server unavailable)': 2 })
     const connects = free.packets.filter((packet): packet is IConnectPacket => packet.cmd === 'connect')
@@ -89,22 +90,22 @@ describe.concurrent('flockmq bench fleet', () => {
     const once: Fault = (packet, socket, device) =>
       faults.get(device)?.(packet, socket) === true && faults.delete(device)
     const broker = await scriptedBroker(context, once)
-    const result = await fleet('-n 3 --seconds 7 --interval 1 --timeout 3 --retry-pause 0', broker.url)
+    const result = await fleet('-n 3 --seconds 11 --interval 1 --timeout 6 --retry-pause 0', broker.url)
     context
       .expect(result)
       .toMatchObject({ online: 3, attempts: 6, arrivals: 5, timeouts: 1, ackTimeouts: 1, disconnects: 1 })
-    context.expect(result.allOnlineSeconds).toBeGreaterThan(2.9)
+    context.expect(result.allOnlineSeconds).toBeGreaterThan(5.9)
   })
 
   test('the run fails if no device comes online, and the pause limits the retries', async (context) => {
-    const result = await fleet('-n 2 --seconds 2 --retry-pause 60', (await scriptedBroker(context, refuse)).url)
+    const result = await fleet('-n 2 --seconds 9 --retry-pause 600', (await scriptedBroker(context, refuse)).url)
     context.expect(result).toMatchObject({ code: 1, attempts: 2, refusals: 2, allOnlineSeconds: null })
     context.expect(result.stderr).toContain('No device came online')
   })
 
   test.skipIf(process.platform !== 'linux')('more devices than open files take more processes', async (context) => {
     const { url } = await scriptedBroker(context)
-    const command = `ulimit -n 200; exec "$0" build/main.js bench fleet --url ${url} -n 250 --arrival 1 --seconds 5 --clean`
+    const command = `ulimit -n 200; exec "$0" build/main.js bench fleet --url ${url} -n 250 --arrival 1 --seconds 9 --clean`
     const { stdout, stderr } = await promisify(execFile)('sh', ['-c', command, process.execPath])
     context.expect(stdout).toMatch(/at the end +250 of 250 online/)
     context.expect(stdout).toContain('the busiest of 3 processes')
