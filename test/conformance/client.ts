@@ -1,10 +1,11 @@
 import { connect as openSocket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { expect } from 'vitest'
+import { WAIT_MS_MAX } from '../suite/timeouts.ts'
 import * as wire from './wire.ts'
 
 /** Timeout for a response, generous because the machine may be busy. Mutation runs use a shorter one. */
-const ANSWER_MS_MAX = Number(process.env.CONFORMANCE_ANSWER_MS ?? 8_000)
+const ANSWER_MS_MAX = Number(process.env.CONFORMANCE_ANSWER_MS ?? WAIT_MS_MAX)
 
 /** Expected packet fields. Objects and lists must match completely. */
 export type Expected = { [Field in keyof wire.Received]?: unknown }

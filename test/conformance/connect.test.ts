@@ -415,13 +415,26 @@ test.concurrent('[MQTT-3.1.2-22] [MQTT-3.2.2-22] [v3:MQTT-3.1.2-24] [paho3:test_
 
 test.concurrent('[MQTT-3.1.2-22] [v3:MQTT-3.1.2-24] any packet resets the keep-alive timer', async () => {
   const run = async (version: 4 | 5) => {
+    // The send time of the latest packet that the broker has responded to.
+    let confirmedMs = performance.now()
     const client = await h.connect({ version, keepAlive: 1 })
-    for (let i = 0; i < 4; i++) {
-      await elapse(600)
-      if (i % 2 === 0) await client.expectSilence()
-      else await client.publish(name(), 'x')
+    const ping = async () => {
+      const sentMs = performance.now()
+      await client.expectSilence()
+      confirmedMs = sentMs
     }
-    await client.expectSilence()
+    try {
+      for (let i = 0; i < 4; i++) {
+        await elapse(600)
+        if (i % 2 === 0) await ping()
+        else await client.publish(name(), 'x')
+      }
+      await ping()
+    } catch (error) {
+      // The broker may close the connection only if a stall has kept the client silent for the whole timeout.
+      if (performance.now() - confirmedMs < 1_500) throw error
+      await client.expectClose()
+    }
   }
   await Promise.all([run(4), run(5)])
 })

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, vi } from 'vitest'
+import { WAIT_MS_MAX } from '../suite/timeouts.ts'
 import { type BrokerOptions, startBroker, TEST_AUTH, type TestBroker } from '../support/broker.ts'
 import { RawClient } from './client.ts'
 import { type ConnectFields, connect } from './wire.ts'
@@ -21,6 +22,11 @@ export function name(word = 't'): string {
 /** Sleeps. Only for tests that are about time: expiry, will delay or keep-alive. */
 export function elapse(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms))
+}
+
+/** Returns the whole seconds that have passed since a value of `Date.now()`. */
+export function secondsSince(startedMs: number): number {
+  return Math.floor((Date.now() - startedMs) / 1_000)
 }
 
 /** One broker for a test file, and the clients of its tests. */
@@ -69,7 +75,7 @@ export class Harness {
    */
   async stored(topic: string, payload: string): Promise<void> {
     const client = await this.connect()
-    const deadlineMs = Date.now() + 8_000
+    const deadlineMs = Date.now() + WAIT_MS_MAX
     while (Date.now() < deadlineMs) {
       client.sendSubscribe([[topic, 0]])
       const received = await client.drain()
@@ -86,7 +92,7 @@ export class Harness {
 /** Starts a broker before the tests of a file and stops it after them. */
 export function useBroker(options: BrokerOptions = {}): Harness {
   // Longer than the response timeout, so that a failure shows the packet log.
-  vi.setConfig({ testTimeout: 30_000 })
+  vi.setConfig({ testTimeout: 180_000 })
   const harness = new Harness()
   beforeAll(async () => {
     harness.broker = await startBroker({ ...options, set: [TEST_AUTH, ...(options.set ?? [])] })

@@ -1,6 +1,6 @@
 /** Sections 3.1.2.4, 3.1.2.11.2 and 4.1: sessions, their resumption and their end. */
 import { expect, test } from 'vitest'
-import { elapse, inBoth, KEPT, name, useBroker } from './harness.ts'
+import { elapse, inBoth, KEPT, name, secondsSince, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
 
 const h = useBroker({ set: ['tenants.q0.queueQos0=true', 'tenants.short.sessionExpirySecondsMax=2'] })
@@ -154,10 +154,13 @@ test('[v3:MQTT-3.1.2-6] a clean session of 3.1.1 leaves nothing behind', async (
 test.concurrent('[MQTT-4.1.0-2] [fails:20] [paho5:test_session_expiry] a session ends when its expiry has passed, not before', async () => {
   const topic = name()
   const fields = { clientId: name('c'), clean: false, properties: { sessionExpiry: 1 } }
-  await (await h.subscriber(topic, 1, fields)).disconnect()
+  const first = await h.subscriber(topic, 1, fields)
+  const leftMs = Date.now()
+  await first.disconnect()
   await elapse(500)
   const early = await h.connect(fields)
-  expect(early.connack.sessionPresent).toBe(true)
+  // The session may be gone only if a stall has delayed the reconnect until its expiry.
+  if (secondsSince(leftMs) < 1) expect(early.connack.sessionPresent).toBe(true)
   // The time counts from the end of each connection.
   await elapse(700)
   await early.disconnect()

@@ -1,5 +1,6 @@
 /** Sections 4.7 and 4.8: topics, filters, shared subscriptions. */
 import { expect, test } from 'vitest'
+import { WAIT_MS_MAX } from '../suite/timeouts.ts'
 import type { RawClient } from './client.ts'
 import { inBoth, KEPT, name, RETAIN_AS_PUBLISHED, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
@@ -149,7 +150,7 @@ test('[MQTT-4.8.2-1] [MQTT-4.8.2-2] a shared filter has a name without wildcards
 /** Waits until the members have received `count` messages in total, and returns each member's payloads. */
 async function spread(members: readonly RawClient[], count: number): Promise<string[][]> {
   const got: string[][] = members.map(() => [])
-  const deadlineMs = Date.now() + 8_000
+  const deadlineMs = Date.now() + WAIT_MS_MAX
   while (got.flat().length < count) {
     for (const [i, member] of members.entries()) {
       for (const received of await member.drain()) {

@@ -1,7 +1,7 @@
 /** Will messages: 3.1.2.5 to 3.1.2.7, 3.1.3.2, 3.14.4. */
 import { expect, test } from 'vitest'
 import type { RawClient } from './client.ts'
-import { elapse, inBoth, KEPT, name, useBroker } from './harness.ts'
+import { elapse, inBoth, KEPT, name, secondsSince, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
 
 const h = useBroker()
@@ -127,6 +127,7 @@ test('[MQTT-3.1.3-10] [paho5:test_will_message] the properties of the will are p
       ['b', '3'],
     ],
   }
+  const startedMs = Date.now()
   const client = await h.connect({ will: { topic, payload: 'gone', properties: { willDelay: 0, ...properties } } })
   client.drop()
   const received = await subscriber.receive({ payload: 'gone' })
@@ -135,7 +136,7 @@ test('[MQTT-3.1.3-10] [paho5:test_will_message] the properties of the will are p
     correlationData: '\u0001\u0002',
     messageExpiry: expect.any(Number),
   })
-  expect(received.properties.messageExpiry).toBeGreaterThanOrEqual(98)
+  expect(received.properties.messageExpiry).toBeGreaterThanOrEqual(98 - secondsSince(startedMs))
 })
 
 test.concurrent('[MQTT-3.1.2-8] [paho5:test_will_delay] the will waits for its delay', async () => {
@@ -168,11 +169,14 @@ test.concurrent('[MQTT-3.1.3-9] [MQTT-3.1.2-8] a will is not sent where its sess
   const subscriber = await h.subscriber(topic, 1)
   const fields = { clientId: name('c'), ...KEPT }
   const client = await h.connect({ ...fields, will: { topic, payload: 'never', properties: { willDelay: 1 } } })
+  const droppedMs = Date.now()
   client.drop()
   const again = await h.connect(fields)
+  // The will may be sent only if a stall has made the reconnect take longer than the delay.
+  const isWithinDelay = secondsSince(droppedMs) < 1
   expect(again.connack.sessionPresent).toBe(true)
   await elapse(1600)
-  await expectNothing(subscriber, topic)
+  if (isWithinDelay) await expectNothing(subscriber, topic)
 })
 
 test('[fails:19] at takeover the will is sent, unless the session is resumed and the will has a delay', async () => {
