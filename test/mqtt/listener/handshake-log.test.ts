@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { type ConnectionOptions, connect } from 'node:tls'
 import { afterAll, expect, test } from 'vitest'
 import type { Listener, ListenerContext, ListenerOptions } from '../../../src/mqtt/listener/index.ts'
-import { recordingLogger } from '../../plugin/helpers.ts'
+import { ManualClock, recordingLogger } from '../../plugin/helpers.ts'
 import { Authority, Client, dial, NO_TLS, open, until } from './harness.ts'
 
 const authority = new Authority()
@@ -87,8 +87,14 @@ test.each<[string, Partial<ListenerOptions>, Act, RegExp]>([
 })
 
 test('a timeout names the stage, and the address from the PROXY header', async () => {
-  const { listener, lines } = await openLogged({ ...TLS, proxyProtocol: 'required' }, { handshakeTimeoutMs: 500 })
+  const clock = new ManualClock()
+  const context = { clock, handshakeTimeoutMs: 500 }
+  const { listener, lines } = await openLogged({ ...TLS, proxyProtocol: 'required' }, context)
+  const timers = clock.pending
   send(PROXY_HEADER)(listener)
+  // The accept starts the handshake's timer, and the TLS stage starts a second one once the header has been read.
+  await until(() => clock.pending >= timers + 2)
+  clock.advance(500)
   await until(() => lines.length > 0)
   expect(lines[0]!.fields).toEqual({
     listener: 'test',

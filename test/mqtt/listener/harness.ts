@@ -4,7 +4,7 @@ import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from
 import { connect, type NetConnectOpts, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterEach } from 'vitest'
+import { afterEach, vi } from 'vitest'
 import { systemClock } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import {
@@ -16,6 +16,7 @@ import {
   openListeners,
   type Transport,
 } from '../../../src/mqtt/listener/index.ts'
+import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
 import { realScheduler } from '../../support/scheduler.ts'
 
 export const NO_TLS = { cert: null, key: null, ca: null, requireClientCert: false, tenantFromCert: 'none' } as const
@@ -42,7 +43,7 @@ export function listenerContext(changes: Partial<ListenerContext> = {}): Listene
     logger: silentLogger,
     admission: new Admission(1000),
     connectionRatePerSecond: 1000,
-    handshakeTimeoutMs: 5_000,
+    handshakeTimeoutMs: 60_000,
     handshakesMax: 100,
     ...changes,
   }
@@ -148,10 +149,20 @@ export function dial(to: { port: number } | { path: string }, options: Partial<N
 
 /** Polls once per event loop turn until `condition` holds. */
 export async function until(condition: () => unknown, what = 'condition'): Promise<void> {
-  const deadline = Date.now() + 4_000
+  const deadline = Date.now() + WAIT_MS_MAX
   while (!condition()) {
     if (Date.now() > deadline) throw new Error(`Waited in vain: ${what}`)
     await new Promise((resolve) => setTimeout(resolve, 1))
+  }
+}
+
+/** Ends a transport with a linger timer that never fires. The real one would cut the close short after a stall. */
+export function endWithoutDeadline(transport: Transport, last: Buffer): void {
+  vi.useFakeTimers({ toFake: ['setTimeout'] })
+  try {
+    transport.end(last)
+  } finally {
+    vi.useRealTimers()
   }
 }
 

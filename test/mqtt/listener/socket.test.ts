@@ -5,7 +5,17 @@ import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import { Admission, openListeners } from '../../../src/mqtt/listener/index.ts'
 import { hookAccept } from '../../../src/mqtt/listener/node-internals.ts'
-import { cleanup, dial, listenerContext, listenerOptions, open, temporaryDirectory, until } from './harness.ts'
+import { ManualClock } from '../../plugin/helpers.ts'
+import {
+  cleanup,
+  dial,
+  endWithoutDeadline,
+  listenerContext,
+  listenerOptions,
+  open,
+  temporaryDirectory,
+  until,
+} from './harness.ts'
 
 test('what a client sent before it closed is still read after a write to it has failed', async () => {
   const { listener, seen } = await open({}, { bareHandles: true }, ({ transport }) => transport.pause())
@@ -62,7 +72,7 @@ describe.each([
       // After the addresses come the state (01: established), the queues, and the timer (02: keep-alive) with its time left.
       const row = new RegExp(`:${hex(listener.port)} \\w+:${hex(client.socket.localPort!)} 01 \\S+ 02:(\\w+)`)
       // A read of the socket table may skip rows while other sockets open and close.
-      const [, ticksLeft] = await vi.waitUntil(() => row.exec(readFileSync('/proc/net/tcp', 'utf8')), 20_000)
+      const [, ticksLeft] = await vi.waitUntil(() => row.exec(readFileSync('/proc/net/tcp', 'utf8')), 30_000)
       const secondsLeft = Number.parseInt(ticksLeft!, 16) / 100
       expect(secondsLeft).toBeGreaterThan(59 - (performance.now() - dialedMs) / 1_000)
       expect(secondsLeft).toBeLessThan(70)
@@ -128,7 +138,7 @@ describe.each([
     const client = dial(listener, { allowHalfOpen: true })
     await until(() => seen.length === 1)
     seen[0]!.transport.write(Buffer.from('one '))
-    seen[0]!.transport.end(Buffer.from('two'))
+    endWithoutDeadline(seen[0]!.transport, Buffer.from('two'))
     expect(seen[0]!.transport.write(Buffer.from('three'))).toBe(false)
     client.socket.write('late')
     await until(() => client.ended)
@@ -175,7 +185,7 @@ describe.each([
 
     const other = dial(listener)
     await until(() => seen.length === 2)
-    seen[1]!.transport.end(Buffer.alloc(size))
+    endWithoutDeadline(seen[1]!.transport, Buffer.alloc(size))
     await until(() => other.closed && seen[1]!.closed === null)
     expect(other.bytes).toBe(size)
   })
@@ -399,13 +409,16 @@ describe('PROXY protocol', () => {
   })
 
   test('malformed, silent and vanishing clients are closed and counted', async () => {
-    const { listener, seen, context } = await open({ proxyProtocol: 'required' }, { handshakeTimeoutMs: 50 })
+    const clock = new ManualClock()
+    const { listener, seen, context } = await open({ proxyProtocol: 'required' }, { clock, handshakeTimeoutMs: 50 })
     const mqtt = dial(listener)
     mqtt.socket.write(Buffer.from('100c00044d5154540402003c0000', 'hex'))
     await until(() => mqtt.closed)
     expect(listener.counters.proxyMalformed).toBe(1)
     const silent = dial(listener)
     silent.socket.write('PROXY TCP4')
+    await until(() => listener.counters.handshaking === 1)
+    clock.advance(50)
     await until(() => silent.closed)
     expect(listener.counters.handshakeTimeouts).toBe(1)
     dial(listener).socket.end('PROXY')

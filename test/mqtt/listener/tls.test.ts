@@ -170,7 +170,8 @@ describe('tls', () => {
   })
 
   test('a silent client is closed in time; bounded handshakes wait their turn', async () => {
-    const { listener, seen } = await open({ type: 'tls', tls: SERVER }, { handshakesMax: 1, handshakeTimeoutMs: 400 })
+    const clock = new ManualClock()
+    const { listener, seen, context } = await open({ type: 'tls', tls: SERVER }, { clock, handshakesMax: 1 })
     const silent = dial(listener)
     await until(() => listener.counters.handshaking === 1)
     const client = new TlsClient(listener.port)
@@ -184,6 +185,8 @@ describe('tls', () => {
     await until(() => client.secure && seen.length === 1)
     expect(listener.counters).toMatchObject({ handshakeAborted: 1, handshakeTimeouts: 0 })
     const second = dial(listener)
+    await until(() => listener.counters.handshaking === 1)
+    clock.advance(context.handshakeTimeoutMs)
     await until(() => second.closed)
     expect(listener.counters).toMatchObject({ handshakeTimeouts: 1, handshaking: 0, open: 1 })
   })

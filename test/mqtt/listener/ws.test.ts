@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs'
 import { connect as connectTls } from 'node:tls'
 import { afterAll, describe, expect, test } from 'vitest'
 import { WebSocket } from 'ws'
+import { ManualClock } from '../../plugin/helpers.ts'
 import { Authority, Client, cleanup, dial, NO_TLS, open, until } from './harness.ts'
 
 const authority = new Authority()
@@ -109,7 +110,8 @@ describe('ws', () => {
   })
 
   test('plain HTTP, garbage, oversized headers and silent clients are closed and counted', async () => {
-    const { listener, seen } = await open({ type: 'ws' }, { handshakeTimeoutMs: 100 })
+    const clock = new ManualClock()
+    const { listener, seen } = await open({ type: 'ws' }, { clock, handshakeTimeoutMs: 100 })
     const http = dial(listener)
     http.socket.write('GET / HTTP/1.1\r\nHost: x\r\n\r\n')
     await until(() => http.closed)
@@ -123,6 +125,8 @@ describe('ws', () => {
     await until(() => listener.counters.httpRefused === 3)
     const slow = dial(listener)
     slow.socket.write('GET /mqtt HTTP/1.1\r\n')
+    await until(() => listener.counters.handshaking === 1)
+    clock.advance(100)
     await until(() => slow.closed)
     expect(listener.counters).toMatchObject({ handshakeTimeouts: 1, handshaking: 0, open: 0 })
     expect(seen).toEqual([])

@@ -31,7 +31,7 @@ interface Setup {
 }
 
 /** Starts a listener with TLS processes and a manual clock. */
-async function start({ listener: options, program = built, handshakeTimeoutMs = 5_000, onOpen }: Setup = {}) {
+async function start({ listener: options, program = built, handshakeTimeoutMs = 60_000, onOpen }: Setup = {}) {
   const manual = new ManualClock()
   const clock = { now: systemClock.now, monotonic: () => manual.monotonic(), after: manual.after.bind(manual) }
   const logger = recordingLogger()
@@ -42,7 +42,7 @@ async function start({ listener: options, program = built, handshakeTimeoutMs = 
     return stopped
   })
   const given = { type: 'tls', tls: { ...NO_TLS, ...server }, ...options } as const
-  const opened = await open(given, { offload, handshakeTimeoutMs, logger }, onOpen)
+  const opened = await open(given, { clock, offload, handshakeTimeoutMs, logger }, onOpen)
   const { listener, seen } = opened
   return {
     ...opened,
@@ -281,7 +281,7 @@ describe('the processes', () => {
   })
 
   test('a stuck process is killed, and its waiting clients are closed', async () => {
-    const { listener, fillUp, join, manual, offload, errors } = await start()
+    const { listener, fillUp, join, manual, offload, errors } = await start({ handshakeTimeoutMs: 15_000 })
     await fillUp()
     const { client } = await join()
     const pid = offload.processes[0]!.pid
