@@ -8,8 +8,6 @@ import { startBroker, type TestBroker } from '../support/broker.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { hasMosquitto, hasMosquittoBroker, Program } from './programs.ts'
 
-vi.setConfig({ testTimeout: 30_000, hookTimeout: 60_000 })
-
 describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clients is not installed)', () => {
   let broker: TestBroker
   const running: Program[] = []
@@ -154,7 +152,7 @@ describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clien
       await remote.line(/^message 1 0 bridged\/here y$/)
       // A message looped back by the bridge would arrive before this marker.
       await publish('-t', 'bridged/end', '-q', '1', '-m', 'z')
-      await remote.line(/^message 1 0 bridged\/end z$/)
+      for (const program of [remote, local]) await program.line(/^message 1 0 bridged\/end z$/)
       const came = (program: Program) => program.lines.filter((line) => line.startsWith('message'))
       expect(came(remote).map((line) => line.split(' ').at(-1))).toEqual(['x', 'y', 'z'])
       expect(came(local).map((line) => line.split(' ').at(-1))).toEqual(['x', 'y', 'z'])

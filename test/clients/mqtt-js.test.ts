@@ -3,8 +3,6 @@ import { connect as begin, type IClientOptions, type IConnackPacket, type IPubli
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 
-vi.setConfig({ testTimeout: 30_000, hookTimeout: 60_000 })
-
 let broker: TestBroker
 const clients: MqttClient[] = []
 

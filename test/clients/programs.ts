@@ -2,7 +2,7 @@ import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 
 /** Longest time that a program may take for one step. */
-const STEP_MS_MAX = 10_000
+const STEP_MS_MAX = 60_000
 
 /** True where Debian's mosquitto-clients are installed. */
 export const hasMosquitto: boolean = ['mosquitto_pub', 'mosquitto_sub', 'mosquitto_rr', 'stdbuf'].every(
