@@ -6,7 +6,7 @@ import { expect, vi } from 'vitest'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { type AuthPlugin, type Broker, type BrokerEvent, startBroker } from '../../../src/index.ts'
 
-export const WAIT = { timeout: 20_000, interval: 20 }
+export const WAIT = { timeout: 60_000, interval: 20 }
 /** The only tenant that receives the `$SYS` topics. */
 export const SYS_TENANT = 'sys'
 

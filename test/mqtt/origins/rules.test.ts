@@ -6,12 +6,10 @@ import { rawConnect } from '../../support/raw-connect.ts'
 import { ORIGINS } from './origins.ts'
 import { Rig, type Tenant, WAIT } from './rig.ts'
 
-vi.setConfig({ testTimeout: 60_000 })
-
 let rig: Rig
 beforeAll(async () => {
   rig = await Rig.start()
-}, 60_000)
+})
 afterAll(() => rig.stop())
 
 const PERSISTENT = { clientId: 'p', clean: false, properties: { sessionExpiry: 600 } }

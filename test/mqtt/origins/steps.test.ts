@@ -22,7 +22,7 @@ vi.setConfig({ maxConcurrency: 4 * ORIGINS.length })
 let rig: Rig
 beforeAll(async () => {
   rig = await Rig.start()
-}, 60_000)
+})
 afterAll(() => rig.stop())
 
 /** Declares a column. It needs an expectation for each kind of origin, so no cell can be left out. */
@@ -34,7 +34,7 @@ function step<Expected>(
 ): void {
   describe(title, () => {
     for (const origin of ORIGINS) {
-      test(origin.name, { concurrent: true, timeout: 60_000 }, async ({ onTestFinished }) => {
+      test(origin.name, { concurrent: true }, async ({ onTestFinished }) => {
         const tenant = await rig.tenant(settings)
         onTestFinished(() => tenant.close())
         await check(tenant, origin, expected[origin.kind])
@@ -312,7 +312,7 @@ step(
 
 describe.concurrent("the broker's own message needs no permission, ignores rates and rules, and is sampled", () => {
   for (const { name, topic, tenant: tenantName, settings, cause } of BROKER_ORIGINS) {
-    test(name, { timeout: 60_000 }, async ({ onTestFinished }) => {
+    test(name, async ({ onTestFinished }) => {
       const rates = { inboundBytesPerSecondMax: RATE, persistentFanoutBytesPerSecondMax: RATE }
       const tenant = await rig.tenant({ ...settings, ...rates }, tenantName)
       onTestFinished(() => tenant.close())

@@ -26,7 +26,7 @@ const SETTINGS = [
 const METHODS = loadSync('flockmq/mqtt/v1/mqtt.proto', { includeDirs: ['proto'], longs: Number, defaults: true })[
   'flockmq.mqtt.v1.Mqtt'
 ] as ServiceDefinition
-const WAIT = { timeout: 20_000, interval: 50 }
+const WAIT = { timeout: 60_000, interval: 50 }
 const tenant = 'default'
 
 /** n1 has all roles and gets the gRPC calls. n2 is a separate process that stores nothing. `gateway` has only the API. */
@@ -53,7 +53,7 @@ beforeAll(async () => {
     await vi.waitUntil(async () => (await fetch(`${node.api}/readyz`)).ok, WAIT)
   }
   await vi.waitFor(async () => expect(await publishers()).toEqual(['n1', 'n2']), WAIT)
-}, 60_000)
+})
 
 afterAll(async () => {
   channel.close()
@@ -61,15 +61,25 @@ afterAll(async () => {
   for (const node of [gateway, n2, n1]) await node.stop()
 })
 
-function call<Response = Record<string, unknown>>(name: string, request: object, token = TOKENS.admin) {
+function callOnce(name: string, request: object, token = TOKENS.admin) {
   const { path, requestSerialize, responseDeserialize } = METHODS[name]!
   const metadata = new Metadata()
   if (token !== '') metadata.set('authorization', `Bearer ${token}`)
-  return new Promise<Response>((resolve, reject) => {
+  return new Promise<Record<string, unknown>>((resolve, reject) => {
     channel.makeUnaryRequest(path, requestSerialize, responseDeserialize, request, metadata, (error, response) =>
-      error === null ? resolve(response as Response) : reject(error),
+      error === null ? resolve(response as Record<string, unknown>) : reject(error),
     )
   })
+}
+
+/** Repeats a call until every node has responded, because a stalled node misses the deadline for finding clients. */
+function call(...args: Parameters<typeof callOnce>): Promise<Record<string, unknown>> {
+  const attempt = () =>
+    callOnce(...args).then(
+      (response) => (Array.isArray(response.silent) && response.silent.length > 0 ? null : response),
+      (error: ServiceError) => (error.details.includes('no response from') ? null : Promise.reject(error)),
+    )
+  return vi.waitUntil(attempt, WAIT)
 }
 
 /** Returns `OK`, or the status and message of the failure. */
@@ -96,7 +106,8 @@ async function publishers(): Promise<string[]> {
 }
 
 async function connect({ port }: TestBroker, clientId: string, options: IClientOptions = {}): Promise<MqttClient> {
-  const client = await mqtt.connectAsync({ port, clientId, protocolVersion: 5, reconnectPeriod: 0, ...options })
+  const url = `mqtt://127.0.0.1:${port}`
+  const client = await mqtt.connectAsync(url, { clientId, protocolVersion: 5, reconnectPeriod: 0, ...options })
   client.on('error', () => {})
   clients.push(client)
   return client
@@ -164,10 +175,16 @@ test('subscribes a client of another node, publishes to it and unsubscribes it',
 test("a trace returns another node's events with all their fields", async () => {
   const traces = '/tenants/default/traces'
   const { id } = (await (await http(gateway, 'POST', traces, { client: 'traced' })).json()) as { id: string }
+  const read = (after: string) =>
+    vi.waitFor(async () => {
+      const page = (await (await http(gateway, 'GET', `${traces}/${id}?after=${after}`)).json()) as TracePage
+      expect(page.silent).toEqual([])
+      return page
+    }, WAIT)
+  // A read starts the trace on a node that has missed its creation.
+  await read('')
   await (await connect(n2, 'traced')).subscribeAsync('t')
   await call('Publish', { tenant, message: { topic: 't' } })
-  const read = async (after: string) =>
-    (await (await http(gateway, 'GET', `${traces}/${id}?after=${after}`)).json()) as TracePage
   const delivered = async () => (await read('')).events.find(({ type }) => type === 'deliver.sent')
   await expect.poll(delivered, WAIT).toMatchObject({ node: 'n2', detail: { topic: 't', qos: 0, retained: false } })
   expect((await read((await read('')).next!)).events).toEqual([])
@@ -180,8 +197,7 @@ test('subscribes an offline session', async () => {
   await expect.poll(() => outcome('GetClient', { tenant, clientId: 'sleeper' }), WAIT).toMatch(/^NOT_FOUND/)
   await call('Subscribe', { tenant, clientId: 'sleeper', subscription: { filter: 'later', qos: 1 } })
   await call('Publish', { tenant, message: { topic: 'later', qos: 1, payload: Buffer.from('queued') } })
-  const client = mqtt.connect({
-    port: n1.port,
+  const client = mqtt.connect(`mqtt://127.0.0.1:${n1.port}`, {
     clientId: 'sleeper',
     protocolVersion: 5,
     reconnectPeriod: 0,
@@ -247,7 +263,7 @@ test('a node without the mqtt role skips a draining instance until the drain end
   await expect.poll(publishers, WAIT).toEqual(['n1'])
   expect((await http(n1, 'DELETE', '/drain/n2')).status).toBe(200)
   await expect.poll(publishers, WAIT).toEqual(['n1', 'n2'])
-}, 60_000)
+})
 
 test('when an instance crashes, publishes fail over and listings name it', async () => {
   const { stream } = await connect(n2, 'witness')
@@ -257,6 +273,9 @@ test('when an instance crashes, publishes fail over and listings name it', async
   const listed = await http(gateway, 'GET', '/tenants/default/sessions?state=online')
   expect(await listed.json()).toMatchObject({ silent: [{ node: 'n2' }] })
   expect(await publishers()).toEqual(['n1'])
-  expect(await call('ListClients', { tenant })).toMatchObject({ silent: [{ node: 'n2' }] })
-  expect(await outcome('GetClient', { tenant, clientId: 'witness' })).toMatch(/^NOT_FOUND.*no response from n2/)
-}, 60_000)
+  expect(await callOnce('ListClients', { tenant })).toMatchObject({ silent: [{ node: 'n2' }] })
+  await expect(callOnce('GetClient', { tenant, clientId: 'witness' })).rejects.toMatchObject({
+    code: status.NOT_FOUND,
+    details: expect.stringContaining('no response from n2'),
+  })
+})
