@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { connect, createServer, type Server, type Socket } from 'node:net'
-import { systemClock, systemRandom } from '../../src/base/clock.ts'
+import { type Clock, systemClock, systemRandom } from '../../src/base/clock.ts'
 import type { NodeId } from '../../src/base/ids.ts'
 import { type Logger, silentLogger } from '../../src/base/logging.ts'
 import type { LinkKind, MessageChannel, RequestChannel, StreamChannel } from '../../src/rpc/contract.ts'
@@ -11,6 +11,7 @@ import { GrpcTransport } from '../../src/rpc/grpc/transport.ts'
 import { LINK_OPTIONS, type LinkOptions } from '../../src/rpc/link/core/index.ts'
 import { bytesCodec } from '../../src/rpc/peers/codec.ts'
 import { LinkedPeers } from '../../src/rpc/peers/peers.ts'
+import { WAIT_MS_MAX } from '../suite/timeouts.ts'
 
 export const messages = (kind: LinkKind = 'deliveries', number = 100): MessageChannel<Uint8Array> => ({
   type: 'message',
@@ -46,6 +47,7 @@ export interface TestNodeOptions {
   port?: number
   host?: string
   links?: Partial<LinkOptions>
+  clock?: Clock
   log?: Logger
   pendingMax?: number
   streamsMax?: number
@@ -74,7 +76,7 @@ export async function startNode(name: string, options: TestNodeOptions = {}): Pr
     incarnation: options.incarnation ?? 1,
     authenticator: secrets.length > 0 ? secretAuthenticator(secrets) : openAuthenticator,
     transport: new GrpcTransport(options.tls ?? null),
-    clock: systemClock,
+    clock: options.clock ?? systemClock,
     random: systemRandom,
     log: options.log ?? silentLogger,
     defer: options.defer ?? setImmediate,
@@ -119,7 +121,7 @@ export function introduce(...nodes: TestNode[]): void {
 }
 
 /** Waits for a condition that callbacks make true. */
-export async function until(condition: () => boolean, what: string, msMax = 8_000): Promise<void> {
+export async function until(condition: () => boolean, what: string, msMax = WAIT_MS_MAX): Promise<void> {
   const endMs = performance.now() + msMax
   while (!condition()) {
     if (performance.now() > endMs) throw new Error(`It does not come true within ${msMax} ms: ${what}`)

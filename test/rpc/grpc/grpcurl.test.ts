@@ -50,7 +50,12 @@ describe.skipIf(!hasGrpcurl && !process.env.CI)('grpcurl', () => {
   test('calls a unary and a streaming method', async () => {
     const output = await call(READER, 'flockmq.dist.v1.Dist/Match', { tenant: 'acme', topic: 'a/b' })
     expect(JSON.parse(output)).toMatchObject({ nodeId: expect.any(String) })
-    const watched = await call(SECRET, 'flockmq.dist.v1.Dist/WatchRoutes', { tenant: 'acme' }, '-max-time', '2')
+    let watched = ''
+    // Only the deadline ends the stream, and it may pass before the first response.
+    for (const seconds of ['2', '8', '32']) {
+      watched = await call(SECRET, 'flockmq.dist.v1.Dist/WatchRoutes', { tenant: 'acme' }, '-max-time', seconds)
+      if (watched.includes('snapshotComplete')) break
+    }
     expect(watched).toContain('"snapshotComplete": true')
     expect(watched).toContain('DeadlineExceeded')
   })

@@ -141,7 +141,9 @@ test('concurrent reflection calls are limited, so that connections remain for no
     const call = request(http2(server), path)
     call.stream.resume()
     call.stream.write(framed(Buffer.from([0x3a, 0])))
-    await Promise.race([once(call.stream, 'data'), until(() => call.end.status !== '', 'a refusal')])
+    let hasResponse = false
+    call.stream.once('data', () => (hasResponse = true))
+    await until(() => hasResponse || call.end.status !== '', 'a response or a refusal')
     return call
   }
   const open = [await openCall(), await openCall(), await openCall()]

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2'
 import { connect } from 'node:net'
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
-import { seededRandom } from '../../../src/base/clock.ts'
+import { seededRandom, systemClock } from '../../../src/base/clock.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import type { MetricSource } from '../../../src/base/metrics.ts'
 import type { TlsOptions } from '../../../src/rpc/grpc/credentials.ts'
@@ -246,7 +246,9 @@ describe('unauthenticated peers', () => {
   })
 
   test('that stay silent are disconnected, and their number is limited', async () => {
-    const b = await startNode('b', { links: { handshakeMsMax: 100 }, unauthenticatedMax: 3 })
+    let nowMs = 0
+    const clock = { ...systemClock, monotonic: () => nowMs }
+    const b = await startNode('b', { clock, links: { handshakeMsMax: 100 }, unauthenticatedMax: 3 })
     let closed = 0
     let refused = 0
     const headers = { ':method': 'POST', ':path': '/flockmq.link.v1.Link/Connect', 'content-type': 'application/grpc' }
@@ -261,6 +263,7 @@ describe('unauthenticated peers', () => {
       return session
     })
     await until(() => refused === 2, 'two are refused immediately')
+    nowMs = 100
     await until(() => closed === 5, 'the others later')
     for (const session of sessions) session.destroy()
   })

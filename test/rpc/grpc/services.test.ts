@@ -33,6 +33,7 @@ import {
 import { ServiceHub } from '../../../src/rpc/services/hub.ts'
 import { methodsOf } from '../../../src/rpc/services/method.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
+import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
 import { Forwarder, startNode as startOldNode, stopAll, until } from '../rig.ts'
 
 /** The Dist messages with policies that cover every case. The servers are scripted by each test. */
@@ -40,8 +41,8 @@ const SERVICE: ServiceDefinition<DistRpc> = {
   proto: DIST_PROTO,
   role: 'dist',
   methods: {
-    match: { access: 'publish', tenantField: 'tenant', idempotent: true },
-    listRoutes: { access: 'read', idempotent: false },
+    match: { access: 'publish', tenantField: 'tenant', idempotent: true, deadlineMs: WAIT_MS_MAX },
+    listRoutes: { access: 'read', idempotent: false, deadlineMs: WAIT_MS_MAX },
     watchRoutes: { access: 'node', idempotent: true },
   },
 }
@@ -173,7 +174,10 @@ describe('calls between nodes', () => {
     await start('b', { match })
     const stub = a.client.on(target as NodeId)
     await stub.match({})
-    await expect(stub.match({ topic: 'hang' }, { deadlineMs: 300 })).rejects.toMatchObject({ code: 'TIMEOUT' })
+    // The deadline may pass before the request reaches the method.
+    while (signals.length === 0) {
+      await expect(stub.match({ topic: 'hang' }, { deadlineMs: 300 })).rejects.toMatchObject({ code: 'TIMEOUT' })
+    }
     await until(() => signals[0]?.aborted === true, 'the method is aborted')
     expect((await stub.match({})).nodeId).toBe(target)
   })
@@ -195,7 +199,7 @@ describe('calls between nodes', () => {
     await expect(a.client.on(b.id).listRoutes({}, { deadlineMs: 20_000 })).rejects.toThrow(
       `Node b is unreachable: cannot connect to ${b.rpc} (no response within 5 s)`,
     )
-  }, 30_000)
+  })
 
   test('requests and responses may exceed the packet limit of links, but a request has a limit', async () => {
     const a = await start('a', null)

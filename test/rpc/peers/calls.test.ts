@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { IncomingCall, StreamSink } from '../../../src/rpc/contract.ts'
+import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
 import { introduce, messages, requests, startNode, stopAll, streams, type TestNode, until } from '../rig.ts'
 
 afterEach(stopAll)
@@ -36,7 +37,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
       call.answer(request)
       call.fail(new BrokerError('CONFLICT', 'too late'))
     })
-    const { outcome } = sendRequest(a, b, 5_000)
+    const { outcome } = sendRequest(a, b, WAIT_MS_MAX)
     expect(outcome.calls).toBe(0)
     await until(() => outcome.calls > 0, 'the answer')
     expect(outcome).toMatchObject({ error: null, calls: 1 })
@@ -52,7 +53,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
       call.fail(error)
     })
     for (thrown of [false, true]) {
-      const { outcome } = sendRequest(a, b, 5_000)
+      const { outcome } = sendRequest(a, b, WAIT_MS_MAX)
       await until(() => outcome.calls > 0, 'the failure')
       const { code, message, hint } = outcome.error!
       expect({ code, message, hint }).toEqual({
@@ -89,7 +90,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
       started++
       incoming.onCancel = () => cancelled++
     })
-    const { outcome, call } = sendRequest(a, b, 5_000)
+    const { outcome, call } = sendRequest(a, b, WAIT_MS_MAX)
     await until(() => started > 0, 'the handler has it')
     call.cancel()
     expect(outcome.calls).toBe(0)
@@ -101,7 +102,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
 
   test('a channel without a handler returns NOT_FOUND', async () => {
     const { a, b } = await pair()
-    const { outcome } = sendRequest(a, b, 5_000)
+    const { outcome } = sendRequest(a, b, WAIT_MS_MAX)
     await until(() => outcome.calls > 0, 'the refusal')
     expect(outcome.error).toMatchObject({ code: 'NOT_FOUND' })
   })
@@ -110,7 +111,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
     const { a, b } = await pair()
     b.peers.handleRequests(requests_, () => {})
     a.kill()
-    const { outcome } = sendRequest(a, b, 5_000)
+    const { outcome } = sendRequest(a, b, WAIT_MS_MAX)
     await until(() => outcome.calls > 0, 'the refusal')
     expect(outcome.error).toMatchObject({ code: 'CLOSED' })
   })
@@ -141,7 +142,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
       b.id,
       channel,
       request,
-      { creditBytes: 5_000, idleMs: 2_000 },
+      { creditBytes: 5_000, idleMs: WAIT_MS_MAX },
       {
         chunk(chunk, size) {
           chunks.push(Buffer.from(chunk).readUInt32BE(0))
@@ -218,7 +219,7 @@ describe('a node', () => {
     b.peers.handleRequests(channel, (_request, call) => void waiting.push(call))
     const outcomes: (string | null)[] = []
     const sendRequest = () =>
-      a.peers.request(b.id, channel, Buffer.from('x'), { deadlineMs: 5_000 }, (error) => {
+      a.peers.request(b.id, channel, Buffer.from('x'), { deadlineMs: WAIT_MS_MAX }, (error) => {
         outcomes.push(error?.code ?? null)
       })
     sendRequest()
@@ -239,7 +240,7 @@ describe('a node', () => {
     introduce(a, b)
     b.peers.handleRequests(requests(), () => {})
     let code: string | undefined
-    a.peers.request(b.id, requests(), Buffer.from('x'), { deadlineMs: 5_000 }, (error) => {
+    a.peers.request(b.id, requests(), Buffer.from('x'), { deadlineMs: WAIT_MS_MAX }, (error) => {
       code = error?.code
     })
     await until(() => a.peers.linkState(b.id, 'deliveries') === 'open', 'the link')
@@ -256,12 +257,12 @@ describe('a node', () => {
     const codes: (string | undefined)[] = []
     for (let i = 0; i < 4; i++) {
       const record = (error: BrokerError | null) => void codes.push(error?.code)
-      a.peers.request(b.id, requests(), Buffer.from('x'), { deadlineMs: 5_000 }, record)
+      a.peers.request(b.id, requests(), Buffer.from('x'), { deadlineMs: WAIT_MS_MAX }, record)
     }
     await until(() => codes.length === 1, 'the fourth call')
     expect(codes).toEqual(['OVERLOADED'])
     const receiver = { chunk() {}, ended: (error: BrokerError | null) => void codes.push(error?.code) }
-    const options = { creditBytes: 10, idleMs: 5_000 }
+    const options = { creditBytes: 10, idleMs: WAIT_MS_MAX }
     a.peers.open(b.id, streams(), Buffer.from('x'), options, receiver)
     a.peers.open(b.id, streams(), Buffer.from('x'), options, receiver)
     await until(() => codes.length === 2, 'the second stream')

@@ -3,6 +3,7 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
 import { FRAME_HEADER_BYTES } from '../../../src/rpc/link/core/packet.ts'
+import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
 import { Forwarder, introduce, messages, requests, startNode, stopAll, until } from '../rig.ts'
 
 afterEach(stopAll)
@@ -131,7 +132,9 @@ describe('messages', () => {
 })
 
 test('metrics report batches, queue times, bytes and links', async () => {
-  const [a, b] = [await startNode('a'), await startNode('b')]
+  // With the default timeouts of a Raft link, a stall of the process would cause a second connection.
+  const links = { handshakeMsMax: WAIT_MS_MAX, silenceMsMax: WAIT_MS_MAX }
+  const [a, b] = [await startNode('a', { links }), await startNode('b', { links })]
   introduce(a, b)
   b.peers.handleMessages(messages('raft'), { received() {} })
   for (let i = 0; i < 40; i++) a.peers.send(b.id, messages('raft'), number(i))
@@ -184,7 +187,7 @@ describe('requests', () => {
       [1, 2, 3].map(
         (value) =>
           new Promise<[BrokerError | null, Uint8Array | null]>((resolve) => {
-            a.peers.request(b.id, channel, number(value), { deadlineMs: 2_000 }, (error, answer) => {
+            a.peers.request(b.id, channel, number(value), { deadlineMs: WAIT_MS_MAX }, (error, answer) => {
               order.push(value)
               resolve([error, answer])
             })
@@ -226,7 +229,7 @@ describe('a connection that is cut', () => {
       // Limit the calls in flight, or a long outage on a fast machine would hit the RPC limit.
       if (requestsSent - answers.size < OPEN_CALLS_MAX) {
         const id = requestsSent++
-        a.peers.request(b.id, requestChannel, number(id), { deadlineMs: 20_000 }, (error) => {
+        a.peers.request(b.id, requestChannel, number(id), { deadlineMs: 180_000 }, (error) => {
           expect(error).toBeNull()
           answers.set(id, (answers.get(id) ?? 0) + 1)
         })
@@ -240,7 +243,7 @@ describe('a connection that is cut', () => {
     expect(seen.every((value, i) => value === i)).toBe(true)
     expect([...answers.values()].every((count) => count === 1)).toBe(true)
     forwarder.close()
-  }, 30_000)
+  })
 
   test('a request on a channel with dropOnDisconnect is dropped when its connection breaks', async () => {
     const [a, b] = [await startNode('a', { links: QUICK }), await startNode('b', { links: QUICK })]
@@ -258,7 +261,7 @@ describe('a connection that is cut', () => {
     }
     const sendRequest = (value: number) => {
       for (const channel of [lapsing, requestChannel])
-        a.peers.request(b.id, channel, number(value), { deadlineMs: 9_000 }, () => {})
+        a.peers.request(b.id, channel, number(value), { deadlineMs: WAIT_MS_MAX }, () => {})
     }
     let breaks = 0
     a.peers.watchLinks((_node, _kind, state) => {
@@ -297,7 +300,7 @@ describe('a connection that is cut', () => {
     await until(() => a.peers.linkState(b.id, 'deliveries') === 'waiting', 'the break was seen')
     a.peers.send(b.id, channel, number(2))
     let outcome: BrokerError | null = null
-    a.peers.request(b.id, requestChannel, number(3), { deadlineMs: 5_000 }, (error) => {
+    a.peers.request(b.id, requestChannel, number(3), { deadlineMs: WAIT_MS_MAX }, (error) => {
       outcome = error
     })
     b = await startNode('b', { port, incarnation: 2, links: QUICK })
