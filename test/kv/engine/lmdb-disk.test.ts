@@ -1,14 +1,13 @@
-import { cpSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+import fs, { cpSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Clock } from '../../../src/base/clock.ts'
 import { FORMAT_KEY } from '../../../src/kv/engine/disk/layout.ts'
 import type { Cursor, Family, Write } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
-
-vi.setConfig({ testTimeout: 30_000 })
 
 const MIB = 1024 * 1024
 const bytes = (text: string) => new TextEncoder().encode(text)
@@ -161,6 +160,14 @@ test('cursors opened in between() all see the same batch', async () => {
 
 test('free pages in the file count as free space, and are reused', async () => {
   const path = newDirectory(MEMORY)
+  // Other processes write to the same file system, so its free space is held constant.
+  const disk = await fs.promises.statfs(path)
+  const statfs = vi.spyOn(fs.promises, 'statfs').mockResolvedValue(disk)
+  syncBuiltinESMExports()
+  onTestFinished(() => {
+    statfs.mockRestore()
+    syncBuiltinESMExports()
+  })
   let cancelCheck = () => {}
   let pendingCheck: (() => void) | null = null
   const clock: Clock = {

@@ -1,7 +1,7 @@
 /** What happens to deleted data in LMDB: background deletion, erasure from the file, and the file's size. */
 import { cpSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import { BACKGROUND_DELETION, type Engine, FAMILIES, type Write } from '../../../src/kv/engine/engine.ts'
 import { DELETIONS_KEY } from '../../../src/kv/engine/lmdb/deletions.ts'
@@ -11,8 +11,6 @@ import { FreeSpace } from '../../../src/kv/engine/lmdb/free-space.ts'
 import { SCRUB_DUE_KEY } from '../../../src/kv/engine/lmdb/scrubber.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
-
-vi.setConfig({ testTimeout: 90_000 })
 
 const MIB = 1024 * 1024
 const POLL = { timeout: 60_000, interval: 50 }

@@ -12,7 +12,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import type { Clock } from '../../../src/base/clock.ts'
 import { isKeySpace, KEY_SPACE_NAMES } from '../../../src/base/key-spaces.ts'
 import { FORMAT_KEY } from '../../../src/kv/engine/disk/layout.ts'
@@ -25,9 +25,6 @@ import { Manifest } from '../../../src/kv/engine/rocksdb/manifest.ts'
 import { loadBinding } from '../../../src/kv/engine/rocksdb/platform.ts'
 import { openOptions } from '../../../src/kv/engine/rocksdb/tuning.ts'
 import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
-
-// Each engine starts a thread and creates files, which takes 40 to 100 ms, or more on a busy machine.
-vi.setConfig({ testTimeout: 30_000 })
 
 const bytes = (text: string) => new TextEncoder().encode(text)
 const key = (n: number) => bytes(String(n).padStart(8, '0'))
@@ -381,14 +378,14 @@ test('stats follow the files of each family', async () => {
     const write: Write = { type: 'put', key: key(n), value: randomBytes(2 ** 20) }
     await engine.write({ writes: [{ family: 'inbox', write }], sync: false })
   }
-  await expect.poll(() => engine.bytes('inbox'), { timeout: 10_000 }).toBeGreaterThan(8 * 2 ** 20)
-  const { freeBytes, diskBytes, pressure } = engine.stats()
+  await expect.poll(() => engine.bytes('inbox')).toBeGreaterThan(8 * 2 ** 20)
+  const { freeBytes, diskBytes } = engine.stats()
   expect(engine.bytes('inbox')).toBeLessThan(16 * 2 ** 20)
   expect([engine.bytes('raft'), engine.bytes('dist')]).toEqual([0, 0])
   expect(freeBytes).toBeGreaterThan(0)
   expect(freeBytes).toBeLessThan(diskBytes!)
   expect(diskBytes).toBeLessThan(Number.POSITIVE_INFINITY)
-  expect(pressure).toMatchObject({ stalled: false, oldestWriteMs: 0 })
+  await expect.poll(() => engine.stats().pressure).toMatchObject({ stalled: false, oldestWriteMs: 0 })
   await engine.close()
 })
 

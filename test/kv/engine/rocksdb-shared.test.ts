@@ -6,8 +6,6 @@ import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine, type RocksOptions } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
 
-vi.setConfig({ testTimeout: 30_000 })
-
 const text = (value: string) => Buffer.from(value)
 const key = (n: number) => text(`k${String(n).padStart(5, '0')}`)
 

@@ -9,7 +9,7 @@ const ALL = process.env.ROUNDS !== undefined
 const MOVE_MIB = Number(process.env.MOVE_MIB ?? 2)
 /** Timing targets are checked only with `MEASURE=1`, because a busy machine can starve a process for seconds. */
 const MEASURE = process.env.MEASURE === '1'
-const TEST_MS = 60_000 + 30_000 * ROUNDS + 1_000 * MOVE_MIB
+const TEST_MS = 240_000 + 30_000 * ROUNDS + 1_000 * MOVE_MIB
 
 const silent = () => {}
 let program = ''

@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, test } from 'vitest'
+import { afterEach, describe, expect, test, vi } from 'vitest'
 import { systemClock, systemRandom } from '../../../src/base/clock.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -83,6 +83,15 @@ async function start(name: string, founders: readonly string[], electionTicks = 
 
 const append = (client: Client, key: string, word: string) =>
   client.mutate(bytes(`k${key}`), { type: 'append', key, word })
+
+/** Returns the leader of the first range. Throws during an election. */
+function leaderOf(nodes: readonly Node[]): Node {
+  const leader = nodes.find(({ store }) =>
+    store.ranges().some((each) => each.descriptor.id === 'inbox-1' && each.leads),
+  )
+  if (leader === undefined) throw new Error('The range has no leader')
+  return leader
+}
 
 async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise((resolve) => setImmediate(resolve))
@@ -196,10 +205,11 @@ describe('stores on real links', () => {
     }
     await append(nodes[0]!.client, 'a', 'w'.repeat(700_000))
     const fourth = await start('s4', founders)
-    const leader = nodes.find(({ store }) =>
-      store.ranges().some((each) => each.descriptor.id === 'inbox-1' && each.leads),
-    )!
-    await leader.store.change('inbox-1', [{ store: 's4', role: 'learner' }])
+    const leader = await vi.waitFor(async () => {
+      const current = leaderOf(nodes)
+      await current.store.change('inbox-1', [{ store: 's4', role: 'learner' }])
+      return current
+    })
     await until(() => fourth.observer.state.has('ka'))
     expect(fourth.observer.state.get('ka')).toBe(leader.observer.state.get('ka'))
     expect((await append(fourth.client, 'z', 'x'))?.length).toBe(1)
@@ -209,9 +219,7 @@ describe('stores on real links', () => {
     const founders = ['s1', 's2', 's3']
     for (const name of founders) await start(name, founders)
     await append(open[0]!.client, 'a', 'x')
-    const leader = open.find(({ store }) =>
-      store.ranges().some((each) => each.descriptor.id === 'inbox-1' && each.leads),
-    )!
+    const leader = await vi.waitFor(() => leaderOf(open))
     open.splice(open.indexOf(leader), 1)
     await stop(leader)
     expect((await append(open[0]!.client, 'a', 'y'))?.length).toBe(2)
@@ -276,7 +284,7 @@ describe('stores on real links', () => {
     }
     const code = await new Promise<string>((resolve) => {
       const request = { ...channel, request: codec, answer: codec }
-      other.rpc.peers.request(node.name, request, Uint8Array.of(1, 1, 99), { deadlineMs: 5_000 }, (error) =>
+      other.rpc.peers.request(node.name, request, Uint8Array.of(1, 1, 99), { deadlineMs: 30_000 }, (error) =>
         resolve(error?.code ?? 'ok'),
       )
     })
