@@ -15,7 +15,7 @@ import { Authority, type Pem } from '../mqtt/listener/harness.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { rawConnect } from '../support/raw-connect.ts'
 
-const WAIT = { timeout: 20_000, interval: 20 }
+const WAIT = { timeout: 60_000, interval: 20 }
 const authority = new Authority()
 const server = authority.issue('server', '/CN=broker')
 const [stolen, other] = ['stolen', 'other'].map((name) => authority.issue(name, `/CN=${name}`)) as [Pem, Pem]
@@ -41,12 +41,12 @@ beforeAll(async () => {
   const joining = [`cluster.seeds=${addressOf('cluster')}`, 'node.roles=mqtt,api', 'node.stopSecondsMax=1']
   nodes.push(await startBroker({ set: [...tokens, ...joining, 'node.name=n2'] }))
   for (const { api } of nodes) await vi.waitUntil(async () => (await fetch(`${api}/readyz`)).ok, WAIT)
-}, 60_000)
+})
 
 afterAll(async () => {
   for (const node of nodes.toReversed()) await node.stop()
   authority.remove()
-}, 60_000)
+})
 
 const addressOf = (listener: string) => nodes[0]!.listeners.find(({ name }) => name === listener)!.address
 const portOf = (listener: string) => Number(addressOf(listener).split(':')[1])
@@ -116,7 +116,7 @@ test('an address ban applies to the address in a PROXY header, and returns with 
   await call('DELETE', path)
   expect(await from('TCP4', '203.0.113.9', '127.0.0.1')).toBe(0)
   const write = vi.spyOn(process.stdout, 'write').mockReturnValue(true)
-  const flags = { api: nodes[0]!.api, tokenFile, onConflict: 'skip', timeout: 20, json: true, quiet: true } as const
+  const flags = { api: nodes[0]!.api, tokenFile, onConflict: 'skip', timeout: 60, json: true, quiet: true } as const
   await restore(file, flags).finally(() => write.mockRestore())
   expect(await (await call('GET', '/bans')).json()).toEqual(before)
   expect(await from('TCP4', '203.0.113.9', '127.0.0.1')).toBe(0x8a)
@@ -184,8 +184,6 @@ test('the audit log has changes, refusals and downloads over HTTP and gRPC, but 
 
   const read = async (path: string, token: string) =>
     ((await (await call('GET', path, { token })).json()) as AuditPage).entries
-  const all = await read('/audit', 'root-secret')
-  expect(JSON.stringify(all)).not.toContain('secret')
   const disconnect = {
     protocol: 'grpc',
     operation: 'flockmq.mqtt.v1.Mqtt/DisconnectClient',
@@ -200,9 +198,14 @@ test('the audit log has changes, refusals and downloads over HTTP and gRPC, but 
     { caller: 'api.token', outcome: 'failed', error: 'INVALID_ARGUMENT' },
     { caller: 'ci', node: 'n1', address: '127.0.0.1', target: { name: 'bob', fields: 'password' }, outcome: 'ok' },
   ]
-  expect(all.slice(0, 6)).toMatchObject(expected)
-  const own = await read('/tenants/acme/audit', 'ci-secret')
-  expect(own.slice(0, 4)).toMatchObject(expected.filter(({ caller }) => caller !== null))
+  // Entries are stored in the background, and a read waits only briefly for them.
+  const [all, own] = await vi.waitFor(async () => {
+    const logs = [await read('/audit', 'root-secret'), await read('/tenants/acme/audit', 'ci-secret')] as const
+    expect(logs[0].slice(0, 6)).toMatchObject(expected)
+    expect(logs[1].slice(0, 4)).toMatchObject(expected.filter(({ caller }) => caller !== null))
+    return logs
+  })
+  expect(JSON.stringify(all)).not.toContain('secret')
   expect(own.filter(({ tenant, callerTenant }) => tenant !== 'acme' && callerTenant !== 'acme')).toEqual([])
   expect((await call('GET', '/audit', { token: 'ci-secret' })).status).toBe(403)
 })

@@ -6,7 +6,7 @@ import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import type { RecordStore } from '../../src/kv/client/record-store.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 
-const WAIT = { timeout: 20_000, interval: 20 }
+const WAIT = { timeout: 60_000, interval: 20 }
 const passwordHash = await hashPasswordForMosquitto('secret', 1)
 
 /** The first node is the only voter. The others store only the cluster metadata, which they receive as a snapshot. */
@@ -53,12 +53,12 @@ beforeAll(async () => {
   stores = attached()
   attach.mockRestore()
   for (const { api } of nodes) await vi.waitUntil(async () => (await fetch(`${api}/readyz`)).ok, WAIT)
-}, 60_000)
+})
 
 afterAll(async () => {
   await Promise.all(clients.map((client) => client.endAsync(true)))
   await Promise.all(nodes.map((node) => node.stop()))
-}, 60_000)
+})
 
 test('a user that is added or disabled through one node is accepted or disconnected on all', async () => {
   await stores[1]!.write([user('alice')])
@@ -92,4 +92,4 @@ test('a partly allowed subscription is granted and filtered', async () => {
 test('a user that came with the snapshot logs in without a quorum', async () => {
   await nodes.shift()!.stop()
   expect((await connect(nodes[0]!, 'early')).connected).toBe(true)
-}, 30_000)
+})

@@ -83,6 +83,7 @@ describe('logging in', () => {
 
   test('logins beyond the queue limit are refused as busy, and none is accepted by mistake', async () => {
     const { auth, login } = await scene(`users: [{ name: a, password: "${await hash('one', 10)}" }]`, {
+      clock: { ...systemClock, monotonic: () => 0 },
       hashesMax: 2,
       hashesWaitingMax: 3,
     })
@@ -274,13 +275,13 @@ describe('reloading real files', () => {
   test('a change is reloaded automatically, however the file is written', async () => {
     const { login, path, folder, logger } = await scene(await user('first'))
     writeFileSync(path, await user('written'))
-    await vi.waitFor(async () => expect(codeOf(await login('written', 'x'))).toBe(0), { timeout: 5_000 })
+    await vi.waitFor(async () => expect(codeOf(await login('written', 'x'))).toBe(0))
     expect(codeOf(await login('first', 'x'))).toBe(0x86)
     writeFileSync(join(folder, 'draft'), await user('renamed'))
     renameSync(join(folder, 'draft'), path)
-    await vi.waitFor(async () => expect(codeOf(await login('renamed', 'x'))).toBe(0), { timeout: 5_000 })
+    await vi.waitFor(async () => expect(codeOf(await login('renamed', 'x'))).toBe(0))
     await setPassword(path, { user: 'renamed', password: 'y' })
-    await vi.waitFor(async () => expect(codeOf(await login('renamed', 'y'))).toBe(0), { timeout: 5_000 })
+    await vi.waitFor(async () => expect(codeOf(await login('renamed', 'y'))).toBe(0))
     expect(logger.lines.filter((line) => line.level === 'error')).toEqual([])
   })
 
@@ -293,17 +294,23 @@ describe('reloading real files', () => {
       if (ms > 999) changes++
       return systemClock.after(ms, callback)
     }
-    const { login, path } = await scene(users + rules('old'), { pollMs: 20, clock: { ...systemClock, after } })
+    let nowMs = 0
+    const clock = { ...systemClock, after, monotonic: () => nowMs }
+    const { login, path } = await scene(users + rules('old'), { pollMs: 20, clock })
     const { permissions } = identityOf(await login('a', 'x'))
     writeFileSync(path, users)
     for (let i = 0; i < 20; i++) {
       const before = changes
+      nowMs += 600
       appendFileSync(path, '# more is to come\n')
       await vi.waitFor(() => expect(changes).toBeGreaterThan(before))
       expect(permissions.publish('secret', 0, false)).toBe(false)
     }
     appendFileSync(path, rules('new'))
-    await vi.waitFor(() => expect(permissions.publish('new', 0, false)).toBe(true), { timeout: 5_000 })
+    await vi.waitFor(() => {
+      nowMs += 600
+      expect(permissions.publish('new', 0, false)).toBe(true)
+    })
     expect(permissions.publish('old', 0, false)).toBe(false)
   })
 
@@ -322,7 +329,7 @@ describe('reloading real files', () => {
     expect(codeOf(await login('one', 'x'))).toBe(0)
     symlinkSync(join(real, 'two'), join(real, 'next'))
     renameSync(join(real, 'next'), join(real, 'current'))
-    await vi.waitFor(async () => expect(codeOf(await login('two', 'x'))).toBe(0), { timeout: 5_000 })
+    await vi.waitFor(async () => expect(codeOf(await login('two', 'x'))).toBe(0))
   })
 
   test('an invalid or missing file keeps the previous users, and is logged once', async () => {

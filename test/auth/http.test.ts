@@ -39,14 +39,17 @@ async function webhook(answer: (call: Call) => Answer | null) {
   return { calls, close, url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/connect` }
 }
 
-function auth(given: Partial<AuthHttpOptions>, clock: Clock = systemClock, deadlineMs = 5_000) {
+const DEADLINE_MS = 30_000
+
+function auth(given: Partial<AuthHttpOptions>, clock: Clock = systemClock) {
   const defaults = Object.entries(AUTH_HTTP_OPTIONS).map(([name, option]) => [name, option.default])
   const logger = recordingLogger()
   const events = new EventBus({ clock, logger })
   const failures: unknown[] = []
   events.add({ name: 'f', types: ['plugin.failed'], report: ({ detail }) => failures.push(detail.message) })
   const options = { ...(Object.fromEntries(defaults) as AuthHttpOptions), ...given }
-  const plugin = new HttpAuth(options, { clock, logger, events, deadlineMs, failuresMax: 3, openMs: 1_000 })
+  const guard = { clock, logger, events, deadlineMs: DEADLINE_MS, failuresMax: 3, openMs: 1_000 }
+  const plugin = new HttpAuth(options, guard)
   onTestFinished(() => plugin.stop())
   return { plugin, failures, logger }
 }
@@ -102,8 +105,12 @@ test.each(refusals)('a client is refused: %s', async (_, answer, expected) => {
 
 describe('when the webhook does not respond', () => {
   test('the call times out, and repeated timeouts open the circuit breaker', async () => {
-    const { url, calls } = await webhook(() => null)
-    const { plugin } = auth({ url }, systemClock, 400)
+    const clock = new ManualClock()
+    const { url, calls } = await webhook(() => {
+      clock.advance(DEADLINE_MS)
+      return null
+    })
+    const { plugin } = auth({ url }, clock)
     for (let i = 0; i < 5; i++) {
       expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ reasonCode: 0x88 })
     }
@@ -214,13 +221,16 @@ test('a webhook that fails for every user opens the circuit breaker', async () =
 })
 
 test('topic checks that time out do not block logins', async () => {
-  const { url } = await webhook(({ path }) => (path === '/connect' ? { body: { result: 'accepted' } } : null))
-  const { plugin } = auth({ url, checkUrl: url.replace('connect', 'check') }, systemClock, 200)
+  const clock = new ManualClock()
+  const { url, calls } = await webhook(({ path }) => (path === '/connect' ? { body: { result: 'accepted' } } : null))
+  const { plugin } = auth({ url, checkUrl: url.replace('connect', 'check') }, clock)
   const result = await plugin.authenticate(authRequest(ALICE))
   if (result.result !== 'accepted') throw new Error(result.reason)
   const filters = Array.from({ length: 10 }, (_, i) => `f${i}`)
-  const checks = await Promise.all(filters.map((filter) => result.identity.permissions.subscribe(filter, 0)))
-  expect(checks).not.toContain(true)
+  const checks = Promise.all(filters.map((filter) => result.identity.permissions.subscribe(filter, 0)))
+  await expect.poll(() => calls.length).toBe(1 + filters.length)
+  clock.advance(DEADLINE_MS)
+  expect(await checks).not.toContain(true)
   expect(metricsOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook-checks}']).toBe(1)
   expect(await plugin.authenticate(authRequest(ALICE))).toMatchObject({ result: 'accepted' })
 })
@@ -251,7 +261,7 @@ describe("one user's failures do not lock out the others", () => {
     const clock = new ManualClock()
     const { url, calls } = await webhook(({ body }) => {
       if (body.username === 'alice') return ACCEPTED
-      if (answer === null) clock.advance(5_000)
+      if (answer === null) clock.advance(DEADLINE_MS)
       return answer
     })
     const { plugin } = auth({ url }, clock)

@@ -118,7 +118,9 @@ describe('keys', () => {
     writeFileSync(file, pem(old.publicKey))
     const { plugin, clock } = auth({ secret: null, keyFile: file, algorithms: ['ES256'] })
     await plugin.start()
-    const token = await sign({}, rotated.privateKey, { kid: 'any' })
+    // Each poll below advances the clock, so the tokens must outlast all of them.
+    const claims = { exp: NOW_S + 3_600 }
+    const token = await sign(claims, rotated.privateKey, { kid: 'any' })
     expect(await show(plugin, token)).toMatchObject({ result: 'refused' })
     writeFileSync(file, pem(old.publicKey) + pem(rotated.publicKey))
     const later = () => {
@@ -126,7 +128,7 @@ describe('keys', () => {
       return show(plugin, token)
     }
     await expect.poll(later).toMatchObject({ result: 'accepted' })
-    expect(await show(plugin, await sign({}, old.privateKey))).toMatchObject({ result: 'accepted' })
+    expect(await show(plugin, await sign(claims, old.privateKey))).toMatchObject({ result: 'accepted' })
     await plugin.stop()
   })
 

@@ -121,7 +121,7 @@ test("workers apply a listener's provider, its changed ACL, and a reloaded path"
   const denied = () => Promise.all(clients.map(async (client) => (await client.publish('a', '', { qos: 1 })) === 0x87))
   expect(await denied()).toEqual([false, false, false, false])
   write('acl', 'user alice\ntopic b\n')
-  await expect.poll(denied, { timeout: 20_000 }).toEqual([true, true, true, true])
+  await expect.poll(denied).toEqual([true, true, true, true])
 
   configure(write('renamed', `bob:${HASH}\n`))
   const reload = await runCli(['config', 'reload', '-c', config])

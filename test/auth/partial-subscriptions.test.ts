@@ -169,5 +169,5 @@ test('a changed ACL applies to topics whose subscribers are already cached', asy
   }
   expect(await received()).toEqual(['reload/a'])
   writeAcl('reload/a')
-  await vi.waitFor(async () => expect(await received()).toEqual(['reload/b']), { timeout: 10_000 })
+  await vi.waitFor(async () => expect(await received()).toEqual(['reload/b']))
 })

@@ -1,7 +1,7 @@
 import { lstatSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { deleteUser, setPassword, userNameReader } from '../../src/auth/index.ts'
 import { parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 import { parseUsersFile, userKey } from '../../src/auth/users-file.ts'
@@ -117,11 +117,12 @@ test('concurrent edits are all applied', async () => {
 test('a concurrent write by another process is not lost', async () => {
   const file = join(temporaryFolder(), 'users.yml')
   writeFileSync(file, 'users: []\n')
-  const edit = setPassword(file, { user: 'a', password: 'a' })
-  // The file is read immediately, but written only much later, when the hash is ready.
-  for (let i = 0; i < 10; i++) await readFile(file)
-  writeFileSync(file, 'users:\n  - name: theirs\n')
-  expect(await edit).toBe('added')
+  // The edit first parses a name after it has read the file, and before it replaces it.
+  const readName = vi.fn(userNameReader()).mockImplementationOnce((name) => {
+    writeFileSync(file, 'users:\n  - name: theirs\n')
+    return userNameReader()(name)
+  })
+  expect(await setPassword(file, { user: 'a', password: 'a' }, readName)).toBe('added')
   expect((await listUsers(file)).map(({ user }) => user)).toEqual(['theirs', 'a'])
 })
 
