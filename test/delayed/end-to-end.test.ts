@@ -27,7 +27,7 @@ function start(name: string): Promise<Broker> {
 
 beforeAll(async () => {
   ;[broker, second] = await Promise.all([start('first'), start('second')])
-}, 60_000)
+})
 
 afterAll(async () => {
   await Promise.all(clients.map((client) => client.endAsync(true)))
@@ -77,7 +77,7 @@ test('a message arrives when it is due, with its properties', async () => {
   expect(received.map(({ atMs }, at) => atMs - sentMs >= (at + 1) * 1000 - 1)).toEqual([true, true])
   await vi.waitFor(async () => expect(topicsOf(await list('due'))).toEqual(['lamps/later']), WAIT)
   await expect(client.publishAsync('$delayed/soon/lamps/1', '', { qos: 1 })).rejects.toMatchObject({ code: 0x90 })
-}, 60_000)
+})
 
 test('the command line lists, shows and cancels messages', async () => {
   const { client } = await connect('cli')
@@ -102,7 +102,7 @@ test('the command line lists, shows and cancels messages', async () => {
   expect((await send('DELETE', `/tenants/cli/delayed/${id}`)).status).toBe(404)
   expect(await delayed('cancel', '--topic', '+/+')).toBe('cancelled 2 delayed messages\n')
   expect(topicsOf(await list('cli'))).toEqual(['c'])
-}, 60_000)
+})
 
 test('roles and tenants are enforced, bad input is refused, and a cancellation is audited', async () => {
   const { client } = await connect('roles')
@@ -134,7 +134,7 @@ test('roles and tenants are enforced, bad input is refused, and a cancellation i
     const { entries } = (await (await send('GET', '/tenants/roles/audit')).json()) as { entries: object[] }
     expect(entries).toContainEqual(expect.objectContaining({ target: { id }, outcome: 'ok' }))
   }, WAIT)
-}, 60_000)
+})
 
 test('a backup moves pending messages to another broker, and a second restore adds nothing', async () => {
   const { client } = await connect('moved')
@@ -152,7 +152,7 @@ test('a backup moves pending messages to another broker, and a second restore ad
   const copy = await send('GET', '/backup', ADMIN, second)
   // `toEqual` would take seconds, because it compares buffers byte by byte.
   deepStrictEqual(await recordsOf([Buffer.from(await copy.arrayBuffer())]), await recordsOf([readFileSync(file)]))
-}, 60_000)
+})
 
 test('a restore leaves out overdue messages, unless it is asked to publish them', async () => {
   const [{ client, received }, target] = await Promise.all([connect('overdue'), connect('overdue', 5, second)])
@@ -171,4 +171,4 @@ test('a restore leaves out overdue messages, unless it is asked to publish them'
   expect(target.received).toEqual([])
   expect(await cli(['restore', file, '--publish-overdue'], second)).toMatch(/^delayed messages +1 /m)
   await vi.waitFor(() => expect(target.received).toMatchObject([{ topic: 'alarm', qos: 2 }]), WAIT)
-}, 60_000)
+})

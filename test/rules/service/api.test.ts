@@ -94,11 +94,13 @@ test('reading needs read, testing publish and writing admin, within the tenant o
   ])
   expect(await statuses('PUT', '/tenants/roles/rules/a', dropRule('a'))).toEqual([403, 403, 403, 200, 403])
   expect((await as('other')('PUT', '/tenants/other/rules/a', dropRule('a'))).status).toBe(200)
-  const { entries } = (await call('GET', '/audit')).body
-  for (const outcome of ['ok', 'refused'])
-    expect(entries).toContainEqual(
-      expect.objectContaining({ operation: expect.stringContaining('/rules/'), tenant: 'roles', outcome }),
-    )
+  await vi.waitFor(async () => {
+    const { entries } = (await call('GET', '/audit')).body
+    for (const outcome of ['ok', 'refused'])
+      expect(entries).toContainEqual(
+        expect.objectContaining({ operation: expect.stringContaining('/rules/'), tenant: 'roles', outcome }),
+      )
+  })
 })
 
 test('a saved rule applies to the next message, and its counters last until it is changed', async () => {

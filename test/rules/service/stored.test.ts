@@ -189,7 +189,7 @@ test('the file that changed last wins, and an outdated file does not come back',
   await second.applied(60_000)
   expect(names()).toEqual([])
   apply({ type: 'gone', gone: { host: 'n2', goneMs: 0 } } as MetaChange)
-  await vi.waitFor(() => expect(names()).toEqual(['old']), 10_000)
+  await vi.waitFor(() => expect(names()).toEqual(['old']))
   first.apply(fileOf([]))
   await first.applied(60_000)
   expect(state.settings.size).toBe(0)

@@ -23,23 +23,28 @@ test('workers follow the file and the API, and their counters are added up', { t
   await vi.waitFor(() => expect(node.stdout + node.stderr).toMatch(/^ready /m), WAIT)
   const address = (listener: string) => new RegExp(`^listening {2}${listener} \\S+ (\\S+)$`, 'm').exec(node.stdout)![1]!
   const call = apiOf(address('api'))
+  /** Repeats a request until every worker has responded within the second for which the node waits. */
+  const callAll = (...request: Parameters<typeof call>) =>
+    vi.waitFor(async () => {
+      const { body } = await call(...request)
+      expect(body).toMatchObject({ unreachable: [] })
+      return body
+    }, WAIT)
   const clients = await Promise.all(Array.from({ length: 6 }, () => connect(Number(address('tcp').split(':').at(-1)))))
   const publish = (topic: string) =>
     Promise.allSettled(clients.map((client) => client.publishAsync(topic, '{"temp":31}', { qos: 1 })))
 
   await publish('old/a/b/data')
-  const listed = (await call('GET', RULES)).body
-  expect(listed).toMatchObject({
-    unreachable: [],
+  expect(await callAll('GET', RULES)).toMatchObject({
     rules: EXAMPLE_NAMES.map(() => ({ source: 'file', counters: { matched: 6 } })),
   })
-  const changes = async () => (await call('GET', `${RULES}/changes`)).body.counters.outputs
+  const changes = async () => (await callAll('GET', `${RULES}/changes`)).counters.outputs
   const before = await changes()
   for (const [i, client] of [...clients, ...clients].entries())
     await client.publishAsync('site/a/b/state', `{"temp":${(i >> 1) % 2}}`, { qos: 1 })
   expect((await changes()) - before).toBe(6)
-  const saved = await call('PUT', `${RULES}/never`, { filter: 'x', require: 'false' })
-  expect(saved.body).toMatchObject({ names: [...EXAMPLE_NAMES, 'never'], unreachable: [] })
+  const saved = await callAll('PUT', `${RULES}/never`, { filter: 'x', require: 'false' })
+  expect(saved.names).toEqual([...EXAMPLE_NAMES, 'never'])
   expect(await publish('x')).toMatchObject(clients.map(() => ({ reason: { code: 0x99 } })))
 
   const edits = [
@@ -56,7 +61,7 @@ test('workers follow the file and the API, and their counters are added up', { t
   write(EXAMPLE.slice(0, EXAMPLE.indexOf('  - name: stamp')))
   expect((await call('POST', '/config/reload')).body).toMatchObject({ applied: ['rules'], warnings: [] })
   await vi.waitFor(async () => expect(namesOf((await call('GET', RULES)).body)).toEqual(['legacy', 'never']), WAIT)
-  expect((await call('GET', `${RULES}/legacy`)).body.counters.changed).toBe(6)
+  expect((await callAll('GET', `${RULES}/legacy`)).counters.changed).toBe(6)
 
   node.kill('SIGTERM')
   await node.finished
