@@ -36,8 +36,8 @@ export const WILL_SENDER = 'will-sender'
 export const INDEXED_SWEEP = 'indexed-sweep'
 
 /**
- * Feature gate that lets feeds follow their consumers' speed. It extends the commands `attach`, `trim` and
- * `member-trim`, the responses to `trim` and `insert`, a queue's state and a group's record.
+ * Feature gate that lets feeds follow their consumers' speed. It extends the commands `attach`, `trim`,
+ * `member-open` and `member-trim`, the responses to `trim` and `insert`, a queue's state and a group's record.
  */
 export const DELIVERY_WINDOWS = 'delivery-windows'
 

@@ -204,7 +204,10 @@ test('a repeated member-open lists the assigned entries only if the connection m
   lone.apply({ type: 'member-bind', ...member, sequence: 2, packetId: 7, released: false })
   expect(lone.apply(open)).toMatchObject([{ owed: [{ sequence: 1 }, { sequence: 2 }] }])
   expect(lone.apply({ ...open, isUpToDate: true })).toMatchObject([{ owed: [] }])
-  expect(lone.apply({ ...open, connection: '2', isUpToDate: true })).toMatchObject([{ owed: [{ packetId: 7 }] }])
+  expect(lone.apply({ ...open, held: [1] })).toMatchObject([{ owed: [{ sequence: 2 }] }])
+  expect(lone.apply({ ...open, connection: '2', isUpToDate: true, held: [2] })).toMatchObject([
+    { owed: [{ packetId: 7 }] },
+  ])
 })
 
 test('an ordered group keeps its order, and a long backlog of one member does not delay another', () => {

@@ -508,6 +508,10 @@ frozen<Command>(
       { ...commands['member-open'][0], orderBy: 1 },
       '0100010e057400633100026332027832ac0202026e3103 9083808040',
     ],
+    'member-open with held entries': [
+      { ...commands['member-open'][0], orderBy: 1, held: [5, 300] },
+      '0100010e057400633100026332027832ac0202026e3103 90838080c0808002 02 05 ac02',
+    ],
     'member-trim with a demand': [
       {
         type: 'member-trim',

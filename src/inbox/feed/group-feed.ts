@@ -267,6 +267,8 @@ export class GroupFeed implements WatchingFeed {
     else {
       this.#listing = command
       this.#early = []
+      const held = this.#heldByClient()
+      if (held.length > 0) command.held = held
     }
     this.#proposals++
     this.#scheduler.ranges.mutateWith(this.key, command, (error, response) => {
@@ -287,6 +289,19 @@ export class GroupFeed implements WatchingFeed {
         this.membership.absent(this)
       }
     })
+  }
+
+  /**
+   * Returns the entries that are known to be both assigned to this member and at its client. Fetching them again after
+   * each change of leader would make every replica read the client's whole window.
+   */
+  #heldByClient(): number[] {
+    const held: number[] = []
+    if (this.#state !== 'open' || !this.#reportsDemand) return held
+    for (const [sequence, sentMs] of this.#consumer.inFlight) {
+      if (sentMs !== NO_TIMEOUT && this.#known.has(sequence)) held.push(sequence)
+    }
+    return held
   }
 
   renew(): void {

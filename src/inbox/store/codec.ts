@@ -110,6 +110,8 @@ const LISTED_ORDERED = 2 ** 32
 const UP_TO_DATE = 2 ** 33
 /** Added to the same credit, times `orderBy` (feature gate `group-selection`). */
 const ORDER_BY = 2 ** 34
+/** Added to the same credit if the list of held entries follows (feature gate `delivery-windows`). */
+const HELD = 2 ** 50
 /**
  * Added to the length of the list in a `trim` that has a lag report after it, and in a `member-trim` that ends with the
  * member's demand (feature gate `delivery-windows`).
@@ -270,12 +272,15 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
       writer.varint(command.attachment)
       writer.text(command.node)
       writer.varint(command.nodeIncarnation)
-      return writer.varint(
+      writer.varint(
         command.credit +
           (command.isListedOrdered ? LISTED_ORDERED : 0) +
           (command.isUpToDate ? UP_TO_DATE : 0) +
-          (command.orderBy ?? 0) * ORDER_BY,
+          (command.orderBy ?? 0) * ORDER_BY +
+          (command.held === undefined ? 0 : HELD),
       )
+      if (command.held !== undefined) writer.varints(command.held)
+      return
     case 'member-close':
       return
     case 'member-trim':
@@ -612,13 +617,15 @@ function readMemberTrim(reader: RecordReader): Pick<MemberTrimCommand, 'sequence
 
 function readCredit(
   reader: RecordReader,
-): Pick<MemberOpenCommand, 'credit' | 'isListedOrdered' | 'isUpToDate' | 'orderBy'> {
-  const value = reader.varint()
+): Pick<MemberOpenCommand, 'credit' | 'isListedOrdered' | 'isUpToDate' | 'orderBy' | 'held'> {
+  const flagged = reader.varint()
+  const value = flagged % HELD
   return {
     credit: value % LISTED_ORDERED,
     ...(value % UP_TO_DATE >= LISTED_ORDERED && { isListedOrdered: true }),
     ...(value % ORDER_BY >= UP_TO_DATE && { isUpToDate: true }),
     ...(value >= ORDER_BY && { orderBy: Math.floor(value / ORDER_BY) }),
+    ...(flagged >= HELD && { held: reader.varints() }),
   }
 }
 

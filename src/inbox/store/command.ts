@@ -355,6 +355,8 @@ export interface MemberOpenCommand extends Member {
   isListedOrdered?: true
   /** The connection has missed no assignment, so the response need not list them (feature gate `delivery-windows`). */
   isUpToDate?: true
+  /** Entries that the connection's client holds, which the response need not list (feature gate `delivery-windows`). */
+  held?: readonly number[]
   /** What an ordered group orders by, if not the publisher (feature gate `group-selection`). */
   orderBy?: OrderBy
 }

@@ -204,6 +204,7 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   else opened.group.orderBy = command.orderBy
   const wasOffline = member.connection === ''
   const isUpToDate = command.isUpToDate === true && member.connection === command.connection
+  const held = new Set(member.connection === command.connection ? command.held : [])
   if (member.connection !== command.connection) {
     returnEntries(txn, opened, member)
     if (opened.group.followsDemand) {
@@ -219,7 +220,8 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   opened.inbox.reportsHolders = true
   member.credit = command.credit
   if (wasOffline) rebalanceBacklogs(txn, opened, onlineMembers(opened.group), member)
-  const owed = isUpToDate ? [] : assignedTo(opened, member).map((each) => assignedEntry(txn, opened, member, each))
+  const listed = isUpToDate ? [] : assignedTo(opened, member).filter(({ sequence }) => !held.has(sequence))
+  const owed = listed.map((each) => assignedEntry(txn, opened, member, each))
   assignAll(txn, opened)
   const response: OpenedResponse = { type: 'opened', owed: owed.filter((entry) => entry !== null) }
   if (opened.group.followsDemand && !isUpToDate) response.listedAtMs = txn.nowMs
