@@ -13,22 +13,23 @@ const CONTACT_MS_MAX = 1_000
  * that holds the cluster's metadata, so it cannot finish while that range has no quorum.
  */
 const REGISTRATION_MS_MAX = 8_000
+/** Maximum time that a founder waits until it has written its cluster's metadata, which takes seconds on a busy machine. */
+const FOUNDING_MS_MAX = 30_000
 
 /**
  * Waits until the cluster accepts or rejects a starting node. The cluster rejects a node that was decommissioned while
  * it was down, that lacks a feature which the cluster uses, or whose data directory is older than its last run.
+ * A node that has always been alone waits only for its own metadata, without which it refuses publishes.
  */
 export async function waitForAdmission(
   underlay: UnderlayPort,
-  ranges: { readonly registered: boolean },
+  ranges: { readonly registered: boolean; readonly metadata: { readonly missing: boolean } },
   clock: Clock,
 ): Promise<void> {
   const startedMs = clock.monotonic()
-  // Wait until the cluster has registered this starting node. A node that has always been the only member of its
-  // cluster need not wait.
-  while (!ranges.registered && underlay.cluster?.lonely === false) {
-    const msMax = liveMembers(underlay).length > 1 ? REGISTRATION_MS_MAX : CONTACT_MS_MAX
-    if (clock.monotonic() - startedMs >= msMax) return
+  while (underlay.cluster !== null && (underlay.cluster.lonely ? ranges.metadata.missing : !ranges.registered)) {
+    const joinMsMax = liveMembers(underlay).length > 1 ? REGISTRATION_MS_MAX : CONTACT_MS_MAX
+    if (clock.monotonic() - startedMs >= (underlay.cluster.lonely ? FOUNDING_MS_MAX : joinMsMax)) return
     await new Promise<void>((resolve) => clock.after(POLL_MS, resolve))
   }
 }

@@ -72,7 +72,7 @@ export async function startEmbedded(config: BrokerConfig = {}): Promise<Broker> 
   const addresses = Object.fromEntries(node.listeners.map(({ name, address }) => [name, address]))
   try {
     lock.publish(addresses.api!)
-    await waitUntilReady(node, loaded.config.cluster.seeds.length === 0, () => failure)
+    await waitUntilReady(node, () => failure)
   } catch (error) {
     await stop().catch(() => {})
     throw error
@@ -101,7 +101,7 @@ function openDirectory(path: string | null): DataDirectory & { close(): void } {
   return { ...directory, close }
 }
 
-async function waitUntilReady(node: RunningNode, isFounder: boolean, failure: () => Error | null): Promise<void> {
+async function waitUntilReady(node: RunningNode, failure: () => Error | null): Promise<void> {
   const deadlineMs = systemClock.monotonic() + READY_MS_MAX
   while (failure() === null && !node.health().ready) {
     if (systemClock.monotonic() >= deadlineMs) {
@@ -111,10 +111,6 @@ async function waitUntilReady(node: RunningNode, isFounder: boolean, failure: ()
     await new Promise<void>((resolve) => systemClock.after(READY_POLL_MS, resolve))
   }
   if (failure() === null) await node.admitted()
-  // A founder refuses publishes until it has written its cluster's metadata, which takes seconds on a busy machine.
-  while (failure() === null && isFounder && node.messagePath.metadata.missing && systemClock.monotonic() < deadlineMs) {
-    await new Promise<void>((resolve) => systemClock.after(READY_POLL_MS, resolve))
-  }
   if (failure() !== null) throw failure()
 }
 
