@@ -244,17 +244,20 @@ export class MqttServer implements MetricSource {
     this.#admission.connectionsMax = Math.min(this.#options.connectionsMax, fitting)
   }
 
-  #tick(): void {
+  #tick(dueMs?: number): void {
     const { clock } = this.#parts
     this.#limitConnections()
-    const nextMs = nextMultiple(clock.monotonic(), TICK_MS)
+    const nowMs = clock.monotonic()
+    const nextMs = nextMultiple(nowMs, TICK_MS)
+    // After a stall, timers run before the sockets are read. The packets that arrived meanwhile count for keep-alive.
+    const readUntilMs = dueMs !== undefined && nowMs - dueMs > TICK_MS ? dueMs : nowMs
     this.#renewSettings()
     this.#aclRevocation.check()
     if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.retryDeferred()
-    new ConnectionSweep(this.#connections, this.#services, this.#round).run((heldBytes) => {
+    new ConnectionSweep(this.#connections, this.#services, this.#round, readUntilMs).run((heldBytes) => {
       if (this.#stopped) return
       this.#onSweepDone(heldBytes)
-      this.#endTicks = atMonotonic(clock, nextMs, () => this.#tick())
+      this.#endTicks = atMonotonic(clock, nextMs, () => this.#tick(nextMs))
     })
   }
 

@@ -35,13 +35,19 @@ export class ConnectionSweep {
   /**
    * @param round numbers this periodic check of all connections, so that each check totals the tenants' memory use from
    * zero
+   * @param atMs the time against which deadlines are checked
    */
-  constructor(connections: Pick<SlotList<SweptClient>, 'slots' | 'size'>, services: SweepServices, round: number) {
+  constructor(
+    connections: Pick<SlotList<SweptClient>, 'slots' | 'size'>,
+    services: SweepServices,
+    round: number,
+    atMs = services.clock.monotonic(),
+  ) {
     this.#services = services
     this.#rest = connections.slots()
     this.#left = connections.size
     this.#round = round
-    this.#beganMs = services.clock.monotonic()
+    this.#beganMs = atMs
   }
 
   /**

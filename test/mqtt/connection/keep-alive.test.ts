@@ -105,3 +105,14 @@ test('an idle connection is skipped until its next input, output or deadline', a
   expect([subscriber.closed, publisher.closed]).toEqual([true, false])
   checks.mockRestore()
 })
+
+test('after a stall of the broker, the packets that wait unread count for keep-alive', async () => {
+  const harness = await new Harness().start()
+  const pinging = await harness.connect({ keepAliveSeconds: 2 })
+  const silent = await harness.connect({ keepAliveSeconds: 2 })
+  harness.world.spend(10_010)
+  await harness.run(1)
+  pinging.send({ type: 'pingreq' })
+  await harness.run(1_000)
+  expect([pinging.closed, silent.closed]).toEqual([false, true])
+})
