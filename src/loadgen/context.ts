@@ -108,19 +108,20 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms))
 }
 
+/** A poll counts for at most this many ms, because after a stall of this process the sockets are still unread. */
+const POLL_MS_MAX = 100
+
 /** Waits until `done()`, or until `progress()` has not changed for `stallMs`. Returns whether it was done. */
 export async function untilDone(done: () => boolean, progress: () => number, stallMs: number): Promise<boolean> {
   let last = progress()
-  let since = performance.now()
+  let idleMs = 0
   while (!done()) {
+    const beforeMs = performance.now()
     await sleep(2)
     const now = progress()
-    if (now !== last) {
-      last = now
-      since = performance.now()
-    } else if (performance.now() - since > stallMs) {
-      return false
-    }
+    idleMs = now === last ? idleMs + Math.min(performance.now() - beforeMs, POLL_MS_MAX) : 0
+    if (idleMs > stallMs) return false
+    last = now
   }
   return true
 }
