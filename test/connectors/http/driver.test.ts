@@ -15,7 +15,7 @@ import { ManualClock, recordingLogger } from '../../plugin/helpers.ts'
 import { connectorOf, FakeQueues, messageOf } from '../runner/rig.ts'
 import { startEndpoint } from './endpoint.ts'
 
-const until = (check: () => void): Promise<void> => vi.waitFor(check, { timeout: 20_000, interval: 5 })
+const until = (check: () => void): Promise<void> => vi.waitFor(check, { interval: 5 })
 
 function run(options: object, ...messages: Message[]) {
   const [clock, logger, queues] = [new ManualClock(), recordingLogger(), new FakeQueues()]

@@ -7,13 +7,14 @@ import { join } from 'node:path'
 import { Admin, Producer } from '@platformatic/kafka'
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
-import { systemClock } from '../../../src/base/clock.ts'
+import { type Clock, systemClock } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { InboundMessage } from '../../../src/connectors/contract.ts'
 import { kafkaDriver } from '../../../src/connectors/kafka/driver.ts'
 import { type BrokerConfig, type ReceivedMessage, startBroker } from '../../../src/index.ts'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { Authority, type Pem } from '../../mqtt/listener/harness.ts'
+import { ManualClock } from '../../plugin/helpers.ts'
 import { kcat, readRecords } from '../../support/kafka/kcat.ts'
 import { KAFKA_USER, KafkaServer, skipsKafka } from '../../support/kafka/server.ts'
 import { ACCEPTED_MS, kafkaConnector, outbound } from './fixtures.ts'
@@ -32,12 +33,18 @@ function contextOf(options: object, name?: string) {
 }
 
 /** Opens the driver. `acknowledge` decides when FlockMQ's acknowledgement of an inbound message arrives. */
-async function open(options: object, name?: string, acknowledge = async (_message: InboundMessage) => {}) {
+async function open(
+  options: object,
+  name?: string,
+  acknowledge = async (_message: InboundMessage) => {},
+  clock: Clock = systemClock,
+) {
   const received: InboundMessage[] = []
   const failures: string[] = []
   const rejected: string[] = []
   const connection = await kafkaDriver.open({
     ...contextOf(options, name),
+    clock,
     partition: 0,
     discard: () => {},
     receive: (message) => {
@@ -470,17 +477,25 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
 
     test('a hung Kafka fails opening, sending and reading at the timeout', async () => {
       await createTopic('hung', 1)
-      const options = { timeoutMs: 2000, out: [{ filter: '#', topic: 'hung' }], in: [{ topic: 'hung' }] }
-      const { connection, payloads, failures } = await open(options, 'hung')
+      // The timeouts run on a manual clock that advances only while Kafka hangs. Shorter delays run in real time.
+      const timeoutMs = 120_000
+      const timeouts = new ManualClock()
+      const after: Clock['after'] = (ms, callback) => (ms < timeoutMs ? systemClock : timeouts).after(ms, callback)
+      const options = { timeoutMs, out: [{ filter: '#', topic: 'hung' }], in: [{ topic: 'hung' }] }
+      const openAs = (name: string) => open(options, name, undefined, { ...systemClock, after })
+      const { connection, payloads, failures } = await openAs('hung')
       await connection.send([outbound('t', 'before')])
       await expect.poll(payloads, WAIT).toEqual(['before'])
       await expect.poll(() => committedOffsets('flockmq.default.hung'), WAIT).toBe(1)
       kafka.pause()
       onTestFinished(() => kafka.resume())
+      const advancing = setInterval(() => timeouts.advance(timeoutMs), 250)
+      onTestFinished(() => clearInterval(advancing))
+      const cause = `no response in ${timeoutMs} ms`
       await Promise.all([
-        expect(connection.send([outbound('t', 'during')])).rejects.toThrow(/Produce request .* no response in 2000 ms/),
-        expect(open(options)).rejects.toThrow('no response in 2000 ms'),
-        expect.poll(() => failures, WAIT).toEqual([expect.stringContaining('no response in 2000 ms')]),
+        expect(connection.send([outbound('t', 'during')])).rejects.toThrow(new RegExp(`Produce request .* ${cause}`)),
+        expect(openAs('late')).rejects.toThrow(cause),
+        expect.poll(() => failures, WAIT).toEqual([expect.stringContaining(cause)]),
       ])
       const pending = connection.send([outbound('t', 'closed')])
       connection.close()

@@ -1,18 +1,31 @@
 /** The outbound side of the Kafka connector, with the real runner, against fake brokers that fail. */
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { seededRandom, systemClock } from '../../../src/base/clock.ts'
+import { type Clock, seededRandom } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Message } from '../../../src/base/message.ts'
 import type { ConnectorDriver } from '../../../src/connectors/contract.ts'
 import { kafkaDriver } from '../../../src/connectors/kafka/driver.ts'
 import { startRunner } from '../../../src/connectors/runner/index.ts'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
+import { ManualClock } from '../../plugin/helpers.ts'
 import { API, FakeKafka } from '../../support/kafka/fake.ts'
 import { FakeQueues, messageOf } from '../runner/rig.ts'
 import { kafkaConnector } from './fixtures.ts'
 
 const WAIT = { timeout: 30_000, interval: 10 }
 const BY_FIRST_LEVEL = { createTopics: false, out: [{ filter: '#', topic: '{topic[0]}' }] }
+const TICK_MS = 10
+
+/**
+ * Returns a clock that advances by one tick per timer callback. A stall of this process counts as a single tick, so it
+ * cannot time out a write that the fake Kafka has stored, which would repeat the records.
+ */
+function tickingClock(): Clock {
+  const clock = new ManualClock()
+  const timer = setInterval(() => clock.advance(TICK_MS), TICK_MS)
+  onTestFinished(() => clearInterval(timer))
+  return clock
+}
 
 function run(kafka: FakeKafka, options: object) {
   const queues = new FakeQueues()
@@ -22,7 +35,7 @@ function run(kafka: FakeKafka, options: object) {
       queues,
       loadDriver: async () => kafkaDriver as ConnectorDriver,
       clusterId: 'c',
-      clock: systemClock,
+      clock: tickingClock(),
       random: seededRandom(1),
       logger: silentLogger,
     },

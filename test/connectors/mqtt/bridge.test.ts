@@ -9,7 +9,7 @@ import { hasMosquittoBroker, Program } from '../../clients/programs.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { freePorts } from '../../support/free-ports.ts'
 
-const WAIT = { timeout: 20_000, interval: 10 }
+const WAIT = { timeout: 60_000, interval: 10 }
 const RETRY = { delayMsMin: 20, delayMsMax: 100 }
 
 /** Starts a broker with one bridge per entry. Each has the state topic `state/NAME`. */

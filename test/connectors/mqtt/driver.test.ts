@@ -6,7 +6,7 @@ import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { createServer as createTlsServer } from 'node:tls'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { asCivil } from '../../../src/base/civil-time.ts'
-import { seededRandom, systemClock } from '../../../src/base/clock.ts'
+import { type Clock, seededRandom, systemClock } from '../../../src/base/clock.ts'
 import { lastTimestamp } from '../../../src/base/hlc.ts'
 import { DEFAULT_TENANT } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -27,6 +27,7 @@ import {
   type Publish,
 } from '../../../src/mqtt/codec/index.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
+import { ManualClock } from '../../plugin/helpers.ts'
 
 /** Returns the response to a packet, `close` to drop the connection, null for silence, or undefined to accept it. */
 type Script = (packet: Packet) => Packet | 'close' | null | undefined
@@ -96,7 +97,7 @@ async function scriptedBroker(script: Script = () => undefined, version: 4 | 5 =
 
 let connectors = 0
 
-function bridge(input: object, id = `id${connectors++}`) {
+function bridge(input: object, id = `id${connectors++}`, clock: Clock = systemClock) {
   const definition = parseDefinition({ type: 'mqtt', out: [{ filter: '#' }], ...input }) as MqttDefinition
   const connector: Connector<MqttDefinition> = {
     tenant: DEFAULT_TENANT,
@@ -110,7 +111,7 @@ function bridge(input: object, id = `id${connectors++}`) {
   const context = {
     connector,
     clusterId: 'c',
-    clock: systemClock,
+    clock,
     logger: silentLogger,
     signal: new AbortController().signal,
   }
@@ -444,13 +445,13 @@ describe('connecting', () => {
 
   test('a hung address leaves time for the next one, and a connection test reports it', async () => {
     const [hung, working] = [await scriptedBroker(() => null), await scriptedBroker()]
-    const { deliver, test } = bridge({
-      url: [hung.url, working.url],
-      timeoutMs: 1_000,
-      clientId: 'site',
-      stateTopic: 'state',
-    })
-    const [results, error] = await Promise.all([deliver([outbound('t')]), test().catch((error) => error)])
+    const options = { url: [hung.url, working.url], timeoutMs: 1_000, clientId: 'site', stateTopic: 'state' }
+    const clock = new ManualClock()
+    const { deliver, test } = bridge(options, undefined, clock)
+    const outcomes = Promise.all([deliver([outbound('t')]), test().catch((error) => error)])
+    await vi.waitFor(() => expect(hung.seen('connect')).toHaveLength(2))
+    clock.advance(options.timeoutMs / 2)
+    const [results, error] = await outcomes
     expect([results, error.message]).toEqual([[null], `${hung.url}: Timed out waiting for CONNACK`])
     expect(working.seen('connect').find(({ clientId }) => clientId !== 'site')).toMatchObject({
       cleanStart: true,

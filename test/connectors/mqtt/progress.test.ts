@@ -173,7 +173,8 @@ describe.skipIf(!hasMosquittoBroker)('through a faulty link', () => {
   test('a retained message that Mosquitto refuses does not make resendRetained reconnect endlessly', async () => {
     const out = [{ filter: '#', resendRetained: true }]
     const { broker, remote, letters } = await start(() => () => 'pass', { out })
-    for (const topic of ['a', 'b\r', 'c']) await broker.publish(topic, topic, { qos: 1, retain: true })
+    // A resend leaves out what was published after its connect, so all three must precede the first refusal.
+    await Promise.all(['a', 'b\r', 'c'].map((topic) => broker.publish(topic, topic, { qos: 1, retain: true })))
     // The second copy of the last topic comes from a resend that has passed the refused message.
     await vi.waitFor(() => expect(remote.filter(({ topic }) => topic === 'c').length).toBeGreaterThan(1), WAIT)
     expect(distinct(letters)).toEqual(['b\r'])

@@ -21,7 +21,9 @@ test('each connect resends the retained messages of the rule, and never an older
   await publish(first, ['a/down'], 'remote')
   const [atFirst, down] = [await collect(first, '#'), await collect(local, 'a/down')]
   await publish(local, [...TOPICS, 'a/plain'], '1')
-  await vi.waitFor(() => expect([new Set(atFirst.map(({ topic }) => topic)).size, down.length]).toEqual([702, 1]), WAIT)
+  // If the bridge subscribes while `a/down` is being published, it can get the message both retained and live.
+  const topicCount = (messages: typeof down) => new Set(messages.map(({ topic }) => topic)).size
+  await vi.waitFor(() => expect([atFirst, down].map(topicCount)).toEqual([702, 1]), WAIT)
   await first.stop()
 
   // The second broker starts empty. Some topics have a backlog, and others change during the resend.
