@@ -97,17 +97,20 @@ test('ranges are listed in pages, and explained, and operations reach their lead
     expect(replicas.map(({ note }) => note)).toEqual(['ok', 'ok'])
     expect(replicas.filter(({ role }) => role === 'RAFT_ROLE_LEADER')).toMatchObject([{ voter: true, lag: 0 }])
   }, SOON)
-  const { leader } = (await call('getRange', { id })).range
-  // Only the leader makes this check, so the other node must forward the operation.
-  const refusal = 'it is the last range'
-  await expect(call('changeRange', { range: id, merge: {} })).rejects.toThrow(refusal)
-  const other = nodes[leader!.node === 'n1' ? 1 : 0]!
-  const forwarded = await fetch(`${other.api}/api/v1/ranges/${id}/merge`, {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: '{}',
-  })
-  expect([forwarded.status, await forwarded.text()]).toEqual([400, expect.stringContaining(refusal)])
+  // While the balancer moves the leader, an operation fails for that reason instead.
+  await vi.waitFor(async () => {
+    const { leader } = (await call('getRange', { id })).range
+    // Only the leader makes this check, so the other node must forward the operation.
+    const refusal = 'it is the last range'
+    await expect(call('changeRange', { range: id, merge: {} })).rejects.toThrow(refusal)
+    const other = nodes[leader!.node === 'n1' ? 1 : 0]!
+    const forwarded = await fetch(`${other.api}/api/v1/ranges/${id}/merge`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: '{}',
+    })
+    expect([forwarded.status, await forwarded.text()]).toEqual([400, expect.stringContaining(refusal)])
+  }, SOON)
 })
 
 test('log levels are set and restored', async () => {

@@ -167,9 +167,14 @@ test('a backup continues across a split, a leader transfer and the loss of its n
   })
   let page = await client.read(null)
   const records = decodeRecords(FORMAT, page.block)
-  const { id, leader } = (await listRanges()).find(({ service }) => service === 'inbox')!
-  await change('POST', `/ranges/${id}/split`, { at: Buffer.from('default\0c\0').toString('hex') })
-  await change('POST', `/ranges/${id}/transfer`, { to: leader?.node === 'n2' ? 'n1' : 'n2' })
+  const { id } = (await listRanges()).find(({ service }) => service === 'inbox')!
+  // Both are refused while the balancer moves the leader, and the transfer also while its target lags.
+  const at = Buffer.from('default\0c\0').toString('hex')
+  await vi.waitFor(() => change('POST', `/ranges/${id}/split`, { at }), WAIT)
+  await vi.waitFor(async () => {
+    const { leader } = (await listRanges()).find((range) => range.id === id)!
+    await change('POST', `/ranges/${id}/transfer`, { to: leader?.node === 'n2' ? 'n1' : 'n2' })
+  }, WAIT)
   await nodes[2]!.stop()
   while (page.next !== null) {
     page = await client.read(page.next)

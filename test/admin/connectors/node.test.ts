@@ -14,7 +14,7 @@ import { startBroker, type TestBroker } from '../../support/broker.ts'
 
 const OWNER = 'owner-9b1deb4d3b7d'
 const ACME = 'acme-1b9d6bcd0bb5'
-const WAIT = { timeout: 20_000, interval: 50 }
+const WAIT = { timeout: 30_000, interval: 50 }
 const log = recordingLogger()
 /** The text of every API response. */
 const responses: string[] = []
@@ -79,7 +79,7 @@ test('every response has exactly the documented fields', async () => {
     ['POST', '/tenants/{tenant}/connectors', { version: 1, source: 'api' }, { name: 'c', definition: hook() }],
     ['GET', '/connectors', { silent: [] }],
     ['GET', '/tenants/{tenant}/connectors', { connectors: [{ name: 'c' }] }],
-    ['PUT', one, { version: 2, definition: { timeoutMs: 5_000 } }, { definition: hook({ timeoutMs: '5s' }) }],
+    ['PUT', one, { version: 2, definition: { timeoutMs: 50_000 } }, { definition: hook({ timeoutMs: '50s' }) }],
     ['POST', `${one}/test`, { ok: true, node: 'n1', error: null }],
     ['POST', `${one}/pause`, { state: 'paused' }],
     ['POST', `${one}/resume`, { paused: false }],

@@ -66,13 +66,18 @@ test('pub reaches MQTT clients and HTTP streams', async () => {
   await client.subscribeAsync('pub/#', { qos: 2 })
   const stream = await fetch(`${broker.api}/api/v1/tenants/default/messages?filter=pub/%23`)
   const properties = ['--property', 'a=1', '--property', 'a=2', '--content-type', 'text/plain', '--expiry', '60']
+  const startedMs = Date.now()
   expect(await run(['pub', '--url', url, '-t', 'pub/1', '-m', 'hi', '-q', '2', ...properties])).toBe(0)
   expect(out()).toBe('published 1 message to pub/1\n')
-  expect(await arrived).toMatchObject({
+  const packet = await arrived
+  // The broker subtracts the whole seconds for which it has held the message.
+  const elapsedSeconds = (Date.now() - startedMs) / 1000
+  const messageExpiryInterval = expect.toSatisfy((seconds: number) => seconds <= 60 && seconds >= 60 - elapsedSeconds)
+  expect(packet).toMatchObject({
     topic: 'pub/1',
     payload: Buffer.from('hi'),
     qos: 2,
-    properties: { contentType: 'text/plain', messageExpiryInterval: 60, userProperties: { a: ['1', '2'] } },
+    properties: { contentType: 'text/plain', messageExpiryInterval, userProperties: { a: ['1', '2'] } },
   })
   const reader = stream.body!.pipeThrough(new TextDecoderStream()).getReader()
   let told = ''

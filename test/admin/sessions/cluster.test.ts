@@ -1,5 +1,5 @@
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import type { SessionEnd } from '../../../src/admin/sessions/sessions.ts'
 import type { SubscriptionList } from '../../../src/admin/sessions/subscriptions.ts'
 import type { SessionInfo, SessionList } from '../../../src/admin/sessions/views.ts'
@@ -36,11 +36,12 @@ async function ask(method: string, path: string, body?: object): Promise<unknown
 const sessions = (method: string, path = '', body?: object) => ask(method, `/tenants/default/sessions${path}`, body)
 
 async function until(condition: () => Promise<boolean>): Promise<void> {
-  for (let tries = 0; tries < 300; tries++) {
-    if (await condition()) return
-    await new Promise((resolve) => setTimeout(resolve, 50))
-  }
-  throw new Error('The condition does not hold')
+  await vi.waitUntil(condition, { timeout: 30_000 })
+}
+
+/** Waits until the end of a connection is committed to its session, which happens after the socket has closed. */
+async function untilOffline(clientId: string): Promise<void> {
+  await expect.poll(() => sessions('GET', `/${clientId}`)).toMatchObject({ state: 'offline' })
 }
 
 async function connect(node: number, clientId: string, options: IClientOptions = {}): Promise<MqttClient> {
@@ -63,6 +64,7 @@ test('lists online and offline sessions of all nodes, with paging and filters', 
   const away = await connect(0, 'b', stored)
   await away.subscribeAsync('t/#', { qos: 1 })
   await away.endAsync()
+  await untilOffline('b')
   await connect(1, 'c', stored)
   await connect(1, 'd')
   const pages: SessionInfo[] = []
@@ -136,7 +138,7 @@ test('a kicked client gets the reason and Server Reference, and its session stay
   const end = (await sessions('DELETE', '/kicked?reference=n9%3A1883')) as SessionEnd
   expect(end).toEqual({ client: 'kicked', disconnected: true, removed: false })
   expect(await told).toMatchObject({ reasonCode: 0x9c, properties: { serverReference: 'n9:1883' } })
-  expect(await sessions('GET', '/kicked')).toMatchObject({ state: 'offline' })
+  await untilOffline('kicked')
   expect(await sessions('DELETE', '/kicked')).toBe(409)
   expect(await sessions('DELETE', '/kicked?remove=true')).toMatchObject({ disconnected: false, removed: true })
   expect(await sessions('DELETE', '/kicked?remove=true')).toBe(404)

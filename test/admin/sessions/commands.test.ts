@@ -104,7 +104,7 @@ test('explain: shows the receivers of a topic and their queues', async () => {
   await (await connect('publisher')).publishAsync('e/1', 'x', { qos: 1 })
   // Range leaders are gossiped about once a second.
   const explained = () => flockmq('explain', 'e/1')
-  await expect.poll(explained, { timeout: 10_000 }).toMatch(/\ne\/# +away +offline +1 .* inbox-\d+ +n1\n/)
+  await expect.poll(explained).toMatch(/\ne\/# +away +offline +1 .* inbox-\d+ +n1\n/)
   expect((await explained()).split('\n')[2]).toMatch(/^e\/\+ +live +n1 /)
   expect(await flockmq('explain', 'e/+')).toMatch(/^1 flockmq: /)
 })
@@ -127,8 +127,11 @@ test('trace: started, listed, read, stopped', async () => {
   expect(await flockmq('trace', '--topic', 'nothing', '--seconds', '1')).toBe('')
   expect(await json('traces')).toMatchObject({ traces: [] })
   for (const leave of [() => process.emit('SIGTERM'), () => process.stdout.emit('error', new Error('EPIPE'))]) {
+    const listeners = process.listenerCount('SIGTERM')
     const tracing = flockmq('trace', '--topic', 'nothing')
-    await vi.waitFor(async () => expect(await (await fetch(path)).json()).toMatchObject({ traces: [{}] }), 20_000)
+    // The trace is listed before the command has read the response and installed its handlers.
+    await expect.poll(() => process.listenerCount('SIGTERM')).toBeGreaterThan(listeners)
+    expect(await (await fetch(path)).json()).toMatchObject({ traces: [{}] })
     leave()
     expect(await tracing).toBe('')
     expect(await json('traces')).toMatchObject({ traces: [] })
@@ -138,9 +141,9 @@ test('trace: started, listed, read, stopped', async () => {
 test('top, tenants, members, services: show the busiest clients and the serving nodes', async () => {
   const client = await connect('busy')
   const publishing = setInterval(() => client.publish('b', 'x'.repeat(1_000)), 5)
-  const shown = await flockmq('top')
-  clearInterval(publishing)
-  expect(shown).toMatch(/^TENANT .*\ndefault .*\n\nBUSY CLIENT .*\nbusy +default +n1 +[\d.]+ KiB\/s /)
+  // A sample lasts one second, so a stall can leave it without traffic.
+  const expected = /^TENANT .*\ndefault .*\n\nBUSY CLIENT .*\nbusy +default +n1 +[\d.]+ KiB\/s /
+  await vi.waitFor(async () => expect(await flockmq('top')).toMatch(expected)).finally(() => clearInterval(publishing))
   expect(await flockmq('members', 'show', 'n1')).toMatch(
     /^n1 \([\w-]+\) has been alive for .*\n.*; tags big\n {2}serves +\d+ conn/,
   )

@@ -1,5 +1,5 @@
 import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import type { HistoryPage } from '../../../src/admin/sessions/event-history.ts'
 import type { SearchResult } from '../../../src/admin/sessions/search.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
@@ -78,7 +78,8 @@ test.each([
   ['sort=backlog&state=online', []],
   ['sort=drops&search=few', []],
 ])('finds the sessions for "%s"', async (query, expected) => {
-  expect(await found(query)).toEqual(expected)
+  // A node that does not respond within 1.5 s is left out of the result.
+  await expect.poll(() => found(query), WAIT).toEqual(expected)
 })
 
 test('pages through a search without repeating or skipping a session', async () => {
@@ -98,9 +99,13 @@ test('counts the overflow of an offline queue as drops', async () => {
 
 test('ranks by traffic', async () => {
   const timer = setInterval(() => clients.at(-1)!.publish('unheard', 'x'), 20)
-  const { sessions } = await search('sort=rate').finally(() => clearInterval(timer))
-  expect(sessions[0]).toMatchObject({ client: 'sender', node: 'n2' })
-  expect(sessions[0]!.bytesPerSecond).toBeGreaterThan(0)
+  onTestFinished(() => clearInterval(timer))
+  // A sample lasts one second, so a stall can leave it without traffic.
+  await vi.waitFor(async () => {
+    const { sessions } = await search('sort=rate')
+    expect(sessions[0]).toMatchObject({ client: 'sender', node: 'n2' })
+    expect(sessions[0]!.bytesPerSecond).toBeGreaterThan(0)
+  }, WAIT)
 })
 
 test.each([

@@ -1,6 +1,6 @@
 /** Manages users, roles and tokens on a running node. Every JSON response is checked against the OpenAPI document. */
 import { once } from 'node:events'
-import { request } from 'node:http'
+import { type IncomingMessage, request } from 'node:http'
 import { connect } from 'node:http2'
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { connectAsync } from 'mqtt'
@@ -21,10 +21,7 @@ let paths: Record<string, Record<string, Described>>
 beforeAll(async () => {
   broker = await startBroker({ set: ['plugins.auth=builtin'] })
   ;({ paths } = (await (await fetch(`${broker.api}/api/docs/openapi.json`)).json()) as { paths: typeof paths })
-  await vi.waitFor(
-    async () => expect((await call('PUT /tenants/ready/roles/r', { rules: [] })).status).toBe(200),
-    20_000,
-  )
+  await vi.waitFor(async () => expect((await call('PUT /tenants/ready/roles/r', { rules: [] })).status).toBe(200))
 })
 afterAll(() => broker.stop())
 
@@ -130,15 +127,21 @@ async function tokenOf(tenant: string, fields: object = {}): Promise<string> {
 }
 
 test('a token that expires ends its stalled upload and its trace', async () => {
-  const token = await tokenOf('brief', { expiresSeconds: 4 })
-  const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json', 'content-length': 100 }
-  const upload = request(`${broker.api}/api/v1/tenants/brief/users`, { method: 'POST', headers }).on('error', () => {})
-  onTestFinished(() => void upload.destroy())
-  const responded = once(upload, 'response')
-  upload.flushHeaders()
-  expect((await call('POST /tenants/brief/traces', { client: 'a' }, token)).status).toBe(200)
-  expect((await responded)[0].statusCode).toBe(401)
-  await vi.waitFor(async () => expect((await call('GET /tenants/brief/traces')).json.traces).toEqual([]), 20_000)
+  const url = `${broker.api}/api/v1/tenants/brief/users`
+  let tokens = 0
+  // A token that expires before both requests have started is replaced.
+  const { responded } = await vi.waitFor(async () => {
+    const token = await tokenOf('brief', { name: `short-${++tokens}`, expiresSeconds: 4 })
+    const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json', 'content-length': 100 }
+    const upload = request(url, { method: 'POST', headers }).on('error', () => {})
+    onTestFinished(() => void upload.destroy())
+    const responded = new Promise<IncomingMessage>((resolve) => upload.once('response', resolve))
+    upload.flushHeaders()
+    expect((await call('POST /tenants/brief/traces', { client: 'a' }, token)).status).toBe(200)
+    return { responded }
+  })
+  expect((await responded).statusCode).toBe(401)
+  await vi.waitFor(async () => expect((await call('GET /tenants/brief/traces')).json.traces).toEqual([]))
 })
 
 test('an import stops when its token is deleted', async () => {
@@ -241,7 +244,7 @@ test('with plugins.tenantFromUser off, an imported name with a / logs in', async
   await vi.waitFor(async () => {
     const response = await fetch(`${url}/user-import`, { method: 'POST', body: 'name,password\nacme/anna,pw\n' })
     expect(response.status).toBe(200)
-  }, 20_000)
+  })
   const client = await connectAsync(`mqtt://127.0.0.1:${whole.port}`, {
     username: 'acme/anna',
     password: 'pw',
@@ -251,7 +254,7 @@ test('with plugins.tenantFromUser off, an imported name with a / logs in', async
   await client.endAsync()
   const shown = await runCli(['users', 'show', 'acme/anna', '--api', whole.api, '--json'])
   expect(JSON.parse(shown.stdout)).toMatchObject({ tenant: 'default', name: 'acme/anna' })
-  await vi.waitFor(async () => expect((await fetch(`${url}/users/a%2Ffirst`)).status).toBe(200), 20_000)
+  await vi.waitFor(async () => expect((await fetch(`${url}/users/a%2Ffirst`)).status).toBe(200))
 })
 
 test("a tenant's token can name its own user as TENANT/NAME", async () => {

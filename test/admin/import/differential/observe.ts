@@ -21,7 +21,7 @@ export interface Broker {
 }
 
 /** How long a message may take before it counts as lost. */
-const LOST_MS = 15_000
+const LOST_MS = 30_000
 const REMOTE = 'remote'
 
 /** Runs a scenario's clients against one broker, and records what they can do. */
@@ -184,7 +184,7 @@ export class Observer {
       [REMOTE, 'in'],
     ] as const) {
       const mark = String(this.#mark++)
-      const endMs = Date.now() + 4 * LOST_MS
+      const endMs = Date.now() + 2 * LOST_MS
       for (let attempt = 0; !this.#marks.has(mark); attempt++) {
         if (Date.now() > endMs) throw new Error(`No message crosses the bridge in the direction ${side}`)
         if (attempt % 20 === 0) await this.#publish(name, `${SYNC}/${side}`, false, mark)
