@@ -156,7 +156,7 @@ test('a stream replays only the copies of topics that its reader may read', asyn
   expect(await host.subscribe(`$stream/s@earliest/${ALL_COPIES}`)).toBe(NOT_AUTHORIZED)
   expect(await host.subscribe(`$stream/s@earliest/${OPEN_COPIES}`)).toBe(1)
   await expectOnlyOpen(host)
-}, 30_000)
+})
 
 test('with the setting off, births are not copied and the prefix is ordinary', async () => {
   const tenant = new Tenant()

@@ -45,6 +45,15 @@ async function subscribed(tenant: Tenant, filter: string, protocolVersion: 4 | 5
   return client
 }
 
+/** Waits for the write of a retained message, which can end after its live subscribers have received it. */
+async function untilRetained(tenant: Tenant, topic: string, expected: Buffer): Promise<void> {
+  const path = `/retained/message?topic=${encodeURIComponent(topic)}`
+  await vi.waitFor(async () => {
+    const { payload, payloadBase64 } = await tenant.api<{ payload?: string; payloadBase64?: string }>('GET', path)
+    expect(payloadBase64 ? Buffer.from(payloadBase64, 'base64') : Buffer.from(payload!)).toEqual(expected)
+  }, WAIT)
+}
+
 async function countersOf(tenant: Tenant, name: string) {
   return (await tenant.api<List>('GET', '/rules')).rules.find(({ rule }) => rule.name === name)!.counters
 }
@@ -65,6 +74,7 @@ test.each([4, 5] as const)('the latest births are retained as certificates (prot
     0, 1, 2, 3, 0, 1, 2, 3,
   ])
 
+  for (const topic of [NBIRTH, DBIRTH]) await untilRetained(tenant, CERTIFICATES + topic, payloadOf(host, topic))
   const late = await subscribed(tenant, `${CERTIFICATES}#`, version)
   await vi.waitFor(() => expect(late.got.map(({ retain }) => retain)).toEqual([true, true]), WAIT)
   for (const [topic, value] of [
@@ -107,6 +117,7 @@ test("a host application's retained STATE and its QoS 1 will work as on any topi
   await host.publish(topic, '{"online":true}', true)
   host.mqtt.stream.destroy()
   await vi.waitFor(() => expect(observer.got.map(({ qos }) => qos)).toEqual([1, 1]), WAIT)
+  await untilRetained(tenant, topic, will.payload)
   const late = await subscribed(tenant, topic)
   await untilReceived(late, topic)
   expect(late.got).toMatchObject([{ retain: true, qos: 1, payload: will.payload }])

@@ -6,7 +6,7 @@ import { type AclMode, ClientAcl } from '../../src/auth/acl.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { type Broker, type Permissions, startBroker } from '../../src/index.ts'
 
-export const WAIT = { timeout: 20_000, interval: 20 }
+export const WAIT = { timeout: 30_000, interval: 20 }
 export const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
 export const CERTIFICATES = '$sparkplug/certificates/'
 

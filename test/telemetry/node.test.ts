@@ -14,7 +14,8 @@ let broker: TestBroker
 let client: MqttClient
 /** A fake InfluxDB that receives the node's pushes. */
 const influx = createServer(async (request, response) => {
-  const lines = await text(request)
+  const lines = await text(request).catch(() => null)
+  if (lines === null) return // the stopping node aborted the request
   response.writeHead(204).end()
   influx.emit('lines', lines)
 })
