@@ -81,12 +81,14 @@ export class Ranges {
 
   async #split(service: string, key: string): Promise<void> {
     const at = Buffer.from(key).toString('hex')
-    const before = await this.#of(service)
-    const range = before.find(({ start, end }) => (start ?? '') < at && (!end || at < end))!
-    await this.#send('POST', `ranges/${range.id}/split`, { at })
+    const { length: countBefore } = await this.#of(service)
     await until('the range is split', async () => {
-      const now = await this.#of(service)
-      return now.length > before.length && now.every(({ leader }) => leader !== null)
+      const ranges = await this.#of(service)
+      if (ranges.length > countBefore) return ranges.every(({ leader }) => leader !== null)
+      const range = ranges.find(({ start, end }) => (start ?? '') < at && (!end || at < end))
+      // The request is refused while the range elects a leader or changes its replicas.
+      if (range !== undefined) await this.#send('POST', `ranges/${range.id}/split`, { at }).catch(() => {})
+      return false
     })
   }
 
