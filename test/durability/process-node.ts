@@ -5,7 +5,6 @@ import { newHistory } from './checker.ts'
 import type { Until } from './fleet.ts'
 import { type ClientEnvironment, type Dial, dialTcp } from './peer.ts'
 import type { Stage } from './stage.ts'
-import { TestClient } from './test-client.ts'
 
 /** A node in its own process, which can be killed and restarted on the same data directory. */
 export class ProcessNode {
@@ -18,8 +17,6 @@ export class ProcessNode {
   #api = ''
   /** True if the test has ended the current process. */
   #stopped = false
-  /** True once the node has written the metadata of its new cluster. */
-  #hasFounded = false
 
   /** @param preload JavaScript that runs first, in the process and in its storage thread */
   constructor(data: string, settings: readonly string[] = [], preload?: string) {
@@ -48,29 +45,12 @@ export class ProcessNode {
     throw new Error(`The node ${this.#process!.exitReport}`)
   }
 
-  /** Resolves when the node accepts connections, and after its first start also publishes. */
+  /** Resolves when the node accepts connections. */
   async ready(): Promise<void> {
     const [, port] = await this.#process!.waitFor(/^listening {2}tcp \(tcp\) \S+:(\d+)\n[\s\S]*^ready /m)
     this.#port = Number(port)
     const api = /^listening {2}api \(http\) (\S+)$/m.exec(this.#process!.stdout)
     this.#api = api?.[1] ?? ''
-    // A new node reports that it is ready before it has written its cluster's metadata, and refuses publishes until then.
-    while (!(this.#hasFounded ||= await this.#acceptsPublish())) await this.until(() => false, 50)
-  }
-
-  /** Publishes from a clean session to a topic without subscribers, which stores nothing. */
-  async #acceptsPublish(): Promise<boolean> {
-    const probe = new TestClient(this.dial, this.until)
-    try {
-      await probe.connect('probe', { clean: true, properties: { sessionExpiryInterval: 0 } })
-      probe.send({ cmd: 'publish', topic: 'probe', payload: '', qos: 1, retain: false, dup: false, messageId: 1 })
-      return ((await probe.expect('puback')).reasonCode ?? 0) < 0x80
-    } catch {
-      // The node has closed the connection.
-      return false
-    } finally {
-      probe.drop()
-    }
   }
 
   async start(flags: readonly string[] = []): Promise<void> {

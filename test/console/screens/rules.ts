@@ -1,6 +1,6 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import type { Page } from 'playwright-core'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { ANY_PORTS, spawnCli } from '../../cli/run-cli.ts'
 import { errorOf, type Harness, MARKUP } from '../harness.ts'
 
@@ -162,8 +162,7 @@ export function rulesTests(harness: Harness): void {
       const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
       expect((await fetch(`${base}/api/v1/tenants/default/${path}`, request)).ok).toBe(true)
     }
-    // A new node refuses publishes until it has written its cluster's metadata.
-    await vi.waitFor(() => post('publish', { topic: 'hall/temp', payload: '21', retain: true, qos: 1 }))
+    await post('publish', { topic: 'hall/temp', payload: '21', retain: true, qos: 1 })
     await post('streams', { name: 'log', filters: ['log/#'] })
     await post('publish', { topic: 'log/door', payload: 'open', qos: 1 })
     const page = await harness.open('/rules', { token: null, base })
