@@ -6,6 +6,8 @@ import { join, resolve } from 'node:path'
 
 const BRIDGE = 'fmqb'
 const SPACE = 'fmqn'
+/** The number of /24 subnets in 10.64.0.0/10. */
+const SUBNETS = 2 ** 14
 const FORWARDER_SOURCE = resolve('test/cluster/node/slow-network.c')
 
 /**
@@ -13,7 +15,7 @@ const FORWARDER_SOURCE = resolve('test/cluster/node/slow-network.c')
  * one direction, by sending to an unused MAC address. Delayed paths are routed through a helper process.
  */
 export class Network {
-  readonly #run = process.pid % 60_000
+  readonly #run = process.pid % SUBNETS
   readonly #count: number
   #forwarder: ChildProcess | null = null
 
@@ -124,7 +126,7 @@ export class Network {
 
   /** A subnet of 10.64.0.0/10 chosen by process id, so that concurrent runs do not collide. */
   get #subnet(): string {
-    return `10.${64 + (this.#run >> 10)}.${(this.#run >> 2) & 255}`
+    return `10.${64 + (this.#run >> 8)}.${this.#run & 255}`
   }
 
   get #bridge(): string {
