@@ -90,7 +90,7 @@ const WARMUP_SECONDS = 3
 const CLUSTER_WARMUP_SECONDS = 8
 
 export interface BaselineOptions {
-  /** The directory of the other checkout. */
+  /** The directory of the other checkout. If it is this one, its build runs only once per round. */
   baseline: string
   /** The cases to run. Empty means all. */
   names: readonly string[]
@@ -114,10 +114,11 @@ export async function compareWithBaseline(options: BaselineOptions): Promise<{ r
   const { rounds, log } = options
   const names = options.names.length === 0 ? caseNames : options.names.map(caseName)
   // Fail before the first run if either build is missing.
-  for (const checkout of [undefined, options.baseline]) flockmqProgram(checkout)
+  const isSameBuild = flockmqProgram() === flockmqProgram(options.baseline)
+  const own: Build[] = isSameBuild ? ['current'] : ['current', 'baseline']
   const results = names.flatMap((name) => {
     const { mosquitto }: Case = CASES[name]
-    const builds: Build[] = mosquitto ? ['current', 'baseline', 'mosquitto'] : ['current', 'baseline']
+    const builds: Build[] = mosquitto ? [...own, 'mosquitto'] : own
     return builds.map((build): Series => ({ name, build, runs: [], problems: [] }))
   })
   // Each round runs every case, because some goals compare two cases.

@@ -32,6 +32,7 @@ export interface MeasureOptions extends WorkloadOptions {
 
 const START_MS_MAX = 120_000
 const BALANCE_MS_MAX = 60_000
+const WARMUPS_MAX = 3
 const COUNTERS = {
   frames: 'flockmq_rpc_frames_sent_total',
   entries: 'flockmq_range_entries_total',
@@ -75,8 +76,7 @@ export async function* measureShape(
     await readCounts(cluster)
     for (const name of names) {
       const workload = await WORKLOADS[name](cluster, options)
-      await (workload.warmUp ?? workload.run)(options.warmup)
-      await untilBalanced(cluster)
+      await warmUp(cluster, workload, options.warmup)
       quotas.limit(options.cores || null)
       if (options.settle > 0 && workload.warmUp === undefined) await workload.run(options.settle)
       const stopProfile = profile === undefined ? null : startProfile(pids, profile, `${nodes}-${workers}-${name}`)
@@ -94,6 +94,17 @@ export async function* measureShape(
       }
     }
     await cluster.stop()
+  }
+}
+
+/** Runs the load until the ranges stay in place. A new replica or leader needs its own warm-up, because V8 must compile its code. */
+async function warmUp(cluster: LocalCluster, workload: Workload, seconds: number): Promise<void> {
+  const layout = async () => JSON.stringify(await cluster.ranges.list())
+  for (let round = 0; round < WARMUPS_MAX; round++) {
+    const before = await layout()
+    await (workload.warmUp ?? workload.run)(round === 0 ? seconds : seconds / 2)
+    await untilBalanced(cluster)
+    if ((await layout()) === before) return
   }
 }
 
