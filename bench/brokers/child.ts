@@ -1,8 +1,7 @@
-/** Starts child processes pinned to a core, and finds free ports for them. */
+/** Starts child processes pinned to a core. */
 import { type ChildProcess, type StdioOptions, spawn, spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
-import { isFree } from '../../test/support/free-ports.ts'
 
 export const brokerCore = 0
 export const generatorCore = 1
@@ -106,21 +105,4 @@ export function keepAwake(): () => Promise<unknown> {
   const loop = ['-c', `while kill -0 ${process.pid}; do :; done`]
   const loops = pinned ? [brokerCore, generatorCore].map((core) => startPinned(core, 'sh', loop, { yields: true })) : []
   return () => Promise.all(loops.map((child) => child.stop()))
-}
-
-/**
- * Ports come from below Linux's ephemeral range. Within that range, an outgoing connection could take a port before its
- * server has started.
- */
-const FIRST_PORT = 27_000
-const PORT_COUNT = 5_000
-let portsTried = process.pid * 101
-
-/** Returns a port that was free a moment ago. Successive calls return different ports. */
-export async function freePort(): Promise<number> {
-  for (let attempt = 0; attempt < PORT_COUNT; attempt++) {
-    const port = FIRST_PORT + (portsTried++ % PORT_COUNT)
-    if (await isFree(port)) return port
-  }
-  throw new Error(`No free port from ${FIRST_PORT} to ${FIRST_PORT + PORT_COUNT - 1}`)
 }

@@ -3,7 +3,8 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
-import { brokerCore, freePort, startPinned } from './child.ts'
+import { freePort } from '../../test/support/free-ports.ts'
+import { brokerCore, startPinned } from './child.ts'
 import type { Launch, Launched } from './index.ts'
 
 /** Path of the built program, relative to build/dev/bench/brokers. */

@@ -1,7 +1,7 @@
 /** Configures a TLS listener for FlockMQ, and schedules its TLS offload processes. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { childrenOf } from '../../src/loadgen/proc.ts'
-import { freePort } from './child.ts'
+import { freePort } from '../../test/support/free-ports.ts'
 import { temporaryDirectory } from './index.ts'
 
 /** Creates a P-256 certificate with openssl. Returns the listener's port and its `--set` arguments. */

@@ -1,5 +1,5 @@
 import { planNodes } from '../../src/cli/local-cluster/plan.ts'
-import { isFree } from '../support/free-ports.ts'
+import { reserve } from '../support/free-ports.ts'
 
 /** Every port that the planned nodes are configured with. */
 export function portsOf(basePort: number, nodes: number): number[] {
@@ -12,7 +12,7 @@ export function portsOf(basePort: number, nodes: number): number[] {
 export async function freeBase(nodes: number): Promise<number> {
   // Stay below the ephemeral port range.
   for (let base = 10_000 + (process.pid % 10_000); ; base = 10_000 + ((base + 61) % 10_000)) {
-    const free = await Promise.all(portsOf(base, nodes).map(isFree))
+    const free = await Promise.all(portsOf(base, nodes).map(reserve))
     if (free.every(Boolean)) return base
   }
 }

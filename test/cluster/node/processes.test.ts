@@ -6,7 +6,8 @@ import type { ServiceInstance } from '../../../src/rpc/index.ts'
 import { builtMain } from '../../build.ts'
 import { runCli, spawnCli } from '../../cli/run-cli.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
-import { at, freePorts } from '../underlay/shell/real-cluster.ts'
+import { freePorts } from '../../support/free-ports.ts'
+import { at } from '../underlay/shell/real-cluster.ts'
 import { eventually, facts, type NodeProcess, using, WAIT } from './fleet.ts'
 
 beforeAll(async () => {

@@ -7,7 +7,8 @@ import type { NodeId } from '../../../../src/base/ids.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { Overlay } from '../../../../src/cluster/overlay/index.ts'
 import { UnderlayDriver } from '../../../../src/cluster/underlay/index.ts'
-import { at, freePorts, until } from '../../underlay/shell/real-cluster.ts'
+import { freePorts } from '../../../support/free-ports.ts'
+import { at, until } from '../../underlay/shell/real-cluster.ts'
 import { bytes, text } from '../sim-overlay.ts'
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-overlay-'))

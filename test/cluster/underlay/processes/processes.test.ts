@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { at, freePorts, until } from '../shell/real-cluster.ts'
+import { freePorts } from '../../../support/free-ports.ts'
+import { at, until } from '../shell/real-cluster.ts'
 import { ProcessCluster, type ProcessHost } from './process-host.ts'
 
 /** Set MEASURE=20 to repeat the timed steps that often and print the results. */

@@ -1,13 +1,13 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { freePort } from '../../../../bench/brokers/child.ts'
 import { systemClock, systemRandom } from '../../../../src/base/clock.ts'
 import type { NodeId } from '../../../../src/base/ids.ts'
 import { type Logger, silentLogger } from '../../../../src/base/logging.ts'
 import type { MetricSink } from '../../../../src/base/metrics.ts'
 import type { UnderlayDriverOptions, UnderlayNotice } from '../../../../src/cluster/underlay/index.ts'
 import { UnderlayDriver } from '../../../../src/cluster/underlay/index.ts'
+import { freePorts } from '../../../support/free-ports.ts'
 
 /** Underlays on real loopback sockets, each with its own directory. */
 export class RealCluster {
@@ -145,14 +145,6 @@ export async function until(condition: () => boolean, what: string, maxMs = 60_0
     await new Promise((resolve) => setTimeout(resolve, 5))
   }
   return performance.now() - start
-}
-
-/**
- * Returns ports that were free a moment ago. They are outside the ephemeral range and no two calls return the same one,
- * so they stay free until their nodes start or restart.
- */
-export function freePorts(count: number): Promise<number[]> {
-  return Promise.all(Array.from({ length: count }, () => freePort()))
 }
 
 /** Runs a test with a cluster and always stops it afterwards. */
