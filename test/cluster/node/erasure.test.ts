@@ -1,4 +1,4 @@
-/** Purged and deleted messages leave the data directories of real nodes. Compression does not hide random payloads. */
+/** Purged and deleted messages leave the data directories of real nodes. */
 import { randomBytes } from 'node:crypto'
 import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
@@ -8,6 +8,9 @@ import { eventually, type NodeProcess, using } from './fleet.ts'
 const STREAMS = '/api/v1/tenants/default/streams'
 /** The time that docs/guarantees.md states. */
 const ERASED = { timeout: 300_000, interval: 2_000 }
+
+/** Compression leaves random bytes as they are, except that a payload's first or last ones can extend a repeated sequence. */
+const holds = ({ data }: NodeProcess, payload: Buffer) => filesWith(data, payload.subarray(240, 272)).length > 0
 
 async function call(node: NodeProcess, method: string, path: string, body?: object): Promise<unknown> {
   const init = body && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
@@ -25,17 +28,15 @@ test('one purged message and a deleted stream leave every node, also one that is
     await fleet.gatesOpen()
     for (const name of ['a', 'b']) await call(first, 'POST', '', { name, filters: [`${name}/#`] })
     await eventually(async () => (await first.metric('flockmq_range_voters', '"stream-1"')) === 3, 'three voters')
-    const payloads = { 'a/kept': randomBytes(64), 'a/purged': randomBytes(64), 'b/deleted': randomBytes(64) }
+    const payloads = { 'a/kept': randomBytes(512), 'a/purged': randomBytes(512), 'b/deleted': randomBytes(512) }
     const port = first.listener('tcp').split(':').at(-1)
     const client = await connectAsync(`mqtt://127.0.0.1:${port}`, { reconnectPeriod: 0 })
     for (const [topic, payload] of Object.entries(payloads)) await client.publishAsync(topic, payload, { qos: 1 })
     await client.endAsync()
     const found = () =>
-      nodes.map(({ data }) =>
-        Object.entries(payloads).flatMap(([topic, bytes]) => (filesWith(data, bytes).length > 0 ? [topic] : [])),
-      )
+      nodes.map((node) => Object.entries(payloads).flatMap(([topic, bytes]) => (holds(node, bytes) ? [topic] : [])))
     // A search reads hundreds of megabytes and competes with the nodes for CPU, so a poll ends at its first match.
-    const isStored = (payload: Buffer) => nodes.some(({ data }) => filesWith(data, payload).length > 0)
+    const isStored = (payload: Buffer) => nodes.some((node) => holds(node, payload))
     await expect.poll(found, { timeout: 60_000, interval: 500 }).toEqual(nodes.map(() => Object.keys(payloads)))
 
     expect(await call(first, 'DELETE', '/a/messages?filter=a/purged')).toMatchObject({ purged: 1 })
