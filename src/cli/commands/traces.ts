@@ -10,6 +10,7 @@ import { formatAge, formatJson, formatLine, formatTable } from '../table.ts'
 
 type TraceList = Result<'GET /tenants/{tenant}/traces'>
 type TracePage = Result<'GET /tenants/{tenant}/traces/{id}'>
+type FetchPage = typeof apiRequest<'GET /tenants/{tenant}/traces/{id}'>
 type TraceEventOutput = TracePage['events'][number]
 
 /** Interval between polls for new trace events. */
@@ -28,12 +29,15 @@ export async function trace(client: string | null, flags: TraceFlags): Promise<n
   const selector = { ...(client !== null && { client }), ...(topic && { topic }), ...(address && { address }) }
   if (Object.keys(selector).length === 0)
     throw new CommandError(EXIT.usage, 'Nothing to trace: give CLIENT, --topic or --address')
-  const { id } = await apiRequest(flags, 'POST /tenants/{tenant}/traces', {
-    to: 'start a trace',
-    params: { tenant: flags.tenant },
-    body: { ...selector, seconds },
+  const id = await interruptible(async (signal) => {
+    const started = await apiRequest(flags, 'POST /tenants/{tenant}/traces', {
+      to: 'start a trace',
+      params: { tenant: flags.tenant },
+      body: { ...selector, seconds },
+    })
+    await printEvents(started.id, flags, signal, apiRequest)
+    return started.id
   })
-  await readTrace(id, flags)
   return endTrace(id, flags)
 }
 
@@ -42,21 +46,30 @@ export async function trace(client: string | null, flags: TraceFlags): Promise<n
  *
  * @param fetchPage fetches one page of events
  */
-export async function readTrace(
-  id: string,
-  flags: TenantFlags,
-  fetchPage = apiRequest<'GET /tenants/{tenant}/traces/{id}'>,
-): Promise<number> {
-  let interrupted = false
-  const interrupt = () => {
-    interrupted = true
-  }
+export async function readTrace(id: string, flags: TenantFlags, fetchPage: FetchPage = apiRequest): Promise<number> {
+  await interruptible((signal) => printEvents(id, flags, signal, fetchPage))
+  return EXIT.ok
+}
+
+/**
+ * Runs a task during which a signal or a closed standard output aborts the task instead of ending the process, so that
+ * the caller can still delete its trace. An active trace costs CPU on every node.
+ */
+async function interruptible<T>(task: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const controller = new AbortController()
+  const interrupt = () => controller.abort()
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, interrupt)
-  // If standard output is closed, return instead of exiting the process, so that the caller can still delete the trace.
-  // An active trace costs CPU on every node.
   process.stdout.removeAllListeners('error').on('error', interrupt)
+  try {
+    return await task(controller.signal)
+  } finally {
+    for (const signal of ['SIGINT', 'SIGTERM'] as const) process.off(signal, interrupt)
+  }
+}
+
+async function printEvents(id: string, flags: TenantFlags, signal: AbortSignal, fetchPage: FetchPage): Promise<void> {
   const missing = new Set<string>()
-  for (let after: string | null = ''; after !== null && !interrupted; ) {
+  for (let after: string | null = ''; after !== null && !signal.aborted; ) {
     const page: TracePage = await fetchPage(flags, 'GET /tenants/{tenant}/traces/{id}', {
       to: 'read a trace',
       params: { tenant: flags.tenant, id },
@@ -69,8 +82,6 @@ export async function readTrace(
     after = page.next
     if (page.events.length === 0 && after !== null) await delay(POLL_MS)
   }
-  for (const signal of ['SIGINT', 'SIGTERM'] as const) process.off(signal, interrupt)
-  return EXIT.ok
 }
 
 export async function endTrace(id: string, flags: TenantFlags): Promise<number> {

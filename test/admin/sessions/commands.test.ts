@@ -129,9 +129,9 @@ test('trace: started, listed, read, stopped', async () => {
   for (const leave of [() => process.emit('SIGTERM'), () => process.stdout.emit('error', new Error('EPIPE'))]) {
     const listeners = process.listenerCount('SIGTERM')
     const tracing = flockmq('trace', '--topic', 'nothing')
-    // The trace is listed before the command has read the response and installed its handlers.
-    await expect.poll(() => process.listenerCount('SIGTERM')).toBeGreaterThan(listeners)
-    expect(await (await fetch(path)).json()).toMatchObject({ traces: [{}] })
+    await expect.poll(async () => (await fetch(path)).json()).toMatchObject({ traces: [{}] })
+    // The handlers are installed before the trace exists, so no signal can leave it running.
+    expect(process.listenerCount('SIGTERM')).toBeGreaterThan(listeners)
     leave()
     expect(await tracing).toBe('')
     expect(await json('traces')).toMatchObject({ traces: [] })
