@@ -156,21 +156,19 @@ export async function move(options: MoveOptions, log: ProgressLog): Promise<{ me
     const before = await calls.call('measure', { ms: beforeMs })
     log(`before: p99 ${before.p99} ms`)
     const newStore = await fleet.grow('s4')
-    const [from, leader] = await places(fleet)
-    const range = 'inbox-1'
+    const from = await replicaOf(fleet, { leads: false })
     const beganMs = performance.now()
     await calls.call('measuring', NOTHING)
-    await leader.calls.call('change', { range, changes: [{ store: newStore.name, role: 'learner' }] })
+    await changeReplicas(fleet, [{ store: newStore.name, role: 'learner' }])
     await caughtUp(fleet, newStore)
     const copiedMs = performance.now() - beganMs
     const during = await calls.call('measured', NOTHING)
     log(`copied in ${Math.round(copiedMs)} ms, p99 ${during.p99} ms`)
     await calls.call('measuring', NOTHING)
-    const changes: ReplicaChange[] = [
+    await changeReplicas(fleet, [
       { store: newStore.name, role: 'voter' },
       { store: from.name, role: 'none' },
-    ]
-    await retryChange(() => leader.calls.call('change', { range, changes }))
+    ])
     const after = await calls.call('measured', NOTHING)
     log(`new replica promoted and old one removed: p99 ${after.p99} ms`)
     await calls.call('end', NOTHING)
@@ -195,12 +193,13 @@ export async function move(options: MoveOptions, log: ProgressLog): Promise<{ me
   }
 }
 
-/** Returns a follower and the leader of the only range. */
-async function places(fleet: Fleet): Promise<[Member, Member]> {
-  const all = [...(await fleet.ranges())]
-  const leader = all.find(([, ranges]) => ranges[0]?.leads)!
-  const follower = all.find(([, ranges]) => ranges[0]?.leads === false)!
-  return [follower[0], leader[0]]
+/** Returns the leader or a follower of the only range. During an election, it waits. */
+async function replicaOf(fleet: Fleet, { leads }: { leads: boolean }): Promise<Member> {
+  for (;;) {
+    const found = [...(await fleet.ranges())].find(([, ranges]) => ranges[0]?.leads === leads)
+    if (found !== undefined) return found[0]
+    await delay(100)
+  }
 }
 
 async function caughtUp(fleet: Fleet, newStore: Member): Promise<void> {
@@ -217,10 +216,11 @@ async function caughtUp(fleet: Fleet, newStore: Member): Promise<void> {
 /**
  * Retries a replica change, as the balancer does, because the leader may not know yet that the learner has caught up.
  */
-async function retryChange(change: () => Promise<void>): Promise<void> {
+async function changeReplicas(fleet: Fleet, changes: ReplicaChange[]): Promise<void> {
   for (let tries = 1; ; tries++) {
     try {
-      return await change()
+      const leader = await replicaOf(fleet, { leads: true })
+      return await leader.calls.call('change', { range: 'inbox-1', changes })
     } catch (error) {
       if (tries === CHANGES_MAX) throw error
       await delay(100)

@@ -81,6 +81,8 @@ test('QoS 0 never overtakes an acknowledged message, for persistent and clean su
   for (const { got } of subscribers) {
     const isOvertaken = (round: string) => got.indexOf(`second ${round}`) < got.indexOf(`first ${round}`)
     expect(numbers(orderedRounds).filter(isOvertaken)).toEqual([])
+    const excused = numbers(60).filter(isOvertaken).length
+    if (excused > 0) console.warn(`${excused} messages were overtaken after a stall in round ${orderedRounds}`)
   }
 })
 
