@@ -54,7 +54,7 @@ export function backupCommand(program: Command): void {
 }
 
 async function measure(options: Options, directory: string): Promise<string> {
-  const [file, copy] = [join(directory, 'source.backup'), join(directory, 'restored.backup')]
+  const file = join(directory, 'source.backup')
   const steps: Step[] = []
   const loadMessages = await withCluster(3, options, async (cluster) => {
     const targets = cluster.nodes.map(({ target }) => target)
@@ -68,7 +68,9 @@ async function measure(options: Options, directory: string): Promise<string> {
   const content = await contentOf(file)
   const expected = `${options.sessions} sessions, ${options.queued} queued, ${options.retained} retained`
   if (content.counts !== expected) throw new Error(`The backup has ${content.counts}, but should have ${expected}`)
-  for (const nodes of options.into.map(Number)) {
+  for (const [i, nodes] of options.into.map(Number).entries()) {
+    // The command refuses to replace the backup of another cluster.
+    const copy = join(directory, `restored-${i}.backup`)
     await withCluster(nodes, options, async (cluster) => {
       steps.push(await runCommand(`restore into ${nodes}`, cluster, ['restore', file]))
       steps.push(await runCommand(`back up the restored ${nodes}`, cluster, ['backup', copy]))

@@ -1,9 +1,10 @@
 /** The `console` benchmark: what watching `#` costs the broker and the page, and how views scale with the data. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Command } from 'commander'
-import { chromium, type Page } from 'playwright-core'
+import type { Page } from 'playwright-core'
 import { setOnLost } from '../../src/loadgen/link.ts'
 import { cpuMicros } from '../../src/loadgen/proc.ts'
+import { launchBrowser } from '../../test/console/browser.ts'
 import { createSessions, publishData } from '../backup/fill.ts'
 import { LocalCluster } from '../cluster/local-cluster.ts'
 import { getPage } from '../http.ts'
@@ -71,10 +72,7 @@ export function consoleCommand(program: Command): void {
 }
 
 async function measure(options: Options): Promise<void> {
-  const browser = await chromium.launch({
-    executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
-    args: ['--disable-gpu'],
-  })
+  const browser = await launchBrowser()
   const cluster = await LocalCluster.start({ nodes: options.nodes, set: [], nodeOptions: [] })
   try {
     const page = await browser.newPage({ viewport: { width: 1440, height: 900 } })
