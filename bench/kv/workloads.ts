@@ -137,6 +137,7 @@ export interface MoveOptions extends FleetOptions {
 const FILL_VALUE_BYTES = 1_024
 const SAMPLE_MS = 1_000
 const CHANGES_MAX = 100
+const ELECTION_MS_MAX = 60_000
 
 /** Moves one replica of a large range to a new store, under load. */
 export async function move(options: MoveOptions, log: ProgressLog): Promise<{ metrics: Metrics; rssMib: number[][] }> {
@@ -195,11 +196,13 @@ export async function move(options: MoveOptions, log: ProgressLog): Promise<{ me
 
 /** Returns the leader or a follower of the only range. During an election, it waits. */
 async function replicaOf(fleet: Fleet, { leads }: { leads: boolean }): Promise<Member> {
-  for (;;) {
+  const deadlineMs = performance.now() + ELECTION_MS_MAX
+  while (performance.now() < deadlineMs) {
     const found = [...(await fleet.ranges())].find(([, ranges]) => ranges[0]?.leads === leads)
     if (found !== undefined) return found[0]
     await delay(100)
   }
+  throw new Error(`The range has had no ${leads ? 'leader' : 'follower'} for ${ELECTION_MS_MAX} ms`)
 }
 
 async function caughtUp(fleet: Fleet, newStore: Member): Promise<void> {
@@ -218,8 +221,8 @@ async function caughtUp(fleet: Fleet, newStore: Member): Promise<void> {
  */
 async function changeReplicas(fleet: Fleet, changes: ReplicaChange[]): Promise<void> {
   for (let tries = 1; ; tries++) {
+    const leader = await replicaOf(fleet, { leads: true })
     try {
-      const leader = await replicaOf(fleet, { leads: true })
       return await leader.calls.call('change', { range: 'inbox-1', changes })
     } catch (error) {
       if (tries === CHANGES_MAX) throw error
