@@ -1,5 +1,5 @@
 import { connectAsync, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, test } from 'vitest'
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { createConnector, showConnector } from '../../bench/connectors/api.ts'
 import { builtMain } from '../build.ts'
 import { HttpTarget } from '../chaos/connectors/http-target.ts'
@@ -7,6 +7,7 @@ import type { Arrival } from '../chaos/connectors/target.ts'
 import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
 import { freePorts } from '../support/free-ports.ts'
 
+const WAIT = { timeout: 120_000, interval: 100 }
 const PARTITIONS = 6
 const TOPICS = Array.from({ length: 120 }, (_, i) => `t/${i}`)
 
@@ -62,8 +63,12 @@ async function sequences(): Promise<string[]> {
 test('one copy of each message leaves three nodes, and another node continues after kill -9', async ({ annotate }) => {
   const [first] = fleet.nodes as [NodeProcess]
   await createConnector({ url: first.api }, 'hook', { ...target.definition('t/#'), partitions: PARTITIONS })
-  const owners = await drained(first)
-  expect([...owners].sort()).toEqual(['n1', 'n1', 'n2', 'n2', 'n3', 'n3'])
+  // The assignment follows gossip, in which a node can be missing for a while.
+  const owners = await vi.waitFor(async () => {
+    const nodes = await drained(first)
+    expect(nodes.toSorted()).toEqual(['n1', 'n1', 'n2', 'n2', 'n3', 'n3'])
+    return nodes
+  }, WAIT)
 
   for (const node of fleet.nodes) await publishToAllTopics(node, node.name)
   await eventually(async () => (await sequences()).every((each) => each.includes('n3')), 'all messages arrive')

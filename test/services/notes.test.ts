@@ -85,9 +85,11 @@ test('its routes are served with their roles, and audited', async () => {
   expect([await put('unknown'), await put('read'), await put('other'), await put('operate')]).toEqual([
     401, 403, 403, 200,
   ])
-  const { entries } = (await call(broker, 'admin', 'GET', '/audit')).body
+  // A read of the audit log waits only briefly for the entries that are not stored yet.
+  const entries = async () => (await call(broker, 'admin', 'GET', '/audit')).body.entries
   for (const outcome of ['ok', 'refused']) {
-    expect(entries).toContainEqual(expect.objectContaining({ operation: expect.stringContaining('/notes/'), outcome }))
+    const entry = expect.objectContaining({ operation: expect.stringContaining('/notes/'), outcome })
+    await expect.poll(entries).toContainEqual(entry)
   }
 })
 

@@ -124,6 +124,8 @@ describe.skipIf(skipsKafka())('the Kafka connector with three brokers', { timeou
     const { sent, received, publishFromEachDevice, status } = await roundTrip('outage')
     await publishFromEachDevice()
     await expect.poll(() => received.length, WAIT).toBe(DEVICES)
+    // A record can be read before its write is acknowledged, and would then be written again after the kill.
+    await expect.poll(() => status('up'), WAIT).toMatchObject({ backlog: { messages: 0 } })
 
     await servers[2]!.kill()
     await publishFromEachDevice()

@@ -96,6 +96,8 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
     const text = (path: string): string => readFileSync(path, 'utf8')
     kafka = await KafkaServer.start({
       tls: { cert: text(server.cert), key: text(server.key), ca: text(authority.ca.cert) },
+      // This Kafka is never restarted. A pause must not fence it, because a fenced broker cannot create topics.
+      properties: { 'broker.session.timeout.ms': 600_000 },
     })
     admin = new Admin({ clientId: 'test', bootstrapBrokers: [kafka.address], retries: 20, retryDelay: 100 })
   }, START_MS_MAX)

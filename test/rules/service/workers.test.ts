@@ -40,9 +40,14 @@ test('workers follow the file and the API, and their counters are added up', { t
   })
   const changes = async () => (await callAll('GET', `${RULES}/changes`)).counters.outputs
   const before = await changes()
+  const startedMs = performance.now()
   for (const [i, client] of [...clients, ...clients].entries())
     await client.publishAsync('site/a/b/state', `{"temp":${(i >> 1) % 2}}`, { qos: 1 })
-  expect((await changes()) - before).toBe(6)
+  // A rule that has waited 3 s for its memory also publishes an unchanged value.
+  const outputsMax = performance.now() - startedMs < 3_000 ? 6 : 12
+  const outputs = (await changes()) - before
+  expect(outputs).toBeGreaterThanOrEqual(6)
+  expect(outputs).toBeLessThanOrEqual(outputsMax)
   const saved = await callAll('PUT', `${RULES}/never`, { filter: 'x', require: 'false' })
   expect(saved.names).toEqual([...EXAMPLE_NAMES, 'never'])
   expect(await publish('x')).toMatchObject(clients.map(() => ({ reason: { code: 0x99 } })))
