@@ -5,7 +5,9 @@ import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
 import { Admission, openListeners } from '../../../src/mqtt/listener/index.ts'
 import { hookAccept } from '../../../src/mqtt/listener/node-internals.ts'
+import { LINGER_MS } from '../../../src/mqtt/listener/socket-transport.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
+import { freePort } from '../../support/free-ports.ts'
 import {
   cleanup,
   dial,
@@ -352,9 +354,11 @@ describe('lingering', () => {
     const { listener, seen } = await open()
     const client = dial(listener, { allowHalfOpen: true })
     await until(() => seen.length === 1)
+    const endedMs = performance.now()
     seen[0]!.transport.end()
     await until(() => client.ended)
-    expect(seen[0]!.closed).toBe(undefined)
+    // The socket may be closed already only if a stall has outlasted the linger timer.
+    if (performance.now() - endedMs < LINGER_MS / 2) expect(seen[0]!.closed).toBe(undefined)
     await until(() => seen[0]!.closed !== undefined)
     expect(listener.counters.open).toBe(0)
   })
@@ -494,16 +498,14 @@ describe('listening', () => {
   test('a port in use gives a clear error, and listeners opened earlier are closed again', async () => {
     const taken = await listen()
     const port = (taken.address() as { port: number }).port
-    const free = await listen()
-    const freePort = (free.address() as { port: number }).port
-    await new Promise((resolve) => free.close(resolve))
-    const both = [listenerOptions({ name: 'a', port: freePort }), listenerOptions({ name: 'b', port })]
+    const free = await freePort()
+    const both = [listenerOptions({ name: 'a', port: free }), listenerOptions({ name: 'b', port })]
     await expect(openListeners(both, () => {}, listenerContext())).rejects.toMatchObject({
       code: 'CONFIG_INVALID',
       message: `mqtt.listeners.b.port: 127.0.0.1:${port} is in use; stop what listens there, or choose another`,
     })
-    const { listener } = await open({ port: freePort })
-    expect(listener.address).toBe(`127.0.0.1:${freePort}`)
+    const { listener } = await open({ port: free })
+    expect(listener.address).toBe(`127.0.0.1:${free}`)
   })
 
   test('an address of another machine is refused', async () => {

@@ -174,7 +174,13 @@ test('subscribes a client of another node, publishes to it and unsubscribes it',
 
 test("a trace returns another node's events with all their fields", async () => {
   const traces = '/tenants/default/traces'
-  const { id } = (await (await http(gateway, 'POST', traces, { client: 'traced' })).json()) as { id: string }
+  // A request fails if no node responds within 1.5 s.
+  const id = await vi.waitFor(async () => {
+    const response = await http(gateway, 'POST', traces, { client: 'traced' })
+    const text = await response.text()
+    expect(response.ok, text).toBe(true)
+    return (JSON.parse(text) as { id: string }).id
+  }, WAIT)
   const read = (after: string) =>
     vi.waitFor(async () => {
       const page = (await (await http(gateway, 'GET', `${traces}/${id}?after=${after}`)).json()) as TracePage
@@ -188,7 +194,10 @@ test("a trace returns another node's events with all their fields", async () => 
   const delivered = async () => (await read('')).events.find(({ type }) => type === 'deliver.sent')
   await expect.poll(delivered, WAIT).toMatchObject({ node: 'n2', detail: { topic: 't', qos: 0, retained: false } })
   expect((await read((await read('')).next!)).events).toEqual([])
-  expect((await http(gateway, 'DELETE', `${traces}/${id}`)).status).toBe(200)
+  // A deletion that misses the deadline may still take effect, so it cannot be repeated.
+  const deleted = await http(gateway, 'DELETE', `${traces}/${id}`)
+  const isLate = /no response from (n1, n2|n2, n1)/.test(await deleted.text())
+  expect(deleted.status).toBe(isLate ? 404 : 200)
 })
 
 test('subscribes an offline session', async () => {
@@ -259,9 +268,11 @@ test.each<[keyof typeof TOKENS | 'no', string, string, string]>([
 })
 
 test('a node without the mqtt role skips a draining instance until the drain ends', async () => {
-  expect((await http(n1, 'POST', '/drain/n2')).status).toBe(200)
+  // A stalled n2 misses the deadline of 3 s. Both requests are safe to repeat.
+  const drain = async (method: string) => (await http(n1, method, '/drain/n2')).status
+  await expect.poll(() => drain('POST'), WAIT).toBe(200)
   await expect.poll(publishers, WAIT).toEqual(['n1'])
-  expect((await http(n1, 'DELETE', '/drain/n2')).status).toBe(200)
+  await expect.poll(() => drain('DELETE'), WAIT).toBe(200)
   await expect.poll(publishers, WAIT).toEqual(['n1', 'n2'])
 })
 
@@ -270,10 +281,11 @@ test('when an instance crashes, publishes fail over and listings name it', async
   process.kill(n2.pid, 'SIGKILL')
   await once(stream, 'close').catch(() => {})
   // A publish that was already sent to the crashed node is not repeated. A read first makes the gateway notice the crash.
-  const listed = await http(gateway, 'GET', '/tenants/default/sessions?state=online')
-  expect(await listed.json()).toMatchObject({ silent: [{ node: 'n2' }] })
+  // The listings are polled because they also name n1 if it is stalled.
+  const listed = async () => (await http(gateway, 'GET', '/tenants/default/sessions?state=online')).json()
+  await expect.poll(listed, WAIT).toMatchObject({ silent: [{ node: 'n2' }] })
   expect(await publishers()).toEqual(['n1'])
-  expect(await callOnce('ListClients', { tenant })).toMatchObject({ silent: [{ node: 'n2' }] })
+  await expect.poll(() => callOnce('ListClients', { tenant }), WAIT).toMatchObject({ silent: [{ node: 'n2' }] })
   await expect(callOnce('GetClient', { tenant, clientId: 'witness' })).rejects.toMatchObject({
     code: status.NOT_FOUND,
     details: expect.stringContaining('no response from n2'),
