@@ -77,7 +77,7 @@ function call(...args: Parameters<typeof callOnce>): Promise<Record<string, unkn
   const attempt = () =>
     callOnce(...args).then(
       (response) => (Array.isArray(response.silent) && response.silent.length > 0 ? null : response),
-      (error: ServiceError) => (error.details.includes('no response from') ? null : Promise.reject(error)),
+      (error: ServiceError) => (/no response from|does not respond/.test(error.details) ? null : Promise.reject(error)),
     )
   return vi.waitUntil(attempt, WAIT)
 }
