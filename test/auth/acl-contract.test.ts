@@ -139,6 +139,7 @@ beforeAll(async () => {
     ...(hasPostgres ? await startDatabase() : []),
     ...[`secret=${SECRET}`, 'algorithms=HS256', 'permissionsClaim=acl'].map((setting) => `plugins.authJwt.${setting}`),
     `plugins.authHttp.url=http://127.0.0.1:${(webhook.address() as AddressInfo).port}/`,
+    'plugins.deadlineMs=60000',
     'tenants.default.presence=true',
   ]
   broker = await startBroker({ set, log })

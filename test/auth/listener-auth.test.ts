@@ -85,16 +85,23 @@ test("a delayed will is authorized by the current rules of its client's listener
   ])
   const watcher = await rawConnect(port('open'), { clientId: 'watcher' })
   await watcher.subscribe('+', 1)
-  for (const [name, topic, willDelay] of [
-    ['own', 'withdrawn', 4],
-    ['own', 'kept', 5],
-    ['open', 'open', 5],
-  ] as const) {
-    const will = { topic, payload: 'x', properties: { willDelay } }
-    const properties = { sessionExpiry: 60 }
-    ;(await rawConnect(port(name), { clientId: topic, will, properties, ...ALICE })).drop()
+  const wills = [
+    ['own', 'withdrawn'],
+    ['own', 'kept'],
+    ['open', 'open'],
+  ] as const
+  const properties = { sessionExpiry: 600 }
+  for (const [name, topic] of wills) {
+    const will = { topic, payload: 'x', properties: { willDelay: 600 } }
+    await (await rawConnect(port(name), { clientId: topic, will, properties, ...ALICE })).disconnect(0x04)
   }
+  const probe = await rawConnect(port('own'), { clientId: 'probe', ...ALICE })
   write('acl', 'user alice\ntopic kept\n')
+  await expect.poll(() => probe.publish('not/watched', '', { qos: 1 })).toBe(0x87)
+  // Clean Start ends the session, which makes its will due. The ping response follows the publication of that will.
+  for (const [name, clientId] of wills) {
+    await (await rawConnect(port(name), { clientId, clean: true, properties, ...ALICE })).expectSilence()
+  }
   expect([(await watcher.receive()).topic, (await watcher.receive()).topic].sort()).toEqual(['kept', 'open'])
 })
 

@@ -78,7 +78,7 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
     const { loginQuery, aclQuery } = example(0)
     const options = { url: server.url, loginQuery, aclQuery, saltPosition: 'suffix' }
     const set = Object.entries(options).map(([key, value]) => `plugins.authPostgres.${key}=${value}`)
-    const broker = await startBroker({ set: ['mqtt.listeners.tcp.auth=postgres', ...set] })
+    const broker = await startBroker({ set: ['mqtt.listeners.tcp.auth=postgres', 'plugins.deadlineMs=60000', ...set] })
     onTestFinished(() => broker.stop())
     const attempt = async (version: 4 | 5, password: string) => {
       const client = await RawClient.open(broker.port, version)

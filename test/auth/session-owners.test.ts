@@ -98,6 +98,8 @@ test("a token's client id is reserved by its session, also after a restore", asy
   await command(['backup', file])
   await first.call('DELETE', '/tenants/default/sessions/signed?remove=true')
   await command(['restore', file, '--on-conflict', 'skip'])
+  // A restore waits only 2 s for the other nodes, which refuse all clients until they have applied its end.
+  await until('n2 to accept clients', async () => (await codeOf('probe', user('bob', second))) === 0)
   await expectReserved('signed', 't1')
   const owner = await expectBacklog('signed', await token('t1', 'signed'), true)
   await expectReserved('signed', 't1')
