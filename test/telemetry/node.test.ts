@@ -114,11 +114,16 @@ test('only clients of the configured tenant receive $SYS topics', async () => {
     })
     operator.subscribe('$SYS/#')
   })
-  // The values are retained, so a later subscriber gets them immediately.
+  // The values are retained. They are stored in the background and expire after 3 s, and a live one may arrive first.
   const late = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username: 'ops/late' })
-  const retained = new Promise((resolve) => late.once('message', (_topic, _payload, { retain }) => resolve(retain)))
-  await late.subscribeAsync('$SYS/broker/version')
-  expect(await retained).toBe(true)
+  const retainFlags: boolean[] = []
+  late.on('message', (_topic, _payload, { retain }) => void retainFlags.push(retain))
+  const subscribeAgain = async () => {
+    await late.unsubscribeAsync('$SYS/broker/version')
+    await late.subscribeAsync('$SYS/broker/version')
+    return retainFlags
+  }
+  await expect.poll(subscribeAgain).toContain(true)
   expect(others.filter((topic) => topic.startsWith('$SYS'))).toEqual([])
   for (const one of [operator, late]) await one.endAsync()
 })

@@ -57,10 +57,15 @@ describe('a large deleteRange', () => {
   test('is complete for readers at once, and continues in the background after a restart', async () => {
     const path = newDirectory(MEMORY)
     const first = await open(path)
-    await write(first.engine, puts(100_000, OLD))
-    await write(first.engine, [deleteRange(1, 99_999), put(70_000, Buffer.from('new'))])
+    // The storage thread finishes the deletion unobserved if this thread is stalled for a fraction of a second.
+    const fillAndDelete = async () => {
+      await write(first.engine, puts(100_000, OLD))
+      await write(first.engine, [deleteRange(1, 99_999), put(70_000, Buffer.from('new'))])
+      return first.has(DELETIONS_KEY)
+    }
+    await expect.poll(fillAndDelete, POLL).toBe(true)
     const expected = ['00000000 old', '00070000 new', '00099999 old']
-    expect([first.has(DELETIONS_KEY), rowsOf(first.engine)]).toEqual([true, expected])
+    expect(rowsOf(first.engine)).toEqual(expected)
     await first.close()
 
     const { engine, settled } = await open(path)
