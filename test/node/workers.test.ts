@@ -59,6 +59,8 @@ async function startNode(name: string, workers: number, more: string[] = [], pre
   return { cli, pid: cli.child.pid!, data, file, address, api, metric, client, whole }
 }
 
+type TestNode = Awaited<ReturnType<typeof startNode>>
+
 function received(client: MqttClient): string[] {
   const texts: string[] = []
   client.on('message', (_topic, payload) => texts.push(String(payload)))
@@ -81,40 +83,48 @@ const LISTENERS = [
   ...['type=tls', 'port=0', `tls.cert=${cert}`, `tls.key=${key}`].map((each) => `mqtt.listeners.secure.${each}`),
   ...['type=unix', `path=${socketPath}`].map((each) => `mqtt.listeners.local.${each}`),
 ]
-let a: Awaited<ReturnType<typeof startNode>>
+let a: TestNode
 
 /**
- * Connects clients to node `a`, half of them to each worker. A node avoids a worker that has stalled, so clients that
+ * Connects clients to a node, half of them to each worker. A node avoids a worker that has stalled, so clients that
  * were spread unevenly disconnect and try again.
  */
-async function spread(ids: string[], optionsOf: (id: string) => IClientOptions = () => ({})): Promise<MqttClient[]> {
+async function spreadOver(node: TestNode, openers: (() => Promise<MqttClient>)[]): Promise<MqttClient[]> {
   const loadsAt = (total: number) =>
     vi.waitFor(async () => {
-      const loads = (await a.metric('worker_connections')) as [number, number]
+      const loads = (await node.metric('worker_connections')) as [number, number]
       expect(loads[0] + loads[1]).toBe(total)
       return loads
     }, WAIT)
   for (;;) {
     await loadsAt(0)
     const clients: MqttClient[] = []
-    for (const id of ids) clients.push(await a.client(id, optionsOf(id)))
-    const [first, second] = await loadsAt(ids.length)
+    for (const open of openers) clients.push(await open())
+    const [first, second] = await loadsAt(openers.length)
     if (first === second) return clients
     await Promise.all(clients.map((client) => client.endAsync()))
   }
 }
 
+function spread(ids: string[], optionsOf: (id: string) => IClientOptions = () => ({})): Promise<MqttClient[]> {
+  const openers = ids.map((id) => () => a.client(id, optionsOf(id)))
+  return spreadOver(a, openers)
+}
+
 test('workers serve every kind of listener, and the node appears once', async () => {
   a = await startNode('a', 2, LISTENERS)
-  const local = new MqttClient(() => connect(socketPath), { clientId: 'unix', reconnectPeriod: 0 })
-  onTestFinished(() => void local.end(true))
-  await new Promise((resolve) => local.once('connect', resolve))
-  const clients = [
-    local,
-    await a.client('tcp', PERSISTENT),
-    await a.client('tls', { ca }, `mqtts://${a.address('secure')}`),
-    await a.client('ws', {}, `ws://${a.address('ws')}/mqtt`),
-  ]
+  const openLocal = async () => {
+    const local = new MqttClient(() => connect(socketPath), { clientId: 'unix', reconnectPeriod: 0 })
+    onTestFinished(() => void local.end(true))
+    await new Promise((resolve) => local.once('connect', resolve))
+    return local
+  }
+  const clients = await spreadOver(a, [
+    openLocal,
+    () => a.client('tcp', PERSISTENT),
+    () => a.client('tls', { ca }, `mqtts://${a.address('secure')}`),
+    () => a.client('ws', {}, `ws://${a.address('ws')}/mqtt`),
+  ])
   const texts = clients.map(received)
   for (const client of clients) await client.subscribeAsync('news', { qos: 2 })
   for (const [i, client] of clients.entries()) await client.publishAsync('news', `m${i}`, { qos: 2 })
@@ -277,11 +287,15 @@ test('workers end with a killed node, and a restart with fewer workers keeps the
 test('rebalance, drain and shutdown reach the clients of all workers', async () => {
   const b = await startNode('b', 2, [`cluster.seeds=${a.address('cluster')}`, 'node.roles=mqtt,api'])
   expect((await a.api('/members')).members).toMatchObject([{ name: 'a' }, { name: 'b' }])
-  const clients = await Promise.all(Array.from({ length: 40 }, (_, i) => b.client(`r${i}`)))
+  const openers = Array.from({ length: 40 }, (_, i) => () => b.client(`r${i}`))
+  const clients = await spreadOver(b, openers)
   const texts = clients.map(received)
   await vi.waitFor(async () => expect(await b.api('/status')).toMatchObject({ connections: 40 }), WAIT)
-  const { nodes } = await a.api('/rebalance', 'POST', { perSecond: 1_000 })
-  expect(nodes).toMatchObject([{ name: 'a' }, { name: 'b', connections: 40, excess: 20 }])
+  // A plan leaves out a node that is not ready or does not respond in time, and then moves no client.
+  await vi.waitFor(async () => {
+    const { nodes } = await a.api('/rebalance', 'POST', { perSecond: 1_000 })
+    expect(nodes).toMatchObject([{ name: 'a' }, { name: 'b', connections: 40, excess: 20 }])
+  }, WAIT)
   await vi.waitFor(async () => expect(await b.metric('worker_connections')).toEqual([10, 10]), WAIT)
 
   await a.api('/drain/b', 'POST', { perSecond: 1_000 })
@@ -293,7 +307,7 @@ test('rebalance, drain and shutdown reach the clients of all workers', async () 
   const pids = childrenOf(b.pid)
   for (const pid of [...pids, b.pid]) process.kill(pid, 'SIGTERM')
   expect(await b.cli.finished).toMatchObject({ code: 0 })
-  expect(last).toEqual(Array(2).fill(['disconnect 0x8b']))
+  await vi.waitFor(() => expect(last).toEqual(Array(2).fill(['disconnect 0x8b'])), WAIT)
   expect(pids.map(rssMib)).toEqual([null, null])
   expect(b.cli.stdout).not.toMatch(/ ERROR /)
 })
@@ -325,38 +339,79 @@ test('startBroker runs workers, and leaves no process when it stops', async () =
   expect(stdout).toBe('received 2\nstopped 0\n')
 })
 
+/** A worker counts as unresponsive after 2 s without a report, and a scrape waits as long for it. */
+const STALL_MS = 1_500
+
+/** Scrapes a node until the test ends. Returns a function that reports whether one of its processes has stalled. */
+function watchStalls(node: TestNode): () => boolean {
+  let scrapedMs = performance.now()
+  let longestMs = 0
+  let isWatching = true
+  const watching = (async () => {
+    while (isWatching) {
+      await node.metric('worker_up').catch(() => {})
+      longestMs = Math.max(longestMs, performance.now() - scrapedMs)
+      scrapedMs = performance.now()
+      await delay(250)
+    }
+  })()
+  onTestFinished(async () => {
+    isWatching = false
+    await watching
+  })
+  return () => Math.max(longestMs, performance.now() - scrapedMs) > STALL_MS
+}
+
+/**
+ * Returns a function that connects `count` clients concurrently, and expects the node to accept exactly `expected`. The
+ * credit of an unresponsive worker counts towards the limit, so the refused clients try again if there was a stall.
+ */
+function burstsTo(node: TestNode, hasStalled: () => boolean): (count: number, expected: number) => Promise<void> {
+  let clients = 0
+  const attempt = async (count: number) => {
+    const outcomes = await Promise.all(Array.from({ length: count }, () => isAccepted(node, `b${clients++}`)))
+    return outcomes.filter(Boolean).length
+  }
+  return async (count, expected) => {
+    let accepted = await attempt(count)
+    const endMs = performance.now() + WAIT.timeout
+    while (accepted < expected && hasStalled() && performance.now() < endMs) {
+      await delay(WAIT.interval)
+      accepted += await attempt(count - accepted)
+    }
+    expect(accepted).toBe(expected)
+  }
+}
+
 test('each worker adds its own open file limit to the connections of the node', async () => {
   // Half of a low limit is for clients, so each process takes 150.
   const node = await startNode('files', 2, [], ['prlimit', '--nofile=300'])
-  const accepted: boolean[] = []
-  for (let first = 0; first < 350; first += 50) {
-    accepted.push(...(await Promise.all(Array.from({ length: 50 }, (_, i) => isAccepted(node, `f${first + i}`)))))
-  }
-  expect(accepted).toEqual([...Array(300).fill(true), ...Array(50).fill(false)])
+  const burst = burstsTo(node, watchStalls(node))
+  for (let open = 0; open < 300; open += 50) await burst(50, 50)
+  await burst(50, 0)
 })
 
 test('in a burst the workers accept evenly and within the limit, and the main process takes over when they die', async () => {
   const node = await startNode('burst', 2, ['mqtt.limits.connectionsMax=900'])
-  let clients = 0
-  const burst = async (count: number) => {
-    const outcomes = await Promise.all(Array.from({ length: count }, () => isAccepted(node, `b${clients++}`)))
-    return outcomes.filter(Boolean).length
-  }
-  expect(await burst(500)).toBe(500)
+  const hasStalled = watchStalls(node)
+  const burst = burstsTo(node, hasStalled)
+  await burst(500, 500)
+  // The node gives the share of a stalled worker to the other one.
+  const wasResponsive = !hasStalled()
   await vi.waitFor(async () => {
     const [first, second] = (await node.metric('worker_connections')) as [number, number]
     expect(first + second).toBe(500)
-    expect(Math.abs(first - second)).toBeLessThan(2 * WINDOW_MIN)
+    if (wasResponsive) expect(Math.abs(first - second)).toBeLessThan(2 * WINDOW_MIN)
   }, WAIT)
-  expect(await burst(450)).toBe(400)
+  await burst(450, 400)
   await vi.waitFor(async () => expect(await node.metric('listener_accepted_total')).toContain(900), WAIT)
 
   for (const pid of childrenOf(node.pid)) process.kill(pid, 'SIGKILL')
   await vi.waitFor(async () => expect(await node.metric('worker_restarts_total')).toEqual([1, 1]), WAIT)
   await node.whole()
-  expect(await burst(300)).toBe(300)
+  await burst(300, 300)
   // The workers die while they have credit, which must not count towards the limit any longer.
   for (const pid of childrenOf(node.pid)) process.kill(pid, 'SIGKILL')
   await vi.waitFor(async () => expect(await node.metric('worker_restarts_total')).toEqual([2, 2]), WAIT)
-  expect(await burst(950)).toBe(900)
+  await burst(950, 900)
 })
