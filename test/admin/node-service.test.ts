@@ -50,6 +50,15 @@ function call<Method extends keyof NodeRpc>(method: Method, request: object = {}
   }) as ReturnType<NodeRpc[Method]>
 }
 
+/** Repeats an idempotent call while its response lacks a node, which happens if that node takes more than 1.5 s. */
+function fromAllNodes<Result extends { silent: unknown }>(send: () => Promise<Result>): Promise<Result> {
+  return vi.waitFor(async () => {
+    const result = await send()
+    expect(result.silent).toEqual([])
+    return result
+  }, SOON)
+}
+
 async function http<Result>(method: string, path: string, body?: object, node = 0): Promise<Result> {
   const json = body === undefined ? {} : { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
   const response = await fetch(`${nodes[node]!.api}/api/v1${path}`, { method, ...json })
@@ -67,8 +76,8 @@ test("any node reports any node's status and statistics", async () => {
     cluster: { members: 2, alive: 2 },
   })
   expect(await call('getStatistics', { node: 'n2' })).toMatchObject({ connections: 1, connects: 1, publishes: true })
-  const { quotas, silent } = await call('listQuotas', { tenant: 'default' })
-  expect([quotas.find(({ name }) => name === 'connections'), silent]).toMatchObject([{ used: 1, rate: false }, []])
+  const { quotas } = await fromAllNodes(() => call('listQuotas', { tenant: 'default' }))
+  expect(quotas.find(({ name }) => name === 'connections')).toMatchObject({ used: 1, rate: false })
   await client.endAsync()
 })
 
@@ -114,14 +123,15 @@ test('ranges are listed in pages, and explained, and operations reach their lead
 })
 
 test('log levels are set and restored', async () => {
-  const { nodes: before } = await call('listLogLevels')
+  const { nodes: before } = await fromAllNodes(() => call('listLogLevels'))
   expect(before.map(({ node }) => node)).toEqual(['n1', 'n2'])
-  expect(await call('setLogLevel', { node: 'n2', level: 'LOG_LEVEL_ERROR' })).toEqual({
+  expect(await fromAllNodes(() => call('setLogLevel', { node: 'n2', level: 'LOG_LEVEL_ERROR' }))).toEqual({
     nodes: [{ ...before[1], level: 'LOG_LEVEL_ERROR' }],
     silent: [],
   })
   const restored = before.map((entry) => ({ ...entry, level: entry.configured }))
-  expect((await call('setLogLevel', { level: 'LOG_LEVEL_CONFIGURED' })).nodes).toEqual(restored)
+  const after = await fromAllNodes(() => call('setLogLevel', { level: 'LOG_LEVEL_CONFIGURED' }))
+  expect(after.nodes).toEqual(restored)
 })
 
 test('a rebalance is planned, started and cancelled', async () => {

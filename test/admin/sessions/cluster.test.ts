@@ -35,6 +35,15 @@ async function ask(method: string, path: string, body?: object): Promise<unknown
 
 const sessions = (method: string, path = '', body?: object) => ask(method, `/tenants/default/sessions${path}`, body)
 
+/** Lists sessions. A node that takes more than 1.5 s is left out of a page, which is then requested again. */
+function listed(query: string): Promise<SessionList> {
+  return vi.waitFor(async () => {
+    const page = (await sessions('GET', query)) as SessionList
+    expect(page.silent).toEqual([])
+    return page
+  })
+}
+
 async function until(condition: () => Promise<boolean>): Promise<void> {
   await vi.waitUntil(condition, { timeout: 30_000 })
 }
@@ -70,8 +79,7 @@ test('lists online and offline sessions of all nodes, with paging and filters', 
   const pages: SessionInfo[] = []
   let after = ''
   for (;;) {
-    const page = (await sessions('GET', `?limit=1&after=${after}`)) as SessionList
-    expect(page.silent).toEqual([])
+    const page = await listed(`?limit=1&after=${after}`)
     pages.push(...page.sessions)
     if (page.next === null) break
     after = page.next
@@ -82,8 +90,7 @@ test('lists online and offline sessions of all nodes, with paging and filters', 
     ['c', 'online', 'n2', true],
     ['d', 'online', 'n2', false],
   ])
-  const named = async (query: string) =>
-    ((await sessions('GET', query)) as SessionList).sessions.map(({ client }) => client)
+  const named = async (query: string) => (await listed(query)).sessions.map(({ client }) => client)
   expect(await named('?state=offline')).toEqual(['b'])
   expect(await named('?state=online')).toEqual(['a', 'c', 'd'])
   expect(await named('?node=n2')).toEqual(['c', 'd'])
@@ -117,6 +124,7 @@ test('a client on another node is subscribed through the API, and gets retained 
 
 test('an offline client is subscribed, and gets the messages when it connects to another node', async () => {
   await (await connect(0, 'away', stored)).endAsync()
+  await untilOffline('away')
   const publisher = await connect(1, 'publisher-2')
   expect(await sessions('POST', '/away/subscriptions', { filter: 'for/away', qos: 1 })).toMatchObject({ qos: 1 })
   expect(await sessions('POST', '/away/subscriptions', { filter: 'not/away', qos: 1 })).toMatchObject({ qos: 1 })

@@ -17,7 +17,14 @@ function request(path: string, token = ADMIN, init: RequestInit = {}): Promise<R
 }
 
 const get = async <Result>(path: string, token = ADMIN) => (await (await request(path, token)).json()) as Result
-const search = (query: string) => get<SearchResult>(`/tenants/default/clients?${query}`)
+/** A node that misses its deadline is left out of a page, which is then requested again. */
+const fromAllNodes = <Page extends { silent: unknown }>(path: string): Promise<Page> =>
+  vi.waitFor(async () => {
+    const page = await get<Page>(path)
+    expect(page.silent).toEqual([])
+    return page
+  }, WAIT)
+const search = (query: string) => fromAllNodes<SearchResult>(`/tenants/default/clients?${query}`)
 const found = async (query: string) => (await search(query)).sessions.map(({ client }) => client)
 
 async function connect(node: number, clientId: string, options: IClientOptions = {}): Promise<MqttClient> {
@@ -136,7 +143,7 @@ test('shows queued payloads only to the role publish, and events only of the tok
 test('pages through the events of all nodes, newest first', async () => {
   const all: string[] = []
   for (let after: string | null = ''; after !== null; ) {
-    const page: HistoryPage = await get(`/events?type=client.disconnected&limit=1&after=${after}`)
+    const page: HistoryPage = await fromAllNodes<HistoryPage>(`/events?type=client.disconnected&limit=1&after=${after}`)
     all.push(...page.events.map(({ clientId, node, detail }) => `${clientId} ${node} ${detail.reason}`))
     after = page.next
   }
