@@ -12,7 +12,7 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
     const nodes = await fleet.star(5, ['--set', 'store.engine=auto'])
     await fleet.waitUntilFormed()
     const [first] = nodes as [NodeProcess]
-    expect(await first.run('balancers', 'off', 'range-spread')).toMatchObject({ code: 0 })
+    await first.runUntilOk('balancers', 'off', 'range-spread')
     const votersOf = async (service: string) => {
       const { ranges } = (await first.get(`/api/v1/ranges?service=${service}`)) as RangeList
       const voters = ranges[0]!.replicas.filter(({ kind, note }) => kind === 'voter' && note === 'ok')
@@ -34,12 +34,15 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
     const names = down.map(({ name }) => name).join(', ')
     await Promise.all(down.map((node) => node.kill()))
     // Gossip has not declared them dead yet.
-    const refusals = await Promise.all(down.map(({ name }) => survivor.run('decommission', name, '--yes')))
-    for (const { code, stderr } of refusals) {
-      expect(code).toBe(1)
-      expect(stderr).toMatch(/Cannot decommission n\d: .*range "retain-1"/)
-      expect(stderr).toContain(`Restarting the nodes that are down (${names})`)
-    }
+    await eventually(async () => {
+      const refusals = await Promise.all(down.map(({ name }) => survivor.run('decommission', name, '--yes')))
+      for (const { code, stderr } of refusals) {
+        expect(code).toBe(1)
+        expect(stderr).toMatch(/Cannot decommission n\d: .*range "retain-1"/)
+      }
+      // A running node that does not respond within 3 s is listed too.
+      return refusals.every(({ stderr }) => stderr.includes(`Restarting the nodes that are down (${names})`))
+    }, `the refusals advise restarting ${names}`)
 
     const message = `Range retain-1 has no quorum: 1 of 3 voters reachable (down: ${names})`
     for (const node of nodes.filter(({ up }) => up)) {

@@ -4,7 +4,7 @@ import { connect, connectAsync, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
 import type { RangeList } from '../../../src/admin/ranges/views.ts'
 import { accepted } from '../../support/accepted.ts'
-import { eventually, type NodeProcess, using } from './fleet.ts'
+import { eventually, type NodeProcess, using, WAIT } from './fleet.ts'
 
 const ON_DISK = ['--set', 'store.engine=rocksdb']
 
@@ -55,7 +55,7 @@ test('a node whose disk has lost writes discards its replicas and rebuilds them 
     truncateSync(largest, statSync(largest).size >> 1)
     await third.start()
     await fleet.waitUntilFormed()
-    expect(third.output).toMatch(/Replica dropped: .*the disk has lost writes/)
+    await expect.poll(() => third.output, WAIT).toMatch(/Replica dropped: .*the disk has lost writes/)
     await fleet.replicated(3)
     // A descriptor can list three voters before the new one has its data, or while the old ones are still needed.
     await eventually(async () => {

@@ -72,7 +72,12 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     expect(clients.every(({ mqtt }) => mqtt.connected)).toBe(true)
 
     // Send the command to a different node than the one that sheds clients.
-    const done = await n2.run('rebalance', '--rate', '40')
+    const done = await vi.waitFor(async () => {
+      const finished = await n2.run('rebalance', '--rate', '40')
+      // Nothing moves if a node's load is reported late.
+      expect(finished.stdout).not.toContain('No node is more than')
+      return finished
+    }, WAIT)
     expect(done).toMatchObject({ code: 0, stderr: '' })
     const moved = () => clients.filter(({ mqtt }) => !mqtt.connected)
     await eventually(async () => moved().length === 6, 'six are redirected')
@@ -100,7 +105,7 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     expect(moved()).toEqual([])
 
     // A drained node has no clients or leaders, and accepts no new ones.
-    const drained = await n2.run('drain', 'n1', '--rate', '40')
+    const drained = await n2.runUntilOk('drain', 'n1', '--rate', '40')
     expect(drained).toMatchObject({ code: 0, stderr: '' })
     // With two nodes, n1 is the only voter.
     expect(drained.stdout).toMatch(/^n1 has no clients, but stopping it leaves cluster-1, .* without a quorum/m)
@@ -125,12 +130,13 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     expect((await n2.run('traffic', 'remove', 'def')).code).toBe(0)
     await eventually(async () => (await answerAt(first, 5)).reasonCode === 0, 'any node serves any tenant again')
 
-    const levels = await n2.run('log-level', 'debug', '--node', 'n1')
+    // The command fails if a node does not respond within 1.5 s.
+    const levels = await n2.runUntilOk('log-level', 'debug', '--node', 'n1')
     expect(levels.stdout).toMatch(/^n1 +debug +info/m)
-    expect((await n1.run('log-level')).stdout).toMatch(/^n1 +debug +info.*\n^n2 +info +info/m)
+    expect((await n1.runUntilOk('log-level')).stdout).toMatch(/^n1 +debug +info.*\n^n2 +info +info/m)
     await (await connect(first, 'shown', 5)).mqtt.endAsync(true)
     await eventually(async () => / DEBUG .* clientId=shown/.test(n1.output), 'events in the log')
-    expect((await n2.run('log-level', 'configured')).stdout).not.toContain('debug')
+    expect((await n2.runUntilOk('log-level', 'configured')).stdout).not.toContain('debug')
     await Promise.all(clients.map(({ mqtt }) => mqtt.endAsync(true)))
   })
 })
@@ -150,15 +156,22 @@ test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rej
     for (const wrong of [{ perSecond: 0 }, { spreadPercent: 'much' }]) {
       expect((await post(wrong)).status).toBe(400)
     }
-    const beganMs = performance.now()
-    const begun = (await (await post({ perSecond: 1 })).json()) as RebalanceInfo
+    // A rebalance and its cancellation both skip a node whose load is reported late.
+    const { begun, beganMs } = await vi.waitFor(async () => {
+      const beganMs = performance.now()
+      const begun = (await (await post({ perSecond: 1 })).json()) as RebalanceInfo
+      expect(begun.nodes[0]!.excess).toBeGreaterThan(0)
+      return { begun, beganMs }
+    }, WAIT)
     const { name, excess, moving } = begun.nodes[0]!
     expect([name, excess, moving.left + moving.moved]).toEqual(['n1', 30, 30])
     await eventually(async () => gone() >= 2, 'a second one')
-    const cancelled = await n2.run('rebalance', '--cancel')
-    expect(cancelled).toMatchObject({ code: 0, stderr: '' })
-    const left = ((await n1.get('/api/v1/rebalance')) as RebalanceInfo).nodes[0]!
-    expect(left.moving.left).toBe(0)
+    const left = await vi.waitFor(async () => {
+      expect(await n2.run('rebalance', '--cancel')).toMatchObject({ code: 0, stderr: '' })
+      const entry = ((await n1.get('/api/v1/rebalance')) as RebalanceInfo).nodes[0]!
+      expect(entry).toMatchObject({ connections: expect.any(Number), moving: { left: 0 } })
+      return entry
+    }, WAIT)
     expect(left.moving.moved).toBeLessThan(30)
     // The first client moves immediately, and at most one more in each second.
     expect(left.moving.moved).toBeLessThanOrEqual(1 + Math.ceil((performance.now() - beganMs) / 1_000))

@@ -1,5 +1,5 @@
 import { connect as begin, type IClientOptions, type MqttClient } from 'mqtt'
-import { beforeAll, expect, test } from 'vitest'
+import { beforeAll, expect, test, vi } from 'vitest'
 import { builtMain } from '../../build.ts'
 import { accepted } from '../../support/accepted.ts'
 import { eventually, type Fleet, type NodeProcess, using, WAIT } from './fleet.ts'
@@ -107,8 +107,13 @@ test('two MQTT nodes and three storage nodes behave as one broker', async () => 
     await publisher.mqtt.publishAsync('t/away', '1', { qos: 1 })
     const back = await connect(a, { clientId: 'held', clean: false })
     await eventually(async () => receivedAt(back.got, 'away').length > 0, 'the message published while offline')
-    const inboxes = (await ranges(a)).find(({ id }) => id === 'inbox-1')!
-    const leader = stores.find(({ name }) => name === inboxes.leader?.node)!
+    // The list names no leader during an election.
+    const leader = await vi.waitFor(async () => {
+      const inboxes = (await ranges(a)).find(({ id }) => id === 'inbox-1')
+      const found = stores.find(({ name }) => name === inboxes?.leader?.node)
+      expect(found).toBeDefined()
+      return found!
+    }, WAIT)
     await leader.kill()
     for (const payload of ['2', '3']) await publisher.mqtt.publishAsync('t/away', payload, { qos: 1 })
     await eventually(async () => receivedAt(back.got, 'away').length >= 3, 'the messages published after the reconnect')

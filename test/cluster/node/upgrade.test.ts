@@ -102,12 +102,12 @@ test('a rolling upgrade can be rolled back until all nodes are upgraded, and the
     await publish(third, 'two of three')
     const gateIs = (row: RegExp) => eventually(async () => row.test((await third.run('gates')).stdout), String(row))
     await gateIs(new RegExp(`^${FEATURE} +shut +${first.name}$`, 'm'))
-    expect(await second.run('gates', 'hold')).toMatchObject({ code: 0 })
+    await second.runUntilOk('gates', 'hold')
     await restart(fleet, first, next)
     expect(await versions(third)).toEqual([NEXT, NEXT, NEXT])
     await publish(third, 'all')
     await gateIs(new RegExp(`^${FEATURE} +shut +-$[^]*^Gates are held`, 'm'))
-    expect(await second.run('gates', 'release')).toMatchObject({ code: 0 })
+    await second.runUntilOk('gates', 'release')
     await gateIs(new RegExp(`^${FEATURE} +open`, 'm'))
 
     // Once the gate is open, an old version exits with an error, and the other nodes continue.
