@@ -16,7 +16,7 @@ import { ChaosWorkload } from './workload.ts'
 
 export interface ChaosOptions extends ClusterOptions, Pick<RoundOptions, 'throttles' | 'slowNodeEvery'> {
   seed: number
-  /** No round starts after this time, in ms. */
+  /** No round but the first starts after this time, in ms. */
   ms: number
   /** Length of the part of each round in which faults start, in ms. */
   roundMs: number
@@ -121,7 +121,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
     await rules?.start()
     const beganMs = performance.now()
     const roundsMax = options.plan?.length ?? Number.POSITIVE_INFINITY
-    for (let round = 1; round <= roundsMax && performance.now() - beganMs < options.ms; round++) {
+    for (let round = 1; round <= roundsMax && (round === 1 || performance.now() - beganMs < options.ms); round++) {
       const at = { round, atMs: performance.now() - beganMs }
       rounds.push({
         ...at,

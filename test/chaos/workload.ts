@@ -194,12 +194,11 @@ export class ChaosWorkload {
     this.#log('all clients are connected and all publishes are acknowledged')
     // Publish a final message to every queue. A client that receives it has received everything before it that was not
     // lost.
-    const before = this.history.publishes.length
     for (const publisher of this.#publishers) publisher.produceLast()
     await this.#must(this.#publishers, ({ idle }) => idle, 'its last publishes are not acknowledged')
     this.#log('the last publishes are acknowledged')
     const waitedFromMs = performance.now()
-    await this.#delivered(before)
+    await this.#delivered()
     this.#log('finished waiting for deliveries')
     await this.#alone()
     this.#log('older connections are closed')
@@ -233,14 +232,14 @@ export class ChaosWorkload {
   }
 
   /** Waits for the remaining deliveries, as long as they make progress. */
-  async #delivered(lastFrom: number): Promise<void> {
+  async #delivered(): Promise<void> {
     const { publishes, sessions, deliveries } = this.history
     const recent = publishes.slice(this.#old)
     const takers: readonly Subscriber[] = [...this.#subscribers, ...this.#passers]
     const dues = sessions.map((session) => {
       const getters = takers.filter((taker) => isGetter(taker, session))
       // In a group, one member may receive the final message while another still has earlier ones pending.
-      return { getters, due: owed(session, session.members === undefined ? recent : publishes.slice(lastFrom)) }
+      return { getters, due: owed(session, recent) }
     })
     const hasAll = ({ getters, due }: (typeof dues)[number]) => {
       while (due.length > 0 && (getters.length === 0 || getters.some(({ got }) => got.has(due.at(-1)!.id)))) due.pop()
