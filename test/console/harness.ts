@@ -1,5 +1,5 @@
 import axe from 'axe-core'
-import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
+import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core'
 import { expect } from 'vitest'
 import { fetchOperations, ResponseSchemas } from '../api/response-schemas.ts'
 import { launchBrowser, newTab } from './browser.ts'
@@ -7,6 +7,45 @@ import { DemoCluster, TOKEN } from './demo-cluster.ts'
 
 /** Text that would run a script if a page treated it as markup. It is valid as a client id and as a topic level. */
 export const MARKUP = '<img src=x onerror=alert(1)>'
+
+/** Some data is polled only every 30 s, and a wait must outlast a poll that came too early. */
+const WAIT_MS_MAX = 90_000
+
+/** A toast disappears after 5 s, so a stalled test could miss it. This script records those that report a success. */
+const RECORD_TOASTS = `{
+  const shown = new Map()
+  window.shownToasts = () => [...shown.values()]
+  new MutationObserver(() => {
+    for (const toast of document.querySelectorAll('.toast.tone-ok')) {
+      if (!shown.has(toast) && toast.checkVisibility()) shown.set(toast, toast.textContent)
+    }
+  }).observe(document, { childList: true, subtree: true })
+}`
+
+/** Waits until the tab has shown a toast that reports a success with this text. */
+export async function untilToast(page: Page, text: RegExp): Promise<void> {
+  await expect
+    .poll(() => page.evaluate<string[]>('shownToasts()'), { timeout: WAIT_MS_MAX })
+    .toContainEqual(expect.stringMatching(text))
+}
+
+/**
+ * Waits until a field is shown and the effects of its component have run, which Preact defers until after the next
+ * frame. An effect that copies the route into the field would otherwise overwrite what the test types.
+ */
+export async function untilMounted(field: Locator): Promise<void> {
+  await field.waitFor()
+  await field.page().evaluate('new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))')
+}
+
+/** Publishes until the page shows a message. A stalled node misses the start of a sample or trace, and joins later. */
+export async function publishUntilShown(publish: () => Promise<unknown>, shown: Locator): Promise<void> {
+  const publishAndCheck = async () => {
+    await publish()
+    return await shown.first().isVisible()
+  }
+  await expect.poll(publishAndCheck, { timeout: WAIT_MS_MAX, interval: 250 }).toBe(true)
+}
 
 /** Returns the error that is shown beside the first field with this label, or an empty string. */
 export async function errorOf(page: Page, label: string): Promise<string> {
@@ -54,8 +93,8 @@ export class Harness {
       ...options.context,
     })
     this.#pages.push(page)
-    // Some data is polled only every 30 s, and a wait must outlast a poll that came too early.
-    page.setDefaultTimeout(90_000)
+    page.setDefaultTimeout(WAIT_MS_MAX)
+    await page.addInitScript(RECORD_TOASTS)
     page.on('pageerror', (error) => this.#errors.push(error.stack ?? error.message))
     page.on('dialog', (dialog) => this.#errors.push(`A script opened a dialog: ${dialog.message()}`))
     page.on('console', (message) => {

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import type { Page } from 'playwright-core'
 import { expect, test } from 'vitest'
-import { type Harness, MARKUP } from '../harness.ts'
+import { type Harness, MARKUP, publishUntilShown } from '../harness.ts'
 
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
 const WAIT = { timeout: 30_000, interval: 25 }
@@ -189,8 +189,10 @@ export function clientsTests(harness: Harness): void {
     await openTab(page, 'Trace')
     await button(page, 'Start trace').click()
     await page.getByText('Waiting for events').waitFor()
-    await client.publishAsync(`state/${MARKUP}`, 'open', { qos: 1 })
-    await page.getByRole('row', { name: /publish\.acknowledged.*state\/<img/ }).waitFor()
+    await publishUntilShown(
+      () => client.publishAsync(`state/${MARKUP}`, 'open', { qos: 1 }),
+      page.getByRole('row', { name: /publish\.acknowledged.*state\/<img/ }),
+    )
     await harness.checkAccessibility(page)
     await button(page, 'Stop trace').click()
     await button(page, 'Start trace').waitFor()

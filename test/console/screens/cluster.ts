@@ -1,6 +1,6 @@
 import type { Locator, Page } from 'playwright-core'
 import { expect, test } from 'vitest'
-import { type Harness, MARKUP } from '../harness.ts'
+import { type Harness, MARKUP, untilToast } from '../harness.ts'
 
 const SLOW = { timeout: 30_000 }
 
@@ -28,7 +28,7 @@ export function clusterTests(harness: Harness): void {
     await button(page, 'Rebalance clients').click()
     await dialog.getByLabel('Allowed excess').fill('0')
     await button(dialog, 'Rebalance').click()
-    await page.getByText(/^Moving [1-9]\d* clients?$/).waitFor()
+    await untilToast(page, /^Moving [1-9]\d* clients?$/)
 
     const n2 = rowOf(page, 'Nodes', 'n2')
     await button(n2, 'Drain').click()
@@ -99,7 +99,7 @@ export function clusterTests(harness: Harness): void {
       .first()
       .waitFor()
     await orphan.getByText('Last known state').waitFor()
-    expect(await cluster.api('GET', '/history?seconds=60')).toMatchObject({ silent: [{ node: 'n3' }] })
+    await expect.poll(() => cluster.api('GET', '/history?seconds=60'), SLOW).toMatchObject({ silent: [{ node: 'n3' }] })
 
     // The restarted node serves its API before it has reached the other nodes.
     harness.allowFailedRequest(new RegExp(`status of 50[34] .* ${api}/`))
@@ -117,7 +117,7 @@ export function clusterTests(harness: Harness): void {
       .first()
       .click()
     await button(dialog, 'Transfer leadership').click()
-    await page.locator('.toast.tone-ok').waitFor()
+    await untilToast(page, /./)
     await rowOf(page, 'Replicas', 'n2').getByRole('link').click()
 
     await button(page, 'Decommission').click()

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type Harness, MARKUP } from '../harness.ts'
+import { type Harness, MARKUP, untilToast } from '../harness.ts'
 
 export function delayedTests(harness: Harness): void {
   const { cluster } = harness
@@ -35,7 +35,7 @@ export function delayedTests(harness: Harness): void {
     await button('Cancel all matching').click()
     await page.getByLabel('Type delete to confirm').fill('delete')
     await page.keyboard.press('Enter')
-    await page.getByText('Cancelled 2 delayed messages').waitFor()
+    await untilToast(page, /Cancelled 2 delayed messages/)
     await page.getByText('No matching delayed messages').waitFor()
     expect(await cluster.api('GET', `/tenants/${tenant}/delayed`)).toMatchObject({ messages: [{ topic: 'pump' }] })
   })

@@ -70,9 +70,10 @@ export function overviewTests(harness: Harness): void {
     const page = await harness.open('/overview')
     const fleets = page.getByRole('region', { name: 'Presence' })
     await fleets.getByText('Select a tenant above').waitFor()
-    expect(await fleets.getByRole('heading').allTextContents()).toEqual(
-      tenants.slice(1).map((name) => `Clients of ${name}`),
-    )
+    // The sizes of the tenants lack those of a stalled node until the page's next poll, 30 s later.
+    await expect
+      .poll(() => fleets.getByRole('heading').allTextContents(), { timeout: 90_000 })
+      .toEqual(tenants.slice(1).map((name) => `Clients of ${name}`))
     await fleets.getByRole('link', { name: 'Offline 2' }).click()
     await page.getByRole('row', { name: /^meter-1 Offline/ }).waitFor()
     expect(page.url()).toContain('tenant=fleet-3')

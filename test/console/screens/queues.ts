@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { runCli } from '../../cli/run-cli.ts'
 import { TOKEN } from '../demo-cluster.ts'
-import { type Harness, MARKUP } from '../harness.ts'
+import { type Harness, MARKUP, untilToast } from '../harness.ts'
 
 const WAIT = { timeout: 60_000, interval: 200 }
 
@@ -41,7 +41,7 @@ export function queuesTests(harness: Harness): void {
     await button('Purge').click()
     await page.getByLabel('Type purge to confirm').fill('purge')
     await page.keyboard.press('Enter')
-    await page.getByText('Purged 2 messages').waitFor()
+    await untilToast(page, /Purged 2 messages/)
     await page.getByText('The queue is empty').waitFor()
   })
 
@@ -53,8 +53,10 @@ export function queuesTests(harness: Harness): void {
       runCli(['queues', ...line.split(' '), '--tenant', tenant, '--api', cluster.nodes[2]!.api], {
         env: { FLOCKMQ_API_TOKEN: TOKEN },
       })
-    expect((await cli('list')).stdout).toMatch(/^billing +session +0 +3 +10000 .*\n\$share\/live\/x +group +1 +0 +- /m)
-    expect((await cli('show $share/live/x')).stdout).toMatch(/^clean +clean +n2 +0$/m)
+    // Only n2 knows the group of the clean session, and a listing waits for a node for just 1.5 s.
+    const printed = (line: string) => expect.poll(async () => (await cli(line)).stdout, WAIT)
+    await printed('list').toMatch(/^billing +session +0 +3 +10000 .*\n\$share\/live\/x +group +1 +0 +- /m)
+    await printed('show $share/live/x').toMatch(/^clean +clean +n2 +0$/m)
     const { stdout } = await cli('peek billing --limit 2')
     expect(stdout).toMatch(/jobs\/2 .* secret.*\n.*--after 2\n$/)
     expect(stdout).not.toContain('\x1b')

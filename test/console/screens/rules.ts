@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import type { Page } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
 import { ANY_PORTS, spawnCli } from '../../cli/run-cli.ts'
-import { errorOf, type Harness, MARKUP } from '../harness.ts'
+import { errorOf, type Harness, MARKUP, untilToast } from '../harness.ts'
 
 const click = (page: Page, name: string) => page.getByRole('button', { name, exact: true }).click()
 const field = (page: Page, label: string) => page.getByLabel(label, { exact: true })
@@ -111,7 +111,7 @@ export function rulesTests(harness: Harness): void {
     // A change of another rule is no conflict, and is kept.
     await put(second)
     await click(page, 'Save rule')
-    await page.getByText('Rule saved').waitFor()
+    await untilToast(page, /Rule saved/)
     expect(await stored('rule-edit')).toMatchObject([second, { filter: first.filter, when: "text == 'mine'", set }])
 
     await page.getByRole('button', { name: 'Disable second' }).waitFor()

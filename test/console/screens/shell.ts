@@ -67,7 +67,8 @@ export function shellTests(harness: Harness): void {
     await page.getByText('Your token does not allow this screen').waitFor()
     harness.allowFailedRequest(/401/)
     await harness.cluster.api('DELETE', '/tenants/shell/tokens/viewer')
-    await screensOf(page).getByText('Clients').dispatchEvent('click')
+    // The periodic check of the token may already have replaced the navigation with the sign-in screen.
+    await page.evaluate("location.hash = '/clients'")
     await page.getByRole('alert').getByText('it was deleted').waitFor()
   })
 

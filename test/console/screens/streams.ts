@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { errorOf, type Harness, MARKUP } from '../harness.ts'
+import { errorOf, type Harness, MARKUP, untilToast } from '../harness.ts'
 
 export function streamsTests(harness: Harness): void {
   const { cluster } = harness
@@ -76,7 +76,7 @@ export function streamsTests(harness: Harness): void {
     await page.getByText('This deletes 1 message.').waitFor()
     await page.getByLabel('Type doors to confirm').fill('doors')
     await page.keyboard.press('Enter')
-    await page.getByText('Purged 1 message').waitFor()
+    await untilToast(page, /Purged 1 message/)
     await page.getByRole('link', { name: 'doors/1' }).waitFor({ state: 'detached' })
     await page.getByRole('link', { name: `doors/${MARKUP}` }).waitFor()
 

@@ -1,6 +1,6 @@
 import type { Page } from 'playwright-core'
 import { expect, test } from 'vitest'
-import { errorOf, type Harness, MARKUP } from '../harness.ts'
+import { errorOf, type Harness, MARKUP, publishUntilShown, untilMounted, untilToast } from '../harness.ts'
 
 const WAIT = { timeout: 30_000 }
 
@@ -11,6 +11,9 @@ export function topicsTests(harness: Harness): void {
   const { cluster } = harness
   const retain = (tenant: string, topic: string, payload: object) =>
     cluster.api('PUT', `/tenants/${tenant}/retained/message`, { topic, ...payload })
+  /** A node counts live topics from the first request that it receives, and a stalled node misses that of the page. */
+  const untilCounting = (tenant: string) =>
+    expect.poll(() => cluster.api('GET', `/tenants/${tenant}/topics`), WAIT).toMatchObject({ silent: [] })
 
   test('browses retained and live topics, plots values and clears a subtree', async () => {
     const tenant = 'topics-tree'
@@ -35,19 +38,22 @@ export function topicsTests(harness: Harness): void {
     await button(page, 'Text').click()
     await payload.getByText('{"serial":').waitFor()
 
+    await untilCounting(tenant)
     await sensor.publishAsync('plant/level', '41.5', { qos: 1 })
     await rowOf(page, 'level').click()
     await page.getByRole('table', { name: 'Receivers' }).getByText(MARKUP).waitFor()
     await page.locator('.badge').getByText('Live', { exact: true }).waitFor()
-    await sensor.publishAsync('plant/level', '43.25')
-    await page.locator('.history-last').getByText('43.25').waitFor()
+    await publishUntilShown(
+      () => sensor.publishAsync('plant/level', '43.25'),
+      page.locator('.history-last').getByText('43.25'),
+    )
     await harness.checkAccessibility(page)
 
     await rowOf(page, 'plant').click()
     await button(page, 'Clear subtree').click()
     await page.getByLabel('Type clear to confirm').fill('clear')
     await page.keyboard.press('Enter')
-    await page.getByText('Cleared 2 retained messages').waitFor()
+    await untilToast(page, /Cleared 2 retained messages/)
     await rowOf(page, 'config').waitFor({ state: 'detached' })
     expect(await cluster.api('GET', `/tenants/${tenant}/retained`)).toMatchObject({ messages: [{ topic: 'other' }] })
   })
@@ -70,8 +76,10 @@ export function topicsTests(harness: Harness): void {
     const page = await harness.open(`/topics/subscribe?tenant=${tenant}`, { width: 390, colorScheme: 'dark' })
     await button(page, 'Subscribe').click()
     await page.getByText('Live', { exact: true }).waitFor()
-    await online.publishAsync(`chat/${MARKUP}`, '<script>alert(1)</script>\u001b')
-    await page.getByRole('table', { name: 'Messages' }).getByText('<script>alert(1)</script>\\u001B').waitFor()
+    await publishUntilShown(
+      () => online.publishAsync(`chat/${MARKUP}`, '<script>alert(1)</script>\u001b'),
+      page.getByRole('table', { name: 'Messages' }).getByText('<script>alert(1)</script>\\u001B'),
+    )
 
     await button(page, 'Publish').click()
     await page.getByLabel('Topic', { exact: true }).fill('jobs/1')
@@ -99,6 +107,7 @@ export function topicsTests(harness: Harness): void {
     await harness.checkAccessibility(page)
 
     await page.getByRole('link', { name: 'Receivers' }).click()
+    await untilMounted(page.getByLabel('Topic', { exact: true }))
     await page.getByLabel('Topic', { exact: true }).fill('jobs/1')
     await button(page, 'Find receivers').click()
     await page.getByRole('link', { name: 'listener' }).waitFor()
@@ -128,6 +137,7 @@ export function topicsTests(harness: Harness): void {
 
     const page = await harness.open(`/topics?tenant=${tenant}`)
     await rowOf(page, 'site').getByText('3 retained').waitFor()
+    await untilCounting(tenant)
     await online.publishAsync('site/c/boilers', '2', { qos: 1 })
     await rowOf(page, 'site').getByText('3 retained · ~1 live · 1 message').waitFor()
     await page.getByRole('searchbox').fill('OILE')
