@@ -176,7 +176,9 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     const pod = pods.all[3]!
     expect(JSON.parse((await command(pod, 'safe-to-stop --json')).stdout)).toMatchObject({ reserved: false })
     const url = `--api http://${pod.ip}:${ports.api}`
-    expect(await pod.exec(`FLOCKMQ_API_TOKEN=${READ_TOKEN} exec flockmq safe-to-stop --wait ${url}`).finished).toEqual({
+    const wait = () => pod.exec(`FLOCKMQ_API_TOKEN=${READ_TOKEN} exec flockmq safe-to-stop --wait ${url}`).finished
+    // While another voter is briefly behind or silent, the command first prints that the stop is not safe.
+    await expect.poll(wait, WAIT).toEqual({
       code: 0,
       stdout: 'flockmq-3 can be stopped\n',
       stderr: 'The stop is not reserved, because the API token lacks the role operate: stop one node at a time\n',

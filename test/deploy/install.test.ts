@@ -58,7 +58,8 @@ describe('the tarball, installed globally', () => {
     })
     await cluster.waitFor(/flockmq members/)
     const urls = [0, 1, 2].map((index) => `--url=mqtt://127.0.0.1:${port + index}`)
-    const load = ['--connections=3', '--qos=1', '--rate=100', '--seconds=1', '--warmup=0']
+    // The command fails if nothing arrives during the measurement, which must outlast an election or a stall.
+    const load = ['--connections=3', '--qos=1', '--rate=20', '--seconds=6', '--warmup=0']
     await run(cwd, flockmq, 'bench', 'pairs', ...urls, ...load, '--report=report.html')
     expect(readFileSync(join(cwd, 'report.html'), 'utf8')).toContain('<svg')
     cluster.kill('SIGTERM')

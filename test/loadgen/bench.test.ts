@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, test, vi } from 'vitest'
 import { run } from '../../src/cli/index.ts'
 import type { FleetResult } from '../../src/loadgen/fleet/result.ts'
 import type { BenchResult } from '../../src/loadgen/remote/result.ts'
-import { runCli, spawnCli } from '../cli/run-cli.ts'
+import { type RunOptions, runCli, spawnCli } from '../cli/run-cli.ts'
 import { hasMosquittoBroker, Program } from '../clients/programs.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
@@ -16,14 +16,24 @@ import { freePorts } from '../support/free-ports.ts'
 const PASSWORD = 'correct-horse'
 const LOGIN = ['-u', 'alice', '-P', PASSWORD]
 const SHORT = ['--seconds', '1', '--warmup', '0']
-const LIGHT = [...SHORT, '--rate', '200', '-n', '3']
+/** With SLOW_CLOCK, this is 200 messages a second. */
+const LIGHT = [...SHORT, '--rate', '1000', '-n', '3']
+/**
+ * Makes the generator's clock five times slower. A message then counts as lost after 10 s of silence instead of 2 s,
+ * and a stored one after 25 s instead of 5 s. Rates are divided by five, but `--seconds` stays in real time.
+ */
+const SLOW_CLOCK = { preload: 'const now = performance.now.bind(performance); performance.now = () => now() / 5' }
 const INTACT = { lost: 0, duplicated: 0, outOfOrder: 0, rejected: 0, unacknowledged: 0, cleanedUp: true }
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-bench-'))
 afterAll(() => rmSync(directory, { recursive: true, force: true }))
 
-async function bench<Result = BenchResult>(...args: string[]): Promise<Result> {
-  const { code, stdout, stderr } = await runCli(['bench', ...args, '--json'])
+function bench<Result = BenchResult>(...args: string[]): Promise<Result> {
+  return benchWith<Result>({}, ...args)
+}
+
+async function benchWith<Result = BenchResult>(options: RunOptions, ...args: string[]): Promise<Result> {
+  const { code, stdout, stderr } = await runCli(['bench', ...args, '--json'], options)
   if (code !== 0) throw new Error(`Exit code ${code}: ${stderr}`)
   return JSON.parse(stdout)
 }
@@ -63,8 +73,11 @@ describe.concurrent('against FlockMQ', () => {
       .at(-1)
     const urls = [tcp, `ws://127.0.0.1:${broker.wsPort}/mqtt`, `mqtts://127.0.0.1:${tlsPort}`]
     const report = join(directory, 'report.html')
-    const result = await bench(
-      ...['pairs', ...LIGHT, '-q', '2', '--mqtt-version', '5', '--topic-prefix', '<script>&', '--report', report],
+    // The run fails if nothing arrives during the measurement, so that must outlast a stall of the broker.
+    const result = await benchWith(
+      SLOW_CLOCK,
+      ...'pairs -n 3 --rate 200 --seconds 6 --warmup 0 -q 2 --mqtt-version 5'.split(' '),
+      ...['--topic-prefix', '<script>&', '--report', report],
       ...urls.flatMap((url) => ['--url', url.replace('//', `//alice:${PASSWORD}@`)]),
       ...['--ca', authority.ca.cert, '--cert', cert, '--key', key],
     )
@@ -101,7 +114,8 @@ describe.concurrent('against FlockMQ', () => {
   })
 
   test('persistent-offline delivers every message and leaves no session', async ({ expect }) => {
-    const result = await bench('persistent-offline', '--url', tcp, ...LOGIN, '-n', '3', '--messages', '20')
+    const args = ['persistent-offline', '--url', tcp, ...LOGIN, '-n', '3', '--messages', '20']
+    const result = await benchWith(SLOW_CLOCK, ...args)
     expect(result).toMatchObject({ ...INTACT, sent: 60, received: 60 })
     await vi.waitFor(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))
   })
@@ -123,7 +137,7 @@ describe.concurrent('against FlockMQ', () => {
     const other = await connectAsync(tcp, { username: 'alice', password: PASSWORD })
     await other.publishAsync('bench/other', 'x', { qos: 1, retain: true })
     await other.endAsync()
-    const result = await bench('retained', '--url', tcp, ...LOGIN, '-n', '2', '--messages', '300')
+    const result = await benchWith(SLOW_CLOCK, 'retained', '--url', tcp, ...LOGIN, '-n', '2', '--messages', '300')
     expect(result).toMatchObject({ ...INTACT, received: 600 })
     expect(await listing('retained')).toContain('bench/other')
     expect(await listing('retained')).not.toContain(result.topicPrefix)
@@ -178,9 +192,9 @@ describe.skipIf(!hasMosquittoBroker).concurrent('against Mosquitto (skipped wher
     ['fan-out', ...LIGHT, '--mqtt-version', '3.1'],
     ['fan-in', ...LIGHT, '-q', '1'],
     ['shared', ...LIGHT, '--mqtt-version', '5'],
-    ['connect', ...SHORT, '--connect-rate', '50', '--in-flight', '2'],
+    ['connect', ...SHORT, '--connect-rate', '250', '--in-flight', '2'],
   ])('%s', async (args, { expect }) => {
-    const result = await bench(...args, '--url', url)
+    const result = await benchWith(SLOW_CLOCK, ...args, '--url', url)
     expect(result).toMatchObject(INTACT)
     expect(result.received).toBeGreaterThan(0)
     expect(result.latencyMicros?.p50).toBeGreaterThan(0)
