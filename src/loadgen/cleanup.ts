@@ -6,7 +6,6 @@ import { loopbackSource } from './source-address.ts'
 
 /** Most retained messages that are being cleared at a time. */
 const clearsInFlightMax = 256
-const stallMs = 5000
 /** Maximum time to wait for a free source port. A closed port stays in TIME_WAIT for a minute. */
 const portWaitSecondsMax = 70
 
@@ -103,7 +102,6 @@ class Cleaner extends Link {
     await untilDone(
       () => this.#acked >= topics.length,
       () => this.#acked,
-      stallMs,
     )
     await this.close(disconnectPacket)
     const cleared = this.#acked - this.#rejected

@@ -108,11 +108,21 @@ export function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms))
 }
 
+/**
+ * A run stops waiting for a broker that has made no progress for this long, and counts what is missing as lost. It
+ * outlasts a leader election or a slow disk sync, which only delay messages.
+ */
+export const SILENCE_MS_MAX = 10_000
+
 /** A poll counts for at most this many ms, because after a stall of this process the sockets are still unread. */
 const POLL_MS_MAX = 100
 
 /** Waits until `done()`, or until `progress()` has not changed for `stallMs`. Returns whether it was done. */
-export async function untilDone(done: () => boolean, progress: () => number, stallMs: number): Promise<boolean> {
+export async function untilDone(
+  done: () => boolean,
+  progress: () => number,
+  stallMs = SILENCE_MS_MAX,
+): Promise<boolean> {
   let last = progress()
   let idleMs = 0
   while (!done()) {

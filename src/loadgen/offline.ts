@@ -16,7 +16,7 @@ import {
 import { planTraffic } from './plan.ts'
 import type { Measured } from './spec.ts'
 import { anomalyCounts } from './steady.ts'
-import { addPublishers, stallMs, storeMessages } from './store-messages.ts'
+import { addPublishers, storeMessages } from './store-messages.ts'
 import { OrderedTracker } from './tracker.ts'
 import { account, Flow, Subscriber } from './traffic.ts'
 
@@ -50,7 +50,6 @@ export async function runPersistentOffline(context: Context): Promise<Measured> 
       trackers.reduce((sum, tracker) => sum + tracker.received, 0) >= total - flow.refused &&
       account(flow.publishers, [trackers]).lost === 0,
     () => meter.activity,
-    stallMs,
   )
   const window = meter.close()
   stopProgress()

@@ -12,7 +12,7 @@ import type { Meter } from './meter.ts'
 import { topicRoot } from './plan.ts'
 import type { Measured } from './spec.ts'
 import { anomalyCounts } from './steady.ts'
-import { addPublishers, stallMs, storeMessages } from './store-messages.ts'
+import { addPublishers, storeMessages } from './store-messages.ts'
 import { SharedTracker } from './tracker.ts'
 import { account, Flow } from './traffic.ts'
 
@@ -38,7 +38,6 @@ export async function runRetained(context: Context): Promise<Measured> {
   await untilDone(
     () => readers.reduce((sum, reader) => sum + reader.distinct, 0) >= total,
     () => meter.activity,
-    stallMs,
   )
   const window = meter.close()
   stopProgress()

@@ -13,11 +13,10 @@ import {
 } from './context.ts'
 import { type Plan, planTraffic } from './plan.ts'
 import { type Measured, onlineSessionScenarios } from './spec.ts'
-import { stallMs as storedStallMs } from './store-messages.ts'
 import { CopyCounter, OrderedTracker, type PublisherTracker, SharedTracker, type Tracker } from './tracker.ts'
 import { account, Flow, Publisher, runSchedule, Subscriber } from './traffic.ts'
 
-/** A message that has not arrived after this long counts as lost. */
+/** A closed loop continues without the messages that have not arrived after this long. */
 const stallMs = 2000
 const sessionExpirySeconds = 600
 
@@ -54,7 +53,6 @@ export const runSteady = async (context: Context): Promise<Measured> => {
   await untilDone(
     () => flow.publishers.every(isDelivered),
     () => meter.activity,
-    onlineSessionScenarios.includes(spec.scenario) ? storedStallMs : stallMs,
   )
   const unacknowledged = flow.publishers.reduce((sum, publisher) => sum + publisher.unacknowledged, 0)
   return {

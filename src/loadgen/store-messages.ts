@@ -3,11 +3,8 @@
  * acknowledgements.
  */
 import { PublishRing } from './codec.ts'
-import { type Context, linkOptions, untilDone } from './context.ts'
+import { type Context, linkOptions, SILENCE_MS_MAX, untilDone } from './context.ts'
 import { type Flow, Publisher } from './traffic.ts'
-
-/** How long the broker may make no progress before a scenario stops waiting for it. */
-export const stallMs = 5000
 
 /**
  * Adds one benchmark publisher for each list in `topicLists`. If `retain` is true, a publisher sends one retained
@@ -38,8 +35,9 @@ export async function storeMessages(
   meter.open('storing')
   flow.running = true
   for (const publisher of flow.publishers) publisher.pump()
-  if (!(await untilDone(() => acked() >= total, acked, stallMs))) {
-    throw new Error(`The broker acknowledged ${acked()} of ${total} ${names.messages}, then nothing for 5 s`)
+  if (!(await untilDone(() => acked() >= total, acked))) {
+    const silence = `nothing for ${SILENCE_MS_MAX / 1000} s`
+    throw new Error(`The broker acknowledged ${acked()} of ${total} ${names.messages}, then ${silence}`)
   }
   flow.running = false
   const { seconds, brokerCpuPercent } = meter.close()

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, test, vi } from 'vitest'
 import { run } from '../../src/cli/index.ts'
 import type { FleetResult } from '../../src/loadgen/fleet/result.ts'
 import type { BenchResult } from '../../src/loadgen/remote/result.ts'
-import { type RunOptions, runCli, spawnCli } from '../cli/run-cli.ts'
+import { runCli, spawnCli } from '../cli/run-cli.ts'
 import { hasMosquittoBroker, Program } from '../clients/programs.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
@@ -16,24 +16,14 @@ import { freePorts } from '../support/free-ports.ts'
 const PASSWORD = 'correct-horse'
 const LOGIN = ['-u', 'alice', '-P', PASSWORD]
 const SHORT = ['--seconds', '1', '--warmup', '0']
-/** With SLOW_CLOCK, this is 200 messages a second. */
-const LIGHT = [...SHORT, '--rate', '1000', '-n', '3']
-/**
- * Makes the generator's clock five times slower. A message then counts as lost after 10 s of silence instead of 2 s,
- * and a stored one after 25 s instead of 5 s. Rates are divided by five, but `--seconds` stays in real time.
- */
-const SLOW_CLOCK = { preload: 'const now = performance.now.bind(performance); performance.now = () => now() / 5' }
+const LIGHT = [...SHORT, '--rate', '200', '-n', '3']
 const INTACT = { lost: 0, duplicated: 0, outOfOrder: 0, rejected: 0, unacknowledged: 0, cleanedUp: true }
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-bench-'))
 afterAll(() => rmSync(directory, { recursive: true, force: true }))
 
-function bench<Result = BenchResult>(...args: string[]): Promise<Result> {
-  return benchWith<Result>({}, ...args)
-}
-
-async function benchWith<Result = BenchResult>(options: RunOptions, ...args: string[]): Promise<Result> {
-  const { code, stdout, stderr } = await runCli(['bench', ...args, '--json'], options)
+async function bench<Result = BenchResult>(...args: string[]): Promise<Result> {
+  const { code, stdout, stderr } = await runCli(['bench', ...args, '--json'])
   if (code !== 0) throw new Error(`Exit code ${code}: ${stderr}`)
   return JSON.parse(stdout)
 }
@@ -74,9 +64,8 @@ describe.concurrent('against FlockMQ', () => {
     const urls = [tcp, `ws://127.0.0.1:${broker.wsPort}/mqtt`, `mqtts://127.0.0.1:${tlsPort}`]
     const report = join(directory, 'report.html')
     // The run fails if nothing arrives during the measurement, so that must outlast a stall of the broker.
-    const result = await benchWith(
-      SLOW_CLOCK,
-      ...'pairs -n 3 --rate 200 --seconds 6 --warmup 0 -q 2 --mqtt-version 5'.split(' '),
+    const result = await bench(
+      ...'pairs -n 3 --rate 40 --seconds 6 --warmup 0 -q 2 --mqtt-version 5'.split(' '),
       ...['--topic-prefix', '<script>&', '--report', report],
       ...urls.flatMap((url) => ['--url', url.replace('//', `//alice:${PASSWORD}@`)]),
       ...['--ca', authority.ca.cert, '--cert', cert, '--key', key],
@@ -114,15 +103,14 @@ describe.concurrent('against FlockMQ', () => {
   })
 
   test('persistent-offline delivers every message and leaves no session', async ({ expect }) => {
-    const args = ['persistent-offline', '--url', tcp, ...LOGIN, '-n', '3', '--messages', '20']
-    const result = await benchWith(SLOW_CLOCK, ...args)
+    const result = await bench('persistent-offline', '--url', tcp, ...LOGIN, '-n', '3', '--messages', '20')
     expect(result).toMatchObject({ ...INTACT, sent: 60, received: 60 })
     await vi.waitFor(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))
   })
 
   test.for([
     // The pause is longer than the silence after which messages count as lost.
-    ['persistent-offline -n 2 --messages 30 --receive-maximum 1 --pause 6 --impaired 1', 6_000],
+    ['persistent-offline -n 2 --messages 30 --receive-maximum 1 --pause 11 --impaired 1', 11_000],
     ['retained -n 1 --messages 50 --receive-maximum 20 --work-ms 10', 500],
     ['persistent-fan-in -n 3 --in-flight 50 --seconds 3 --warmup 0 --work-ms 20 --omit-acks 1', 20],
     ['persistent-shared -n 3 --rate 100 --seconds 3 --warmup 0 --receive-maximum 20 --work-ms 5 -q 2', 5],
@@ -137,7 +125,7 @@ describe.concurrent('against FlockMQ', () => {
     const other = await connectAsync(tcp, { username: 'alice', password: PASSWORD })
     await other.publishAsync('bench/other', 'x', { qos: 1, retain: true })
     await other.endAsync()
-    const result = await benchWith(SLOW_CLOCK, 'retained', '--url', tcp, ...LOGIN, '-n', '2', '--messages', '300')
+    const result = await bench('retained', '--url', tcp, ...LOGIN, '-n', '2', '--messages', '300')
     expect(result).toMatchObject({ ...INTACT, received: 600 })
     expect(await listing('retained')).toContain('bench/other')
     expect(await listing('retained')).not.toContain(result.topicPrefix)
@@ -192,9 +180,9 @@ describe.skipIf(!hasMosquittoBroker).concurrent('against Mosquitto (skipped wher
     ['fan-out', ...LIGHT, '--mqtt-version', '3.1'],
     ['fan-in', ...LIGHT, '-q', '1'],
     ['shared', ...LIGHT, '--mqtt-version', '5'],
-    ['connect', ...SHORT, '--connect-rate', '250', '--in-flight', '2'],
+    ['connect', ...SHORT, '--connect-rate', '50', '--in-flight', '2'],
   ])('%s', async (args, { expect }) => {
-    const result = await benchWith(SLOW_CLOCK, ...args, '--url', url)
+    const result = await bench(...args, '--url', url)
     expect(result).toMatchObject(INTACT)
     expect(result.received).toBeGreaterThan(0)
     expect(result.latencyMicros?.p50).toBeGreaterThan(0)

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { formatAddress } from '../../mqtt-client/transport.ts'
 import { cleanUp } from '../cleanup.ts'
-import { untilDone } from '../context.ts'
+import { SILENCE_MS_MAX, untilDone } from '../context.ts'
 import { type LinkOptions, setOnLost } from '../link.ts'
 import { type Endpoint, probeEndpoint } from '../remote/endpoint.ts'
 import { completeSpec } from '../spec.ts'
@@ -11,9 +11,6 @@ import { BackEnd } from './back-end.ts'
 import { Fleet, type FleetOptions } from './fleet.ts'
 import type { FleetMeasurement } from './result.ts'
 import { type Broker, deviceName, type FleetSpec, KEEP_ALIVE_SECONDS, statusTopic } from './spec.ts'
-
-/** A message that the back end still lacks is lost once nothing has arrived for this long. */
-const STALL_MS = 5000
 
 export interface FleetTest extends FleetOptions {
   spec: Omit<FleetSpec, 'brokers'>
@@ -90,7 +87,7 @@ export async function measurementOf(
 ): Promise<Omit<FleetMeasurement, 'cleanedUp'>> {
   for (let seen = -1; backEnd !== null && backEnd.outstanding(acknowledged) > 0 && backEnd.messages > seen; ) {
     seen = backEnd.messages
-    for (let ms = 0; ms < STALL_MS && backEnd.outstanding(acknowledged) > 0; ms += 100) await sleep(100)
+    for (let ms = 0; ms < SILENCE_MS_MAX && backEnd.outstanding(acknowledged) > 0; ms += 100) await sleep(100)
   }
   return {
     devices: acknowledged.length,
