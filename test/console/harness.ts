@@ -29,15 +29,6 @@ export async function untilToast(page: Page, text: RegExp): Promise<void> {
     .toContainEqual(expect.stringMatching(text))
 }
 
-/**
- * Waits until a field is shown and the effects of its component have run, which Preact defers until after the next
- * frame. An effect that copies the route into the field would otherwise overwrite what the test types.
- */
-export async function untilMounted(field: Locator): Promise<void> {
-  await field.waitFor()
-  await field.page().evaluate('new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))')
-}
-
 /** Publishes until the page shows a message. A stalled node misses the start of a sample or trace, and joins later. */
 export async function publishUntilShown(publish: () => Promise<unknown>, shown: Locator): Promise<void> {
   const publishAndCheck = async () => {

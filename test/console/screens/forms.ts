@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { errorOf, type Harness, untilMounted } from '../harness.ts'
+import { errorOf, type Harness } from '../harness.ts'
 
 interface Case {
   route: string
@@ -75,7 +75,6 @@ export function formsTests(harness: Harness): void {
       await page.evaluate(`location.hash = '${route}${route.includes('?') ? '&' : '?'}tenant=forms'`)
       if (opens !== undefined) await page.getByRole('button', { name: opens }).first().click()
       const form = page.locator('form').last()
-      await untilMounted(form.getByLabel(Object.keys(values)[0]!, { exact: true }))
       for (const [label, value] of Object.entries(values)) await form.getByLabel(label, { exact: true }).fill(value)
       await form.locator('[type=submit]').click()
       await form.getByRole('alert').first().waitFor()

@@ -1,6 +1,6 @@
 import type { Page } from 'playwright-core'
 import { expect, test } from 'vitest'
-import { errorOf, type Harness, MARKUP, publishUntilShown, untilMounted, untilToast } from '../harness.ts'
+import { errorOf, type Harness, MARKUP, publishUntilShown, untilToast } from '../harness.ts'
 
 const WAIT = { timeout: 30_000 }
 
@@ -107,7 +107,6 @@ export function topicsTests(harness: Harness): void {
     await harness.checkAccessibility(page)
 
     await page.getByRole('link', { name: 'Receivers' }).click()
-    await untilMounted(page.getByLabel('Topic', { exact: true }))
     await page.getByLabel('Topic', { exact: true }).fill('jobs/1')
     await button(page, 'Find receivers').click()
     await page.getByRole('link', { name: 'listener' }).waitFor()

@@ -1,5 +1,5 @@
 import type { ComponentChildren, VNode } from 'preact'
-import { useEffect, useState } from 'preact/hooks'
+import { useLayoutEffect, useState } from 'preact/hooks'
 import { type Result, usePoll, useTenant } from '../../api/index.ts'
 import { formatCount, plural } from '../../format.ts'
 import { topicProblem } from '../../name-problems.ts'
@@ -20,7 +20,8 @@ const KINDS = {
 export function ReceiverSearch(): VNode {
   const [topic, setTopic] = useQueryParam('topic')
   const [draft, setDraft] = useState(topic)
-  useEffect(() => setDraft(topic), [topic])
+  // A deferred effect would erase what is typed before it runs.
+  useLayoutEffect(() => setDraft(topic), [topic])
   const submit = (event: Event) => {
     event.preventDefault()
     if (topicProblem(draft) === null) setTopic(draft)

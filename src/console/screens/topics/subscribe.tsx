@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import { useEffect, useState } from 'preact/hooks'
+import { useLayoutEffect, useState } from 'preact/hooks'
 import { formatRate, plural } from '../../format.ts'
 import { filterProblem } from '../../name-problems.ts'
 import { useQueryParam } from '../../router.ts'
@@ -11,7 +11,8 @@ const ROWS_MAX = 100
 export function Subscribe(): VNode {
   const [filter, setFilter] = useQueryParam('filter')
   const [draft, setDraft] = useState(filter || '#')
-  useEffect(() => setDraft(filter || '#'), [filter])
+  // A deferred effect would erase what is typed before it runs.
+  useLayoutEffect(() => setDraft(filter || '#'), [filter])
   const submit = (event: Event) => {
     event.preventDefault()
     if (filterProblem(draft) === null) setFilter(draft)
