@@ -39,6 +39,8 @@ export const TRACES_MAX = 16
 export const TRACE_SECONDS_MAX = 3_600
 /** How long the recorded events of a client trace remain readable after the trace ends, in ms. */
 const KEPT_MS = 300_000
+/** How many ids of deleted traces a node remembers. */
+const DELETED_MAX = 1_024
 
 /**
  * Records events on this node for each trace that an operator has started. It limits the number of traces and their
@@ -47,6 +49,8 @@ const KEPT_MS = 300_000
 export class LocalTraces {
   readonly #options: LocalTracesOptions
   readonly #running = new Map<string, Running>()
+  /** A read starts a trace on the nodes that lack it. This keeps it from reviving a trace during its deletion. */
+  readonly #deleted = new Set<string>()
   readonly #pool = new FairPool({
     capacity: TRACES_MAX,
     reserve: TRACES_MAX / 4,
@@ -61,13 +65,13 @@ export class LocalTraces {
 
   /**
    * Starts a trace, which records the events of selected clients for debugging. Returns false if this node already has
-   * a trace with that id.
+   * a trace with that id, or has deleted it.
    */
   begin(owner: TenantId, info: TraceInfo, byTenantToken = false): boolean {
     const { sessions, events, clock } = this.#options
     const { id, client, topic, address, until } = info
-    if (this.#running.has(id)) return false
-    const share = this.#pool.take(remoteHolder(owner, byTenantToken), 1, () => this.end(owner, id))
+    if (this.#running.has(id) || this.#deleted.has(id)) return false
+    const share = this.#pool.take(remoteHolder(owner, byTenantToken), 1, () => this.#remove(owner, id))
     const leftMs = Math.min(Date.parse(until) - clock.now(), TRACE_SECONDS_MAX * 1_000)
     const clients = address === null ? [] : (sessions?.at(owner, address, CLIENTS_MAX) ?? [])
     const trace = new Trace(owner, { client, topic, address }, { clients, beganMs: clock.now() })
@@ -75,7 +79,7 @@ export class LocalTraces {
     const unlisten = events.add({ name: trace.name, types: trace.types, report })
     let cancel = clock.after(leftMs, () => {
       unlisten()
-      cancel = clock.after(KEPT_MS, () => this.end(owner, id))
+      cancel = clock.after(KEPT_MS, () => this.#remove(owner, id))
     })
     const stop = () => {
       unlisten()
@@ -94,13 +98,20 @@ export class LocalTraces {
   }
 
   end(tenant: string, id: string): boolean {
-    const running = this.#running.get(id)
-    if (running === undefined || running.tenant !== tenant) return false
-    running.stop()
-    return this.#running.delete(id)
+    if (!this.#remove(tenant, id)) return false
+    this.#deleted.add(id)
+    if (this.#deleted.size > DELETED_MAX) this.#deleted.delete(this.#deleted.values().next().value!)
+    return true
   }
 
   list(tenant: string): TraceInfo[] {
     return [...this.#running.values()].filter((running) => running.tenant === tenant).map(({ info }) => info)
+  }
+
+  #remove(tenant: string, id: string): boolean {
+    const running = this.#running.get(id)
+    if (running === undefined || running.tenant !== tenant) return false
+    running.stop()
+    return this.#running.delete(id)
   }
 }

@@ -120,6 +120,19 @@ describe('cluster-wide traces', () => {
     expect(lost).toBe(0)
   })
 
+  test('a read does not restart a trace that one node has deleted and another has not yet', async () => {
+    const { nodes } = world('n1', 'n2')
+    const { traces } = nodes[0]!
+    const { id } = await traces.begin(acme, { ...noFilter, client: 'a' }, 60)
+    nodes[1]!.node.up = false
+    await traces.end(acme, id)
+    nodes[1]!.node.up = true
+    await traces.read(acme, id, { after: '', limit: 9 })
+    expect(nodes[0]!.events.enabled('publish.acknowledged')).toBe(false)
+    await traces.end(acme, id)
+    expect((await traces.list(acme)).traces).toEqual([])
+  })
+
   test('an unresponsive node is reported by reads, streams and deletion', async () => {
     const { sim, nodes, publish } = world('n1', 'n2')
     const { traces } = nodes[0]!
