@@ -55,6 +55,8 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
       [`mqtt.listeners.tcp.port=${port}`, `mqtt.rebalance.reference=127.0.0.1:${port}`].flatMap((set) => ['--set', set])
     const n1 = fleet.add(at(first))
     await n1.start()
+    // It would move a voter to the second node after 30 s.
+    await n1.runUntilOk('balancers', 'off', 'range-spread')
     const clients: Client[] = []
     for (let i = 0; i < 12; i++) clients.push(await connect(first, `c${i}`, i % 3 === 0 ? 4 : 5))
     for (const { id, mqtt } of clients) await mqtt.subscribeAsync(`to/${id}`, { qos: 1 })
@@ -108,7 +110,9 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     const drained = await n2.runUntilOk('drain', 'n1', '--rate', '40')
     expect(drained).toMatchObject({ code: 0, stderr: '' })
     // With two nodes, n1 is the only voter.
-    expect(drained.stdout).toMatch(/^n1 has no clients, but stopping it leaves cluster-1, .* without a quorum/m)
+    expect(drained.stdout, n1.output).toContain(
+      'n1 has no clients, but stopping it leaves cluster-1, dist-1, inbox-1, retain-1 without a quorum',
+    )
     await eventually(async () => moved().length === 6, 'six have left')
     const takes = async () => {
       const { services } = (await n2.get('/api/v1/services')) as { services: { mqtt: ServiceInstance[] } }
