@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, expect, vi } from 'vitest'
+import { afterAll, beforeAll, expect } from 'vitest'
 import { WAIT_MS_MAX } from '../suite/timeouts.ts'
 import { type BrokerOptions, startBroker, TEST_AUTH, type TestBroker } from '../support/broker.ts'
 import { RawClient } from './client.ts'
@@ -91,8 +91,6 @@ export class Harness {
 
 /** Starts a broker before the tests of a file and stops it after them. */
 export function useBroker(options: BrokerOptions = {}): Harness {
-  // Longer than the response timeout, so that a failure shows the packet log.
-  vi.setConfig({ testTimeout: 180_000 })
   const harness = new Harness()
   beforeAll(async () => {
     harness.broker = await startBroker({ ...options, set: [TEST_AUTH, ...(options.set ?? [])] })

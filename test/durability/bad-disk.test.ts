@@ -15,7 +15,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
-import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { builtMain } from '../build.ts'
 import { endAll, runCli } from '../cli/run-cli.ts'
 import { smallDisk } from '../kv/engine/small-disk.ts'
@@ -23,8 +23,6 @@ import { ProcessNode } from './process-node.ts'
 import { TestClient } from './test-client.ts'
 
 // These tests run a real process on a disk that fails, hangs, fills up or has lost data.
-
-vi.setConfig({ testTimeout: 180_000 })
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-bad-disk-'))
 const MIB = 1024 * 1024

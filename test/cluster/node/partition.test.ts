@@ -1,13 +1,11 @@
 import type { Packet } from 'mqtt-packet'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
 import { dialTcp } from '../../durability/peer.ts'
 import { untilReal } from '../../durability/process-node.ts'
 import { TestClient } from '../../durability/test-client.ts'
 import { eventually, Fleet, type NodeProcess } from './fleet.ts'
 import { Network } from './network.ts'
-
-vi.setConfig({ testTimeout: 240_000 })
 
 const TOKEN = 'hush'
 const MQTT_PORT = 1_883

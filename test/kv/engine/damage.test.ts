@@ -13,7 +13,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import { type Damage, DamagedStoreError, STRICT, VERIFY } from '../../../src/kv/engine/damage.ts'
 import type { Batch, Engine } from '../../../src/kv/engine/engine.ts'
@@ -41,7 +41,6 @@ import {
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
 const SEEDS = Array.from({ length: Number(process.env.DAMAGE_SEEDS ?? 8) }, (_, index) => index + 1)
-vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 })
 
 const originals = mkdtempSync(join(MEMORY, 'flockmq-damage-'))
 const models = {} as Record<Kind, MemoryEngine>

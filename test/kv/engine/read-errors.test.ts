@@ -9,7 +9,6 @@ import { loadBinding } from '../../../src/kv/engine/rocksdb/platform.ts'
 import { batchOf, damageIn, erasureOf, type Kind, keyOf, openEngine } from './damage-rig.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
-vi.setConfig({ testTimeout: 120_000 })
 afterEach(() => {
   vi.restoreAllMocks()
   syncBuiltinESMExports()

@@ -2,13 +2,11 @@
 import { randomBytes } from 'node:crypto'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, test, vi } from 'vitest'
+import { describe, test } from 'vitest'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { MEMORY, SMALL } from './disk-engine.ts'
 import { filesWith } from './search-files.ts'
-
-vi.setConfig({ testTimeout: 180_000 })
 
 const POLL = { timeout: 150_000, interval: 1_000 }
 const key = (n: number) => Buffer.from(`k${String(n).padStart(7, '0')}`)

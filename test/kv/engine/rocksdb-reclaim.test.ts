@@ -2,13 +2,11 @@
 import { randomBytes } from 'node:crypto'
 import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, test, vi } from 'vitest'
+import { describe, test } from 'vitest'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { reclaimBytesMin } from '../../../src/kv/engine/rocksdb/tuning.ts'
 import { MEMORY, SMALL } from './disk-engine.ts'
-
-vi.setConfig({ testTimeout: 180_000 })
 
 const MIB = 1024 * 1024
 const POLL = { timeout: 150_000, interval: 200 }
