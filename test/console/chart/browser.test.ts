@@ -1,4 +1,5 @@
 /** Drives a topic's chart in a browser against one node. */
+import { setTimeout as delay } from 'node:timers/promises'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { FieldsCsv } from '../../../src/stream/index.ts'
 import { builtMain } from '../../build.ts'
@@ -194,6 +195,8 @@ test('reads values and zooms by touch', async () => {
   ] as const) {
     await session.send('Input.dispatchTouchEvent', { type, touchPoints: [await chart.pointAt(share)] })
   }
+  // The finger rests before it is lifted. Otherwise the browser starts a fling, which the next tap only stops.
+  await delay(200)
   await session.send('Input.dispatchTouchEvent', { type: 'touchEnd', touchPoints: [] })
   await chart.interval('15 min')
   await chart.button('Zoom out').tap()
