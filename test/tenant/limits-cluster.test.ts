@@ -103,16 +103,16 @@ test('connectionsMax holds for concurrent logins on two nodes, and allows a take
   expect(admitted).toHaveLength(3)
   const clientId = admitted[0]!.options.clientId!
   await connect({ clientId }, 1 - (Number(clientId) % 2))
-  const refusal = async (): Promise<unknown> => {
+  const refusal = async (retries: number): Promise<unknown> => {
     const sentMs = performance.now()
     const error = await connect().then(
       (extra) => extra.endAsync().then(() => null),
       (refused: unknown) => refused,
     )
     // Only a stall excuses a fourth connection.
-    return error === null && performance.now() - sentMs >= 1_000 ? await refusal() : error
+    return error === null && retries > 0 && performance.now() - sentMs >= 1_000 ? await refusal(retries - 1) : error
   }
-  expect(await refusal()).toMatchObject({ code: 0x97 })
+  expect(await refusal(3)).toMatchObject({ code: 0x97 })
   await admitted[1]!.endAsync()
   await vi.waitFor(() => connect(), WAIT)
 })

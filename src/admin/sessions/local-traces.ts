@@ -49,7 +49,7 @@ const DELETED_MAX = 1_024
 export class LocalTraces {
   readonly #options: LocalTracesOptions
   readonly #running = new Map<string, Running>()
-  /** A read starts a trace on the nodes that lack it. This keeps it from reviving a trace during its deletion. */
+  /** The ids of deleted traces. A read starts a trace on the nodes that lack it, and must not restart a deleted one. */
   readonly #deleted = new Set<string>()
   readonly #pool = new FairPool({
     capacity: TRACES_MAX,
