@@ -27,7 +27,7 @@ export default defineConfig(({ mode }) => ({
   test: {
     include: included(mode),
     globalSetup: ['test/suite/await-tools.ts', 'test/worker-sources.js'],
-    setupFiles: ['test/suite/property-seed.ts', 'test/suite/wait-timeout.ts'],
+    setupFiles: ['test/suite/property-seed.ts', 'test/suite/node-logs.ts', 'test/suite/wait-timeout.ts'],
     expect: { poll: { timeout: WAIT_MS_MAX } },
     execArgv: [
       // The simulations allocate many short-lived objects, and run faster with a larger young generation.

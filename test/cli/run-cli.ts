@@ -14,6 +14,8 @@ export interface RunOptions {
   input?: string
   /** JavaScript that is preloaded into the process. */
   preload?: string
+  /** Options of Node.js itself. */
+  nodeFlags?: readonly string[]
   /** Path of another build's main.js. */
   program?: string
   /** A wrapper command, such as `ip netns exec x`. */
@@ -30,6 +32,9 @@ export const ANY_PORTS = [
 ].flatMap((set) => ['--set', set])
 
 const live = new Set<CliProcess>()
+process.once('exit', () => {
+  for (const each of live) each.kill('SIGKILL')
+})
 
 /** Kills the processes that a test left running. Call it after each test. */
 export async function endAll(): Promise<void> {
@@ -41,21 +46,24 @@ export async function endAll(): Promise<void> {
 
 /** Spawns the built command line, without the caller's FLOCKMQ_ variables. */
 export async function spawnCli(args: readonly string[], options: RunOptions = {}): Promise<CliProcess> {
-  const preload =
-    options.preload === undefined ? [] : ['--import', `data:text/javascript,${encodeURIComponent(options.preload)}`]
-  return spawnProgram([...preload, options.program ?? (await builtMain()), ...args], options)
+  return spawnProgram([options.program ?? (await builtMain()), ...args], options)
 }
 
 /** Spawns Node.js with the given arguments. */
-export function spawnProgram(args: readonly string[], options: Omit<RunOptions, 'preload'> = {}): CliProcess {
-  return spawnCommand([process.execPath, ...args], options)
+export function spawnProgram(args: readonly string[], options: RunOptions = {}): CliProcess {
+  const { preload, nodeFlags = [] } = options
+  const imports = preload === undefined ? [] : ['--import', `data:text/javascript,${encodeURIComponent(preload)}`]
+  return spawnCommand([process.execPath, ...nodeFlags, ...imports, ...args], options)
 }
 
 /**
  * Spawns any command, without the caller's FLOCKMQ_ variables. NODE_EXTRA_CA_CERTS is left out too: it makes Node.js 20 parse
  * all root certificates at startup, which takes 50 ms.
  */
-export function spawnCommand(words: readonly string[], options: Omit<RunOptions, 'preload'> = {}): CliProcess {
+export function spawnCommand(
+  words: readonly string[],
+  options: Omit<RunOptions, 'preload' | 'nodeFlags'> = {},
+): CliProcess {
   const clean = Object.entries(process.env).filter(([name]) => !/^(FLOCKMQ_|NODE_EXTRA_CA_CERTS$)/.test(name))
   const command = [...(options.prefix ?? []), ...words]
   const child = spawn(command[0]!, command.slice(1), {

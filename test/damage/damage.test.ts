@@ -3,8 +3,7 @@ import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { Client } from '../compat/client.ts'
-import { freePorts } from '../support/free-ports.ts'
-import { Cluster, PORTS_PER_CLUSTER } from './cluster.ts'
+import { Cluster } from './cluster.ts'
 import { filesOf, flip, type Inject, offsetsOf, overwrite, PAGE_BYTES } from './faults.ts'
 import { LEADER_WINS } from './leader-wins.ts'
 import { describePlan, ENGINES, type EngineName, type Plan, planOf } from './plan.ts'
@@ -60,13 +59,10 @@ const SEEDS = [10, 13, 14]
 function suiteCluster(engine: EngineName, patches?: Patches): () => Cluster {
   let cluster: Cluster
   beforeAll(async () => {
-    cluster = new Cluster(engine, await freePorts(PORTS_PER_CLUSTER))
+    cluster = new Cluster(engine)
     await cluster.start(patches)
   }, TIMEOUT.timeout)
-  afterAll(async () => {
-    await cluster.stop()
-    cluster.remove()
-  })
+  afterAll(() => cluster.end())
   return () => cluster
 }
 
@@ -89,9 +85,9 @@ describe.each(ENGINES)('%s', (engine) => {
 
   test('a node without its store and its peers admits no banned client', TIMEOUT, async () => {
     const node = cluster().nodes[0]!
-    await cluster().stop()
+    await cluster().kill()
     rmSync(join(node.data, 'store'), { recursive: true })
-    await node.start()
+    await node.spawn()
     const connect = () => new Client(node.mqttPort, BANNED, { clean: true }).next('connack')
     expect((await retry('the node responds', connect)).reasonCode).toBeGreaterThanOrEqual(0x80)
   })

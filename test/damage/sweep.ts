@@ -1,5 +1,5 @@
-import { freePorts } from '../support/free-ports.ts'
-import { Cluster, PORTS_PER_CLUSTER } from './cluster.ts'
+import { forgetKilledNodes } from '../support/node-process.ts'
+import { Cluster } from './cluster.ts'
 import type { Plan } from './plan.ts'
 import type { Patches } from './program.ts'
 import { type Outcome, Trial } from './trial.ts'
@@ -27,20 +27,18 @@ export interface SweepOptions {
 
 export async function sweep(plans: readonly Plan[], options: SweepOptions): Promise<void> {
   const pending = [...plans]
-  const ports = await freePorts(options.jobs * PORTS_PER_CLUSTER)
   const job = async () => {
-    const own = ports.splice(0, PORTS_PER_CLUSTER)
-    while (pending.length > 0) await useCluster(pending, own, options)
+    while (pending.length > 0) await useCluster(pending, options)
   }
   await Promise.all(Array.from({ length: options.jobs }, job))
 }
 
 /** Takes plans for one engine from `pending`, and runs them on a new cluster until one fails. */
-async function useCluster(pending: Plan[], ports: number[], { patches, onResult }: SweepOptions): Promise<void> {
+async function useCluster(pending: Plan[], { patches, onResult }: SweepOptions): Promise<void> {
   const { engine } = pending[0]!
-  const cluster = new Cluster(engine, ports)
+  const cluster = new Cluster(engine)
   const abandon = () => {
-    void cluster.stop()
+    void cluster.kill()
     cluster.remove()
   }
   process.once('exit', abandon)
@@ -63,8 +61,7 @@ async function useCluster(pending: Plan[], ports: number[], { patches, onResult 
     // Workers would slow down the following seeds.
     if (plan.kind === 'worker') break
   }
-  await cluster.stop()
+  await (failure === null ? cluster.end() : cluster.endAndKeep())
   process.off('exit', abandon)
-  if (failure === null) cluster.remove()
-  else cluster.saveLogs()
+  forgetKilledNodes()
 }

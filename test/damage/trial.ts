@@ -2,11 +2,11 @@ import { cpSync, existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { RangeInfo } from '../../src/admin/ranges/views.ts'
 import { Violation } from '../kv/sim/violation.ts'
+import type { NodeProcess } from '../support/node-process.ts'
 import { type Cluster, lead, rangesOf, requestLead, requireReplicated } from './cluster.ts'
 import { filesOf, type Inject, injectPlanned } from './faults.ts'
 import { KINDS, type Plan } from './plan.ts'
 import { retry } from './retry.ts'
-import type { SupervisedNode } from './supervised-node.ts'
 
 /**
  * - `rebuilt`: the victim reported the damage, and got new replicas from the other nodes.
@@ -25,17 +25,17 @@ const OUTAGE_MS_MAX = 20_000
 
 /** Damages one node of a healthy cluster, and throws a {@link Violation} unless the cluster recovers completely. */
 export class Trial {
-  readonly victim: SupervisedNode
+  readonly victim: NodeProcess
   /** What the fault changed. */
   damage: string | null = null
   readonly #cluster: Cluster
   readonly #plan: Plan
   readonly #inject: Inject
   /** A healthy node that has every acknowledged write. */
-  readonly #witness: SupervisedNode
-  readonly #third: SupervisedNode
+  readonly #witness: NodeProcess
+  readonly #third: NodeProcess
   readonly #earlierCopy: string
-  readonly #logLengths: Map<SupervisedNode, number>
+  readonly #logLengths: Map<NodeProcess, number>
   #rangesBefore: RangeInfo[] = []
   #damagedAtMs = 0
 
@@ -48,7 +48,7 @@ export class Trial {
     this.#witness = nodes[(plan.victim + 1) % 3]!
     this.#third = nodes[(plan.victim + 2) % 3]!
     this.#earlierCopy = join(directory, 'earlier')
-    this.#logLengths = new Map(nodes.map((node) => [node, node.log.length]))
+    this.#logLengths = new Map(nodes.map((node) => [node, node.allOutput.length]))
     for (const node of nodes) node.exits = []
   }
 
@@ -80,7 +80,7 @@ export class Trial {
         requireReplicated(this.#rangesBefore)
       })
     await replicated()
-    if (kind === 'worker') victim.workers = 2
+    if (kind === 'worker') victim.options.workers = 2
     // RocksDB moves its write-ahead log into table files when it opens.
     const needed = kind === 'MANIFEST' ? 'table' : kind
     if (KINDS[kind].writtenAtStart && (await victim.paused(() => filesOf(victim.data, needed))).length === 0) {
@@ -100,29 +100,29 @@ export class Trial {
     const { victim } = this
     const { state } = this.#plan
     if (state === 'outage') {
-      await this.#third.stop('SIGTERM')
+      await this.#third.kill('SIGTERM')
       await this.#cluster.workload.publishNew(victim, BATCH_MESSAGES)
-      await this.#witness.stop('SIGKILL')
+      await this.#witness.kill('SIGKILL')
     }
-    if (state !== 'running') await victim.stop(state === 'stopped' ? 'SIGTERM' : 'SIGKILL')
+    if (state !== 'running') await victim.kill(state === 'stopped' ? 'SIGTERM' : 'SIGKILL')
     this.#damagedAtMs = Date.now()
     this.damage = await victim.paused(() => this.#inject(victim.data, this.#earlierCopy, this.#plan))
-    if (state !== 'running') await victim.start()
+    if (state !== 'running') await victim.spawn()
     if (state === 'outage') await this.#endOutage()
   }
 
   /** Gives the victim and the lagging node time to form a quorum, and then starts the witness. */
   async #endOutage(): Promise<void> {
-    await this.#third.start()
-    await retry('the lagging node responds', () => this.#third.metrics())
+    await this.#third.spawn()
+    await retry('the lagging node responds', () => this.#third.scrape())
     const endMs = performance.now() + OUTAGE_MS_MAX
     await retry('two nodes have compared their data', async () => {
       this.#checkOthers()
-      const metric = await this.victim.metrics()
+      const metric = await this.victim.scrape()
       const signs = ['flockmq_scrub_passes_total', 'flockmq_range_halted', 'flockmq_damage_unrepaired']
       if (performance.now() < endMs && signs.every((name) => metric(name) === 0)) throw new Error('They have not')
     })
-    await this.#witness.start()
+    await this.#witness.spawn()
   }
 
   /** Reads and writes without waiting for the repair, and offers a former leader its ranges again. */
@@ -149,7 +149,7 @@ export class Trial {
   async #healthyRanges(): Promise<RangeInfo[]> {
     this.#checkOthers()
     const sinceDamageMs = Date.now() - this.#damagedAtMs
-    const metric = await this.victim.metrics()
+    const metric = await this.victim.scrape()
     if (metric('flockmq_damage_unrepaired') > 0) throw new Error('It reports unrepaired damage')
     if (metric('flockmq_scrub_passes_total') === 0 || metric('flockmq_scrub_age_seconds') * 1_000 > sinceDamageMs) {
       throw new Error('No scrub has finished')
@@ -184,7 +184,7 @@ export class Trial {
     await retry(`${victim.name} reports the repair`, async () => {
       const { damage } = await victim.call<{ damage?: { state: string } }>('GET', '/status')
       if (damage?.state !== 'repaired') throw new Error(`Its status shows ${JSON.stringify(damage)}`)
-      const foundAtSeconds = (await victim.metrics())('flockmq_damage_last_found_timestamp_seconds')
+      const foundAtSeconds = (await victim.scrape())('flockmq_damage_last_found_timestamp_seconds')
       if (foundAtSeconds < Math.floor(this.#damagedAtMs / 1_000)) throw new Error('Its metrics show no new damage')
       if (isRebuilt && !this.#logOf(victim).includes('Repair finished')) throw new Error('Its log shows no repair')
     })
@@ -192,7 +192,7 @@ export class Trial {
   }
 
   /** Whether one of the node's voters has a new replica id. */
-  #isReplaced({ name }: SupervisedNode, ranges: readonly RangeInfo[]): boolean {
+  #isReplaced({ name }: NodeProcess, ranges: readonly RangeInfo[]): boolean {
     const voters = (list: readonly RangeInfo[]) =>
       list.flatMap(({ id, replicas }) =>
         replicas.filter(({ node, kind }) => node === name && kind === 'voter').map(({ replica }) => `${id}/${replica}`),
@@ -202,7 +202,7 @@ export class Trial {
   }
 
   /** Returns what the node has logged during this trial. */
-  #logOf(node: SupervisedNode): string {
-    return node.log.slice(this.#logLengths.get(node))
+  #logOf(node: NodeProcess): string {
+    return node.allOutput.slice(this.#logLengths.get(node))
   }
 }

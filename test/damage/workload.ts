@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto'
 import { Client } from '../compat/client.ts'
 import { until } from '../compat/installation.ts'
 import { Violation } from '../kv/sim/violation.ts'
+import type { NodeProcess } from '../support/node-process.ts'
 import { retry } from './retry.ts'
-import type { SupervisedNode } from './supervised-node.ts'
 
 export const TOPIC_PREFIX = 'sensor-'
 export const PAYLOAD_PREFIX = 'reading-'
@@ -42,7 +42,7 @@ export class Workload {
   readonly #unconsumed = new Set<string>()
   #clients = 0
 
-  async create(node: SupervisedNode): Promise<void> {
+  async create(node: NodeProcess): Promise<void> {
     const stream = { name: 'history', filters: [FILTER], partitions: 1 }
     await retry('the stream exists', () =>
       node.call('GET', `${TENANT}/streams/history`).catch(() => node.call('POST', `${TENANT}/streams`, stream)),
@@ -58,13 +58,13 @@ export class Workload {
   }
 
   /** Publishes to `count` new topics. */
-  async publishNew(node: SupervisedNode, count: number): Promise<void> {
+  async publishNew(node: NodeProcess, count: number): Promise<void> {
     const sensors = Array.from({ length: count }, (_, i) => this.#retained.size + i)
     while (sensors.length > 0) await this.publish(node, sensors.splice(0, IN_FLIGHT_MAX))
   }
 
   /** Publishes one message for each of the sensors, and repeats it until it is acknowledged. */
-  async publish(node: SupervisedNode, sensors: readonly number[]): Promise<void> {
+  async publish(node: NodeProcess, sensors: readonly number[]): Promise<void> {
     const pending = sensors.map((sensor, i) => {
       const id = `${PAYLOAD_PREFIX}${this.#acknowledged.length + i}`
       // The hash keeps compression from shrinking the messages to a single block.
@@ -91,7 +91,7 @@ export class Workload {
   }
 
   /** Reads everything through the node. A read may fail for a while, but one that succeeds must be right. */
-  async checkReads(node: SupervisedNode): Promise<void> {
+  async checkReads(node: NodeProcess): Promise<void> {
     const lists = Object.entries(LISTS).map(async ([name, path]) => {
       const found = await retry(`${node.name} lists the ${name} messages`, () => list(node, path))
       const expected = name === 'retained' ? [...this.#retained.values()] : this.#acknowledged
@@ -101,7 +101,7 @@ export class Workload {
   }
 
   /** Checks that MQTT clients of the node receive all retained messages, and the consumer's backlog. */
-  async checkDeliveries(node: SupervisedNode): Promise<void> {
+  async checkDeliveries(node: NodeProcess): Promise<void> {
     await retry(`${node.name} delivers the retained messages`, () => {
       const client = new Client(node.mqttPort, `subscriber-${++this.#clients}`, { clean: true })
       client.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: FILTER, qos: 0 }] })
@@ -119,7 +119,7 @@ export function sensorName(sensor: number): string {
 }
 
 /** Returns the different messages of a paged list. A QoS 1 publish that was repeated may be stored twice. */
-async function list(node: SupervisedNode, path: string): Promise<Set<string>> {
+async function list(node: NodeProcess, path: string): Promise<Set<string>> {
   const found = new Set<string>()
   for (let after = ''; ; ) {
     const { messages, next } = await node.call<Page>('GET', path + after)
@@ -137,7 +137,7 @@ function compare(what: string, found: ReadonlySet<string>, expected: ReadonlySet
   if (wrong !== undefined) throw new Violation(`One of the ${what} was never published: ${wrong}`)
 }
 
-async function checkBan(node: SupervisedNode): Promise<void> {
+async function checkBan(node: NodeProcess): Promise<void> {
   const client = new Client(node.mqttPort, BANNED, { clean: true })
   const { reasonCode } = await client.next('connack').finally(() => client.drop())
   if (reasonCode === 0) throw new Violation(`Lost the ban: ${node.name} accepted the client`)
