@@ -9,10 +9,10 @@ import { CHANNEL } from '../../src/rpc/index.ts'
 import { LinkedPeers } from '../../src/rpc/peers/peers.ts'
 import { protoDirectory } from '../../src/rpc/proto-directory.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
 const LOAD = { includeDirs: [protoDirectory()], longs: Number, enums: String, defaults: true }
 const METHODS = loadSync('flockmq/node/v1/node.proto', LOAD)['flockmq.node.v1.Node'] as ServiceDefinition
-const SOON = { timeout: 30_000, interval: 100 }
 
 /** Two nodes in one process. All gRPC calls and API requests go to the first. */
 const nodes: TestBroker[] = []
@@ -25,10 +25,10 @@ beforeAll(async () => {
   nodes.push(await startBroker({ set: ['node.name=n1', ...sys] }))
   nodes.push(await startBroker({ set: ['node.name=n2', `cluster.seeds=${addressOf('cluster')}`, ...sys] }))
   grpc = new Client(addressOf('rpc'), credentials.createInsecure())
-  await vi.waitFor(async () => {
+  await until(async () => {
     for (const { api } of nodes) expect((await fetch(`${api}/readyz`)).status).toBe(200)
     expect((await http<MemberList>('GET', '/members')).members).toHaveLength(2)
-  }, SOON)
+  })
 })
 
 afterAll(async () => {
@@ -52,11 +52,11 @@ function call<Method extends keyof NodeRpc>(method: Method, request: object = {}
 
 /** Repeats an idempotent call while its response lacks a node, which happens if that node takes more than 1.5 s. */
 function fromAllNodes<Result extends { silent: unknown }>(send: () => Promise<Result>): Promise<Result> {
-  return vi.waitFor(async () => {
+  return until(async () => {
     const result = await send()
     expect(result.silent).toEqual([])
     return result
-  }, SOON)
+  })
 }
 
 async function http<Result>(method: string, path: string, body?: object, node = 0): Promise<Result> {
@@ -82,11 +82,11 @@ test("any node reports any node's status and statistics", async () => {
 })
 
 test("a node's status is the same whether it is read directly or through another node", async () => {
-  await vi.waitFor(async () => {
+  await until(async () => {
     const own = await http<{ hostId: string }>('GET', '/status', undefined, 1)
     const { status } = await http<{ status: object }>('GET', `/members/${own.hostId}`)
     expect(JSON.stringify(status)).toBe(JSON.stringify(own))
-  }, SOON)
+  })
 })
 
 test('ranges are listed in pages, and explained, and operations reach their leader', async () => {
@@ -101,13 +101,13 @@ test('ranges are listed in pages, and explained, and operations reach their lead
   expect(rest.ranges.map(({ id }) => id)).not.toContain(first.ranges[0]!.id)
   expect(new Set(ranges.map(({ service }) => service))).toEqual(new Set(['cluster', 'dist', 'inbox', 'retain']))
   const { id } = ranges.find(({ service }) => service === 'dist')!
-  await vi.waitFor(async () => {
+  await until(async () => {
     const { replicas } = (await call('getRange', { id })).range
     expect(replicas.map(({ note }) => note)).toEqual(['ok', 'ok'])
     expect(replicas.filter(({ role }) => role === 'RAFT_ROLE_LEADER')).toMatchObject([{ voter: true, lag: 0 }])
-  }, SOON)
+  })
   // While the balancer moves the leader, an operation fails for that reason instead.
-  await vi.waitFor(async () => {
+  await until(async () => {
     const { leader } = (await call('getRange', { id })).range
     // Only the leader makes this check, so the other node must forward the operation.
     const refusal = 'it is the last range'
@@ -119,7 +119,7 @@ test('ranges are listed in pages, and explained, and operations reach their lead
       body: '{}',
     })
     expect([forwarded.status, await forwarded.text()]).toEqual([400, expect.stringContaining(refusal)])
-  }, SOON)
+  })
 })
 
 test('log levels are set and restored', async () => {
@@ -185,7 +185,7 @@ test('current nodes send nothing on the control channel', async () => {
   await http('POST', `${tenant}/publish`, { topic: 't', payload: 'x', qos: 1, retain: true })
   const reads = ['quotas', 'sessions', 'sessions/c', 'sessions/c/subscriptions', 'explain?topic=t', 'top', 'retained']
   for (const path of [...reads, 'traces', `traces/${trace.id}`]) await http('GET', `${tenant}/${path}`)
-  await vi.waitFor(() => expect(nodeCounts).toContain('2'), SOON)
+  await until(() => expect(nodeCounts).toContain('2'))
   for (const path of [`traces/${trace.id}`, 'sessions/c']) await http('DELETE', `${tenant}/${path}`)
   await client.endAsync(true)
 

@@ -1,5 +1,6 @@
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
+import { until } from '../support/wait.ts'
 import { openTestApi, token } from './helpers.ts'
 
 async function serve(body: () => AsyncIterable<Uint8Array>): Promise<string> {
@@ -40,7 +41,7 @@ test('concurrent downloads are limited, and a client that leaves ends its downlo
   const responses = await Promise.all(Array.from({ length: 9 }, () => fetch(url)))
   expect(responses.map(({ status }) => status).sort()).toEqual([...Array(8).fill(200), 503])
   for (const { body } of responses) await body!.cancel()
-  await vi.waitFor(() => expect(running).toBe(0))
+  await until(() => expect(running).toBe(0))
   const again = await fetch(url)
   expect(again.status).toBe(200)
   await again.body!.cancel()

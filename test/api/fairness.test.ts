@@ -1,10 +1,10 @@
 import { connect } from 'node:net'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import type { ApiOptions, ApiRoute, ApiToken } from '../../src/api/index.ts'
+import { until } from '../support/wait.ts'
 import { echo, openTestApi, token } from './helpers.ts'
 
 const MIB = 1024 * 1024
-const WAIT = { timeout: 30_000 }
 const ops = token('ops', 'admin')
 const tenants = Array.from({ length: 17 }, (_, index) => token(`t${index}`, 'admin', `t${index}`))
 const [acme, other] = tenants as [ApiToken, ApiToken]
@@ -59,17 +59,14 @@ test.each([
   for (const as of callers) uploads.push(await open(head(as, 'POST', 4 * MIB)))
   expect((await call(tenants[16]!, 'x'.repeat(MIB))).status).toBe(200)
   expect((await call(ops, 'x'.repeat(4 * MIB))).status).toBe(200)
-  await vi.waitFor(
-    () => expect(uploads.filter(({ received }) => received.includes(' 503 '))).toHaveLength(refused),
-    WAIT,
-  )
+  await until(() => expect(uploads.filter(({ received }) => received.includes(' 503 '))).toHaveLength(refused))
 })
 
 test('a stalled upload is refused as soon as its configured token is removed', async () => {
   const { api, head, open } = await start([post()])
   const upload = await open(head(acme, 'POST', 2))
   api.setTokens([ops])
-  await vi.waitFor(() => expect(upload.socket.destroyed).toBe(true), WAIT)
+  await until(() => expect(upload.socket.destroyed).toBe(true))
   expect(upload.received).toMatch(/ 401 .*during the request/s)
 })
 
@@ -82,7 +79,7 @@ test('a stored token is checked again when the body has arrived, without waiting
   const upload = await open(head(stored, 'POST', 2))
   exists = false
   upload.socket.write('{}')
-  await vi.waitFor(() => expect(upload.received).toContain(' 401 '), WAIT)
+  await until(() => expect(upload.received).toContain(' 401 '))
   expect(handle).not.toHaveBeenCalled()
 })
 
@@ -119,14 +116,14 @@ test('a tenant runs 16 requests at a time, even if their clients disconnect, and
   const { head, open, call } = await start([route])
   for (let count = 1; count <= 16; count++) {
     const { socket } = await open(head(acme, 'GET'))
-    await vi.waitFor(() => expect(started).toBe(count), { ...WAIT, interval: 1 })
+    await until(() => expect(started).toBe(count))
     socket.destroy()
   }
   const waiting = await open(head(acme, 'GET'))
   for (const as of [other, ops]) expect((await call(as)).status).toBe(200)
   expect(started).toBe(16)
   done.open()
-  await vi.waitFor(() => expect(waiting.received).toContain(' 200 '), WAIT)
+  await until(() => expect(waiting.received).toContain(' 200 '))
 })
 
 test.each<[string, number, ApiRoute]>([
@@ -159,11 +156,11 @@ test('idle connections, with or without a token, do not keep another tenant or t
   const clients: Awaited<ReturnType<typeof open>>[] = []
   for (let count = 0; count < 20; count++) {
     const client = await open(head(acme, 'GET'))
-    await vi.waitUntil(() => / (200|503) /.test(client.received), { ...WAIT, interval: 1 })
+    await until('the response arrives', () => / (200|503) /.test(client.received))
     clients.push(client)
   }
   expect(clients.filter(({ received }) => received.includes(' 200 '))).toHaveLength(7)
-  await vi.waitFor(() => expect(clients.filter(({ socket }) => !socket.destroyed)).toHaveLength(7 + 4), WAIT)
+  await until(() => expect(clients.filter(({ socket }) => !socket.destroyed)).toHaveLength(7 + 4))
   for (const as of [other, ops]) expect((await call(as)).status).toBe(200)
 })
 
@@ -175,13 +172,13 @@ test('pipelined requests run in order, and hold nothing while they wait', async 
   }
   const { head, open, call } = await start([post(), { ...place, method: 'GET', path: '/tenants/:tenant/x', stream }])
   const client = await open(`${head(acme, 'POST', 2)}{}`.repeat(3) + head(acme, 'GET').repeat(20))
-  await vi.waitFor(() => expect(client.received.match(/ 200 /g)).toHaveLength(4), WAIT)
+  await until(() => expect(client.received.match(/ 200 /g)).toHaveLength(4))
   expect((await call(ops, '{}')).status).toBe(200)
   expect(streams).toBe(1)
   client.socket.destroy()
-  await vi.waitFor(() => expect(streams).toBe(0), WAIT)
+  await until(() => expect(streams).toBe(0))
   const flood = await open(head(acme, 'GET').repeat(200))
-  await vi.waitFor(() => expect(flood.socket.destroyed).toBe(true), WAIT)
+  await until(() => expect(flood.socket.destroyed).toBe(true))
 })
 
 test.each([

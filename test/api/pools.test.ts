@@ -14,6 +14,7 @@ import { fromMessageJson } from '../../src/mqtt/message-json.ts'
 import type { CallContext } from '../../src/rpc/index.ts'
 import type { LegacyControl } from '../../src/rpc/legacy-control.ts'
 import { InProcessServices } from '../rpc/service-rig.ts'
+import { until } from '../support/wait.ts'
 
 const MIB = 1024 * 1024
 const MESSAGE = { topic: 'a' }
@@ -96,7 +97,7 @@ test("a tenant's imports leave room for another tenant, and a reserve for the op
   const pending: Promise<string>[] = []
   const admit = async (tenant: string, by: 'tenant' | 'operator') => {
     pending.push(upload(tenant, by))
-    await vi.waitFor(() => expect(write).toHaveBeenCalledTimes(pending.length))
+    await until(() => expect(write).toHaveBeenCalledTimes(pending.length))
   }
   await admit('a', 'tenant')
   expect(await upload('a', 'tenant')).toBe('OVERLOADED')

@@ -1,8 +1,9 @@
 import { connect } from 'node:net'
-import { afterEach, expect, test, vi } from 'vitest'
+import { afterEach, expect, test } from 'vitest'
 import type { Api, ApiRoute } from '../../src/api/index.ts'
 import { BrokerError, type ErrorCode } from '../../src/base/errors.ts'
 import { recordingLogger } from '../plugin/helpers.ts'
+import { until } from '../support/wait.ts'
 import { echo, openTestApi } from './helpers.ts'
 
 let api: Api
@@ -188,9 +189,9 @@ test('concurrent large bodies are rejected until earlier requests finish', async
   ]
   slow.write([...head, '', '"'].join('\r\n'))
   const body = JSON.stringify('x'.repeat(1_000))
-  await vi.waitFor(async () => {
+  await until(async () => {
     expect(await refused('/big', { method: 'POST', body })).toMatch(/^503 Too many large requests are in progress/)
   })
   slow.destroy()
-  await vi.waitFor(async () => expect(await ask('/big', { method: 'POST', body })).toMatchObject({ status: 200 }))
+  await until(async () => expect(await ask('/big', { method: 'POST', body })).toMatchObject({ status: 200 }))
 })

@@ -2,6 +2,7 @@ import { afterEach, expect, test, vi } from 'vitest'
 import type { Api, ApiRoute, EventSink } from '../../src/api/index.ts'
 import { BrokerError } from '../../src/base/errors.ts'
 import { ManualClock } from '../plugin/helpers.ts'
+import { until } from '../support/wait.ts'
 import { openTestApi } from './helpers.ts'
 
 type StreamRoute = Extract<ApiRoute, { stream: unknown }>
@@ -50,7 +51,7 @@ test('events and heartbeats reach the client, and the route is notified when it 
   expect(await figure('flockmq_api_streams')).toBe(1)
   expect(ended).not.toHaveBeenCalled()
   leave()
-  await vi.waitFor(() => expect(ended).toHaveBeenCalledTimes(1))
+  await until(() => expect(ended).toHaveBeenCalledTimes(1))
   expect(sink!.send('message', {})).toBe(false)
   expect(await figure('flockmq_api_streams')).toBe(0)
   expect(clock.pending).toBe(0)
@@ -86,14 +87,14 @@ test('a client that reads nothing for a minute is disconnected', async () => {
   await open()
   const text = 'x'.repeat(1_000_000)
   // Send until the kernel's buffers are full too.
-  await vi.waitFor(() => {
+  await until(() => {
     sink.send('message', { text })
     expect(sink.send('message', { text })).toBe(false)
   })
   clock.advance(60_000)
   expect(ended).not.toHaveBeenCalled()
   clock.advance(15_000)
-  await vi.waitFor(() => expect(ended).toHaveBeenCalledTimes(1))
+  await until(() => expect(ended).toHaveBeenCalledTimes(1))
 })
 
 test('a route can reject a stream with a status, or end it', async () => {
@@ -108,7 +109,7 @@ test('a route can reject a stream with a status, or end it', async () => {
   refuse = false
   const response = await fetch(`${api.address}/api/v1/news`)
   expect(await response.text()).toBe('event: message\ndata: {"last":true}\n\n')
-  await vi.waitFor(() => expect(ended).toHaveBeenCalledTimes(1))
+  await until(() => expect(ended).toHaveBeenCalledTimes(1))
 })
 
 test('the number of streams is limited, and stopping the node ends them', async () => {
@@ -119,7 +120,7 @@ test('the number of streams is limited, and stopping the node ends them', async 
   expect(await refused.next()).toContain('this node already has 256 open')
   await api.stop()
   expect(await readers[0]!.next()).toBeUndefined()
-  await vi.waitFor(() => expect(ended).toHaveBeenCalledTimes(256))
+  await until(() => expect(ended).toHaveBeenCalledTimes(256))
 })
 
 test('a tenant that uses all streams loses one to another tenant', async () => {
@@ -127,7 +128,7 @@ test('a tenant that uses all streams loses one to another tenant', async () => {
   const readers = await Promise.all(Array.from({ length: 256 }, () => open('/tenants/acme/news')))
   expect((await open('/tenants/acme/news')).response.status).toBe(503)
   expect((await open('/tenants/other/news')).response.status).toBe(200)
-  await vi.waitFor(() => expect(ended).toHaveBeenCalledTimes(1))
+  await until(() => expect(ended).toHaveBeenCalledTimes(1))
   expect(await figure('flockmq_api_streams')).toBe(256)
   expect(readers[0]!.response.status).toBe(200)
 })

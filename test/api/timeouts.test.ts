@@ -10,6 +10,7 @@ import { silentLogger as log } from '../../src/base/logging.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { ManualClock } from '../plugin/helpers.ts'
 import { realScheduler } from '../support/scheduler.ts'
+import { until } from '../support/wait.ts'
 
 const authority = new Authority()
 afterAll(() => authority.remove())
@@ -30,7 +31,7 @@ describe.each(['HTTP', 'HTTPS'])('when the time for the headers is over, with %s
       : connect(address)
     client.write(start)
     const [socket] = (await accepted) as [Socket]
-    await expect.poll(() => socket.bytesRead, { timeout: 30_000 }).toBe(start.length)
+    await until(() => expect(socket.bytesRead).toBe(start.length))
     api.server.headersTimeout = 1
     return await text(client)
   }

@@ -10,6 +10,7 @@ import { Authority, temporaryDirectory } from '../mqtt/listener/harness.ts'
 import { ManualClock, recordingLogger } from '../plugin/helpers.ts'
 import { startBroker } from '../support/broker.ts'
 import { CURVES, groupsServed } from '../support/tls-groups.ts'
+import { until } from '../support/wait.ts'
 import { openTestApi, token } from './helpers.ts'
 
 const authority = new Authority()
@@ -41,7 +42,7 @@ test('a certificate enables HTTPS, and is reloaded without a restart', async () 
   const port = Number(new URL(api.address).port)
   expect(await groupsServed(port)).toEqual(CURVES)
   use('new')
-  await vi.waitFor(async () => {
+  await until(async () => {
     clock.advance(10_000)
     expect(await nameServed()).toBe('new')
   })

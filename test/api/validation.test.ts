@@ -1,5 +1,6 @@
 import { beforeEach, expect, test, vi } from 'vitest'
 import { ManualClock } from '../plugin/helpers.ts'
+import { until } from '../support/wait.ts'
 import { echo } from './helpers.ts'
 
 const LIBRARY = 'ajv/dist/2020.js'
@@ -17,7 +18,7 @@ test('the validator is preloaded soon after the start, before an upgrade can rep
   const api = await openTestApi({ clock })
   expect(loaded).not.toHaveBeenCalled()
   clock.advance(1_000)
-  await vi.waitFor(() => expect(loaded).toHaveBeenCalled())
+  await until(() => expect(loaded).toHaveBeenCalled())
   await api.stop()
 })
 

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { SignJWT } from 'jose'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { parseAclFile } from '../../src/auth/users-file.ts'
 import { RawClient } from '../conformance/client.ts'
@@ -17,6 +17,7 @@ import { recordingLogger } from '../plugin/helpers.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { PostgresServer, skipsPostgres } from '../support/postgres.ts'
 import { rawConnect } from '../support/raw-connect.ts'
+import { until } from '../support/wait.ts'
 
 type Rule = readonly [effect: 'allow' | 'deny', action: 'publish' | 'subscribe', topic: string]
 
@@ -151,7 +152,7 @@ beforeAll(async () => {
   for (const name of ['u', 'v', 'w']) await api('POST', 'streams', { name, filters: ['ok/#'] })
   root = await rawConnect(broker.port, { clientId: 'device' })
   const recorded = async () => ((await api('GET', 'streams/t')) as { messages: number }).messages
-  await vi.waitFor(async () => expect(await recorded()).toBe(1), { timeout: 30_000 })
+  await until(async () => expect(await recorded()).toBe(1))
   for (const topic of ['other', 'ok/secret', 'ok/last']) await root.publish(topic, 'x', { qos: 1 })
 })
 

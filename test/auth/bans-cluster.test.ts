@@ -14,8 +14,8 @@ import * as wire from '../conformance/wire.ts'
 import { Authority, type Pem } from '../mqtt/listener/harness.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { rawConnect } from '../support/raw-connect.ts'
+import { until } from '../support/wait.ts'
 
-const WAIT = { timeout: 60_000, interval: 20 }
 const authority = new Authority()
 const server = authority.issue('server', '/CN=broker')
 const [stolen, other] = ['stolen', 'other'].map((name) => authority.issue(name, `/CN=${name}`)) as [Pem, Pem]
@@ -40,7 +40,7 @@ beforeAll(async () => {
   nodes = [await startBroker({ set: [...tokens, ...listeners, 'node.name=n1', 'node.stopSecondsMax=1'] })]
   const joining = [`cluster.seeds=${addressOf('cluster')}`, 'node.roles=mqtt,api', 'node.stopSecondsMax=1']
   nodes.push(await startBroker({ set: [...tokens, ...joining, 'node.name=n2'] }))
-  for (const { api } of nodes) await vi.waitUntil(async () => (await fetch(`${api}/readyz`)).ok, WAIT)
+  for (const { api } of nodes) await until('the node is ready', async () => (await fetch(`${api}/readyz`)).ok)
 })
 
 afterAll(async () => {
@@ -199,7 +199,7 @@ test('the audit log has changes, refusals and downloads over HTTP and gRPC, but 
     { caller: 'ci', node: 'n1', address: '127.0.0.1', target: { name: 'bob', fields: 'password' }, outcome: 'ok' },
   ]
   // Entries are stored in the background, and a read waits only briefly for them.
-  const [all, own] = await vi.waitFor(async () => {
+  const [all, own] = await until(async () => {
     const logs = [await read('/audit', 'root-secret'), await read('/tenants/acme/audit', 'ci-secret')] as const
     expect(logs[0].slice(0, 6)).toMatchObject(expected)
     expect(logs[1].slice(0, 4)).toMatchObject(expected.filter(({ caller }) => caller !== null))

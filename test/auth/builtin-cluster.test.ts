@@ -5,8 +5,8 @@ import { encodeRole, encodeUser, type User } from '../../src/auth/builtin/record
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import type { RecordStore } from '../../src/kv/client/record-store.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
-const WAIT = { timeout: 60_000, interval: 20 }
 const passwordHash = await hashPasswordForMosquitto('secret', 1)
 
 /** The first node is the only voter. The others store only the cluster metadata, which they receive as a snapshot. */
@@ -52,7 +52,7 @@ beforeAll(async () => {
   )
   stores = attached()
   attach.mockRestore()
-  for (const { api } of nodes) await vi.waitUntil(async () => (await fetch(`${api}/readyz`)).ok, WAIT)
+  for (const { api } of nodes) await until('the node is ready', async () => (await fetch(`${api}/readyz`)).ok)
 })
 
 afterAll(async () => {

@@ -10,6 +10,7 @@ import { type Clock, systemClock } from '../../src/base/clock.ts'
 import { DEFAULT_TENANT } from '../../src/base/ids.ts'
 import type { AuthResult, Identity } from '../../src/plugin/index.ts'
 import { authRequest, metricsOf, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
+import { until } from '../support/wait.ts'
 
 const hash = (password: string, log2Cost = 4) => hashPassword(password, { log2Cost, blockSize: 8, parallel: 1 })
 
@@ -275,13 +276,13 @@ describe('reloading real files', () => {
   test('a change is reloaded automatically, however the file is written', async () => {
     const { login, path, folder, logger } = await scene(await user('first'))
     writeFileSync(path, await user('written'))
-    await vi.waitFor(async () => expect(codeOf(await login('written', 'x'))).toBe(0))
+    await until(async () => expect(codeOf(await login('written', 'x'))).toBe(0))
     expect(codeOf(await login('first', 'x'))).toBe(0x86)
     writeFileSync(join(folder, 'draft'), await user('renamed'))
     renameSync(join(folder, 'draft'), path)
-    await vi.waitFor(async () => expect(codeOf(await login('renamed', 'x'))).toBe(0))
+    await until(async () => expect(codeOf(await login('renamed', 'x'))).toBe(0))
     await setPassword(path, { user: 'renamed', password: 'y' })
-    await vi.waitFor(async () => expect(codeOf(await login('renamed', 'y'))).toBe(0))
+    await until(async () => expect(codeOf(await login('renamed', 'y'))).toBe(0))
     expect(logger.lines.filter((line) => line.level === 'error')).toEqual([])
   })
 
@@ -303,11 +304,11 @@ describe('reloading real files', () => {
       const before = changes
       nowMs += 600
       appendFileSync(path, '# more is to come\n')
-      await vi.waitFor(() => expect(changes).toBeGreaterThan(before))
+      await until(() => expect(changes).toBeGreaterThan(before))
       expect(permissions.publish('secret', 0, false)).toBe(false)
     }
     appendFileSync(path, rules('new'))
-    await vi.waitFor(() => {
+    await until(() => {
       nowMs += 600
       expect(permissions.publish('new', 0, false)).toBe(true)
     })
@@ -329,7 +330,7 @@ describe('reloading real files', () => {
     expect(codeOf(await login('one', 'x'))).toBe(0)
     symlinkSync(join(real, 'two'), join(real, 'next'))
     renameSync(join(real, 'next'), join(real, 'current'))
-    await vi.waitFor(async () => expect(codeOf(await login('two', 'x'))).toBe(0))
+    await until(async () => expect(codeOf(await login('two', 'x'))).toBe(0))
   })
 
   test('an invalid or missing file keeps the previous users, and is logged once', async () => {

@@ -1,10 +1,11 @@
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { FirstUser } from '../../src/auth/builtin/first-user.ts'
 import { decodeUser } from '../../src/auth/builtin/records.ts'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { systemClock } from '../../src/base/clock.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { MemoryRecords } from '../support/memory-records.ts'
+import { until } from '../support/wait.ts'
 
 const KEY = { table: 'users', tenant: 'acme', name: 'alice' } as const
 const options = { name: 'acme/alice', passwordHash: await hashPasswordForMosquitto('pw', 101) }
@@ -42,6 +43,6 @@ test('the user is created after the start if the feature gate opens late', async
   await firstUser.start(0)
   expect(records.get(KEY)).toBeNull()
   records.writable = true
-  await vi.waitFor(() => expect(records.get(KEY)).not.toBeNull(), 30_000)
+  await until(() => expect(records.get(KEY)).not.toBeNull())
   firstUser.stop()
 })

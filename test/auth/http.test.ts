@@ -8,6 +8,7 @@ import type { Clock } from '../../src/base/clock.ts'
 import { systemClock } from '../../src/base/clock.ts'
 import { EventBus } from '../../src/events/index.ts'
 import { authRequest, ManualClock, metricsOf, recordingLogger } from '../plugin/helpers.ts'
+import { until } from '../support/wait.ts'
 
 interface Call {
   path: string
@@ -228,7 +229,7 @@ test('topic checks that time out do not block logins', async () => {
   if (result.result !== 'accepted') throw new Error(result.reason)
   const filters = Array.from({ length: 10 }, (_, i) => `f${i}`)
   const checks = Promise.all(filters.map((filter) => result.identity.permissions.subscribe(filter, 0)))
-  await expect.poll(() => calls.length).toBe(1 + filters.length)
+  await until(() => expect(calls.length).toBe(1 + filters.length))
   clock.advance(DEADLINE_MS)
   expect(await checks).not.toContain(true)
   expect(metricsOf(plugin)['flockmq_plugin_circuit_open{plugin=webhook-checks}']).toBe(1)
@@ -348,6 +349,6 @@ describe("one tenant's failing logins block no other tenant's", () => {
     const { calls, logIn } = await setup(null)
     for (let i = 0; i < 100; i++) void logIn(`a/${i}`)
     expect(await Promise.all(['b/1', 'b/2', 'b/3'].map(logIn))).toEqual(['accepted', 'accepted', 'accepted'])
-    await expect.poll(() => calls.length, { timeout: 60_000 }).toBe(7 + 3)
+    await until(() => expect(calls.length).toBe(7 + 3))
   })
 })

@@ -11,6 +11,7 @@ import { SigningKeys } from '../../src/auth/jwt/key-revocation.ts'
 import { type Key, KeySet, parseKeys } from '../../src/auth/jwt/keys.ts'
 import { checkJwtOptions, JWT_OPTIONS, type JwtOptions } from '../../src/auth/jwt/options.ts'
 import { authRequest, ManualClock, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
+import { until } from '../support/wait.ts'
 
 const SECRET = 'a secret that signer and broker share'
 const NOW_S = 1_000
@@ -127,7 +128,7 @@ describe('keys', () => {
       clock.advance(5_050)
       return show(plugin, token)
     }
-    await expect.poll(later).toMatchObject({ result: 'accepted' })
+    await until(async () => expect(await later()).toMatchObject({ result: 'accepted' }))
     expect(await show(plugin, await sign(claims, old.privateKey))).toMatchObject({ result: 'accepted' })
     await plugin.stop()
   })
@@ -203,7 +204,7 @@ describe('keys', () => {
     const refresh = async (ms: number, found: Partial<typeof served>) => {
       const { fetches } = Object.assign(served, found)
       clock.advance(ms)
-      await expect.poll(() => clock.pending).toBe(1)
+      await until(() => expect(clock.pending).toBe(1))
       return [served.fetches - fetches, signer.isRevoked, signers.generation]
     }
     const { keys: both } = served
@@ -235,7 +236,7 @@ describe('keys', () => {
       clock.advance(5_050)
       return leaked.revoked
     }
-    await expect.poll(later).toBe(true)
+    await until(async () => expect(await later()).toBe(true))
     expect([other.revoked, plugin.generation]).toEqual([false, 1])
     await plugin.stop()
   })

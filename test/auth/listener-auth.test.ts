@@ -11,6 +11,7 @@ import * as wire from '../conformance/wire.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
 import { startBroker, TEST_AUTH } from '../support/broker.ts'
 import { rawConnect } from '../support/raw-connect.ts'
+import { until } from '../support/wait.ts'
 
 const HASH = await hashPassword('pw')
 const ALICE = { username: 'alice', password: 'pw' }
@@ -97,7 +98,7 @@ test("a delayed will is authorized by the current rules of its client's listener
   }
   const probe = await rawConnect(port('own'), { clientId: 'probe', ...ALICE })
   write('acl', 'user alice\ntopic kept\n')
-  await expect.poll(() => probe.publish('not/watched', '', { qos: 1 })).toBe(0x87)
+  await until(async () => expect(await probe.publish('not/watched', '', { qos: 1 })).toBe(0x87))
   // Clean Start ends the session, which makes its will due. The ping response follows the publication of that will.
   for (const [name, clientId] of wills) {
     await (await rawConnect(port(name), { clientId, clean: true, properties, ...ALICE })).expectSilence()
@@ -128,7 +129,7 @@ test("workers apply a listener's provider, its changed ACL, and a reloaded path"
   const denied = () => Promise.all(clients.map(async (client) => (await client.publish('a', '', { qos: 1 })) === 0x87))
   expect(await denied()).toEqual([false, false, false, false])
   write('acl', 'user alice\ntopic b\n')
-  await expect.poll(denied).toEqual([true, true, true, true])
+  await until(async () => expect(await denied()).toEqual([true, true, true, true]))
 
   configure(write('renamed', `bob:${HASH}\n`))
   const reload = await runCli(['config', 'reload', '-c', config])

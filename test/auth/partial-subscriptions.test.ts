@@ -1,7 +1,7 @@
 import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { type Acl, AclIndex } from '../../src/auth/acl.ts'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { parseAclFile } from '../../src/auth/users-file.ts'
@@ -9,6 +9,7 @@ import type { RawClient } from '../conformance/client.ts'
 import * as wire from '../conformance/wire.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { rawConnect } from '../support/raw-connect.ts'
+import { until } from '../support/wait.ts'
 
 const KEPT = { clean: false, properties: { sessionExpiry: 60 } }
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-partial-'))
@@ -169,5 +170,5 @@ test('a changed ACL applies to topics whose subscribers are already cached', asy
   }
   expect(await received()).toEqual(['reload/a'])
   writeAcl('reload/a')
-  await vi.waitFor(async () => expect(await received()).toEqual(['reload/b']))
+  await until(async () => expect(await received()).toEqual(['reload/b']))
 })

@@ -16,11 +16,11 @@ import { authRequest, ManualClock, metricsOf, recordingLogger, temporaryFolder }
 import { startBroker } from '../support/broker.ts'
 import { POSTGRES_USER, PostgresServer, skipsPostgres } from '../support/postgres.ts'
 import { rawConnect } from '../support/raw-connect.ts'
+import { until } from '../support/wait.ts'
 
 const MANUAL = readFileSync('docs/postgres-auth.md', 'utf8')
 const blocks = (language: string) =>
   [...MANUAL.matchAll(new RegExp(`\`\`\`${language}\n([^\`]+)`, 'g'))].map((match) => match[1]!)
-const WAIT = { timeout: 30_000 }
 
 /** Returns the options of one of the manual's examples. */
 function example(index: number): AuthPostgresOptions {
@@ -66,7 +66,7 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
     onTestFinished(() => auth.stop())
     const logIn = async (username = 'alice', password = 'secret', more: Parameters<typeof authRequest>[0] = {}) =>
       await auth.authenticate(authRequest({ username, password, ...more }))
-    const reported = (text: string) => expect.poll(() => causes.join('\n'), WAIT).toContain(text)
+    const reported = (text: string) => until(() => expect(causes.join('\n')).toContain(text))
     return { auth, clock, logger, logIn, reported }
   }
 
@@ -244,11 +244,11 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
     const sleeping = async () =>
       (await server.query(`SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'`)).length
     const slow = logIn('slow')
-    await expect.poll(sleeping, WAIT).toBe(1)
+    await until(async () => expect(await sleeping()).toBe(1))
     clock.advance(20_000)
     expect(codeOf(await slow)).toBe(0x88)
     await reported('loginQuery got no response')
-    await expect.poll(sleeping, WAIT).toBe(0)
+    await until(async () => expect(await sleeping()).toBe(0))
     const storm = await Promise.all(
       Array.from({ length: 500 }, (_, i) => logIn(`device${i}`, i % 5 ? 'secret' : 'wrong')),
     )

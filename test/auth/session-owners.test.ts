@@ -8,7 +8,8 @@ import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { builtMain } from '../build.ts'
 import { Client, type ConnectOptions } from '../compat/client.ts'
 import { numbered } from '../compat/data-directory.ts'
-import { Installation, killAll, type RunningNode, until } from '../compat/installation.ts'
+import { Installation, killAll, type RunningNode } from '../compat/installation.ts'
+import { until } from '../support/wait.ts'
 
 const SECRET = 'a-secret-of-more-than-thirty-two-bytes'
 const BOUND = { service: 'billing', blue: 'rotating', green: 'rotating', idle: 'unused', alice: '', bob: '' }

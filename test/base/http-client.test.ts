@@ -12,6 +12,7 @@ import { flood, withServer } from '../fuzz/mock-server.ts'
 import { callAt, tunnelAt } from '../fuzz/targets/http-replies.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { ManualClock } from '../plugin/helpers.ts'
+import { until } from '../support/wait.ts'
 
 const authority = new Authority()
 afterAll(() => authority.remove())
@@ -83,7 +84,7 @@ test('closing fails a call in flight, and does not send it again', async () => {
   const client = clientOf(`http://${host}`)
   await client.call(null)
   const calls = Promise.allSettled([client.call(null), client.call(null)])
-  await vi.waitFor(() => expect(requests).toHaveLength(2))
+  await until(() => expect(requests).toHaveLength(2))
   client.close()
   expect(await calls).toMatchObject(Array(2).fill({ reason: { message: expect.stringContaining('stopping') } }))
 })

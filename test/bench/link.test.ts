@@ -2,12 +2,13 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { type Packet, parser } from 'mqtt-packet'
-import { afterEach, expect, test, vi } from 'vitest'
+import { afterEach, expect, test } from 'vitest'
 import { encodePublish, PublishRing, scan } from '../../src/loadgen/codec.ts'
 import { Link, type LinkOptions, setOnLost } from '../../src/loadgen/link.ts'
 import { Meter } from '../../src/loadgen/meter.ts'
 import { OrderedTracker, SharedTracker } from '../../src/loadgen/tracker.ts'
 import { account, Flow, Publisher, Subscriber } from '../../src/loadgen/traffic.ts'
+import { until } from '../support/wait.ts'
 
 const server = createServer()
 afterEach(() => {
@@ -22,10 +23,6 @@ async function listen(serve: (socket: Socket) => void): Promise<LinkOptions> {
   await once(server, 'listening')
   const { port } = server.address() as AddressInfo
   return { host: '127.0.0.1', port, version: 4, clientId: 'c' }
-}
-
-function eventually(check: () => void): Promise<void> {
-  return vi.waitFor(check, { interval: 5 })
 }
 
 const connack = Buffer.from([0x20, 2, 0, 0])
@@ -60,7 +57,7 @@ test.each([
   flow.publishers.push(publisher(options, flow))
   const subscriber = new Subscriber(options, flow, 0, [tracker])
   await subscriber.open()
-  await eventually(() => expect(tracker.received).toBe(count))
+  await until(() => expect(tracker.received).toBe(count))
   expect([tracker.duplicated, tracker.outOfOrder, flow.strange]).toEqual([0, 0, 0])
   await subscriber.close()
 })
@@ -88,12 +85,12 @@ test('a publisher keeps within its window of unacknowledged messages, and stops 
   flow.running = true
   sender.pump()
   sender.pump()
-  await eventually(() => expect(ids).toEqual([1, 2, 3, 4]))
+  await until(() => expect(ids).toEqual([1, 2, 3, 4]))
   socket?.write(Buffer.from([0x40, 2, 0, 1, 0x40, 2, 0, 2, 0x40, 2, 0, 3]))
-  await eventually(() => expect(ids).toEqual([1, 2, 3, 4, 5, 6]))
+  await until(() => expect(ids).toEqual([1, 2, 3, 4, 5, 6]))
   expect(sender.done).toBe(false)
   socket?.write(Buffer.from([0x40, 2, 0, 4, 0x40, 2, 0, 5, 0x40, 2, 0, 6]))
-  await eventually(() => expect(sender.done).toBe(true))
+  await until(() => expect(sender.done).toBe(true))
   expect(account([sender], [[new OrderedTracker()]])).toMatchObject({ sent: 6, lost: 6 })
   await sender.close()
 })
@@ -110,7 +107,7 @@ test('only a message that the broker has accepted can be lost', async () => {
   await sender.open()
   flow.running = true
   sender.pump()
-  await eventually(() => expect([flow.refused, sender.unacknowledged]).toEqual([2, 1]))
+  await until(() => expect([flow.refused, sender.unacknowledged]).toEqual([2, 1]))
   for (const tracker of [new OrderedTracker(), new SharedTracker(1, 8)]) {
     const lostAfter = (sequence: number) => {
       tracker.accept(sequence, 0)
@@ -133,7 +130,7 @@ test('a subscriber announces its window, and omits only its first acknowledgemen
   const subscriber = new Subscriber({ ...options, version: 5, window: 300, impairment }, new Flow(new Meter(0)), 0, [])
   await subscriber.open()
   const expected = [{ properties: { receiveMaximum: 300 } }, { messageId: 2 }, { messageId: 3 }]
-  await eventually(() => expect(packets).toMatchObject(expected))
+  await until(() => expect(packets).toMatchObject(expected))
   await subscriber.close()
 })
 
@@ -165,7 +162,7 @@ test('the open loop does not wait for acks, and stamps the scheduled send time',
   flow.running = true
   sender.pump()
   for (const intended of [10, 20, 30]) sender.sendAt(intended)
-  await eventually(() => expect(stamps).toEqual([10, 20, 30]))
+  await until(() => expect(stamps).toEqual([10, 20, 30]))
   await sender.close()
 })
 
@@ -194,7 +191,7 @@ test('a foreign message is counted separately from received ones', async () => {
   const flow = new Flow(new Meter(0))
   const subscriber = new Subscriber(options, flow, 0, [new OrderedTracker()])
   await subscriber.open()
-  await eventually(() => expect(flow.strange).toBe(1))
+  await until(() => expect(flow.strange).toBe(1))
   expect(flow.meter.received).toBe(0)
   await subscriber.close()
 })

@@ -11,6 +11,7 @@ import { run } from '../../src/cli/index.ts'
 import { createProgram } from '../../src/cli/program.ts'
 import { builtMain } from '../build.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { ANY_PORTS, CliProcess, endAll, runCli, spawnCli } from './run-cli.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-cli-'))
@@ -41,7 +42,7 @@ async function startNode(data: string, ...args: string[]): Promise<CliProcess> {
 
 /** The `ready` line means that a node is in a cluster. It may still be loading its routes. */
 async function untilReady(api: string): Promise<void> {
-  await expect.poll(async () => (await fetch(`${api}/readyz`)).status).toBe(200)
+  await until(async () => expect((await fetch(`${api}/readyz`)).status).toBe(200))
 }
 
 describe('start, status, stop', () => {
@@ -106,7 +107,7 @@ describe('start, status, stop', () => {
     const data = newPath()
     const prefix = ['sh', '-c', 'exec "$0" "$@" > /dev/full']
     const node = await spawnCli(['start', '--data', data, ...ANY_PORTS], { prefix })
-    await vi.waitFor(async () => expect((await runCli(['status', '--data', data])).code).toBe(0))
+    await until(async () => expect((await runCli(['status', '--data', data])).code).toBe(0))
     node.kill('SIGTERM')
     expect((await node.finished).code).toBe(0)
   })

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { afterAll, afterEach, expect, test } from 'vitest'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
+import { until } from '../support/wait.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from './run-cli.ts'
 
 const home = mkdtempSync(join(tmpdir(), 'flockmq-config-check-'))
@@ -107,7 +108,7 @@ test('a node uses the expanded values, logs the warnings, and warns about settin
   const get = (token: string) => fetch(`${api}/api/v1/settings`, { headers: { authorization: `Bearer ${token}` } })
   expect([(await get(TOKEN)).status, (await get(`\${ADMIN_TOKEN}`)).status]).toEqual([200, 401])
 
-  await expect.poll(async () => (await fetch(`${api}/readyz`)).status, { timeout: 30_000 }).toBe(200)
+  await until(async () => expect((await fetch(`${api}/readyz`)).status).toBe(200))
   const set = await runCli(['settings', 'set', 'acme', 'packetBytesMax=10Mi', '--token-file=~/token'], { env })
   expect(set).toMatchObject({ code: 0, stderr: expect.stringContaining('warning: packetBytesMax: has no effect') })
   const remote = { env: { HOME: home, FLOCKMQ_API_URL: api!, FLOCKMQ_API_TOKEN_FILE: '~/token' } }

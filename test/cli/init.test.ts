@@ -8,10 +8,10 @@ import { parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 import { type InitFlags, init } from '../../src/cli/init/init.ts'
 import { loadFlags } from '../../src/cli/load-config.ts'
 import { checkFiles } from '../../src/node/check-files.ts'
+import { until } from '../support/wait.ts'
 import { endAll, runCli } from './run-cli.ts'
 import { flockmqOnPath, spawnShell } from './shell.ts'
 
-const WAIT = { timeout: 45_000, interval: 200 }
 const root = mkdtempSync(join(tmpdir(), 'flockmq-init-'))
 afterEach(endAll)
 afterAll(() => rmSync(root, { recursive: true }))
@@ -108,7 +108,7 @@ test.skipIf(!hasNamespaces && !process.env.CI).each([
     for (const node of nodes) await node.waitFor(/^ready /m)
     // Without a terminal, -P cannot prompt for the password.
     const publish = `${printed(/^ {2}(flockmq pub .*)$/gm)} ${printed(/^password +(\S+)/gm)}`
-    await vi.waitFor(async () => expect(await shell(publish).finished).toMatchObject({ code: 0 }), WAIT)
+    await until(async () => expect(await shell(publish).finished).toMatchObject({ code: 0 }))
 
     const [page] = printed(/^ {2}(http\S+)$/gm)
     const token = readFileSync(printed(/^Sign in .*\n {2}(.*)$/gm)[0]!, 'utf8').trim()
@@ -117,10 +117,10 @@ test.skipIf(!hasNamespaces && !process.env.CI).each([
       return (await shell(`'${process.execPath}' -e '${script}'`).finished).stdout
     }
     expect(await get(page!)).toContain('<title>FlockMQ')
-    await vi.waitFor(async () => {
+    await until(async () => {
       const { members } = JSON.parse(await get(new URL('/api/v1/members', page).href))
       expect(members).toMatchObject(Array(count).fill({ state: 'alive' }))
-    }, WAIT)
+    })
   },
   120_000,
 )

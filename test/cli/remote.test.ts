@@ -6,6 +6,7 @@ import { run } from '../../src/cli/index.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
 const TOKEN = 'owner-9b1deb4d3b7d'
 const authority = new Authority()
@@ -90,7 +91,9 @@ test('retained: set, shown, listed, cleared', async () => {
 test('quotas shows the usage and limits of a tenant', async () => {
   await flockmq('settings', 'set', 'acme', 'retainTopicsMax=4')
   await flockmq('retained', 'set', 'a', 'x', '--tenant', 'acme')
-  await expect.poll(() => flockmq('quotas', 'acme')).toMatch(/^QUOTA +USED +LIMIT\n(.*\n)*retainTopics +1 +4 +25 %\n/)
+  await until(async () =>
+    expect(await flockmq('quotas', 'acme')).toMatch(/^QUOTA +USED +LIMIT\n(.*\n)*retainTopics +1 +4 +25 %\n/),
+  )
   expect(await flockmq('quotas', 'acme')).not.toContain('sharedSubscriptions')
   expect(JSON.parse(await flockmq('quotas', 'acme', '--all', '--json')).quotas).toHaveLength(23)
 })
@@ -111,7 +114,7 @@ test('pub and sub over the API deliver retained messages, then live ones', async
   })
   printed = ''
   const reading = start('sub', '--api', node.api, '-t', 'n/#', '-t', 'other', '-C', '2', '-v', ...tenant)
-  await vi.waitUntil(() => printed === 'n/1 old\n', 30_000)
+  await until('the retained message is printed', () => printed === 'n/1 old\n')
   expect(await start('pub', '--api', '-t', 'other', '-m', 'grün', ...tenant)).toBe(0)
   expect(await reading).toBe(0)
   expect(printed.split('\n').sort()).toEqual(['', 'n/1 old', 'other grün', 'sent 1 message to other'])

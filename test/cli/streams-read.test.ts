@@ -2,6 +2,7 @@
 import { once } from 'node:events'
 import { createServer, get, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { setTimeout as delay } from 'node:timers/promises'
 import { parse } from 'csv-parse/sync'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { apiEvents } from '../../src/cli/api-client.ts'
@@ -11,6 +12,7 @@ import { parseFields } from '../../src/stream/index.ts'
 import { builtMain } from '../build.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { DAY_MS, loadHistory, type PastMessage } from '../support/history.ts'
+import { until } from '../support/wait.ts'
 import { type RunOptions, runCli, spawnCli } from './run-cli.ts'
 
 const HALL = 'site/a/hall/state'
@@ -320,13 +322,11 @@ test('a reader that pauses holds the query back, and one that leaves cancels it 
   await reading.waitFor(/\n/)
   reading.child.stdout!.pause()
   // The response is endless, so the count comes to rest only if the command stops reading.
-  let seenBytes = 0
-  const hasStalled = () => {
-    const isSame = seenBytes === sentBytes
-    seenBytes = sentBytes
-    return isSame
-  }
-  await expect.poll(hasStalled, { interval: 500, timeout: 30_000 }).toBe(true)
+  await until('the command stops reading', async () => {
+    const beforeBytes = sentBytes
+    await delay(500)
+    return sentBytes === beforeBytes
+  })
   const closed = once(upstream!, 'close')
   reading.child.stdout!.destroy()
   expect(await reading.finished).toMatchObject({ code: 0, stderr: '' })

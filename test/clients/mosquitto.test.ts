@@ -3,9 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
-import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { hasMosquitto, hasMosquittoBroker, Program } from './programs.ts'
 
 describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clients is not installed)', () => {
@@ -119,7 +120,7 @@ describe.skipIf(!hasMosquitto)('mosquitto clients (skipped where mosquitto-clien
     expect(await publisher.end()).toBe(0)
     // The shares depend on how fast each member acknowledges.
     const received = () => Promise.all(members.map((member) => member.matching(/^message/, 1)))
-    await vi.waitFor(async () => expect((await received()).flat()).toHaveLength(20), 60_000)
+    await until(async () => expect((await received()).flat()).toHaveLength(20))
     const got = await received()
     expect(
       got

@@ -1,7 +1,8 @@
 /** Tests a real broker process with mqtt.js, over TCP and WebSocket. */
 import { connect as begin, type IClientOptions, type IConnackPacket, type IPublishPacket, type MqttClient } from 'mqtt'
-import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
 let broker: TestBroker
 const clients: MqttClient[] = []
@@ -138,7 +139,7 @@ for (const transport of ['tcp', 'ws'] as const) {
         const payloads = Array.from({ length: 30 }, (_, i) => `${i}`)
         for (const payload of payloads) await publisher.mqtt.publishAsync(`${root}/shared`, payload, { qos: 1 })
         // The shares depend on how fast each member acknowledges.
-        await vi.waitFor(() => expect(members.reduce((sum, { waiting }) => sum + waiting, 0)).toBe(30), 60_000)
+        await until(() => expect(members.reduce((sum, { waiting }) => sum + waiting, 0)).toBe(30))
         for (const { waiting } of members) expect(waiting).toBeGreaterThan(0)
         const got = await Promise.all(
           members.map(async (member) => await Promise.all(Array.from({ length: member.waiting }, () => member.next()))),

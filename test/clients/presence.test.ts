@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { type BackupRecord, encodeRecords } from '../../src/admin/backup/format/index.ts'
 import type { Result } from '../../src/api-client/client.ts'
 import { hashPassword } from '../../src/auth/password.ts'
@@ -16,11 +16,11 @@ import { encodePresence, type PresenceState, presenceTopic } from '../../src/bas
 import { FORMAT, MESSAGE, QUEUED, recordsOf, SESSION } from '../admin/backup/sample.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 import { hasMosquitto, Program } from './programs.ts'
 
 type Page = Result<'GET /tenants/{tenant}/presence'>
 
-const WAIT = { timeout: 30_000, interval: 20 }
 const TOKEN = 'presence-test-token'
 const PASSWORD = 'right'
 const DAY_MS = 86_400_000
@@ -40,7 +40,7 @@ beforeAll(async () => {
   broker = await startBroker({ set: ['plugins.auth=file', `plugins.authFile.path=${file}`, `api.token=${TOKEN}`] })
   for (const tenant of TENANTS) {
     await api('PUT', `/tenants/${tenant}/settings`, { settings: { presence: true } })
-    await vi.waitUntil(async () => (await request('GET', `/tenants/${tenant}/presence`)).ok, WAIT)
+    await until('presence is on', async () => (await request('GET', `/tenants/${tenant}/presence`)).ok)
   }
 })
 
@@ -69,7 +69,7 @@ async function api<Body>(method: string, path: string, body?: object): Promise<B
 const stateOf = (tenant: string, id: string) =>
   api<PresenceState>('GET', `/tenants/${tenant}/presence/${encodeURIComponent(id)}`)
 const stateBecomes = (tenant: string, id: string, state: Partial<PresenceState>) =>
-  expect.poll(() => stateOf(tenant, id), WAIT).toMatchObject(state)
+  until(async () => expect(await stateOf(tenant, id)).toMatchObject(state))
 const cli = (...args: string[]) => runCli([...args, '--api', broker.api], { env: { FLOCKMQ_API_TOKEN: TOKEN } })
 
 async function connect(username: string, clientId: string, options: IClientOptions = {}): Promise<MqttClient> {
@@ -90,7 +90,7 @@ async function watch(tenant: string, clientId: string, filter: string): Promise<
 
 test('a subscriber sees each way of leaving with its reason, and nothing of a refused login', async () => {
   const states = await watch('default', 'watcher', '$presence/door')
-  const last = () => expect.poll(() => states.at(-1), WAIT)
+  const last = () => states.at(-1)
   const ways: Record<string, (client: MqttClient) => unknown> = {
     'by-client': (client) => client.endAsync(),
     'connection-lost': (client) => client.stream.destroy(),
@@ -99,10 +99,10 @@ test('a subscriber sees each way of leaving with its reason, and nothing of a re
   }
   for (const [reason, leave] of Object.entries(ways)) {
     const client = await connect('device', 'door', { protocolVersion: 4, clean: reason !== 'kicked' })
-    await last().toMatchObject({ clientId: 'door', online: true, user: 'device' })
+    await until(() => expect(last()).toMatchObject({ clientId: 'door', online: true, user: 'device' }))
     await expect(connect('device', 'door', { password: 'wrong' })).rejects.toMatchObject({ code: 0x86 })
     await leave(client)
-    await last().toMatchObject({ online: false, reason })
+    await until(() => expect(last()).toMatchObject({ online: false, reason }))
   }
   await expect(connect('device', 'door')).rejects.toMatchObject({ code: 0x8a })
   await expect(connect('device', 'never', { password: 'wrong' })).rejects.toMatchObject({ code: 0x86 })
@@ -158,7 +158,7 @@ test.skipIf(!hasMosquitto && !process.env.CI)(
     onTestFinished(() => void sub.child.kill())
     for (const [id, level] of Object.entries(levels)) {
       const line = `1 1 $presence/${level} ${JSON.stringify(await stateOf('default', id))}`
-      await expect.poll(() => sub.lines, WAIT).toContain(line)
+      await until(() => expect(sub.lines).toContain(line))
     }
   },
 )
@@ -175,7 +175,9 @@ test('shared subscriptions and a connector consume the states of their own tenan
   const url = `http://127.0.0.1:${(endpoint.address() as AddressInfo).port}/`
   const definition = { type: 'http', url, out: [{ filter: '$presence/#' }] }
   await api('POST', '/tenants/shared/connectors', { name: 'hook', definition })
-  await expect.poll(() => api('GET', '/tenants/shared/connectors/hook'), WAIT).toMatchObject({ state: 'connected' })
+  await until(async () =>
+    expect(await api('GET', '/tenants/shared/connectors/hook')).toMatchObject({ state: 'connected' }),
+  )
   const group = (kind: string) =>
     Promise.all([1, 2].map((member) => watch('shared', `${kind}-${member}`, `$${kind}/g/$presence/#`)))
   const [plain, ordered] = [await group('share'), await group('oshare')]
@@ -189,7 +191,7 @@ test('shared subscriptions and a connector consume the states of their own tenan
       .sort()
   for (const online of [true, false]) {
     for (const consumers of [plain, ordered, [posted]])
-      await expect.poll(() => seen(consumers.flat(), online), WAIT).toEqual(ids)
+      await until(async () => expect(await seen(consumers.flat(), online)).toEqual(ids))
     await Promise.all(pumps.splice(0).map((pump) => pump.endAsync()))
   }
   for (const member of ordered) expect(seen(member, false)).toEqual(seen(member, true))
@@ -226,7 +228,7 @@ test('the API and the command line list states by page, state and prefix', async
   }
   const { token } = await api<{ token: string }>('POST', '/tenants/list/tokens', { name: 'viewer', role: 'read' })
   const statusFor = async (path: string) => (await request('GET', path, undefined, token)).status
-  await expect.poll(() => statusFor('/tenants/list/presence/a'), WAIT).toBe(200)
+  await until(async () => expect(await statusFor('/tenants/list/presence/a')).toBe(200))
   expect(await statusFor('/tenants/default/presence')).toBe(403)
 
   const [list, one, off] = await Promise.all([

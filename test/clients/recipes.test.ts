@@ -3,12 +3,12 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync, type MqttClient } from 'mqtt'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { runCli } from '../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 import { Program } from './programs.ts'
 
-const WAIT = { timeout: 40_000, interval: 50 }
 const PAGE = readFileSync('docs/recipes.md', 'utf8')
 const NODE_RED = join(process.env.NODE_RED_DIR ?? '/missing', 'node_modules/node-red/red.js')
 const PAHO = process.env.PAHO_DIR ?? '/missing'
@@ -108,7 +108,7 @@ for (const application of APPLICATIONS) {
         program.child.kill('SIGKILL')
         await program.end()
       })
-      await vi.waitFor(() => expect(received(program, 'history'), program.lines.join('\n')).toContain(lastRecord), WAIT)
+      await until(() => expect(received(program, 'history'), program.lines.join('\n')).toContain(lastRecord))
       return program
     }
 
@@ -116,10 +116,9 @@ for (const application of APPLICATIONS) {
     await device.publishAsync('home/lamp', 'stored', { qos: 1, retain: true })
     const [first, second] = await Promise.all([start(1, 'sensors/a 1'), start(2, 'sensors/a 1')])
     for (const handler of ['home', 'lamp'])
-      await vi.waitFor(() => expect(received(first, handler)).toContain('home/lamp stored'), WAIT)
-    await vi.waitFor(
-      async () => expect(JSON.parse(await get('groups')).groups).toMatchObject([{ online: 2, ordered: true }]),
-      WAIT,
+      await until(() => expect(received(first, handler)).toContain('home/lamp stored'))
+    await until(async () =>
+      expect(JSON.parse(await get('groups')).groups).toMatchObject([{ online: 2, ordered: true }]),
     )
     await device.publishAsync('home/lamp', '', { qos: 1, retain: true })
 
@@ -128,7 +127,7 @@ for (const application of APPLICATIONS) {
     await device.publishAsync('home/door', 'qos-1', { qos: 1 })
     const live = (handler: string) => received(first, handler).filter((line) => line.includes(' qos-'))
     const lamp = ['home/lamp qos-0', 'home/lamp qos-1', 'home/lamp qos-2']
-    await vi.waitFor(() => expect([live('home'), live('lamp')]).toEqual([[...lamp, 'home/door qos-1'], lamp]), WAIT)
+    await until(() => expect([live('home'), live('lamp')]).toEqual([[...lamp, 'home/door qos-1'], lamp]))
 
     // Each publisher's jobs go to one instance, in order.
     const names = ['p1', 'p2', 'p3', 'p4', 'p5', 'p6']
@@ -138,7 +137,7 @@ for (const application of APPLICATIONS) {
       for (const i of [1, 2, 3, 4]) await client.publishAsync(`jobs/${name}`, String(i), { qos: 1 })
     }
     const shares = () => [first, second].map((program) => received(program, 'job'))
-    await vi.waitFor(() => expect(shares().flat()).toHaveLength(names.length * 4), WAIT)
+    await until(() => expect(shares().flat()).toHaveLength(names.length * 4))
     for (const name of names) {
       const parts = shares().map((share) => share.filter((line) => line.startsWith(`jobs/${name} `)))
       expect(parts.filter((part) => part.length > 0)).toEqual([series(name)])
@@ -148,12 +147,12 @@ for (const application of APPLICATIONS) {
     // After a restart, it gets what it has missed, and the stream does not start again.
     first.child.kill('SIGTERM')
     await first.end()
-    await vi.waitFor(async () => expect(await get('sessions?state=offline')).toMatch(/-1"/), WAIT)
+    await until(async () => expect(await get('sessions?state=offline')).toMatch(/-1"/))
     await device.publishAsync('home/lamp', 'missed', { qos: 1 })
     await device.publishAsync('sensors/b', '2', { qos: 1 })
     const resumed = await start(1, 'sensors/b 2')
     expect(received(resumed, 'history')).toEqual(['sensors/b 2'])
     const missed = () => ['home', 'lamp'].map((handler) => received(resumed, handler))
-    await vi.waitFor(() => expect(missed()).toEqual([['home/lamp missed'], ['home/lamp missed']]), WAIT)
+    await until(() => expect(missed()).toEqual([['home/lamp missed'], ['home/lamp missed']]))
   })
 }

@@ -1,12 +1,12 @@
 /** The tenant settings `overlappingSubscriptions` and `orderedGroups`, as clients on two nodes see them. */
 import { connect as connectMqtt, type IClientOptions, type IPublishPacket, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { Result } from '../../src/api-client/client.ts'
 import type { QoS } from '../../src/base/message.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
-const WAIT = { timeout: 30_000, interval: 20 }
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
 const KINDS = { clean: {}, persistent: PERSISTENT }
 /** n1 stores everything, and n2 only serves clients, as a worker does. */
@@ -18,7 +18,7 @@ beforeAll(async () => {
   n1 = await startBroker({ set: ['node.name=n1'] })
   const seed = n1.listeners.find(({ name }) => name === 'cluster')!.address
   n2 = await startBroker({ set: ['node.name=n2', 'node.roles=mqtt,api', `cluster.seeds=${seed}`] })
-  for (const node of [n1, n2]) await vi.waitUntil(async () => (await fetch(`${node.api}/readyz`)).ok, WAIT)
+  for (const node of [n1, n2]) await until('the node is ready', async () => (await fetch(`${node.api}/readyz`)).ok)
 })
 
 afterAll(async () => {
@@ -33,14 +33,14 @@ function put(settings: object): Promise<Response> {
 
 /** Changes settings, and waits until both nodes have them. */
 async function set(settings: Record<string, unknown>): Promise<void> {
-  await vi.waitUntil(async () => (await put(settings)).ok, WAIT)
+  await until('the settings are stored', async () => (await put(settings)).ok)
   for (const node of [n1, n2]) {
-    await vi.waitFor(async () => {
+    await until(async () => {
       const list = (await (
         await fetch(`${node.api}/api/v1/tenants/default/settings`)
       ).json()) as Result<'GET /settings'>
       expect(Object.fromEntries(list.settings.map(({ name, value }) => [name, value]))).toMatchObject(settings)
-    }, WAIT)
+    })
   }
 }
 
@@ -80,10 +80,10 @@ function copies({ got }: Client, payload: string): string[] {
 async function publishAll(from: Client, to: Client, topic: string, payload: string, qos: QoS, retain = false) {
   await from.mqtt.publishAsync(topic, payload, { qos, retain })
   await from.mqtt.publishAsync(topic, `after ${payload}`, { qos })
-  await vi.waitFor(() => {
+  await until(() => {
     const first = copies(to, payload)
     expect(copies(to, `after ${payload}`).length, first.join('; ')).toBeGreaterThanOrEqual(Math.max(1, first.length))
-  }, WAIT)
+  })
 }
 
 describe.each(['clean', 'persistent'] as const)('overlapping subscriptions of a %s session', (kind) => {
@@ -96,11 +96,11 @@ describe.each(['clean', 'persistent'] as const)('overlapping subscriptions of a 
     expect(copies(client, 'on')).toEqual(['ids 1,2 qos 1'])
 
     await set({ overlappingSubscriptions: 'copy-each' })
-    await vi.waitFor(async () => {
+    await until(async () => {
       const payload = `try ${++serial}`
       await publishAll(publisher, client, `${client.id}/lamp`, payload, 1)
       expect(copies(client, payload)).toEqual(['ids 1 qos 0', 'ids 2 qos 1'])
-    }, WAIT)
+    })
   })
 
   test.each(['n1', 'n2'])('get one copy per identifier on %s, each with its own QoS and options', async (name) => {
@@ -117,10 +117,10 @@ describe.each(['clean', 'persistent'] as const)('overlapping subscriptions of a 
     for (const qos of [0, 1, 2] as const) {
       await publishAll(publisher, client, `${id}/a/b`, `m${qos}`, qos, true)
       const expected = [`ids  qos ${qos}`, 'ids 1 qos 0', `ids 2 qos ${Math.min(qos, 1)}`, `ids 3 qos ${qos} retained`]
-      await vi.waitFor(() => expect(copies(client, `m${qos}`)).toEqual(expected), WAIT)
+      await until(() => expect(copies(client, `m${qos}`)).toEqual(expected))
     }
     await publishAll(client, client, `${id}/a/b`, 'own', 1)
-    await vi.waitFor(() => expect(copies(client, 'own')).toEqual(['ids 1 qos 0', 'ids 2 qos 1', 'ids 3 qos 1']), WAIT)
+    await until(() => expect(copies(client, 'own')).toEqual(['ids 1 qos 0', 'ids 2 qos 1', 'ids 3 qos 1']))
   })
 
   test('get a retained message once each', async () => {
@@ -128,7 +128,7 @@ describe.each(['clean', 'persistent'] as const)('overlapping subscriptions of a 
     const client = await connect(n2, KINDS[kind])
     await client.mqtt.publishAsync(`${client.id}/lamp`, 'on', { qos: 1, retain: true })
     await Promise.all([subscribe(client, `${client.id}/#`, 1, 1), subscribe(client, `${client.id}/lamp`, 1, 2)])
-    await vi.waitFor(() => expect(copies(client, 'on')).toEqual(['ids 1 qos 1 retained', 'ids 2 qos 1 retained']), WAIT)
+    await until(() => expect(copies(client, 'on')).toEqual(['ids 1 qos 1 retained', 'ids 2 qos 1 retained']))
   })
 
   test('get at most 32 copies, which carry every identifier', async () => {
@@ -154,11 +154,11 @@ test('copies wait in the queue of an offline session, and are resent with their 
 
   const silent = await connect(n2, { ...options, customHandleAcks: () => {} })
   // The client stops reading at the first message that it does not acknowledge.
-  await vi.waitUntil(() => silent.got.some(({ qos }) => qos > 0), WAIT)
+  await until('a QoS 1 or 2 message arrives', () => silent.got.some(({ qos }) => qos > 0))
   await silent.mqtt.endAsync(true)
   const last = await connect(n1, options)
   const resent = () => last.got.filter(({ qos }) => qos > 0)
-  await vi.waitUntil(() => resent().length === 2, WAIT)
+  await until('both messages are resent', () => resent().length === 2)
   expect(copies({ ...last, got: resent() }, 'on')).toEqual(['ids 2 qos 1', 'ids 3 qos 2'])
   expect(resent()[0]).toMatchObject({ dup: true, messageId: silent.got.find(({ qos }) => qos > 0)!.messageId })
   expect(resent()[1]!.messageId).not.toBe(resent()[0]!.messageId)
@@ -167,7 +167,7 @@ test('copies wait in the queue of an offline session, and are resent with their 
   await last.mqtt.endAsync()
   await publisher.mqtt.publishAsync('away/lamp', 'off', { qos: 2 })
   const back = await connect(n1, options)
-  await vi.waitFor(() => expect(copies(back, 'off')).toEqual(['ids 1 qos 0', 'ids 2 qos 1', 'ids 3 qos 2']), WAIT)
+  await until(() => expect(copies(back, 'off')).toEqual(['ids 1 qos 0', 'ids 2 qos 1', 'ids 3 qos 2']))
 })
 
 test('each copy counts towards queueFanoutBytesMax', async () => {
@@ -190,7 +190,7 @@ describe('orderedGroups', () => {
     await Promise.all(
       publishers.flatMap(({ id, mqtt }) => series.map((i) => mqtt.publishAsync(topic, `${id} ${i}`, { qos }))),
     )
-    await vi.waitFor(() => expect(members.flatMap(({ got }) => got)).toHaveLength(publishers.length * EACH), WAIT)
+    await until(() => expect(members.flatMap(({ got }) => got)).toHaveLength(publishers.length * EACH))
     return publishers.map(({ id }) => {
       const parts = members
         .map(({ got }) => got.map(({ payload }) => payload.toString()).filter((text) => text.startsWith(`${id} `)))
@@ -213,7 +213,7 @@ describe('orderedGroups', () => {
     expect(await widest(1)).toBeGreaterThan(1)
 
     await set({ orderedGroups: ['other', group] })
-    await vi.waitUntil(async () => (await widest(1)) === 1, WAIT)
+    await until('the window is 1', async () => (await widest(1)) === 1)
     const receivers = () => members.map(({ got }) => got.map(({ payload }) => payload.toString()).sort())
     const atQos1 = receivers()
     for (const qos of [0, 2] as const) {
@@ -222,7 +222,7 @@ describe('orderedGroups', () => {
     }
 
     await set({ orderedGroups: [] })
-    await vi.waitUntil(async () => (await widest(1)) > 1, WAIT)
+    await until('the window grows', async () => (await widest(1)) > 1)
   })
 
   test('is set and shown by the command line, and takes only names', async () => {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { credentials, Client as GrpcClient, Metadata, status } from '@grpc/grpc-js'
 import { connectAsync, type IClientOptions } from 'mqtt'
-import { afterAll, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { DEFAULT_TENANT } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
@@ -14,6 +14,7 @@ import { type LoadedConfig, loadConfig, planReload } from '../../src/config/inde
 import type { RunningNode } from '../../src/node/contract.ts'
 import { openDataDirectory } from '../../src/node/data-dir/data-dir.ts'
 import { startNode } from '../../src/node/index.ts'
+import { until } from '../support/wait.ts'
 
 describe('planReload', () => {
   const load = (...settings: string[]): LoadedConfig =>
@@ -125,7 +126,7 @@ describe('a running node', () => {
     const { hostId, path: dataPath, lock } = openDataDirectory(path('data'))
     node = await startNode(configSource.initial.config, { log, hostId, dataPath, version: 'test', configSource })
     lock.release()
-    await vi.waitFor(() => expect(node.health().ready).toBe(true), 30_000)
+    await until(() => expect(node.health().ready).toBe(true))
   })
   beforeEach(async () => {
     write()
@@ -193,10 +194,7 @@ describe('a running node', () => {
   test('stores a changed connector, and rejects a change that is not allowed', async () => {
     const hook = { type: 'http', url: `${address('api')}/a`, out: [{ filter: 'a/#' }] }
     const shows = (text: string) =>
-      vi.waitFor(
-        async () => expect(await (await call('/tenants/default/connectors/hook')).text()).toContain(text),
-        30_000,
-      )
+      until(async () => expect(await (await call('/tenants/default/connectors/hook')).text()).toContain(text))
     for (const url of [hook.url, `${hook.url}b`]) {
       write({ connectors: { hook: { ...hook, url } } })
       await node.reload()
@@ -210,12 +208,12 @@ describe('a running node', () => {
 
   test('stores a changed stream, and keeps one that is removed', async () => {
     const records = (count: number, topic: string) =>
-      vi.waitFor(async () => {
+      until(async () => {
         const { receivers } = (await (await call(`/tenants/default/explain?topic=${topic}`)).json()) as {
           receivers: object[]
         }
         expect(receivers).toMatchObject(Array(count).fill({ kind: 'stream', stream: 'plant.a' }))
-      }, 30_000)
+      })
     for (const filter of ['first', 'second']) {
       write({ streams: { 'plant.a': { filters: [filter], retentionMs: '1h' } } })
       await node.reload()

@@ -1,10 +1,11 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { loadConfig, planReload } from '../../src/config/index.ts'
 import { startBroker } from '../../src/index.ts'
 import { parseSettings } from '../../src/tenant/settings.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
+import { until } from '../support/wait.ts'
 
 const DAY_MS = 86_400_000
 const STREAM = 'streams.s.filters=a'
@@ -80,8 +81,8 @@ test('a restart with an ambiguous retention keeps a longer stored one', async ()
       streams: { s: { filters, retentionMs } },
     })
     const show = async () => (await fetch(`${broker.addresses.api}/api/v1/tenants/default/streams/s`)).json()
-    await vi
-      .waitFor(async () => expect(await show()).toMatchObject({ filters, retentionMs: days * DAY_MS }), 30_000)
-      .finally(() => broker.stop())
+    await until(async () => expect(await show()).toMatchObject({ filters, retentionMs: days * DAY_MS })).finally(() =>
+      broker.stop(),
+    )
   }
 })

@@ -9,6 +9,7 @@ import { listConnectorTypes } from '../../src/admin/connectors/types.ts'
 import { CONNECTOR_TYPES, kindOf } from '../../src/connectors/kinds.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { importsOf, stripComments } from '../tidy-rules.ts'
 
 test.each(CONNECTOR_TYPES)('the keys that the kind %s lists are its options', (type) => {
@@ -116,15 +117,17 @@ test('a registered kind works in the configuration, the API and the command line
 
   const node = await spawnCli(['start', ...ANY_PORTS, '--set', `api.port=${port}`], options)
   const kind = { type: 'table', label: 'Table', connectionKeys: ['dsn', 'password'] }
-  await expect
-    .poll(() => api('/connector-types').catch(() => null), { timeout: 60_000 })
-    .toMatchObject({ types: expect.arrayContaining([expect.objectContaining(kind)]) })
+  await until(async () =>
+    expect(await api('/connector-types').catch(() => null)).toMatchObject({
+      types: expect.arrayContaining([expect.objectContaining(kind)]),
+    }),
+  )
   expect(node.stdout).not.toContain('table driver loaded')
 
   // The connector can be created once the kind's feature gate is open.
-  await expect
-    .poll(() => cli('connectors create db', JSON.stringify(definition)), { timeout: 60_000 })
-    .toMatchObject({ code: 0, stderr: '' })
+  await until(async () =>
+    expect(await cli('connectors create db', JSON.stringify(definition))).toMatchObject({ code: 0, stderr: '' }),
+  )
   expect(JSON.stringify(await api('/gates'))).toContain('table-connector')
   await api('/tenants/default/publish', { topic: 'a/1', payload: 'x', qos: 1 })
   await node.waitFor(/row readings a\/1/)

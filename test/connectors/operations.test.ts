@@ -3,13 +3,13 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { builtMain } from '../build.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
 const TOKEN = 'owner-9b1deb4d3b7d'
-const WAIT = { timeout: 30_000, interval: 50 }
 let local: TestBroker
 let remote: TestBroker
 let here: MqttClient
@@ -43,8 +43,8 @@ const CONNECTORS = '/api/v1/tenants/default/connectors'
 const bridge = (rules: object) => ({ type: 'mqtt', url: `mqtt://127.0.0.1:${remote.port}`, ...rules })
 
 async function create(name: string, rules: object): Promise<void> {
-  await vi.waitFor(() => call(CONNECTORS, 'POST', { name, definition: bridge(rules) }), WAIT)
-  await vi.waitFor(async () => expect(await call(`${CONNECTORS}/${name}`)).toContain('"state":"connected"'), WAIT)
+  await until(() => call(CONNECTORS, 'POST', { name, definition: bridge(rules) }))
+  await until(async () => expect(await call(`${CONNECTORS}/${name}`)).toContain('"state":"connected"'))
 }
 
 test('the backlog is delivered after its filter was changed, and the command says so', async () => {
@@ -58,7 +58,7 @@ test('the backlog is delivered after its filter was changed, and the command say
   expect(stderr).toContain('warning: A message in the backlog (messages: 20) that matches only a removed rule is still')
   await call(`${CONNECTORS}/out/resume`, 'POST')
   for (const topic of ['old/t', 'new/t']) await here.publishAsync(topic, 'later', { qos: 1 })
-  await vi.waitFor(() => expect(received).toEqual([...expected, 'site/other/new/t later']), WAIT)
+  await until(() => expect(received).toEqual([...expected, 'site/other/new/t later']))
 })
 
 test('an inbound message that is too large is counted, and one over the retained quota does not block', async () => {
@@ -66,11 +66,11 @@ test('an inbound message that is too large is counted, and one over the retained
   await create('in', { in: [{ filter: 'in/#' }] })
   await there.publishAsync('in/large', Buffer.alloc(2_000_000), { qos: 1 })
   await there.publishAsync('in/a', 'first', { qos: 1, retain: true })
-  await vi.waitFor(() => expect(received).toEqual(['in/a first']), WAIT)
+  await until(() => expect(received).toEqual(['in/a first']))
   await there.publishAsync('in/b', 'second', { qos: 1, retain: true })
   await there.publishAsync('in/c', 'third', { qos: 1 })
   const expected = ['$dead-letter/in second', 'in/a first', 'in/b second', 'in/c third']
-  await vi.waitFor(() => expect(received.toSorted()).toEqual(expected), WAIT)
+  await until(() => expect(received.toSorted()).toEqual(expected))
   expect(await call('/metrics')).toMatch(/^flockmq_messages_dropped_total\{.*reason="too-large".*\} 1$/m)
   expect(JSON.parse(await call(`${CONNECTORS}/in`))).toMatchObject({ deadLetters: 1, retries: 0 })
 })
@@ -90,5 +90,5 @@ test('a restored backlog is delivered by the rule that an update had removed', a
   await cli(['connectors', 'delete', 'moved', '--yes'])
   await cli(['restore', join(directory, 'backup'), '--on-conflict', 'skip'])
   await call(`${CONNECTORS}/moved/resume`, 'POST')
-  await vi.waitFor(() => expect(received).toEqual(['site/before/t queued']), WAIT)
+  await until(() => expect(received).toEqual(['site/before/t queued']))
 })

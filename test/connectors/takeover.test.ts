@@ -1,13 +1,13 @@
 import { connectAsync, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { createConnector, showConnector } from '../../bench/connectors/api.ts'
 import { builtMain } from '../build.ts'
 import { HttpTarget } from '../chaos/connectors/http-target.ts'
 import type { Arrival } from '../chaos/connectors/target.ts'
-import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
+import { Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 
-const WAIT = { timeout: 120_000, interval: 100 }
 const PARTITIONS = 6
 const TOPICS = Array.from({ length: 120 }, (_, i) => `t/${i}`)
 
@@ -46,10 +46,10 @@ async function publishToAllTopics(node: NodeProcess, payload: string): Promise<v
 /** Waits until all partitions are connected and empty, and returns the node of each. */
 async function drained(node: NodeProcess): Promise<(string | null)[]> {
   const show = () => showConnector({ url: node.api }, 'hook')
-  await eventually(async () => {
+  await until('the connector is connected and has no backlog', async () => {
     const { state, backlog } = await show()
     return state === 'connected' && backlog?.messages === 0
-  }, 'the connector is connected and has no backlog')
+  })
   return (await show()).partitions.map(({ node }) => node)
 }
 
@@ -64,14 +64,14 @@ test('one copy of each message leaves three nodes, and another node continues af
   const [first] = fleet.nodes as [NodeProcess]
   await createConnector({ url: first.api }, 'hook', { ...target.definition('t/#'), partitions: PARTITIONS })
   // The assignment follows gossip, in which a node can be missing for a while.
-  const owners = await vi.waitFor(async () => {
+  const owners = await until(async () => {
     const nodes = await drained(first)
     expect(nodes.toSorted()).toEqual(['n1', 'n1', 'n2', 'n2', 'n3', 'n3'])
     return nodes
-  }, WAIT)
+  })
 
   for (const node of fleet.nodes) await publishToAllTopics(node, node.name)
-  await eventually(async () => (await sequences()).every((each) => each.includes('n3')), 'all messages arrive')
+  await until('all messages arrive', async () => (await sequences()).every((each) => each.includes('n3')))
   await drained(first)
   expect(await sequences()).toEqual(['n1 n2 n3'])
 
@@ -82,17 +82,17 @@ test('one copy of each message leaves three nodes, and another node continues af
   await publishToAllTopics(victim, 'queued')
   await victim.kill('SIGKILL')
   target.resume()
-  const takeoverMs = await eventually(
-    async () => (await sequences()).every((each) => each.includes('queued')),
-    "the dead node's partitions continue",
+  const killedMs = performance.now()
+  await until("the dead node's partitions continue", async () =>
+    (await sequences()).every((each) => each.includes('queued')),
   )
-  await annotate(`Takeover after ${Math.round(takeoverMs)} ms`)
+  await annotate(`Takeover after ${Math.round(performance.now() - killedMs)} ms`)
 
   const successors = await drained(survivor)
   expect(successors).not.toContain(victim.name)
   expect(new Set(successors).size).toBe(2)
   await publishToAllTopics(survivor, 'later')
-  await eventually(async () => (await sequences()).every((each) => each.includes('later')), 'new messages arrive')
+  await until('new messages arrive', async () => (await sequences()).every((each) => each.includes('later')))
   await drained(survivor)
   // Only a batch that was in flight at the kill may arrive again.
   for (const sequence of await sequences()) expect(sequence).toMatch(/^n1 n2 n3 (queued )+later$/)

@@ -2,6 +2,7 @@ import axe from 'axe-core'
 import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core'
 import { expect } from 'vitest'
 import { fetchOperations, ResponseSchemas } from '../api/response-schemas.ts'
+import { until } from '../support/wait.ts'
 import { launchBrowser, newTab } from './browser.ts'
 import { DemoCluster, TOKEN } from './demo-cluster.ts'
 
@@ -24,9 +25,9 @@ const RECORD_TOASTS = `{
 
 /** Waits until the tab has shown a toast that reports a success with this text. */
 export async function untilToast(page: Page, text: RegExp): Promise<void> {
-  await expect
-    .poll(() => page.evaluate<string[]>('shownToasts()'), { timeout: WAIT_MS_MAX })
-    .toContainEqual(expect.stringMatching(text))
+  await until(async () =>
+    expect(await page.evaluate<string[]>('shownToasts()')).toContainEqual(expect.stringMatching(text)),
+  )
 }
 
 /** Publishes until the page shows a message. A stalled node misses the start of a sample or trace, and joins later. */
@@ -35,7 +36,7 @@ export async function publishUntilShown(publish: () => Promise<unknown>, shown: 
     await publish()
     return await shown.first().isVisible()
   }
-  await expect.poll(publishAndCheck, { timeout: WAIT_MS_MAX, interval: 250 }).toBe(true)
+  await until(async () => expect(await publishAndCheck()).toBe(true))
 }
 
 /** Returns the error that is shown beside the first field with this label, or an empty string. */

@@ -4,15 +4,15 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync, type IPublishPacket, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { Result } from '../../src/api-client/client.ts'
 import { type Broker, startBroker } from '../../src/index.ts'
 import { bytesOf, HEADER, recordsOf } from '../admin/backup/sample.ts'
 import { runCli } from '../cli/run-cli.ts'
+import { until } from '../support/wait.ts'
 
 type Page = Result<'GET /tenants/{tenant}/delayed'>
 
-const WAIT = { timeout: 30_000, interval: 50 }
 const ADMIN = 'admin-5c1e07b2a94f3d'
 const READER = 'reader-8e40d1c7b6a25f'
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-delayed-'))
@@ -69,13 +69,13 @@ test('a message arrives when it is due, with its properties', async () => {
   await client.publishAsync('$delayed/3600/lamps/later', '', { qos: 1 })
   await client.publishAsync('$delayed/1/lamps/1', 'off', { qos: 2, properties })
   await old.client.publishAsync('$delayed/2/lamps/2', 'on', { qos: 1 })
-  await vi.waitFor(() => expect(received).toHaveLength(2), WAIT)
+  await until(() => expect(received).toHaveLength(2))
   expect(received).toMatchObject([
     { topic: 'lamps/1', payload: Buffer.from('off'), qos: 2, properties },
     { topic: 'lamps/2', qos: 1 },
   ])
   expect(received.map(({ atMs }, at) => atMs - sentMs >= (at + 1) * 1000 - 1)).toEqual([true, true])
-  await vi.waitFor(async () => expect(topicsOf(await list('due'))).toEqual(['lamps/later']), WAIT)
+  await until(async () => expect(topicsOf(await list('due'))).toEqual(['lamps/later']))
   await expect(client.publishAsync('$delayed/soon/lamps/1', '', { qos: 1 })).rejects.toMatchObject({ code: 0x90 })
 })
 
@@ -130,10 +130,10 @@ test('roles and tenants are enforced, bad input is refused, and a cancellation i
   for (const [method, path, token, status] of cases) {
     expect((await send(method, `/tenants/${path}`, token)).status, `${method} ${path}`).toBe(status)
   }
-  await vi.waitFor(async () => {
+  await until(async () => {
     const { entries } = (await (await send('GET', '/tenants/roles/audit')).json()) as { entries: object[] }
     expect(entries).toContainEqual(expect.objectContaining({ target: { id }, outcome: 'ok' }))
-  }, WAIT)
+  })
 })
 
 test('a backup moves pending messages to another broker, and a second restore adds nothing', async () => {
@@ -157,18 +157,18 @@ test('a backup moves pending messages to another broker, and a second restore ad
 test('a restore leaves out overdue messages, unless it is asked to publish them', async () => {
   const [{ client, received }, target] = await Promise.all([connect('overdue'), connect('overdue', 5, second)])
   // Repeat this if the message was published before the backup could read it.
-  const records = await vi.waitFor(async () => {
+  const records = await until(async () => {
     await client.publishAsync('$delayed/1/alarm', 'ring', { qos: 2 })
     const backup = await send('GET', '/tenants/overdue/backup')
     const found = await recordsOf([Buffer.from(await backup.arrayBuffer())])
     expect(found).toHaveLength(1)
     return found
-  }, WAIT)
-  await vi.waitFor(() => expect(received).not.toEqual([]), WAIT)
+  })
+  await until(() => expect(received).not.toEqual([]))
   const file = join(directory, 'overdue.backup')
   writeFileSync(file, await bytesOf(records, { ...HEADER, id: 'overdue' }))
   expect(await cli(['restore', file], second)).toMatch(/^delayed messages +0 +0 +0 +0 +1$.*--publish-overdue/ms)
   expect(target.received).toEqual([])
   expect(await cli(['restore', file, '--publish-overdue'], second)).toMatch(/^delayed messages +1 /m)
-  await vi.waitFor(() => expect(target.received).toMatchObject([{ topic: 'alarm', qos: 2 }]), WAIT)
+  await until(() => expect(target.received).toMatchObject([{ topic: 'alarm', qos: 2 }]))
 })

@@ -2,19 +2,19 @@
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { type Fleet, type NodeProcess, using } from '../cluster/node/fleet.ts'
 import { blocksOf } from '../docs/run-page.ts'
 import { Authority, type Pem, temporaryDirectory } from '../mqtt/listener/harness.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { hasPrometheus, startPrometheus } from './prometheus.ts'
 
-const WAIT = { timeout: 120_000, interval: 500 }
 const sets = (...settings: string[]) => settings.flatMap((setting) => ['--set', setting])
 const targetOf = (node: NodeProcess) => new URL(node.api).host
 
 async function succeed(node: NodeProcess, ...args: string[]): Promise<void> {
-  await vi.waitFor(async () => expect(await node.run(...args)).toMatchObject({ code: 0 }), WAIT)
+  await until(async () => expect(await node.run(...args)).toMatchObject({ code: 0 }))
 }
 
 /** Starts three nodes in three zones, which keep their ports when they restart. Each has its own `rpc.tls` files. */
@@ -108,9 +108,9 @@ describe.skipIf(!hasPrometheus && !process.env.CI)("alerts (skipped without Debi
       await prometheus.raises('FlockmqNodeDegraded')
       await succeed(node, 'restore', '--cancel')
       // A scheduled run records its attempt first. This one ends there.
-      await vi.waitFor(async () => {
+      await until(async () => {
         expect((await fetch(`${node.api}/api/v1/backup/attempt`, { method: 'POST' })).status).toBe(200)
-      }, WAIT)
+      })
       await prometheus.raises('FlockmqBackupMissing')
       await succeed(node, 'backup', join(temporaryDirectory(), 'by-hand.backup'))
       await prometheus.shows('flockmq_backup_last_success_timestamp_seconds')

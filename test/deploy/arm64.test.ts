@@ -13,7 +13,8 @@ import { connect, type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import type { RangeList } from '../../src/admin/ranges/views.ts'
 import { runCli } from '../cli/run-cli.ts'
-import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
+import { Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
+import { until } from '../support/wait.ts'
 import { INSTALL_MS_MAX, PackedRelease } from './packed-release.ts'
 
 const QEMU = 'qemu-aarch64'
@@ -25,7 +26,6 @@ const ARM64_NODE = resolve(process.env.ARM64_NODE_DIR ?? '', 'bin/node')
 /** QEMU must translate all code that V8 compiles. For nodes with so little work, the interpreter is cheaper. */
 const V8_FLAGS = '--no-opt --no-sparkplug'
 
-const WAIT_MS_MAX = 120_000
 const TEST_MS_MAX = 900_000
 const MESSAGES = 50
 const PERSISTENT: IClientOptions = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
@@ -56,13 +56,6 @@ function clientOf(node: NodeProcess, options: IClientOptions = {}): MqttClient {
   return client.on('error', () => {})
 }
 
-/** Repeats a request until it succeeds. A failure has the last error as its cause. */
-async function retried(what: string, request: () => Promise<unknown>): Promise<void> {
-  await expect
-    .poll(() => request().then(() => 'done'), { message: what, timeout: WAIT_MS_MAX, interval: 250 })
-    .toBe('done')
-}
-
 /** Returns the messages of a batch, as payloads by topic. Each has 4 KiB, of which half can be compressed. */
 function batchOf(name: string): Map<string, Buffer> {
   const topics = Array.from({ length: MESSAGES }, (_, index) => `data/${name}/${index}`)
@@ -72,16 +65,14 @@ function batchOf(name: string): Map<string, Buffer> {
 
 function subscribe(client: MqttClient, filter: string): Promise<void> {
   // Without `resubscribe`, mqtt.js would answer a retry itself and send nothing.
-  return retried(`subscribing to ${filter}`, () =>
-    client.subscribeAsync(Object.assign({ [filter]: { qos: 1 as const } }, { resubscribe: true })),
-  )
+  return until(() => client.subscribeAsync(Object.assign({ [filter]: { qos: 1 as const } }, { resubscribe: true })))
 }
 
 async function publish(node: NodeProcess, name: string): Promise<void> {
   const client = clientOf(node)
   await Promise.all(
     [...batchOf(name)].map(([topic, payload]) =>
-      retried(`publishing ${topic}`, () => client.publishAsync(topic, payload, { qos: 1, retain: true })),
+      until(() => client.publishAsync(topic, payload, { qos: 1, retain: true })),
     ),
   )
   await client.endAsync(true)
@@ -92,7 +83,7 @@ function expectBatch(client: MqttClient, name: string, what: string): () => Prom
   const received = new Map<string, Buffer>()
   client.on('message', (topic, payload) => received.set(topic, payload))
   return async () => {
-    await eventually(async () => received.size >= MESSAGES, `${what} of "${name}"`, WAIT_MS_MAX)
+    await until(`${what} of "${name}"`, async () => received.size >= MESSAGES)
     const differing = [...batchOf(name)].filter(([topic, payload]) => !received.get(topic)?.equals(payload))
     expect(differing.map(([topic]) => topic)).toEqual([])
   }
@@ -124,7 +115,7 @@ async function untilVoters(...nodes: NodeProcess[]): Promise<void> {
     return [...new Set(voters.map((names) => names.sort().join()))]
   }
   const names = nodes.map(({ name }) => name).sort()
-  await expect.poll(votersByRange, { timeout: WAIT_MS_MAX, interval: 1_000 }).toEqual([names.join()])
+  await until(async () => expect(await votersByRange()).toEqual([names.join()]))
 }
 
 /** A new replica is always filled by a snapshot. The count shows that the ranges did not arrive in another way. */
@@ -180,7 +171,7 @@ describe.skipIf(skipsArm64())('the tarball, installed for linux-arm64', { timeou
 
   test('starts on LMDB, and keeps what it acknowledged through kill -9', async () => {
     firstArm = await startArm()
-    await retried('creating the stream', async () => {
+    await until(async () => {
       // QEMU reports a made-up start time to its process, so a command cannot find that node by its data directory.
       const create = ['streams', 'create', 'history', '--filter', 'data/#']
       const { code, stderr } = await runCli([...create, '--api', firstArm.api])
@@ -206,7 +197,7 @@ describe.skipIf(skipsArm64())('the tarball, installed for linux-arm64', { timeou
   test('joins x64 nodes, exchanges messages with them, and stores their snapshots', async () => {
     await store(x64[0], 'from-x64')
     const arm = await startArm('--seed', x64[0].address)
-    await retried('decommissioning', async () => {
+    await until(async () => {
       const { code, stderr } = await x64[0].run('decommission', firstArm.name, '--yes')
       // A decommission continues after its command has failed, so a retry may find the node removed.
       if (code !== 0) expect((await x64[0].sees(firstArm))?.state ?? 'left', stderr).toBe('left')

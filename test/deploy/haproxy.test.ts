@@ -5,11 +5,11 @@ import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { setTimeout as delay } from 'node:timers/promises'
 import { MqttClient } from 'mqtt'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type CliProcess, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { SECRETS, textOf } from './examples.ts'
 
 /** Debian installs haproxy in /usr/sbin, which is only on root's PATH. */
@@ -71,7 +71,7 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     // Retry, because the route may reach the other node slightly later.
     await until(async () => {
       await clients[1]!.publishAsync('a/b', 'hello', { qos: 1 })
-      return arrived === 'hello' ? true : null
+      return arrived === 'hello'
     })
     await Promise.all(clients.map((each) => each.endAsync(true)))
   })
@@ -90,27 +90,27 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     // At least 12 clients at 3 a second outlast the two failed checks after which haproxy marks a server down.
     const api = ['--api', `http://127.0.0.1:${node.ports.api}`]
     const drained = runCli(['drain', '--rate', '3', ...api], { env: SECRETS })
-    await until(async () => ((await stateOf(behind.socket, node.name)) === 'NOLB' ? true : null))
+    await until(async () => (await stateOf(behind.socket, node.name)) === 'NOLB')
     expect(await drained).toMatchObject({ code: 0 })
-    await until(() => (clients.every((each) => each.connected) ? true : null))
-    await expect.poll(() => reasonCodes).toEqual(Array(count).fill(USE_ANOTHER_SERVER))
+    await until(() => clients.every((each) => each.connected))
+    await until(() => expect(reasonCodes).toEqual(Array(count).fill(USE_ANOTHER_SERVER)))
 
     expect(await runCli(['drain', '--cancel', ...api], { env: SECRETS })).toMatchObject({ code: 0 })
-    await until(async () => ((await stateOf(behind.socket, node.name)) === 'UP' ? true : null))
+    await until(async () => (await stateOf(behind.socket, node.name)) === 'UP')
     await Promise.all(clients.map((each) => each.endAsync(true)))
   })
 
   test('a node that is killed leaves the rotation, and its clients reconnect to other nodes', async () => {
     // A node is ready before every range has three voters.
-    for (const node of behind.nodes) await until(async () => ((await toleratedBy(node)) === 1 ? true : null))
+    for (const node of behind.nodes) await until(async () => (await toleratedBy(node)) === 1)
     const clients = await Promise.all([1, 2, 3].map((i) => client(behind.port, `127.0.2.${i}`)))
     const [first] = await untilOnline(behind.nodes[0]!, clients)
     const victim = behind.nodes.find(({ name }) => name === first!.node)!
     victim.cli.kill('SIGKILL')
-    await until(async () => ((await stateOf(behind.socket, victim.name)) === 'DOWN' ? true : null))
-    await until(() => (clients.every((each) => each.connected) ? true : null))
+    await until(async () => (await stateOf(behind.socket, victim.name)) === 'DOWN')
+    await until(() => clients.every((each) => each.connected))
     // A node may refuse publishes until the victim's ranges have new leaders.
-    await Promise.all(clients.map((each) => vi.waitFor(() => each.publishAsync('a/b', 'still', { qos: 1 }))))
+    await Promise.all(clients.map((each) => until(() => each.publishAsync('a/b', 'still', { qos: 1 }))))
     const more = await Promise.all([1, 2, 3, 4].map((i) => client(behind.port, `127.0.3.${i}`)))
     const survivor = behind.nodes.find((node) => node !== victim)!
     const online = await untilOnline(survivor, [...clients, ...more])
@@ -140,11 +140,11 @@ async function start(folder: string): Promise<Behind> {
   for (const { cli, ports } of nodes) {
     await cli.waitFor(/^(ready|started) /m)
     // Wait for the nodes first, because HAProxy assumes that a node is up until its first health check.
-    await until(async () => ((await fetch(`http://127.0.0.1:${ports.api}/readyz`)).ok ? true : null))
+    await until(async () => (await fetch(`http://127.0.0.1:${ports.api}/readyz`)).ok)
   }
   const socket = join(folder, 'haproxy.sock')
   const haproxy = await startHaproxy({ folder, socket, port: port!, wsPort: wsPort!, nodes })
-  for (const { name } of nodes) await until(async () => ((await stateOf(socket, name)) === 'UP' ? true : null))
+  for (const { name } of nodes) await until(async () => (await stateOf(socket, name)) === 'UP')
   return { nodes, haproxy, port: port!, socket }
 }
 
@@ -218,12 +218,4 @@ function untilOnline(node: Node, clients: readonly MqttClient[]): Promise<Online
     const online = sessions.filter(({ client }) => ids.includes(client))
     return online.length === ids.length ? online : null
   })
-}
-
-async function until<Value>(check: () => Promise<Value | null> | Value | null): Promise<Value> {
-  for (;;) {
-    const value = await check()
-    if (value !== null) return value
-    await delay(50)
-  }
 }

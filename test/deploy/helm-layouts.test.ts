@@ -4,18 +4,18 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync, type IClientOptions } from 'mqtt'
-import { afterAll, describe, expect, onTestFailed, onTestFinished, test, vi } from 'vitest'
+import { afterAll, describe, expect, onTestFailed, onTestFinished, test } from 'vitest'
 import { type CliProcess, endAll } from '../cli/run-cli.ts'
 import { flockmqOnPath } from '../cli/shell.ts'
 import { Network } from '../cluster/node/network.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
 import { mockKubernetes } from './mock-kubernetes.ts'
 import { type Placement, type Pod, Pods } from './pods.ts'
 import { unlessClosed } from './unless-closed.ts'
 
-const WAIT = { timeout: 150_000, interval: 500 }
 const ZONE = 'topology.kubernetes.io/zone'
 const PERSISTENT = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 600 } }
 
@@ -64,9 +64,9 @@ async function install(values: Document, place?: (name: string, index: number) =
     ports: { tcp, http },
     command: (pod: Pod, words: string) => pod.exec(`exec flockmq ${words} -c /etc/flockmq/flockmq.yml`).finished,
     allReady: () =>
-      vi.waitFor(async () => {
+      until(async () => {
         for (const pod of pods.all) expect(await api(pod, '/readyz')).toMatchObject({ ready: true })
-      }, WAIT),
+      }),
     /** The names of each range's voters. It fails while a replica is being changed. */
     async voters(): Promise<Record<string, string[]>> {
       const { ranges } = await api(pods.all[0]!, '/api/v1/ranges')
@@ -79,17 +79,17 @@ async function install(values: Document, place?: (name: string, index: number) =
     },
     /** Checks that a session subscribes, and later gets a retained message from its queue. */
     async servesClients(pod: Pod): Promise<void> {
-      await vi.waitFor(async () => {
+      await until(async () => {
         const device = await connect(pod, PERSISTENT)
         await device.subscribeAsync('orders/#', { qos: 1 })
         await device.endAsync()
-      }, WAIT)
-      await vi.waitFor(async () => {
+      })
+      await until(async () => {
         const client = await connect(pod)
         await unlessClosed(client, client.publishAsync('orders/1', 'go', { qos: 1, retain: true }))
-      }, WAIT)
+      })
       const queued = new Set<string>()
-      await vi.waitFor(async () => {
+      await until(async () => {
         await connect(pod, {
           ...PERSISTENT,
           customHandleAcks: (_topic, payload, _packet, done) => {
@@ -97,8 +97,8 @@ async function install(values: Document, place?: (name: string, index: number) =
             done(0)
           },
         })
-      }, WAIT)
-      await vi.waitFor(() => expect([...queued]).toEqual(['go']), WAIT)
+      })
+      await until(() => expect([...queued]).toEqual(['go']))
     },
   }
 }
@@ -119,21 +119,21 @@ describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped witho
     const { all } = release.pods
     await release.allReady()
     expect([...new Set(apiServer.requested)].sort()).toEqual([1, 2, 3, 4, 5].map((i) => `machine-${i}`))
-    await vi.waitFor(async () => {
+    await until(async () => {
       const { members } = await release.api(all[0]!, '/api/v1/members')
       expect(members.map(({ name, zone }: Document) => [name, zone]).sort()).toEqual(
         all.map(({ name }) => [name, zoneOf(name)]),
       )
-    }, WAIT)
+    })
     // Moves between equally good nodes would pass through a fourth voter while the zone fails.
-    await vi.waitFor(async () => {
+    await until(async () => {
       expect(await release.command(all[0]!, 'balancers off range-spread')).toMatchObject({ code: 0 })
-    }, WAIT)
-    await vi.waitFor(async () => {
+    })
+    await until(async () => {
       const zones = Object.values(await release.voters()).map((names) => names.map(zoneOf).join(''))
       // The metadata has five voters, of which no zone may hold three.
       expect(zones).toEqual([expect.stringMatching(/^(abbcc|aabcc|aabbc)$/), 'abc', 'abc', 'abc'])
-    }, WAIT)
+    })
     for (const pod of all.slice(0, 2)) release.running.get(pod)!.kill('SIGKILL')
     await release.servesClients(all[2]!)
   })
@@ -152,14 +152,14 @@ describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped witho
     const { pods, running } = release
     await release.allReady()
     for (const { stdout } of running.values()) expect(stdout).toMatch(/Cannot read the zone from Kubernetes/)
-    await vi.waitFor(async () => {
+    await until(async () => {
       expect(await release.voters()).toMatchObject({
         'cluster-1': Array(5).fill(expect.not.stringContaining('clients')),
         'dist-1': ['flockmq-dist-0'],
         'inbox-1': ['flockmq-inbox-0', 'flockmq-inbox-1', 'flockmq-inbox-2'],
         'retain-1': ['flockmq-retain-0'],
       })
-    }, WAIT)
+    })
 
     const stopped = pods.behind('flockmq-inbox')[2]!
     stopped.isEndpoint = false
@@ -189,11 +189,11 @@ describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped witho
     })
     const [first, second] = release.pods.all as [Pod, Pod]
     const succeeds = (line: string) =>
-      vi.waitFor(async () => {
+      until(async () => {
         const result = await first.exec(line).finished
         expect(result).toMatchObject({ code: 0 })
         return result.stdout
-      }, WAIT)
+      })
     // The kubelet probes the pod's first address, and the preStop hook finds the node through its data directory.
     const host = second.ip.includes(':') ? `[${second.ip}]` : second.ip
     await succeeds(`exec flockmq status --api 'http://${host}:${release.ports.http}'`)

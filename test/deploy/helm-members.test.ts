@@ -2,15 +2,15 @@
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { type CliProcess, endAll } from '../cli/run-cli.ts'
 import { flockmqOnPath } from '../cli/shell.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
 import { type Pod, Pods } from './pods.ts'
 
-const WAIT = { timeout: 120_000, interval: 250 }
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-members-'))
 const running = new Map<Pod, CliProcess>()
 let path: string
@@ -55,12 +55,12 @@ class Release {
 
   /** Waits until the pods are ready, and every range has three working voters. */
   async healthy(pods = this.pods.all): Promise<void> {
-    await vi.waitFor(async () => {
+    await until(async () => {
       for (const pod of pods) {
         expect(await this.api(pod, '/readyz')).toEqual({ ready: true, degraded: false, reasons: [] })
         expect((await this.api(pod, '/api/v1/status')).tolerance.nodeFailures).toBe(1)
       }
-    }, WAIT)
+    })
   }
 
   dataPath(pod: Pod, file = ''): string {
@@ -117,11 +117,11 @@ describe.skipIf(!canRun && !process.env.CI)(
       const second = await Release.install({ replicaCount: 1 }, production)
       const [pod] = second.pods.all as [Pod]
       expect(pod.ip).toBe(former.ip)
-      await vi.waitFor(() => {
+      await until(() => {
         const { stdout, stderr } = running.get(pod)!
         expect(stdout + stderr).toContain('Ignoring a cluster named')
-      }, WAIT)
-      await vi.waitFor(async () => expect(await second.api(pod, '/readyz')).toMatchObject({ ready: true }), WAIT)
+      })
+      await until(async () => expect(await second.api(pod, '/readyz')).toMatchObject({ ready: true }))
       expect(await second.clusterOf(pod)).not.toBe(await production.clusterOf(other))
       expect((await second.api(pod, '/api/v1/members')).members).toHaveLength(1)
     })
@@ -134,11 +134,11 @@ describe.skipIf(!canRun && !process.env.CI)(
       // Only the cluster metadata is left to name the dead pod.
       rmSync(release.dataPath(first, 'members.json'))
       for (const pod of [first, second]) start(pod)
-      await vi.waitFor(async () => {
+      await until(async () => {
         expect(await release.api(first, '/readyz')).toMatchObject({ ready: true })
         expect((await release.api(first, '/api/v1/status')).cluster).toMatchObject({ members: 3, alive: 2 })
-      }, WAIT)
-      await vi.waitFor(async () => {
+      })
+      await until(async () => {
         const { stdout } = await first.exec('exec flockmq members -c /etc/flockmq/flockmq.yml').finished
         expect(stdout).toContain('3 known, 2 alive')
         expect(stdout).toMatch(
@@ -151,7 +151,7 @@ describe.skipIf(!canRun && !process.env.CI)(
         expect((await release.api(first, '/api/v1/overview')).sentence).toBe(
           '2 of 3 nodes are up: flockmq-2 is unreachable.',
         )
-      }, WAIT)
+      })
     })
 
     test('a pod that returns with an empty volume replaces its namesake, so that the next crash is tolerated', async () => {
@@ -162,21 +162,21 @@ describe.skipIf(!canRun && !process.env.CI)(
       await release.loseVolume(emptied)
       start(emptied)
       const message = `Node flockmq-2 has come back with an empty data directory, and has not replaced its former identity ${old.slice(0, 8)} yet`
-      await vi.waitFor(async () => {
+      await until(async () => {
         expect((await release.api(first, '/readyz')).reasons).toContainEqual({ part: 'members', message })
         expect(await release.api(first, '/metrics')).toContain('flockmq_node_degraded 1\n')
-      }, WAIT)
+      })
       // The replacement outlasts a restart of the new node.
       await kill(emptied)
       start(emptied)
-      await vi.waitFor(async () => {
+      await until(async () => {
         const { members } = await release.api(first, '/api/v1/members')
         expect(members.find(({ id }: Document) => id === old).state).toBe('left')
-      }, WAIT)
+      })
       await release.healthy()
-      await vi.waitFor(async () => {
+      await until(async () => {
         expect((await release.api(first, '/api/v1/status')).cluster).toMatchObject({ members: 3, alive: 3 })
-      }, WAIT)
+      })
       expect(
         await first.exec('exec flockmq drain flockmq-2 --cancel -c /etc/flockmq/flockmq.yml').finished,
       ).toMatchObject({
@@ -184,10 +184,10 @@ describe.skipIf(!canRun && !process.env.CI)(
       })
 
       await kill(second)
-      await vi.waitFor(async () => {
+      await until(async () => {
         const { cluster, tolerance, health } = await release.api(emptied, '/api/v1/status')
         expect([cluster.alive, tolerance.rangesWithoutQuorum, health.reasons]).toEqual([2, 0, []])
-      }, WAIT)
+      })
     })
 
     test('storage pods that lost all volumes found a new cluster, and the client pod says how to join it', async () => {
@@ -201,11 +201,11 @@ describe.skipIf(!canRun && !process.env.CI)(
       await release.healthy(storage)
       expect(await release.clusterOf(storage[0]!)).not.toBe(old)
       // The client pod first has to declare all former storage nodes dead.
-      await vi.waitFor(async () => {
+      await until(async () => {
         const { ready, reasons } = await release.api(client, '/readyz')
         expect(ready).toBe(false)
         expect(reasons[0].message).toMatch(/^All storage nodes have come back without their data.*empty data directory/)
-      }, WAIT)
+      })
 
       await release.loseVolume(client)
       start(client)

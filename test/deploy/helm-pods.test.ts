@@ -5,17 +5,17 @@ import { createConnection } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync, type IClientOptions } from 'mqtt'
-import { afterAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest'
 import { hashPassword } from '../../src/auth/password.ts'
 import { type CliProcess, endAll } from '../cli/run-cli.ts'
 import { flockmqOnPath } from '../cli/shell.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
 import { type Pod, Pods } from './pods.ts'
 import { unlessClosed } from './unless-closed.ts'
 
-const WAIT = { timeout: 120_000, interval: 250 }
 const PERSISTENT = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 600 } }
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-pods-'))
 const running = new Map<Pod, CliProcess>()
@@ -49,13 +49,13 @@ async function api({ ip }: Pod, path: string): Promise<Document> {
 }
 
 async function allReady(): Promise<void> {
-  await vi.waitFor(async () => {
+  await until(async () => {
     for (const pod of pods.all) expect(await api(pod, '/readyz')).toEqual({ ready: true, degraded: false, reasons: [] })
     for (const { replicas } of (await api(pods.all[0]!, '/api/v1/ranges')).ranges) {
       const voters = replicas.filter(({ kind, note }: Document) => kind === 'voter' && note === 'ok')
       expect(voters.map(({ node }: Document) => node).sort()).toEqual(['flockmq-0', 'flockmq-1', 'flockmq-2'])
     }
-  }, WAIT)
+  })
 }
 
 async function connect({ ip }: Pod, options: IClientOptions = {}) {
@@ -67,10 +67,10 @@ async function connect({ ip }: Pod, options: IClientOptions = {}) {
 
 /** Publishes a retained message, which the offline persistent session also queues. */
 const store = (text: string) =>
-  vi.waitFor(async () => {
+  until(async () => {
     const client = await connect(pods.behind('flockmq')[0]!)
     await unlessClosed(client, client.publishAsync(`orders/${text}`, text, { qos: 1, retain: true }))
-  }, WAIT)
+  })
 
 const canRun = process.platform === 'linux' && hasHelm
 
@@ -98,11 +98,11 @@ describe.skipIf(!canRun && !process.env.CI)(
       expect(pods.behind('flockmq').map(({ name }) => name)).toEqual(['flockmq-clients-0'])
       await expect(connect(pods.all[0]!)).rejects.toMatchObject({ code: 'ECONNREFUSED' })
 
-      await vi.waitFor(async () => {
+      await until(async () => {
         const device = await connect(pods.behind('flockmq')[0]!, PERSISTENT)
         await unlessClosed(device, device.subscribeAsync('orders/#', { qos: 1 }))
         await device.endAsync()
-      }, WAIT)
+      })
       await store('first')
     })
 
@@ -160,8 +160,8 @@ describe.skipIf(!canRun && !process.env.CI)(
         done(0)
       }
       const resume = () => connect(pods.behind('flockmq')[0]!, { ...PERSISTENT, customHandleAcks })
-      const device = await vi.waitFor(resume, WAIT)
-      await vi.waitFor(() => expect([...queued]).toEqual(['first', 'second', 'third']), WAIT)
+      const device = await until(resume)
+      await until(() => expect([...queued]).toEqual(['first', 'second', 'third']))
       await device.endAsync()
     })
   },

@@ -3,15 +3,15 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
-import { afterAll, beforeEach, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeEach, describe, expect, test } from 'vitest'
 import { type CliProcess, endAll } from '../cli/run-cli.ts'
 import { flockmqOnPath } from '../cli/shell.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
 import { type Pod, Pods } from './pods.ts'
 
-const WAIT = { timeout: 180_000, interval: 500 }
 const READ_TOKEN = 'read-9b1deb4d3b7d4bad'
 const MANUAL = /^### Scale down\n[\s\S]*?```sh\n([\s\S]*?)```/m.exec(readFileSync('docs/availability.md', 'utf8'))![1]!
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-scaling-'))
@@ -94,7 +94,7 @@ async function votersOf(range: string): Promise<string[]> {
 
 /** Waits until the cluster consists of exactly the release's pods, and tolerates the loss of a node or a zone. */
 const settled = () =>
-  vi.waitFor(async () => {
+  until(async () => {
     for (const pod of pods.all) {
       expect(await api('/status', pod)).toMatchObject({
         health: { ready: true, degraded: false },
@@ -105,23 +105,23 @@ const settled = () =>
     }
     expect((await api('/stores')).stores.map(({ node }: Document) => node)).toEqual(pods.all.map(({ name }) => name))
     for (const { replicas } of (await api('/ranges')).ranges) for (const { note } of replicas) expect(note).toBe('ok')
-  }, WAIT)
+  })
 
 /** Makes the pods vote in a range, each in place of the voter in its zone. */
 async function place(range: string, indexes: number[]): Promise<void> {
   for (const index of indexes) {
     const [to, from] = [`flockmq-${index}`, `flockmq-${(index + 3) % 6}`]
-    await vi.waitFor(async () => {
+    await until(async () => {
       if (!(await votersOf(range)).includes(to)) await succeed(`ranges move ${range} --from ${from} --to ${to}`)
       expect(await votersOf(range)).toContain(to)
-    }, WAIT)
+    })
   }
 }
 
 /** Writes to every range, and checks that the retained messages of all earlier calls are still there. */
 async function expectService(): Promise<void> {
   const topic = `orders/${published.length}`
-  await vi.waitFor(async () => {
+  await until(async () => {
     const session = { clientId: 'device', clean: false, reconnectPeriod: 0 }
     const client = await connectAsync(`mqtt://${pods.all[0]!.ip}:${ports.tcp}`, session, false)
     const closed = new Promise((_, reject) => client.on('error', reject).on('close', () => reject(new Error('closed'))))
@@ -133,9 +133,9 @@ async function expectService(): Promise<void> {
     }
     const { messages } = await api('/tenants/default/retained')
     expect(messages.map((message: Document) => message.topic).sort()).toEqual([...published, topic].sort())
-  }, WAIT)
+  })
   published.push(topic)
-  await expect.poll(async () => (await api('/status')).tolerance.rangesWithoutQuorum).toBe(0)
+  await until(async () => expect((await api('/status')).tolerance.rangesWithoutQuorum).toBe(0))
 }
 
 async function expectRefusedStart(pod: Pod, cause: RegExp): Promise<void> {
@@ -153,22 +153,22 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     path = await flockmqOnPath(directory)
     await scaleTo(6)
     for (const pod of pods.all) start(pod)
-    await vi.waitFor(() => succeed('balancers set coolDownMs 1000'), WAIT)
+    await until(() => succeed('balancers set coolDownMs 1000'))
     await settled()
-    await vi.waitFor(async () => {
+    await until(async () => {
       expect(await succeed('status')).toMatch(/^ +1 zone failure of 3 zones, limited by cluster-1, dist-1/m)
       expect(await metrics()).toMatch(/^flockmq_cluster_tolerated_zone_failures 1$/m)
-    }, WAIT)
+    })
     await expectService()
 
     await Promise.all([2, 5].map((index) => stop(pods.all[index]!, 'SIGKILL')))
-    await vi.waitFor(async () => expect(await metrics()).toMatch(/^flockmq_cluster_tolerated_zone_failures 0$/m), WAIT)
+    await until(async () => expect(await metrics()).toMatch(/^flockmq_cluster_tolerated_zone_failures 0$/m))
     await expectService()
 
     start(pods.all[2]!)
     await scaleTo(5)
-    await vi.waitFor(() => succeed('decommission flockmq-5'), WAIT)
-    await vi.waitFor(() => succeed('balancers off range-spread'), WAIT)
+    await until(() => succeed('decommission flockmq-5'))
+    await until(() => succeed('balancers off range-spread'))
     await settled()
   })
 
@@ -178,11 +178,13 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     const url = `--api http://${pod.ip}:${ports.api}`
     const wait = () => pod.exec(`FLOCKMQ_API_TOKEN=${READ_TOKEN} exec flockmq safe-to-stop --wait ${url}`).finished
     // While another voter is briefly behind or silent, the command first prints that the stop is not safe.
-    await expect.poll(wait, WAIT).toEqual({
-      code: 0,
-      stdout: 'flockmq-3 can be stopped\n',
-      stderr: 'The stop is not reserved, because the API token lacks the role operate: stop one node at a time\n',
-    })
+    await until(async () =>
+      expect(await wait()).toEqual({
+        code: 0,
+        stdout: 'flockmq-3 can be stopped\n',
+        stderr: 'The stop is not reserved, because the API token lacks the role operate: stop one node at a time\n',
+      }),
+    )
   })
 
   test('of two pods that share a quorum, one waits until the other is decommissioned', async () => {
@@ -198,7 +200,7 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     await expectService()
     expect(waiting.stdout).not.toContain('can be stopped')
 
-    await vi.waitFor(() => succeed(`decommission ${first.name}`), WAIT)
+    await until(() => succeed(`decommission ${first.name}`))
     await Promise.all(terminations)
     expect(waiting.stdout).toContain(`${second.name} can be stopped`)
     await expectService()
@@ -217,7 +219,7 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     expect(lines).toHaveLength(2)
     // A decommission is refused while a range has no leader or a voter does not respond.
     for (const line of lines) {
-      await expect.poll(() => pods.all[0]!.exec(line).finished, WAIT).toMatchObject({ code: 0, stderr: '' })
+      await until(() => expect(pods.all[0]!.exec(line).finished).toMatchObject({ code: 0, stderr: '' }))
     }
     const removed = await scaleTo(3)
     for (const { name } of removed) await running.get(name)!.finished

@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { startBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
 test('the example plugin stores a message before its publisher is acknowledged', async () => {
   const folder = mkdtempSync('/tmp/flockmq-plugin-example-')
@@ -23,7 +24,7 @@ test('the example plugin stores a message before its publisher is acknowledged',
       .slice(0, -1)
       .map((line) => JSON.parse(line).topic)
   // Retry, because the plugin adds its route shortly after the node starts.
-  await vi.waitFor(async () => {
+  await until(async () => {
     await client.publishAsync('a/first', '', { qos: 1 })
     expect(topics()).toContain('a/first')
   })

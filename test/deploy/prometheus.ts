@@ -3,15 +3,15 @@ import { spawnSync } from 'node:child_process'
 import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, onTestFinished, vi } from 'vitest'
+import { expect, onTestFinished } from 'vitest'
 import { stringify } from 'yaml'
 import { spawnCommand } from '../cli/run-cli.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { yamlOf } from './examples.ts'
 
 export const hasPrometheus = spawnSync('prometheus', ['--version']).status === 0
 
-const WAIT = { timeout: 120_000, interval: 250 }
 /** These alerts describe the load and the disk of the machine that runs the test. */
 const OF_THE_MACHINE = /^Flockmq(NodeSlow|AnswersSlow|Disk)/
 
@@ -51,9 +51,9 @@ export async function startPrometheus(targets: readonly string[]) {
     /** Waits until the expression has had a result for so long that the alerts have been evaluated with it. */
     async shows(expression: string): Promise<void> {
       const lasting = `(${expression}) and on () count_over_time((${expression})[5s:1s]) >= 4`
-      await vi.waitFor(async () => expect(await query(lasting), expression).not.toEqual([]), WAIT)
+      await until(async () => expect(await query(lasting), expression).not.toEqual([]))
     },
-    raises: (...names: string[]) => expect.poll(raised, WAIT).toEqual(expect.arrayContaining(names)),
-    raisesNothing: () => expect.poll(raised, WAIT).toEqual([]),
+    raises: (...names: string[]) => until(async () => expect(await raised()).toEqual(expect.arrayContaining(names))),
+    raisesNothing: () => until(async () => expect(await raised()).toEqual([])),
   }
 }

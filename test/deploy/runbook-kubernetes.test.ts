@@ -2,13 +2,14 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { describe, expect, onTestFailed, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFailed, onTestFinished, test } from 'vitest'
 import { endAll } from '../cli/run-cli.ts'
 import { flockmqOnPath } from '../cli/shell.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { type Document, removeWritten } from './examples.ts'
 import { hasHelm } from './helm.ts'
-import { connect, expectOrders, order, stepsOf, subscribeDevice, usersFile, WAIT, withBackupOf } from './runbook.ts'
+import { connect, expectOrders, order, stepsOf, subscribeDevice, usersFile, withBackupOf } from './runbook.ts'
 import { Release } from './runbook-release.ts'
 
 const STORAGE = ['flockmq-0', 'flockmq-1', 'flockmq-2']
@@ -49,7 +50,7 @@ describe.skipIf(!canRun && !process.env.CI)('the runbook (skipped without helm)'
   ])('leads from a total loss to served devices in the %s layout', async (_layout, replicaCount) => {
     const release = await install({ clientNodes: { replicaCount } })
     await release.follow(stepsOf('Schedule on Kubernetes')[0]!)
-    await vi.waitFor(async () => expect((await statusOf(release)).backup.lastSuccess).not.toBeNull(), WAIT)
+    await until(async () => expect((await statusOf(release)).backup.lastSuccess).not.toBeNull())
     const lost = (await statusOf(release)).cluster.id
 
     // The storage pods come back empty, and found another cluster. A client-facing pod survives.
@@ -75,14 +76,14 @@ describe.skipIf(!canRun && !process.env.CI)('the runbook (skipped without helm)'
     await expectOrders(release.mqttUrl, ['first', 'second', 'third'])
 
     expect(await release.scheduledBackup()).toMatchObject({ code: 0 })
-    await vi.waitFor(async () => expect((await statusOf(release)).backup.lastSuccess).not.toBeNull(), WAIT)
+    await until(async () => expect((await statusOf(release)).backup.lastSuccess).not.toBeNull())
   })
 
   test('checks, salvages and recovers the only node that has kept its volume', async () => {
     const release = await install({})
     // Every replica must vote, and the survivor must have the messages.
     let needed: number[] | undefined
-    await vi.waitFor(async () => {
+    await until(async () => {
       const { ranges } = await release.api(release.pod('flockmq-0'), '/api/v1/ranges')
       const replicas: Document[][] = ranges.map((range: Document) => range.replicas)
       expect(replicas.flat().map(({ kind, note }) => `${kind} ${note}`)).toEqual(
@@ -91,7 +92,7 @@ describe.skipIf(!canRun && !process.env.CI)('the runbook (skipped without helm)'
       needed ??= replicas.map((all) => Math.max(...all.map(({ applied }) => applied)))
       const survivor = replicas.map((all) => all.find(({ node }) => node === 'flockmq-0').applied)
       expect(survivor.every((applied, at) => applied >= needed![at]!)).toBe(true)
-    }, WAIT)
+    })
     const [hold, repair, resume] = stepsOf('Repair on Kubernetes') as [string, string, string]
     const [upgrade, ...stop] = hold.split('\n')
     await release.follow(upgrade!)

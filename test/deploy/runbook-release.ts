@@ -4,13 +4,13 @@
  */
 import { mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, vi } from 'vitest'
+import { expect } from 'vitest'
 import type { CliProcess, Finished } from '../cli/run-cli.ts'
 import { spawnShell } from '../cli/shell.ts'
+import { until } from '../support/wait.ts'
 import { type Document, manifests } from './examples.ts'
 import { CHART, helm } from './helm.ts'
 import { type Pod, Pods } from './pods.ts'
-import { WAIT } from './runbook.ts'
 
 export class Release {
   /** The processes of the pods that are up. */
@@ -85,9 +85,9 @@ export class Release {
   }
 
   async ready(pods = this.pods.all): Promise<void> {
-    await vi.waitFor(async () => {
+    await until(async () => {
       for (const pod of pods) expect(await this.api(pod, '/readyz')).toMatchObject({ ready: true })
-    }, WAIT)
+    })
   }
 
   /** Starts the missing pods of the StatefulSets, as their controller does. */

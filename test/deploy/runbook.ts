@@ -1,12 +1,12 @@
 /** Reads the commands of docs/disaster-recovery.md, and plays the device that they must not lose. */
 import { readFileSync } from 'node:fs'
 import { connectAsync, type IClientOptions } from 'mqtt'
-import { expect, vi } from 'vitest'
+import { expect } from 'vitest'
 import { hashPassword } from '../../src/auth/password.ts'
 import { blocksOf } from '../docs/run-page.ts'
+import { until } from '../support/wait.ts'
 import { unlessClosed } from './unless-closed.ts'
 
-export const WAIT = { timeout: 120_000, interval: 250 }
 const LOGIN = { username: 'alice', password: 'secret', protocolVersion: 5, reconnectPeriod: 0 } as const
 const DEVICE = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 86_400 } }
 
@@ -33,17 +33,17 @@ export async function connect(url: string, options: IClientOptions = DEVICE) {
 
 /** Leaves the device offline with a subscription. */
 export async function subscribeDevice(url: string): Promise<void> {
-  await vi.waitFor(async () => {
+  await until(async () => {
     const device = await connect(url)
     await device.subscribeAsync('orders/#', { qos: 1 }).finally(() => device.endAsync())
-  }, WAIT)
+  })
 }
 
 export async function order(url: string, text: string): Promise<void> {
-  await vi.waitFor(async () => {
+  await until(async () => {
     const client = await connect(url, {})
     await unlessClosed(client, client.publishAsync('orders/new', text, { qos: 1 })).finally(() => client.end(true))
-  }, WAIT)
+  })
 }
 
 /** Connects the device without subscribing, and waits for its queued messages. */
@@ -53,6 +53,6 @@ export async function expectOrders(url: string, orders: readonly string[]): Prom
     received.add(String(payload))
     done(0)
   }
-  const device = await vi.waitFor(() => connect(url, { ...DEVICE, customHandleAcks }), WAIT)
-  await vi.waitFor(() => expect([...received]).toEqual(orders), WAIT).finally(() => device.endAsync())
+  const device = await until(() => connect(url, { ...DEVICE, customHandleAcks }))
+  await until(() => expect([...received]).toEqual(orders)).finally(() => device.endAsync())
 }

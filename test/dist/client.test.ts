@@ -8,6 +8,7 @@ import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../src/kv/store/store.ts'
 import { ClusterOfOne } from '../support/cluster-of-one.ts'
 import { realScheduler } from '../support/scheduler.ts'
+import { until } from '../support/wait.ts'
 
 const TENANT = 't1' as TenantId
 
@@ -159,6 +160,6 @@ test('all routes are loaded again after a restart', async () => {
   const again = setup(engine)
   expect(again.dist.ready()).toBe(true)
   expect(again.dist.match(TENANT, 'g/x/y').nodes).toEqual([{ node: 'n1', filters: ['g/#'] }])
-  await expect.poll(() => before.alive).toBe(false)
+  await until(() => expect(before.alive).toBe(false))
   expect(dist.ready()).toBe(false)
 })

@@ -11,10 +11,11 @@ import { spawn } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
-import { expect, onTestFinished, vi } from 'vitest'
+import { expect, onTestFinished } from 'vitest'
 import { builtMain } from '../build.ts'
 import { CliProcess } from '../cli/run-cli.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 
 /** The default ports, by the environment variable that overrides each. */
 const DEFAULT_PORTS = {
@@ -27,7 +28,6 @@ const DEFAULT_PORTS = {
 const BLOCK = /^```(\w*) ?(.*)\n([\s\S]*?)^```$/gm
 /** Marks a command that is meant to fail. */
 const EXITS = /# exits with (\d)/
-const WAIT = { timeout: 30_000, interval: 100 }
 
 export interface Block {
   language: string
@@ -103,7 +103,7 @@ export class Terminal {
       expect(['', 'not-run', 'fails', 'second-terminal']).toContain(mode)
       if (language === 'text') {
         for (const line of content.trimEnd().split('\n')) {
-          await vi.waitFor(() => expect(outputOf(commands)).toMatch(linePattern(line)), WAIT)
+          await until(() => expect(outputOf(commands)).toMatch(linePattern(line)))
         }
         // Press Ctrl-C in the second terminal.
         for (const command of commands) command.kill('SIGINT')
@@ -137,7 +137,7 @@ export class Terminal {
     const subscriber = this.#spawn(`exec ${script}`)
     const [, filter] = /-t '(.+?)'/.exec(script)!
     const explain = `flockmq explain '${filter!.replace('#', 'probe')}' --json`
-    await vi.waitFor(async () => expect((await this.#spawn(explain).finished).stdout).toContain(filter), WAIT)
+    await until(async () => expect((await this.#spawn(explain).finished).stdout).toContain(filter))
     return subscriber
   }
 

@@ -7,6 +7,7 @@ import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { launchBrowser, newTab } from '../console/browser.ts'
 import { PostgresServer, skipsPostgres } from '../support/postgres.ts'
+import { until } from '../support/wait.ts'
 import { blocksOf, Terminal } from './run-page.ts'
 
 const PAGE = readFileSync('docs/tutorial.md', 'utf8')
@@ -20,7 +21,6 @@ const STEPS = PAGE.replaceAll(/^sleep \d+$/gm, (line) => `until ${SLEEPS[line] ?
   .split(/^(?=## )/m)
   .slice(1, -1)
 const DEVICES = ['sensor-1', 'sensor-2', 'sensor-3']
-const WAIT = { timeout: 30_000, interval: 200 }
 /** `flockmq init --tls` listens on every address. */
 const LOOPBACK = { FLOCKMQ_API_HOST: '127.0.0.1', FLOCKMQ_MQTT_LISTENERS_TLS_HOST: '127.0.0.1' }
 
@@ -90,8 +90,7 @@ for (const shell of ['bash', 'zsh']) {
       expect(received).toEqual([])
 
       await follow('Record')
-      for (const id of DEVICES)
-        await expect.poll(() => payloadsOf(`devices/${id}/climate`).length, WAIT).toBeGreaterThan(1)
+      for (const id of DEVICES) await until(() => expect(payloadsOf(`devices/${id}/climate`).length).toBeGreaterThan(1))
 
       const token = read('api-token').trim()
       expect(await follow('chart')).toContain(token)
@@ -106,7 +105,7 @@ for (const shell of ['bash', 'zsh']) {
 
       await follow('alert')
       const alarmsOf = (id: string) => payloadsOf(`alerts/${id}`).map(({ alarm }) => alarm)
-      await expect.poll(() => DEVICES.map(alarmsOf), WAIT).toEqual([[false, true, false], [false], [false]])
+      await until(() => expect(DEVICES.map(alarmsOf)).toEqual([[false, true, false], [false], [false]]))
       expect(payloadsOf('devices/sensor-1/climate').filter(({ temp }) => temp > 30).length).toBeGreaterThan(1)
 
       await follow('failed device')
@@ -120,7 +119,9 @@ for (const shell of ['bash', 'zsh']) {
       for (const id of DEVICES.slice(0, 2)) {
         const stored = rows.filter(({ device }) => device === id).map(({ temp, hum }) => JSON.stringify({ temp, hum }))
         expect(stored.length).toBeGreaterThan(1)
-        await expect.poll(() => JSON.stringify(payloadsOf(`devices/${id}/climate`)), WAIT).toContain(stored.join())
+        await until(async () =>
+          expect(await JSON.stringify(payloadsOf(`devices/${id}/climate`))).toContain(stored.join()),
+        )
       }
 
       const pids = DEVICES.map((id) => read(`${id}.pid`).trim())
@@ -130,7 +131,7 @@ for (const shell of ['bash', 'zsh']) {
       await follow('Clean up')
       expect(steps).toEqual([])
       expect(readdirSync(terminal.home)).toEqual([])
-      await expect.poll(() => pids.filter(isRunning), WAIT).toEqual([])
+      await until(() => expect(pids.filter(isRunning)).toEqual([]))
     },
   )
 }
@@ -154,7 +155,8 @@ async function checkConsole(markdown: string, token: string): Promise<void> {
     expect(max).toBeGreaterThan(30)
     expect(values).toBeGreaterThan(10)
     const messages = async () => Number(await page.locator('.history').getAttribute('data-messages'))
-    await expect.poll(messages, WAIT).toBeGreaterThan(await messages())
+    const shown = await messages()
+    await until(async () => expect(await messages()).toBeGreaterThan(shown))
     await page.goto(overview!)
     for (const name of ['Online 2', 'Offline 1']) await page.getByRole('link', { name }).waitFor()
   } finally {

@@ -19,6 +19,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { builtMain } from '../build.ts'
 import { endAll, runCli } from '../cli/run-cli.ts'
 import { smallDisk } from '../kv/engine/small-disk.ts'
+import { until } from '../support/wait.ts'
 import { ProcessNode } from './process-node.ts'
 import { TestClient } from './test-client.ts'
 
@@ -163,7 +164,7 @@ test('while a write hangs, requests that need the disk wait, and afterwards they
   const { talker: other } = await talk(node, 'other')
   writeFileSync(order, 'hang')
   send(talker, 1, 'hangs')
-  await expect.poll(async () => (await node.readiness()).text).toContain('a disk write is stalled')
+  await until(async () => expect((await node.readiness()).text).toContain('a disk write is stalled'))
   const held = publish(other, 1, 'after')
   expect(await node.readiness()).toMatchObject({ ready: true, degraded: true })
   // Traffic that needs no disk continues.
@@ -171,7 +172,7 @@ test('while a write hangs, requests that need the disk wait, and afterwards they
   expect((await live.expect('publish')).payload.toString()).toBe('now')
   rmSync(order)
   expect((await talker.expect('puback', 1)).reasonCode ?? 0).toBe(0)
-  await expect.poll(() => node.readiness(), { timeout: 30_000 }).toMatchObject({ ready: true, degraded: false })
+  await until(async () => expect(await node.readiness()).toMatchObject({ ready: true, degraded: false }))
   expect(await held).toBe(0)
   expect(await takeAll(node, 'after')).toEqual(['hangs', 'after'])
 })
@@ -283,9 +284,13 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     expect(await publish(talker, 6, 'unacknowledged', 'b')).toBe(0)
     const unacknowledged = await busy.expect('publish')
     fillTo(path, 150)
-    await expect
-      .poll(() => node.readiness())
-      .toMatchObject({ ready: true, degraded: true, text: expect.stringContaining('the disk is nearly full') })
+    await until(async () =>
+      expect(await node.readiness()).toMatchObject({
+        ready: true,
+        degraded: true,
+        text: expect.stringContaining('the disk is nearly full'),
+      }),
+    )
     // Queued and retained messages are rejected. Subscriptions are accepted, because readers need them.
     expect(await publish(talker, 7, 'refused')).toBe(0x97)
     talker.send({
@@ -307,10 +312,10 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     expect([...((await busy.expect('unsuback', 10)).granted as number[])]).toEqual([0])
     expect(await takeAll(node, '5')).toEqual(['1', '2', '3', '4', '5'])
     rmSync(join(path, 'filler'))
-    await expect.poll(() => node.readiness(), { timeout: 30_000 }).toMatchObject({ ready: true, degraded: false })
+    await until(async () => expect(await node.readiness()).toMatchObject({ ready: true, degraded: false }))
     // Publishes within a second of a refusal fail too, because their client may not have seen the refusal yet.
     let id = 10
-    await expect.poll(() => publish(talker, ++id, 'again')).toBe(0)
+    await until(async () => expect(await publish(talker, ++id, 'again')).toBe(0))
     expect(await takeAll(node, 'again')).toEqual(['again'])
     await node.stop()
   })
@@ -342,11 +347,11 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
       }
       return consumed
     }
-    await expect.poll(consume, { timeout: 90_000, interval: 10 }).toBe(payloads.length)
-    await expect.poll(() => publish(talker, ++id, 'again'), { timeout: 60_000, interval: 200 }).toBe(0)
+    await until(async () => expect(await consume()).toBe(payloads.length))
+    await until(async () => expect(await publish(talker, ++id, 'again')).toBe(0))
     // The LMDB file does not shrink while the node runs.
     const freeBytes = () => statfsSync(path).bavail * statfsSync(path).bsize
-    if (engine === 'rocksdb') await expect.poll(freeBytes, { timeout: 90_000 }).toBeGreaterThan(120 * MIB)
+    if (engine === 'rocksdb') await until(async () => expect(await freeBytes()).toBeGreaterThan(120 * MIB))
     await node.stop()
   })
 })
@@ -360,31 +365,33 @@ test('a stream that fills the disk of LMDB survives kill -9, and deleting it fre
   const marker = 'a payload to erase '
   const create = (name: string) => async () => (await node.request('POST', streams, { name, filters: ['t'] })).ok
   await node.start()
-  await expect.poll(create('first'), { timeout: 30_000 }).toBe(true)
+  await until(async () => expect(await create('first')()).toBe(true))
   const { talker } = await talk(node, 'publisher')
   let acknowledged = 0
   let reasonCode = 0
   while ((reasonCode = await publish(talker, acknowledged + 1, marker.repeat(10_000))) < 0x80) acknowledged++
   expect(reasonCode).toBe(0x97)
   expect(acknowledged).toBeGreaterThan(250)
-  await expect.poll(async () => (await node.readiness()).text, { timeout: 30_000 }).toContain('the disk is nearly full')
+  await until(async () => expect((await node.readiness()).text).toContain('the disk is nearly full'))
 
   await node.kill()
   await node.start()
   const status = async () => (await node.request('GET', `${streams}/first`)).json()
-  await expect.poll(status, { timeout: 30_000 }).toMatchObject({ messages: acknowledged })
+  await until(async () => expect(await status()).toMatchObject({ messages: acknowledged }))
   expect((await node.request('DELETE', `${streams}/first`)).ok).toBe(true)
-  await expect.poll(create('second'), { timeout: 60_000, interval: 200 }).toBe(true)
+  await until(async () => expect(await create('second')()).toBe(true))
   const { talker: next } = await talk(node, 'publisher')
   let id = 0
-  await expect.poll(() => publish(next, ++id, 'again'), { timeout: 60_000, interval: 200 }).toBeLessThan(0x80)
+  await until(async () => expect(await publish(next, ++id, 'again')).toBeLessThan(0x80))
 
   const file = join(path, 'store', 'lmdb', 'data.mdb')
-  await expect.poll(() => readFileSync(file).includes(marker), { timeout: 150_000, interval: 2_000 }).toBe(false)
+  await until(() => expect(readFileSync(file).includes(marker)).toBe(false))
   await node.stop()
   await node.start()
   expect(statSync(file).size).toBeLessThan(10 * MIB)
-  await expect.poll(async () => (await node.request('GET', `${streams}/second`)).json()).toMatchObject({ messages: 1 })
+  await until(async () =>
+    expect(await (await node.request('GET', `${streams}/second`)).json()).toMatchObject({ messages: 1 }),
+  )
   await node.stop()
 }, 300_000)
 

@@ -5,6 +5,7 @@ import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { DEFAULT_TENANT } from '../../src/base/ids.ts'
 import { type AuthPlugin, type Broker, type BrokerConfig, type ReceivedMessage, startBroker } from '../../src/index.ts'
+import { until } from '../support/wait.ts'
 
 async function started(config?: BrokerConfig): Promise<Broker> {
   const broker = await startBroker(config)
@@ -39,7 +40,7 @@ describe('one broker with the defaults', () => {
     }
     await client.publishAsync('up/1', 'hello', { qos: 1, properties })
     const expected = { topic: 'up/1', payload: Buffer.from('hello'), qos: 1, retain: false, ...properties }
-    await vi.waitFor(() => expect(received).toEqual([expected]))
+    await until(() => expect(received).toEqual([expected]))
 
     await client.subscribeAsync('down', { qos: 2 })
     const packet = new Promise((resolve) => client.once('message', (_topic, _payload, packet) => resolve(packet)))
@@ -57,7 +58,7 @@ describe('one broker with the defaults', () => {
     unsubscribe()
     await broker.publish('kept/b', 'for acme', { qos: 1, tenant: 'acme' })
     await broker.publish('kept/b', 'live', { qos: 1 })
-    await vi.waitFor(() => expect(payloads(all)).toEqual(['retained', 'live']))
+    await until(() => expect(payloads(all)).toEqual(['retained', 'live']))
     expect(payloads(other)).toEqual(['for acme'])
     expect(payloads(early)).toEqual(['retained'])
   })
@@ -67,7 +68,7 @@ describe('one broker with the defaults', () => {
     for (const handler of failing) await broker.subscribe('failing', handler)
     const received = await collect(broker, 'failing')
     await broker.publish('failing', 'x', { qos: 1 })
-    await vi.waitFor(() => expect(payloads(received)).toEqual(['x']))
+    await until(() => expect(payloads(received)).toEqual(['x']))
     for (const handler of failing) expect(handler).toHaveBeenCalledOnce()
   })
 
@@ -97,7 +98,7 @@ describe('one broker with the defaults', () => {
     const received = await collect(joined, 'shared')
     await separate.publish('shared', 'separate', { qos: 1 })
     await broker.publish('shared', 'clustered', { qos: 1 })
-    await vi.waitFor(() => expect(payloads(received)).toEqual(['clustered']))
+    await until(() => expect(payloads(received)).toEqual(['clustered']))
   })
 })
 
@@ -120,7 +121,7 @@ test('plugins are objects or factories, and a value is never expanded', async ()
   })
   await expect(connectAsync(broker.url, { username: 'bob', reconnectPeriod: 0 })).rejects.toThrow(/Bad user/)
   await (await connectAsync(broker.url, { username: 'alice', clientId: 'a1' })).endAsync()
-  await vi.waitFor(() => expect(events.report).toHaveBeenCalledWith(expect.objectContaining({ clientId: 'a1' })))
+  await until(() => expect(events.report).toHaveBeenCalledWith(expect.objectContaining({ clientId: 'a1' })))
   await expect(broker.publish('a', 'x', { qos: 2 })).rejects.toThrow('maximum QoS is 1')
   const headers = { authorization: `Bearer ${token}` }
   expect((await fetch(`${broker.addresses.api}/api/v1/members`, { headers })).status).toBe(200)

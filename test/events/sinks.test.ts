@@ -8,6 +8,7 @@ import { SINK_OPTIONS, type SinkOptions } from '../../src/events/sinks/options.t
 import type { TopicSink } from '../../src/events/sinks/topic.ts'
 import type { BrokerAccess } from '../../src/plugin/index.ts'
 import { ManualClock, metricsOf, recordingLogger, tenant } from '../plugin/helpers.ts'
+import { until } from '../support/wait.ts'
 
 const defaults = Object.entries(SINK_OPTIONS).map(([name, option]) => [name, option.default])
 const optionsOf = (given: Partial<SinkOptions>) => ({ ...(Object.fromEntries(defaults) as SinkOptions), ...given })
@@ -58,17 +59,17 @@ test('a webhook gets events in ordered batches, and each batch is retried until 
   connected('a')
   expect(hook.calls).toEqual([])
   clock.advance(1_000) // a lone event is sent after delayMs
-  await vi.waitFor(() => expect(count('taken')).toBe(1))
+  await until(() => expect(count('taken')).toBe(1))
   hook.status = 503
   for (const client of ['b', 'c']) connected(client)
-  await vi.waitFor(() => expect(logger.lines).toMatchObject([{ message: 'Cannot send events to webhook: retrying' }]))
+  await until(() => expect(logger.lines).toMatchObject([{ message: 'Cannot send events to webhook: retrying' }]))
   for (const client of ['d', 'e', 'f', 'g']) connected(client)
   expect([count('lost'), metricsOf(sink)['flockmq_event_sink_waiting{sink=mine}']]).toEqual([1, 5])
   clock.advance(499)
   expect(hook.calls).toHaveLength(2)
   hook.status = 200
   clock.advance(1)
-  await vi.waitFor(() => expect(count('taken')).toBe(5))
+  await until(() => expect(count('taken')).toBe(5))
   expect(hook.calls).toEqual(['0: a', '1: b c', '1: b c', '2: d e'])
   await (sink as { stop?(): Promise<void> }).stop?.()
   expect([hook.calls.at(-1), count('taken')]).toEqual(['3: f', 6])
@@ -80,13 +81,13 @@ test.each([429, 503, 302])('after status %i the batch is sent again when Retry-A
   const hook = Object.assign(await webhook(), { status, headers: { 'retry-after': '120', location: '/login' } })
   const { clock, connected, count, logger } = setup({ type: 'webhook', url: hook.url, batchMax: 1 })
   connected('a')
-  await vi.waitFor(() => expect([logger.lines.length, clock.pending]).toEqual([1, 1]))
+  await until(() => expect([logger.lines.length, clock.pending]).toEqual([1, 1]))
   hook.status = 200
   const after = vi.spyOn(clock, 'after')
   clock.advance(119_999)
   expect([after.mock.calls, count('taken'), count('lost')]).toEqual([[], 0, 0])
   clock.advance(1)
-  await vi.waitFor(() => expect(count('taken')).toBe(1))
+  await until(() => expect(count('taken')).toBe(1))
   expect(hook.calls).toEqual(['0: a', '0: a'])
 })
 
@@ -95,12 +96,12 @@ test('an accepted batch is not sent again, however large the response is', async
   hook.answer = 'x'.repeat(1_000_000)
   const { clock, connected, count } = setup({ type: 'webhook', url: hook.url, batchMax: 1 })
   connected('a')
-  await vi.waitFor(() => expect(count('taken')).toBe(1))
+  await until(() => expect(count('taken')).toBe(1))
   hook.status = 503
   connected('b')
-  await vi.waitFor(() => expect(hook.calls).toHaveLength(2))
+  await until(() => expect(hook.calls).toHaveLength(2))
   hook.status = 200
-  await vi.waitFor(() => {
+  await until(() => {
     clock.advance(500)
     expect(count('taken')).toBe(2)
   })
@@ -112,7 +113,7 @@ test('events that a webhook rejects, or has not accepted at shutdown, are counte
   hook.status = 400
   const { sink, connected, count, logger } = setup({ type: 'webhook', url: hook.url, batchMax: 1 })
   connected('a')
-  await vi.waitFor(() => expect(count('lost')).toBe(1))
+  await until(() => expect(count('lost')).toBe(1))
   expect(logger.lines).toMatchObject([{ fields: { status: 400 }, message: 'Webhook rejected events: dropping them' }])
   hook.status = 0
   connected('b')
@@ -143,7 +144,7 @@ test('a topic sink publishes each event in its own tenant, with a rate limit', a
   clock.advance(500)
   connected('d')
   expect(messages).toEqual(['a', 'd'].map((client) => `t $events/client/connected ${client}`))
-  await vi.waitFor(() => expect([count('taken'), count('lost')]).toEqual([2, 3]))
+  await until(() => expect([count('taken'), count('lost')]).toEqual([2, 3]))
 })
 
 test('a topic sink encodes the control characters of its configured topic', () => {
@@ -187,7 +188,7 @@ test('a topic sink skips the events that its own messages cause', () => {
   expect(messages).toEqual([])
   sent('a')
   expect(messages).toEqual(['t $events/deliver/sent s'])
-  return vi.waitFor(() => expect([count('taken'), count('lost')]).toEqual([0, 1]))
+  return until(() => expect([count('taken'), count('lost')]).toEqual([0, 1]))
 })
 
 test('a log sink writes all events that match its type, tenant and client patterns', () => {

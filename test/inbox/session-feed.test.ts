@@ -8,6 +8,7 @@ import { type Grown, SessionFeed } from '../../src/inbox/feed/session-feed.ts'
 import type { Command, InboxQueryResult, Query, Response, TrimCommand } from '../../src/inbox/store/command.ts'
 import { encodeEntry } from '../../src/inbox/store/queue-entry-codec.ts'
 import { inboxStart, nameOf } from '../../src/inbox/store/schema.ts'
+import { until } from '../support/wait.ts'
 import { Client, message, TENANT } from './harness.ts'
 
 const owner: SessionHandle = {
@@ -70,7 +71,7 @@ test('an entry that a lagging replica reports may have been sent already, so it 
   feed.open()
   // The attach went through another replica, and this one is still applying earlier entries.
   for (const sequence of [1, 2, 3]) feed.grown(fresh(sequence))
-  await expect.poll(() => client.seen).toEqual(['1+', '2+', '3'])
+  await until(() => expect(client.seen).toEqual(['1+', '2+', '3']))
   expect(requested.map(({ type }) => type)).toEqual(['open', 'entries'])
 })
 
@@ -84,7 +85,7 @@ test('the floor does not pass the entries of a trim that failed', async () => {
   })
   feed.open()
   for (const sequence of [1, 2, 3]) feed.grown(fresh(sequence))
-  await expect.poll(() => client.seen).toEqual(['1', '2', '3'])
+  await until(() => expect(client.seen).toEqual(['1', '2', '3']))
   feed.acknowledge(1)
   feed.tick()
   for (const sequence of [2, 3]) feed.acknowledge(sequence)
@@ -106,7 +107,7 @@ test('the feed reports which trim covers its acknowledgements, and which trim is
   })
   feed.open()
   for (const sequence of [1, 2]) feed.grown(fresh(sequence))
-  await expect.poll(() => client.seen).toEqual(['1', '2'])
+  await until(() => expect(client.seen).toEqual(['1', '2']))
   expect([feed.nextTrim, feed.trimmed]).toEqual([0, 0])
   feed.acknowledge(1)
   expect(feed.nextTrim).toBe(1)
@@ -132,7 +133,7 @@ test('late entries of an earlier session are not sent, and do not hide entries o
   const old = fresh(1)
   feed.grown({ ...old, incarnation: owner.incarnation - 1, entry: { ...old.entry, message: message('old') } })
   feed.grown({ ...fresh(1), incarnation: owner.incarnation })
-  await expect.poll(() => client.seen).toEqual(['1'])
+  await until(() => expect(client.seen).toEqual(['1']))
 })
 
 test.each([
@@ -148,7 +149,7 @@ test.each([
   await new Promise(setImmediate)
   expect([reads, feed.isOpen]).toEqual([[true], false])
   endWait(feed)
-  await expect.poll(() => feed.isOpen).toBe(true)
+  await until(() => expect(feed.isOpen).toBe(true))
   feed.tick()
   expect(reads).toEqual([true, isLocal])
 })

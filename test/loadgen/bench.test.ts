@@ -12,6 +12,7 @@ import { hasMosquittoBroker, Program } from '../clients/programs.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 
 const PASSWORD = 'correct-horse'
 const LOGIN = ['-u', 'alice', '-P', PASSWORD]
@@ -99,13 +100,13 @@ describe.concurrent('against FlockMQ', () => {
     expect(html.match(/<path class="s\d" d="M[\d. HLM]+"/g)).toHaveLength(7)
     expect(html + JSON.stringify(result)).not.toContain(PASSWORD)
     expect(await listing('retained')).not.toContain(result.topicPrefix)
-    await vi.waitFor(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))
+    await until(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))
   })
 
   test('persistent-offline delivers every message and leaves no session', async ({ expect }) => {
     const result = await bench('persistent-offline', '--url', tcp, ...LOGIN, '-n', '3', '--messages', '20')
     expect(result).toMatchObject({ ...INTACT, sent: 60, received: 60 })
-    await vi.waitFor(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))
+    await until(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))
   })
 
   test.for([
@@ -134,11 +135,11 @@ describe.concurrent('against FlockMQ', () => {
   test('an interrupted run shows progress, and still removes its sessions', async ({ expect }) => {
     const args = ['persistent-online', '--url', tcp, ...LOGIN, '-n', '2', '--rate', '50', '--id-prefix', 'stopped']
     const running = await spawnCli(['bench', ...args, '--seconds', '600'])
-    await vi.waitFor(() => expect(running.stderr).toMatch(/warm-up +4 clients +sent/), { timeout: 30_000 })
+    await until(() => expect(running.stderr).toMatch(/warm-up +4 clients +sent/))
     expect(await listing('sessions')).toContain('stopped')
     running.kill('SIGINT')
     expect(await running.finished).toMatchObject({ code: 1, stderr: expect.stringMatching(/flockmq: Interrupted\n$/) })
-    await vi.waitFor(async () => expect(await listing('sessions')).not.toContain('stopped'))
+    await until(async () => expect(await listing('sessions')).not.toContain('stopped'))
   })
 
   test('the ramp limits the rate of new connections', async ({ expect }) => {

@@ -2,10 +2,11 @@
 import { Client, type ClientReadableStream, credentials, Metadata, status } from '@grpc/grpc-js'
 import { loadSync, type MethodDefinition, type ServiceDefinition } from '@grpc/proto-loader'
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import type { ListRoutesResponse, MatchResponse, WatchRoutesResponse } from '../../src/rpc/generated/dist.ts'
 import type { ListSubscriptionsResponse, PeekMessagesResponse } from '../../src/rpc/generated/inbox.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
 const TOKENS = { admin: 'admin-1b9d6bcd0bb5', read: 'read-9b1deb4d3b7d0', publish: 'publish-6ec0bd7f11c0' }
 const ACME_TOKEN = 'acme-2c5ea4c0406711'
@@ -25,7 +26,6 @@ const PROTOS = loadSync(
   { includeDirs: ['proto'], longs: Number, enums: String, defaults: true },
 )
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
-const WAIT = { timeout: 60_000, interval: 50 }
 
 const nodes: TestBroker[] = []
 const channels: Client[] = []
@@ -39,13 +39,13 @@ beforeAll(async () => {
   const others = [['node.name=n2'], ['node.name=n3'], ['node.name=api', 'node.roles=api']]
   nodes.push(...(await Promise.all(others.map((own) => startBroker({ set: [...joining, ...own] })))))
   channels.push(...nodes.map((node) => new Client(addressOf(node, 'rpc'), credentials.createInsecure())))
-  await vi.waitFor(async () => {
+  await until(async () => {
     const { ranges } = (await http('GET', '/ranges')) as { ranges: { replicas: { kind: string }[] }[] }
     const voters = ranges.map(({ replicas }) => replicas.filter(({ kind }) => kind === 'voter').length)
     expect(voters.length).toBeGreaterThanOrEqual(4)
     expect(new Set(voters)).toEqual(new Set([3]))
     for (const { api } of nodes) expect((await fetch(`${api}/readyz`)).status).toBe(200)
-  }, WAIT)
+  })
 })
 
 afterAll(async () => {
@@ -137,19 +137,16 @@ async function storeSession(clientId: string, filters: string[]): Promise<void> 
   const client = await connect(0, clientId, PERSISTENT)
   await client.subscribeAsync(filters, { qos: 1 })
   await client.endAsync()
-  await vi.waitFor(
-    async () => expect(await call('Inbox.GetSession', { clientId })).toHaveProperty('disconnectedAtMs'),
-    WAIT,
-  )
+  await until(async () => expect(await call('Inbox.GetSession', { clientId })).toHaveProperty('disconnectedAtMs'))
 }
 
 /** Calls `Dist.Match` until the route table of node 1, which follows the leader's with a delay, has these receivers. */
 function matched(topic: string, receivers: object): Promise<MatchResponse> {
-  return vi.waitFor(async () => {
+  return until(async () => {
     const match = await call<MatchResponse>('Dist.Match', { topic })
     expect(match).toMatchObject(receivers)
     return match
-  }, WAIT)
+  })
 }
 
 describe('Dist', () => {
@@ -171,13 +168,15 @@ describe('Dist', () => {
       routes: [expect.objectContaining({ filter: 'd/1', node: { nodeId: match.nodes[0]!.nodeId } })],
     })
     const explained = () => http('GET', '/tenants/default/explain?topic=d/1')
-    await expect.poll(explained, WAIT).toMatchObject({
-      receivers: [
-        { kind: 'clients', node: 'n1', clients: ['live'] },
-        { kind: 'session', client: 'stored', queuedMessages: 0 },
-        { kind: 'group', group: 'g', queuedMessages: 0 },
-      ],
-    })
+    await until(async () =>
+      expect(await explained()).toMatchObject({
+        receivers: [
+          { kind: 'clients', node: 'n1', clients: ['live'] },
+          { kind: 'session', client: 'stored', queuedMessages: 0 },
+          { kind: 'group', group: 'g', queuedMessages: 0 },
+        ],
+      }),
+    )
   })
 
   test('a watch sends the snapshot and then the changes made on another node', async () => {
@@ -186,10 +185,10 @@ describe('Dist', () => {
     // A route that the node applies after the watch has opened appears both in the snapshot and as a change.
     await matched('w/old', { nodes: [{ filters: ['w/old'] }] })
     const { stream, seen, ended } = watch(1)
-    await vi.waitFor(() => expect(seen).toContain('|'), WAIT)
+    await until(() => expect(seen).toContain('|'))
     await client.subscribeAsync('w/new')
     await client.unsubscribeAsync('w/old')
-    await vi.waitFor(() => expect(seen.slice(-4)).toEqual(['+w/old', '|', '+w/new', '-w/old']), WAIT)
+    await until(() => expect(seen.slice(-4)).toEqual(['+w/old', '|', '+w/new', '-w/old']))
     stream.cancel()
     expect(await ended).toBe(status.CANCELLED)
   })
@@ -236,7 +235,7 @@ describe('Inbox', () => {
   test('deleting a session disconnects its client, and expiry deletes only idle sessions', async () => {
     const client = await connect(2, 'deleted', PERSISTENT)
     expect(await call('Inbox.DeleteSession', { clientId: 'deleted' })).toEqual({ removed: true })
-    await vi.waitFor(() => expect(client.connected).toBe(false), WAIT)
+    await until(() => expect(client.connected).toBe(false))
     expect(await codeOf(call('Inbox.GetSession', { clientId: 'deleted' }))).toBe(status.NOT_FOUND)
     await storeSession('zz-idle', ['i'])
     expect(await call('Inbox.ExpireSessions', { idleSeconds: 600 })).toEqual({ expired: 0 })
@@ -344,7 +343,7 @@ test.each([
 test('a node with only the api role does not serve the services, and its API fails over when a node stops', async () => {
   expect(await codeOf(call('Retain.List', { filter: '#' }, { node: 3 }))).toBe(status.UNIMPLEMENTED)
   const { seen, ended } = watch(2)
-  await vi.waitFor(() => expect(seen).toContain('|'), WAIT)
+  await until(() => expect(seen).toContain('|'))
   let isStopped = false
   const stopped = nodes[2]!.stop().then(() => {
     isStopped = true

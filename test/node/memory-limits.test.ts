@@ -2,9 +2,10 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import mqtt from 'mqtt'
-import { afterEach, expect, test, vi } from 'vitest'
+import { afterEach, expect, test } from 'vitest'
 import { cgroupBytesMax, oldGenerationBytesMax } from '../../src/node/memory-limits.ts'
 import { ANY_PORTS, endAll, spawnCli } from '../cli/run-cli.ts'
+import { until } from '../support/wait.ts'
 
 const MIB = 1024 * 1024
 
@@ -61,13 +62,12 @@ test('a node whose heap is almost full refuses connections, and accepts them aga
     const client = await mqtt.connectAsync(`mqtt://${address}`, { protocolVersion: 5, reconnectPeriod: 0 })
     await client.endAsync()
   }
-  const patience = { timeout: 40_000, interval: 250 }
   await connect()
   node.kill('SIGUSR2')
-  await vi.waitFor(() => expect(connect()).rejects.toMatchObject({ code: 0x89 }), patience)
+  await until(() => expect(connect()).rejects.toMatchObject({ code: 0x89 }))
   await node.waitFor(/Connection refused .*JavaScript heap is almost full/)
   node.kill('SIGUSR2')
-  await vi.waitFor(connect, patience)
+  await until(connect)
   await endAll()
   rmSync(data, { recursive: true })
 })

@@ -2,13 +2,13 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { stringify } from 'yaml'
 import { type NodeProcess, using } from '../cluster/node/fleet.ts'
 import { temporaryDirectory } from '../mqtt/listener/harness.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 
-const WAIT = { timeout: 90_000, interval: 250 }
 const DISK = ['--set', 'store.engine=auto']
 
 async function connect(node: NodeProcess) {
@@ -27,9 +27,9 @@ test('without a quorum, a reload refuses only what its new definitions match, un
     await Promise.all(others.map((node) => node.start()))
     await fleet.replicated(3)
     // Wait for the feature gates, which need a quorum too.
-    await vi.waitFor(async () => {
+    await until(async () => {
       expect(await first.run('streams', 'create', 'earlier', '--filter', 'earlier')).toMatchObject({ code: 0 })
-    }, WAIT)
+    })
     const client = await connect(first)
     const received: string[] = []
     await client.on('message', (topic, payload) => received.push(`${topic} ${payload}`)).subscribeAsync('t/#')
@@ -43,20 +43,26 @@ test('without a quorum, a reload refuses only what its new definitions match, un
     }
     writeFileSync(file, stringify(definitions))
     first.signal('SIGHUP')
-    await expect.poll(() => first.metric('flockmq_barriers', 'configuration'), WAIT).toBe(3)
+    await until(async () => expect(await first.metric('flockmq_barriers', 'configuration')).toBe(3))
     const { stdout } = await first.run('status')
     for (const subject of ['rule "mask"', 'stream "log"', 'connector "hook"']) expect(stdout).toContain(subject)
     const topics = ['t/ruled', 't/recorded', 't/forwarded', 't/other']
     for (const topic of topics) await client.publishAsync(topic, 'early')
-    await expect.poll(() => received, WAIT).toEqual(['t/other early'])
+    await until(() => expect(received).toEqual(['t/other early']))
     expect(await first.metric('flockmq_messages_dropped_total', 'unavailable')).toBe(3)
 
     await others[0]!.start()
-    await expect.poll(() => first.metric('flockmq_barriers'), WAIT).toBe(0)
-    for (const topic of topics) await vi.waitFor(() => client.publishAsync(topic, 'late', { qos: 1 }), WAIT)
-    await expect
-      .poll(() => [...new Set(received)], WAIT)
-      .toEqual(['t/other early', 't/ruled masked', 't/recorded late', 't/forwarded late', 't/other late'])
+    await until(async () => expect(await first.metric('flockmq_barriers')).toBe(0))
+    for (const topic of topics) await until(() => client.publishAsync(topic, 'late', { qos: 1 }))
+    await until(() =>
+      expect([...new Set(received)]).toEqual([
+        't/other early',
+        't/ruled masked',
+        't/recorded late',
+        't/forwarded late',
+        't/other late',
+      ]),
+    )
     expect((await first.run('streams', 'read', 'log')).stdout).toContain('late')
   }))
 
@@ -66,7 +72,7 @@ test('workers acknowledge no publish for a filter that the cluster has refused',
     const configure = (log: object) => writeFileSync(file, stringify({ node: { workers: 2 }, streams: { log } }))
     configure({ filters: ['a'] })
     const [node] = (await fleet.star(1, [...DISK, '-c', file])) as [NodeProcess]
-    await expect.poll(async () => (await node.run('streams', 'show', 'log')).stdout, WAIT).toContain('recording')
+    await until(async () => expect((await node.run('streams', 'show', 'log')).stdout).toContain('recording'))
     await node.kill('SIGTERM')
     configure({ filters: ['a', 'b'], partitions: 2 })
     await node.start()
@@ -77,12 +83,12 @@ test('workers acknowledge no publish for a filter that the cluster has refused',
       return (await Promise.allSettled(publishes)).map(({ status }) => status === 'fulfilled')
     }
     expect((await acknowledged())[1]).toBe(false)
-    await vi.waitFor(() => client.publishAsync('c', '', { qos: 1 }), WAIT)
-    await expect
-      .poll(async () => (await node.run('status')).stdout, WAIT)
-      .toMatch(/stream "log" .* is not in effect.*partitions/)
+    await until(() => client.publishAsync('c', '', { qos: 1 }))
+    await until(async () =>
+      expect((await node.run('status')).stdout).toMatch(/stream "log" .* is not in effect.*partitions/),
+    )
 
     configure({ filters: ['a', 'b'] })
     expect(await node.run('config', 'reload')).toMatchObject({ code: 0 })
-    await expect.poll(acknowledged, WAIT).toEqual([true, true, true])
+    await until(async () => expect(await acknowledged()).toEqual([true, true, true]))
   }))

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { GuardedAuth } from '../../src/auth/index.ts'
 import { EventBus } from '../../src/events/index.ts'
 import { SINK_OPTIONS, type SinkOptions } from '../../src/events/sinks/options.ts'
@@ -8,6 +8,7 @@ import { type PluginHostOptions, startPlugins } from '../../src/node/plugins.ts'
 import { CircuitBreaker } from '../../src/plugin/circuit-breaker.ts'
 import type { AuthPlugin, AuthResult, EventPlugin, ExtendedAuthRequest } from '../../src/plugin/index.ts'
 import { authRequest, ManualClock, metricsOf, recordingLogger, temporaryFolder, tenant } from '../plugin/helpers.ts'
+import { until } from '../support/wait.ts'
 
 const never = () => new Promise<never>(() => {})
 const throws = (message: string) => (): never => {
@@ -326,7 +327,7 @@ describe('loading plugins', () => {
       route: async ({ op, receiver }) => void done.push(`${op} ${receiver}`),
     })
     plugins.events.report('client.connected', tenant('t'), 'c', 0, {})
-    await vi.waitFor(() => expect(done.toSorted()).toEqual(['add r', 'live/client/connected']))
+    await until(() => expect(done.toSorted()).toEqual(['add r', 'live/client/connected']))
     expect(metricsOf(plugins)['flockmq_event_sink_events_total{sink=live,result=taken}']).toBe(1)
     expect(plugins.reservedTopics.has(tenant('t'), 'live/client/connected')).toBe(true)
   })

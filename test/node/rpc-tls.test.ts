@@ -5,7 +5,7 @@ import { copyFileSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { X509CertificateGenerator } from '@peculiar/x509'
-import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { systemClock, systemRandom } from '../../src/base/clock.ts'
 import type { NodeId } from '../../src/base/ids.ts'
 import type { MetricSink } from '../../src/base/metrics.ts'
@@ -14,6 +14,7 @@ import { openRpc } from '../../src/node/links.ts'
 import { Authority, type Pem, temporaryDirectory } from '../mqtt/listener/harness.ts'
 import { recordingLogger } from '../plugin/helpers.ts'
 import { messages } from '../rpc/rig.ts'
+import { until } from '../support/wait.ts'
 
 const root = new Authority('Root')
 const retired = new Authority('Retired', root)
@@ -23,7 +24,6 @@ afterAll(() => {
 })
 
 const CHANNEL = messages()
-const eventually = (check: () => void) => vi.waitFor(check)
 
 async function startPeer(name: string, issued: Pem, authority: { ca: Pem }) {
   const folder = temporaryDirectory()
@@ -79,13 +79,11 @@ test('a node that gets a new certificate and CA can dial and be dialed without a
     from.rpc.peers.join(to)
     from.rpc.peers.send(to.node, CHANNEL, Buffer.from(`from ${from.node}`))
   }
-  await eventually(() =>
-    expect(b.handshakeFailures()[0]?.fields).toMatchObject({ listener: 'rpc', address: '127.0.0.1' }),
-  )
+  await until(() => expect(b.handshakeFailures()[0]?.fields).toMatchObject({ listener: 'rpc', address: '127.0.0.1' }))
   expect([a.received, b.received]).toEqual([[], []])
 
   a.install(current.issue('a', '/CN=a'), current)
-  await eventually(() => expect([a.received, b.received]).toEqual([['from b'], ['from a']]))
+  await until(() => expect([a.received, b.received]).toEqual([['from b'], ['from a']]))
   expect(expiry() - before).toBeGreaterThanOrEqual(86_400)
   expect(a.metrics()).toHaveProperty(['flockmq_certificate_expires_timestamp_seconds rpc ca'])
 })
@@ -98,11 +96,11 @@ test('an RSA certificate with an EC key is refused at start; on reload the old c
   const a = await startPeer('a', valid, current)
   const b = await startPeer('b', valid, current)
   a.install(mismatched, current)
-  await eventually(() => expect(a.metrics()['flockmq_certificate_reloads_total rpc failed']).toBeGreaterThan(0))
+  await until(() => expect(a.metrics()['flockmq_certificate_reloads_total rpc failed']).toBeGreaterThan(0))
   await once(connect(a.rpc.port, '127.0.0.1').end().resume(), 'close')
   b.rpc.peers.join(a)
   b.rpc.peers.send(a.node, CHANNEL, Buffer.from('hello'))
-  await eventually(() => expect(a.received).toEqual(['hello']))
+  await until(() => expect(a.received).toEqual(['hello']))
   expect(a.handshakeFailures()).toEqual([])
 })
 
@@ -118,17 +116,17 @@ test.each([
   const a = await startPeer('a', valid, current)
   expect(problemOf(a)).toBe(null)
   a.install(issue(), current)
-  await eventually(() => expect(problemOf(a)).toMatch(new RegExp(`^The changed files are not in use: .*${cause}`)))
+  await until(() => expect(problemOf(a)).toMatch(new RegExp(`^The changed files are not in use: .*${cause}`)))
 
   const b = await startPeer('b', valid, current)
   a.rpc.peers.join(b)
   b.rpc.peers.join(a)
   a.rpc.peers.send(b.node, CHANNEL, Buffer.from('from a'))
   b.rpc.peers.send(a.node, CHANNEL, Buffer.from('from b'))
-  await eventually(() => expect([a.received, b.received]).toEqual([['from b'], ['from a']]))
+  await until(() => expect([a.received, b.received]).toEqual([['from b'], ['from a']]))
 
   a.install(current.issue('new', '/CN=new'), current)
-  await eventually(() => expect(problemOf(a)).toBe(null))
+  await until(() => expect(problemOf(a)).toBe(null))
 })
 
 test('a node that starts with an unusable certificate names the cause', async () => {
@@ -140,7 +138,7 @@ test("a node that trusts only its peers' CA is healthy, and can renew its certif
   const a = await startPeer('a', retired.issue('a', '/CN=a'), current)
   expect(problemOf(a)).toBe(null)
   a.install(retired.issue('a', '/CN=a'), current)
-  await eventually(() => expect(a.metrics()['flockmq_certificate_reloads_total rpc ok']).toBeGreaterThan(0))
+  await until(() => expect(a.metrics()['flockmq_certificate_reloads_total rpc ok']).toBeGreaterThan(0))
   expect(problemOf(a)).toBe(null)
 })
 
@@ -160,7 +158,7 @@ async function validBetween(from: number, to: number): Promise<[Pem, { ca: Pem }
 
 test('a certificate that expires while in use is reported until its renewal becomes valid', async () => {
   const a = await startPeer('a', ...(await validBetween(-60, 2)))
-  await eventually(() => expect(problemOf(a)).toMatch(/has expired$/))
+  await until(() => expect(problemOf(a)).toMatch(/has expired$/))
   a.install(...(await validBetween(2, 3_600)))
-  await eventually(() => expect(problemOf(a)).toBe(null))
+  await until(() => expect(problemOf(a)).toBe(null))
 })

@@ -1,15 +1,15 @@
 /** Runs a real node with real clients, most of which are served by a TLS offload process. */
 import { readFileSync } from 'node:fs'
 import { connectAsync, type MqttClient } from 'mqtt'
-import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { startBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
 const authority = new Authority()
 const { cert, key } = authority.issue('server', '/CN=broker')
 const ca = readFileSync(authority.ca.cert)
-const WAIT_MS = 45_000
 afterAll(() => authority.remove())
 
 async function rush() {
@@ -49,10 +49,10 @@ test('messages are delivered, and a signal to the process group disconnects all 
   await Promise.all(clients.map((client) => client.subscribeAsync('news', { qos: 2 })))
   await calm.publishAsync('news', 'from here', { qos: 2 })
   await clients.at(-1)!.publishAsync('news', 'from there', { qos: 2 })
-  await vi.waitFor(() => expect(heard.flat()).toHaveLength(120), WAIT_MS)
+  await until(() => expect(heard.flat()).toHaveLength(120))
   for (const each of [tlsPid, pid]) process.kill(each, 'SIGINT')
-  await vi.waitFor(() => expect(heard).toEqual(Array(60).fill(['from here', 'from there', 'disconnect 0x8b'])), WAIT_MS)
-  await vi.waitFor(() => expect(rssMib(tlsPid)).toBe(null), WAIT_MS)
+  await until(() => expect(heard).toEqual(Array(60).fill(['from here', 'from there', 'disconnect 0x8b'])))
+  await until(() => expect(rssMib(tlsPid)).toBe(null))
 })
 
 test('killing a TLS process publishes the wills of its clients and leaves other clients connected', async () => {
@@ -61,16 +61,13 @@ test('killing a TLS process publishes the wills of its clients and leaves other 
   await calm.subscribeAsync('wills', { qos: 1 })
   process.kill(tlsPid, 'SIGKILL')
   const lost = () => clients.filter(({ connected }) => !connected).map(({ options }) => options.clientId)
-  await vi.waitFor(() => expect([wills.length, lost().length]).toEqual([offloaded, offloaded]), WAIT_MS)
+  await until(() => expect([wills.length, lost().length]).toEqual([offloaded, offloaded]))
   expect(wills.sort()).toEqual(lost().sort())
-  await expect.poll(() => metric('process_failures_total')).toBe(1)
+  await until(async () => expect(await metric('process_failures_total')).toBe(1))
 })
 
 test('a node that is killed leaves no process and no connection behind', async () => {
   const { clients, pid, tlsPid } = await rush()
   process.kill(pid, 'SIGKILL')
-  await vi.waitFor(
-    () => expect([rssMib(tlsPid), clients.some(({ connected }) => connected)]).toEqual([null, false]),
-    WAIT_MS,
-  )
+  await until(() => expect([rssMib(tlsPid), clients.some(({ connected }) => connected)]).toEqual([null, false]))
 })

@@ -14,6 +14,7 @@ import { temporaryFolder } from '../plugin/helpers.ts'
 import { LocalRanges, message, NO_LIMITS, START_MS, TENANT } from '../retain/harness.ts'
 import { startBroker } from '../support/broker.ts'
 import { realScheduler } from '../support/scheduler.ts'
+import { until } from '../support/wait.ts'
 
 const OWNER: WillOwner = { tenant: TENANT, inbox: 'c' as InboxId, user: null }
 const DEDUP = { publisher: OWNER.inbox, number: 1 }
@@ -147,7 +148,7 @@ test('wills of offline clients are authorized against the current ACL', async ()
   const draft = `${path}.new`
   writeFileSync(draft, users('{ deny: publish, topics: denied }, { allow: both, topics: "#" }'))
   renameSync(draft, path)
-  await expect.poll(() => seen).toEqual(['allowed'])
+  await until(() => expect(seen).toEqual(['allowed']))
 })
 
 test('the retry of a failed will keeps its user, and a will that a rule refuses is not retried', async () => {

@@ -6,13 +6,14 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { connectAsync, type IClientOptions, MqttClient } from 'mqtt'
-import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { encodeConnect } from '../../src/loadgen/codec.ts'
 import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
 import { WINDOW_MIN } from '../../src/node/workers/accept-credit.ts'
 import { builtMain } from '../build.ts'
 import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
+import { until } from '../support/wait.ts'
 
 const WAIT = { timeout: 45_000, interval: 100 }
 const authority = new Authority()
@@ -37,7 +38,7 @@ async function startNode(name: string, workers: number, more: string[] = [], pre
     { prefix },
   )
   running.push(cli)
-  await vi.waitFor(() => expect(cli.stdout + cli.stderr).toMatch(/^ready /m), WAIT)
+  await until(() => expect(cli.stdout + cli.stderr).toMatch(/^ready /m))
   const address = (listener: string) => new RegExp(`^listening {2}${listener} \\S+ (\\S+)$`, 'm').exec(cli.stdout)![1]!
   const api = async (path: string, method = 'GET', body?: object) => {
     const content = body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }
@@ -54,7 +55,7 @@ async function startNode(name: string, workers: number, more: string[] = [], pre
     onTestFinished(() => void connected.end(true))
     return connected.on('error', () => {})
   }
-  const whole = () => vi.waitFor(async () => expect(await metric('worker_up')).toEqual(Array(workers).fill(1)), WAIT)
+  const whole = () => until(async () => expect(await metric('worker_up')).toEqual(Array(workers).fill(1)))
   if (workers > 1) await whole()
   return { cli, pid: cli.child.pid!, data, file, address, api, metric, client, whole }
 }
@@ -91,11 +92,11 @@ let a: TestNode
  */
 async function spreadOver(node: TestNode, openers: (() => Promise<MqttClient>)[]): Promise<MqttClient[]> {
   const loadsAt = (total: number) =>
-    vi.waitFor(async () => {
+    until(async () => {
       const loads = (await node.metric('worker_connections')) as [number, number]
       expect(loads[0] + loads[1]).toBe(total)
       return loads
-    }, WAIT)
+    })
   for (;;) {
     await loadsAt(0)
     const clients: MqttClient[] = []
@@ -128,28 +129,28 @@ test('workers serve every kind of listener, and the node appears once', async ()
   const texts = clients.map(received)
   for (const client of clients) await client.subscribeAsync('news', { qos: 2 })
   for (const [i, client] of clients.entries()) await client.publishAsync('news', `m${i}`, { qos: 2 })
-  await vi.waitFor(() => expect(texts).toEqual(Array(4).fill(['m0', 'm1', 'm2', 'm3'])), WAIT)
+  await until(() => expect(texts).toEqual(Array(4).fill(['m0', 'm1', 'm2', 'm3'])))
 
-  await vi.waitFor(async () => expect(await a.metric('worker_connections')).toEqual([2, 2]), WAIT)
+  await until(async () => expect(await a.metric('worker_connections')).toEqual([2, 2]))
   // While a worker stalls, its metrics are old and the node is degraded.
-  await vi.waitFor(async () => {
+  await until(async () => {
     expect(await a.metric('listener_sockets')).toEqual([1, 1, 1, 1])
     expect(await a.metric('tenant_connections')).toEqual([4])
     expect(await a.metric('cluster_hosts')).toEqual([1, 0, 0, 0, 0])
     expect(await a.api('/status')).toMatchObject({ connections: 4, cluster: { members: 1 }, health: { reasons: [] } })
     expect(await a.api('/overview')).toMatchObject({ level: 'healthy', nodes: [{ name: 'a', connections: 4 }] })
-  }, WAIT)
+  })
   expect((await a.api('/members')).members).toMatchObject([{ name: 'a' }])
   expect((await a.api('/stores')).stores).toMatchObject([{ node: 'a' }])
   expect((await a.api('/services')).services.mqtt).toHaveLength(1)
   for (const { replicas } of (await a.api('/ranges')).ranges) expect(replicas).toMatchObject([{ kind: 'voter' }])
   // On a loaded machine, a worker can miss the deadline of its first call. The response then lists it under `silent`.
   const listed = async (query: string) => {
-    const { sessions } = await vi.waitFor(async () => {
+    const { sessions } = await until(async () => {
       const page = await a.api(`/tenants/default/${query}`)
       expect(page.silent).toEqual([])
       return page
-    }, WAIT)
+    })
     return sessions
   }
   expect(await listed('sessions?node=a')).toMatchObject(Array(4).fill({ node: 'a' }))
@@ -159,7 +160,7 @@ test('workers serve every kind of listener, and the node appears once', async ()
 test('a client id is unique across workers', async () => {
   const first = received(await a.client('twin'))
   await a.client('twin')
-  await vi.waitFor(() => expect(first).toEqual(['disconnect 0x8e']), WAIT)
+  await until(() => expect(first).toEqual(['disconnect 0x8e']))
 })
 
 test.each([
@@ -179,14 +180,14 @@ test.each([
     const publisher = await a.client('dispatcher')
     const sent = Array.from({ length: 400 }, (_, i) => String(i))
     for (const text of sent) await publisher.publishAsync(topic, text, { qos })
-    await vi.waitFor(() => expect(texts.flat().sort()).toEqual(sent.sort()), WAIT)
+    await until(() => expect(texts.flat().sort()).toEqual(sent.sort()))
     // The choice is random. 40 is seven standard deviations below an equal share.
     for (const { length } of texts) expect(length).toBeGreaterThan(40)
   },
 )
 
 test('a reload reaches the workers, and the connection limit counts the whole node', async () => {
-  await vi.waitFor(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]), WAIT)
+  await until(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]))
   writeFileSync(a.file, 'mqtt: { limits: { connectionsMax: 2 } }\ntenants: { default: { maximumQos: 1 } }\n')
   await a.api('/config/reload', 'POST')
   for (const id of ['one', 'two']) {
@@ -198,7 +199,7 @@ test('a reload reaches the workers, and the connection limit counts the whole no
 })
 
 test('a killed worker loses only its own clients, publishes their wills, and is restarted', async () => {
-  await vi.waitFor(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]), WAIT)
+  await until(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]))
   const clients = await spread(['c0', 'c1', 'c2', 'c3'], (id) => ({
     ...PERSISTENT,
     will: { topic: 'wills', payload: Buffer.from(id), qos: 1 },
@@ -208,9 +209,9 @@ test('a killed worker loses only its own clients, publishes their wills, and is 
   const [before] = await a.metric('tenant_connects_total')
   process.kill(childrenOf(a.pid)[0]!, 'SIGKILL')
   const lost = () => clients.filter(({ connected }) => !connected).map(({ options }) => options.clientId!)
-  await vi.waitFor(() => expect(lost()).toHaveLength(2), WAIT)
+  await until(() => expect(lost()).toHaveLength(2))
   const kept = clients.findIndex(({ connected }) => connected)
-  await vi.waitFor(() => expect(texts[kept]!.toSorted()).toEqual(lost()), WAIT)
+  await until(() => expect(texts[kept]!.toSorted()).toEqual(lost()))
   await a.whole()
   expect(lost()).toHaveLength(2)
   expect((await a.metric('worker_restarts_total')).sort()).toEqual([0, 1])
@@ -234,12 +235,12 @@ test('a node that is frozen with its workers for longer than a lease keeps its c
   await freeze([a.pid, ...childrenOf(a.pid)], 11_000)
   let acknowledged = 0
   for (const client of clients) client.publish('thawed', '', { qos: 1 }, (error) => void (error || acknowledged++))
-  await vi.waitFor(() => expect(acknowledged).toBe(4), WAIT)
+  await until(() => expect(acknowledged).toBe(4))
   expect(clients.filter(({ connected }) => connected)).toHaveLength(4)
 })
 
 test('a worker that was stopped until it was fenced disconnects its clean subscribers', async () => {
-  await vi.waitFor(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]), WAIT)
+  await until(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]))
   const clients = await spread(['s0', 's1'])
   for (const client of clients) await client.subscribeAsync('live', { qos: 1 })
   const texts = clients.map(received)
@@ -248,15 +249,15 @@ test('a worker that was stopped until it was fenced disconnects its clean subscr
   const before = fences()
   process.kill(worker, 'SIGSTOP')
   try {
-    await vi.waitFor(() => expect(fences()).toBeGreaterThan(before), WAIT)
+    await until(() => expect(fences()).toBeGreaterThan(before))
     for (const client of clients) client.publish('live', 'missed', { qos: 1 })
-    await vi.waitFor(() => expect(texts.flat()).toEqual(['missed']), WAIT)
+    await until(() => expect(texts.flat()).toEqual(['missed']))
   } finally {
     process.kill(worker, 'SIGCONT')
   }
-  await vi.waitFor(() => expect(texts.flat()).toContain('disconnect 0x8b'), WAIT)
+  await until(() => expect(texts.flat()).toContain('disconnect 0x8b'))
   // mqtt.js reports a DISCONNECT before the socket has closed.
-  await vi.waitFor(() => expect(clients.filter(({ connected }) => connected)).toHaveLength(1), WAIT)
+  await until(() => expect(clients.filter(({ connected }) => connected)).toHaveLength(1))
 })
 
 test('workers end with a killed node, and a restart with fewer workers keeps the data and removes the others', async () => {
@@ -267,7 +268,7 @@ test('workers end with a killed node, and a restart with fewer workers keeps the
   const pids = childrenOf(a.pid)
   const ids = [1, 2].map((i) => JSON.parse(readFileSync(join(a.data, `workers/${i}/flockmq.json`), 'utf8')).hostId)
   a.cli.kill('SIGKILL')
-  await vi.waitFor(() => expect(pids.map(rssMib)).toEqual([null, null]), WAIT)
+  await until(() => expect(pids.map(rssMib)).toEqual([null, null]))
 
   a = await startNode('a', 1)
   const resumed = new MqttClient(() => connect(Number(a.address('tcp').split(':')[1]), '127.0.0.1'), {
@@ -277,9 +278,9 @@ test('workers end with a killed node, and a restart with fewer workers keeps the
   })
   onTestFinished(() => void resumed.end(true))
   const texts = received(resumed.on('error', () => {}))
-  await vi.waitFor(() => expect(texts).toEqual(['kept']), WAIT)
+  await until(() => expect(texts).toEqual(['kept']))
   expect(childrenOf(a.pid)).toEqual([])
-  await vi.waitFor(() => expect(readdirSync(join(a.data, 'workers'), { recursive: true })).toEqual(['retired']), WAIT)
+  await until(() => expect(readdirSync(join(a.data, 'workers'), { recursive: true })).toEqual(['retired']))
   for (const id of ids) expect(await a.api(`/decommission/${id}`)).toMatchObject({ state: 'gone' })
   expect((await a.api('/stores')).stores).toMatchObject([{ node: 'a' }])
 })
@@ -290,16 +291,16 @@ test('rebalance, drain and shutdown reach the clients of all workers', async () 
   const openers = Array.from({ length: 40 }, (_, i) => () => b.client(`r${i}`))
   const clients = await spreadOver(b, openers)
   const texts = clients.map(received)
-  await vi.waitFor(async () => expect(await b.api('/status')).toMatchObject({ connections: 40 }), WAIT)
+  await until(async () => expect(await b.api('/status')).toMatchObject({ connections: 40 }))
   // A plan leaves out a node that is not ready or does not respond in time, and then moves no client.
-  await vi.waitFor(async () => {
+  await until(async () => {
     const { nodes } = await a.api('/rebalance', 'POST', { perSecond: 1_000 })
     expect(nodes).toMatchObject([{ name: 'a' }, { name: 'b', connections: 40, excess: 20 }])
-  }, WAIT)
-  await vi.waitFor(async () => expect(await b.metric('worker_connections')).toEqual([10, 10]), WAIT)
+  })
+  await until(async () => expect(await b.metric('worker_connections')).toEqual([10, 10]))
 
   await a.api('/drain/b', 'POST', { perSecond: 1_000 })
-  await vi.waitFor(() => expect(texts).toEqual(Array(40).fill(['disconnect 0x9c'])), WAIT)
+  await until(() => expect(texts).toEqual(Array(40).fill(['disconnect 0x9c'])))
   await expect(b.client('late')).rejects.toMatchObject({ code: 0x9c })
   await a.api('/drain/b', 'DELETE')
 
@@ -307,7 +308,7 @@ test('rebalance, drain and shutdown reach the clients of all workers', async () 
   const pids = childrenOf(b.pid)
   for (const pid of [...pids, b.pid]) process.kill(pid, 'SIGTERM')
   expect(await b.cli.finished).toMatchObject({ code: 0 })
-  await vi.waitFor(() => expect(last).toEqual(Array(2).fill(['disconnect 0x8b'])), WAIT)
+  await until(() => expect(last).toEqual(Array(2).fill(['disconnect 0x8b'])))
   expect(pids.map(rssMib)).toEqual([null, null])
   expect(b.cli.stdout).not.toMatch(/ ERROR /)
 })
@@ -318,7 +319,7 @@ test('a decommission removes a node and its workers while another node with work
   await a.api('/decommission/c', 'POST', { yes: true })
   expect(await c.cli.finished).toMatchObject({ code: 0 })
   for (const id of ids) {
-    await vi.waitFor(async () => expect(await a.api(`/decommission/${id}`)).toMatchObject({ state: 'gone' }), WAIT)
+    await until(async () => expect(await a.api(`/decommission/${id}`)).toMatchObject({ state: 'gone' }))
   }
 })
 
@@ -398,20 +399,20 @@ test('in a burst the workers accept evenly and within the limit, and the main pr
   await burst(500, 500)
   // The node gives the share of a stalled worker to the other one.
   const wasResponsive = !hasStalled()
-  await vi.waitFor(async () => {
+  await until(async () => {
     const [first, second] = (await node.metric('worker_connections')) as [number, number]
     expect(first + second).toBe(500)
     if (wasResponsive) expect(Math.abs(first - second)).toBeLessThan(2 * WINDOW_MIN)
-  }, WAIT)
+  })
   await burst(450, 400)
-  await vi.waitFor(async () => expect(await node.metric('listener_accepted_total')).toContain(900), WAIT)
+  await until(async () => expect(await node.metric('listener_accepted_total')).toContain(900))
 
   for (const pid of childrenOf(node.pid)) process.kill(pid, 'SIGKILL')
-  await vi.waitFor(async () => expect(await node.metric('worker_restarts_total')).toEqual([1, 1]), WAIT)
+  await until(async () => expect(await node.metric('worker_restarts_total')).toEqual([1, 1]))
   await node.whole()
   await burst(300, 300)
   // The workers die while they have credit, which must not count towards the limit any longer.
   for (const pid of childrenOf(node.pid)) process.kill(pid, 'SIGKILL')
-  await vi.waitFor(async () => expect(await node.metric('worker_restarts_total')).toEqual([2, 2]), WAIT)
+  await until(async () => expect(await node.metric('worker_restarts_total')).toEqual([2, 2]))
   await burst(950, 900)
 })

@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { EventBus } from '../../src/events/index.ts'
 import {
   type BrokerAccess,
@@ -8,6 +8,7 @@ import {
   type SubBrokerPlugin,
 } from '../../src/plugin/index.ts'
 import { messageOf } from '../mqtt/session/values.ts'
+import { until } from '../support/wait.ts'
 import { ManualClock, metricsOf, recordingLogger, tenant } from './helpers.ts'
 
 type Routed = Parameters<BrokerAccess['route']>[0]
@@ -51,7 +52,7 @@ test('batches messages that arrive together, and sends those that arrive during 
   give('c')
   expect([calls, told]).toEqual([['a b'], []])
   answer()
-  await vi.waitFor(() => expect(calls).toEqual(['a b', 'c']))
+  await until(() => expect(calls).toEqual(['a b', 'c']))
   expect(told).toEqual(['a ok', 'b ok'])
   const stopped = gate.stop()
   answer()
@@ -65,7 +66,7 @@ test('applies each result to its own message, and removes the route of a receive
   for (const receiver of ['a', 'b', 'c', 'd']) give(receiver)
   const failed = (receiver: string, why: string) =>
     `${receiver} Cannot deliver a message to receiver "${receiver}" of sub-broker "store": ${why}`
-  await vi.waitFor(() => expect(told).toEqual(['a ok', 'b ok', failed('c', 'overloaded'), failed('d', 'failed')]))
+  await until(() => expect(told).toEqual(['a ok', 'b ok', failed('c', 'overloaded'), failed('d', 'failed')]))
   // Nothing counts as dropped, because the publisher gets the error and resends.
   expect(dropped).toEqual([])
   const route = { tenant: 't', filter: 'a/#', broker: 'store', receiver: 'b', incarnation: 7 }
@@ -79,9 +80,7 @@ test.each([
 ] as [string, SubBrokerPlugin['deliver']][])('a plugin that %s fails the whole batch', async (_, deliver) => {
   const { give, told } = setup({ deliver })
   give('a')
-  await vi.waitFor(() =>
-    expect(told).toEqual(['a Cannot deliver a message to receiver "a" of sub-broker "store": failed']),
-  )
+  await until(() => expect(told).toEqual(['a Cannot deliver a message to receiver "a" of sub-broker "store": failed']))
 })
 
 test('a call that times out fails', async () => {
@@ -89,7 +88,7 @@ test('a call that times out fails', async () => {
   give('a')
   await turn()
   clock.advance(5_000)
-  await vi.waitFor(() => expect(told).toHaveLength(1))
+  await until(() => expect(told).toHaveLength(1))
 })
 
 test.each([
@@ -99,7 +98,7 @@ test.each([
   const { give, told, dropped } = setup({ acknowledges, deliver: () => ['failed'] })
   give('a', waits)
   expect(told).toEqual(waits ? ['a ok'] : [])
-  await vi.waitFor(() => expect(dropped).toEqual(['message.dropped unavailable', 'deliver.failed unavailable']))
+  await until(() => expect(dropped).toEqual(['message.dropped unavailable', 'deliver.failed unavailable']))
 })
 
 test('limits the bytes queued for a busy plugin', async () => {
@@ -118,13 +117,13 @@ test('starts the plugin once the broker runs, retries until it succeeds, and let
       await receivers.remove('t', 'b', 'r')
     },
   })
-  await vi.waitFor(() => expect(logger.lines).toHaveLength(1))
+  await until(() => expect(logger.lines).toHaveLength(1))
   clock.advance(1_000)
-  await vi.waitFor(() => expect(logger.lines).toHaveLength(2))
+  await until(() => expect(logger.lines).toHaveLength(2))
   clock.advance(1_999)
   expect(starts).toBe(2)
   clock.advance(1)
-  await vi.waitFor(() => expect(routed).toHaveLength(2))
+  await until(() => expect(routed).toHaveLength(2))
   await gate.stop()
   expect(clock.pending).toBe(0)
   expect(routed).toEqual([

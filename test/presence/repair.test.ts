@@ -1,4 +1,4 @@
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import type { Clock } from '../../src/base/clock.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { Message } from '../../src/base/message.ts'
@@ -8,6 +8,7 @@ import { PresenceRepair } from '../../src/presence/repair.ts'
 import { topicKey } from '../../src/retain/index.ts'
 import { SettingsSource } from '../../src/tenant/index.ts'
 import { LocalRanges, message, NO_LIMITS, START_MS, TENANT } from '../retain/harness.ts'
+import { until } from '../support/wait.ts'
 
 const VERSION = START_MS * 1024 - 10
 /** Every timer fires in the next turn of the event loop. */
@@ -53,13 +54,13 @@ test('stored states move to their encoded topics, and replace no newer state and
     '$presence/plain': VERSION,
     [ordinary.topic]: ordinary.timestamp,
   }
-  await vi.waitFor(async () => expect(await versionsIn(ranges)).toEqual(repaired), { timeout: 30_000 })
+  await until(async () => expect(await versionsIn(ranges)).toEqual(repaired))
 
   // A node that was upgraded later has written another one.
   await ranges.client.set(TENANT, stored(formerPresenceTopic, 'late\t'), NO_LIMITS)
   isUpgraded = true
   const all = { ...repaired, '$presence/late%09': VERSION }
-  await vi.waitFor(async () => expect(await versionsIn(ranges)).toEqual(all), { timeout: 30_000 })
+  await until(async () => expect(await versionsIn(ranges)).toEqual(all))
 })
 
 test('a new state deletes the one on the former topic, also if its own topic would be too long', async () => {

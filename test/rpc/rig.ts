@@ -11,7 +11,6 @@ import { GrpcTransport } from '../../src/rpc/grpc/transport.ts'
 import { LINK_OPTIONS, type LinkOptions } from '../../src/rpc/link/core/index.ts'
 import { bytesCodec } from '../../src/rpc/peers/codec.ts'
 import { LinkedPeers } from '../../src/rpc/peers/peers.ts'
-import { WAIT_MS_MAX } from '../suite/timeouts.ts'
 
 export const messages = (kind: LinkKind = 'deliveries', number = 100): MessageChannel<Uint8Array> => ({
   type: 'message',
@@ -118,15 +117,6 @@ export function stopAll(): void {
 /** Registers all nodes as each other's peers. */
 export function introduce(...nodes: TestNode[]): void {
   for (const a of nodes) for (const b of nodes) a.peers.join({ node: b.id, address: b.address })
-}
-
-/** Waits for a condition that callbacks make true. */
-export async function until(condition: () => boolean, what: string, msMax = WAIT_MS_MAX): Promise<void> {
-  const endMs = performance.now() + msMax
-  while (!condition()) {
-    if (performance.now() > endMs) throw new Error(`It does not come true within ${msMax} ms: ${what}`)
-    await new Promise((resolve) => setTimeout(resolve, 2))
-  }
 }
 
 /** A TCP proxy that can cut its connections at any byte. */

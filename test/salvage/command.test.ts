@@ -7,8 +7,9 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { builtMain } from '../build.ts'
 import { Client } from '../compat/client.ts'
 import { ENGINES, numbered } from '../compat/data-directory.ts'
-import { Installation, killAll, type RunningNode, until } from '../compat/installation.ts'
+import { Installation, killAll, type RunningNode } from '../compat/installation.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { until } from '../support/wait.ts'
 import { filesIn, flip } from './faults.ts'
 
 const flockmq = new Installation('.')

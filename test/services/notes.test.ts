@@ -7,6 +7,7 @@ import { silentLogger } from '../../src/base/logging.ts'
 import type { Engine } from '../../src/kv/engine/engine.ts'
 import type { ServiceDescriptor } from '../../src/services/descriptor.ts'
 import type { TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
 // Test files share their modules. This one loads its own copies, so that all of them see the longer list.
 vi.resetModules()
@@ -89,7 +90,7 @@ test('its routes are served with their roles, and audited', async () => {
   const entries = async () => (await call(broker, 'admin', 'GET', '/audit')).body.entries
   for (const outcome of ['ok', 'refused']) {
     const entry = expect.objectContaining({ operation: expect.stringContaining('/notes/'), outcome })
-    await expect.poll(entries).toContainEqual(entry)
+    await until(async () => expect(await entries()).toContainEqual(entry))
   }
 })
 

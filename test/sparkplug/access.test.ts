@@ -1,7 +1,8 @@
 /** Who may read, write and delete the certificates of a Sparkplug Aware tenant. */
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { originalFilter } from '../../src/base/sparkplug.ts'
-import { CERTIFICATES, type Client, PERSISTENT, Tenant, untilReceived, useBroker, WAIT } from './rig.ts'
+import { until } from '../support/wait.ts'
+import { CERTIFICATES, type Client, PERSISTENT, Tenant, untilReceived, useBroker } from './rig.ts'
 
 const NOT_AUTHORIZED = 0x87
 const SECRET = 'spBv1.0/closed/NBIRTH/edge'
@@ -115,10 +116,7 @@ describe.each(['full', 'partial'] as const)('a revocation of the original topic 
     await host.subscribe(filter)
     expect(await copiesOfNewBirths(tenant, host)).toContain(CERTIFICATES + SECRET)
     tenant.allow(provider, ONE_GROUP)
-    await vi.waitFor(
-      async () => expect(await copiesOfNewBirths(tenant, host)).not.toContain(CERTIFICATES + SECRET),
-      WAIT,
-    )
+    await until(async () => expect(await copiesOfNewBirths(tenant, host)).not.toContain(CERTIFICATES + SECRET))
   })
 })
 
@@ -134,10 +132,10 @@ test.each(['full', 'partial'] as const)(
 
     await tenant.set({ sparkplugAware: false })
     const edge = await tenant.connect('edge')
-    await vi.waitFor(async () => {
+    await until(async () => {
       await edge.publish(CERTIFICATES + SECRET, 'ordinary')
       expect(host.topics()).toContain(CERTIFICATES + SECRET)
-    }, WAIT)
+    })
   },
 )
 
@@ -192,7 +190,7 @@ test('no client, will, API call, delayed message or rule writes under the prefix
 test('a will and a rule from before the setting was turned on write nothing under the prefix', async () => {
   const tenant = new Tenant()
   const publish = { topic: '$sparkplug/{topic}', retain: true }
-  await vi.waitFor(() => tenant.api('PUT', '/rules', { rules: [{ name: 'old', filter: 'a', publish }] }), WAIT)
+  await until(() => tenant.api('PUT', '/rules', { rules: [{ name: 'old', filter: 'a', publish }] }))
   const will = { topic: CERTIFICATES + OPEN, payload: Buffer.from('forged'), retain: true }
   await tenant.connect('edge', { will, clientId: 'edge' })
   await tenant.set({ sparkplugAware: true })

@@ -2,10 +2,11 @@
 import { once } from 'node:events'
 import { createRequire } from 'node:module'
 import { newClient, type UPayload } from 'sparkplug-client'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import type { Result } from '../../src/api-client/client.ts'
 import { RULE_LIMITS } from '../../src/rules/contract.ts'
-import { CERTIFICATES, type Client, Tenant, untilReceived, useBroker, WAIT } from './rig.ts'
+import { until } from '../support/wait.ts'
+import { CERTIFICATES, type Client, Tenant, untilReceived, useBroker } from './rig.ts'
 
 type List = Result<'GET /tenants/{tenant}/rules'>
 
@@ -48,10 +49,10 @@ async function subscribed(tenant: Tenant, filter: string, protocolVersion: 4 | 5
 /** Waits for the write of a retained message, which can end after its live subscribers have received it. */
 async function untilRetained(tenant: Tenant, topic: string, expected: Buffer): Promise<void> {
   const path = `/retained/message?topic=${encodeURIComponent(topic)}`
-  await vi.waitFor(async () => {
+  await until(async () => {
     const { payload, payloadBase64 } = await tenant.api<{ payload?: string; payloadBase64?: string }>('GET', path)
     expect(payloadBase64 ? Buffer.from(payloadBase64, 'base64') : Buffer.from(payload!)).toEqual(expected)
-  }, WAIT)
+  })
 }
 
 async function countersOf(tenant: Tenant, name: string) {
@@ -69,14 +70,14 @@ test.each([4, 5] as const)('the latest births are retained as certificates (prot
     edge.publishNodeData(reading(0))
     edge.publishDeviceData('pump', reading(0))
   }
-  await vi.waitFor(() => expect([host.got.length, live.got.length]).toEqual([8, 4]), WAIT)
+  await until(() => expect([host.got.length, live.got.length]).toEqual([8, 4]))
   expect(host.got.map(({ payload }) => Number(tahu.decodePayload(payload as Buffer).seq))).toEqual([
     0, 1, 2, 3, 0, 1, 2, 3,
   ])
 
   for (const topic of [NBIRTH, DBIRTH]) await untilRetained(tenant, CERTIFICATES + topic, payloadOf(host, topic))
   const late = await subscribed(tenant, `${CERTIFICATES}#`, version)
-  await vi.waitFor(() => expect(late.got.map(({ retain }) => retain)).toEqual([true, true]), WAIT)
+  await until(() => expect(late.got.map(({ retain }) => retain)).toEqual([true, true]))
   for (const [topic, value] of [
     [NBIRTH, 2],
     [DBIRTH, 20],
@@ -102,10 +103,7 @@ test('deaths arrive unchanged and delete nothing', async () => {
   await untilReceived(host, NDEATH)
   expect(payloadOf(host, NDEATH)).toEqual(Buffer.from(client.options.will!.payload as Buffer))
   expect(tahu.decodePayload(payloadOf(host, NDEATH)).metrics![0]!.name).toBe('bdSeq')
-  await vi.waitFor(
-    async () => expect(await tenant.retainedTopics()).toEqual([CERTIFICATES + DBIRTH, CERTIFICATES + NBIRTH]),
-    WAIT,
-  )
+  await until(async () => expect(await tenant.retainedTopics()).toEqual([CERTIFICATES + DBIRTH, CERTIFICATES + NBIRTH]))
 })
 
 test("a host application's retained STATE and its QoS 1 will work as on any topic", async () => {
@@ -116,7 +114,7 @@ test("a host application's retained STATE and its QoS 1 will work as on any topi
   const host = await tenant.connect('scada', { will })
   await host.publish(topic, '{"online":true}', true)
   host.mqtt.stream.destroy()
-  await vi.waitFor(() => expect(observer.got.map(({ qos }) => qos)).toEqual([1, 1]), WAIT)
+  await until(() => expect(observer.got.map(({ qos }) => qos)).toEqual([1, 1]))
   await untilRetained(tenant, topic, will.payload)
   const late = await subscribed(tenant, topic)
   await untilReceived(late, topic)
@@ -146,8 +144,8 @@ test.each([
   const edge = await tenant.connect('edge')
   await edge.mqtt.publishAsync(NBIRTH, 'at QoS 0')
   expect(await edge.publish(NBIRTH, 'at QoS 1')).toBe(0)
-  await vi.waitFor(() => expect(host.topics()).toEqual([NBIRTH, NBIRTH]), WAIT)
-  await vi.waitFor(async () => expect(await countersOf(tenant, BUILT_IN[0]!)).toMatchObject({ errors: 2 }), WAIT)
+  await until(() => expect(host.topics()).toEqual([NBIRTH, NBIRTH]))
+  await until(async () => expect(await countersOf(tenant, BUILT_IN[0]!)).toMatchObject({ errors: 2 }))
   expect(await tenant.retainedTopics()).toEqual([])
 })
 

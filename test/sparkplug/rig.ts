@@ -1,12 +1,12 @@
 /** One broker whose users' read permissions a test can change, with a new tenant for each test. */
 import { once } from 'node:events'
 import { connect, type IClientOptions, type IPublishPacket, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, onTestFinished, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished } from 'vitest'
 import { type AclMode, ClientAcl } from '../../src/auth/acl.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { type Broker, type Permissions, startBroker } from '../../src/index.ts'
+import { until } from '../support/wait.ts'
 
-export const WAIT = { timeout: 30_000, interval: 20 }
 export const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
 export const CERTIFICATES = '$sparkplug/certificates/'
 
@@ -123,7 +123,7 @@ export class Tenant {
 
   /** Retries, because a new broker opens its feature gates just after its start. */
   async set(settings: object): Promise<void> {
-    await vi.waitFor(() => this.api('PUT', '/settings', { settings }), WAIT)
+    await until(() => this.api('PUT', '/settings', { settings }))
   }
 
   async retainedTopics(filter = '$sparkplug/#'): Promise<string[]> {
@@ -133,5 +133,5 @@ export class Tenant {
 }
 
 export function untilReceived(client: Client, topic: string): Promise<void> {
-  return vi.waitFor(() => expect(client.topics()).toContain(topic), WAIT)
+  return until(() => expect(client.topics()).toContain(topic))
 }

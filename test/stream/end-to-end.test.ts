@@ -9,11 +9,11 @@ import type { Result } from '../../src/api-client/client.ts'
 import { type Broker, startBroker } from '../../src/index.ts'
 import { runCli, spawnCli } from '../cli/run-cli.ts'
 import { hasMosquitto, Program } from '../clients/programs.ts'
+import { until } from '../support/wait.ts'
 
 type Page = Result<'GET /tenants/{tenant}/streams/{name}/messages'>
 type Readers = Result<'GET /tenants/{tenant}/streams/{name}/readers'>
 
-const WAIT = { timeout: 30_000, interval: 50 }
 const ADMIN = 'admin-7d20c9e41b5a83'
 const TOKENS = {
   read: { token: 'read-41f7a09c3be652', role: 'read', tenant: 'roles' },
@@ -134,9 +134,11 @@ describe.skipIf(!hasMosquitto && !process.env.CI)('with mosquitto clients', () =
     const first = mosquitto('sub', line)
     await first.line(/b/)
     const readers = async () => (await get<Readers>('resume', 's/readers')).readers
-    await expect.poll(readers, WAIT).toMatchObject([{ client: 'archiver', lagMessages: 0, lagMs: 0, missed: 0 }])
+    await until(async () =>
+      expect(await readers()).toMatchObject([{ client: 'archiver', lagMessages: 0, lagMs: 0, missed: 0 }]),
+    )
     first.child.kill('SIGINT')
-    await expect.poll(readers, WAIT).toMatchObject([{ node: null }])
+    await until(async () => expect(await readers()).toMatchObject([{ node: null }]))
     for (const payload of ['c', 'd']) await publisher.publishAsync('t/0', payload, { qos: 1 })
     expect(await cli('readers s --tenant resume')).toMatch(/^archiver +offline +2 +\d+s +- +\$stream\/s@earliest$/m)
     expect(await run('sub', `${line} -C 2`)).toEqual(['c', 'd'])
@@ -261,7 +263,7 @@ test('readers are paged once each, whether connected or offline', async () => {
   const expected = names.flatMap((name, i) =>
     ['$stream/s', '$stream/s/t/1'].map((filter) => `${name} ${filter} ${i % 2 === 0}`),
   )
-  await expect.poll(list, WAIT).toEqual(expected)
+  await until(async () => expect(await list()).toEqual(expected))
   for (const topic of ['t/0', 't/1', 't/2']) await publisher.publishAsync(topic, 'x', { qos: 1 })
   const { readers } = await get<Readers>('fleet', 's/readers')
   expect(readers.find(({ node }) => node === null)).toMatchObject({ lagMessages: 3, missed: null })
@@ -298,7 +300,7 @@ test("a tenant's tokens reach only its streams, according to their role, and cha
   expect(await statuses('POST', base, { name: 'own', filters: ['u'] })).toEqual([403, 403, 200])
   expect(await statuses('GET', '/streams')).toEqual([403, 403, 403])
   expect(await statuses('GET', '/tenants/default/streams')).toEqual([403, 403, 403])
-  await expect.poll(async () => (await send('GET', '/tenants/roles/audit')).text(), WAIT).toContain('t/0')
+  await until(async () => expect(await (await send('GET', '/tenants/roles/audit')).text()).toContain('t/0'))
 })
 
 test("a message from a connector's inbound rule is recorded", async () => {
@@ -323,5 +325,5 @@ test("a message from a connector's inbound rule is recorded", async () => {
     const page = (await (await fetch(url, { headers: { authorization: `Bearer ${ADMIN}` } })).json()) as Page
     return page.messages[0]
   }
-  await expect.poll(recorded, WAIT).toMatchObject({ topic: 'here/in/a', payload: 'inbound' })
+  await until(async () => expect(await recorded()).toMatchObject({ topic: 'here/in/a', payload: 'inbound' }))
 })

@@ -1,7 +1,8 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { SlowDisk, skipsSlowDisk } from './slow-disk.ts'
+import { until } from './wait.ts'
 
 const skips = skipsSlowDisk()
 
@@ -13,7 +14,7 @@ test.skipIf(skips).each(['fsyncSync', 'fdatasyncSync'])('%s waits until the dela
   const child = spawn(command!, [...args, process.execPath, '-e', `fs.${call}(fs.openSync(os.tmpdir(), 'r'))`])
   onTestFinished(() => void child.kill())
   const exited = once(child, 'exit')
-  await vi.waitUntil(() => disk.delayedSyncs === 1, 30_000)
+  await until('a sync is delayed', () => disk.delayedSyncs === 1)
   expect(child.exitCode).toBeNull()
   disk.setDelay(0)
   expect(await exited).toEqual([0, null])

@@ -28,7 +28,7 @@ test('an error of a condition ends the wait', async () => {
   await expect(until('found', yielding(false, new Error('status 500'), true))).rejects.toThrow('status 500')
 })
 
-test('assertions are repeated while they throw or return a falsy value', async () => {
+test('assertions are repeated while they throw or return false, null or 0', async () => {
   expect(await until(yielding(new Error('not yet'), false, null, 0, 'it'))).toBe('it')
   expect(await until(yielding(new Error('not yet'), undefined, 'too late'))).toBeUndefined()
 })

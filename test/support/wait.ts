@@ -5,8 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { inspect } from 'node:util'
 
 /** Only ends a hang. A deadline that the product promises is asserted on a simulated clock. */
-export const WAIT_MS_MAX = 180_000
-const PAUSE_MS_MIN = 2
+export const WAIT_MS_MAX = 240_000
 const PAUSE_MS_MAX = 500
 
 type Truthy<Value> = Exclude<Awaited<Value>, false | null | undefined>
@@ -18,7 +17,7 @@ type Description = string | (() => string)
  */
 export function until<Value>(what: Description, condition: () => Value): Promise<Truthy<Value>>
 /**
- * Waits until `assertions` no longer throws, and returns its result. A falsy result other than `undefined` counts as a
+ * Waits until `assertions` no longer throws, and returns its result. A result of `false`, `null` or 0 counts as a
  * failed assertion, so a plain comparison needs no `expect`. A condition that can be `undefined` needs the other form.
  */
 export function until<Value>(assertions: () => Value): Promise<Exclude<Awaited<Value>, false | null>>
@@ -29,11 +28,12 @@ export async function until(first: Description | (() => unknown), condition?: ()
   let isOver = false
 
   const poll = async (): Promise<unknown> => {
-    // Each check can cost the nodes CPU time, so a long wait checks less often.
-    for (let pauseMs = PAUSE_MS_MIN; !isOver; pauseMs = Math.min(pauseMs * 1.1, PAUSE_MS_MAX)) {
+    const beganMs = performance.now()
+    while (!isOver) {
+      const checkBeganMs = performance.now()
       try {
         const value = await (condition ?? (first as () => unknown))()
-        if (value || (value === undefined && !condition)) return value
+        if (condition ? value : value !== false && value !== null && value !== 0) return value
         seen = inspect(value)
         delete timeout.cause
       } catch (error) {
@@ -41,15 +41,18 @@ export async function until(first: Description | (() => unknown), condition?: ()
         seen = String(error)
         timeout.cause = error
       }
-      await delay(pauseMs)
+      // Checks compete with the product for CPU time, so a long wait or a costly check pauses for longer.
+      const nowMs = performance.now()
+      await delay(Math.min(Math.max((nowMs - beganMs) / 10, nowMs - checkBeganMs), PAUSE_MS_MAX))
     }
+    return undefined
   }
 
   let timer: NodeJS.Timeout | undefined
   const hang = new Promise<void>((resolve) => (timer = setTimeout(resolve, WAIT_MS_MAX))).then(() => {
     const what = condition && typeof first === 'function' ? first() : first
     timeout.message = `Timed out waiting until ${what}\nLast seen: ${seen}`
-    timeout.stack = timeout.stack?.replace(/^.*/, () => String(timeout))
+    timeout.stack = timeout.stack!.replace(/^.*/, () => String(timeout))
     throw timeout
   })
   try {

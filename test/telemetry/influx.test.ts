@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
-import { afterEach, expect, test, vi } from 'vitest'
+import { afterEach, expect, test } from 'vitest'
 import { type Clock, systemClock } from '../../src/base/clock.ts'
 import type { Logger } from '../../src/base/logging.ts'
 import { Histogram, type MetricSink } from '../../src/base/metrics.ts'
@@ -13,6 +13,7 @@ import { LineWriter } from '../../src/telemetry/line-protocol.ts'
 import { MetricReader } from '../../src/telemetry/metric-reader.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { realScheduler } from '../support/scheduler.ts'
+import { until } from '../support/wait.ts'
 
 const ends: (() => void)[] = []
 afterEach(() => {
@@ -189,7 +190,7 @@ test('16 MiB are buffered during an outage, and the oldest batches beyond that a
   influx.status = 0
   // Together with the reader's own metric, the lines fill one request.
   const { count } = pushTo(influx.url, { lines: 4_999, label: 'x'.repeat(1_000) })
-  await vi.waitUntil(() => influx.requests.length === 1 && count('lost') >= 5_000, { timeout: 30_000, interval: 5 })
+  await until('points are dropped', () => influx.requests.length === 1 && count('lost') >= 5_000)
   influx.status = 204
   influx.hangUp()
   await influx.until(3)
@@ -225,9 +226,9 @@ test.skipIf(!hasInfluxd)("a real InfluxDB stores the metrics (skipped without De
     const { results } = (await response.json()) as { results: { series?: { values: unknown[] }[] }[] }
     return results[0]?.series?.[0]?.values[0]
   }
-  await vi.waitFor(() => ask('CREATE DATABASE x'), { timeout: 30_000, interval: 20 })
+  await until(() => ask('CREATE DATABASE x'))
   const { count, told } = pushTo(`${url}/write?db=x`, { lines: 2, label: 'a, b=c' })
-  await vi.waitUntil(() => count('sent') >= 4, { timeout: 30_000, interval: 5 })
+  await until('points are sent', () => count('sent') >= 4)
   const labels = `"node" = 'n1' AND "label" = 'a, b=c' AND "i" = '1'`
   expect(await ask(`SELECT first("value") FROM "round" WHERE ${labels}`)).toEqual([expect.any(String), 1])
   expect(told).toEqual([])

@@ -8,6 +8,7 @@ import { text } from 'node:stream/consumers'
 import { connectAsync, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { startBroker, TEST_AUTH, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 import { pageWithHelp, type Row, SECTIONS, TABLE } from './table.ts'
 
 let broker: TestBroker
@@ -123,7 +124,7 @@ test('only clients of the configured tenant receive $SYS topics', async () => {
     await late.subscribeAsync('$SYS/broker/version')
     return retainFlags
   }
-  await expect.poll(subscribeAgain).toContain(true)
+  await until(async () => expect(await subscribeAgain()).toContain(true))
   expect(others.filter((topic) => topic.startsWith('$SYS'))).toEqual([])
   for (const one of [operator, late]) await one.endAsync()
 })

@@ -1,10 +1,10 @@
 /** The limits of users, roles and groups, and the drop policy `refuse`, on two nodes with real clients. */
 import { type IClientOptions, type MqttClient, connect as open } from 'mqtt'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { until } from '../support/wait.ts'
 
-const WAIT = { timeout: 60_000, interval: 20 }
 const REFUSING = { queueMessagesMax: 5, queueDropPolicy: 'refuse' }
 const DURABLE = { clientId: 'consumer', clean: false, protocolVersion: 4 } as const
 const passwordHash = await hashPasswordForMosquitto('secret', 1)
@@ -17,7 +17,7 @@ beforeAll(async () => {
   nodes.push(await startBroker({ set: [...common, 'node.name=n1'] }))
   const seed = nodes[0]!.listeners.find(({ name }) => name === 'cluster')!.address
   nodes.push(await startBroker({ set: [...common, `cluster.seeds=${seed}`, 'node.roles=mqtt,api', 'node.name=n2'] }))
-  for (const { api } of nodes) await vi.waitUntil(async () => (await fetch(`${api}/readyz`)).ok, WAIT)
+  for (const { api } of nodes) await until('the node is ready', async () => (await fetch(`${api}/readyz`)).ok)
 })
 
 afterAll(async () => {
@@ -55,7 +55,7 @@ async function tenantWith(settings: object, limits: object = {}) {
   }
   if (Object.keys(settings).length > 0) await api('PUT', 'settings', { settings })
   await api('POST', 'users', { name: 'u', passwordHash, limits })
-  await vi.waitFor(() => api('GET', 'users/u', undefined, 1), WAIT)
+  await until(() => api('GET', 'users/u', undefined, 1))
   return { api, connect, subscribeOffline }
 }
 
@@ -114,7 +114,7 @@ test('connectionsMax holds for concurrent logins on two nodes, and allows a take
   }
   expect(await refusal(3)).toMatchObject({ code: 0x97 })
   await admitted[1]!.endAsync()
-  await vi.waitFor(() => connect(), WAIT)
+  await until(() => connect())
 })
 
 test("a user's limits do not lift the tenant's quotas", async () => {
@@ -128,7 +128,7 @@ test("a role's new limits reach a connected client and its queue", async () => {
   const consumer = await connect({ clientId: 'c', clean: false, properties: { sessionExpiryInterval: 600 } })
   await consumer.subscribeAsync('t', { qos: 1 })
   await api('PUT', 'roles/default', { limits: { ...REFUSING, publishesPerSecondMax: 1 } })
-  await vi.waitUntil(() => !consumer.publish('other', '').publish('other', '').connected, WAIT)
+  await until('the consumer is disconnected', () => !consumer.publish('other', '').publish('other', '').connected)
   await api('PUT', 'users/u', { limits: { publishesPerSecondMax: 0 } })
   expect(await fill(await connect())).toHaveLength(5)
 })
@@ -152,9 +152,9 @@ test.concurrent.each(['quorum-sync', 'quorum-mem', 'none'])(
     await watcher.subscribeAsync('t')
     await publisher.publishAsync('$delayed/1/t', 'delayed', { qos: 1 })
     publisher.stream.destroy()
-    await vi.waitUntil(() => watcher.got.includes('will') && watcher.got.includes('delayed'), WAIT)
+    await until('both wills arrive', () => watcher.got.includes('will') && watcher.got.includes('delayed'))
     const { got } = await connect(DURABLE)
-    await vi.waitFor(() => expect(got.toSorted()).toEqual([...acknowledged, 'delayed', 'will'].sort()), WAIT)
+    await until(() => expect(got.toSorted()).toEqual([...acknowledged, 'delayed', 'will'].sort()))
   },
 )
 
@@ -169,9 +169,9 @@ test.concurrent("a delayed message waits while the tenant's storage quota is use
   await publisher.subscribeAsync('t')
   const delayed = 'delayed'.padEnd(2_000)
   await publisher.publishAsync('$delayed/1/t', delayed, { qos: 1 })
-  await vi.waitUntil(() => publisher.got.includes(delayed), WAIT)
+  await until('the delayed message arrives', () => publisher.got.includes(delayed))
   const { got } = await connect(DURABLE)
-  await vi.waitFor(() => expect(got).toContain(delayed), WAIT)
+  await until(() => expect(got).toContain(delayed))
 })
 
 test.concurrent('a small queue gets all retained messages', async () => {
@@ -179,7 +179,7 @@ test.concurrent('a small queue gets all retained messages', async () => {
   const client = await connect(DURABLE)
   await Promise.all(numbers(30).map((each) => client.publishAsync(`r/${each}`, each, { qos: 1, retain: true })))
   await client.subscribeAsync('r/#', { qos: 1 })
-  await vi.waitFor(() => expect(client.got).toHaveLength(30), WAIT)
+  await until(() => expect(client.got).toHaveLength(30))
 })
 
 test.concurrent.each([1, 2] as const)(
@@ -191,7 +191,7 @@ test.concurrent.each([1, 2] as const)(
     await Promise.all([client, watcher].map((each) => each.subscribeAsync('t', { qos })))
     await Promise.all(numbers(14).map((each) => client.publishAsync('t', each, { qos })))
     for (const { got } of [client, watcher]) {
-      await vi.waitFor(() => expect(qos === 2 ? got : [...new Set(got)]).toEqual(numbers(14)), WAIT)
+      await until(() => expect(qos === 2 ? got : [...new Set(got)]).toEqual(numbers(14)))
     }
   },
 )
@@ -203,5 +203,5 @@ test.concurrent('a clean session ends when its queue overflows', async () => {
   const publisher = await connect()
   for (const each of numbers(5)) await publisher.publishAsync('t', each.padEnd(30_000), { qos: 1 })
   stuck.stream.unpipe().resume() // mqtt.js stops reading while a message is unacknowledged, and would miss the close.
-  await vi.waitFor(() => expect(stuck.connected).toBe(false), WAIT)
+  await until(() => expect(stuck.connected).toBe(false))
 })

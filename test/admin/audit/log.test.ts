@@ -4,6 +4,7 @@ import { AUDIT_LIMITS, AuditWriter } from '../../../src/admin/audit/writer.ts'
 import type { AuditedCall } from '../../../src/base/audit.ts'
 import { ManualClock, recordingLogger, tenant } from '../../plugin/helpers.ts'
 import { MemoryRecords } from '../../support/memory-records.ts'
+import { until } from '../../support/wait.ts'
 
 const ROOT = { name: 'root', role: 'admin', tenant: null } as const
 const ACME = { name: 'ci', role: 'admin', tenant: tenant('acme') } as const
@@ -61,7 +62,7 @@ test('entries wait for a quorum, and refused calls cannot displace those of oper
   expect(log.lines.map(({ fields }) => Object.keys(fields))).toEqual([['entry'], ['error']])
   append.mockRestore()
   clock.advance(1_000)
-  await vi.waitUntil(() => records.count('audit') === AUDIT_LIMITS.pendingMax + 1)
+  await until('the pending entries are stored', () => records.count('audit') === AUDIT_LIMITS.pendingMax + 1)
   expect(await operations()).toContain('change')
   await writer.stop(1_000)
   expect(clock.pending).toBe(0)

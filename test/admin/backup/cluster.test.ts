@@ -3,19 +3,19 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type BackupRecord, decodeRecords } from '../../../src/admin/backup/format/index.ts'
 import { decodePage } from '../../../src/admin/backup/pages.ts'
 import { discoverApis, PageClient, reachableUrl } from '../../../src/cli/backup/page-client.ts'
 import type { Target } from '../../../src/cli/target.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
 import { runCli } from '../../cli/run-cli.ts'
+import { until } from '../../support/wait.ts'
 import { FORMAT, recordsOf } from './sample.ts'
 
 const ADMIN = 'admin-1b9d6bcd0bb5a1'
 const ACME = 'acme-9b1deb4d3b7d4b'
 const SECRET = 'connector-secret'
-const WAIT = { timeout: 30_000, interval: 50 }
 
 interface RequestOptions {
   method?: string
@@ -71,10 +71,10 @@ function startNode(name: string, seeds: string[]): Promise<Broker> {
 beforeAll(async () => {
   const first = await startNode('n1', [])
   nodes.push(first, ...(await Promise.all(['n2', 'n3'].map((name) => startNode(name, [first.addresses.cluster!])))))
-  await vi.waitFor(async () => {
+  await until(async () => {
     const voters = (await listRanges()).map(({ replicas }) => replicas.filter(({ kind }) => kind === 'voter').length)
     expect(voters).toEqual([3, 3, 3, 3])
-  }, WAIT)
+  })
   await change('PUT', '/tenants/acme/settings', { settings: { connectionsMax: 5 } })
   await change('PUT', '/settings', { settings: { connectionsMax: 500 } })
   const definition = {
@@ -170,11 +170,11 @@ test('a backup continues across a split, a leader transfer and the loss of its n
   const { id } = (await listRanges()).find(({ service }) => service === 'inbox')!
   // Both are refused while the balancer moves the leader, and the transfer also while its target lags.
   const at = Buffer.from('default\0c\0').toString('hex')
-  await vi.waitFor(() => change('POST', `/ranges/${id}/split`, { at }), WAIT)
-  await vi.waitFor(async () => {
+  await until(() => change('POST', `/ranges/${id}/split`, { at }))
+  await until(async () => {
     const { leader } = (await listRanges()).find((range) => range.id === id)!
     await change('POST', `/ranges/${id}/transfer`, { to: leader?.node === 'n2' ? 'n1' : 'n2' })
-  }, WAIT)
+  })
   await nodes[2]!.stop()
   while (page.next !== null) {
     page = await client.read(page.next)

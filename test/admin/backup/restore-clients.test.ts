@@ -7,11 +7,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { connect, connectAsync, type IClientOptions } from 'mqtt'
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { runCli, spawnCli } from '../../cli/run-cli.ts'
 import { type NodeProcess, using } from '../../cluster/node/fleet.ts'
+import { until } from '../../support/wait.ts'
 
-const WAIT = { timeout: 60_000, interval: 100 }
 const DEVICES = Array.from({ length: 10 }, (_, index) => index)
 const QUEUED = Array.from({ length: 20 }, (_, index) => `m${index}`)
 const AWAIT = ['--set', 'node.awaitRestore=true']
@@ -101,7 +101,7 @@ async function stuckRestore(node: NodeProcess, file: string, at: 'checking' | 'w
   })
   const command = await spawnCli(['restore', file, '--api', api])
   onTestFinished(() => command.kill('SIGKILL'))
-  await vi.waitFor(() => expect(isStuck, command.stderr).toBe(true), WAIT)
+  await until(() => expect(isStuck, command.stderr).toBe(true))
   return command
 }
 
@@ -129,8 +129,8 @@ test('devices that retry from the start of an empty cluster get all their messag
     const second = fleet.add([...AWAIT, ...DISK, '--seed', first.address])
     await second.start()
     const devices = DEVICES.map((index) => startDevice(index < 5 ? first : second, index))
-    await vi.waitFor(() => expect(devices.every(({ refusals }) => refusals.size > 0)).toBe(true), WAIT)
-    await vi.waitFor(async () => expect(await succeed(first, 'status')).toMatch(/Waiting for a restore/), WAIT)
+    await until(() => expect(devices.every(({ refusals }) => refusals.size > 0)).toBe(true))
+    await until(async () => expect(await succeed(first, 'status')).toMatch(/Waiting for a restore/))
     expect(await first.metric('flockmq_barriers', 'restore')).toBe(1)
     expect(await publish(second, 'cmd', 'early')).toBe(503)
 
@@ -144,23 +144,23 @@ test('devices that retry from the start of an empty cluster get all their messag
     })()
     await succeed(first, 'restore', clusterFile).finally(() => (isRestored = true))
     await publishing
-    await vi.waitFor(async () => expect(await publish(second, 'cmd', 'new')).toBe(200), WAIT)
+    await until(async () => expect(await publish(second, 'cmd', 'new')).toBe(200))
     for (const [index, device] of devices.entries()) {
-      await vi.waitFor(() => expect([...new Set(device.got)]).toEqual([...QUEUED, 'new']), WAIT)
+      await until(() => expect([...new Set(device.got)]).toEqual([...QUEUED, 'new']))
       expect(device.present).not.toContain(false)
       expect(device.refusals).toContain(UNAVAILABLE[versionOf(index)])
     }
     const reader = await connectAsync(urlOf(second), { username: 'acme/reader', protocolVersion: 5 })
     const recorded: string[] = []
     await reader.on('message', (_, payload) => recorded.push(String(payload))).subscribeAsync('$stream/log@earliest/#')
-    await vi.waitFor(() => expect(recorded).toEqual(expect.arrayContaining(['old', ...acknowledged])), WAIT)
+    await until(() => expect(recorded).toEqual(expect.arrayContaining(['old', ...acknowledged])))
     await reader.endAsync()
 
     // The key stays set, on a restarted node and on a new one.
     await second.kill('SIGTERM')
     await Promise.all([second.start(), fleet.add([...AWAIT, '--seed', first.address]).start()])
     for (const node of fleet.nodes) {
-      await vi.waitFor(async () => expect(await connack(node, 'other/u')).toBe(0), WAIT)
+      await until(async () => expect(await connack(node, 'other/u')).toBe(0))
       expect(await node.metric('flockmq_barriers')).toBe(0)
     }
   }),
@@ -174,7 +174,7 @@ test('a killed restore refuses only its tenant, also after a restart, until it i
     await node.kill()
     await node.start()
     const device = startDevice(node, 1)
-    await vi.waitFor(async () => expect(await publish(node, 'cmd', 'x', 'other')).toBe(200), WAIT)
+    await until(async () => expect(await publish(node, 'cmd', 'x', 'other')).toBe(200))
     expect(await connack(node, 'other/u')).toBe(0)
     expect(await connack(node, 'acme/u')).toBe(0x88)
     expect(await publish(node, 'cmd', 'x')).toBe(503)
@@ -187,7 +187,7 @@ test('a killed restore refuses only its tenant, also after a restart, until it i
     expect(await connack(node, 'acme/u')).toBe(0x88)
 
     await succeed(node, 'restore', tenantFile)
-    await vi.waitFor(() => expect(device.got).toEqual(QUEUED), WAIT)
+    await until(() => expect(device.got).toEqual(QUEUED))
     expect(await node.metric('flockmq_barriers')).toBe(0)
   }))
 
@@ -209,7 +209,7 @@ test('a check disturbs no connected client, and its barrier ends with it; --canc
     await succeed(node, 'restore', '--cancel')
 
     const device = startDevice(node, 1)
-    await vi.waitFor(() => expect(device.present).toEqual([false]), WAIT)
+    await until(() => expect(device.present).toEqual([false]))
     expect((await node.run('restore', tenantFile)).stderr).toMatch(/Nothing was restored/)
     expect(await connack(node, 'acme/u')).toBe(0)
   }))

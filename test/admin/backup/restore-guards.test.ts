@@ -14,6 +14,7 @@ import type { TenantId } from '../../../src/base/ids.ts'
 import { MASK } from '../../../src/base/redaction.ts'
 import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
+import { until } from '../../support/wait.ts'
 import { bytesOf, FORMAT, HEADER, MESSAGE, QUEUED, RECORDS, recordsOf } from './sample.ts'
 
 const tenant = 'default' as TenantId
@@ -110,7 +111,7 @@ describe('a connector with secret A in the backup and secret B in the cluster', 
 
   async function deliveredTo(name: string): Promise<string[]> {
     expect((await api('POST', `/tenants/default/connectors/${name}/resume`)).ok).toBe(true)
-    await expect.poll(() => backlog(name), { timeout: 30_000 }).toBe(0)
+    await until(async () => expect(await backlog(name)).toBe(0))
     return accounts.filter((each) => each.startsWith(`/${name} `))
   }
 

@@ -1,15 +1,16 @@
 /** A backup from before `$delayed/` and `$stream/` had a meaning may use them as ordinary prefixes. */
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type BackupRecord, encodeRecords } from '../../../src/admin/backup/format/index.ts'
 import type { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
 import type { SettingList } from '../../../src/admin/tenants/settings-admin.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
+import { until } from '../../support/wait.ts'
 import { FORMAT, MESSAGE, RECORDS } from './sample.ts'
 
 let broker: Broker
 beforeAll(async () => {
   broker = await startBroker({ store: { engine: 'memory' }, log: { level: 'error' } })
-  await vi.waitFor(() => restore([]), { timeout: 30_000 })
+  await until(() => restore([]))
 })
 afterAll(() => broker.stop())
 

@@ -2,13 +2,13 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { type Broker, startBroker } from '../../../src/index.ts'
 import { flockmqOnPath, spawnShell } from '../../cli/shell.ts'
+import { until } from '../../support/wait.ts'
 
 const TOKEN = 'admin-1b9d6bcd0bb5a1'
 const ACME = 'acme-9b1deb4d3b7d4b'
-const WAIT = { timeout: 60_000, interval: 100 }
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-schedule-'))
 const nodes: Broker[] = []
 let path: string
@@ -53,7 +53,7 @@ test('a failed schedule, a pipe and a backup of a tenant are no success', async 
     code: 1,
     stderr: expect.stringContaining('Cannot write "none/backups"'),
   })
-  await vi.waitFor(async () => expect(await timesOf(first)).toEqual({ attempt: expect.any(Number) }), WAIT)
+  await until(async () => expect(await timesOf(first)).toEqual({ attempt: expect.any(Number) }))
   expect((await run(first, 'flockmq status')).stdout).toMatch(/^ {2}backup +none has succeeded/m)
 })
 
@@ -65,7 +65,7 @@ test('every node exports the time of a verified backup, which an older one does 
   // The node adds the duration of the request.
   expect(success! * 1000).toBeGreaterThan(JSON.parse(stdout).header.createdAtMs - 1000)
   expect(success! * 1000).toBeLessThan(Date.now() + 1000)
-  await vi.waitFor(async () => expect((await timesOf(second)).success).toBe(success), WAIT)
+  await until(async () => expect((await timesOf(second)).success).toBe(success))
   expect((await run(second, 'flockmq status')).stdout).toMatch(/^ {2}backup +\w+ ago \(20/m)
 
   const headers = { authorization: `Bearer ${TOKEN}`, 'content-type': 'application/json' }
@@ -91,11 +91,11 @@ test("a new cluster keeps the lost one's backups, and its schedule continues", a
   expect(await run(fresh, 'flockmq backup - | flockmq backup verify - --record')).toMatchObject({ code: 0 })
   expect(await timesOf(fresh)).toEqual({ success: expect.any(Number) })
 
-  await vi.waitFor(async () => {
+  await until(async () => {
     const { stdout, stderr } = await run(fresh, 'flockmq backup backups --keep 1')
     expect(stderr).toContain(`Kept all backups of other clusters (1). The newest is "${lost}"`)
     expect(stdout).toMatch(/^Deleted backups\/flockmq-/m)
-  }, WAIT)
+  })
   expect(readdirSync(join(directory, 'backups'))).toHaveLength(2)
   expect((await run(fresh, 'flockmq backup list backups')).stdout.split('\n')[2]).toContain(lost)
 })

@@ -14,6 +14,7 @@ import type { TenantId } from '../../../src/base/ids.ts'
 import { createBackup } from '../../../src/cli/backup/create.ts'
 import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
+import { until } from '../../support/wait.ts'
 import {
   bytesOf,
   FORMAT,
@@ -26,7 +27,6 @@ import {
   STREAM_SUBSCRIPTION,
 } from './sample.ts'
 
-const WAIT = { timeout: 30_000, interval: 20 }
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-stream-backup-'))
 const clients: MqttClient[] = []
 let source: Broker
@@ -103,7 +103,7 @@ async function resume(tenant: string, clientId: string, last: string): Promise<s
   const options = { username: `${tenant}/alice`, clientId, clean: false, reconnectPeriod: 0 }
   const client = open(`mqtt://127.0.0.1:${new URL(target.url).port}`, options)
   clients.push(client.on('message', (_, payload) => received.push(String(payload))))
-  await vi.waitFor(() => expect(received).toContain(last), WAIT)
+  await until(() => expect(received).toContain(last))
   return received
 }
 
@@ -166,7 +166,7 @@ test('a session continues at its position, with the history or without it', asyn
   await received
   const position = async () =>
     (await recordsOf([readFileSync(await backUp(source, 'position'))])).find((each) => each.type === 'subscription')
-  await vi.waitFor(async () => expect(await position()).toMatchObject({ position: { offsets: [1] } }), WAIT)
+  await until(async () => expect(await position()).toMatchObject({ position: { offsets: [1] } }))
   await reader.endAsync()
   await publish(source, 'position', ['unread'])
   await run(await backUp(source, 'position'))
@@ -207,7 +207,7 @@ test('a stream with messages is a conflict, even if an earlier backup restored i
 
 test('a stream from the configuration file keeps its definition and gets the history', async () => {
   const tenant = 'declared' as TenantId
-  await vi.waitFor(async () => expect(await show(target, tenant)).toMatchObject({ state: 'recording' }), WAIT)
+  await until(async () => expect(await show(target, tenant)).toMatchObject({ state: 'recording' }))
   const other = await run(await fileOf('partitions', [{ ...STREAM, tenant }]), { onConflict: 'replace' })
   expect(other.warnings).toEqual([expect.stringContaining('sets its partitions to 1; set them to 2')])
   await create(source, tenant)

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { Ajv2020 } from 'ajv/dist/2020.js'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { ConnectorDetail, ConnectorList } from '../../../src/admin/connectors/views.ts'
 import type { Schema } from '../../../src/api/index.ts'
 import { closed } from '../../../src/api/validation.ts'
@@ -11,10 +11,10 @@ import { builtMain } from '../../build.ts'
 import { runCli } from '../../cli/run-cli.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { until } from '../../support/wait.ts'
 
 const OWNER = 'owner-9b1deb4d3b7d'
 const ACME = 'acme-1b9d6bcd0bb5'
-const WAIT = { timeout: 30_000, interval: 50 }
 const log = recordingLogger()
 /** The text of every API response. */
 const responses: string[] = []
@@ -40,7 +40,7 @@ beforeAll(async () => {
   const acme = [`token=${ACME}`, 'tenant=acme', 'role=admin'].map((setting) => `api.tokens.acme.${setting}`)
   broker = await startBroker({ set: ['node.name=n1', `api.token=${OWNER}`, ...acme], log })
   // Connectors can be created once their feature gate is open.
-  await vi.waitFor(async () => expect(await create('other', 'theirs', hook())).toMatchObject({ status: 200 }), WAIT)
+  await until(async () => expect(await create('other', 'theirs', hook())).toMatchObject({ status: 200 }))
 })
 afterAll(async () => {
   await broker?.stop()
@@ -144,7 +144,7 @@ test('no secret appears in a response, an error, a metric or the log', async () 
       expect(await create('secrets', name, definition), name).toMatchObject({ status: 200 })
       await call('POST', '/tenants/secrets/publish', { topic: 's', payload: 'x', qos: 1 })
       expect((await call('POST', `${all}/${name}/test`, { definition })).status).toBe(200)
-      await vi.waitFor(async () => expect((await show(`${all}/${name}`)).lastError, name).not.toBeNull(), WAIT)
+      await until(async () => expect((await show(`${all}/${name}`)).lastError, name).not.toBeNull())
     }),
   )
   const invalid = [
@@ -180,7 +180,7 @@ test('the commands create a connector from standard input, and delete a backlog 
     stderr: '',
   })
   await call('POST', '/tenants/shop/publish', { topic: 'a', payload: 'x', qos: 1 })
-  await vi.waitFor(async () => expect((await show(path)).state).toBe('retrying'), WAIT)
+  await until(async () => expect((await show(path)).state).toBe('retrying'))
   const [listed, unconfirmed] = await Promise.all([cli('list --tenant shop'), cli('delete hook --tenant shop')])
   expect(listed.stdout).toMatch(/^shop +hook +http +retrying +n1 +1 +\d+s +0 +0 .*401/m)
   expect(listed.stdout).not.toContain('\x1b')

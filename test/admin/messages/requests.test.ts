@@ -7,6 +7,7 @@ import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from
 import { run } from '../../../src/cli/index.ts'
 import { RangeNode } from '../../../src/node/range-node.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { until } from '../../support/wait.ts'
 
 const TOKENS = {
   admin: 'admin-token-0123456789abcdef',
@@ -18,7 +19,6 @@ const SETTINGS = [
   ...[`api.tokens.read.token=${TOKENS.read}`, 'api.tokens.read.role=read'],
   ...[`api.tokens.own.token=${TOKENS.own}`, 'api.tokens.own.role=publish', 'api.tokens.own.tenant=default'],
 ]
-const WAIT = { timeout: 60_000, interval: 25 }
 const BINARY = Buffer.from([0, 0xff, 0xfe, 10])
 
 /** n1 has all roles, n2 stores nothing and has the devices, and `gateway` has only the API. */
@@ -32,11 +32,11 @@ beforeAll(async () => {
   n2 = await startBroker({ set: [...joining, 'node.name=n2', 'node.roles=mqtt,api'] })
   gateway = await startBroker({ set: [...joining, 'node.name=gateway', 'node.roles=api'] })
   for (const node of [n1, n2, gateway]) {
-    await vi.waitUntil(async () => (await fetch(`${node.api}/readyz`)).ok, WAIT)
-    await vi.waitFor(async () => {
+    await until('the node is ready', async () => (await fetch(`${node.api}/readyz`)).ok)
+    await until(async () => {
       const { body } = await http(node, 'GET /services')
       expect(JSON.stringify(body).match(/"service":"mqtt"/g)).toHaveLength(2)
-    }, WAIT)
+    })
   }
 })
 afterEach(() => vi.restoreAllMocks())
@@ -63,11 +63,11 @@ function request(node: TestBroker, body: object, options?: CallOptions) {
 
 /** Sends short requests until one has published its command in time, which a busy machine can prevent. */
 function unanswered(node: TestBroker, body: object) {
-  return vi.waitFor(async () => {
+  return until(async () => {
     const response = await request(node, { timeoutSeconds: 0.2, ...body })
     expect(response.body.code).not.toBe('TIMEOUT')
     return response
-  }, WAIT)
+  })
 }
 
 async function hasSubscriber(topic: string): Promise<boolean> {
@@ -85,7 +85,7 @@ async function device(topic: string, options: IClientOptions = {}) {
   const commands: IPublishPacket[] = []
   client.on('message', (_topic, _payload, packet) => void commands.push(packet))
   await client.subscribeAsync(topic, { qos: 1 })
-  const received = (count: number) => vi.waitUntil(() => commands.length >= count, WAIT)
+  const received = (count: number) => until('the commands arrive', () => commands.length >= count)
   return { client, commands, received }
 }
 
@@ -113,7 +113,7 @@ test('every node returns the binary reply of a device that responds immediately'
   }
   for (const { qos, retain, properties } of commands) {
     expect([qos, retain, properties!.messageExpiryInterval! <= 120]).toEqual([1, false, true])
-    await expect.poll(() => hasSubscriber(properties!.responseTopic!), WAIT).toBe(false)
+    await until(async () => expect(await hasSubscriber(properties!.responseTopic!)).toBe(false))
   }
 })
 
@@ -161,7 +161,7 @@ test('a caller that leaves frees its subscription on the other node', async () =
   await expect(pending).rejects.toThrow()
   // A plain publish would count as the reply, and end the request that way.
   const probe = { topic, qos: 1, correlationData: 'probe' }
-  await expect.poll(async () => (await http(n1, 'POST /tenants/default/publish', probe)).body.reasonCode, WAIT).toBe(16)
+  await until(async () => expect((await http(n1, 'POST /tenants/default/publish', probe)).body.reasonCode).toBe(16))
 })
 
 test('a request ends when its token is deleted', async () => {
@@ -222,7 +222,7 @@ test('flockmq request prints the exact reply, and exits with 4 if there is none'
   const cli = (...args: string[]) => run(['request', '--api', n1.api, '--token-file', token, ...args])
   expect(await cli('-t', 'cli', '-f', file, '-W', '2m')).toBe(0)
   expect(stdout.mock.calls).toEqual([[BINARY]])
-  await expect.poll(() => cli('-t', 'nobody', '-e', '-W', '0.2'), WAIT).toBe(4)
+  await until(async () => expect(await cli('-t', 'nobody', '-e', '-W', '0.2')).toBe(4))
   expect(String(stderr.mock.lastCall![0])).toContain('No reply on "flockmq/replies/')
   expect(await cli('-t', 'cli')).toBe(2)
 })

@@ -1,9 +1,10 @@
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { SessionEnd } from '../../../src/admin/sessions/sessions.ts'
 import type { SubscriptionList } from '../../../src/admin/sessions/subscriptions.ts'
 import type { SessionInfo, SessionList } from '../../../src/admin/sessions/views.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { until } from '../../support/wait.ts'
 
 /** Two nodes in one process. API requests go to the first, and clients connect to both. */
 const nodes: TestBroker[] = []
@@ -37,20 +38,16 @@ const sessions = (method: string, path = '', body?: object) => ask(method, `/ten
 
 /** Lists sessions. A node that takes more than 1.5 s is left out of a page, which is then requested again. */
 function listed(query: string): Promise<SessionList> {
-  return vi.waitFor(async () => {
+  return until(async () => {
     const page = (await sessions('GET', query)) as SessionList
     expect(page.silent).toEqual([])
     return page
   })
 }
 
-async function until(condition: () => Promise<boolean>): Promise<void> {
-  await vi.waitUntil(condition, { timeout: 30_000 })
-}
-
 /** Waits until the end of a connection is committed to its session, which happens after the socket has closed. */
 async function untilOffline(clientId: string): Promise<void> {
-  await expect.poll(() => sessions('GET', `/${clientId}`)).toMatchObject({ state: 'offline' })
+  await until(async () => expect(await sessions('GET', `/${clientId}`)).toMatchObject({ state: 'offline' }))
 }
 
 async function connect(node: number, clientId: string, options: IClientOptions = {}): Promise<MqttClient> {

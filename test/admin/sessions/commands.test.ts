@@ -2,6 +2,7 @@ import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import { run } from '../../../src/cli/index.ts'
 import { startBroker, TEST_AUTH, type TestBroker } from '../../support/broker.ts'
+import { until } from '../../support/wait.ts'
 
 /** One in-process node that the CLI commands run against. */
 let node: TestBroker
@@ -104,7 +105,7 @@ test('explain: shows the receivers of a topic and their queues', async () => {
   await (await connect('publisher')).publishAsync('e/1', 'x', { qos: 1 })
   // Range leaders are gossiped about once a second.
   const explained = () => flockmq('explain', 'e/1')
-  await expect.poll(explained).toMatch(/\ne\/# +away +offline +1 .* inbox-\d+ +n1\n/)
+  await until(async () => expect(await explained()).toMatch(/\ne\/# +away +offline +1 .* inbox-\d+ +n1\n/))
   expect((await explained()).split('\n')[2]).toMatch(/^e\/\+ +live +n1 /)
   expect(await flockmq('explain', 'e/+')).toMatch(/^1 flockmq: /)
 })
@@ -129,7 +130,7 @@ test('trace: started, listed, read, stopped', async () => {
   for (const leave of [() => process.emit('SIGTERM'), () => process.stdout.emit('error', new Error('EPIPE'))]) {
     const listeners = process.listenerCount('SIGTERM')
     const tracing = flockmq('trace', '--topic', 'nothing')
-    await expect.poll(async () => (await fetch(path)).json()).toMatchObject({ traces: [{}] })
+    await until(async () => expect(await (await fetch(path)).json()).toMatchObject({ traces: [{}] }))
     // The handlers are installed before the trace exists, so no signal can leave it running.
     expect(process.listenerCount('SIGTERM')).toBeGreaterThan(listeners)
     leave()
@@ -143,7 +144,7 @@ test('top, tenants, members, services: show the busiest clients and the serving 
   const publishing = setInterval(() => client.publish('b', 'x'.repeat(1_000)), 5)
   // A sample lasts one second, so a stall can leave it without traffic.
   const expected = /^TENANT .*\ndefault .*\n\nBUSY CLIENT .*\nbusy +default +n1 +[\d.]+ KiB\/s /
-  await vi.waitFor(async () => expect(await flockmq('top')).toMatch(expected)).finally(() => clearInterval(publishing))
+  await until(async () => expect(await flockmq('top')).toMatch(expected)).finally(() => clearInterval(publishing))
   expect(await flockmq('members', 'show', 'n1')).toMatch(
     /^n1 \([\w-]+\) has been alive for .*\n.*; tags big\n {2}serves +\d+ conn/,
   )
@@ -195,16 +196,16 @@ test('tenants: includes those with only stored data or settings', async () => {
   await flockmq('retained', 'set', 'a', '1', '--tenant', 'x-kept')
   await flockmq('settings', 'set', 'x-set', 'maximumQos=1')
   const none = { connections: 0, sessions: 0, retained: 0, configured: false }
-  await expect
-    .poll(() => json('tenants', '--after', 'x', '--limit', '2'))
-    .toEqual({
+  await until(async () =>
+    expect(await json('tenants', '--after', 'x', '--limit', '2')).toEqual({
       tenants: [
         { ...none, tenant: 'x-away', sessions: 1 },
         { ...none, tenant: 'x-kept', retained: 1 },
       ],
       next: 'x-kept',
       silent: [],
-    })
+    }),
+  )
   const rest = await json('tenants', '--after', 'x-kept')
   expect(rest).toEqual({ tenants: [{ ...none, tenant: 'x-set', configured: true }], next: null, silent: [] })
 })

@@ -1,12 +1,12 @@
 import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import type { HistoryPage } from '../../../src/admin/sessions/event-history.ts'
 import type { SearchResult } from '../../../src/admin/sessions/search.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { until } from '../../support/wait.ts'
 
 const ADMIN = 'search-test-admin-token'
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
-const WAIT = { timeout: 30_000 }
 
 const nodes: TestBroker[] = []
 const clients: MqttClient[] = []
@@ -19,11 +19,11 @@ function request(path: string, token = ADMIN, init: RequestInit = {}): Promise<R
 const get = async <Result>(path: string, token = ADMIN) => (await (await request(path, token)).json()) as Result
 /** A node that misses its deadline is left out of a page, which is then requested again. */
 const fromAllNodes = <Page extends { silent: unknown }>(path: string): Promise<Page> =>
-  vi.waitFor(async () => {
+  until(async () => {
     const page = await get<Page>(path)
     expect(page.silent).toEqual([])
     return page
-  }, WAIT)
+  })
 const search = (query: string) => fromAllNodes<SearchResult>(`/tenants/default/clients?${query}`)
 const found = async (query: string) => (await search(query)).sessions.map(({ client }) => client)
 
@@ -39,7 +39,7 @@ async function createToken(role: string): Promise<string> {
   const body = JSON.stringify({ name: role, role })
   const response = await request('/tenants/default/tokens', ADMIN, { method: 'POST', body })
   const { token } = (await response.json()) as { token: string }
-  await expect.poll(async () => (await request('/whoami', token)).status, WAIT).toBe(200)
+  await until(async () => expect((await request('/whoami', token)).status).toBe(200))
   return token
 }
 
@@ -48,8 +48,11 @@ beforeAll(async () => {
   nodes.push(await startBroker({ set: ['node.name=n1', ...set] }))
   const seed = nodes[0]!.listeners.find(({ name }) => name === 'cluster')!.address
   nodes.push(await startBroker({ set: ['node.name=n2', `cluster.seeds=${seed}`, ...set] }))
-  await vi.waitUntil(async () => (await get<{ members: unknown[] }>('/members')).members.length === 2, WAIT)
-  await vi.waitUntil(async () => (await fetch(`${nodes[1]!.api}/readyz`)).ok, WAIT)
+  await until(
+    'both nodes are members',
+    async () => (await get<{ members: unknown[] }>('/members')).members.length === 2,
+  )
+  await until('the node is ready', async () => (await fetch(`${nodes[1]!.api}/readyz`)).ok)
   for (const name of ['few', 'full', 'none']) {
     const client = await connect(name === 'full' ? 1 : 0, `Pump-${name}`, PERSISTENT)
     await client.subscribeAsync(name, { qos: 1 })
@@ -86,7 +89,7 @@ test.each([
   ['sort=drops&search=few', []],
 ])('finds the sessions for "%s"', async (query, expected) => {
   // A node that does not respond within 1.5 s is left out of the result.
-  await expect.poll(() => found(query), WAIT).toEqual(expected)
+  await until(async () => expect(await found(query)).toEqual(expected))
 })
 
 test('pages through a search without repeating or skipping a session', async () => {
@@ -101,18 +104,18 @@ test('pages through a search without repeating or skipping a session', async () 
 
 test('counts the overflow of an offline queue as drops', async () => {
   const expected = [{ client: 'Pump-full', dropped: 2, queuedMessages: 3 }]
-  await expect.poll(async () => (await search('sort=drops')).sessions, WAIT).toMatchObject(expected)
+  await until(async () => expect((await search('sort=drops')).sessions).toMatchObject(expected))
 })
 
 test('ranks by traffic', async () => {
   const timer = setInterval(() => clients.at(-1)!.publish('unheard', 'x'), 20)
   onTestFinished(() => clearInterval(timer))
   // A sample lasts one second, so a stall can leave it without traffic.
-  await vi.waitFor(async () => {
+  await until(async () => {
     const { sessions } = await search('sort=rate')
     expect(sessions[0]).toMatchObject({ client: 'sender', node: 'n2' })
     expect(sessions[0]!.bytesPerSecond).toBeGreaterThan(0)
-  }, WAIT)
+  })
 })
 
 test.each([

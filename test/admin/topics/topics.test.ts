@@ -2,6 +2,7 @@ import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { TopicLevels } from '../../../src/admin/topics/tree.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { until } from '../../support/wait.ts'
 
 let broker: TestBroker
 beforeAll(async () => {
@@ -22,7 +23,7 @@ test('every routing path counts a message once, and live and retained topics are
   for (const topic of ['t/a-batched', 't/c-individual', 't/e-shared']) await client.publishAsync(topic, topic)
   await client.publishAsync('t/d-local', 'acknowledged', { qos: 1 })
   await client.endAsync()
-  await expect.poll(async () => (await levels('')).levels[0]?.live?.messages, { timeout: 30_000 }).toBe(4)
+  await until(async () => expect((await levels('')).levels[0]?.live?.messages).toBe(4))
 
   const first = await levels('prefix=t/&limit=2&payload=true')
   expect(first).toMatchObject({

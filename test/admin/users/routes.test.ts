@@ -11,6 +11,7 @@ import { hashPassword } from '../../../src/auth/index.ts'
 import { createProgram } from '../../../src/cli/program.ts'
 import { runCli } from '../../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { until } from '../../support/wait.ts'
 
 type Described = { responses: { 200: { content: { 'application/json': { schema: Schema } } } } }
 
@@ -21,7 +22,7 @@ let paths: Record<string, Record<string, Described>>
 beforeAll(async () => {
   broker = await startBroker({ set: ['plugins.auth=builtin'] })
   ;({ paths } = (await (await fetch(`${broker.api}/api/docs/openapi.json`)).json()) as { paths: typeof paths })
-  await vi.waitFor(async () => expect((await call('PUT /tenants/ready/roles/r', { rules: [] })).status).toBe(200))
+  await until(async () => expect((await call('PUT /tenants/ready/roles/r', { rules: [] })).status).toBe(200))
 })
 afterAll(() => broker.stop())
 
@@ -130,7 +131,7 @@ test('a token that expires ends its stalled upload and its trace', async () => {
   const url = `${broker.api}/api/v1/tenants/brief/users`
   let tokens = 0
   // A token that expires before both requests have started is replaced.
-  const { responded } = await vi.waitFor(async () => {
+  const { responded } = await until(async () => {
     const token = await tokenOf('brief', { name: `short-${++tokens}`, expiresSeconds: 4 })
     const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json', 'content-length': 100 }
     const upload = request(url, { method: 'POST', headers }).on('error', () => {})
@@ -141,7 +142,7 @@ test('a token that expires ends its stalled upload and its trace', async () => {
     return { responded }
   })
   expect((await responded).statusCode).toBe(401)
-  await vi.waitFor(async () => expect((await call('GET /tenants/brief/traces')).json.traces).toEqual([]))
+  await until(async () => expect((await call('GET /tenants/brief/traces')).json.traces).toEqual([]))
 })
 
 test('an import stops when its token is deleted', async () => {
@@ -149,7 +150,7 @@ test('an import stops when its token is deleted', async () => {
   const file = `name\n${Array.from({ length: 100_000 }, (_, index) => `u${index}`).join('\n')}`
   const importing = call('POST /tenants/halted/user-import', file, token)
   const total = async () => (await call('GET /tenants/halted/users?limit=1')).json.total as number
-  await vi.waitUntil(total, { timeout: 60_000 })
+  await until('the first users are imported', total)
   await call('DELETE /tenants/halted/tokens/short')
   expect((await importing).status).toBe(401)
   expect(await total()).toBeLessThan(100_000)
@@ -171,7 +172,7 @@ test('the access test decides on a replay as a connection does', async () => {
   expect(await outcomeOf('$stream/t@-1h/a/1')).toContain('allowed: Rule 2')
   expect(await outcomeOf('$stream/secret/a/1')).toContain('Rule 1 of role "reader" denies $stream/secret/#')
   await cli('settings', 'set', 'history', 'streamReplay=false')
-  await expect.poll(() => outcomeOf('$stream/t@-1h/a/1')).toContain('No rule allows it')
+  await until(async () => expect(await outcomeOf('$stream/t@-1h/a/1')).toContain('No rule allows it'))
 })
 
 test('gRPC accepts a stored token with its role', async () => {
@@ -241,7 +242,7 @@ test('with plugins.tenantFromUser off, an imported name with a / logs in', async
   const whole = await startBroker({ set: ['plugins.auth=builtin', 'plugins.tenantFromUser=false', ...first] })
   onTestFinished(() => whole.stop())
   const url = `${whole.api}/api/v1/tenants/default`
-  await vi.waitFor(async () => {
+  await until(async () => {
     const response = await fetch(`${url}/user-import`, { method: 'POST', body: 'name,password\nacme/anna,pw\n' })
     expect(response.status).toBe(200)
   })
@@ -254,7 +255,7 @@ test('with plugins.tenantFromUser off, an imported name with a / logs in', async
   await client.endAsync()
   const shown = await runCli(['users', 'show', 'acme/anna', '--api', whole.api, '--json'])
   expect(JSON.parse(shown.stdout)).toMatchObject({ tenant: 'default', name: 'acme/anna' })
-  await vi.waitFor(async () => expect((await fetch(`${url}/users/a%2Ffirst`)).status).toBe(200))
+  await until(async () => expect((await fetch(`${url}/users/a%2Ffirst`)).status).toBe(200))
 })
 
 test("a tenant's token can name its own user as TENANT/NAME", async () => {

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir, userInfo } from 'node:os'
 import { join } from 'node:path'
 import { connect, type MqttClient } from 'mqtt'
-import { eventually } from '../../cluster/node/fleet.ts'
+import { until } from '../../support/wait.ts'
 import type { Arrival, Target } from './target.ts'
 
 const PREFIX = 'site/'
@@ -52,13 +52,13 @@ export class MosquittoTarget implements Target {
     const isFirst = this.#process === null
     this.#process = spawn('mosquitto', ['-c', join(this.#directory, 'mosquitto.conf')], { stdio: 'ignore' })
     await once(this.#process, 'spawn')
-    await eventually(async () => this.#reader.connected, 'Mosquitto accepts connections')
+    await until('Mosquitto accepts connections', async () => this.#reader.connected)
     if (isFirst) await this.#reader.subscribeAsync(`${PREFIX}#`, { qos: 1 })
   }
 
   async stop(): Promise<void> {
     await this.#end('SIGTERM')
-    await eventually(async () => !this.#reader.connected, "Mosquitto's subscriber is disconnected")
+    await until("Mosquitto's subscriber is disconnected", async () => !this.#reader.connected)
   }
 
   hang(): void {

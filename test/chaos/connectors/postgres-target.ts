@@ -1,5 +1,5 @@
-import { eventually } from '../../cluster/node/fleet.ts'
 import { PostgresServer } from '../../support/postgres.ts'
+import { until } from '../../support/wait.ts'
 import type { Arrival, Target } from './target.ts'
 
 const TABLE = 'chaos'
@@ -29,7 +29,7 @@ export class PostgresTarget implements Target {
   async prepare(): Promise<void> {
     const exists = async () =>
       (await this.#server!.query(`SELECT FROM pg_tables WHERE tablename = '${TABLE}'`)).length > 0
-    await eventually(exists, 'the connector has created its table')
+    await until('the connector has created its table', exists)
     await this.#server!.query(`
       ALTER TABLE ${TABLE} ADD arrival bigserial, ADD taken boolean DEFAULT false;
       CREATE INDEX ON ${TABLE} (arrival) WHERE NOT taken`)

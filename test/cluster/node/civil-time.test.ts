@@ -4,13 +4,13 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { connectAsync } from 'mqtt'
-import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { PostgresServer, skipsPostgres } from '../../support/postgres.ts'
+import { until } from '../../support/wait.ts'
 import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 const HOUR_MS = 3_600_000
 const PRELOAD = pathToFileURL(resolve('test/support/fake-clock.js'))
-const WAIT = { timeout: 30_000, interval: 100 }
 const TENANT = '/api/v1/tenants/default'
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-civil-'))
@@ -114,13 +114,13 @@ test.skipIf(skipsPostgres())(
         if (name !== 'before') await main.powerCut(12 * HOUR_MS)
         const fromMs = main.now()
         await main.publish(name)
-        stored[name] = await vi.waitFor(() => main.timesOf(name), WAIT)
+        stored[name] = await until(() => main.timesOf(name))
         const readRow = async () =>
           (await db.query<{ time: Date }>('SELECT time FROM rows WHERE name = $1', [name]))[0]!.time
         const token = await main.call<{ createdMs: number }>('POST', `${TENANT}/tokens`, { name, role: 'read' })
         const { events } = await main.call<{ events: { time: string }[] }>('GET', `${TENANT}/events?client=${name}`)
         const others = {
-          row: +(await vi.waitFor(readRow, WAIT)),
+          row: +(await until(readRow)),
           token: token.createdMs,
           event: Date.parse(events[0]!.time),
         }

@@ -4,7 +4,8 @@ import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { connect as dial, type IClientOptions, type IPublishPacket, type MqttClient } from 'mqtt'
 import { afterAll, expect, test } from 'vitest'
-import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 const HOUR_MS = 3_600_000
 const YEAR_MS = 365 * 24 * HOUR_MS
@@ -29,10 +30,7 @@ function addNode(fleet: Fleet, offsetMs: number, args: readonly string[] = []): 
   const setClock = async (ms: number) => {
     const from = node.output.length
     writeFileSync(file, String(ms))
-    await eventually(
-      async () => !node.up || node.output.includes(`clock offset ${ms}\n`, from),
-      'the clock has stepped',
-    )
+    await until('the clock has stepped', async () => !node.up || node.output.includes(`clock offset ${ms}\n`, from))
   }
   return { node, setClock }
 }
@@ -91,7 +89,7 @@ test('in a cluster, wrong and stepping wall clocks change no retained order and 
       await slow.setClock(offsetMs)
       // The warning takes a round of the clock exchange, so the nodes run for a while with the stepped clock.
       if (offsetMs === HOUR_MS)
-        await eventually(async () => /node "n2".* ahead of/.test(correct.node.allOutput), 'a warning')
+        await until('a warning', async () => /node "n2".* ahead of/.test(correct.node.allOutput))
       await expectLastWins()
     }
     expect(clients.map(({ mqtt }) => mqtt.connected)).toEqual([true, true, true])
@@ -130,7 +128,7 @@ test('one node keeps sessions, expiry and retained order when it restarts with a
     }
     const resumed = await connect(only, 'subscriber', PERSISTENT)
     expect(resumed.sessionPresent).toBe(true)
-    await eventually(async () => resumed.messages.length === 1, 'the queued message arrives')
+    await until('the queued message arrives', async () => resumed.messages.length === 1)
     const leftSeconds = resumed.messages[0]!.properties!.messageExpiryInterval!
     expect(leftSeconds).toBeLessThanOrEqual(500)
     expect(leftSeconds).toBeGreaterThanOrEqual(499 - (performance.now() - publishedMs) / 1_000)

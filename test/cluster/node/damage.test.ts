@@ -2,7 +2,8 @@
 import { readFileSync, rmSync, statSync, truncateSync } from 'node:fs'
 import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
-import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 type Nodes = [NodeProcess, NodeProcess, NodeProcess]
 
@@ -10,7 +11,7 @@ async function start(fleet: Fleet, engine: string): Promise<Nodes> {
   const nodes = (await fleet.star(3, ['--set', `store.engine=${engine}`])) as Nodes
   await fleet.replicated(3)
   const create = ['streams', 'create', 's', '--filter', 'data/#', '--partitions', '1']
-  await eventually(async () => (await nodes[0].run(...create)).code === 0, 'the stream is created')
+  await until('the stream is created', async () => (await nodes[0].run(...create)).code === 0)
   return nodes
 }
 
@@ -32,7 +33,7 @@ async function lead(node: NodeProcess): Promise<void> {
       .catch(() => {})
     return (await node.metric('flockmq_range_leader', '"stream-1"')) === 1
   }
-  await eventually(leads, `${node.name} leads the stream`, 120_000)
+  await until(`${node.name} leads the stream`, leads)
 }
 
 /** Waits until the node has a healthy voter, and counts the different messages in it. A QoS 1 publish may be repeated. */
@@ -55,7 +56,7 @@ test('a leader whose MANIFEST was cut is rebuilt', { timeout: 400_000 }, async (
     const manifest = `${directory}/${readFileSync(`${directory}/CURRENT`, 'utf8').trim()}`
     truncateSync(manifest, statSync(manifest).size - 1)
     await c.start()
-    await eventually(async () => c.output.includes('Repair finished'), 'the node repairs itself', 120_000)
+    await until('the node repairs itself', async () => c.output.includes('Repair finished'))
     await lead(c)
     await publish(c, 1)
     expect(await recordsOn(c)).toBe(301)
@@ -74,7 +75,7 @@ test.each(['rocksdb', 'lmdb'])('a node without its %s store does not vote', { ti
     await b.start()
     for (const node of [a, c]) node.args = ['--seed', b.address, '--set', `store.engine=${engine}`]
     await c.start()
-    await eventually(async () => c.allOutput.includes('Replica dropped'), 'the node refuses to vote')
+    await until('the node refuses to vote', async () => c.allOutput.includes('Replica dropped'))
     await a.start()
     expect(await recordsOn(c)).toBe(100)
     await fleet.replicated(3)

@@ -1,7 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { connect as dial, type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { eventually, Fleet, type NodeProcess } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { Fleet, type NodeProcess } from './fleet.ts'
 
 interface Client {
   mqtt: MqttClient
@@ -58,7 +59,7 @@ test('a persistent session that reconnects on another node receives every messag
     await publisher.mqtt.publishAsync('return', payload, { qos: i % 2 === 0 ? 1 : 0 })
     await delay(10)
   }
-  await eventually(async () => got.includes('19'), 'the last message')
+  await until('the last message', async () => got.includes('19'))
   expect(got).toEqual(numbers(20))
 })
 
@@ -77,7 +78,7 @@ test('QoS 0 never overtakes an acknowledged message, for persistent and clean su
     if (performance.now() - sentMs >= RECEIPT_MS_MAX) orderedRounds = Math.min(orderedRounds, round)
     await publishers[(round >> 1) % 2]!.mqtt.publishAsync('order', `second ${round}`, { qos: 0 })
   }
-  await eventually(async () => subscribers.every(({ got }) => got.length === 120), 'all messages')
+  await until('all messages', async () => subscribers.every(({ got }) => got.length === 120))
   for (const { got } of subscribers) {
     const isOvertaken = (round: string) => got.indexOf(`second ${round}`) < got.indexOf(`first ${round}`)
     expect(numbers(orderedRounds).filter(isOvertaken)).toEqual([])
@@ -94,7 +95,7 @@ test('the connected members of a shared group receive all messages while its per
   const publisher = await connect(c, 'job-publisher')
   for (const payload of numbers(60)) await publisher.mqtt.publishAsync('jobs', payload, { qos: 1 })
   const received = () => members.flatMap(({ got }) => got)
-  await eventually(async () => received().length >= 60, 'all jobs')
+  await until('all jobs', async () => received().length >= 60)
   expect(received().sort()).toEqual(numbers(60).sort())
   expect(Math.min(...members.map(({ got }) => got.length))).toBeGreaterThan(0)
 })

@@ -3,11 +3,10 @@ import { randomBytes } from 'node:crypto'
 import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
 import { filesWith } from '../../kv/engine/search-files.ts'
-import { eventually, type NodeProcess, using } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type NodeProcess, using } from './fleet.ts'
 
 const STREAMS = '/api/v1/tenants/default/streams'
-/** The time that docs/guarantees.md states. */
-const ERASED = { timeout: 300_000, interval: 2_000 }
 
 /** Compression leaves random bytes as they are, except that a payload's first or last ones can extend a repeated sequence. */
 const holds = ({ data }: NodeProcess, payload: Buffer) => filesWith(data, payload.subarray(240, 272)).length > 0
@@ -27,7 +26,7 @@ test('one purged message and a deleted stream leave every node, also one that is
     await fleet.replicated(3)
     await fleet.gatesOpen()
     for (const name of ['a', 'b']) await call(first, 'POST', '', { name, filters: [`${name}/#`] })
-    await eventually(async () => (await first.metric('flockmq_range_voters', '"stream-1"')) === 3, 'three voters')
+    await until('three voters', async () => (await first.metric('flockmq_range_voters', '"stream-1"')) === 3)
     const payloads = { 'a/kept': randomBytes(512), 'a/purged': randomBytes(512), 'b/deleted': randomBytes(512) }
     const port = first.listener('tcp').split(':').at(-1)
     const client = await connectAsync(`mqtt://127.0.0.1:${port}`, { reconnectPeriod: 0 })
@@ -37,16 +36,16 @@ test('one purged message and a deleted stream leave every node, also one that is
       nodes.map((node) => Object.entries(payloads).flatMap(([topic, bytes]) => (holds(node, bytes) ? [topic] : [])))
     // A search reads hundreds of megabytes and competes with the nodes for CPU, so a poll ends at its first match.
     const isStored = (payload: Buffer) => nodes.some((node) => holds(node, payload))
-    await expect.poll(found, { timeout: 60_000, interval: 500 }).toEqual(nodes.map(() => Object.keys(payloads)))
+    await until(async () => expect(await found()).toEqual(nodes.map(() => Object.keys(payloads))))
 
     expect(await call(first, 'DELETE', '/a/messages?filter=a/purged')).toMatchObject({ purged: 1 })
     await last.kill()
     await last.start()
-    await expect.poll(() => isStored(payloads['a/purged']), ERASED).toBe(false)
+    await until(async () => expect(await isStored(payloads['a/purged'])).toBe(false))
     expect(found()).toEqual(nodes.map(() => ['a/kept', 'b/deleted']))
 
     await call(first, 'DELETE', '/b')
-    await expect.poll(() => isStored(payloads['b/deleted']), ERASED).toBe(false)
+    await until(async () => expect(await isStored(payloads['b/deleted'])).toBe(false))
     expect(found()).toEqual(nodes.map(() => ['a/kept']))
     expect(await call(last, 'GET', '/a/messages')).toMatchObject({ messages: [{ topic: 'a/kept' }] })
   })

@@ -1,6 +1,7 @@
 import { connectAsync, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
-import { eventually, type NodeProcess, using } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type NodeProcess, using } from './fleet.ts'
 
 interface Client {
   mqtt: MqttClient
@@ -27,9 +28,9 @@ test('a node advertises its RPC address from its first announcement', async () =
     const [first] = await fleet.star(1)
     const second = fleet.add(['--seed', first!.address])
     const addresses = new Set([(await first!.sees(second))?.rpc])
-    const addressChanged = eventually(
-      async () => addresses.add((await first!.sees(second))?.rpc).size > 1,
+    const addressChanged = until(
       'the new address is gossiped',
+      async () => addresses.add((await first!.sees(second))?.rpc).size > 1,
     )
     await Promise.all([addressChanged, second.start()])
     expect([...addresses]).toEqual([undefined, second.listener('rpc')])
@@ -55,7 +56,7 @@ test('three nodes behave as one broker for their clients', async () => {
         .map((n) => `all/${i}/${qos} ${n}`)
     // Ignore probe messages that arrive late.
     const own = ({ got }: Client) => got.filter((each) => !each.startsWith('all/probe')).length
-    await eventually(async () => clients.every((client) => own(client) >= 150), 'everything')
+    await until('everything', async () => clients.every((client) => own(client) >= 150))
     for (const { got } of clients) {
       for (const i of [0, 1, 2]) {
         for (const qos of [0, 1, 2]) {
@@ -67,14 +68,14 @@ test('three nodes behave as one broker for their clients', async () => {
     }
 
     for (let n = 0; n < 20; n++) await clients[0]!.mqtt.publishAsync(`job/${n}`, 'x', { qos: 1 })
-    await eventually(async () => clients[1]!.got.length + clients[2]!.got.length >= 20, 'all jobs')
+    await until('all jobs', async () => clients[1]!.got.length + clients[2]!.got.length >= 20)
     const jobs = [...clients[1]!.got, ...clients[2]!.got]
     expect(new Set(jobs).size).toBe(20)
     expect(jobs.length).toBe(20)
 
     const again = await connect(nodes[2], 'c0')
-    await eventually(async () => clients[0]!.disconnected() === 0x8e, 'the older connection gets DISCONNECT')
-    await eventually(async () => !clients[0]!.mqtt.connected, 'and closed')
+    await until('the older connection gets DISCONNECT', async () => clients[0]!.disconnected() === 0x8e)
+    await until('and closed', async () => !clients[0]!.mqtt.connected)
     expect(again.mqtt.connected).toBe(true)
     await Promise.all([again, clients[1]!, clients[2]!].map(({ mqtt }) => mqtt.endAsync()))
   })

@@ -3,13 +3,13 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
-import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { type Broker, startBroker } from '../../../src/index.ts'
 import { recordsOf } from '../../admin/backup/sample.ts'
 import { runCli } from '../../cli/run-cli.ts'
+import { until } from '../../support/wait.ts'
 
 const TOKEN = 'admin-5c1f0e7a9d2b48'
-const WAIT = { timeout: 90_000, interval: 50 }
 const ACL = {
   partialSubscriptions: 'filter',
   rules: [
@@ -68,12 +68,12 @@ beforeAll(async () => {
   const others = ['n2', 'n3', 'n4'].map((name) => startNode(name, [first.addresses.cluster!]))
   nodes.push(first, ...(await Promise.all(others)))
   // QoS 0 messages for a node that gossip has not announced yet are dropped.
-  await vi.waitFor(async () => {
+  await until(async () => {
     for (const node of nodes) {
       const response = await send('GET', '/api/v1/members', undefined, node)
       expect(await response.json()).toMatchObject({ members: nodes.map(() => ({ state: 'alive' })) })
     }
-  }, WAIT)
+  })
 })
 
 afterEach(() => Promise.all(clients.splice(0).map((client) => client.endAsync(true))))
@@ -107,11 +107,11 @@ describe.each(['$share', '$oshare'])('%s', (prefix) => {
         sent.push(`jobs/secret ${sent.length}`)
       }
     }
-    await vi.waitFor(() => expect(senior.toSorted()).toEqual(sent.toSorted()), WAIT)
+    await until(() => expect(senior.toSorted()).toEqual(sent.toSorted()))
     expect(juniors).toEqual([])
-    await vi.waitFor(async () => {
+    await until(async () => {
       expect(await api('GET', `/tenants/default/queues/${encodeURIComponent(filter)}`)).toMatchObject({ messages: 0 })
-    }, WAIT)
+    })
     for (const member of members) await member.unsubscribeAsync(filter)
   })
 
@@ -125,9 +125,9 @@ describe.each(['$share', '$oshare'])('%s', (prefix) => {
     const junior = await connect(nodes[1]!, { username: 'junior' }, juniors)
     await junior.subscribeAsync(filter, { qos: 1 })
     for (const topic of ['jobs/secret', 'jobs/open']) await nodes[2]!.publish(topic, 'x', { qos: 1 })
-    await vi.waitFor(() => expect(juniors).toEqual(['jobs/open x']), WAIT)
+    await until(() => expect(juniors).toEqual(['jobs/open x']))
     const returned = await connect(nodes[3]!, options, later)
-    await vi.waitFor(() => expect(later).toEqual(['jobs/secret x']), WAIT)
+    await until(() => expect(later).toEqual(['jobs/secret x']))
     await returned.unsubscribeAsync(filter)
   })
 })
@@ -147,13 +147,10 @@ test('operators see one queue, and its backup restores in order', async () => {
     await Promise.all(topics.map((topic) => nodes[2]!.publish(topic, String(number).padEnd(bytes), { qos: 1 })))
     sent.push(...topics.map((topic) => `${topic} ${number}`))
   }
-  await vi.waitFor(
-    async () => {
-      await publish(0)
-      expect((await api('GET', path)).partitions).toBe(2)
-    },
-    { ...WAIT, interval: 200 },
-  )
+  await until(async () => {
+    await publish(0)
+    expect((await api('GET', path)).partitions).toBe(2)
+  })
   // Each partition gets more than one page of a backup.
   for (let i = 0; i < 8; i++) await publish(60_000)
 
@@ -164,11 +161,11 @@ test('operators see one queue, and its backup restores in order', async () => {
   expect(await cli(nodes[3]!, 'queues', 'show', name)).toMatch(
     new RegExp(`messages +${messages} of 1000000.*partitions +2`, 's'),
   )
-  await vi.waitFor(async () => {
+  await until(async () => {
     const pages = await Promise.all(nodes.map(async (node) => (await send('GET', '/metrics', undefined, node)).text()))
     const series = pages.flatMap((page) => page.match(/^flockmq_queue_messages\{.*meters.*$/gm) ?? [])
     expect(series).toEqual([expect.stringMatching(new RegExp(` ${messages}$`))])
-  }, WAIT)
+  })
   const sequences: number[] = []
   for (let after: string | null = '0'; after !== null; ) {
     const page = await api('GET', `${path}/messages?limit=100&payload=false&after=${after}`)
@@ -187,7 +184,7 @@ test('operators see one queue, and its backup restores in order', async () => {
   await cli(restored, 'restore', file)
   const got: string[] = []
   await connect(restored, { clientId: 'billing', clean: false }, got)
-  await vi.waitFor(() => expect(got).toHaveLength(messages), WAIT)
+  await until(() => expect(got).toHaveLength(messages))
   const of = (all: string[]) => topics.map((topic) => all.filter((each) => each.startsWith(`${topic} `)))
   expect(of(got)).toEqual(of(sent))
 

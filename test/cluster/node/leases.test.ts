@@ -1,7 +1,8 @@
 import { connect as begin, type IClientOptions, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
 import { accepted } from '../../support/accepted.ts'
-import { eventually, type Fleet, type NodeProcess, using, WAIT } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 type Nodes = [NodeProcess, NodeProcess, NodeProcess]
 
@@ -37,10 +38,10 @@ function will(topic: string, delaySeconds: number): IClientOptions {
 async function three(fleet: Fleet): Promise<Nodes> {
   const nodes = (await fleet.star(3)) as Nodes
   await fleet.replicated(3)
-  await eventually(async () => {
+  await until('every node has its lease', async () => {
     const held = await Promise.all(nodes.map((node) => node.metric('flockmq_node_leases')))
     return held.every((count) => count === 1)
-  }, 'every node has its lease')
+  })
   return nodes
 }
 
@@ -59,7 +60,7 @@ test('the sessions and routes of a killed node are released, and its wills fire 
     const lost = await connect(c, 'lost')
     await lost.mqtt.subscribeAsync('lost/#')
     // A SUBACK does not wait for a node whose match lease has expired.
-    await eventually(async () => (await a.metric('flockmq_dist_routes')) >= 3, 'the three routes are applied')
+    await until('the three routes are applied', async () => (await a.metric('flockmq_dist_routes')) >= 3)
     const routes = await a.metric('flockmq_dist_routes')
 
     await c.kill()
@@ -68,16 +69,16 @@ test('the sessions and routes of a killed node are released, and its wills fire 
     // wait.
     const again = await connect(b, 'kept', KEPT)
     await again.mqtt.subscribeAsync('queue/2', { qos: 1 })
-    await eventually(async () => again.got.includes('queue/1 x'), 'delivery from the queue continues')
-    await eventually(async () => watcher.got.length >= 3, 'all wills')
-    await eventually(async () => (await a.metric('flockmq_dist_routes')) === routes, 'the route is removed')
+    await until('delivery from the queue continues', async () => again.got.includes('queue/1 x'))
+    await until('all wills', async () => watcher.got.length >= 3)
+    await until('the route is removed', async () => (await a.metric('flockmq_dist_routes')) === routes)
     expect(watcher.got.toSorted()).toEqual(['will/late dead', 'will/now dead', 'will/plain dead'])
 
     await c.start()
     await fleet.waitUntilFormed()
     const back = await connect(c, 'late', KEPT)
     await publisher.mqtt.publishAsync('will/after', '', { qos: 1 })
-    await eventually(async () => watcher.got.includes('will/after '), 'the later messages')
+    await until('the later messages', async () => watcher.got.includes('will/after '))
     expect(count(watcher.got, 'will/late dead')).toBe(1)
     for (const { mqtt } of [watcher, publisher, again, back]) mqtt.end(true)
   })
@@ -95,25 +96,25 @@ test('a paused node drops its lost sessions when it resumes, and its subscribers
     await plain.mqtt.subscribeAsync('plain/#')
 
     c.signal('SIGSTOP')
-    await eventually(async () => watcher.got.length > 0, 'the will fires while its node is paused')
+    await until('the will fires while its node is paused', async () => watcher.got.length > 0)
     const again = await connect(b, 'kept', KEPT)
     await publisher.mqtt.publishAsync('queue/1', 'x', { qos: 1 })
-    await eventually(async () => again.got.includes('queue/1 x'), 'the session resumes on another node')
+    await until('the session resumes on another node', async () => again.got.includes('queue/1 x'))
     c.signal('SIGCONT')
 
-    await eventually(async () => !kept.mqtt.connected, 'the old connection is closed')
+    await until('the old connection is closed', async () => !kept.mqtt.connected)
     expect([0x8b, 0x8e, null]).toContain(kept.disconnected())
-    await eventually(async () => {
+    await until('subscribers of the node receive again', async () => {
       await publisher.mqtt.publishAsync('plain/again', '', { qos: 0 })
       return plain.got.includes('plain/again ')
-    }, 'subscribers of the node receive again')
+    })
     expect(plain.mqtt.connected).toBe(true)
-    await expect.poll(() => c.metric('flockmq_node_held_for_gone_total'), WAIT).toBeGreaterThan(0)
+    await until(async () => expect(await c.metric('flockmq_node_held_for_gone_total')).toBeGreaterThan(0))
     await publisher.mqtt.publishAsync('queue/2', 'x', { qos: 1 })
     await publisher.mqtt.publishAsync('will/after', '', { qos: 1 })
-    await eventually(
-      async () => again.got.includes('queue/2 x') && watcher.got.includes('will/after '),
+    await until(
       'the following messages',
+      async () => again.got.includes('queue/2 x') && watcher.got.includes('will/after '),
     )
     expect(kept.got).toEqual([])
     expect(watcher.got).toEqual(['will/kept dead', 'will/after '])
@@ -129,7 +130,7 @@ test('a partitioned node refuses persistent sessions and still serves clean ones
     await plain.mqtt.subscribeAsync('plain/#')
     await Promise.all([a.kill(), b.kill()])
 
-    await eventually(async () => !kept.mqtt.connected, 'the connection is closed when its lease ends')
+    await until('the connection is closed when its lease ends', async () => !kept.mqtt.connected)
     expect(kept.disconnected()).toBe(0x8b)
     const refusal = (clientId: string, options: IClientOptions) =>
       connect(c, clientId, options).then(
@@ -142,14 +143,14 @@ test('a partitioned node refuses persistent sessions and still serves clean ones
     let closes = 0
     const old = begin(`mqtt://${c.listener('tcp')}`, { clientId: 'old', protocolVersion: 4, clean: false })
     old.on('close', () => closes++)
-    await eventually(async () => closes > 0, 'its connection is closed')
+    await until('its connection is closed', async () => closes > 0)
     const later = await connect(c, 'later')
-    await eventually(async () => {
+    await until('QoS 0 goes on', async () => {
       later.mqtt.publish('plain/1', 'x')
       return plain.got.includes('plain/1 x')
-    }, 'QoS 0 goes on')
+    })
     await Promise.all([a.start(), b.start()])
-    await eventually(async () => old.connected, 'it comes back by itself')
+    await until('it comes back by itself', async () => old.connected)
     for (const mqtt of [plain.mqtt, later.mqtt, old]) mqtt.end(true)
   })
 })

@@ -1,8 +1,9 @@
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import type { RangeList } from '../../../src/admin/ranges/views.ts'
 import type { Health } from '../../../src/base/health.ts'
 import { runCli } from '../../cli/run-cli.ts'
-import { eventually, type NodeProcess, using, WAIT } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type NodeProcess, using } from './fleet.ts'
 
 const healthOf = (node: NodeProcess) => node.get('/readyz') as Promise<Health>
 const tolerated = (node: NodeProcess) => node.metric('flockmq_cluster_tolerated_node_failures')
@@ -18,23 +19,25 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
       const voters = ranges[0]!.replicas.filter(({ kind, note }) => kind === 'voter' && note === 'ok')
       return nodes.filter(({ name }) => voters.some(({ node }) => node === name))
     }
-    await eventually(
-      async () => (await votersOf('cluster')).length === 5 && (await tolerated(first)) === 1,
+    await until(
       'the default replicas',
+      async () => (await votersOf('cluster')).length === 5 && (await tolerated(first)) === 1,
     )
-    await expect
-      .poll(async () => (await first.run('status')).stdout, WAIT)
-      .toContain('tolerates  1 node failure, limited by dist-1, inbox-1, retain-1')
+    await until(async () =>
+      expect((await first.run('status')).stdout).toContain(
+        'tolerates  1 node failure, limited by dist-1, inbox-1, retain-1',
+      ),
+    )
 
-    const [survivor, ...down] = await vi.waitFor(async () => {
+    const [survivor, ...down] = await until(async () => {
       const voters = await votersOf('retain')
       expect(voters).toHaveLength(3)
       return voters as [NodeProcess, NodeProcess, NodeProcess]
-    }, WAIT)
+    })
     const names = down.map(({ name }) => name).join(', ')
     await Promise.all(down.map((node) => node.kill()))
     // Gossip has not declared them dead yet.
-    await eventually(async () => {
+    await until(`the refusals advise restarting ${names}`, async () => {
       const refusals = await Promise.all(down.map(({ name }) => survivor.run('decommission', name, '--yes')))
       for (const { code, stderr } of refusals) {
         expect(code).toBe(1)
@@ -42,14 +45,14 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
       }
       // A running node that does not respond within 3 s is listed too.
       return refusals.every(({ stderr }) => stderr.includes(`Restarting the nodes that are down (${names})`))
-    }, `the refusals advise restarting ${names}`)
+    })
 
     const message = `Range retain-1 has no quorum: 1 of 3 voters reachable (down: ${names})`
     for (const node of nodes.filter(({ up }) => up)) {
-      await eventually(async () => (await healthOf(node)).reasons.some((reason) => reason.message === message), message)
+      await until(message, async () => (await healthOf(node)).reasons.some((reason) => reason.message === message))
       // A node that is suspected or has a broken link may be unready until the others' reports arrive.
-      await expect.poll(() => healthOf(node), WAIT).toMatchObject({ ready: true, degraded: true })
-      await expect.poll(() => node.metric('flockmq_node_degraded'), WAIT).toBe(1)
+      await until(async () => expect(await healthOf(node)).toMatchObject({ ready: true, degraded: true }))
+      await until(async () => expect(await node.metric('flockmq_node_degraded')).toBe(1))
     }
     const status = await survivor.runUntilOk('status', '--json')
     expect(JSON.parse(status.stdout)).toMatchObject({ degraded: true, details: { tolerance: { nodeFailures: 0 } } })
@@ -62,6 +65,6 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
 
     down[0]!.args = ['--seed', survivor.address, '--set', 'store.engine=auto']
     await down[0]!.start()
-    await eventually(async () => !JSON.stringify(await healthOf(survivor)).includes('retain-1'), 'the range heals')
+    await until('the range heals', async () => !JSON.stringify(await healthOf(survivor)).includes('retain-1'))
   })
 }, 300_000)

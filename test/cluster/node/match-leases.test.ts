@@ -1,6 +1,7 @@
 import { connectAsync, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
-import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 const KEPT = { clean: false, properties: { sessionExpiryInterval: 600 } }
 
@@ -31,7 +32,7 @@ async function three(fleet: Fleet): Promise<[NodeProcess, NodeProcess, NodeProce
   const nodes = (await fleet.star(3)) as [NodeProcess, NodeProcess, NodeProcess]
   await fleet.replicated(3)
   const leases = () => Promise.all(nodes.map((node) => node.metric('flockmq_match_leases')))
-  await eventually(async () => (await leases()).every((count) => count === 1), 'all hold leases')
+  await until('all hold leases', async () => (await leases()).every((count) => count === 1))
   return nodes
 }
 
@@ -48,7 +49,7 @@ test('after a SUBACK, every node matches the route, including one that was pause
       const published = publish(publisher, `round/${round}`, 'x', 1)
       nodes[still]!.signal('SIGCONT')
       expect(await published).toBe(0)
-      await eventually(async () => subscriber.got.includes(`round/${round} x`), `the message of round ${round}`)
+      await until(`the message of round ${round}`, async () => subscriber.got.includes(`round/${round} x`))
     }
     await Promise.all(clients.map(({ mqtt }) => mqtt.endAsync()))
   })
@@ -60,7 +61,7 @@ test('in a healthy cluster, routes apply right after the SUBACK, for persistent 
     // Each node gets one clean and one persistent client.
     const clients = await Promise.all([...nodes, ...nodes].map((node, i) => connect(node, `c${i}`, i < 3 ? {} : KEPT)))
     const stored = () => Promise.all(nodes.map((node) => node.metric('flockmq_inbox_sessions')))
-    await eventually(async () => (await stored()).reduce((a, b) => a + b) === 3, 'three sessions are stored')
+    await until('three sessions are stored', async () => (await stored()).reduce((a, b) => a + b) === 3)
     const refusedBefore = await Promise.all(nodes.map((node) => node.metric('flockmq_dist_publishes_refused_total')))
     for (let round = 0; round < 60; round++) {
       const [subscriber, publisher] = [clients[round % 6]!, clients[(round + 1 + (round % 2)) % 3]!]
@@ -70,7 +71,7 @@ test('in a healthy cluster, routes apply right after the SUBACK, for persistent 
     }
     for (const [i, { got }] of clients.entries()) {
       const own = Array.from({ length: 60 }, (_, round) => round).filter((round) => round % 6 === i)
-      await eventually(async () => own.every((round) => got.includes(`at/${round} x`)), `all of client ${i}`)
+      await until(`all of client ${i}`, async () => own.every((round) => got.includes(`at/${round} x`)))
     }
     expect(await Promise.all(nodes.map((node) => node.metric('flockmq_dist_publishes_refused_total')))).toEqual(
       refusedBefore,
@@ -86,16 +87,16 @@ test('a node without a quorum refuses QoS 1, delivers QoS 0 locally, and recover
     const [publisher, subscriber] = [await connect(only, 'p'), await connect(only, 's')]
     await subscriber.mqtt.subscribeAsync('t', { qos: 1 })
     for (const node of others) node.signal('SIGSTOP')
-    await eventually(async () => (await only.metric('flockmq_match_leases')) === 0, 'its lease ends')
+    await until('its lease ends', async () => (await only.metric('flockmq_match_leases')) === 0)
     expect(await publish(publisher, 't', '1', 1)).toBe(0x83)
     await publisher.mqtt.publishAsync('t', '0', { qos: 0 })
-    await eventually(async () => subscriber.got.includes('t 0'), 'QoS 0 is matched against the local routes')
+    await until('QoS 0 is matched against the local routes', async () => subscriber.got.includes('t 0'))
     expect(subscriber.got).not.toContain('t 1')
     for (const node of others) node.signal('SIGCONT')
-    await eventually(async () => (await only.metric('flockmq_match_leases')) === 1, 'it has a lease again')
+    await until('it has a lease again', async () => (await only.metric('flockmq_match_leases')) === 1)
     // Retry, because publishes within a second of the refusal are refused too.
-    await eventually(async () => (await publish(publisher, 't', '2', 1)) === 0, 'QoS 1 is accepted again')
-    await eventually(async () => subscriber.got.includes('t 2'), 'QoS 1 again')
+    await until('QoS 1 is accepted again', async () => (await publish(publisher, 't', '2', 1)) === 0)
+    await until('QoS 1 again', async () => subscriber.got.includes('t 2'))
     await Promise.all([publisher, subscriber].map(({ mqtt }) => mqtt.endAsync()))
   })
 })

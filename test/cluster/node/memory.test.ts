@@ -1,6 +1,7 @@
 import { connectAsync } from 'mqtt'
 import { beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
+import { until } from '../../support/wait.ts'
 import { type NodeProcess, using } from './fleet.ts'
 
 beforeAll(async () => {
@@ -21,7 +22,7 @@ async function expectReadiness(node: NodeProcess, status: number): Promise<void>
     return { status: response.status, ...((await response.json()) as object) }
   }
   const expected = { status, degraded: status === 200, reasons: expect.arrayContaining([REASON]) }
-  await expect.poll(read, { timeout: 40_000, interval: 250 }).toMatchObject(expected)
+  await until(async () => expect(await read()).toMatchObject(expected))
 }
 
 test('a node without memory is degraded, and is not ready once another node accepts clients', async () => {

@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
-import { eventually, Fleet, type NodeProcess } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { Fleet, type NodeProcess } from './fleet.ts'
 import { Network } from './network.ts'
 
 const TOKEN = 'hush'
@@ -35,7 +36,7 @@ test.skipIf(reason !== null)(
     network.cut(0, 1)
     const indirectProbes = () => a.metric('flockmq_cluster_probes_indirect_total')
     const before = await indirectProbes()
-    await eventually(async () => (await indirectProbes()) >= before + 3, 'a probes b through c')
+    await until('a probes b through c', async () => (await indirectProbes()) >= before + 3)
     await fleet.waitUntilFormed()
     for (const node of fleet.nodes) {
       expect(await node.metric('flockmq_cluster_state_changes_total', 'state="dead"')).toBe(0)
@@ -46,9 +47,9 @@ test.skipIf(reason !== null)(
     network.cut(0, 2)
     network.cut(1, 2)
     const isDead = async (target: NodeProcess, to: NodeProcess) => (await to.sees(target))?.state === 'dead'
-    await eventually(
-      async () => (await isDead(c, a)) && (await isDead(c, b)) && (await isDead(a, c)) && (await isDead(b, c)),
+    await until(
       'c is dead to a and b, and they to c',
+      async () => (await isDead(c, a)) && (await isDead(c, b)) && (await isDead(a, c)) && (await isDead(b, c)),
     )
     network.join()
     // The time to heal is checked in simulated time: see test/cluster/underlay/simulation.test.ts.

@@ -1,8 +1,9 @@
-import { beforeAll, expect, test, vi } from 'vitest'
+import { beforeAll, expect, test } from 'vitest'
 import type { StoreList } from '../../../src/admin/ranges/stores.ts'
 import type { RangeInfo, RangeList } from '../../../src/admin/ranges/views.ts'
 import { builtMain } from '../../build.ts'
-import { eventually, using, WAIT } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { using } from './fleet.ts'
 
 const NAMES = ['n1', 'n2', 'n3', 'n4']
 
@@ -20,7 +21,7 @@ test('ranges can be inspected and changed from any node, and a decommissioned no
         leader !== null && replicas.filter(({ kind, note }) => kind === 'voter' && note === 'ok').length === 3
       return list.ranges.length === 4 && list.ranges.every(isWhole)
     }
-    await eventually(whole, 'three voters of each range')
+    await until('three voters of each range', whole)
 
     // Balancer settings are cluster-wide, so they can be set on any node. After this, nothing moves automatically.
     for (const name of ['range-spread', 'leader-spread']) {
@@ -30,34 +31,36 @@ test('ranges can be inspected and changed from any node, and a decommissioned no
       })
     }
     const off = async () => /^leader-spread +off +set/m.test((await third!.run('balancers')).stdout)
-    await eventually(off, 'the third node knows of it')
+    await until('the third node knows of it', off)
 
     // A stalled node is listed with an error, and the stores' statistics arrive by gossip.
-    await vi.waitFor(async () => {
+    await until(async () => {
       const { ranges, nodes, next } = (await third!.get('/api/v1/ranges?service=retain')) as RangeList
       expect(nodes.map(({ name, error }) => [name, error])).toEqual(NAMES.map((name) => [name, null]))
       expect([ranges.length, ranges[0]!.replicas.length, next]).toEqual([1, 3, null])
-    }, WAIT)
+    })
     const table = async (...args: string[]) => (await second!.run(...args)).stdout
-    await expect.poll(() => table('ranges', '--service', 'retain'), WAIT).toMatch(/^retain-1 +n\d\* +voter +leader /m)
-    await vi.waitFor(async () => {
+    await until(async () =>
+      expect(await table('ranges', '--service', 'retain')).toMatch(/^retain-1 +n\d\* +voter +leader /m),
+    )
+    await until(async () => {
       const { stores } = (await third!.get('/api/v1/stores')) as StoreList
       expect(stores.map(({ node, alive, full }) => [node, alive, full])).toEqual(
         NAMES.map((name) => [name, true, false]),
       )
       expect(stores.reduce((sum, { leaders }) => sum + leaders, 0)).toBe(4)
-    }, WAIT)
-    await expect.poll(() => table('stores'), WAIT).toMatch(/^n1 +- +ok +[\d.]+ [GT]iB /m)
+    })
+    await until(async () => expect(await table('stores')).toMatch(/^n1 +- +ok +[\d.]+ [GT]iB /m))
 
     // A transfer that fails may still take effect, so each attempt chooses its target again.
-    const heir = await vi.waitFor(async () => {
+    const heir = await until(async () => {
       const { leader, replicas } = ((await third!.get('/api/v1/ranges?service=retain')) as RangeList).ranges[0]!
       const { node } = replicas.find((replica) => replica.node !== leader!.node)!
       expect(await second!.run('ranges', 'transfer', 'retain-1', '--to', node)).toMatchObject({ code: 0, stderr: '' })
       return node
-    }, WAIT)
+    })
     const leads = async () => (await third!.run('ranges', 'explain', 'retain-1')).stdout.includes(`Leader: ${heir}`)
-    await eventually(leads, 'another leader')
+    await until('another leader', leads)
 
     const ended = await second!.runUntilOk('decommission', 'n1')
     expect(ended).toMatchObject({ code: 0, stdout: expect.stringContaining('n1 is decommissioned') })
@@ -66,12 +69,12 @@ test('ranges can be inspected and changed from any node, and a decommissioned no
     await expect(first!.start()).rejects.toThrow(
       /this node has left cluster "flockmq" permanently; start with an empty data directory/,
     )
-    await vi.waitFor(async () => {
+    await until(async () => {
       const left = (await third!.get('/api/v1/ranges')) as RangeList
       for (const { leader, replicas } of left.ranges) {
         expect(leader).not.toBeNull()
         expect(replicas.map(({ node }) => node)).not.toContain('n1')
       }
-    }, WAIT)
+    })
   })
 }, 400_000)

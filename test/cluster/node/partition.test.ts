@@ -4,7 +4,8 @@ import { builtMain } from '../../build.ts'
 import { dialTcp } from '../../durability/peer.ts'
 import { untilReal } from '../../durability/process-node.ts'
 import { TestClient } from '../../durability/test-client.ts'
-import { eventually, Fleet, type NodeProcess } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { Fleet, type NodeProcess } from './fleet.ts'
 import { Network } from './network.ts'
 
 const TOKEN = 'hush'
@@ -83,7 +84,7 @@ function publish(rawClient: TestClient, topic: string, payload = 'x'): Promise<[
 
 const whole = async () => {
   await fleet.waitUntilFormed()
-  await eventually(async () => (await Promise.all(fleet.nodes.map(isReady))).every(Boolean), 'all are ready')
+  await until('all are ready', async () => (await Promise.all(fleet.nodes.map(isReady))).every(Boolean))
 }
 
 async function isReady(node: NodeProcess): Promise<boolean> {
@@ -108,7 +109,7 @@ test.skipIf(reason !== null)(
       network.cut(other, 2)
     }
     const cutMs = performance.now()
-    await eventually(async () => (await publish(majority, 'kept/first'))[0] === SUCCESS, 'the majority keeps serving')
+    await until('the majority keeps serving', async () => (await publish(majority, 'kept/first'))[0] === SUCCESS)
     const goesOnMs = performance.now() - cutMs
 
     // Local QoS 0 delivery needs no other node, so it still works.
@@ -126,7 +127,7 @@ test.skipIf(reason !== null)(
     const { reasonCode: connectCode } = await late.connect('late')
     const connectMs = performance.now() - lateMs
     expect([publishCode, subscribeCode, connectCode]).toEqual([NOT_NOW, SERVER_BUSY, SERVER_UNAVAILABLE])
-    await eventually(async () => !(await isReady(fleet.nodes[2]!)), 'it reports that it is not ready')
+    await until('it reports that it is not ready', async () => !(await isReady(fleet.nodes[2]!)))
     // The client resumes its session on the majority side.
     const again = await client(0, 'wanderer')
 
@@ -136,7 +137,7 @@ test.skipIf(reason !== null)(
     const wholeMs = performance.now() - healMs
     expect(await untilReal(() => wanderer.closed)).toBe(true)
     expect(again.closed).toBe(false)
-    await eventually(async () => (await publish(minority, 'kept/third'))[0] === SUCCESS, 'it accepts again')
+    await until('it accepts again', async () => (await publish(minority, 'kept/third'))[0] === SUCCESS)
     expect((await timedRequest(minority, { ...subscribe, messageId: 10 }, 'suback'))[0]).toBe(1)
     const topics = () => session.received.flatMap((packet) => (packet.cmd === 'publish' ? [packet.topic] : []))
     await untilReal(() => topics().includes('kept/third'))

@@ -1,14 +1,15 @@
 import { rmSync } from 'node:fs'
 import { connectAsync } from 'mqtt'
-import { beforeAll, expect, test, vi } from 'vitest'
+import { beforeAll, expect, test } from 'vitest'
 import type { MemberList } from '../../../src/cluster/member-list.ts'
 import type { ServiceInstance } from '../../../src/rpc/index.ts'
 import { builtMain } from '../../build.ts'
 import { runCli, spawnCli } from '../../cli/run-cli.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { freePorts } from '../../support/free-ports.ts'
+import { until } from '../../support/wait.ts'
 import { at } from '../underlay/shell/real-cluster.ts'
-import { eventually, facts, type NodeProcess, using, WAIT } from './fleet.ts'
+import { facts, type NodeProcess, using } from './fleet.ts'
 
 beforeAll(async () => {
   await builtMain()
@@ -20,14 +21,14 @@ test('three nodes with one seed form a cluster and report the same members', asy
     await fleet.agreed()
     await fleet.replicated(3)
     // A stalled node is suspected, and the lists differ until all have received its refutation.
-    const first = await vi.waitFor(async () => {
+    const first = await until(async () => {
       const outputs = await Promise.all(nodes.map((node) => node.run('members', '--json')))
       expect(outputs.map(({ code, stderr }) => `${code}${stderr}`)).toEqual(['0', '0', '0'])
       const [list, ...others] = outputs.map(({ stdout }) => JSON.parse(stdout) as MemberList)
       for (const other of others) expect(facts(other)).toEqual(facts(list!))
       expect(list!.members.map(({ state }) => state)).toEqual(['alive', 'alive', 'alive'])
       return list!
-    }, WAIT)
+    })
     expect(first.cluster).toEqual({ name: 'flockmq', id: expect.any(String) })
     expect(first.members.map(({ name }) => name)).toEqual(['n1', 'n2', 'n3'])
     expect(first.members[1]).toMatchObject({
@@ -40,25 +41,25 @@ test('three nodes with one seed form a cluster and report the same members', asy
     expect(first.members[0]!.self).toBe(true)
     for (const { rpc } of first.members) expect(rpc).toMatch(/^127\.0\.0\.1:\d+$/)
 
-    const table = await vi.waitFor(async () => {
+    const table = await until(async () => {
       const { stdout } = await nodes[2]!.run('members')
       expect(stdout).toMatch(/^cluster flockmq \([0-9a-f-]{36}\): 3 known, 3 alive/)
       return stdout
-    }, WAIT)
+    })
     expect(table).toMatch(new RegExp(`^n1 +[0-9a-f]{8} +alive +\\d+s +${nodes[0]!.address} `, 'm'))
     expect(table).toMatch(/^n3\* /m)
     const statusText = async () => (await nodes[1]!.run('status')).stdout
-    await expect.poll(statusText, WAIT).toMatch(/^ {2}cluster {4}flockmq \(\S+\), 3 members, 3 alive$/m)
+    await until(async () => expect(await statusText()).toMatch(/^ {2}cluster {4}flockmq \(\S+\), 3 members, 3 alive$/m))
     for (const node of nodes) {
-      await expect.poll(() => node.metric('flockmq_cluster_hosts', 'state="alive"'), WAIT).toBe(3)
-      await expect.poll(() => node.metric('flockmq_overlay_hosts'), WAIT).toBe(2)
+      await until(async () => expect(await node.metric('flockmq_cluster_hosts', 'state="alive"')).toBe(3))
+      await until(async () => expect(await node.metric('flockmq_overlay_hosts')).toBe(2))
     }
     // Any node can return the status of any other, over an authenticated link.
     for (const { id, name } of first.members) {
       const status = { name, hostId: id, health: { ready: true }, cluster: { members: 3 } }
-      await expect.poll(() => nodes[0]!.get(`/api/v1/members/${id}`), WAIT).toMatchObject({ status })
+      await until(async () => expect(await nodes[0]!.get(`/api/v1/members/${id}`)).toMatchObject({ status }))
     }
-    await eventually(async () => (await nodes[0]!.metric('flockmq_rpc_links', 'state="open"')) >= 2, 'two links')
+    await until('two links', async () => (await nodes[0]!.metric('flockmq_rpc_links', 'state="open"')) >= 2)
     // The secret appears in no output.
     for (const node of nodes) expect(`${node.output}${table}`).not.toContain('hush')
   })
@@ -75,7 +76,7 @@ test('each node discovers the services of all nodes, their addresses, and their 
     }
     for (const service of ['mqtt', 'dist', 'inbox', 'retain']) {
       for (const node of nodes) {
-        await eventually(async () => (await instances(node, service)).length === 3, `three of ${service}`)
+        await until(`three of ${service}`, async () => (await instances(node, service)).length === 3)
       }
     }
     const { members } = await first.members()
@@ -85,7 +86,7 @@ test('each node discovers the services of all nodes, their addresses, and their 
     )
     expect(found[0]).toMatchObject({ service: 'dist', tags: ['zone=here'], draining: false, weight: 1 })
     await third.kill('SIGTERM')
-    await eventually(async () => (await instances(first, 'dist')).length === 2, 'one has gone')
+    await until('one has gone', async () => (await instances(first, 'dist')).length === 2)
   })
 })
 
@@ -107,7 +108,7 @@ test('three nodes with one list of seeds and cluster.expect found one cluster to
     await fleet.waitUntilFormed()
     const founders = fleet.nodes.filter(({ output }) => output.includes('Founded cluster'))
     expect(founders).toHaveLength(1)
-    await eventually(async () => (await fetch(`${first.api}/readyz`)).status === 200, 'it is ready')
+    await until('it is ready', async () => (await fetch(`${first.api}/readyz`)).status === 200)
   })
 })
 
@@ -147,20 +148,20 @@ test('a killed node is declared dead, and rejoins as the same member', async () 
     const before = (await first.sees(killed))!
     await killed.kill('SIGKILL')
     // The time to detection is checked in simulated time: see test/cluster/underlay/simulation.test.ts.
-    await eventually(async () => {
+    await until('known dead', async () => {
       const seen = await Promise.all([first.sees(killed), second.sees(killed)])
       return seen.every((member) => member!.state === 'dead')
-    }, 'known dead')
-    await expect.poll(() => first.output).toContain(`Node n3 at ${before.address} is dead`)
+    })
+    await until(() => expect(first.output).toContain(`Node n3 at ${before.address} is dead`))
 
     expect((await first.get(`/api/v1/members/${before.id}`)) as object).toMatchObject({ code: 'TIMEOUT' })
 
     await killed.start()
     await fleet.waitUntilFormed()
-    await eventually(async () => {
+    await until('its links are found again', async () => {
       const { status } = (await first.get(`/api/v1/members/${before.id}`)) as { status?: object }
       return status !== undefined
-    }, 'its links are found again')
+    })
     const after = (await first.sees(killed))!
     expect(after.id).toBe(before.id)
     expect(after.incarnation).toBeGreaterThan(before.incarnation)
@@ -173,15 +174,17 @@ test('a clean stop is announced immediately and logs no warning on the peer', as
     const [first, paused] = (await fleet.star(2)) as [NodeProcess, NodeProcess]
     await fleet.waitUntilFormed()
     const { address } = (await first.sees(paused))!
-    await eventually(async () => first.output.includes('Connected to node n2'), 'the link is open')
+    await until('the link is open', async () => first.output.includes('Connected to node n2'))
     // A node that stalls while it starts may be suspected, so only what follows the stop counts.
     const changesTo = (state: string) => first.metric('flockmq_cluster_state_changes_total', `state="${state}"`)
     const failures = () => Promise.all(['suspect', 'dead'].map(changesTo))
     const failuresBefore = await failures()
     const loggedChars = first.output.length
     expect(await paused.kill('SIGTERM')).toMatchObject({ code: 0, stderr: '' })
-    await eventually(async () => (await first.sees(paused))!.state === 'dead', 'it is known to have stopped')
-    await expect.poll(() => first.output).toContain(`Node n2 at ${address} stopped cleanly and is expected to restart`)
+    await until('it is known to have stopped', async () => (await first.sees(paused))!.state === 'dead')
+    await until(() =>
+      expect(first.output).toContain(`Node n2 at ${address} stopped cleanly and is expected to restart`),
+    )
     expect(await failures()).toEqual(failuresBefore)
     expect(await first.metric('flockmq_cluster_hosts', 'state="dead"')).toBe(0)
     expect(await first.metric('flockmq_cluster_hosts', 'state="stopped"')).toBe(1)
@@ -190,10 +193,10 @@ test('a clean stop is announced immediately and logs no warning on the peer', as
     expect((await first.run('status')).stdout).toContain('2 members, 1 alive, 1 stopped')
     const late = fleet.add(['--seed', first.address])
     await late.start()
-    await eventually(async () => (await late.sees(paused))?.stopped === true, 'a later member knows of the stop')
+    await until('a later member knows of the stop', async () => (await late.sees(paused))?.stopped === true)
     // With the Raft link's backoff, 15 failed attempts take longer than the delay of the warning.
     const attempts = () => first.metric('flockmq_rpc_attempts_failed_total', 'kind="raft"')
-    await eventually(async () => (await attempts()) >= 15, 'the link has been down for more than 5 s')
+    await until('the link has been down for more than 5 s', async () => (await attempts()) >= 15)
     expect(first.output).toContain('Connection to node n2 closed')
     expect(first.output.slice(loggedChars)).not.toContain('Cannot connect to node')
   })
@@ -206,13 +209,13 @@ test('a paused node is suspected, refutes that, and stays a member', async () =>
     const { incarnation } = (await first.sees(still))!
     still.signal('SIGSTOP')
     // A suspicion can last as little as 3 s, so a late poll finds the node dead.
-    await eventually(async () => (await first.sees(still))!.state !== 'alive', 'suspected')
+    await until('suspected', async () => (await first.sees(still))!.state !== 'alive')
     still.signal('SIGCONT')
     expect(await first.metric('flockmq_cluster_state_changes_total', 'state="suspect"')).toBeGreaterThan(0)
-    await eventually(async () => {
+    await until('alive again', async () => {
       const seen = (await first.sees(still))!
       return seen.state === 'alive' && seen.incarnation > incarnation
-    }, 'alive again')
+    })
     await fleet.waitUntilFormed()
   })
 })
@@ -226,8 +229,8 @@ test('a node with the wrong secret cannot join, and its packets are counted', as
     const none = fleet.add(['--seed', right.address])
     await Promise.all([wrong.start(), old.start(), none.start()])
     const refused = (reason: string) => right.metric('flockmq_cluster_packets_refused_total', `reason="${reason}"`)
-    await eventually(async () => (await refused('undecryptable')) > 0 && (await refused('plain')) > 0, 'both counted')
-    await eventually(async () => (await right.sees(old))?.state === 'alive', 'the key ring accepts the old secret')
+    await until('both counted', async () => (await refused('undecryptable')) > 0 && (await refused('plain')) > 0)
+    await until('the key ring accepts the old secret', async () => (await right.sees(old))?.state === 'alive')
     expect((await right.members()).members.map(({ name }) => name)).toEqual(['n1', 'n3'])
     expect(right.output).toContain('they are encrypted with another cluster.secret')
     for (const node of [wrong, none]) {
@@ -257,7 +260,7 @@ test('with mutual TLS, a node with a certificate from another CA cannot make cal
         return (await first.get(`/api/v1/members/${id}`)) as { status?: object; code?: string }
       }
       // Gossip lists a node before its RPC link has opened.
-      await expect.poll(() => statusOf(second), { timeout: 60_000 }).toMatchObject({ status: { name: 'n2' } })
+      await until(async () => expect(await statusOf(second)).toMatchObject({ status: { name: 'n2' } }))
       expect(await statusOf(outsider)).toMatchObject({ code: expect.stringMatching(/TIMEOUT|UNAVAILABLE/) })
     })
   } finally {
@@ -294,7 +297,7 @@ test('seeds reach a background node, and a port conflict between two default nod
     const started = await runCli(['start', '--daemon', '--data', second.data, ...ports, ...args])
     expect(started).toMatchObject({ code: 0, stderr: '' })
     try {
-      await eventually(async () => (await first.sees(second))?.state === 'alive', 'the second is a member')
+      await until('the second is a member', async () => (await first.sees(second))?.state === 'alive')
     } finally {
       expect((await second.run('stop')).code).toBe(0)
     }
@@ -318,10 +321,10 @@ test('a fresh single-node cluster dissolves into an older one, unless it holds u
       node.args = [...node.args, '--seed', older.address]
     }
     await fresh.start()
-    await eventually(async () => (await fresh.members()).cluster.id === cluster.id, 'dissolved into the older one')
-    await eventually(async () => (await older.sees(fresh))?.state === 'alive', 'a member of the older one')
+    await until('dissolved into the older one', async () => (await fresh.members()).cluster.id === cluster.id)
+    await until('a member of the older one', async () => (await older.sees(fresh))?.state === 'alive')
     await used.start()
-    await eventually(async () => used.output.includes('Another cluster named "flockmq"'), 'refused')
+    await until('refused', async () => used.output.includes('Another cluster named "flockmq"'))
     expect((await used.members()).cluster).toEqual(own)
     expect(await older.sees(used)).toBeUndefined()
   })

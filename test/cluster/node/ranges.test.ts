@@ -4,7 +4,8 @@ import { connect, connectAsync, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
 import type { RangeList } from '../../../src/admin/ranges/views.ts'
 import { accepted } from '../../support/accepted.ts'
-import { eventually, type NodeProcess, using, WAIT } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type NodeProcess, using } from './fleet.ts'
 
 const ON_DISK = ['--set', 'store.engine=rocksdb']
 
@@ -34,7 +35,7 @@ test('an acknowledged message survives the loss of the acknowledging node and it
     await first.kill()
     await publish(second, ['4'])
     const after = await session(third, 'c1')
-    await eventually(async () => after.got.length >= 4, 'all messages')
+    await until('all messages', async () => after.got.length >= 4)
     expect(after.got).toEqual(['1', '2', '3', '4'])
     await after.client.endAsync()
   })
@@ -55,21 +56,21 @@ test('a node whose disk has lost writes discards its replicas and rebuilds them 
     truncateSync(largest, statSync(largest).size >> 1)
     await third.start()
     await fleet.waitUntilFormed()
-    await expect.poll(() => third.output, WAIT).toMatch(/Replica dropped: .*the disk has lost writes/)
+    await until(() => expect(third.output).toMatch(/Replica dropped: .*the disk has lost writes/))
     await fleet.replicated(3)
     // A descriptor can list three voters before the new one has its data, or while the old ones are still needed.
-    await eventually(async () => {
+    await until('three healthy voters of each range', async () => {
       const { ranges } = (await second.get('/api/v1/ranges')) as RangeList
       return ranges.every(
         ({ joint, replicas }) =>
           !joint && replicas.filter(({ kind, note }) => kind === 'voter' && note === 'ok').length === 3,
       )
-    }, 'three healthy voters of each range')
+    })
     // Killing the first node loses nothing, because the third has been rebuilt.
     await first.kill()
     await publish(third, ['3'])
     const after = await session(third, 'c1')
-    await eventually(async () => after.got.length >= 3, 'all messages')
+    await until('all messages', async () => after.got.length >= 3)
     expect(after.got).toEqual(['1', '2', '3'])
     await after.client.endAsync()
   })

@@ -1,10 +1,11 @@
 import { connect as begin, type IConnackPacket, type IDisconnectPacket, type MqttClient } from 'mqtt'
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import type { RebalanceInfo } from '../../../src/admin/rebalance/rebalance.ts'
 import type { ServiceInstance } from '../../../src/rpc/index.ts'
 import { accepted } from '../../support/accepted.ts'
 import { freePorts } from '../../support/free-ports.ts'
-import { eventually, type NodeProcess, using, WAIT } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type NodeProcess, using } from './fleet.ts'
 
 interface Client {
   id: string
@@ -42,10 +43,10 @@ const counts = (info: RebalanceInfo) => info.nodes.map(({ connections }) => conn
 
 /** Waits until this node sees both nodes as ready for rebalancing. */
 async function ready(node: NodeProcess): Promise<void> {
-  await eventually(async () => {
+  await until('two nodes that are ready', async () => {
     const { nodes } = (await node.get('/api/v1/rebalance')) as RebalanceInfo
     return nodes.length === 2 && nodes.every(({ error }) => error === null)
-  }, 'two nodes that are ready')
+  })
 }
 
 test('rebalancing moves clients and their sessions to a new node', async () => {
@@ -65,24 +66,24 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     await ready(n2)
 
     // A node that does not report its load within 3 s is listed with an error.
-    await vi.waitFor(async () => {
+    await until(async () => {
       const dryRun = await n2.run('rebalance', '--dry-run')
       expect(dryRun).toMatchObject({ code: 0, stderr: '' })
       expect(dryRun.stdout).toMatch(/^n1 +12 +6 +-$/m)
       expect(dryRun.stdout).toMatch(/^n2 +0 +- +-$/m)
-    }, WAIT)
+    })
     expect(clients.every(({ mqtt }) => mqtt.connected)).toBe(true)
 
     // Send the command to a different node than the one that sheds clients.
-    const done = await vi.waitFor(async () => {
+    const done = await until(async () => {
       const finished = await n2.run('rebalance', '--rate', '40')
       // Nothing moves if a node's load is reported late.
       expect(finished.stdout).not.toContain('No node is more than')
       return finished
-    }, WAIT)
+    })
     expect(done).toMatchObject({ code: 0, stderr: '' })
     const moved = () => clients.filter(({ mqtt }) => !mqtt.connected)
-    await eventually(async () => moved().length === 6, 'six are redirected')
+    await until('six are redirected', async () => moved().length === 6)
     for (const { disconnect } of moved()) {
       expect(disconnect).toMatchObject({ reasonCode: 0x9c, properties: { serverReference: `127.0.0.1:${second}` } })
     }
@@ -95,13 +96,13 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     for (const client of redirected) {
       const port = Number(client.disconnect!.properties!.serverReference!.split(':')[1])
       Object.assign(client, await connect(port, client.id, 5))
-      await eventually(async () => client.got.includes(client.id), `what waits for ${client.id}`)
+      await until(`what waits for ${client.id}`, async () => client.got.includes(client.id))
     }
-    await vi.waitFor(async () => {
+    await until(async () => {
       const even = (await n1.get('/api/v1/rebalance')) as RebalanceInfo
       expect(counts(even)).toEqual([6, 6])
       expect(even.nodes.every(({ excess, error }) => excess === 0 && error === null)).toBe(true)
-    }, WAIT)
+    })
 
     expect((await n1.run('rebalance')).stdout).toContain('No node is more than 20 % above the mean.')
     expect(moved()).toEqual([])
@@ -113,12 +114,12 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     expect(drained.stdout, n1.output).toContain(
       'n1 has no clients, but stopping it leaves cluster-1, dist-1, inbox-1, retain-1 without a quorum',
     )
-    await eventually(async () => moved().length === 6, 'six have left')
+    await until('six have left', async () => moved().length === 6)
     const takes = async () => {
       const { services } = (await n2.get('/api/v1/services')) as { services: { mqtt: ServiceInstance[] } }
       return services.mqtt.filter(({ draining }) => !draining).length
     }
-    await eventually(async () => (await takes()) === 1, 'the other node learns that it accepts no clients')
+    await until('the other node learns that it accepts no clients', async () => (await takes()) === 1)
     await expect(connect(first, 'late', 5)).rejects.toThrow(/0x9c|156|Use another server/i)
     expect((await n1.run('status')).code).toBe(4)
     expect((await n1.run('drain', 'n2')).stderr).toContain('Cannot drain n2: no other node')
@@ -128,18 +129,18 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     // A traffic rule that is set on one node applies on the other.
     const set = await n2.run('traffic', 'set', 'def', '--tag', 'gold')
     expect(set.stdout).toMatch(new RegExp(`^def +gold +any +n2 \\(127.0.0.1:${second}\\)$`, 'm'))
-    await eventually(async () => (await answerAt(first, 5)).reasonCode === 0x9c, 'the other node follows the rule')
+    await until('the other node follows the rule', async () => (await answerAt(first, 5)).reasonCode === 0x9c)
     expect((await answerAt(first, 5)).properties!.serverReference).toBe(`127.0.0.1:${second}`)
     expect([(await answerAt(second, 5)).reasonCode, (await answerAt(first, 4)).returnCode]).toEqual([0, 0])
     expect((await n2.run('traffic', 'remove', 'def')).code).toBe(0)
-    await eventually(async () => (await answerAt(first, 5)).reasonCode === 0, 'any node serves any tenant again')
+    await until('any node serves any tenant again', async () => (await answerAt(first, 5)).reasonCode === 0)
 
     // The command fails if a node does not respond within 1.5 s.
     const levels = await n2.runUntilOk('log-level', 'debug', '--node', 'n1')
     expect(levels.stdout).toMatch(/^n1 +debug +info/m)
     expect((await n1.runUntilOk('log-level')).stdout).toMatch(/^n1 +debug +info.*\n^n2 +info +info/m)
     await (await connect(first, 'shown', 5)).mqtt.endAsync(true)
-    await eventually(async () => / DEBUG .* clientId=shown/.test(n1.output), 'events in the log')
+    await until('events in the log', async () => / DEBUG .* clientId=shown/.test(n1.output))
     expect((await n2.runUntilOk('log-level', 'configured')).stdout).not.toContain('debug')
     await Promise.all(clients.map(({ mqtt }) => mqtt.endAsync(true)))
   })
@@ -161,25 +162,25 @@ test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rej
       expect((await post(wrong)).status).toBe(400)
     }
     // A rebalance and its cancellation both skip a node whose load is reported late.
-    const { begun, beganMs } = await vi.waitFor(async () => {
+    const { begun, beganMs } = await until(async () => {
       const beganMs = performance.now()
       const begun = (await (await post({ perSecond: 1 })).json()) as RebalanceInfo
       expect(begun.nodes[0]!.excess).toBeGreaterThan(0)
       return { begun, beganMs }
-    }, WAIT)
+    })
     const { name, excess, moving } = begun.nodes[0]!
     expect([name, excess, moving.left + moving.moved]).toEqual(['n1', 30, 30])
-    await eventually(async () => gone() >= 2, 'a second one')
-    const left = await vi.waitFor(async () => {
+    await until('a second one', async () => gone() >= 2)
+    const left = await until(async () => {
       expect(await n2.run('rebalance', '--cancel')).toMatchObject({ code: 0, stderr: '' })
       const entry = ((await n1.get('/api/v1/rebalance')) as RebalanceInfo).nodes[0]!
       expect(entry).toMatchObject({ connections: expect.any(Number), moving: { left: 0 } })
       return entry
-    }, WAIT)
+    })
     expect(left.moving.moved).toBeLessThan(30)
     // The first client moves immediately, and at most one more in each second.
     expect(left.moving.moved).toBeLessThanOrEqual(1 + Math.ceil((performance.now() - beganMs) / 1_000))
-    await eventually(async () => left.moving.moved === gone(), 'all departures are known')
+    await until('all departures are known', async () => left.moving.moved === gone())
     await Promise.all(clients.map(({ mqtt }) => mqtt.endAsync(true)))
   })
 })

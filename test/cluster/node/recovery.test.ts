@@ -4,7 +4,8 @@ import { connect, type IClientOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { smallDisk } from '../../kv/engine/small-disk.ts'
 import { accepted } from '../../support/accepted.ts'
-import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 // What clients see of a cluster of real processes while it has a temporary fault.
 
@@ -59,7 +60,7 @@ test('clients of a killed node return at their first attempt; without a quorum, 
     }
     // That they return before the lease ends is checked in simulated time: see test/world/takeover.test.ts.
     await Promise.all(devices.map(reconnect))
-    await eventually(async () => watcher.payloads.length >= 4, 'the wills and the new states arrive')
+    await until('the wills and the new states arrive', async () => watcher.payloads.length >= 4)
     for (const { id } of devices) {
       expect(watcher.payloads.filter((payload) => payload.startsWith(id))).toEqual([`${id} offline`, `${id} online`])
     }
@@ -71,10 +72,10 @@ test('clients of a killed node return at their first attempt; without a quorum, 
     device.mqtt.on('connect', () => device.mqtt.subscribe('status/clean', { qos: 1 }, () => {}))
     device.mqtt.on('packetreceive', (packet) => packet.cmd === 'suback' && granted.push(...packet.granted))
     device.mqtt.on('close', () => closes++)
-    await eventually(async () => closes > 0, 'the connection is closed')
+    await until('the connection is closed', async () => closes > 0)
     expect(granted).toEqual([])
     await Promise.all([a.start(), b.start()])
-    await eventually(async () => device.payloads.includes('clean online'), 'the retained message arrives')
+    await until('the retained message arrives', async () => device.payloads.includes('clean online'))
     expect(new Set(granted)).toEqual(new Set([1]))
   })
 })
@@ -101,18 +102,17 @@ test('with almost full disks, a reader with a will resubscribes and drains its q
     const { bavail, bsize } = statfsSync(disk)
     const filler = join(disk, 'filler')
     writeFileSync(filler, new Uint8Array(bavail * bsize - 30 * MIB))
-    await eventually(
-      async () => fleet.nodes.every(({ allOutput }) => /MiB are free/.test(allOutput)),
-      'all disks are almost full',
+    await until('all disks are almost full', async () =>
+      fleet.nodes.every(({ allOutput }) => /MiB are free/.test(allOutput)),
     )
     const reader = await connected(c, 'reader', options)
     expect((await reader.mqtt.subscribeAsync(filters, { qos: 1 })).map(({ qos }) => qos)).toEqual([1, 1])
-    await eventually(async () => reader.payloads.length >= 10, 'the queue is delivered')
+    await until('the queue is delivered', async () => reader.payloads.length >= 10)
     expect(reader.payloads.toSorted()).toEqual(payloads)
-    await eventually(async () => {
+    await until('the acknowledged messages are deleted', async () => {
       const queued = await Promise.all(fleet.nodes.map((node) => node.metric('flockmq_inbox_queued_messages')))
       return queued.every((count) => count === 0)
-    }, 'the acknowledged messages are deleted')
+    })
     expect(reader.mqtt.connected).toBe(true)
     rmSync(filler)
   })

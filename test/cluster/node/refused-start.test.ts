@@ -4,7 +4,8 @@ import { beforeAll, expect, test } from 'vitest'
 import { rssMib } from '../../../src/loadgen/proc.ts'
 import { builtMain } from '../../build.ts'
 import { ANY_PORTS, type Finished, runCli } from '../../cli/run-cli.ts'
-import { eventually, type NodeProcess, using } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type NodeProcess, using } from './fleet.ts'
 
 beforeAll(async () => {
   await builtMain()
@@ -23,27 +24,27 @@ const CONTACT_MS_MAX = 1_000
 /** Starts a node that the cluster refuses, and again if a stall has delayed the refusal beyond the node's wait. */
 async function startRefused(node: NodeProcess): Promise<Finished> {
   let last: Finished | undefined
-  await eventually(async () => {
+  await until('the node is refused before it announces itself', async () => {
     last = await node.ends()
     const announced = /^(?:ready|started) .* in (\d+) ms$/m.exec(last.stdout)
     if (announced === null) return true
     expect(Number(announced[1])).toBeGreaterThanOrEqual(CONTACT_MS_MAX)
     expect(last.code).toBe(1)
     return false
-  }, 'the node is refused before it announces itself')
+  })
   return last!
 }
 
 /** Like `startRefused`, with `--daemon`. A daemon that is refused late must exit by itself. */
 async function startRefusedDaemon(node: NodeProcess): Promise<Finished> {
   let last: Finished | undefined
-  await eventually(async () => {
+  await until('the daemon is refused before it announces itself', async () => {
     last = await runCli(['start', '--daemon', '--data', node.data, ...ANY_PORTS, ...node.args])
     if (last.code !== 0) return true
     const pid = Number(last.stdout)
-    await eventually(async () => rssMib(pid) === null, 'the daemon exits')
+    await until('the daemon exits', async () => rssMib(pid) === null)
     return false
-  }, 'the daemon is refused before it announces itself')
+  })
   return last!
 }
 
@@ -63,11 +64,11 @@ test('a copy of a running node and a decommissioned node refuse to start', async
     await fleet.waitUntilFormed()
     expectRefusal(await copy.ends(), new RegExp(`in use at ${third.address}, so this data directory is a copy`))
     expect(await first.sees(third)).toMatchObject({ address: before!.address, rpc: before!.rpc })
-    await eventually(async () => (await first.sees(third))!.state === 'alive', 'the original is alive')
+    await until('the original is alive', async () => (await first.sees(third))!.state === 'alive')
     expect(first.output).not.toContain('restarted')
 
     await third.kill('SIGTERM')
-    await eventually(async () => (await first.sees(third))!.state === 'dead', 'it is down')
+    await until('it is down', async () => (await first.sees(third))!.state === 'dead')
     expect((await first.runUntilOk('decommission', 'n3', '--yes')).stderr).toBe('')
     expectRefusal(await startRefused(third), /was decommissioned/)
     expectRefusal(await startRefusedDaemon(third), /was decommissioned/)

@@ -15,11 +15,11 @@ import { expect, test } from 'vitest'
 import type { DamageStatus, NodeStatus } from '../../../src/admin/node-service/status.ts'
 import { startBroker } from '../../../src/index.ts'
 import { readRecord } from '../../../src/node/data-dir/node-record.ts'
-import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 type Nodes = [NodeProcess, NodeProcess, NodeProcess]
 const SLOW = { timeout: 600_000 }
-const WAIT_MS = 120_000
 
 async function start(fleet: Fleet, engine: string): Promise<Nodes> {
   const nodes = (await fleet.star(3, ['--set', `store.engine=${engine}`])) as Nodes
@@ -38,7 +38,7 @@ async function expectRetained(node: NodeProcess, count: number): Promise<void> {
   const topics = new Set<string>()
   client.on('message', (topic) => topics.add(topic))
   await client.subscribeAsync('#', { qos: 1 })
-  await eventually(async () => topics.size === count, `${count} retained messages`)
+  await until(`${count} retained messages`, async () => topics.size === count)
   await client.endAsync()
 }
 
@@ -53,7 +53,7 @@ async function reaches(
     damage = ((await node.get('/api/v1/status').catch(() => ({}))) as Partial<NodeStatus>).damage
     return damage?.state === state && damage.findings.length >= count
   }
-  await eventually(isReached, `${node.name} is ${state}`, WAIT_MS).catch((cause: unknown) => {
+  await until(`${node.name} is ${state}`, isReached).catch((cause: unknown) => {
     throw new Error(`${JSON.stringify(damage)}\n${node.allOutput}`, { cause })
   })
   return damage!.findings.map(({ kind }) => kind)
@@ -106,14 +106,14 @@ test.each([2, 3])('the one good copy of a range among %i nodes wins', SLOW, asyn
     await retain(nodes[0]!, 'a')
     const isBalanced = async () => ((await nodes[0]!.get('/api/v1/status')) as NodeStatus).balancing!.finished
     const balancers = (...args: string[]) =>
-      eventually(async () => (await nodes[0]!.run('balancers', ...args)).code === 0, 'the rule is changed')
+      until('the rule is changed', async () => (await nodes[0]!.run('balancers', ...args)).code === 0)
     // By default, leaders are spread only after half a minute.
     await balancers('set', 'coolDownMs', '1000')
-    await eventually(isBalanced, 'the balancers rest', WAIT_MS)
+    await until('the balancers rest', isBalanced)
     await balancers('unset', 'coolDownMs')
-    await eventually(isBalanced, 'the balancers rest with the default rules', WAIT_MS)
+    await until('the balancers rest with the default rules', isBalanced)
     const isCopied = async () => nodes.every(({ data }) => readRecord(data)?.lastCopies?.length === 0)
-    await eventually(isCopied, 'no node has a last copy')
+    await until('no node has a last copy', isCopied)
     const leads = await Promise.all(nodes.map((node) => node.metric('flockmq_range_leader', '"retain-1"')))
     const good = nodes[leads.indexOf(0)]!
     const damaged = nodes.filter((node) => node !== good)
@@ -179,7 +179,7 @@ test('a single node replaces a damaged worker, but not its own store', SLOW, asy
     await retain(node, 'a')
     rmSync(`${node.data}/workers/1/store`, { recursive: true })
     expect(await reaches(node, 'repaired')).toEqual(['worker'])
-    await eventually(async () => existsSync(`${node.data}/workers/1/store/durable`), 'the worker has a new store')
+    await until('the worker has a new store', async () => existsSync(`${node.data}/workers/1/store/durable`))
     await expectRetained(node, 10)
     await node.kill('SIGTERM')
     rmSync(`${node.data}/store/durable`)
@@ -202,7 +202,7 @@ test('a single node keeps its store if its small files are older', SLOW, async (
     for (const rollBack of rollBacks!) rollBack()
     await node.start()
     const hasRestarted = async () => (readRecord(node.data)?.membership?.incarnation ?? 0) > 100
-    await eventually(hasRestarted, 'the node has skipped its forgotten incarnations', WAIT_MS)
+    await until('the node has skipped its forgotten incarnations', hasRestarted)
     expect(readdirSync(node.data)).not.toContain('damaged')
     expect(await reaches(node, 'repaired')).toEqual(['file'])
     await expectRetained(node, 30)
@@ -224,11 +224,11 @@ test('an embedded node keeps its subscriptions and plugins through a repair', SL
       rmSync(`${data}/store/durable`)
       const get = async (path: string) => await (await fetch(broker.addresses.api + path)).json()
       await reaches({ name: 'embedded', get, allOutput: '' }, 'repaired')
-      await eventually(async () => {
+      await until('the subscription receives again', async () => {
         // The restarted modules refuse a publish that has waited 4.5 s for their first match lease.
         await broker.publish('t', 'x', { qos: 1 }).catch(() => {})
         return topics.length > 0
-      }, 'the subscription receives again')
+      })
       expect(stops).toBe(0)
     } finally {
       await broker.stop()

@@ -1,8 +1,9 @@
 import { connect as begin, type IClientOptions, type MqttClient } from 'mqtt'
-import { beforeAll, expect, test, vi } from 'vitest'
+import { beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
 import { accepted } from '../../support/accepted.ts'
-import { eventually, type Fleet, type NodeProcess, using, WAIT } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 beforeAll(async () => {
   await builtMain()
@@ -60,12 +61,12 @@ async function workloads(fleet: Fleet): Promise<{ frontEnds: NodeProcess[]; stor
   const frontEnds = [fleet.add([...FRONT_END, ...seed]), fleet.add([...FRONT_END, ...seed])]
   await Promise.all([...stores.slice(1), ...frontEnds].map((node) => node.start()))
   await fleet.waitUntilFormed()
-  await eventually(async () => {
+  await until('three voters of each range, on the nodes that are to have them', async () => {
     const expected = ['cluster-1', 'dist-1', 'inbox-1', 'retain-1'].map((id) => `${id} n1,n2,n3`)
     const seen = await Promise.all(fleet.nodes.map((node) => voters(node)))
     return seen.every((each) => each.join('; ') === expected.join('; '))
-  }, 'three voters of each range, on the nodes that are to have them')
-  await eventually(async () => (await Promise.all(fleet.nodes.map(ready))).every((each) => each), 'all ready')
+  })
+  await until('all ready', async () => (await Promise.all(fleet.nodes.map(ready))).every((each) => each))
   return { frontEnds, stores }
 }
 
@@ -77,7 +78,7 @@ test('two MQTT nodes and three storage nodes behave as one broker', async () => 
 
     // The MQTT nodes replicate routes but no queues.
     for (const frontEnd of frontEnds) {
-      await expect.poll(() => frontEnd.metric('flockmq_range_voters', '"dist-1"'), WAIT).toBe(3)
+      await until(async () => expect(await frontEnd.metric('flockmq_range_voters', '"dist-1"')).toBe(3))
       expect(await frontEnd.metric('flockmq_range_voters', '"inbox-1"')).toBe(0)
     }
 
@@ -87,17 +88,17 @@ test('two MQTT nodes and three storage nodes behave as one broker', async () => 
     const held = await connect(b, { clientId: 'held', clean: false })
     await held.mqtt.subscribeAsync('t/#', { qos: 2 })
     const publisher = await connect(a, { clientId: 'publisher' })
-    await eventually(async () => {
+    await until('the routes are known at both', async () => {
       await publisher.mqtt.publishAsync('t/probe', '', { qos: 1 })
       return live.got.length > 0 && held.got.length > 0
-    }, 'the routes are known at both')
+    })
     live.got.length = held.got.length = 0
     for (let n = 0; n < 30; n++) await publisher.mqtt.publishAsync(`t/${n % 3}`, String(n), { qos: (n % 3) as 0 })
     const all = (qos: number) => Array.from({ length: 30 }, (_, n) => n).filter((n) => n % 3 === qos)
     const receivedAt = (got: readonly string[], qos: number | 'away') =>
       got.filter((each) => each.startsWith(`t/${qos} `))
-    await eventually(async () => [0, 1, 2].every((qos) => receivedAt(held.got, qos).length >= 10), 'the queued message')
-    await eventually(async () => live.got.filter((each) => !each.includes('probe')).length >= 30, 'the live message')
+    await until('the queued message', async () => [0, 1, 2].every((qos) => receivedAt(held.got, qos).length >= 10))
+    await until('the live message', async () => live.got.filter((each) => !each.includes('probe')).length >= 30)
     for (const qos of [0, 1, 2]) expect(receivedAt(live.got, qos)).toEqual(all(qos).map((n) => `t/${qos} ${n}`))
     expect(await b.metric('flockmq_inbox_feeds_watching')).toBe(1)
     for (const qos of [0, 1, 2]) expect(receivedAt(held.got, qos)).toEqual(all(qos).map((n) => `t/${qos} ${n}`))
@@ -106,24 +107,24 @@ test('two MQTT nodes and three storage nodes behave as one broker', async () => 
     await held.mqtt.endAsync()
     await publisher.mqtt.publishAsync('t/away', '1', { qos: 1 })
     const back = await connect(a, { clientId: 'held', clean: false })
-    await eventually(async () => receivedAt(back.got, 'away').length > 0, 'the message published while offline')
+    await until('the message published while offline', async () => receivedAt(back.got, 'away').length > 0)
     // The list names no leader during an election.
-    const leader = await vi.waitFor(async () => {
+    const leader = await until(async () => {
       const inboxes = (await ranges(a)).find(({ id }) => id === 'inbox-1')
       const found = stores.find(({ name }) => name === inboxes?.leader?.node)
       expect(found).toBeDefined()
       return found!
-    }, WAIT)
+    })
     await leader.kill()
     for (const payload of ['2', '3']) await publisher.mqtt.publishAsync('t/away', payload, { qos: 1 })
-    await eventually(async () => receivedAt(back.got, 'away').length >= 3, 'the messages published after the reconnect')
+    await until('the messages published after the reconnect', async () => receivedAt(back.got, 'away').length >= 3)
     expect(receivedAt(back.got, 'away')).toEqual(['t/away 1', 't/away 2', 't/away 3'])
     await publisher.mqtt.publishAsync('kept/x', 'k', { qos: 1, retain: true })
     await leader.start()
     await fleet.waitUntilFormed()
     const late = await connect(b, { clientId: 'late' })
     await late.mqtt.subscribeAsync('kept/#', { qos: 1 })
-    await eventually(async () => late.got.includes('kept/x k'), 'the retained message')
+    await until('the retained message', async () => late.got.includes('kept/x k'))
     await Promise.all([live, back, publisher, late].map(({ mqtt }) => mqtt.endAsync()))
   })
 })
@@ -137,12 +138,12 @@ test('a service that no node runs is reported until one does, and a node without
     expect(await reasons()).toMatch(/No live node has \\"retain\\" in its node.roles: start one/)
     const second = fleet.add(['--set', 'node.roles=retain', '--seed', first.address])
     await second.start()
-    await eventually(() => ready(first), 'ready with the other')
-    await eventually(async () => (await voters(first)).includes('retain-1 n2'), 'the range moves there')
-    await eventually(() => ready(second), 'the other is ready')
+    await until('ready with the other', () => ready(first))
+    await until('the range moves there', async () => (await voters(first)).includes('retain-1 n2'))
+    await until('the other is ready', () => ready(second))
     const refused = await fetch(`${second.api}/api/v1/status`)
     expect(refused.status).toBe(404)
     expect(await refused.text()).toMatch(/its node.roles lacks .*api/)
-    await expect.poll(() => second.metric('flockmq_range_voters', '"retain-1"'), WAIT).toBe(1)
+    await until(async () => expect(await second.metric('flockmq_range_voters', '"retain-1"')).toBe(1))
   })
 })

@@ -4,7 +4,8 @@ import { expect, test } from 'vitest'
 import type { Batch } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { rowsOf } from '../../../src/kv/engine/scan.ts'
-import { eventually, type NodeProcess, using } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type NodeProcess, using } from './fleet.ts'
 
 const OFTEN = ['--set', 'store.scrubIntervalMs=1000']
 
@@ -30,7 +31,7 @@ test('traffic raises no alarm, and silently lost records are found without a rea
     await Promise.all([b.start(), c.start()])
     await fleet.replicated(3)
     const create = ['streams', 'create', 's', '--filter', 'data/#', '--partitions', '2']
-    await eventually(async () => (await a.run(...create)).code === 0, 'the stream is created')
+    await until('the stream is created', async () => (await a.run(...create)).code === 0)
     const url = `mqtt://${a.listener('tcp')}`
     // RocksDB stores a large value once for eight queues, and the messages of the connected sessions are short-lived.
     const clients = await Promise.all(
@@ -50,7 +51,7 @@ test('traffic raises no alarm, and silently lost records are found without a rea
       await publish(published++ % 50)
       return (await passes()).every((count, i) => count >= before[i]! + 2)
     }
-    await eventually(publishUntilScrubbed, 'every node is scrubbed', 200_000)
+    await until('every node is scrubbed', publishUntilScrubbed)
     for (const client of clients) await client.endAsync()
     const backup = await c.run('backup', `${c.data}.backup`)
     expect(backup.stdout + backup.stderr).toMatch(/retained messages\s+50\n/)
@@ -59,12 +60,8 @@ test('traffic raises no alarm, and silently lost records are found without a rea
     await c.kill('SIGTERM')
     await loseRetained(c)
     await c.start()
-    await eventually(
-      async () => c.allOutput.includes("stored data differs from the majority's"),
-      'the loss is found',
-      120_000,
-    )
-    await eventually(async () => c.allOutput.includes('Repair finished'), 'the node is rebuilt', 200_000)
+    await until('the loss is found', async () => c.allOutput.includes("stored data differs from the majority's"))
+    await until('the node is rebuilt', async () => c.allOutput.includes('Repair finished'))
     expect(a.allOutput + b.allOutput).not.toMatch(/Damage found|Range halted|Range stopped/)
   })
 })

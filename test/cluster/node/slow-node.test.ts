@@ -1,9 +1,9 @@
 import { connectAsync } from 'mqtt'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { SlowDisk, skipsSlowDisk } from '../../support/slow-disk.ts'
+import { until } from '../../support/wait.ts'
 import { type NodeProcess, using } from './fleet.ts'
 
-const WAIT = { timeout: 150_000, interval: 1_000 }
 const ON_DISK = ['--set', 'store.engine=auto']
 const MESSAGE =
   /n3 is slow \(disk\): its syncs take \d+ ms, and those of its peers \d+ ms\. Other nodes lead its ranges/
@@ -24,7 +24,7 @@ test.skipIf(skipsSlowDisk())(
       const writer = setInterval(() => client.publish('state', 'x', { retain: true }), 250)
       try {
         disk.setDelay(600)
-        await vi.waitFor(async () => {
+        await until(async () => {
           expect(await first.metric('flockmq_cluster_slow_node', 'node="n3",cause="disk"')).toBeGreaterThan(0)
           expect(await slow.metric('flockmq_range_leader')).toBe(0)
           expect(await first.get('/api/v1/overview')).toMatchObject({
@@ -33,11 +33,11 @@ test.skipIf(skipsSlowDisk())(
             nodes: expect.arrayContaining([expect.objectContaining({ slow: expect.objectContaining({ name: 'n3' }) })]),
           })
           expect((await first.run('status')).stdout).toMatch(MESSAGE)
-        }, WAIT)
+        })
         expect(await slow.metric('flockmq_node_demotions_total')).toBeGreaterThan(0)
 
-        await vi.waitFor(async () => expect((await first.run('balancers', 'off', 'slow-nodes')).code).toBe(0), WAIT)
-        await vi.waitFor(async () => expect(await first.get('/api/v1/status')).toMatchObject({ slowNodes: [] }), WAIT)
+        await until(async () => expect((await first.run('balancers', 'off', 'slow-nodes')).code).toBe(0))
+        await until(async () => expect(await first.get('/api/v1/status')).toMatchObject({ slowNodes: [] }))
       } finally {
         clearInterval(writer)
         disk.setDelay(0)

@@ -5,7 +5,8 @@ import { connect as begin, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
 import { accepted } from '../../support/accepted.ts'
-import { eventually, type Fleet, type NodeProcess, using } from './fleet.ts'
+import { until } from '../../support/wait.ts'
+import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 /** A feature that only the simulated next version has. */
 const FEATURE = 'made-up'
@@ -71,7 +72,7 @@ async function publish(node: NodeProcess, payload: string): Promise<void> {
       refused = error
       return false
     })
-  await eventually(taken, `"${payload}" is acknowledged`).catch((cause) => {
+  await until(`"${payload}" is acknowledged`, taken).catch((cause) => {
     throw new Error(`${cause.message}: ${refused}`, { cause })
   })
 }
@@ -100,7 +101,7 @@ test('a rolling upgrade can be rolled back until all nodes are upgraded, and the
     await publish(second, 'back')
     await restart(fleet, second, next)
     await publish(third, 'two of three')
-    const gateIs = (row: RegExp) => eventually(async () => row.test((await third.run('gates')).stdout), String(row))
+    const gateIs = (row: RegExp) => until(String(row), async () => row.test((await third.run('gates')).stdout))
     await gateIs(new RegExp(`^${FEATURE} +shut +${first.name}$`, 'm'))
     await second.runUntilOk('gates', 'hold')
     await restart(fleet, first, next)
@@ -121,7 +122,7 @@ test('a rolling upgrade can be rolled back until all nodes are upgraded, and the
     const got: string[] = []
     const again = await connect(second, 'reader', got)
     const sent = ['mixed', 'back', 'two of three', 'all', 'without the third']
-    await eventually(async () => new Set(got).size === sent.length, 'all that was acknowledged')
+    await until('all that was acknowledged', async () => new Set(got).size === sent.length)
     expect([...new Set(got)]).toEqual(sent)
     await again.endAsync()
   })

@@ -1,11 +1,11 @@
 import { connectAsync } from 'mqtt'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../support/broker.ts'
+import { until } from '../../support/wait.ts'
 import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll } from '../any-publish.ts'
 import { startEndpoint } from './endpoint.ts'
 
 const TOKEN = 'owner-9b1deb4d3b7d'
-const WAIT = { timeout: 40_000, interval: 50 }
 
 test.each([
   { seed: 1, path: '/in', headers: [] },
@@ -21,7 +21,7 @@ test.each([
     })
   const definition = { type: 'http', url: endpoint.url + path, headers, out: [{ filter: ANY_FILTER }] }
   const create = () => call('/api/v1/tenants/default/connectors', { name: 'hook', definition })
-  await vi.waitFor(async () => expect((await create()).status).toBe(200), WAIT)
+  await until(async () => expect((await create()).status).toBe(200))
   const deadLetters: number[] = []
   const client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { protocolVersion: 5 })
   onTestFinished(() => client.endAsync(true))
@@ -32,11 +32,11 @@ test.each([
 
   const accepted = await publishAll({ ...broker, token: TOKEN }, anyPublishes(seed, 200))
   expect(accepted.length).toBeGreaterThan(160)
-  await vi.waitFor(async () => {
+  await until(async () => {
     const lines = (await (await call('/metrics')).text()).matchAll(/^flockmq_messages_dropped_total\{.*\} (\d+)$/gm)
     const dropped = [...lines].reduce((sum, [, count]) => sum + Number(count), 0)
     expect(endpoint.accepted.length + deadLetters.length + dropped).toBe(accepted.length)
-  }, WAIT)
+  })
 
   const byIndex = new Map(accepted.map((publish) => [publish.index, publish]))
   for (const { topic, payload, encoding } of endpoint.accepted) {
@@ -46,8 +46,8 @@ test.each([
   expect(new Set(ended.filter((index) => byIndex.has(index))).size).toBe(ended.length)
   expect(endpoint.accepted.length).toBeGreaterThan(accepted.length * 0.7)
   expect(endpoint.requests.filter((request) => 'x-injected' in request.headers)).toEqual([])
-  await vi.waitFor(async () => {
+  await until(async () => {
     const shown = await (await call('/api/v1/tenants/default/connectors/hook')).json()
     expect(shown).toMatchObject({ state: 'connected', backlog: { messages: 0 }, retries: 0 })
-  }, WAIT)
+  })
 })

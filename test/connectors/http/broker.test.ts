@@ -1,9 +1,8 @@
 import { connectAsync } from 'mqtt'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { type ReceivedMessage, startBroker } from '../../../src/index.ts'
+import { until } from '../../support/wait.ts'
 import { startEndpoint } from './endpoint.ts'
-
-const until = (check: () => void): Promise<void> => vi.waitFor(check, { timeout: 30_000, interval: 10 })
 
 test('a broker posts messages and client events after an outage, and sets a rejected message aside', async () => {
   let isDown = true

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { systemRandom } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Message } from '../../../src/base/message.ts'
@@ -12,10 +12,9 @@ import { startRunner } from '../../../src/connectors/runner/index.ts'
 import { decodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { ManualClock, recordingLogger } from '../../plugin/helpers.ts'
+import { until } from '../../support/wait.ts'
 import { connectorOf, FakeQueues, messageOf } from '../runner/rig.ts'
 import { startEndpoint } from './endpoint.ts'
-
-const until = (check: () => void): Promise<void> => vi.waitFor(check, { interval: 5 })
 
 function run(options: object, ...messages: Message[]) {
   const [clock, logger, queues] = [new ManualClock(), recordingLogger(), new FakeQueues()]

@@ -1,11 +1,11 @@
 import { connectAsync } from 'mqtt'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../support/broker.ts'
 import { FakeKafka, type FakeRecord } from '../../support/kafka/fake.ts'
+import { until } from '../../support/wait.ts'
 import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll } from '../any-publish.ts'
 
 const TOKEN = 'owner-9b1deb4d3b7d'
-const WAIT = { timeout: 30_000, interval: 50 }
 const MESSAGE_BYTES_MAX = 400_000
 
 test.each([
@@ -32,7 +32,7 @@ test.each([
   const out = [{ filter: ANY_FILTER, headers: ['index: {topic[1]}', 'topic: {topic}', 'client: {clientId}'], ...rule }]
   const definition = { type: 'kafka', brokers: [kafka.address], createTopics: false, compression, out }
   const create = () => call('/api/v1/tenants/default/connectors', { name: 'lake', definition })
-  await vi.waitFor(async () => expect((await create()).status).toBe(200), WAIT)
+  await until(async () => expect((await create()).status).toBe(200))
   const deadLetters: number[] = []
   const client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { protocolVersion: 5 })
   onTestFinished(() => client.endAsync(true))
@@ -43,11 +43,11 @@ test.each([
 
   const accepted = await publishAll({ ...broker, token: TOKEN }, publishes)
   expect(accepted.length).toBeGreaterThan(150)
-  await vi.waitFor(async () => {
+  await until(async () => {
     const lines = (await (await call('/metrics')).text()).matchAll(/^flockmq_messages_dropped_total\{.*\} (\d+)$/gm)
     const dropped = [...lines].reduce((sum, [, count]) => sum + Number(count), 0)
     expect(kafka.stored.length + deadLetters.length + dropped).toBe(accepted.length)
-  }, WAIT)
+  })
 
   const indexOf = ({ headers }: FakeRecord): number => Number(headers.find(([name]) => `${name}` === 'index')![1])
   for (const record of kafka.stored) {
@@ -59,8 +59,8 @@ test.each([
   const acceptedIndexes = new Set(accepted.map(({ index }) => index))
   expect(new Set(ended.filter((index) => acceptedIndexes.has(index))).size).toBe(ended.length)
   expect(Math.min(kafka.stored.length, deadLetters.length)).toBeGreaterThan(0)
-  await vi.waitFor(async () => {
+  await until(async () => {
     const shown = await (await call('/api/v1/tenants/default/connectors/lake')).json()
     expect(shown).toMatchObject({ state: 'connected', backlog: { messages: 0 }, retries: 0 })
-  }, WAIT)
+  })
 })

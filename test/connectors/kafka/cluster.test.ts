@@ -1,14 +1,14 @@
 /** The Kafka connector in a running FlockMQ, against three real Kafka brokers whose leaders move and fail. */
 import { Admin, alterPartitionReassignmentsV0 } from '@platformatic/kafka'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { systemClock } from '../../../src/base/clock.ts'
 import { KafkaClient } from '../../../src/connectors/kafka/client.ts'
 import { startBroker } from '../../../src/index.ts'
 import { kcat, readRecords } from '../../support/kafka/kcat.ts'
 import { KafkaServer, skipsKafka } from '../../support/kafka/server.ts'
+import { until } from '../../support/wait.ts'
 import { kafkaConnector } from './fixtures.ts'
 
-const WAIT = { timeout: 60_000, interval: 100 }
 const TEST_MS_MAX = 240_000
 const DEVICES = 30
 
@@ -26,8 +26,8 @@ async function leadersOf(topic: string): Promise<number[]> {
 /** Creates a topic whose partitions have one replica each, on the given nodes. */
 async function createTopic(topic: string, nodes: number[]): Promise<void> {
   const assignments = nodes.map((node, partition) => ({ partition, brokers: [node] }))
-  await vi.waitFor(() => admin.createTopics({ topics: [topic], partitions: -1, replicas: -1, assignments }), WAIT)
-  await vi.waitFor(async () => expect(await leadersOf(topic)).toEqual(nodes), WAIT)
+  await until(() => admin.createTopics({ topics: [topic], partitions: -1, replicas: -1, assignments }))
+  await until(async () => expect(await leadersOf(topic)).toEqual(nodes))
 }
 
 async function move(name: string, nodes: number[]): Promise<void> {
@@ -35,7 +35,7 @@ async function move(name: string, nodes: number[]): Promise<void> {
   // The library misreads the response of version 1, which it would negotiate.
   const connection = await client.library.connections.get(client.brokers[0]!)
   await alterPartitionReassignmentsV0.api.async(connection, 30_000, true, [{ name, partitions }])
-  await expect.poll(() => leadersOf(name), WAIT).toEqual(nodes)
+  await until(async () => expect(await leadersOf(name)).toEqual(nodes))
 }
 
 /** Starts FlockMQ with a connector that writes `up/TOPIC/#` to the Kafka topic, and one that reads it back. */
@@ -95,7 +95,7 @@ describe.skipIf(skipsKafka())('the Kafka connector with three brokers', { timeou
   test('leaders move under load: each message crosses in order, without a reconnect', async () => {
     await createTopic('moving', [1, 2, 3, 1, 2, 3])
     const { sent, received, publishFromEachDevice, status } = await roundTrip('moving')
-    const caughtUp = () => expect.poll(() => received.length, WAIT).toBeGreaterThanOrEqual(sent.length)
+    const caughtUp = () => until(() => expect(received.length).toBeGreaterThanOrEqual(sent.length))
     await publishFromEachDevice()
     await caughtUp()
     const before = await Promise.all(['up', 'down'].map(status))
@@ -114,7 +114,7 @@ describe.skipIf(skipsKafka())('the Kafka connector with three brokers', { timeou
     // Kafka may store a batch and lose the leadership before it responds, so the second move can repeat records.
     const inKafka = await stored('moving')
     expect([...new Set(inKafka)]).toEqual(byDevice(sent))
-    await expect.poll(() => byDevice(received), WAIT).toEqual(inKafka)
+    await until(async () => expect(await byDevice(received)).toEqual(inKafka))
     const after = await Promise.all(['up', 'down'].map(status))
     expect(after).toMatchObject(before.map(({ retries }) => ({ state: 'connected', deadLetters: 0, retries })))
   })
@@ -123,22 +123,22 @@ describe.skipIf(skipsKafka())('the Kafka connector with three brokers', { timeou
     await createTopic('outage', [1, 2, 3])
     const { sent, received, publishFromEachDevice, status } = await roundTrip('outage')
     await publishFromEachDevice()
-    await expect.poll(() => received.length, WAIT).toBe(DEVICES)
+    await until(() => expect(received.length).toBe(DEVICES))
     // A record can be read before its write is acknowledged, and would then be written again after the kill.
-    await expect.poll(() => status('up'), WAIT).toMatchObject({ backlog: { messages: 0 } })
+    await until(async () => expect(await status('up')).toMatchObject({ backlog: { messages: 0 } }))
 
     await servers[2]!.kill()
     await publishFromEachDevice()
-    await expect
-      .poll(async () => JSON.stringify(await status('up')), WAIT)
-      .toContain('Partition 2 of Kafka topic outage')
+    await until(async () =>
+      expect(await JSON.stringify(await status('up'))).toContain('Partition 2 of Kafka topic outage'),
+    )
     await kcat(address, ['-P', '-t', 'outage', '-p', '0'], `${DEVICES}:direct\n`)
-    await expect.poll(() => received, WAIT).toContain(`${DEVICES}:direct`)
+    await until(() => expect(received).toContain(`${DEVICES}:direct`))
     expect((await status('up')).retries).toBeGreaterThan(2)
 
     await servers[2]!.restart()
     const expected = byDevice([...sent, `${DEVICES}:direct`])
-    await expect.poll(() => byDevice([...new Set(received)]), WAIT).toEqual(expected)
+    await until(async () => expect(await byDevice([...new Set(received)])).toEqual(expected))
     expect(await stored('outage')).toEqual(expected)
     expect(await status('up')).toMatchObject({ deadLetters: 0 })
   })

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Admin, Producer } from '@platformatic/kafka'
 import { connectAsync } from 'mqtt'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Clock, systemClock } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { InboundMessage } from '../../../src/connectors/contract.ts'
@@ -17,9 +17,9 @@ import { Authority, type Pem } from '../../mqtt/listener/harness.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { kcat, readRecords } from '../../support/kafka/kcat.ts'
 import { KAFKA_USER, KafkaServer, skipsKafka } from '../../support/kafka/server.ts'
+import { until } from '../../support/wait.ts'
 import { ACCEPTED_MS, kafkaConnector, outbound } from './fixtures.ts'
 
-const WAIT = { timeout: 45_000, interval: 25 }
 const START_MS_MAX = 180_000
 
 let kafka: KafkaServer
@@ -62,7 +62,7 @@ async function open(
 async function createTopic(topic: string, partitions: number, configs: Record<string, string> = {}): Promise<void> {
   const entries = Object.entries(configs).map(([name, value]) => ({ name, value }))
   await admin.createTopics({ topics: [topic], partitions, replicas: 1, configs: entries })
-  await vi.waitFor(() => kcat(kafka.address, ['-Q', '-t', `${topic}:${partitions - 1}:-1`]), WAIT)
+  await until(() => kcat(kafka.address, ['-Q', '-t', `${topic}:${partitions - 1}:-1`]))
 }
 
 /** Writes one record per line, each as `key:value`. */
@@ -215,16 +215,16 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       const first = await open(options, 'commit', ({ topic }) =>
         topic.endsWith('d1') ? Promise.resolve() : unacknowledged,
       )
-      await expect.poll(() => committedOffsets('flockmq.default.commit'), WAIT).toBe(1)
+      await until(async () => expect(await committedOffsets('flockmq.default.commit')).toBe(1))
       expect(first.received).toMatchObject([{ topic: 'cmd/north/d1', qos: 1, retain: true }])
       expect(decodeForwarded(first.received[0]!.properties).userProperties).toContainEqual(['site', 'north'])
 
       await produce('commands', ['d2:two'])
-      await expect.poll(first.payloads, WAIT).toEqual(['one', 'two'])
+      await until(async () => expect(await first.payloads()).toEqual(['one', 'two']))
       first.connection.close()
       expect(await committedOffsets('flockmq.default.commit')).toBe(1)
       const second = await open(options, 'commit')
-      await expect.poll(() => committedOffsets('flockmq.default.commit'), WAIT).toBe(2)
+      await until(async () => expect(await committedOffsets('flockmq.default.commit')).toBe(2))
       expect(second.payloads()).toEqual(['two'])
       expect([...first.failures, ...second.failures]).toEqual([])
     })
@@ -243,7 +243,7 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
         await new Promise((resolve) => setTimeout(resolve, 20))
         pending--
       })
-      await expect.poll(() => committedOffsets('flockmq.default.flood'), WAIT).toBe(values.length)
+      await until(async () => expect(await committedOffsets('flockmq.default.flood')).toBe(values.length))
       expect(payloads()).toEqual(values)
       expect(pendingMax).toBeLessThanOrEqual(1000)
     })
@@ -255,11 +255,11 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
         topics.map((topic) => createTopic(topic, 1, { 'compression.type': topic }).then(() => produce(topic, lines))),
       )
       const { payloads, failures } = await open({ in: topics.map((topic) => ({ topic })) }, 'codecs')
-      await expect.poll(() => payloads().length + failures.length, WAIT).toBeGreaterThan(0)
+      await until(() => expect(payloads().length + failures.length).toBeGreaterThan(0))
       expect(failures).toEqual([])
-      await expect
-        .poll(() => payloads().sort(), WAIT)
-        .toEqual(topics.flatMap(() => lines.map((line) => line.slice(2))).sort())
+      await until(() =>
+        expect(payloads().sort()).toEqual(topics.flatMap(() => lines.map((line) => line.slice(2))).sort()),
+      )
     })
 
     test('skips aborted transactions', async () => {
@@ -273,7 +273,7 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
         await (value.startsWith('aborted') ? transaction.abort() : transaction.commit())
       }
       const { payloads } = await open({ in: [{ topic: 'ledger' }] }, 'ledger')
-      await expect.poll(() => committedOffsets('flockmq.default.ledger'), WAIT).toBe(8)
+      await until(async () => expect(await committedOffsets('flockmq.default.ledger')).toBe(8))
       expect(payloads()).toEqual(['committed 1', 'committed 2'])
     })
 
@@ -286,18 +286,18 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
         const group = (await admin.describeGroups({ groups: ['pair'] })).get('pair')
         return [group?.state, group?.members.size]
       }
-      await expect.poll(stateAndSize, WAIT).toEqual(['STABLE', 2])
+      await until(async () => expect(await stateAndSize()).toEqual(['STABLE', 2]))
       const offsets = async () => (await admin.listConsumerGroupOffsets({ groups: ['pair'] }))[0]?.topics[0]?.partitions
-      await expect.poll(offsets, WAIT).toHaveLength(2)
+      await until(async () => expect(await offsets()).toHaveLength(2))
       const toBoth = (value: string) =>
         Promise.all(['0', '1'].map((index) => produce('shared', [`k:${value}`], '-p', index)))
       await toBoth('both')
-      await expect.poll(() => committedOffsets('pair'), WAIT).toBe(3)
+      await until(async () => expect(await committedOffsets('pair')).toBe(3))
       expect(members.map(({ payloads }) => payloads())).toEqual([['both'], ['both']])
 
       members[0].connection.close()
       await toBoth('alone')
-      await expect.poll(members[1].payloads, WAIT).toEqual(['both', 'alone', 'alone'])
+      await until(async () => expect(await members[1].payloads()).toEqual(['both', 'alone', 'alone']))
       expect(members.flatMap(({ failures }) => failures)).toEqual([])
     })
 
@@ -310,14 +310,14 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       await createTopic(topic, 1)
       await produce(topic, ['k:0'])
       const first = await open({ in: [{ topic }] }, topic)
-      await expect.poll(committed, WAIT).toBe(1)
+      await until(async () => expect(await committed()).toBe(1))
       first.connection.close()
       await produce(topic, ['k:1', 'k:2', 'k:3'])
       await admin.deleteRecords({ topics: [{ name: topic, partitions: [{ partition: 0, offset: 3n }] }] })
       const second = await open({ startFrom, in: [{ topic }] }, topic)
-      await expect.poll(committed, WAIT).toBe(4)
+      await until(async () => expect(await committed()).toBe(4))
       await produce(topic, ['k:4'])
-      await expect.poll(committed, WAIT).toBe(5)
+      await until(async () => expect(await committed()).toBe(5))
       expect(second.payloads()).toEqual(expected)
     })
 
@@ -335,7 +335,7 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       await write(70_000_000, '-z', 'gzip')
       await write(1)
       const { received, rejected, failures } = await open({ in: [{ topic: 'huge' }] }, 'huge')
-      await expect.poll(() => committedOffsets('flockmq.default.huge'), WAIT).toBe(4)
+      await until(async () => expect(await committedOffsets('flockmq.default.huge')).toBe(4))
       expect(received.map(({ payload }) => payload.length)).toEqual([3_000_000, 1])
       expect(rejected).toEqual([
         expect.stringMatching(/offsets 1 to 1 in partition 0 of Kafka topic huge: it has 700\d+ bytes, and the limit/),
@@ -403,7 +403,7 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       await device.publishAsync('sensors/"d1"', '21.5', { qos: 1 })
       await device.unsubscribeAsync('commands/d1')
       await device.endAsync()
-      await expect.poll(() => values('feed'), WAIT).toHaveLength(5)
+      await until(async () => expect(await values('feed')).toHaveLength(5))
       const records = await readRecords(kafka.address, 'feed')
       expect(new Set(records.map(({ key }) => key))).toEqual(new Set(['d1']))
       const feed = records.map(({ payload }) => JSON.parse(payload!))
@@ -430,18 +430,18 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       await broker.publish('up/a', 'x'.repeat(3000), { qos: 1 })
       await broker.publish('up/ä', 'invalid topic', { qos: 1 })
       await broker.publish('up/a', 'fits', { qos: 1 })
-      await expect.poll(() => values('up-a'), WAIT).toEqual(['fits'])
+      await until(async () => expect(await values('up-a')).toEqual(['fits']))
       await produce('down', ['#:wildcard', 'd\t:control', 'd1:valid'])
-      await expect.poll(() => committedOffsets('flockmq.default.letters'), WAIT).toBe(3)
+      await until(async () => expect(await committedOffsets('flockmq.default.letters')).toBe(3))
       expect(inbound.map(({ topic, payload }) => `${topic} ${payload}`)).toEqual(['down/d1 valid'])
-      await expect
-        .poll(() => letters.map(({ userProperties }) => userProperties?.['dead-letter-reason']), WAIT)
-        .toEqual([
+      await until(() =>
+        expect(letters.map(({ userProperties }) => userProperties?.['dead-letter-reason'])).toEqual([
           expect.stringContaining('MESSAGE_TOO_LARGE'),
           expect.stringContaining('Invalid Kafka topic "up-ä"'),
           expect.stringMatching(/topic/i),
           expect.stringMatching(/topic/i),
-        ])
+        ]),
+      )
     })
 
     test('no acknowledged message is lost while Kafka hangs', async () => {
@@ -453,14 +453,14 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       const sent = numbers(3000).map(String)
       const publish = (part: string[]) => Promise.all(part.map((payload) => broker.publish('t', payload, { qos: 1 })))
       await publish(sent.slice(0, 100))
-      await expect.poll(() => values('outage'), WAIT).not.toEqual([])
+      await until(async () => expect(await values('outage')).not.toEqual([]))
       kafka.pause()
       onTestFinished(() => kafka.resume())
       for (let at = 100; at < sent.length; at += 100) await publish(sent.slice(at, at + 100))
       const shown = async () => (await fetch(`${broker.addresses.api}/api/v1/tenants/default/connectors/lake`)).text()
-      await expect.poll(shown, WAIT).toContain(`${timeoutMs} ms`)
+      await until(async () => expect(await shown()).toContain(`${timeoutMs} ms`))
       kafka.resume()
-      await expect.poll(async () => [...new Set(await values('outage'))], WAIT).toEqual(sent)
+      await until(async () => expect([...new Set(await values('outage'))]).toEqual(sent))
     })
   })
 
@@ -487,8 +487,8 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       const openAs = (name: string) => open(options, name, undefined, { ...systemClock, after })
       const { connection, payloads, failures } = await openAs('hung')
       await connection.send([outbound('t', 'before')])
-      await expect.poll(payloads, WAIT).toEqual(['before'])
-      await expect.poll(() => committedOffsets('flockmq.default.hung'), WAIT).toBe(1)
+      await until(async () => expect(await payloads()).toEqual(['before']))
+      await until(async () => expect(await committedOffsets('flockmq.default.hung')).toBe(1))
       kafka.pause()
       onTestFinished(() => kafka.resume())
       const advancing = setInterval(() => timeouts.advance(timeoutMs), 250)
@@ -497,7 +497,7 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       await Promise.all([
         expect(connection.send([outbound('t', 'during')])).rejects.toThrow(new RegExp(`Produce request .* ${cause}`)),
         expect(openAs('late')).rejects.toThrow(cause),
-        expect.poll(() => failures, WAIT).toEqual([expect.stringContaining(cause)]),
+        until(() => expect(failures).toEqual([expect.stringContaining(cause)])),
       ])
       const pending = connection.send([outbound('t', 'closed')])
       connection.close()

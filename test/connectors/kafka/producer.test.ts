@@ -9,10 +9,10 @@ import { startRunner } from '../../../src/connectors/runner/index.ts'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { API, FakeKafka } from '../../support/kafka/fake.ts'
+import { until } from '../../support/wait.ts'
 import { FakeQueues, messageOf } from '../runner/rig.ts'
 import { kafkaConnector } from './fixtures.ts'
 
-const WAIT = { timeout: 30_000, interval: 10 }
 const BY_FIRST_LEVEL = { createTopics: false, out: [{ filter: '#', topic: '{topic[0]}' }] }
 const TICK_MS = 10
 
@@ -43,12 +43,12 @@ function run(kafka: FakeKafka, options: object) {
     0,
   )
   onTestFinished(() => runner.stop())
-  const drained = () => expect.poll(() => queues.acknowledged, WAIT).toBe(queues.messages.length)
+  const drained = () => until(() => expect(queues.acknowledged).toBe(queues.messages.length))
   return {
     queues,
     runner,
     drained,
-    retried: (times: number) => expect.poll(() => runner.status().retries, WAIT).toBeGreaterThanOrEqual(times),
+    retried: (times: number) => until(() => expect(runner.status().retries).toBeGreaterThanOrEqual(times)),
     deliver: (...messages: Message[]) => {
       queues.add(...messages)
       return drained()

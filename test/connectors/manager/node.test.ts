@@ -6,9 +6,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { connectAsync } from 'mqtt'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../../src/index.ts'
 import { freePorts } from '../../support/free-ports.ts'
+import { until } from '../../support/wait.ts'
 
 test('a configured connector queues the first message, and keeps it when it is removed from the configuration', async () => {
   let isUp = false
@@ -34,7 +35,7 @@ test('a configured connector queues the first message, and keeps it when it is r
   })
   // A device connects as soon as the port is open, without waiting for the start to finish.
   const connect = () => connectAsync(`mqtt://127.0.0.1:${port}`, { reconnectPeriod: 0 }, false)
-  const device = await vi.waitFor(connect, { timeout: 30_000, interval: 1 })
+  const device = await until(connect)
   await device.publishAsync('alarms/fire', 'now', { qos: 1 })
   await device.endAsync()
   await (await starting).stop()
@@ -42,5 +43,5 @@ test('a configured connector queues the first message, and keeps it when it is r
   isUp = true
   const second = await startBroker(common)
   onTestFinished(() => second.stop())
-  await expect.poll(() => bodies, { timeout: 30_000 }).toEqual([expect.stringContaining('alarms/fire')])
+  await until(() => expect(bodies).toEqual([expect.stringContaining('alarms/fire')]))
 })

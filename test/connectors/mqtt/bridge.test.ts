@@ -3,13 +3,13 @@ import { writeFileSync } from 'node:fs'
 import { userInfo } from 'node:os'
 import { join } from 'node:path'
 import { connect, connectAsync, type IPublishPacket } from 'mqtt'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Broker, type BrokerConfig, type ReceivedMessage, startBroker } from '../../../src/index.ts'
 import { hasMosquittoBroker, Program } from '../../clients/programs.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { freePorts } from '../../support/free-ports.ts'
+import { until } from '../../support/wait.ts'
 
-const WAIT = { timeout: 60_000, interval: 10 }
 const RETRY = { delayMsMin: 20, delayMsMax: 100 }
 
 /** Starts a broker with one bridge per entry. Each has the state topic `state/NAME`. */
@@ -29,7 +29,7 @@ async function collect(broker: Broker, filter: string): Promise<ReceivedMessage[
 
 async function untilState(broker: Broker, name: string, state: '0' | '1'): Promise<void> {
   const states = await collect(broker, `state/${name}`)
-  await vi.waitFor(() => expect(payloads(states).at(-1)).toBe(state), WAIT)
+  await until(() => expect(payloads(states).at(-1)).toBe(state))
 }
 
 /** Connects an MQTT 5 client that records the messages of a filter with their original retain flag. */
@@ -44,7 +44,7 @@ async function observer(url: string, filter: string) {
 
 const payloads = (messages: { payload: Buffer | string }[]) => messages.map(({ payload }) => payload.toString())
 const untilCount = (messages: unknown[], count: number) =>
-  vi.waitFor(() => expect(messages.length).toBeGreaterThanOrEqual(count), WAIT)
+  until(() => expect(messages.length).toBeGreaterThanOrEqual(count))
 const numbers = (count: number) => Array.from({ length: count }, (_, i) => String(i))
 
 describe.skipIf(!hasMosquittoBroker)('Mosquitto', () => {
@@ -112,12 +112,9 @@ describe.skipIf(!hasMosquittoBroker)('Mosquitto', () => {
       await untilCount(remote.messages, 50)
       // An echo would be ahead of this message in the bridge's session.
       await remote.client.publishAsync(`remote/${name}/down`, 'down', { qos: 1, retain: true })
-      await vi.waitFor(() => expect(payloads(local)).toContain('down'), WAIT)
+      await until(() => expect(payloads(local)).toContain('down'))
       await broker.publish(`${name}/down`, 'end', { qos: 1 })
-      await vi.waitFor(
-        () => expect([payloads(local).at(-1), payloads(remote.messages).at(-1)]).toEqual(['end', 'end']),
-        WAIT,
-      )
+      await until(() => expect([payloads(local).at(-1), payloads(remote.messages).at(-1)]).toEqual(['end', 'end']))
       for (const messages of [local, remote.messages]) {
         expect(payloads(messages).sort()).toEqual([...numbers(50), 'down', 'end'].sort())
         expect(payloads([...messages].filter(({ retain }) => retain))).toEqual(['0', 'down'])
@@ -132,7 +129,7 @@ describe.skipIf(!hasMosquittoBroker)('Mosquitto', () => {
     await broker.publish('v5/size', Buffer.alloc(2_000), { qos: 1 })
     await broker.publish('v5/size', 'small', { qos: 1 })
     await untilCount(letters, 1)
-    await vi.waitFor(() => expect(payloads(remote.messages)).toEqual(['small']), WAIT)
+    await until(() => expect(payloads(remote.messages)).toEqual(['small']))
     expect(letters[0]!.userProperties?.['dead-letter-reason']).toContain('packet too large')
   })
 
@@ -157,9 +154,9 @@ describe.skipIf(!hasMosquittoBroker)('Mosquitto', () => {
     onTestFinished(() => reader.endAsync(true))
     const messages: IPublishPacket[] = []
     reader.on('message', (_topic, _payload, packet) => messages.push(packet))
-    await vi.waitFor(() => expect(payloads(messages)).toEqual(numbers(100)), WAIT)
+    await until(() => expect(payloads(messages)).toEqual(numbers(100)))
     await reader.publishAsync('remote/v5/down', 'live', { qos: 1 })
-    await vi.waitFor(() => expect(payloads(local)).toEqual(['live']), WAIT)
+    await until(() => expect(payloads(local)).toEqual(['live']))
   })
 
   test('inbound messages wait at Mosquitto while FlockMQ is down, and the will reports the state', async () => {
@@ -168,14 +165,14 @@ describe.skipIf(!hasMosquittoBroker)('Mosquitto', () => {
     const first = await bridged({ away })
     await untilState(first, 'away', '1')
     await first.stop()
-    await vi.waitFor(() => expect(payloads(remote.messages)).toEqual(['1', '0']), WAIT)
+    await until(() => expect(payloads(remote.messages)).toEqual(['1', '0']))
     for (const n of numbers(10)) await remote.client.publishAsync(`away/${n}`, n, { qos: 1, retain: true })
     const second = await bridged({ away })
     onTestFinished(() => second.stop())
     await untilState(second, 'away', '1')
     // The subscription is not new, so these come from the session and not from Mosquitto's retained store.
     const local = await collect(second, 'here/#')
-    await vi.waitFor(() => expect([...new Set(payloads(local))].sort()).toEqual(numbers(10)), WAIT)
+    await until(() => expect([...new Set(payloads(local))].sort()).toEqual(numbers(10)))
   })
 })
 

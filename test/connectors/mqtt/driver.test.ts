@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { createServer as createTlsServer } from 'node:tls'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { asCivil } from '../../../src/base/civil-time.ts'
 import { type Clock, seededRandom, systemClock } from '../../../src/base/clock.ts'
 import { lastTimestamp } from '../../../src/base/hlc.ts'
@@ -28,6 +28,7 @@ import {
 } from '../../../src/mqtt/codec/index.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
+import { until } from '../../support/wait.ts'
 
 /** Returns the response to a packet, `close` to drop the connection, null for silence, or undefined to accept it. */
 type Script = (packet: Packet) => Packet | 'close' | null | undefined
@@ -336,7 +337,7 @@ describe('inbound', () => {
       inbound(3, 'r/a/3'),
     ])
       peer.write(packet)
-    await vi.waitFor(() => expect(received).toHaveLength(2))
+    await until(() => expect(received).toHaveLength(2))
     expect(received.map(({ message }) => message)).toMatchObject([
       { topic: 'l/a/1', retain: true, expirySeconds: 9 },
       { topic: 'l/a/3' },
@@ -347,7 +348,7 @@ describe('inbound', () => {
     await connection.send([outbound('barrier')])
     expect(peer.seen('puback')).toEqual([])
     received[0]!.acknowledge()
-    await vi.waitFor(() => expect(peer.seen('puback').map(({ packetId }) => packetId)).toEqual([1, 2, 3]))
+    await until(() => expect(peer.seen('puback').map(({ packetId }) => packetId)).toEqual([1, 2, 3]))
   })
 
   test('a message that returns with the mark of the bridge is acknowledged and counted', async () => {
@@ -355,10 +356,10 @@ describe('inbound', () => {
     const { open, received, discarded } = bridge({ url: peer.url, in: [{ filter: 'a' }] })
     await open()
     peer.write(inbound(1, 'a'))
-    await vi.waitFor(() => expect(received).toHaveLength(1))
+    await until(() => expect(received).toHaveLength(1))
     received[0]!.acknowledge()
     peer.write(inbound(2, 'a', { properties: decodeForwarded(received[0]!.message.properties) }))
-    await vi.waitFor(() => expect(peer.seen('puback')).toHaveLength(2))
+    await until(() => expect(peer.seen('puback')).toHaveLength(2))
     expect([received.length, discarded]).toEqual([1, ['a loop']])
   })
 
@@ -449,7 +450,7 @@ describe('connecting', () => {
     const clock = new ManualClock()
     const { deliver, test } = bridge(options, undefined, clock)
     const outcomes = Promise.all([deliver([outbound('t')]), test().catch((error) => error)])
-    await vi.waitFor(() => expect(hung.seen('connect')).toHaveLength(2))
+    await until(() => expect(hung.seen('connect')).toHaveLength(2))
     clock.advance(options.timeoutMs / 2)
     const [results, error] = await outcomes
     expect([results, error.message]).toEqual([[null], `${hung.url}: Timed out waiting for CONNACK`])

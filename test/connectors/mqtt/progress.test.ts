@@ -2,12 +2,13 @@
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { connectAsync } from 'mqtt'
-import { describe, expect, onTestFinished, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { Broker } from '../../../src/index.ts'
 import { hasMosquittoBroker } from '../../clients/programs.ts'
+import { until } from '../../support/wait.ts'
 import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll } from '../any-publish.ts'
-import { brokerWith, collect, mosquittoWith, WAIT } from './support.ts'
+import { brokerWith, collect, mosquittoWith } from './support.ts'
 
 /** Records the topics and payloads that arrive at a broker. */
 async function observe(url: string): Promise<{ topic: string; payload: Buffer }[]> {
@@ -60,7 +61,7 @@ describe.skipIf(!hasMosquittoBroker).each([5, '3.1.1'] as const)('to Mosquitto w
       ['t\r', 'bad'],
       ['t', 'after'],
     ])
-    await vi.waitFor(() => expect([distinct(remote), distinct(letters)]).toEqual([['before', 'after'], ['bad']]), WAIT)
+    await until(() => expect([distinct(remote), distinct(letters)]).toEqual([['before', 'after'], ['bad']]))
     expect(remote).toHaveLength(2)
     expect(letters[0]!.userProperties?.['dead-letter-reason']).toContain('control characters in its topic')
   })
@@ -76,12 +77,12 @@ describe.skipIf(!hasMosquittoBroker).each([5, '3.1.1'] as const)('to Mosquitto w
     expect(accepted.length).toBeGreaterThan(110)
     await publish(broker, [['any/end', 'end']])
     const delivered = () => new Map(remote.map(({ topic, payload }) => [indexOfTopic(topic), payload]))
-    await vi.waitFor(async () => {
+    await until(async () => {
       const metrics = await (await fetch(`${api}/metrics`)).text()
       const drops = [...metrics.matchAll(/^flockmq_messages_dropped_total\{.*\} (\d+)$/gm)]
       const dropped = drops.reduce((sum, [, count]) => sum + Number(count), 0)
       expect(delivered().size + letters.length + dropped).toBe(accepted.length + 1)
-    }, WAIT)
+    })
     const payloads = delivered()
     for (const { index, topic, payload, properties } of accepted) {
       const { contentType, responseTopic, userProperties = [], payloadFormatIndicator } = properties
@@ -123,8 +124,8 @@ describe.skipIf(!hasMosquittoBroker)('through a faulty link', () => {
         [next, '1'],
         [next, '2'],
       ])
-      await vi.waitFor(() => expect(distinct(letters)).toEqual(['poison', 'poison too']), WAIT)
-      await vi.waitFor(() => expect([distinct(remote), `${remote.at(-1)?.payload}`]).toEqual([['1', '2'], '2']), WAIT)
+      await until(() => expect(distinct(letters)).toEqual(['poison', 'poison too']))
+      await until(() => expect([distinct(remote), `${remote.at(-1)?.payload}`]).toEqual([['1', '2'], '2']))
     },
   )
 
@@ -137,9 +138,9 @@ describe.skipIf(!hasMosquittoBroker)('through a faulty link', () => {
     }
     const { broker, remote, letters } = await start(() => omitFirst, { timeoutMs: 1_000 })
     await publish(broker, [['t', 'omitted']])
-    await vi.waitFor(() => expect(isOmitted).toBe(true), WAIT)
+    await until(() => expect(isOmitted).toBe(true))
     await publish(broker, numbered(50))
-    await vi.waitFor(() => expect(distinct(remote)).toHaveLength(51), WAIT)
+    await until(() => expect(distinct(remote)).toHaveLength(51))
     expect(letters).toEqual([])
   })
 
@@ -149,7 +150,7 @@ describe.skipIf(!hasMosquittoBroker)('through a faulty link', () => {
       () => (chunk) => (isPublish(chunk) && refusals-- > 0 ? 'close' : 'pass'),
     )
     await publish(broker, numbered(10))
-    await vi.waitFor(() => expect(distinct(remote).length + letters.length).toBe(10), WAIT)
+    await until(() => expect(distinct(remote).length + letters.length).toBe(10))
     expect(letters).toEqual([])
   })
 
@@ -166,7 +167,7 @@ describe.skipIf(!hasMosquittoBroker)('through a faulty link', () => {
       await publish(broker, [[`t/${count % 3}`, `${count++}`]]).then(
         () => new Promise((resolve) => setTimeout(resolve, 20)),
       )
-    await vi.waitFor(() => expect(distinct(remote).length + letters.length).toBe(count), WAIT)
+    await until(() => expect(distinct(remote).length + letters.length).toBe(count))
     expect(letters).toEqual([])
   })
 
@@ -176,7 +177,7 @@ describe.skipIf(!hasMosquittoBroker)('through a faulty link', () => {
     // A resend leaves out what was published after its connect, so all three must precede the first refusal.
     await Promise.all(['a', 'b\r', 'c'].map((topic) => broker.publish(topic, topic, { qos: 1, retain: true })))
     // The second copy of the last topic comes from a resend that has passed the refused message.
-    await vi.waitFor(() => expect(remote.filter(({ topic }) => topic === 'c').length).toBeGreaterThan(1), WAIT)
+    await until(() => expect(remote.filter(({ topic }) => topic === 'c').length).toBeGreaterThan(1))
     expect(distinct(letters)).toEqual(['b\r'])
   })
 })
@@ -189,12 +190,12 @@ describe.skipIf(!hasMosquittoBroker)('from Mosquitto', () => {
     const url = await mosquittoWith()
     const broker = await brokerWith({ down: { url, protocol, stateTopic: 'state', in: [{ filter: 'in/#' }] } })
     const [local, letters] = [await collect(broker, '#'), await collect(broker, '$dead-letter/down')]
-    await vi.waitFor(() => expect(distinct(local)).toEqual(['1']), WAIT)
+    await until(() => expect(distinct(local)).toEqual(['1']))
     const client = await connectAsync(url, { protocolVersion: 5, reconnectPeriod: 0 })
     onTestFinished(() => client.endAsync(true))
     await client.publishAsync('in/bad', payload, { qos: 1, properties })
     await client.publishAsync('in/good', 'good', { qos: 1 })
-    await vi.waitFor(() => expect([distinct(local), letters.length]).toEqual([['1', 'good'], 1]), WAIT)
+    await until(() => expect([distinct(local), letters.length]).toEqual([['1', 'good'], 1]))
     expect(letters[0]!.userProperties).toMatchObject({
       'dead-letter-topic': 'in/bad',
       'dead-letter-reason': expect.stringContaining(reason),

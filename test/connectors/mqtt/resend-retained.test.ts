@@ -1,9 +1,10 @@
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { parseDefinition } from '../../../src/connectors/definition.ts'
 import { decodeRecord, encodeRecord } from '../../../src/connectors/manager/records.ts'
 import type { Broker } from '../../../src/index.ts'
 import { freePorts } from '../../support/free-ports.ts'
-import { brokerWith, collect, WAIT } from './support.ts'
+import { until } from '../../support/wait.ts'
+import { brokerWith, collect } from './support.ts'
 
 const TOPICS = Array.from({ length: 700 }, (_, i) => `a/${i}`)
 
@@ -23,7 +24,7 @@ test('each connect resends the retained messages of the rule, and never an older
   await publish(local, [...TOPICS, 'a/plain'], '1')
   // If the bridge subscribes while `a/down` is being published, it can get the message both retained and live.
   const topicCount = (messages: typeof down) => new Set(messages.map(({ topic }) => topic)).size
-  await vi.waitFor(() => expect([atFirst, down].map(topicCount)).toEqual([702, 1]), WAIT)
+  await until(() => expect([atFirst, down].map(topicCount)).toEqual([702, 1]))
   await first.stop()
 
   // The second broker starts empty. Some topics have a backlog, and others change during the resend.
@@ -34,13 +35,13 @@ test('each connect resends the retained messages of the rule, and never an older
   for (const value of ['4', '5', '6']) await publish(local, changing, value)
   const expected = new Map(TOPICS.map((topic, i) => [`r/${topic}`, i % 7 === 0 ? '6' : i < 50 ? '3' : '1']))
   const latest = (messages: typeof seen) => new Map(messages.map(({ topic, payload }) => [topic, String(payload)]))
-  await vi.waitFor(() => expect(latest(seen)).toEqual(expected), WAIT)
+  await until(() => expect(latest(seen)).toEqual(expected))
   for (const topic of expected.keys()) {
     const values = seen.filter((message) => message.topic === topic).map(({ payload }) => String(payload))
     expect(values).toEqual([...values].sort())
   }
   const retained = await collect(second, 'r/#')
-  await vi.waitFor(() => expect(latest(retained)).toEqual(expected), WAIT)
+  await until(() => expect(latest(retained)).toEqual(expected))
 })
 
 test('a stored bridge mentions resendRetained only if it is set, so that earlier releases can read the others', () => {

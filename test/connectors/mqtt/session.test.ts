@@ -8,7 +8,8 @@ import type { Broker } from '../../../src/index.ts'
 import { hasMosquittoBroker } from '../../clients/programs.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { freePorts } from '../../support/free-ports.ts'
-import { brokerWith, collect, mosquittoWith, scratchDirectory, WAIT } from './support.ts'
+import { until } from '../../support/wait.ts'
+import { brokerWith, collect, mosquittoWith, scratchDirectory } from './support.ts'
 
 const API = { api: { port: 0 } }
 const payloads = (messages: { payload: Buffer | string }[]) => messages.map(({ payload }) => `${payload}`)
@@ -16,7 +17,7 @@ const listenOn = (port: number) => ({ mqtt: { listeners: { tcp: { host: '127.0.0
 
 async function untilStatus(broker: Broker, name: string, expected: object): Promise<void> {
   const url = `${broker.addresses.api}/api/v1/tenants/default/connectors/${name}`
-  await vi.waitFor(async () => expect(await (await fetch(url)).json()).toMatchObject(expected), WAIT)
+  await until(async () => expect(await (await fetch(url)).json()).toMatchObject(expected))
 }
 
 describe.skipIf(!hasMosquittoBroker)('Mosquitto', () => {
@@ -51,7 +52,7 @@ describe.skipIf(!hasMosquittoBroker)('Mosquitto', () => {
     const empty = await brokerWith({}, API)
     const atEmpty = await collect(empty, 'in/#')
     await restoreInto(empty, firstFile, { startConnectors: true })
-    await vi.waitFor(() => expect(payloads(atEmpty)).toEqual(['first']), WAIT)
+    await until(() => expect(payloads(atEmpty)).toEqual(['first']))
     const secondFile = await backUp(empty)
     await client.publishAsync('in/a', 'second', { qos: 1 })
 
@@ -61,9 +62,9 @@ describe.skipIf(!hasMosquittoBroker)('Mosquitto', () => {
     await untilStatus(configured, 'down', { state: 'connected' })
     expect(await restoreInto(configured, secondFile, {})).toContain('restore again with --start-connectors')
     await client.publishAsync('in/a', 'live', { qos: 1 })
-    await vi.waitFor(() => expect(payloads(atConfigured)).toEqual(['live']), WAIT)
+    await until(() => expect(payloads(atConfigured)).toEqual(['live']))
     await restoreInto(configured, secondFile, { startConnectors: true })
-    await vi.waitFor(() => expect(payloads(atConfigured)).toContain('second'), WAIT)
+    await until(() => expect(payloads(atConfigured)).toContain('second'))
     await untilStatus(configured, 'down', { state: 'connected', sessionsLost: 0 })
   })
 })
@@ -108,9 +109,9 @@ test('a wss:// bridge carries messages in both directions, and reconnects when t
     const remote = await brokerWith({}, { mqtt: { listeners: { secure } } })
     const atRemote = await collect(remote, 'up')
     await remote.publish('down', round, { qos: 1, retain: true })
-    await vi.waitFor(() => expect(payloads(atLocal)).toContain(round), WAIT)
+    await until(() => expect(payloads(atLocal)).toContain(round))
     await local.publish('up', round, { qos: 1 })
-    await vi.waitFor(() => expect(payloads(atRemote)).toContain(round), WAIT)
+    await until(() => expect(payloads(atRemote)).toContain(round))
     await remote.stop()
   }
 })
@@ -129,7 +130,7 @@ test("in a triangle of two-way bridges, the publisher's broker delivers three co
   // A further round of the first message would be ahead of the second on the same path.
   for (const payload of ['first', 'second']) {
     await brokers[0]!.publish('t', payload, { qos: 1 })
-    await vi.waitFor(() => expect(copies(payload)).toEqual([3, 2, 2]), WAIT)
+    await until(() => expect(copies(payload)).toEqual([3, 2, 2]))
   }
   expect(copies('first')).toEqual([3, 2, 2])
 })

@@ -6,7 +6,6 @@ import { onTestFinished } from 'vitest'
 import { type Broker, type BrokerConfig, type ReceivedMessage, startBroker } from '../../../src/index.ts'
 import { startMosquitto } from '../../support/mosquitto.ts'
 
-export const WAIT = { timeout: 60_000, interval: 20 }
 export const RETRY = { delayMsMin: 10, delayMsMax: 50 }
 
 export function scratchDirectory(): string {

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { connectAsync } from 'mqtt'
 import pg from 'pg'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { type Clock, systemClock, systemRandom } from '../../../src/base/clock.ts'
 import { connectPostgres, destroyPostgres } from '../../../src/base/io/postgres.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -15,10 +15,10 @@ import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
 import { PostgresServer, skipsPostgres } from '../../support/postgres.ts'
+import { until } from '../../support/wait.ts'
 import { anyPublishes } from '../any-publish.ts'
 import { connectorOf, FakeQueues, messageOf } from '../runner/rig.ts'
 
-const until = (check: () => unknown): Promise<unknown> => vi.waitFor(check, { timeout: 40_000, interval: 10 })
 const retry = { delayMsMin: 10, delayMsMax: 50 }
 const numbered = (count: number, from = 0): Message[] =>
   Array.from({ length: count }, (_, index) => messageOf('a', `{"n":${from + index}}`))

@@ -5,12 +5,12 @@ import { FieldsCsv } from '../../../src/stream/index.ts'
 import { builtMain } from '../../build.ts'
 import { DAY_MS, type History, loadHistory, MINUTE_MS, type PastMessage, WEEK_MS } from '../../support/history.ts'
 import { sensorWeek } from '../../support/sensor-week.ts'
+import { until } from '../../support/wait.ts'
 import { TOKEN } from '../demo-cluster.ts'
 import { Harness, MARKUP } from '../harness.ts'
 import { ChartPage } from './chart-page.ts'
 
 const HOUR_MS = 60 * MINUTE_MS
-const SLOW = { timeout: 30_000 }
 const END_MS = Math.floor(Date.now() / HOUR_MS) * HOUR_MS
 const HALL = 'site/berlin/hall/state'
 const HALL_MESSAGES = 7 * 1440 - 360
@@ -111,7 +111,7 @@ test('a heater is drawn as steps with a time-weighted mean, and downloaded for a
   await page.getByText('Time-weighted mean').waitFor()
   expect(await chart.legend()).toEqual(['w | 0 | 0 | 160 | 2,000 | 2 | 0 | 0', 'state | 0 | 0 | 0.08 | 1 | 2 | 0 | 0'])
   // The heater is on from 0.4 to 0.48 of the width. A ramp would cross the middle of the lane.
-  await expect.poll(() => chart.bluePixels(0.45, 0.47, 0.08, 0.14), SLOW).toBeGreaterThan(10)
+  await until(async () => expect(await chart.bluePixels(0.45, 0.47, 0.08, 0.14)).toBeGreaterThan(10))
   expect(await chart.bluePixels(0.42, 0.46, 0.2, 0.4)).toBe(0)
   await harness.checkAccessibility(page)
   expect((await chart.download(/^What the chart shows/))[1]).toContain(';odd/heater;0;0;0;0;0;0;0;0;300000;')
@@ -131,7 +131,7 @@ test('a heater is drawn as steps with a time-weighted mean, and downloaded for a
   await page.getByText('No numbers to chart.').waitFor()
   // A state gets steps by default, and has a value in a range without messages.
   await page.evaluate("location.hash = '/topics?tenant=odd&topic=odd/heater&fields=state&range=1h'")
-  await expect.poll(chart.legend.bind(chart), SLOW).toEqual(['state | 0 | 0 | 0 | 0 | 0 | 0 | 0'])
+  await until(async () => expect(await chart.legend.bind(chart)()).toEqual(['state | 0 | 0 | 0 | 0 | 0 | 0 | 0']))
 })
 
 test('shows progress, and never takes a response that was cut off as complete', async () => {
@@ -209,14 +209,14 @@ test('discovers nested fields, gives each its own axis, and takes the links of e
   expect(await chart.legend()).toEqual(['env.pressure[0] | 101,320 | 101,300 | 101,310 | 101,320 | 2 | 0 | 0'])
   const labels = await chart.watchLabels()
   await chart.button('temp').click()
-  await expect.poll(labels, SLOW).toMatch(/101,300 .*101,320 21 .*22$/)
+  await until(async () => expect(await labels()).toMatch(/101,300 .*101,320 21 .*22$/))
   await chart.button('Fields').click()
   await chart.page.keyboard.type('ret')
   await chart.page.keyboard.press('Enter')
   await chart.button('Done').click()
-  await expect.poll(chart.legend.bind(chart), SLOW).toContain('retired | 7 | 7 | 7 | 7 | 1 | 1 | 0')
+  await until(async () => expect(await chart.legend.bind(chart)()).toContain('retired | 7 | 7 | 7 | 7 | 1 | 1 | 0'))
   await chart.page.evaluate("location.hash = '/topics?tenant=odd&topic=odd/slow&field=value&range=all'")
-  await expect.poll(chart.legend.bind(chart), SLOW).toEqual(['payload | 5 | 5 | 5 | 5 | 10 | 0 | 0'])
+  await until(async () => expect(await chart.legend.bind(chart)()).toEqual(['payload | 5 | 5 | 5 | 5 | 10 | 0 | 0']))
 })
 
 test('compares siblings of any level, counts bad values, and copies a link that restores the view', async () => {
@@ -232,7 +232,7 @@ test('compares siblings of any level, counts bad values, and copies a link that 
   await chart.button('Done').click()
   await page.getByText(`The stream telemetry does not record ${elsewhere}.`).waitFor()
   await chart.button(`Remove ${elsewhere}`).click()
-  await expect.poll(async () => (await chart.legend()).length, SLOW).toBe(3)
+  await until(async () => expect((await chart.legend()).length).toBe(3))
   const legend = await chart.legend()
   expect(legend[1]).toMatch(/^temp berlin\/lab .* 10,060 \| 15 \| 5$/)
   const markers = await page
@@ -275,12 +275,14 @@ test('applies a time zone to the axis, cursor, range, messages and CSV, across t
   await chart.button('Time zone: America/New_York').click()
   await page.keyboard.type('berl')
   await page.keyboard.press('Enter')
-  await expect.poll(labels, SLOW).toContain('01:00 02:00 02:00 03:00')
+  await until(async () => expect(await labels()).toContain('01:00 02:00 02:00 03:00'))
   expect(await page.getByLabel('To', { exact: true }).inputValue()).toBe(`${day}T05:00`)
   const times = () => page.getByRole('table', { name: 'Stored messages' }).getByRole('button').allTextContents()
-  await expect
-    .poll(times, SLOW)
-    .toEqual(['03:30:00', '02:30:00 +01:00', '02:30:00 +02:00', '01:30:00'].map((time) => `${day} ${time}`))
+  await until(async () =>
+    expect(await times()).toEqual(
+      ['03:30:00', '02:30:00 +01:00', '02:30:00 +02:00', '01:30:00'].map((time) => `${day} ${time}`),
+    ),
+  )
   for (const _ of [1, 2]) await chart.plot.press('ArrowLeft')
   await page.locator('.history-readout').getByText(`${day} 02:30 UTC+01:00`).waitFor()
   await page.getByLabel('From', { exact: true }).fill(`${day}T01:45`)
@@ -338,7 +340,7 @@ test('explains malformed links, empty ranges, texts and a missing role, and show
   ])
   await chart.plot.press('ArrowLeft')
   await page.setViewportSize({ width: 390, height: 844 })
-  await expect.poll(() => page.evaluate('document.documentElement.scrollWidth'), SLOW).toBe(390)
+  await until(async () => expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390))
   await harness.checkAccessibility(page)
 
   harness.allowFailedRequest(/400.*\/fields/)
@@ -422,7 +424,7 @@ test('hidden tabs leave connections for further tabs, and continue when they are
   )
   await first.setHidden(false)
   await badge('Live').waitFor()
-  await expect.poll(() => first.page.evaluate('window.isAnnounced'), SLOW).toBe(true)
+  await until(async () => expect(await first.page.evaluate('window.isAnnounced')).toBe(true))
 })
 
 // This test comes last, because it kills the node.
@@ -467,7 +469,7 @@ test('shows live values, switches to a new stream, and stays exact through a hid
   // While one query hangs, no other is sent, although the page's other polls go on.
   const held: (() => Promise<void>)[] = []
   await page.route(/\/fields\?/, (route) => void held.push(() => route.abort()))
-  await expect.poll(() => held.length, SLOW).toBe(1)
+  await until(() => expect(held.length).toBe(1))
   for (const _ of [1, 2, 3, 4]) await page.waitForResponse(/\/topics\?.*limit=1&/)
   expect(held).toHaveLength(1)
   harness.allowFailedRequest(/./)

@@ -1,10 +1,10 @@
 import { once } from 'node:events'
 import type { Page } from 'playwright-core'
 import { expect, test } from 'vitest'
+import { until } from '../../support/wait.ts'
 import { type Harness, MARKUP, publishUntilShown } from '../harness.ts'
 
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
-const WAIT = { timeout: 30_000, interval: 25 }
 /** A client id with markup and a right-to-left override, and how the console shows it. */
 const HOSTILE = `${MARKUP}\u202e`
 const SHOWN = `${MARKUP}\\u202E`
@@ -29,15 +29,15 @@ export function clientsTests(harness: Harness): void {
     await publisher.publishAsync(`alarms/${MARKUP}\u200b`, `<script>alert(2)</script>\u0007`, { qos: 1 })
 
     const page = await harness.open(`/clients?tenant=${tenant}`)
-    const listed = () => expect.poll(() => page.locator('tbody td:first-child').allTextContents(), WAIT)
-    await listed().toEqual([SHOWN, 'pump-1'])
+    const listed = () => page.locator('tbody td:first-child').allTextContents()
+    await until(async () => expect(await listed()).toEqual([SHOWN, 'pump-1']))
     await harness.checkAccessibility(page)
     await page.getByRole('searchbox', { name: 'Search clients' }).fill('UMP')
-    await listed().toEqual(['pump-1'])
+    await until(async () => expect(await listed()).toEqual(['pump-1']))
     await page.getByLabel('State').selectOption('offline')
     await button(page, 'Show all clients').click()
     await button(page, 'Backlog').click()
-    await listed().toEqual([SHOWN])
+    await until(async () => expect(await listed()).toEqual([SHOWN]))
     expect(page.url()).toContain('sort=backlog')
 
     await page.getByRole('link', { name: SHOWN }).click()
@@ -67,7 +67,9 @@ export function clientsTests(harness: Harness): void {
     const page = await harness.open(`/clients?tenant=${tenant}&view=presence`)
     await page.getByText('Presence is off').waitFor()
     await cluster.api('PUT', `/tenants/${tenant}/settings`, { settings: { presence: true } })
-    await expect.poll(() => cluster.api('GET', `/tenants/${tenant}/presence`), WAIT).toMatchObject({ clients: [] })
+    await until(async () =>
+      expect(await cluster.api('GET', `/tenants/${tenant}/presence`)).toMatchObject({ clients: [] }),
+    )
     const [gone] = await Promise.all([cluster.connect(HOSTILE, { tenant }), cluster.connect('pump-1', { tenant })])
     await gone.endAsync()
 
@@ -78,10 +80,10 @@ export function clientsTests(harness: Harness): void {
     await lists.getByRole('link', { name: 'Presence' }).click()
     await page.getByRole('row', { name: /Offline \d+ (s|min) The client sent DISCONNECT/ }).waitFor()
     await harness.checkAccessibility(page)
-    const listed = () => expect.poll(() => page.locator('tbody td:first-child').allTextContents(), WAIT)
-    await listed().toEqual([SHOWN, 'pump-1'])
+    const listed = () => page.locator('tbody td:first-child').allTextContents()
+    await until(async () => expect(await listed()).toEqual([SHOWN, 'pump-1']))
     await page.getByLabel('State').selectOption('offline')
-    await listed().toEqual([SHOWN])
+    await until(async () => expect(await listed()).toEqual([SHOWN]))
     await page.getByRole('link', { name: SHOWN }).click()
     await page.getByText(/Last seen .*The client sent DISCONNECT/).waitFor()
   })
@@ -90,11 +92,11 @@ export function clientsTests(harness: Harness): void {
     const tenant = 'client-fleet'
     const path = `/tenants/${tenant}/presence`
     await cluster.api('PUT', `/tenants/${tenant}/settings`, { settings: { presence: true } })
-    await expect.poll(() => cluster.api('GET', path), WAIT).toMatchObject({ clients: [] })
+    await until(async () => expect(await cluster.api('GET', path)).toMatchObject({ clients: [] }))
     await cluster.connect('meter-3', { tenant })
     for (const id of ['meter-2', 'script', 'meter-1']) {
       await (await cluster.connect(id, { tenant })).endAsync()
-      await expect.poll(() => cluster.api('GET', `${path}/${id}`), WAIT).toMatchObject({ online: false })
+      await until(async () => expect(await cluster.api('GET', `${path}/${id}`)).toMatchObject({ online: false }))
     }
     const token = await cluster.createToken('fleet-reader', 'read', tenant)
     const page = await harness.open('/overview', { token, width: 390, colorScheme: 'dark' })
@@ -102,15 +104,15 @@ export function clientsTests(harness: Harness): void {
     await page.getByRole('link', { name: 'Online 1' }).waitFor()
     await harness.checkAccessibility(page)
     await page.getByRole('link', { name: 'Offline 3' }).click()
-    const listed = () => expect.poll(() => page.locator('tbody td:first-child').allTextContents(), WAIT)
-    await listed().toEqual(['meter-2', 'script', 'meter-1'])
+    const listed = () => page.locator('tbody td:first-child').allTextContents()
+    await until(async () => expect(await listed()).toEqual(['meter-2', 'script', 'meter-1']))
     await page.getByRole('row', { name: /^script \d+ (s|min) The client sent DISCONNECT$/ }).waitFor()
     await page.getByText('one-off clients fill the list').waitFor()
     await harness.checkAccessibility(page)
     await button(page, 'Offline for').click()
-    await listed().toEqual(['meter-1', 'script', 'meter-2'])
+    await until(async () => expect(await listed()).toEqual(['meter-1', 'script', 'meter-2']))
     await page.getByLabel('Start of the client id').fill('meter')
-    await listed().toEqual(['meter-1', 'meter-2'])
+    await until(async () => expect(await listed()).toEqual(['meter-1', 'meter-2']))
 
     await cluster.api('PUT', `/tenants/${tenant}/settings`, { settings: { presenceClientIds: ['meter-*'] } })
     const operator = await harness.open('/overview')
@@ -122,7 +124,7 @@ export function clientsTests(harness: Harness): void {
     await operator.getByRole('row', { name: /^meter-3 Online \d+ (s|min)/ }).waitFor()
     await operator.getByText('limits presence to meter-*').waitFor()
     await operator.getByRole('link', { name: 'presenceClientIds' }).click()
-    await expect.poll(() => operator.getByLabel('presenceClientIds').first().inputValue(), WAIT).toBe('meter-*')
+    await until(async () => expect(await operator.getByLabel('presenceClientIds').first().inputValue()).toBe('meter-*'))
   })
 
   test("shows a client's message counts and will, and the will's payload only to roles that may read it", async () => {
@@ -157,9 +159,9 @@ export function clientsTests(harness: Harness): void {
 
     const path = `/tenants/${tenant}/sessions/remote/will`
     remote.stream.destroy()
-    await expect
-      .poll(() => cluster.api('GET', path), WAIT)
-      .toMatchObject({ will: { delaySeconds: 300, dueAt: expect.any(String) } })
+    await until(async () =>
+      expect(await cluster.api('GET', path)).toMatchObject({ will: { delaySeconds: 300, dueAt: expect.any(String) } }),
+    )
     const read = (query: string) =>
       fetch(`${cluster.nodes[0]!.api}/api/v1${path}${query}`, { headers: { authorization: `Bearer ${token}` } })
     expect((await read('?payload=true')).status).toBe(403)
@@ -181,7 +183,9 @@ export function clientsTests(harness: Harness): void {
     await button(page, 'Edit subscription').click()
     await page.getByRole('dialog').getByLabel('QoS').selectOption('2')
     await confirm(page, 'Save')
-    await expect.poll(subscriptions, WAIT).toMatchObject({ subscriptions: [{ filter: `${MARKUP}/#`, qos: 2 }] })
+    await until(async () =>
+      expect(await subscriptions()).toMatchObject({ subscriptions: [{ filter: `${MARKUP}/#`, qos: 2 }] }),
+    )
     await button(page, 'Remove subscription').click()
     await confirm(page, 'Remove')
     await page.getByText('No subscriptions').waitFor()
@@ -208,8 +212,10 @@ export function clientsTests(harness: Harness): void {
     await button(page, 'Ban').click()
     await page.getByLabel('Reason').fill('Stolen')
     await confirm(page, 'Ban')
-    await expect
-      .poll(() => cluster.api('GET', `/tenants/${tenant}/bans`), WAIT)
-      .toMatchObject({ bans: [{ kind: 'client', value: 'valve/1', reason: 'Stolen', expiresMs: expect.any(Number) }] })
+    await until(async () =>
+      expect(await cluster.api('GET', `/tenants/${tenant}/bans`)).toMatchObject({
+        bans: [{ kind: 'client', value: 'valve/1', reason: 'Stolen', expiresMs: expect.any(Number) }],
+      }),
+    )
   })
 }

@@ -1,8 +1,7 @@
 import type { Locator, Page } from 'playwright-core'
 import { expect, test } from 'vitest'
+import { until } from '../../support/wait.ts'
 import { type Harness, MARKUP, untilToast } from '../harness.ts'
-
-const SLOW = { timeout: 30_000 }
 
 function rowOf(page: Page, table: string, link: string): Locator {
   const rows = page.getByRole('table', { name: table, exact: true }).getByRole('row')
@@ -34,7 +33,7 @@ export function clusterTests(harness: Harness): void {
     await button(n2, 'Drain').click()
     await button(dialog, 'Drain node').click()
     await page.getByText('All 3 nodes are up, but n2 is drained.').waitFor()
-    await expect.poll(() => clients.filter(({ connected }) => connected).length, SLOW).toBe(0)
+    await until(() => expect(clients.filter(({ connected }) => connected).length).toBe(0))
     await n2.getByRole('link').click()
     await page.getByText('It is safe to stop.').waitFor()
     await button(page, 'Cancel drain').click()
@@ -91,7 +90,7 @@ export function clusterTests(harness: Harness): void {
     await cluster.kill(2)
     await page.getByText('2 of 3 nodes are up: n3 is unreachable.').waitFor()
     await rowOf(page, 'Nodes', 'n3').getByText('Unreachable').waitFor()
-    await expect.poll(async () => new Set(await replicasOnN3.allTextContents()), SLOW).toEqual(new Set(['Down']))
+    await until(async () => expect(new Set(await replicasOnN3.allTextContents())).toEqual(new Set(['Down'])))
     await page.getByText('Tolerates no node failure').waitFor()
     await page
       .getByRole('list', { name: 'Moves' })
@@ -99,7 +98,9 @@ export function clusterTests(harness: Harness): void {
       .first()
       .waitFor()
     await orphan.getByText('Last known state').waitFor()
-    await expect.poll(() => cluster.api('GET', '/history?seconds=60'), SLOW).toMatchObject({ silent: [{ node: 'n3' }] })
+    await until(async () =>
+      expect(await cluster.api('GET', '/history?seconds=60')).toMatchObject({ silent: [{ node: 'n3' }] }),
+    )
 
     // The restarted node serves its API before it has reached the other nodes.
     harness.allowFailedRequest(new RegExp(`status of 50[34] .* ${api}/`))

@@ -3,6 +3,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts } from '../../support/free-ports.ts'
+import { until } from '../../support/wait.ts'
 import { type Harness, MARKUP } from '../harness.ts'
 
 export function connectorsTests(harness: Harness): void {
@@ -56,7 +57,7 @@ export function connectorsTests(harness: Harness): void {
     await page.getByRole('main').getByRole('link', { name: 'Connectors' }).click()
     await page.getByRole('row', { name: /hook.*Paused 1 / }).waitFor()
     await click('Resume hook')
-    await expect.poll(() => posts, { timeout: 30_000 }).toEqual(['Bearer hook-secret'])
+    await until(() => expect(posts).toEqual(['Bearer hook-secret']))
     await page.getByRole('link', { name: 'hook' }).click()
     await click('Test')
     await page.getByText('The test passed.').waitFor()

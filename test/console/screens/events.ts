@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { until } from '../../support/wait.ts'
 import { type Harness, MARKUP } from '../harness.ts'
 
 export function eventsTests(harness: Harness): void {
@@ -14,19 +15,18 @@ export function eventsTests(harness: Harness): void {
     await cluster.api('DELETE', `/tenants/${tenant}/sessions/${encodeURIComponent(`${MARKUP}\u200b`)}`)
 
     const page = await harness.open(`/events?tenant=${tenant}&type=client.disconnected`)
-    const clients = () =>
-      expect.poll(() => page.locator('tbody').getByRole('link').allTextContents(), { timeout: 30_000 })
-    await clients().toEqual([`${MARKUP}\\u200B`, 'polite'])
+    const clients = () => page.locator('tbody').getByRole('link').allTextContents()
+    await until(async () => expect(await clients()).toEqual([`${MARKUP}\\u200B`, 'polite']))
     await harness.checkAccessibility(page)
     await page.getByLabel('Problems only').check()
-    await clients().toEqual([`${MARKUP}\\u200B`])
+    await until(async () => expect(await clients()).toEqual([`${MARKUP}\\u200B`]))
     await page.getByRole('searchbox', { name: 'Search events' }).fill('polite')
     await page.getByText('No matching events').waitFor()
 
     await page.getByRole('link', { name: 'Audit log' }).click()
     await page.getByRole('button', { name: 'This tenant' }).click()
     const entry = page.getByRole('row', { name: /DELETE .*sessions.*<img src=x.*Done/ })
-    await expect.poll(() => entry.allTextContents(), { timeout: 30_000 }).toEqual([expect.stringContaining(tenant)])
+    await until(async () => expect(await entry.allTextContents()).toEqual([expect.stringContaining(tenant)]))
     await harness.checkAccessibility(page)
   })
 }

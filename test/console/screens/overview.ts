@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
+import { until } from '../../support/wait.ts'
 import { type Harness, MARKUP } from '../harness.ts'
-
-const WAIT = { timeout: 30_000, interval: 25 }
 
 export function overviewTests(harness: Harness): void {
   const { cluster } = harness
@@ -20,9 +19,9 @@ export function overviewTests(harness: Harness): void {
     })
     await sleeper.subscribeAsync('news', { qos: 1 })
     await sleeper.endAsync()
-    await expect
-      .poll(() => cluster.api('GET', `/tenants/${tenant}/sessions/sleeper`), { timeout: 30_000 })
-      .toMatchObject({ state: 'offline' })
+    await until(async () =>
+      expect(await cluster.api('GET', `/tenants/${tenant}/sessions/sleeper`)).toMatchObject({ state: 'offline' }),
+    )
     await publisher.publishAsync('news', 'not queued')
     await subscriber.subscribeAsync('big', { qos: 1 })
     await publisher.publishAsync('big', Buffer.alloc(1_000), { qos: 1 })
@@ -31,7 +30,7 @@ export function overviewTests(harness: Harness): void {
     const health = page.getByRole('region', { name: 'Cluster health' })
     await health.getByText('All 3 nodes are up and all data is available.').waitFor()
     await health.getByText('Tolerates 1 node failure').waitFor()
-    await expect.poll(() => page.locator('.chart canvas').count()).toBe(6)
+    await until(async () => expect(await page.locator('.chart canvas').count()).toBe(6))
     await page.getByRole('button', { name: '5 min', exact: true }).click()
     expect(page.url()).toContain('span=5m')
     await harness.checkAccessibility(page)
@@ -60,20 +59,22 @@ export function overviewTests(harness: Harness): void {
   test('counts the clients of the largest tenants that have presence on, each on its own', async () => {
     const tenants = ['fleet-1', 'fleet-2', 'fleet-3', 'fleet-4']
     for (const [at, tenant] of tenants.entries()) {
-      const counts = () => expect.poll(() => cluster.api('GET', `/tenants/${tenant}/presence-counts`), WAIT)
+      const counts = () => cluster.api('GET', `/tenants/${tenant}/presence-counts`)
       await cluster.api('PUT', `/tenants/${tenant}/settings`, { settings: { presence: true } })
-      await counts().toMatchObject({ offline: 0 })
+      await until(async () => expect(await counts()).toMatchObject({ offline: 0 }))
       for (let i = 0; i < at; i++) await (await cluster.connect(`meter-${i}`, { tenant })).endAsync()
     }
     const retainedOf = async () => JSON.stringify(await cluster.api('GET', '/tenants'))
-    await expect.poll(retainedOf, WAIT).toMatch(/"fleet-4"[^}]*"retained":3/)
+    await until(async () => expect(await retainedOf()).toMatch(/"fleet-4"[^}]*"retained":3/))
     const page = await harness.open('/overview')
     const fleets = page.getByRole('region', { name: 'Presence' })
     await fleets.getByText('Select a tenant above').waitFor()
     // The sizes of the tenants lack those of a stalled node until the page's next poll, 30 s later.
-    await expect
-      .poll(() => fleets.getByRole('heading').allTextContents(), { timeout: 90_000 })
-      .toEqual(tenants.slice(1).map((name) => `Clients of ${name}`))
+    await until(async () =>
+      expect(await fleets.getByRole('heading').allTextContents()).toEqual(
+        tenants.slice(1).map((name) => `Clients of ${name}`),
+      ),
+    )
     await fleets.getByRole('link', { name: 'Offline 2' }).click()
     await page.getByRole('row', { name: /^meter-1 Offline/ }).waitFor()
     expect(page.url()).toContain('tenant=fleet-3')

@@ -1,9 +1,8 @@
 import { expect, test } from 'vitest'
 import { runCli } from '../../cli/run-cli.ts'
+import { until } from '../../support/wait.ts'
 import { TOKEN } from '../demo-cluster.ts'
 import { type Harness, MARKUP, untilToast } from '../harness.ts'
-
-const WAIT = { timeout: 60_000, interval: 200 }
 
 export function queuesTests(harness: Harness): void {
   const { cluster } = harness
@@ -54,9 +53,11 @@ export function queuesTests(harness: Harness): void {
         env: { FLOCKMQ_API_TOKEN: TOKEN },
       })
     // Only n2 knows the group of the clean session, and a listing waits for a node for just 1.5 s.
-    const printed = (line: string) => expect.poll(async () => (await cli(line)).stdout, WAIT)
-    await printed('list').toMatch(/^billing +session +0 +3 +10000 .*\n\$share\/live\/x +group +1 +0 +- /m)
-    await printed('show $share/live/x').toMatch(/^clean +clean +n2 +0$/m)
+    const printed = async (line: string) => (await cli(line)).stdout
+    await until(async () =>
+      expect(await printed('list')).toMatch(/^billing +session +0 +3 +10000 .*\n\$share\/live\/x +group +1 +0 +- /m),
+    )
+    await until(async () => expect(await printed('show $share/live/x')).toMatch(/^clean +clean +n2 +0$/m))
     const { stdout } = await cli('peek billing --limit 2')
     expect(stdout).toMatch(/jobs\/2 .* secret.*\n.*--after 2\n$/)
     expect(stdout).not.toContain('\x1b')
@@ -76,7 +77,7 @@ export function queuesTests(harness: Harness): void {
     expect(await status(operator, 'DELETE', '/messages/1')).toBe(404)
     expect((await cli('purge billing --yes')).stdout).toBe('purged 2 messages from queue billing\n')
     const audit = async () => JSON.stringify(await cluster.api('GET', `/tenants/${tenant}/audit`))
-    await expect.poll(audit, WAIT).toContain('"queue":"billing","sequence":"1"')
+    await until(async () => expect(await audit()).toContain('"queue":"billing","sequence":"1"'))
 
     const scrapes = cluster.nodes.map(async ({ api }) =>
       (await fetch(`${api}/metrics`, { headers: { authorization: `Bearer ${TOKEN}` } })).text(),

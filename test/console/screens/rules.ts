@@ -2,12 +2,12 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import type { Page } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
 import { ANY_PORTS, spawnCli } from '../../cli/run-cli.ts'
+import { until } from '../../support/wait.ts'
 import { errorOf, type Harness, MARKUP, untilToast } from '../harness.ts'
 
 const click = (page: Page, name: string) => page.getByRole('button', { name, exact: true }).click()
 const field = (page: Page, label: string) => page.getByLabel(label, { exact: true })
 const listed = (page: Page) => page.getByRole('table', { name: 'Rules' }).getByRole('link').allTextContents()
-const SLOW = { timeout: 30_000 }
 
 export function rulesTests(harness: Harness): void {
   const { cluster } = harness
@@ -30,7 +30,7 @@ export function rulesTests(harness: Harness): void {
     for (const button of ['Run test', 'Create rule']) {
       await field(page, 'When').fill('payload.temp > limit')
       await click(page, button)
-      await expect.poll(() => errorOf(page, 'When'), SLOW).toMatch(/^when, position 16: .*limit/)
+      await until(async () => expect(await errorOf(page, 'When')).toMatch(/^when, position 16: .*limit/))
       expect(await page.evaluate('document.activeElement.selectionStart')).toBe(15)
       await field(page, 'When').fill('payload.temp > 30')
       expect(await errorOf(page, 'When')).toBe('')
@@ -62,7 +62,7 @@ export function rulesTests(harness: Harness): void {
       ['Stamp messages', 'stamp'],
     ] as const) {
       await page.getByRole('link', { name: title }).click()
-      await expect.poll(() => field(page, 'Name').inputValue()).toBe(name)
+      await until(async () => expect(await field(page, 'Name').inputValue()).toBe(name))
       await click(page, 'Run test')
       await page.locator('[aria-current=step]', { hasText: `${name}Applied` }).waitFor()
     }
@@ -70,10 +70,10 @@ export function rulesTests(harness: Harness): void {
     expect(await steps()).toEqual(['alert', 'stamp'])
     await field(page, 'Order').selectOption('alert')
     await click(page, 'Run test')
-    await expect.poll(steps, SLOW).toEqual(['stamp', 'alert'])
+    await until(async () => expect(await steps()).toEqual(['stamp', 'alert']))
     await field(page, 'Name').fill('alert')
     await click(page, 'Create rule')
-    await expect.poll(() => errorOf(page, 'Name'), SLOW).toContain('already exists')
+    await until(async () => expect(await errorOf(page, 'Name')).toContain('already exists'))
   })
 
   test('reorders, disables and deletes rules, and does not overwrite a concurrent edit', async () => {
@@ -86,7 +86,7 @@ export function rulesTests(harness: Harness): void {
     await page.getByText(`${MARKUP}/#`).waitFor()
     await harness.checkAccessibility(page)
     await click(page, 'Move second up')
-    await expect.poll(() => listed(page), SLOW).toEqual(['second', 'first'])
+    await until(async () => expect(await listed(page)).toEqual(['second', 'first']))
     await click(page, 'Disable second')
     await page.getByText('Disabled').waitFor()
     expect(await stored('rule-edit')).toMatchObject([{ name: 'second', enabled: false }, { name: 'first' }])
@@ -98,7 +98,7 @@ export function rulesTests(harness: Harness): void {
       await cluster.api('POST', '/tenants/rule-edit/publish', message)
       return field(page, 'Sample payload').inputValue()
     }
-    await expect.poll(publishAndRead, { ...SLOW, interval: 300 }).toBe('live')
+    await until(async () => expect(await publishAndRead()).toBe('live'))
     await field(page, 'When').fill("text == 'mine'")
     const theirs = { ...first, when: "text == 'theirs'" }
     await put(theirs)
@@ -118,7 +118,7 @@ export function rulesTests(harness: Harness): void {
     await page.getByText("text == 'mine'").waitFor()
     await click(page, 'Delete second')
     await click(page, 'Delete rule')
-    await expect.poll(() => listed(page), SLOW).toEqual(['first'])
+    await until(async () => expect(await listed(page)).toEqual(['first']))
   })
 
   test('hides changes from the role publish, and also the test and payloads from the role read', async () => {
@@ -175,7 +175,7 @@ export function rulesTests(harness: Harness): void {
     await page.evaluate("location.hash = '/topics?topic=hall/temp'")
     await page.getByRole('link', { name: 'Add a rule' }).click()
     expect(await field(page, 'Topic filter').inputValue()).toBe('hall/temp')
-    await expect.poll(() => field(page, 'Sample payload').inputValue(), SLOW).toBe('21')
+    await until(async () => expect(await field(page, 'Sample payload').inputValue()).toBe('21'))
     await field(page, 'Topic filter').fill('log/+')
     await page.getByText('A message from a stream').waitFor()
     expect(await field(page, 'Sample payload').inputValue()).toBe('open')

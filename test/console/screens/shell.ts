@@ -5,6 +5,7 @@ import type { Page } from 'playwright-core'
 import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../support/broker.ts'
 import { freePorts } from '../../support/free-ports.ts'
+import { until } from '../../support/wait.ts'
 import { TOKEN } from '../demo-cluster.ts'
 import type { Harness } from '../harness.ts'
 
@@ -85,7 +86,7 @@ export function shellTests(harness: Harness): void {
     await page.keyboard.press('Enter')
     await page.waitForURL(/#\/clients\?tenant=unlisted$/)
     await page.goBack()
-    await expect.poll(() => page.getByLabel('Tenant', { exact: true }).inputValue()).toBe('default')
+    await until(async () => expect(await page.getByLabel('Tenant', { exact: true }).inputValue()).toBe('default'))
   })
 
   test('opens directly on loopback without a token, and recovers when its node restarts', async () => {

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { until } from '../../support/wait.ts'
 import { errorOf, type Harness, MARKUP, untilToast } from '../harness.ts'
 
 export function streamsTests(harness: Harness): void {
@@ -19,7 +20,7 @@ export function streamsTests(harness: Harness): void {
       Promise.all(some.map((each) => client.publishAsync('room/air', each, { qos: 1 })))
     for (let at = 0; at < payloads.length; at += 100) await publish(payloads.slice(at, at + 100))
     await page.locator('.history[data-messages="5020"]').waitFor()
-    await expect.poll(() => page.locator('.history-last').allTextContents()).toEqual(['5,019', '40'])
+    await until(async () => expect(await page.locator('.history-last').allTextContents()).toEqual(['5,019', '40']))
     await page.getByLabel('Time range').selectOption('1h')
     const history = page.locator('.card', { has: page.getByRole('heading', { name: 'History' }) })
     await history.getByText(payloads[5_019]!).waitFor()
@@ -32,7 +33,7 @@ export function streamsTests(harness: Harness): void {
 
     await page.getByLabel('From', { exact: true }).fill('2001-01-02T00:00')
     await page.getByLabel('To', { exact: true }).fill('2001-01-01T00:00')
-    await expect.poll(() => errorOf(page, 'To')).toBe('The end must be after the start.')
+    await until(async () => expect(await errorOf(page, 'To')).toBe('The end must be after the start.'))
     await page.getByLabel('To', { exact: true }).fill('2001-01-03T00:00')
     await page.getByText('No messages in this time range').waitFor()
   })
@@ -47,7 +48,7 @@ export function streamsTests(harness: Harness): void {
     await page.getByLabel('Partitions').fill('2')
     harness.allowFailedRequest(/\/streams/)
     await button('Create').click()
-    await expect.poll(() => errorOf(page, 'Topic filters'), { timeout: 30_000 }).toContain('not a valid topic filter')
+    await until(async () => expect(await errorOf(page, 'Topic filters')).toContain('not a valid topic filter'))
     await page.getByLabel('Topic filters').fill('doors/#')
     await button('Create').click()
     await page.getByRole('heading', { name: 'doors' }).waitFor()

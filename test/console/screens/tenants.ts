@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { until } from '../../support/wait.ts'
 import { type Harness, MARKUP } from '../harness.ts'
 
 export function tenantsTests(harness: Harness): void {
@@ -39,14 +40,12 @@ export function tenantsTests(harness: Harness): void {
     // From here on no reload is answered, so the next edit must build on the response to this save.
     await page.route(`**${PATH}`, (route) => (route.request().method() === 'GET' ? undefined : route.continue()))
     await dialog.getByRole('button', { name: 'Save' }).click()
-    await expect
-      .poll(() => settingOf('connectionsMax'), { timeout: 30_000 })
-      .toMatchObject({ value: 2000, source: 'set' })
+    await until(async () => expect(await settingOf('connectionsMax')).toMatchObject({ value: 2000, source: 'set' }))
 
     await page.getByRole('button', { name: 'Reset connectionsMax' }).click()
     await page.getByRole('button', { name: 'Review and save' }).click()
     await dialog.getByRole('button', { name: 'Save' }).click()
-    await expect.poll(() => settingOf('connectionsMax'), { timeout: 30_000 }).toMatchObject({ source: 'default' })
+    await until(async () => expect(await settingOf('connectionsMax')).toMatchObject({ source: 'default' }))
   })
 
   test("shows a tenant's admin its own settings, read-only", async () => {

@@ -1,8 +1,7 @@
 import type { Page } from 'playwright-core'
 import { expect, test } from 'vitest'
+import { until } from '../../support/wait.ts'
 import { errorOf, type Harness, MARKUP, publishUntilShown, untilToast } from '../harness.ts'
-
-const WAIT = { timeout: 30_000 }
 
 const rowOf = (page: Page, name: string) => page.locator('.topics-row', { hasText: name }).first()
 const button = (page: Page, name: string) => page.getByRole('button', { name, exact: true })
@@ -13,7 +12,7 @@ export function topicsTests(harness: Harness): void {
     cluster.api('PUT', `/tenants/${tenant}/retained/message`, { topic, ...payload })
   /** A node counts live topics from the first request that it receives, and a stalled node misses that of the page. */
   const untilCounting = (tenant: string) =>
-    expect.poll(() => cluster.api('GET', `/tenants/${tenant}/topics`), WAIT).toMatchObject({ silent: [] })
+    until(async () => expect(await cluster.api('GET', `/tenants/${tenant}/topics`)).toMatchObject({ silent: [] }))
 
   test('browses retained and live topics, plots values and clears a subtree', async () => {
     const tenant = 'topics-tree'
@@ -86,7 +85,7 @@ export function topicsTests(harness: Harness): void {
     await page.getByLabel('Format').selectOption('hex')
     await page.getByLabel('Payload', { exact: true }).fill('0')
     await page.getByLabel('Topic', { exact: true }).press('Enter')
-    await expect.poll(() => errorOf(page, 'Payload'), WAIT).toContain('The payload is not hexadecimal')
+    await until(async () => expect(await errorOf(page, 'Payload')).toContain('The payload is not hexadecimal'))
     for (const [index, value] of [MARKUP, 'second'].entries()) {
       await button(page, 'Add user property').click()
       await page.getByLabel('Property name').nth(index).fill('trace')
@@ -97,13 +96,13 @@ export function topicsTests(harness: Harness): void {
     await page.getByLabel('Topic', { exact: true }).fill('jobs/+')
     harness.allowFailedRequest(/400.*topics-live\/publish/)
     await page.getByLabel('Topic', { exact: true }).press('Enter')
-    await expect.poll(() => errorOf(page, 'Topic'), WAIT).toContain('jobs/+')
+    await until(async () => expect(await errorOf(page, 'Topic')).toContain('jobs/+'))
     expect(await page.getByRole('alert').count()).toBe(1)
     await page.getByLabel('Topic', { exact: true }).fill('jobs/1')
     await page.getByLabel('Payload', { exact: true }).fill('01 ff')
     await page.getByLabel('Topic', { exact: true }).press('Enter')
     await page.getByText('0x 01 ff').waitFor()
-    await expect.poll(() => received, WAIT).toEqual([['01ff', [MARKUP, 'second']]])
+    await until(() => expect(received).toEqual([['01ff', [MARKUP, 'second']]]))
     await harness.checkAccessibility(page)
 
     await page.getByRole('link', { name: 'Receivers' }).click()
@@ -115,7 +114,7 @@ export function topicsTests(harness: Harness): void {
     await groups.getByText('on n2, clean session').waitFor()
     const workers = groups.getByRole('row', { name: 'workers' })
     await workers.getByText(`${MARKUP} offline`).waitFor()
-    await expect.poll(() => workers.locator('td.number').innerText(), WAIT).toMatch(/^1\n/)
+    await until(async () => expect(await workers.locator('td.number').innerText()).toMatch(/^1\n/))
     await harness.checkAccessibility(page)
   })
 
@@ -140,17 +139,21 @@ export function topicsTests(harness: Harness): void {
     await online.publishAsync('site/c/boilers', '2', { qos: 1 })
     await rowOf(page, 'site').getByText('3 retained · ~1 live · 1 message').waitFor()
     await page.getByRole('searchbox').fill('OILE')
-    await expect
-      .poll(() => page.locator('.topics-name').allTextContents(), WAIT)
-      .toEqual(['site/a/Boiler/heat', 'site/b/boiler', 'site/c/boilers'])
+    await until(async () =>
+      expect(await page.locator('.topics-name').allTextContents()).toEqual([
+        'site/a/Boiler/heat',
+        'site/b/boiler',
+        'site/c/boilers',
+      ]),
+    )
 
     await page.getByRole('link', { name: 'Subscriptions' }).click()
-    const filters = () => expect.poll(() => page.locator('tbody td:nth-child(2)').allTextContents(), WAIT)
+    const filters = () => page.locator('tbody td:nth-child(2)').allTextContents()
     const all = ['a/#', 'b/+', '$share/g/c', 'a/1', 'z']
-    await filters().toEqual(all)
+    await until(async () => expect(await filters()).toEqual(all))
     await page.getByRole('row', { name: `${MARKUP} a/# 1 Offline` }).waitFor()
     await page.getByRole('searchbox').fill('A/')
-    await filters().toEqual(['a/#', 'a/1'])
+    await until(async () => expect(await filters()).toEqual(['a/#', 'a/1']))
     await harness.checkAccessibility(page)
 
     const paged: string[] = []

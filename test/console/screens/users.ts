@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { until } from '../../support/wait.ts'
 import { type Harness, MARKUP } from '../harness.ts'
 
 export function usersTests(harness: Harness): void {
@@ -78,7 +79,7 @@ export function usersTests(harness: Harness): void {
     await dialog.getByLabel('Keep as typed').check()
     await click('Ban and disconnect')
     await page.getByRole('table').getByText(`${MARKUP}/\\u202E`).waitFor()
-    await expect.poll(() => client.connected, { timeout: 30_000 }).toBe(false)
+    await until(() => expect(client.connected).toBe(false))
     await harness.checkAccessibility(page)
     await click('Lift the ban of')
     await click('Lift ban')
@@ -90,10 +91,10 @@ export function usersTests(harness: Harness): void {
     await click('Create token')
     const headers = { authorization: `Bearer ${await dialog.locator('code').textContent()}` }
     const whoami = async () => (await fetch(`${cluster.nodes[0]!.api}/api/v1/whoami`, { headers })).json()
-    await expect.poll(whoami, { timeout: 30_000 }).toMatchObject({ role: 'read', tenant: 'access-test' })
+    await until(async () => expect(await whoami()).toMatchObject({ role: 'read', tenant: 'access-test' }))
     await click('Done')
     await click('Revoke reader')
     await click('Revoke token')
-    await expect.poll(whoami, { timeout: 30_000 }).toMatchObject({ status: 401 })
+    await until(async () => expect(await whoami()).toMatchObject({ status: 401 }))
   })
 }

@@ -7,6 +7,7 @@ import { FORMAT_KEY } from '../../../src/kv/engine/disk/layout.ts'
 import type { Cursor, Family, Write } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
+import { until } from '../../support/wait.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
 const MIB = 1024 * 1024
@@ -183,7 +184,7 @@ test('free pages in the file count as free space, and are reused', async () => {
   const seen = async () => {
     const before = pendingCheck
     before?.()
-    await expect.poll(() => pendingCheck !== before).toBe(true)
+    await until(() => expect(pendingCheck !== before).toBe(true))
     return { freeBytes: engine.stats().freeBytes, bytes: engine.bytes('inbox') }
   }
   for (let n = 0; n < 40; n++) await put(engine, n, MIB)

@@ -10,10 +10,10 @@ import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
 import { FreeSpace } from '../../../src/kv/engine/lmdb/free-space.ts'
 import { SCRUB_DUE_KEY } from '../../../src/kv/engine/lmdb/scrubber.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
+import { until } from '../../support/wait.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
 const MIB = 1024 * 1024
-const POLL = { timeout: 60_000, interval: 50 }
 const keyOf = (n: number) => Buffer.from(String(n).padStart(8, '0'))
 const dataOf = (path: string) => join(path, 'lmdb', 'data.mdb')
 const put = (n: number, value: Uint8Array): Write => ({ type: 'put', key: keyOf(n), value })
@@ -39,7 +39,7 @@ async function open(path: string, options: Partial<LmdbOptions> = {}) {
     environment.resetReadTxn()
     return exists
   }
-  const settled = () => expect.poll(() => has(DELETIONS_KEY) || has(SCRUB_DUE_KEY), POLL).toBe(false)
+  const settled = () => until(() => expect(has(DELETIONS_KEY) || has(SCRUB_DUE_KEY)).toBe(false))
   return { engine, has, settled, close }
 }
 
@@ -63,7 +63,7 @@ describe('a large deleteRange', () => {
       await write(first.engine, [deleteRange(1, 99_999), put(70_000, Buffer.from('new'))])
       return first.has(DELETIONS_KEY)
     }
-    await expect.poll(fillAndDelete, POLL).toBe(true)
+    await until(async () => expect(await fillAndDelete()).toBe(true))
     const expected = ['00000000 old', '00070000 new', '00099999 old']
     expect(rowsOf(first.engine)).toEqual(expected)
     await first.close()
@@ -164,7 +164,7 @@ describe('erasure', () => {
     const { syncs } = engine.stats()
     let writes = 0
     const scrubberCommits = () => write(engine, []).then(() => engine.stats().syncs - syncs - ++writes)
-    await expect.poll(scrubberCommits, POLL).toBeGreaterThan(5)
+    await until(async () => expect(await scrubberCommits()).toBeGreaterThan(5))
     let intact = 0
     while (cursor.next()) intact += Number(value.equals(cursor.value))
     expect(intact).toBe(100)

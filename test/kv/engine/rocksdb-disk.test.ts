@@ -24,6 +24,7 @@ import { INTERNAL_FAMILY, PENDING_KEY } from '../../../src/kv/engine/rocksdb/lay
 import { Manifest } from '../../../src/kv/engine/rocksdb/manifest.ts'
 import { loadBinding } from '../../../src/kv/engine/rocksdb/platform.ts'
 import { openOptions } from '../../../src/kv/engine/rocksdb/tuning.ts'
+import { until } from '../../support/wait.ts'
 import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
 
 const bytes = (text: string) => new TextEncoder().encode(text)
@@ -378,14 +379,14 @@ test('stats follow the files of each family', async () => {
     const write: Write = { type: 'put', key: key(n), value: randomBytes(2 ** 20) }
     await engine.write({ writes: [{ family: 'inbox', write }], sync: false })
   }
-  await expect.poll(() => engine.bytes('inbox')).toBeGreaterThan(8 * 2 ** 20)
+  await until(async () => expect(await engine.bytes('inbox')).toBeGreaterThan(8 * 2 ** 20))
   const { freeBytes, diskBytes } = engine.stats()
   expect(engine.bytes('inbox')).toBeLessThan(16 * 2 ** 20)
   expect([engine.bytes('raft'), engine.bytes('dist')]).toEqual([0, 0])
   expect(freeBytes).toBeGreaterThan(0)
   expect(freeBytes).toBeLessThan(diskBytes!)
   expect(diskBytes).toBeLessThan(Number.POSITIVE_INFINITY)
-  await expect.poll(() => engine.stats().pressure).toMatchObject({ stalled: false, oldestWriteMs: 0 })
+  await until(() => expect(engine.stats().pressure).toMatchObject({ stalled: false, oldestWriteMs: 0 }))
   await engine.close()
 })
 

@@ -5,10 +5,10 @@ import { join } from 'node:path'
 import { describe, test } from 'vitest'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
+import { until } from '../../support/wait.ts'
 import { MEMORY, SMALL } from './disk-engine.ts'
 import { filesWith } from './search-files.ts'
 
-const POLL = { timeout: 150_000, interval: 1_000 }
 const key = (n: number) => Buffer.from(`k${String(n).padStart(7, '0')}`)
 const span = (from: number, to: number) => ({ start: key(from), end: key(to) })
 
@@ -55,7 +55,7 @@ describe.concurrent('erasing', () => {
     )
     await restart()
     expect(found()).toEqual(marked)
-    await expect.poll(found, POLL).toEqual([])
+    await until(async () => expect(await found()).toEqual([]))
     expect(changed()).toEqual(marked)
   })
 
@@ -71,7 +71,7 @@ describe.concurrent('erasing', () => {
       20,
     )
     try {
-      await expect.poll(found, POLL).toEqual([])
+      await until(async () => expect(await found()).toEqual([]))
     } finally {
       clearInterval(timer)
     }
@@ -81,7 +81,7 @@ describe.concurrent('erasing', () => {
   test('an expiry that shrinks the family', async ({ expect, onTestFinished }) => {
     const { write, found, changed } = await setUp([1, 999], onTestFinished)
     await write('stream', { type: 'deleteRange', ...span(0, 1_000), expiredBytes: 8_000_000 })
-    await expect.poll(found, POLL).toEqual([])
+    await until(async () => expect(await found()).toEqual([]))
     expect(changed()).toHaveLength(1_000)
   })
 })

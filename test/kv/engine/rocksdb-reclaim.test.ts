@@ -6,10 +6,10 @@ import { describe, test } from 'vitest'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { reclaimBytesMin } from '../../../src/kv/engine/rocksdb/tuning.ts'
+import { until } from '../../support/wait.ts'
 import { MEMORY, SMALL } from './disk-engine.ts'
 
 const MIB = 1024 * 1024
-const POLL = { timeout: 150_000, interval: 200 }
 /** Less garbage than this may stay, in the tables and again in the log. */
 const KEPT_BYTES = reclaimBytesMin(SMALL)
 
@@ -78,7 +78,7 @@ describe.concurrent('reclaiming', () => {
       Math.ceil(100_000 / bytes),
     )
     await database.write(family, all.filter((n) => !isKept(n)).map(remove), 500)
-    await expect.poll(database.urgently, POLL).toBeLessThan(2 * KEPT_BYTES + MIB)
+    await until(async () => expect(await database.urgently()).toBeLessThan(2 * KEPT_BYTES + MIB))
 
     // The padding is invisible and has deleted nothing, also after a restart.
     await database.engine.close()
@@ -104,7 +104,7 @@ describe.concurrent('reclaiming', () => {
         1,
       )
       await database.write(family, range(0, 100).map(remove), 100)
-      await expect.poll(() => database.bytes('.sst') + database.bytes('.log'), POLL).toBeLessThan(2 * KEPT_BYTES + MIB)
+      await until(() => expect(database.bytes('.sst') + database.bytes('.log')).toBeLessThan(2 * KEPT_BYTES + MIB))
       expect(database.keys(family)).toHaveLength(20_000)
     },
   )
@@ -120,7 +120,7 @@ describe.concurrent('reclaiming', () => {
     await database.write('inbox', [{ type: 'deleteRange', start: key(1), end: key(4_000) }], 1)
     await database.engine.close()
     await database.open()
-    await expect.poll(database.urgently, POLL).toBeLessThan(2 * KEPT_BYTES)
+    await until(async () => expect(await database.urgently()).toBeLessThan(2 * KEPT_BYTES))
     expect(database.keys('inbox')).toEqual([key(0).toString()])
   })
 
@@ -138,7 +138,7 @@ describe.concurrent('reclaiming', () => {
       segments.slice(1).map((end, i) => ({ type: 'deleteRange', start: key(segments[i]!), end: key(end) })),
       1,
     )
-    await expect.poll(() => database.bytes('.sst') + database.bytes('.log'), POLL).toBeLessThan(2 * KEPT_BYTES + MIB)
+    await until(() => expect(database.bytes('.sst') + database.bytes('.log')).toBeLessThan(2 * KEPT_BYTES + MIB))
     expect(database.keys('stream')).toEqual([key(0).toString(), key(639).toString()])
   })
 
@@ -152,7 +152,7 @@ describe.concurrent('reclaiming', () => {
       10,
     )
     await database.write('inbox', range(1, 4_000).map(remove), 500)
-    await expect.poll(database.urgently, POLL).toBeLessThan(2 * KEPT_BYTES)
+    await until(async () => expect(await database.urgently()).toBeLessThan(2 * KEPT_BYTES))
     expect(values[0]!.equals(database.engine.get('inbox', key(0))!)).toBe(true)
   })
 
@@ -166,7 +166,7 @@ describe.concurrent('reclaiming', () => {
       2,
     )
     expect(database.bytes('.log')).toBeGreaterThan(10_000_000)
-    await expect.poll(() => database.urgently() - database.bytes('.sst'), POLL).toBeLessThan(KEPT_BYTES)
-    await expect.poll(() => database.engine.stats().compactionBytes! / 1e7, POLL).toBeCloseTo(1, 1)
+    await until(() => expect(database.urgently() - database.bytes('.sst')).toBeLessThan(KEPT_BYTES))
+    await until(() => expect(database.engine.stats().compactionBytes! / 1e7).toBeCloseTo(1, 1))
   })
 })

@@ -1,9 +1,10 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { isReference, referenceTo } from '../../../src/kv/engine/disk/value-dedup.ts'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine, type RocksOptions } from '../../../src/kv/engine/rocksdb/engine.ts'
+import { until } from '../../support/wait.ts'
 import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
 
 const text = (value: string) => Buffer.from(value)
@@ -103,7 +104,7 @@ test('unreferenced values are collected, and referenced ones stay', async () => 
   await new Promise((resolve) => setTimeout(resolve, 200))
   expect(cursor.next() && Buffer.from(cursor.value)).toEqual(filled(1))
   cursor.close()
-  await vi.waitFor(() => expect(engine.shared().sweeping).toBe(false))
+  await until(() => expect(engine.shared().sweeping).toBe(false))
   const used = [...Array.from({ length: 14 }, (_, i) => i * 3), ...Array.from({ length: 20 }, (_, i) => 40 + i)]
   expect(engine.shared().bytes).toBe(used.length * 1_000)
   for (let restart = 0; restart < 2; restart++) {
@@ -112,7 +113,7 @@ test('unreferenced values are collected, and referenced ones stay', async () => 
     await engine.close()
     engine = await open(path)
   }
-  await vi.waitFor(() => expect(engine.shared()).toEqual({ bytes: used.length * 1_000, sweeping: false }))
+  await until(() => expect(engine.shared()).toEqual({ bytes: used.length * 1_000, sweeping: false }))
   await engine.close()
 })
 
@@ -124,7 +125,7 @@ test('collects the garbage that the previous process left', async () => {
   expect(engine.shared()).toEqual({ bytes: 60_000, sweeping: false })
   await engine.close()
   engine = await open(path, { sharedSlackBytes: 50_000 })
-  await vi.waitFor(() => expect(engine.shared()).toEqual({ bytes: 1_000, sweeping: false }))
+  await until(() => expect(engine.shared()).toEqual({ bytes: 1_000, sweeping: false }))
   expect(engine.get('inbox', key(3))).toEqual(text('59'.padEnd(1_000, '.')))
   await engine.close()
 })

@@ -8,6 +8,7 @@ import { FAMILIES, type Family } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { LogLimit } from '../../../src/kv/engine/rocksdb/log-limit.ts'
 import { COLUMN_NAMES, openOptions, type TuningOptions } from '../../../src/kv/engine/rocksdb/tuning.ts'
+import { until } from '../../support/wait.ts'
 import { newDirectory } from './disk-engine.ts'
 
 const MIB = 1024 * 1024
@@ -73,8 +74,8 @@ test.each([
   const { files, put } = await open()
   for (let n = 0; n < mebibytes * 32; n++) await put(family, randomBytes(8), randomBytes(MIB / 32))
   const flushedMib = () => files('.sst').reduce((sum, { size }) => sum + size, 0) / MIB
-  await expect.poll(flushedMib, { timeout: 30_000 }).toBeGreaterThan(0.7 * mebibytes)
-  await expect.poll(() => files('.sst').length, { timeout: 30_000 }).toBeLessThan(8)
+  await until(async () => expect(await flushedMib()).toBeGreaterThan(0.7 * mebibytes))
+  await until(() => expect(files('.sst').length).toBeLessThan(8))
 })
 
 describe('the write-ahead log of a node without streams', () => {
@@ -92,7 +93,7 @@ describe('the write-ahead log of a node without streams', () => {
     for (let n = 0; n < 200 * 8; n++) await put('inbox', key, value)
     // RocksDB's own limit is 650 MiB, and the engine's 128 MiB.
     const logMib = () => files('.log').reduce((sum, { size }) => sum + size, 0) / MIB
-    await expect.poll(logMib, { timeout: 30_000 }).toBeLessThan(128)
+    await until(async () => expect(await logMib()).toBeLessThan(128))
     expect(Buffer.from(engine.get('retain', key)!)).toEqual(key)
   })
 

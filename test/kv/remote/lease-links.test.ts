@@ -3,7 +3,8 @@ import { seededRandom } from '../../../src/base/clock.ts'
 import type { MatchMessage } from '../../../src/kv/lease/index.ts'
 import { LeaseLinks } from '../../../src/kv/remote/lease-links.ts'
 import { bytesCodec, CHANNEL } from '../../../src/rpc/index.ts'
-import { introduce, startNode, stopAll, until } from '../../rpc/rig.ts'
+import { introduce, startNode, stopAll } from '../../rpc/rig.ts'
+import { until } from '../../support/wait.ts'
 
 afterEach(stopAll)
 
@@ -40,7 +41,7 @@ test('messages of all kinds arrive, in one frame per loop iteration', async () =
     out.send(b.id, 'match', 'r1', message)
     out.send(b.id, 'node', 'range ü', message)
   }
-  await until(() => notifications.length === 12, 'all arrive')
+  await until('all arrive', () => notifications.length === 12)
   expect(notifications).toEqual(
     MESSAGES.flatMap((message) => [
       ['a', 'match', 'r1', message],
@@ -53,7 +54,7 @@ test('messages of all kinds arrive, in one frame per loop iteration', async () =
 test('rejected messages and undecodable frames are counted', async () => {
   const { a, b, out, into, notifications } = await pair()
   out.send('nobody' as typeof b.id, 'match', 'r1', MESSAGES[0]!)
-  await until(() => out.refused === 1, 'it is counted')
+  await until('it is counted', () => out.refused === 1)
   const frames: Buffer[] = []
   const { send } = a.peers
   a.peers.send = (to, channel, message) => {
@@ -61,13 +62,13 @@ test('rejected messages and undecodable frames are counted', async () => {
     return send.call(a.peers, to, channel, message)
   }
   for (const message of MESSAGES) out.send(b.id, 'match', 'r1', message)
-  await until(() => notifications.length === 6, 'all arrive')
+  await until('all arrive', () => notifications.length === 6)
   const raw = { type: 'message', number: CHANNEL.lease, name: 'lease', kind: 'raft', message: bytesCodec } as const
   const [good] = frames
   const random = seededRandom(1)
   const bad = [Buffer.alloc(0), Buffer.from([9]), good!.subarray(0, -1), Buffer.concat([good!, Buffer.from([0])])]
   for (const frame of bad) send.call(a.peers, b.id, raw, frame)
-  await until(() => into.malformed === bad.length, 'all are counted')
+  await until('all are counted', () => into.malformed === bad.length)
   // No input may cause an exception.
   for (let i = 0; i < 500; i++) {
     const changed = Buffer.from(good!)
@@ -75,5 +76,5 @@ test('rejected messages and undecodable frames are counted', async () => {
     send.call(a.peers, b.id, raw, changed)
   }
   out.send(b.id, 'node', 'last', MESSAGES[0]!)
-  await until(() => notifications.some((line) => (line as string[])[2] === 'last'), 'the last arrives')
+  await until('the last arrives', () => notifications.some((line) => (line as string[])[2] === 'last'))
 })

@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, test, vi } from 'vitest'
+import { afterEach, describe, expect, test } from 'vitest'
 import { systemClock, systemRandom } from '../../../src/base/clock.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -18,6 +18,7 @@ import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { RESPONSE_CODEC } from '../../../src/kv/store/transport/response-codec.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
 import { type Rpc, startRpc } from '../../../src/rpc/node.ts'
+import { until } from '../../support/wait.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver, type ToyQuery, type ToyResponse } from '../toy.ts'
 
 type Client = RangeClient<ToyCommand, ToyResponse, ToyQuery, string | null>
@@ -91,10 +92,6 @@ function leaderOf(nodes: readonly Node[]): Node {
   )
   if (leader === undefined) throw new Error('The range has no leader')
   return leader
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await new Promise((resolve) => setImmediate(resolve))
 }
 
 test('a large catch-up is split into messages that fit the link limit', () => {
@@ -205,7 +202,7 @@ describe('stores on real links', () => {
     }
     await append(nodes[0]!.client, 'a', 'w'.repeat(700_000))
     const fourth = await start('s4', founders)
-    const leader = await vi.waitFor(async () => {
+    const leader = await until(async () => {
       const current = leaderOf(nodes)
       await current.store.change('inbox-1', [{ store: 's4', role: 'learner' }])
       return current
@@ -219,7 +216,7 @@ describe('stores on real links', () => {
     const founders = ['s1', 's2', 's3']
     for (const name of founders) await start(name, founders)
     await append(open[0]!.client, 'a', 'x')
-    const leader = await vi.waitFor(() => leaderOf(open))
+    const leader = await until(() => leaderOf(open))
     open.splice(open.indexOf(leader), 1)
     await stop(leader)
     expect((await append(open[0]!.client, 'a', 'y'))?.length).toBe(2)

@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { BrokerError, type ErrorCode } from '../../../src/base/errors.ts'
 import type { InboxId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -6,6 +6,7 @@ import type { Dist, RouteChange } from '../../../src/dist/index.ts'
 import { SessionRoutes } from '../../../src/mqtt/index.ts'
 import { SettingsSource } from '../../../src/tenant/index.ts'
 import { LIMITS, TENANT, World } from '../../inbox/harness.ts'
+import { until } from '../../support/wait.ts'
 
 const FILTER = '$share/g/a'
 const OPTIONS = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
@@ -49,7 +50,7 @@ test('route removal for an ended session is retried after temporary errors, but 
   const filters = ['a', 'b', 'c'].map((filter) => ({ filter, options: OPTIONS, pending: false }))
   const removed = routes.removeEnded({ tenant: TENANT, inbox: 'gone' as InboxId }, 7, filters)
   for (let i = 0; i < 3; i++) {
-    await vi.waitUntil(() => waiting.length === 1)
+    await until('the request is pending', () => waiting.length === 1)
     if (i === 2) fails.clear()
     waiting.pop()!()
   }

@@ -15,9 +15,9 @@ import { saltedDigestHash } from '../../../src/auth/password-formats.ts'
 import { restore } from '../../../src/cli/backup/restore.ts'
 import { type Broker, type BrokerEvent, startBroker } from '../../../src/index.ts'
 import { bytesOf, recordsOf } from '../../admin/backup/sample.ts'
+import { until } from '../../support/wait.ts'
 import { Authority } from '../listener/harness.ts'
 
-const WAIT = { timeout: 60_000, interval: 20 }
 const JWT_SECRET = 'a secret of at least thirty-two bytes'
 const authority = new Authority()
 const socketPath = join(authority.directory, 'mqtt.sock')
@@ -51,7 +51,7 @@ beforeAll(async () => {
       events: [{ name: 'recorder', types: ['client.refused'], report: (event) => void events.push(event) }],
     },
   })
-  await vi.waitFor(() => addUser('alice'), WAIT)
+  await until(() => addUser('alice'))
   const rules = [{ effect: 'allow', action: 'both', topics: ['devices/%c/#'] }]
   await api('PUT', '/tenants/default/roles/device', { rules })
 })
@@ -133,10 +133,7 @@ describe('publishing and reading', () => {
     expect(await curl('--anyauth', '-u', 'alice:secret', '-d', '21.5', `${url}?retain`)).toBe(
       '{"reasonCode":0,"reason":"success"}\n',
     )
-    await vi.waitFor(
-      () => expect(packets).toMatchObject([{ topic: 'curl/a', qos: 1, payload: Buffer.from('21.5') }]),
-      WAIT,
-    )
+    await until(() => expect(packets).toMatchObject([{ topic: 'curl/a', qos: 1, payload: Buffer.from('21.5') }]))
     expect(packets[0]!.properties?.contentType).toBeUndefined()
     expect(events).toEqual([])
     const { cert, key } = authority.issue('alice', '/CN=alice')
@@ -149,10 +146,7 @@ describe('publishing and reading', () => {
     const packets = await subscribe('options/#')
     const headers = { 'content-type': 'application/json' }
     await send('POST /options/a?qos=2&retain=1&expirySeconds=9000', { body: '{}', headers })
-    await vi.waitFor(
-      () => expect(packets).toMatchObject([{ qos: 2, properties: { contentType: 'application/json' } }]),
-      WAIT,
-    )
+    await until(() => expect(packets).toMatchObject([{ qos: 2, properties: { contentType: 'application/json' } }]))
     const read = await send('GET /options/a')
     expect(read).toMatchObject({ status: 200, body: '{}', headers: { ...headers, 'mqtt-qos': '2' } })
     expect(Number(read.headers['mqtt-expiry-seconds'])).toBeLessThanOrEqual(9000)
@@ -167,7 +161,7 @@ describe('publishing and reading', () => {
     for (const path of ['//a/../b/', '/a%20b%2Fc%3F', '/%C3%A4', 'http://127.0.0.1/absolute'])
       await send(`POST ${path}`, { body: 'x' })
     const topics = () => packets.filter(({ retain }) => !retain).map(({ topic }) => topic)
-    await vi.waitFor(() => expect(topics()).toEqual(['/a/../b/', 'a b/c?', 'ä', 'absolute']), WAIT)
+    await until(() => expect(topics()).toEqual(['/a/../b/', 'a b/c?', 'ä', 'absolute']))
   })
 
   test.each(['text/html', 'image/svg+xml', 'text/javascript', 'text/plain, text/html', 'a\r\nSet-Cookie: ä'])(
@@ -200,8 +194,8 @@ describe('publishing and reading', () => {
 
   test('$delayed/ delays', async () => {
     const packets = await subscribe('later')
-    await vi.waitFor(async () => expect(await statusOf('POST /$delayed/1/later', { body: 'x' })).toBe(200), WAIT)
-    await vi.waitFor(() => expect(packets).toHaveLength(1), WAIT)
+    await until(async () => expect(await statusOf('POST /$delayed/1/later', { body: 'x' })).toBe(200))
+    await until(() => expect(packets).toHaveLength(1))
   })
 })
 
@@ -271,7 +265,7 @@ describe('access', () => {
     const options = { user, agent: keepAlive() }
     expect(await statusOf('POST /a', options)).toBe(200)
     await api(method, `/tenants/default${path}`, change)
-    await vi.waitFor(async () => expect(await statusOf('POST /a', options)).toBe(status), WAIT)
+    await until(async () => expect(await statusOf('POST /a', options)).toBe(status))
   })
 
   test('a user that is disabled while its body arrives publishes nothing', async () => {
@@ -280,7 +274,7 @@ describe('access', () => {
     socket.write(`${head('POST /slow', 'slow')}Expect: 100-continue\r\nContent-Length: 1\r\n\r\n`)
     await once(socket, 'readable')
     await api('PUT', '/tenants/default/users/slow', { disabled: true })
-    await vi.waitFor(async () => expect(await statusOf('GET /slow', { user: 'slow' })).toBe(403), WAIT)
+    await until(async () => expect(await statusOf('GET /slow', { user: 'slow' })).toBe(403))
     socket.write('x')
     expect(await text(socket)).toMatch(/^HTTP\/1.1 100 Continue\s+HTTP\/1.1 403/)
   })
@@ -293,7 +287,7 @@ describe('access', () => {
     expect(await send('GET /private', { user: null, agent })).toMatchObject({ status: 401, isReused: true })
     expect(await statusOf('GET /private', { user: 'acme/bob:wrong', agent })).toBe(401)
     const detail = { user: 'bob', claimedTenant: 'acme', listener: 'http', reason: 'bad-credentials' }
-    await vi.waitFor(() => expect(events.at(-1)).toMatchObject({ detail }), WAIT)
+    await until(() => expect(events.at(-1)).toMatchObject({ detail }))
   })
 
   test('a Bearer token is verified once per connection, and can have networks', async () => {
@@ -322,7 +316,7 @@ describe('access', () => {
     await api('PUT', '/tenants/slow/settings', { settings: { readBytesPerSecondMax: 100 } })
     // Each accepted message uses up more than half an hour of the rate.
     const options = { user: 'slow/limited', body: 'x'.repeat(190_000) }
-    await vi.waitFor(async () => expect(await statusOf('POST /a', options)).toBe(429), WAIT)
+    await until(async () => expect(await statusOf('POST /a', options)).toBe(429))
     expect(Number((await send('POST /a', options)).headers['retry-after'])).toBeGreaterThan(1)
   })
 })
@@ -352,7 +346,7 @@ describe('networks', () => {
   beforeAll(async () => {
     const rules = [{ effect: 'allow', action: 'both', topics: ['#'] }]
     const role = { rules, limits: { networks: ['10.0.0.0/8', 'fd00::/8'] } }
-    await vi.waitFor(() => api('PUT', '/tenants/default/roles/site', role), WAIT)
+    await until(() => api('PUT', '/tenants/default/roles/site', role))
     await addUser('plant', { roles: ['site'] })
   })
 

@@ -1,6 +1,6 @@
 /** Admission control on real sockets: connections that wait as bare handles, and a listener that falls behind. */
 import { connect as connectTls } from 'node:tls'
-import { afterAll, expect, test, vi } from 'vitest'
+import { afterAll, expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { QueueingDelay } from '../../../src/base/queueing-delay.ts'
@@ -9,8 +9,9 @@ import { LIMIT_INITIAL } from '../../../src/mqtt/admission/limit.ts'
 import { encodePacket } from '../../../src/mqtt/codec/index.ts'
 import type { AcceptedConnection } from '../../../src/mqtt/listener/index.ts'
 import { World } from '../../sim/world.ts'
+import { until } from '../../support/wait.ts'
 import { connectOf } from '../session/values.ts'
-import { Authority, Client, cleanup, dial, NO_TLS, open, until } from './harness.ts'
+import { Authority, Client, cleanup, dial, NO_TLS, open } from './harness.ts'
 
 const authority = new Authority()
 afterAll(() => authority.remove())
@@ -162,7 +163,7 @@ test.skipIf(process.platform === 'win32')(
       await until(() => seen.length === dialed)
       expect(Math.max(...acceptedByTurn.values())).toBeGreaterThanOrEqual(10)
     }
-    await vi.waitFor(burst, { timeout: 60_000, interval: 200 })
+    await until(burst)
     await listener.close()
     const late = dial(listener)
     await until(() => late.closed)

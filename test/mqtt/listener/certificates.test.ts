@@ -4,7 +4,8 @@ import { join } from 'node:path'
 import { connect } from 'node:tls'
 import { afterAll, describe, expect, test } from 'vitest'
 import { loadCredentials } from '../../../src/mqtt/listener/certificates.ts'
-import { Authority, Client, NO_TLS, open, type Pem, temporaryDirectory, until } from './harness.ts'
+import { until } from '../../support/wait.ts'
+import { Authority, Client, NO_TLS, open, type Pem, temporaryDirectory } from './harness.ts'
 
 const root = new Authority('Root')
 const issuing = new Authority('Issuing', root)

@@ -8,7 +8,8 @@ import { systemClock } from '../../../src/base/clock.ts'
 import { loadCredentials } from '../../../src/mqtt/listener/certificates.ts'
 import { parseCrls } from '../../../src/mqtt/listener/crl.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
-import { Authority, Client, NO_TLS, open, type Pem, until } from './harness.ts'
+import { until } from '../../support/wait.ts'
+import { Authority, Client, NO_TLS, open, type Pem } from './harness.ts'
 
 const root = new Authority('Root')
 const [branch, namesake] = [new Authority('Branch', root), new Authority('Branch', root)]

@@ -3,7 +3,8 @@ import { type ConnectionOptions, connect } from 'node:tls'
 import { afterAll, expect, test } from 'vitest'
 import type { Listener, ListenerContext, ListenerOptions } from '../../../src/mqtt/listener/index.ts'
 import { ManualClock, recordingLogger } from '../../plugin/helpers.ts'
-import { Authority, Client, dial, NO_TLS, open, until } from './harness.ts'
+import { until } from '../../support/wait.ts'
+import { Authority, Client, dial, NO_TLS, open } from './harness.ts'
 
 const authority = new Authority()
 const expired = authority.issue('expired', '/CN=old-device', { days: -1 })

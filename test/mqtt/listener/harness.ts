@@ -16,7 +16,6 @@ import {
   openListeners,
   type Transport,
 } from '../../../src/mqtt/listener/index.ts'
-import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
 import { realScheduler } from '../../support/scheduler.ts'
 
 export const NO_TLS = { cert: null, key: null, ca: null, requireClientCert: false, tenantFromCert: 'none' } as const
@@ -145,15 +144,6 @@ export class Client {
 export function dial(to: { port: number } | { path: string }, options: Partial<NetConnectOpts> = {}): Client {
   const target = 'path' in to ? to : { host: '127.0.0.1', port: to.port }
   return new Client(connect({ ...target, ...options } as NetConnectOpts))
-}
-
-/** Polls once per event loop turn until `condition` holds. */
-export async function until(condition: () => unknown, what = 'condition'): Promise<void> {
-  const deadline = Date.now() + WAIT_MS_MAX
-  while (!condition()) {
-    if (Date.now() > deadline) throw new Error(`Waited in vain: ${what}`)
-    await new Promise((resolve) => setTimeout(resolve, 1))
-  }
 }
 
 /** Ends a transport with a linger timer that never fires. The real one would cut the close short after a stall. */

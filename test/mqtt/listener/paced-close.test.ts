@@ -3,6 +3,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Scheduler } from '../../../src/base/scheduler.ts'
 import { paceClose } from '../../../src/mqtt/listener/paced-close.ts'
+import { until } from '../../support/wait.ts'
 
 async function pair() {
   const server = createServer().listen(0, '127.0.0.1')
@@ -20,8 +21,6 @@ async function pair() {
   return { client, socket, steps, state }
 }
 
-const PATIENT = { timeout: 60_000 }
-
 test.each([
   ['closes', (client: Socket) => client.end(), 2],
   ['resets', (client: Socket) => client.resetAndDestroy(), 1],
@@ -29,11 +28,11 @@ test.each([
   const { client, steps, state } = await pair()
   leave(client)
   for (let step = 0; step < count; step++) {
-    await expect.poll(() => steps.length, PATIENT).toBe(1)
+    await until(() => expect(steps.length).toBe(1))
     expect(state.isClosed).toBe(false)
     steps.pop()!()
   }
-  await expect.poll(() => state.isClosed, PATIENT).toBe(true)
+  await until(() => expect(state.isClosed).toBe(true))
 })
 
 test('a socket that the broker closes does not wait', async () => {

@@ -2,12 +2,13 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { Admission, openListeners } from '../../../src/mqtt/listener/index.ts'
 import { hookAccept } from '../../../src/mqtt/listener/node-internals.ts'
 import { LINGER_MS } from '../../../src/mqtt/listener/socket-transport.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { freePort } from '../../support/free-ports.ts'
+import { until } from '../../support/wait.ts'
 import {
   cleanup,
   dial,
@@ -16,7 +17,6 @@ import {
   listenerOptions,
   open,
   temporaryDirectory,
-  until,
 } from './harness.ts'
 
 test('what a client sent before it closed is still read after a write to it has failed', async () => {
@@ -69,12 +69,14 @@ describe.each([
       const { listener, seen } = await open({}, { bareHandles })
       const dialedMs = performance.now()
       const client = dial(listener)
-      await until(() => seen.length === 1 && client.socket.localPort)
+      await until(() => seen.length === 1 && client.socket.localPort !== undefined)
       const hex = (port: number) => port.toString(16).toUpperCase().padStart(4, '0')
       // After the addresses come the state (01: established), the queues, and the timer (02: keep-alive) with its time left.
       const row = new RegExp(`:${hex(listener.port)} \\w+:${hex(client.socket.localPort!)} 01 \\S+ 02:(\\w+)`)
       // A read of the socket table may skip rows while other sockets open and close.
-      const [, ticksLeft] = await vi.waitUntil(() => row.exec(readFileSync('/proc/net/tcp', 'utf8')), 30_000)
+      const [, ticksLeft] = await until('the socket has a keep-alive timer', () =>
+        row.exec(readFileSync('/proc/net/tcp', 'utf8')),
+      )
       const secondsLeft = Number.parseInt(ticksLeft!, 16) / 100
       expect(secondsLeft).toBeGreaterThan(59 - (performance.now() - dialedMs) / 1_000)
       expect(secondsLeft).toBeLessThan(70)

@@ -8,7 +8,8 @@ import type { TlsOptions } from '../../../src/mqtt/listener/index.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { realScheduler } from '../../support/scheduler.ts'
 import { CURVES, groupsServed } from '../../support/tls-groups.ts'
-import { Authority, Client, dial, listenerContext, NO_TLS, open, temporaryDirectory, until } from './harness.ts'
+import { until } from '../../support/wait.ts'
+import { Authority, Client, dial, listenerContext, NO_TLS, open, temporaryDirectory } from './harness.ts'
 
 const authority = new Authority()
 const otherAuthority = new Authority('Somebody Else')

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest'
 import { WebSocket } from 'ws'
 import { checkTrustedProxies, TrustedProxies } from '../../../src/mqtt/listener/trusted-proxies.ts'
-import { cleanup, open, until } from './harness.ts'
+import { until } from '../../support/wait.ts'
+import { cleanup, open } from './harness.ts'
 
 const proxies = new TrustedProxies('ws', ['10.0.0.0/8', '192.0.2.1', 'fd00::/8'])
 

@@ -3,7 +3,8 @@ import { connect as connectTls } from 'node:tls'
 import { afterAll, describe, expect, test } from 'vitest'
 import { WebSocket } from 'ws'
 import { ManualClock } from '../../plugin/helpers.ts'
-import { Authority, Client, cleanup, dial, NO_TLS, open, until } from './harness.ts'
+import { until } from '../../support/wait.ts'
+import { Authority, Client, cleanup, dial, NO_TLS, open } from './harness.ts'
 
 const authority = new Authority()
 const server = authority.issue('server', '/CN=broker')

@@ -2,8 +2,8 @@
 import type { ServiceError } from '@grpc/grpc-js'
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader'
 import type { IClientOptions } from 'mqtt'
-import { vi } from 'vitest'
-import { SYS_TENANT, Tenant, WAIT } from './rig.ts'
+import { until } from '../../support/wait.ts'
+import { SYS_TENANT, Tenant } from './rig.ts'
 
 export interface Message {
   topic: string
@@ -142,9 +142,8 @@ async function sendThroughBridge(tenant: Tenant, message: Message): Promise<Outc
     }
     await tenant.api('POST', '/connectors', { name: 'bridge', definition })
     tenant.onClose(() => tenant.api('DELETE', '/connectors/bridge?force=true'))
-    await vi.waitUntil(
-      () => rig.events.some((event) => event.tenant === remote.name && event.type === 'subscribe.acknowledged'),
-      WAIT,
+    await until('the bridge has subscribed', () =>
+      rig.events.some((event) => event.tenant === remote.name && event.type === 'subscribe.acknowledged'),
     )
   })
   const outcome = await sendFromLibrary(remote, { ...message, topic: `remote/${message.topic}` })

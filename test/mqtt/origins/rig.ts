@@ -2,11 +2,11 @@
 import { once } from 'node:events'
 import { Client, credentials } from '@grpc/grpc-js'
 import { connect, type IClientOptions, type MqttClient } from 'mqtt'
-import { expect, vi } from 'vitest'
+import { expect } from 'vitest'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { type AuthPlugin, type Broker, type BrokerEvent, startBroker } from '../../../src/index.ts'
+import { until } from '../../support/wait.ts'
 
-export const WAIT = { timeout: 60_000, interval: 20 }
 /** The only tenant that receives the `$SYS` topics. */
 export const SYS_TENANT = 'sys'
 
@@ -156,7 +156,7 @@ export class Tenant {
   }
 
   untilReceived(topic: string): Promise<void> {
-    return vi.waitFor(() => expect(this.received.map((message) => message.topic)).toContain(topic), WAIT)
+    return until(() => expect(this.received.map((message) => message.topic)).toContain(topic))
   }
 
   /** Resolves when the subscriber has received every message that was routed to it before the call. */

@@ -1,10 +1,11 @@
 /** What users see of rules in the publish stage, on a real broker. steps.test.ts has the cases for every origin. */
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { RawClient } from '../../conformance/client.ts'
 import type { ConnectFields, Received } from '../../conformance/wire.ts'
 import { rawConnect } from '../../support/raw-connect.ts'
+import { until } from '../../support/wait.ts'
 import { ORIGINS } from './origins.ts'
-import { Rig, type Tenant, WAIT } from './rig.ts'
+import { Rig, type Tenant } from './rig.ts'
 
 let rig: Rig
 beforeAll(async () => {
@@ -71,7 +72,7 @@ test('a rewrite leaves subscriptions and a binary payload alone, and No Local co
   await publisher.subscribe('#', 4)
   const payload = Buffer.from([0xff, 0, 0xfe, 0x7b])
   await publisher.publish('old', '', { qos: 1, payload })
-  await vi.waitFor(() => expect(received).toEqual([['in/new', payload]]), WAIT)
+  await until(() => expect(received).toEqual([['in/new', payload]]))
   await publisher.expectSilence()
 })
 
@@ -390,7 +391,7 @@ describe("what a rule makes obeys the tenant's settings", () => {
     const tenant = await tenantWith([rule], { inboundMessagesPerSecondMax: 4 })
     const publish = (topic: string, body: string) => rig.broker.publish(topic, body, { tenant: tenant.name })
     await publish('in', JSON.stringify(new Array(200).fill(0)))
-    await vi.waitFor(() => expect(tenant.countOf('out')).toBe(200), WAIT)
+    await until(() => expect(tenant.countOf('out')).toBe(200))
     await expect(publish('other', '')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
   })
 })
@@ -415,7 +416,7 @@ describe('connectors', () => {
           it.type === 'subscribe.acknowledged' &&
           JSON.stringify(it.detail).includes('in/#'),
       )
-    await vi.waitUntil(isSubscribed, WAIT)
+    await until('the client is subscribed', isSubscribed)
     return remote
   }
 
@@ -425,13 +426,13 @@ describe('connectors', () => {
     const send = (to: Tenant, topic: string) => rig.broker.publish(topic, 'same', { tenant: to.name, qos: 1 })
     for (const [i, remote] of [a, b].entries()) {
       await send(remote, 'in/x')
-      await vi.waitFor(() => expect(tenant.countOf('in/x')).toBe(i + 1), WAIT)
+      await until(() => expect(tenant.countOf('in/x')).toBe(i + 1))
     }
     // A connector keeps the order of one topic, so this message arrives after the outputs.
     await rig.broker.publish('out/in/x', 'end', { tenant: tenant.name, qos: 1 })
     for (const remote of [a, b]) {
       const outputs = () => remote.received.filter(({ topic }) => topic === 'out/in/x').map(({ payload }) => payload)
-      await vi.waitFor(() => expect(outputs()).toEqual(['same', 'end']), WAIT)
+      await until(() => expect(outputs()).toEqual(['same', 'end']))
     }
   })
 })

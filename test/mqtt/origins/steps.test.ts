@@ -9,8 +9,9 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { MqttClient } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { ORIGINS as STAGE_ORIGINS } from '../../../src/mqtt/routing/origins.ts'
+import { until } from '../../support/wait.ts'
 import { BROKER_ORIGINS, type Kind, type Message, ORIGINS, type Origin, type Outcome } from './origins.ts'
-import { Rig, type Tenant, WAIT } from './rig.ts'
+import { Rig, type Tenant } from './rig.ts'
 
 /** The limit of the rate quotas, in bytes per second. */
 const RATE = 100
@@ -86,7 +87,7 @@ async function expectFate(tenant: Tenant, origin: Origin, message: Message, expe
       deadLetters: tenant.deadLetters,
     }).toEqual(expected)
   expect(outcome).toBe(expected.outcome)
-  await vi.waitFor(check, WAIT)
+  await until(check)
   await tenant.flush()
   check()
 }
@@ -198,7 +199,7 @@ describe.concurrent('rules', () => {
     await tenant.setRules({ name: 'each', filter: 'queued/#', forEach: 'payload', publish: { topic: 'queued/{item}' } })
     expect(await origin.send(tenant, { topic: 'queued/in', payload: '["a","b"]' })).toBe(outcome)
     const topics = ['queued/in', 'queued/a', 'queued/b']
-    await vi.waitFor(() => expect(queued).toEqual(topics), WAIT)
+    await until(() => expect(queued).toEqual(topics))
     await tenant.flush()
     expect(tenant.received.slice(0, -1).map(({ topic }) => topic)).toEqual(topics)
   })
@@ -210,7 +211,7 @@ describe.concurrent('rules', () => {
       await Promise.all([subscribePersistently(tenant, 'one'), subscribePersistently(tenant, 'two')])
       await tenant.setRules({ name: 'copy', filter: 'in/a', publish: { topic: 'queued/a' } })
       await origin.send(tenant, { topic: 'in/a', payload: 'x' })
-      await vi.waitFor(() => expect(tenant.eventsAbout('queued/a')).toEqual(['message.dropped quota']), WAIT)
+      await until(() => expect(tenant.eventsAbout('queued/a')).toEqual(['message.dropped quota']))
       await tenant.flush()
       expect([tenant.countOf('in/a'), tenant.countOf('queued/a')]).toEqual([expected, expected])
     },
@@ -270,7 +271,7 @@ describe.concurrent('quotas', () => {
     async (tenant, origin, expected) => {
       await exhaustRate(tenant, origin, false)
       await origin.send(tenant, { topic: 'queued/second', payload: 'x' })
-      await vi.waitFor(() => expect(tenant.eventsAbout('queued/second')).toEqual(expected), WAIT)
+      await until(() => expect(tenant.eventsAbout('queued/second')).toEqual(expected))
       await tenant.untilReceived('queued/first')
       expect(tenant.received).toHaveLength(1)
     },
@@ -284,7 +285,7 @@ step('the live sample shows a message once, and no refused one', forAll(['seen']
   await origin.send(tenant, { topic: 'a', payload: 'seen' })
   await tenant.untilReceived('a')
   await rig.broker.publish('end', 'end', { tenant: tenant.name })
-  await vi.waitFor(() => expect(sampled).toEqual([...expected, 'end']), WAIT)
+  await until(() => expect(sampled).toEqual([...expected, 'end']))
 })
 
 step(
@@ -303,10 +304,10 @@ step(
     const { id } = await tenant.api<{ id: string }>('POST', '/traces', { topic: 'a' })
     tenant.onClose(() => tenant.api('DELETE', `/traces/${id}`))
     await origin.send(tenant, { topic: 'a', payload: 'x', retain: true })
-    await vi.waitFor(async () => {
+    await until(async () => {
       const { events } = await tenant.api<{ events: { type: string }[] }>('GET', `/traces/${id}`)
       expect(events.map(({ type }) => type).sort()).toEqual(['deliver.sent', 'retain.stored', ...expected].sort())
-    }, WAIT)
+    })
   },
 )
 
@@ -322,14 +323,14 @@ describe.concurrent("the broker's own message needs no permission, ignores rates
       const publish = (to: string) => rig.broker.publish(to, 'x'.repeat(600 * RATE), { tenant: tenant.name, qos: 1 })
       await expect(publish(topic)).rejects.toThrow(/reserved/)
       // The tenant of `$SYS` was active before it got its quotas, so they take up to a second to apply.
-      await vi.waitFor(() => expect(publish('queued/a')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' }), WAIT)
+      await until(() => expect(publish('queued/a')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' }))
       const before = tenant.countOf(topic)
       await cause(tenant)
-      await vi.waitFor(() => {
+      await until(() => {
         const received = tenant.received.filter((message) => message.topic === topic).slice(before)
         expect(received).not.toEqual([])
         expect(sampled).toContain(received.at(-1)!.payload)
-      }, WAIT)
+      })
       expect(tenant.eventsAbout(topic)).toEqual([])
     })
   }
@@ -366,7 +367,7 @@ function rateStep(setting: string, expectations: Record<Kind, OverRate>, retain:
       await tenant.set({ [setting]: 0 })
     }
     if (expected !== 'refused') expect(await sending).toBe(DELIVERED[origin.kind].outcome)
-    else await vi.waitFor(async () => expect(await origin.send(tenant, second)).toBe('accepted'), WAIT)
+    else await until(async () => expect(await origin.send(tenant, second)).toBe('accepted'))
     await tenant.untilReceived(second.topic)
     await tenant.flush()
     expect(tenant.countOf(second.topic)).toBe(1)

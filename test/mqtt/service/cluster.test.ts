@@ -2,9 +2,10 @@ import { once } from 'node:events'
 import { Client, credentials, Metadata, type ServiceError, status } from '@grpc/grpc-js'
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader'
 import mqtt, { type IClientOptions, type IPublishPacket, type MqttClient } from 'mqtt'
-import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { TracePage } from '../../../src/admin/sessions/traces.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { until } from '../../support/wait.ts'
 
 const TOKENS = {
   admin: 'admin-token-0123456789abcdef',
@@ -26,7 +27,6 @@ const SETTINGS = [
 const METHODS = loadSync('flockmq/mqtt/v1/mqtt.proto', { includeDirs: ['proto'], longs: Number, defaults: true })[
   'flockmq.mqtt.v1.Mqtt'
 ] as ServiceDefinition
-const WAIT = { timeout: 60_000, interval: 50 }
 const tenant = 'default'
 
 /** n1 has all roles and gets the gRPC calls. n2 is a separate process that stores nothing. `gateway` has only the API. */
@@ -50,9 +50,9 @@ beforeAll(async () => {
   ])
   channel = new Client(addressOf('rpc').replace(/^\w+:\/\//, ''), credentials.createInsecure())
   for (const node of [n1, n2, gateway]) {
-    await vi.waitUntil(async () => (await fetch(`${node.api}/readyz`)).ok, WAIT)
+    await until('the node is ready', async () => (await fetch(`${node.api}/readyz`)).ok)
   }
-  await vi.waitFor(async () => expect(await publishers()).toEqual(['n1', 'n2']), WAIT)
+  await until(async () => expect(await publishers()).toEqual(['n1', 'n2']))
 })
 
 afterAll(async () => {
@@ -79,7 +79,7 @@ function call(...args: Parameters<typeof callOnce>): Promise<Record<string, unkn
       (response) => (Array.isArray(response.silent) && response.silent.length > 0 ? null : response),
       (error: ServiceError) => (/no response from|does not respond/.test(error.details) ? null : Promise.reject(error)),
     )
-  return vi.waitUntil(attempt, WAIT)
+  return until('the client connects', attempt)
 }
 
 /** Returns `OK`, or the status and message of the failure. */
@@ -169,30 +169,32 @@ test('subscribes a client of another node, publishes to it and unsubscribes it',
   expect(await outcome('Unsubscribe', { ...of, filter: 'a/#' })).toMatch(/^NOT_FOUND.*has not subscribed/)
   // Reason code 0 must not be mistaken for an absent field, which means that the client is not on the node.
   expect(await call('Subscribe', { ...of, subscription: { filter: 'z' } })).toMatchObject({ filter: 'z', qos: 0 })
-  await expect.poll(() => call('Publish', { tenant, message }), WAIT).toMatchObject({ reasonCode: 16 })
+  await until(async () => expect(await call('Publish', { tenant, message })).toMatchObject({ reasonCode: 16 }))
 })
 
 test("a trace returns another node's events with all their fields", async () => {
   const traces = '/tenants/default/traces'
   // A request fails if no node responds within 1.5 s.
-  const id = await vi.waitFor(async () => {
+  const id = await until(async () => {
     const response = await http(gateway, 'POST', traces, { client: 'traced' })
     const text = await response.text()
     expect(response.ok, text).toBe(true)
     return (JSON.parse(text) as { id: string }).id
-  }, WAIT)
+  })
   const read = (after: string) =>
-    vi.waitFor(async () => {
+    until(async () => {
       const page = (await (await http(gateway, 'GET', `${traces}/${id}?after=${after}`)).json()) as TracePage
       expect(page.silent).toEqual([])
       return page
-    }, WAIT)
+    })
   // A read starts the trace on a node that has missed its creation.
   await read('')
   await (await connect(n2, 'traced')).subscribeAsync('t')
   await call('Publish', { tenant, message: { topic: 't' } })
   const delivered = async () => (await read('')).events.find(({ type }) => type === 'deliver.sent')
-  await expect.poll(delivered, WAIT).toMatchObject({ node: 'n2', detail: { topic: 't', qos: 0, retained: false } })
+  await until(async () =>
+    expect(await delivered()).toMatchObject({ node: 'n2', detail: { topic: 't', qos: 0, retained: false } }),
+  )
   expect((await read((await read('')).next!)).events).toEqual([])
   // A deletion that misses the deadline may still take effect, so it cannot be repeated.
   const deleted = await http(gateway, 'DELETE', `${traces}/${id}`)
@@ -203,7 +205,7 @@ test("a trace returns another node's events with all their fields", async () => 
 test('subscribes an offline session', async () => {
   const options = { clean: false, properties: { sessionExpiryInterval: 600 } }
   await (await connect(n2, 'sleeper', options)).endAsync()
-  await expect.poll(() => outcome('GetClient', { tenant, clientId: 'sleeper' }), WAIT).toMatch(/^NOT_FOUND/)
+  await until(async () => expect(await outcome('GetClient', { tenant, clientId: 'sleeper' })).toMatch(/^NOT_FOUND/))
   await call('Subscribe', { tenant, clientId: 'sleeper', subscription: { filter: 'later', qos: 1 } })
   await call('Publish', { tenant, message: { topic: 'later', qos: 1, payload: Buffer.from('queued') } })
   const client = mqtt.connect(`mqtt://127.0.0.1:${n1.port}`, {
@@ -270,10 +272,10 @@ test.each<[keyof typeof TOKENS | 'no', string, string, string]>([
 test('a node without the mqtt role skips a draining instance until the drain ends', async () => {
   // A stalled n2 misses the deadline of 3 s. Both requests are safe to repeat.
   const drain = async (method: string) => (await http(n1, method, '/drain/n2')).status
-  await expect.poll(() => drain('POST'), WAIT).toBe(200)
-  await expect.poll(publishers, WAIT).toEqual(['n1'])
-  await expect.poll(() => drain('DELETE'), WAIT).toBe(200)
-  await expect.poll(publishers, WAIT).toEqual(['n1', 'n2'])
+  await until(async () => expect(await drain('POST')).toBe(200))
+  await until(async () => expect(await publishers()).toEqual(['n1']))
+  await until(async () => expect(await drain('DELETE')).toBe(200))
+  await until(async () => expect(await publishers()).toEqual(['n1', 'n2']))
 })
 
 test('when an instance crashes, publishes fail over and listings name it', async () => {
@@ -283,9 +285,9 @@ test('when an instance crashes, publishes fail over and listings name it', async
   // A publish that was already sent to the crashed node is not repeated. A read first makes the gateway notice the crash.
   // The listings are polled because they also name n1 if it is stalled.
   const listed = async () => (await http(gateway, 'GET', '/tenants/default/sessions?state=online')).json()
-  await expect.poll(listed, WAIT).toMatchObject({ silent: [{ node: 'n2' }] })
+  await until(async () => expect(await listed()).toMatchObject({ silent: [{ node: 'n2' }] }))
   expect(await publishers()).toEqual(['n1'])
-  await expect.poll(() => callOnce('ListClients', { tenant }), WAIT).toMatchObject({ silent: [{ node: 'n2' }] })
+  await until(async () => expect(await callOnce('ListClients', { tenant })).toMatchObject({ silent: [{ node: 'n2' }] }))
   await expect(callOnce('GetClient', { tenant, clientId: 'witness' })).rejects.toMatchObject({
     code: status.NOT_FOUND,
     details: expect.stringContaining('no response from n2'),

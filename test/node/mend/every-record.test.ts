@@ -16,6 +16,7 @@ import type { Row } from '../../../src/kv/mend/mend.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
 import { openDataDirectory } from '../../../src/node/data-dir/data-dir.ts'
 import { mendNode, nameDamage } from '../../../src/node/mend/records.ts'
+import { until } from '../../support/wait.ts'
 import { DamagedEngine } from './damaged-engine.ts'
 import {
   call,
@@ -28,7 +29,6 @@ import {
   startSingle,
   TENANT,
   verify,
-  WAIT,
 } from './fixture.ts'
 
 type Stored = Row & { family: Family; name: string }
@@ -164,7 +164,7 @@ for (const { at, name, part, isRunning } of cases) {
       await expectDenials(node, name)
       await expectService(node, name)
       await call(node, 'GET', '/backup')
-      await vi.waitFor(() => expect(engine.isBroken).toBe(false), WAIT)
+      await until(() => expect(engine.isBroken).toBe(false))
       const named = JSON.parse(await call(node, 'GET', '/status')).damage?.findings ?? []
       // A running node may delete the span before anything reads it.
       if (!isRunning || named.length > 0) expect(named).toMatchObject([{ kind: 'lost', detail: nameDamage(damage) }])
@@ -185,21 +185,21 @@ test('after a crash, a damaged log entry costs only its own message', async () =
   device.handleMessage = () => {}
   // Messages for a connected client stay in the log alone until the next checkpoint.
   let sent = 0
-  const { records, lost } = await vi.waitFor(async () => {
+  const { records, lost } = await until(async () => {
     const lost = `live/${sent + 2}.`
     for (const _ of NUMBERS) await publisher.publishAsync(`live/${++sent}.`, '', { qos: 1 })
     const records = recordsOf(engine)
     const copies = records.filter(({ value }) => Buffer.from(value).includes(lost))
     expect(copies.map(({ family }) => family)).toEqual(['raft'])
     return { records, lost: records.indexOf(copies[0]!) }
-  }, WAIT)
+  })
   await node.stop()
   await load(records)
   await engine.break(damageAt(records, lost, 0))
   node = await startCopy()
   onTestFinished(node.stop)
   const { received } = await node.connect('device', PERSISTENT)
-  await vi.waitFor(() => expect(received.slice(-2)).toEqual([`live/${sent - 2}.`, `live/${sent}.`]), WAIT)
+  await until(() => expect(received.slice(-2)).toEqual([`live/${sent - 2}.`, `live/${sent}.`]))
 })
 
 test.for([
@@ -214,16 +214,13 @@ test.for([
   const clients = await Promise.all(
     ['device', 'worker'].map((id) => node.connect(id, { ...PERSISTENT, reconnectPeriod: 20 })),
   )
-  await vi.waitFor(
-    () => expect(recordsOf(engine).filter(({ name }) => /^queued.*(device|share)/.test(name))).toEqual([]),
-    WAIT,
-  )
+  await until(() => expect(recordsOf(engine).filter(({ name }) => /^queued.*(device|share)/.test(name))).toEqual([]))
   const { family, key } = stopped.find(({ name }) => name.startsWith(kind))!
   await engine.break(damagedRecord(family, key, 'test'))
   const publisher = await node.connect('writer')
   for (const topic of ['t/4', 't/5']) {
     await publisher.publishAsync(topic, '', { qos: 1 })
-    for (const { received } of clients) await vi.waitFor(() => expect(received).toContain(topic), WAIT)
+    for (const { received } of clients) await until(() => expect(received).toContain(topic))
   }
 })
 
@@ -235,7 +232,7 @@ test.for(process.env.DAMAGE_ALL ? FAMILIES : (['meta', 'cluster'] as const))(
     const node = await startCopy()
     onTestFinished(node.stop)
     await expect(node.connect('mallory')).rejects.toMatchObject({ code: 0x8a })
-    if (family === 'cluster') await vi.waitFor(() => call(node, 'DELETE', '/bans/address/0.0.0.0%2F0'), WAIT)
+    if (family === 'cluster') await until(() => call(node, 'DELETE', '/bans/address/0.0.0.0%2F0'))
     await call(node, 'GET', '/backup')
     const publisher = await node.connect('writer')
     await publisher.publishAsync('t/4', 'new', { qos: 2, retain: true })
@@ -243,7 +240,7 @@ test.for(process.env.DAMAGE_ALL ? FAMILIES : (['meta', 'cluster'] as const))(
     expect(await call(node, 'GET', `${TENANT}/streams/s/messages`)).toContain('t/4')
     if (family === 'inbox') return
     const { received } = await node.connect('device', PERSISTENT)
-    await vi.waitFor(() => expect(received).toEqual(['t/1', 't/2', 't/3', 't/4']), WAIT)
+    await until(() => expect(received).toEqual(['t/1', 't/2', 't/3', 't/4']))
   },
 )
 
@@ -283,7 +280,7 @@ async function expectService(node: SingleNode, damaged: string): Promise<void> {
     NUMBERS.filter((number) => !damaged.startsWith(nameOf(Number(number)))).map((number) => `t/${number}`)
   const reader = await node.connect('reader')
   await reader.subscribeAsync('t/#', { qos: 1 })
-  await vi.waitFor(() => expect(reader.received).toEqual(topicsBut((number) => `retained message "t/${number}"`)), WAIT)
+  await until(() => expect(reader.received).toEqual(topicsBut((number) => `retained message "t/${number}"`)))
 
   const publisher = await node.connect('writer')
   await publisher.publishAsync('t/2', 'new', { qos: 2, retain: true })
@@ -300,7 +297,7 @@ async function expectService(node: SingleNode, damaged: string): Promise<void> {
     }
     const { received } = await node.connect(clientId, PERSISTENT)
     const queued = topicsBut((number) => `queued message ${number} of client "${queue}"`)
-    await vi.waitFor(() => expect(received, clientId).toEqual([...queued, 't/2']), WAIT)
+    await until(() => expect(received, clientId).toEqual([...queued, 't/2']))
   }
   const recorded = topicsBut((number) => `block of messages up to offset ${number - 1}`)
   expect((await call(node, 'GET', `${TENANT}/streams/s/messages`)).match(/(?<="topic": ?")t\/\d/g)).toEqual([

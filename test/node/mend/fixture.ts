@@ -2,7 +2,7 @@
 import { pbkdf2Sync } from 'node:crypto'
 import { totalmem } from 'node:os'
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
-import { expect, vi } from 'vitest'
+import { expect } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { loadConfig } from '../../../src/config/index.ts'
 import type { Engine } from '../../../src/kv/engine/engine.ts'
@@ -10,8 +10,8 @@ import { openDataDirectory } from '../../../src/node/data-dir/data-dir.ts'
 import { startNode } from '../../../src/node/index.ts'
 import { verifyNode } from '../../../src/node/verify.ts'
 import { ANY_PORTS } from '../../cli/run-cli.ts'
+import { until } from '../../support/wait.ts'
 
-export const WAIT = { timeout: 30_000, interval: 10 }
 export const TENANT = '/tenants/default'
 export const NUMBERS = ['1', '2', '3']
 export const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3_600 } }
@@ -76,7 +76,7 @@ export async function call(node: SingleNode, method: string, path: string, body?
 }
 
 export async function populate(node: SingleNode): Promise<void> {
-  await vi.waitFor(() => call(node, 'PUT', `${TENANT}/roles/staff`, { rules: STAFF_RULES }), WAIT)
+  await until(() => call(node, 'PUT', `${TENANT}/roles/staff`, { rules: STAFF_RULES }))
   await call(node, 'PUT', `${TENANT}/roles/all`, { rules: [{ effect: 'allow', action: 'both', topics: ['#'] }] })
   await call(node, 'PUT', `${TENANT}/roles/default`, { rules: STAFF_RULES })
   await call(node, 'POST', `${TENANT}/users`, { name: 'alice', passwordHash: PASSWORD_HASH, roles: ['staff', 'all'] })

@@ -3,10 +3,10 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import mqtt, { type IClientOptions } from 'mqtt'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { ANY_PORTS, endAll, runCli, spawnCli } from '../../cli/run-cli.ts'
+import { until } from '../../support/wait.ts'
 
-const WAIT = { timeout: 60_000, interval: 20 }
 const COUNT = 500
 
 async function start(data: string, engine: string) {
@@ -85,7 +85,7 @@ test.for([
     const summary = lostMax > 0 ? /holds all undamaged records/ : /queued messages +500\nretained messages +500\n/
     expect(backup).toMatchObject({ code: 0, stdout: expect.stringMatching(summary) })
     const corrections = () => (node.cli.stdout + node.cli.stderr).match(/Damage found .*bit that was corrected/g) ?? []
-    await vi.waitFor(() => expect(corrections()).toHaveLength(lostMax === 0 ? 2 : 0), WAIT)
+    await until(() => expect(corrections()).toHaveLength(lostMax === 0 ? 2 : 0))
     for (const output of [checked.stdout, backup.stderr, node.cli.stdout + node.cli.stderr]) {
       for (const name of names) expect(output).toMatch(name)
     }
@@ -95,10 +95,7 @@ test.for([
     const device = node.connect(session)
     await device.subscribeAsync('r/#', { qos: 1 })
     // These are the last of the queue and of the retained topics.
-    await vi.waitFor(
-      () => expect([...device.received.keys()]).toEqual(expect.arrayContaining(['q/250', 'r/250', 'r/99'])),
-      WAIT,
-    )
+    await until(() => expect([...device.received.keys()]).toEqual(expect.arrayContaining(['q/250', 'r/250', 'r/99'])))
     expect(device.received.size).toBeGreaterThanOrEqual(2 * Math.min(COUNT, COUNT - lostMax + 1))
     for (const [topic, payload] of device.received) expect(payload).toBe(sent.get(topic))
     await node.stop()

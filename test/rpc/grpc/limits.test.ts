@@ -10,7 +10,7 @@ import { GrpcServer } from '../../../src/rpc/grpc/server.ts'
 import { GrpcTransport } from '../../../src/rpc/grpc/transport.ts'
 import type { WireEvents } from '../../../src/rpc/link/transport.ts'
 import { BASE_SERVICES } from '../../../src/rpc/node.ts'
-import { until } from '../rig.ts'
+import { until } from '../../support/wait.ts'
 
 const closers: (() => void)[] = []
 afterEach(() => {
@@ -69,7 +69,7 @@ test('the HTTP/2 window does not limit a link, and streams are limited', async (
   const session = http2(server)
   const [settings] = await once(session, 'remoteSettings')
   expect(settings).toMatchObject({ initialWindowSize: WINDOW_BYTES, maxConcurrentStreams: 64 })
-  await until(() => (session.state.remoteWindowSize ?? 0) >= WINDOW_BYTES, 'the window of the connection')
+  await until('the window of the connection', () => (session.state.remoteWindowSize ?? 0) >= WINDOW_BYTES)
 })
 
 test.each([
@@ -81,11 +81,11 @@ test.each([
   const { stream, end } = request(http2(server), CONNECT.path, encoding)
   stream.resume()
   stream.write(framed(Buffer.from('fine')))
-  await until(() => packets.length === 1, 'the first packet')
+  await until('the first packet', () => packets.length === 1)
   stream.write(bytes)
-  await until(() => end.status !== '', 'the end')
+  await until('the end', () => end.status !== '')
   expect(end.status).toBe(status)
-  await until(() => ends.length === 1, 'the link is notified')
+  await until('the link is notified', () => ends.length === 1)
   expect(packets.map(String)).toEqual(['fine'])
 })
 
@@ -101,9 +101,9 @@ test('connections beyond the limit are closed immediately', async () => {
     await once(socket, 'connect')
   }
   for (const socket of sockets) socket.resume()
-  await until(() => closed === 3, 'three are closed')
+  await until('three are closed', () => closed === 3)
   server.close()
-  await until(() => closed === 5, 'and all of them with the server')
+  await until('and all of them with the server', () => closed === 5)
 })
 
 test('a connection carries only one link', async () => {
@@ -111,13 +111,13 @@ test('a connection carries only one link', async () => {
   const session = http2(server)
   const first = request(session, CONNECT.path)
   first.stream.write(framed(Buffer.from('one')))
-  await until(() => packets.length === 1, 'the first link')
+  await until('the first link', () => packets.length === 1)
   const second = request(session, CONNECT.path)
   second.stream.resume()
   second.stream.write(framed(Buffer.from('two')))
-  await until(() => second.end.status !== '', 'the end of the second')
+  await until('the end of the second', () => second.end.status !== '')
   first.stream.write(framed(Buffer.from('three')))
-  await until(() => packets.length === 2, 'the first link keeps working')
+  await until('the first link keeps working', () => packets.length === 2)
   expect(packets.map(String)).toEqual(['one', 'three'])
 })
 
@@ -128,9 +128,9 @@ test('a client that does not read its reflection responses is cut off', async ()
   stream.pause()
   // listServices (7): ""
   for (let i = 0; i < 300; i++) stream.write(framed(Buffer.from([0x3a, 0])))
-  await until(() => stream.readableLength > 0, 'the first answers')
+  await until('the first answers', () => stream.readableLength > 0)
   stream.end(() => stream.resume())
-  await until(() => end.status !== '', 'the end')
+  await until('the end', () => end.status !== '')
   expect(end.status).toBe('8')
 })
 
@@ -143,13 +143,13 @@ test('concurrent reflection calls are limited, so that connections remain for no
     call.stream.write(framed(Buffer.from([0x3a, 0])))
     let hasResponse = false
     call.stream.once('data', () => (hasResponse = true))
-    await until(() => hasResponse || call.end.status !== '', 'a response or a refusal')
+    await until('a response or a refusal', () => hasResponse || call.end.status !== '')
     return call
   }
   const open = [await openCall(), await openCall(), await openCall()]
   expect((await openCall()).end.status).toBe('8')
   open[0]!.stream.close()
-  await until(() => open[0]!.stream.closed, 'the end')
+  await until('the end', () => open[0]!.stream.closed)
   let status = '8'
   for (let i = 0; i < 50 && status === '8'; i++) status = (await openCall()).end.status
   expect([status, ...open.map(({ end }) => end.status)]).toEqual(['', '', '', ''])
@@ -172,5 +172,5 @@ test('an abandoned connection to a frozen peer is closed', async () => {
   const { port } = peer.address() as AddressInfo
   const target = { node: 'frozen' as NodeId, address: `127.0.0.1:${port}`, kind: 'raft' } as const
   const wire = new GrpcTransport(null).dial(target, { connected() {}, packet() {}, closed() {} })
-  await until(() => resets === 1, 'the connection is gone')
+  await until('the connection is gone', () => resets === 1)
 })

@@ -8,7 +8,8 @@ import type { MetricSource } from '../../../src/base/metrics.ts'
 import type { TlsOptions } from '../../../src/rpc/grpc/credentials.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { CURVES, groupsServed } from '../../support/tls-groups.ts'
-import { Forwarder, introduce, messages, startNode, stopAll, type TestNode, until } from '../rig.ts'
+import { until } from '../../support/wait.ts'
+import { Forwarder, introduce, messages, startNode, stopAll, type TestNode } from '../rig.ts'
 
 afterEach(stopAll)
 
@@ -39,7 +40,7 @@ async function exchange(a: TestNode, b: TestNode): Promise<number> {
   b.peers.handleMessages(messages(), { received: () => void seen++ })
   introduce(a, b)
   expect(a.peers.send(b.id, messages(), Buffer.from('x'))).toBe('accepted')
-  await until(() => seen > 0 || a.peers.linkState(b.id, 'deliveries') === 'refused', 'arrived, or refused')
+  await until('arrived, or refused', () => seen > 0 || a.peers.linkState(b.id, 'deliveries') === 'refused')
   return seen
 }
 
@@ -77,15 +78,15 @@ test('another cluster, another node at the address and a stale incarnation are r
   const c = await startNode('c', { cluster: 'two', links: QUICK })
   c.peers.join({ node: 'x' as NodeId, address: b.address })
   c.peers.send('x' as NodeId, messages(), Buffer.from('x'))
-  await until(() => c.peers.linkState('x' as NodeId, 'deliveries') === 'refused', 'the refusal')
+  await until('the refusal', () => c.peers.linkState('x' as NodeId, 'deliveries') === 'refused')
   const young = await startNode('d', { cluster: 'two', incarnation: 2, links: QUICK })
   const old = await startNode('d', { cluster: 'two', incarnation: 1, links: QUICK })
   introduce(young, b)
   young.peers.send(b.id, messages(), Buffer.from('x'))
-  await until(() => young.peers.bufferedBytes(b.id, 'deliveries') === 0, 'the newer one is accepted')
+  await until('the newer one is accepted', () => young.peers.bufferedBytes(b.id, 'deliveries') === 0)
   introduce(old, b)
   old.peers.send(b.id, messages(), Buffer.from('x'))
-  await until(() => old.peers.linkState(b.id, 'deliveries') === 'refused', 'the older one is refused')
+  await until('the older one is refused', () => old.peers.linkState(b.id, 'deliveries') === 'refused')
 })
 
 describe('mTLS', () => {
@@ -129,14 +130,14 @@ describe('mTLS', () => {
     let seen = 0
     b.peers.handleMessages(messages(), { received: () => void seen++ })
     a.peers.send(b.id, messages(), Buffer.from('x'))
-    await until(() => seen === 1, 'the link is open')
+    await until('the link is open', () => seen === 1)
     forwarder.silence()
     a.peers.send(b.id, messages(), Buffer.from('x'))
-    await until(() => {
+    await until('it is reset', () => {
       a.peers.resetIfStalled(b.id, 'deliveries')
       return forwarder.resets > 0
-    }, 'it is reset')
-    await until(() => seen === 2, 'the next connection has brought it')
+    })
+    await until('the next connection has brought it', () => seen === 2)
   })
 
   test('foreign and missing certificates are refused', async () => {
@@ -148,7 +149,7 @@ describe('mTLS', () => {
     const a = await startNode('a', { tls: { ...wrong, authority: ca }, links: QUICK })
     introduce(a, b)
     a.peers.send(b.id, messages(), Buffer.from('x'))
-    await until(() => metricSum(a.peers, 'flockmq_rpc_attempts_failed_total') > 2, 'several attempts')
+    await until('several attempts', () => metricSum(a.peers, 'flockmq_rpc_attempts_failed_total') > 2)
     expect(seen).toBe(0)
     expect(metricSum(b.peers, 'flockmq_rpc_incoming_links')).toBe(0)
   })
@@ -192,7 +193,7 @@ describe('unauthenticated peers', () => {
       }
       if (i % 4 === 0) stream.write(prefixOf(0xffff_ffff))
     }
-    await until(() => closed === 40, 'all are closed')
+    await until('all are closed', () => closed === 40)
     expect(metricSum(b.peers, 'flockmq_rpc_violations_total')).toBeGreaterThan(10)
     for (const session of sessions) session.destroy()
     expect(await exchange(a, b)).toBe(1)
@@ -218,7 +219,7 @@ describe('unauthenticated peers', () => {
         if (k % 2 === 0) stream.close(8)
         else setImmediate(() => stream.close(8))
       }
-      if (i % 2 === 0) await until(() => closed === 30, 'all are closed')
+      if (i % 2 === 0) await until('all are closed', () => closed === 30)
       session.destroy()
     }
     expect(await exchange(a, b)).toBe(1)
@@ -230,7 +231,7 @@ describe('unauthenticated peers', () => {
     b.peers.handleMessages(messages(), { received: (from) => void seen.push(from) })
     introduce(a, b, c)
     a.peers.send(b.id, messages(), Buffer.from('x'))
-    await until(() => seen.length === 1, 'one connection has authenticated')
+    await until('one connection has authenticated', () => seen.length === 1)
     let closed = 0
     const sockets = Array.from({ length: 300 }, () => {
       const socket = connect(b.port, '127.0.0.1')
@@ -238,9 +239,9 @@ describe('unauthenticated peers', () => {
       socket.on('close', () => closed++)
       return socket.resume()
     })
-    await until(() => closed >= 300 - 64, 'the older ones are closed')
+    await until('the older ones are closed', () => closed >= 300 - 64)
     for (const node of [c, a]) node.peers.send(b.id, messages(), Buffer.from('x'))
-    await until(() => seen.length === 3, 'both messages arrive')
+    await until('both messages arrive', () => seen.length === 3)
     expect(metricSum(a.peers, 'flockmq_rpc_connections_broken_total')).toBe(0)
     for (const socket of sockets) socket.destroy()
   })
@@ -262,9 +263,9 @@ describe('unauthenticated peers', () => {
       stream.on('data', () => refused++)
       return session
     })
-    await until(() => refused === 2, 'two are refused immediately')
+    await until('two are refused immediately', () => refused === 2)
     nowMs = 100
-    await until(() => closed === 5, 'the others later')
+    await until('the others later', () => closed === 5)
     for (const session of sessions) session.destroy()
   })
 })

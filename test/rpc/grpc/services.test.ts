@@ -34,7 +34,8 @@ import { ServiceHub } from '../../../src/rpc/services/hub.ts'
 import { methodsOf } from '../../../src/rpc/services/method.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
-import { Forwarder, startNode as startOldNode, stopAll, until } from '../rig.ts'
+import { until } from '../../support/wait.ts'
+import { Forwarder, startNode as startOldNode, stopAll } from '../rig.ts'
 
 /** The Dist messages with policies that cover every case. The servers are scripted by each test. */
 const SERVICE: ServiceDefinition<DistRpc> = {
@@ -178,7 +179,7 @@ describe('calls between nodes', () => {
     while (signals.length === 0) {
       await expect(stub.match({ topic: 'hang' }, { deadlineMs: 300 })).rejects.toMatchObject({ code: 'TIMEOUT' })
     }
-    await until(() => signals[0]?.aborted === true, 'the method is aborted')
+    await until('the method is aborted', () => signals[0]?.aborted === true)
     expect((await stub.match({})).nodeId).toBe(target)
   })
 
@@ -218,12 +219,12 @@ describe('calls between nodes', () => {
     await Promise.all(Array.from({ length: 200 }, () => stub.match({}, { deadlineMs: 20_000 })))
     expect(proxy.connections).toBe(1)
     proxy.cut()
-    await expect.poll(() => stub.match({})).toMatchObject({ nodeId: 'b' })
+    await until(async () => expect(await stub.match({})).toMatchObject({ nodeId: 'b' }))
     const pending = stub.listRoutes({}, { deadlineMs: 60_000 })
     await stub.match({})
     a.rpc.disconnect(b.id)
     await expect(pending).rejects.toMatchObject({ code: 'UNAVAILABLE', message: expect.stringContaining('stopped') })
-    await until(() => proxy.connections === 0, 'the connection is closed')
+    await until('the connection is closed', () => proxy.connections === 0)
   })
 
   test('a call to all nodes reports those that are dead, unreachable or stopping', async () => {
@@ -315,7 +316,7 @@ describe('streams', () => {
       expect([ended, produced < 200]).toEqual([false, true])
       break
     }
-    await until(() => ended, 'the server method has ended')
+    await until('the server method has ended', () => ended)
   })
 
   test('a stopping node ends its streams', async () => {
@@ -472,12 +473,12 @@ describe('calls by operators', () => {
           .resume()
       }
     }
-    await until(() => closed === 128 - 48, 'the calls above its share are refused', 30_000)
+    await until('the calls above its share are refused', () => closed === 128 - 48)
     for (const token of ['other', 'secret']) {
       expect((await rawCall(b.rpc.port, MATCH, { tenant: 'other' }, bearer(token))).code).toBe(status.OK)
     }
     b.rpc.setTokens([other])
-    await until(() => closed === 128, 'the stalled calls end', 30_000)
+    await until('the stalled calls end', () => closed === 128)
   })
 
   test("a tenant's idle connections keep neither another tenant nor the operator out", async () => {
@@ -499,7 +500,7 @@ describe('calls by operators', () => {
     for (const token of ['secret', 'other']) {
       expect((await rawCall(b.rpc.port, MATCH, { tenant: 'other' }, bearer(token))).code).toBe(status.OK)
     }
-    await until(() => held.filter(({ session }) => session.destroyed).length === 1, 'one is evicted', 30_000)
+    await until('one is evicted', () => held.filter(({ session }) => session.destroyed).length === 1)
   })
 
   test('a stored token is checked again when the request has arrived', async () => {
@@ -527,7 +528,7 @@ describe('calls by operators', () => {
     })
     const call = () => rawCall(b.rpc.port, LIST, {}, bearer('secret'))
     const calls = Array.from({ length: 128 }, call)
-    await until(() => running === 128, 'all calls are running', 30_000)
+    await until('all calls are running', () => running === 128)
     expect((await call()).code).toBe(status.RESOURCE_EXHAUSTED)
     expect((await a.client.on(b.id).match({})).nodeId).toBe('b')
     finish({} as ListRoutesResponse)

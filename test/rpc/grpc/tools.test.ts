@@ -11,7 +11,7 @@ import { systemClock, systemRandom } from '../../../src/base/clock.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { type Rpc, startRpc } from '../../../src/rpc/index.ts'
-import { until } from '../rig.ts'
+import { until } from '../../support/wait.ts'
 
 /** These tests use clients generated from proto/, as standard tools do. */
 let rpc: Rpc
@@ -77,15 +77,15 @@ test('health: check and watch', async () => {
   const watch = health.watch({ service: 'flockmq.link.v1.Link' })
   watch.on('data', (answer: Decoded) => seen.push(answer.status))
   watch.on('error', () => {})
-  await until(() => seen.length === 1, 'the first status')
+  await until('the first status', () => seen.length === 1)
   rpc.setServing(true)
   rpc.setServing(true)
-  await until(() => seen.length === 2, 'the change')
+  await until('the change', () => seen.length === 2)
   expect(seen).toEqual(['NOT_SERVING', 'SERVING'])
   expect(await check('flockmq.link.v1.Link')).toBe('SERVING')
   expect(await check('no.such.Service')).toBe('error 5')
   await rpc.drain(10)
-  await until(() => seen.length === 3, 'the drain')
+  await until('the drain', () => seen.length === 3)
   expect(seen[2]).toBe('NOT_SERVING')
   watch.cancel()
 })
@@ -105,7 +105,7 @@ test('health: concurrent watches are limited', async () => {
       })
     }
   }
-  await until(() => seen + refused === 80, 'all are answered')
+  await until('all are answered', () => seen + refused === 80)
   expect(refused).toBe(16)
 })
 
@@ -120,7 +120,7 @@ test('reflection: services and files', async () => {
   call.write({ fileContainingSymbol: 'flockmq.link.v1.Link.Connect' })
   call.write({ fileByFilename: 'grpc/health/v1/health.proto' })
   call.write({ fileContainingSymbol: 'no.such.Thing' })
-  await until(() => answers.length === 4, 'all answers')
+  await until('all answers', () => answers.length === 4)
   expect(answers[0]!.listServicesResponse.service.map((each) => each.name)).toEqual([
     'flockmq.link.v1.Link',
     'grpc.health.v1.Health',
@@ -134,7 +134,7 @@ test('reflection: services and files', async () => {
     status = end.code
   })
   call.end()
-  await until(() => status >= 0, 'the end')
+  await until('the end', () => status >= 0)
   expect(status).toBe(0)
 })
 
@@ -160,11 +160,11 @@ test('a standard client gets a challenge for its hello, and a refusal without th
     nonce: Buffer.alloc(16),
   }
   call.write({ hello })
-  await until(() => packets.length === 1, 'the challenge')
+  await until('the challenge', () => packets.length === 1)
   expect(packets[0]!.challenge).toMatchObject({ node: 'a', incarnation: 1 })
   expect(packets[0]!.challenge.nonce.length).toBe(16)
   call.write({ proof: { terms: Buffer.from([8, 1]), proof: Buffer.alloc(32) } })
-  await until(() => packets.length === 2 && status >= 0, 'the refusal')
+  await until('the refusal', () => packets.length === 2 && status >= 0)
   expect(packets[1]!.refusal).toMatchObject({ reason: 'not-authenticated' })
 })
 

@@ -2,7 +2,8 @@ import { afterEach, describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { IncomingCall, StreamSink } from '../../../src/rpc/contract.ts'
 import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
-import { introduce, messages, requests, startNode, stopAll, streams, type TestNode, until } from '../rig.ts'
+import { until } from '../../support/wait.ts'
+import { introduce, messages, requests, startNode, stopAll, streams, type TestNode } from '../rig.ts'
 
 afterEach(stopAll)
 
@@ -39,7 +40,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
     })
     const { outcome } = sendRequest(a, b, WAIT_MS_MAX)
     expect(outcome.calls).toBe(0)
-    await until(() => outcome.calls > 0, 'the answer')
+    await until('the answer', () => outcome.calls > 0)
     expect(outcome).toMatchObject({ error: null, calls: 1 })
     expect(Buffer.from(outcome.answer!).toString()).toBe('q')
   })
@@ -54,7 +55,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
     })
     for (thrown of [false, true]) {
       const { outcome } = sendRequest(a, b, WAIT_MS_MAX)
-      await until(() => outcome.calls > 0, 'the failure')
+      await until('the failure', () => outcome.calls > 0)
       const { code, message, hint } = outcome.error!
       expect({ code, message, hint }).toEqual({
         code: 'EPOCH_MISMATCH',
@@ -73,12 +74,12 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
       incoming.onCancel = () => cancelled++
     })
     const { outcome } = sendRequest(a, b, 50)
-    await until(() => outcome.calls > 0 && cancelled > 0, 'the deadline')
+    await until('the deadline', () => outcome.calls > 0 && cancelled > 0)
     expect(outcome.error).toMatchObject({ code: 'TIMEOUT' })
     expect(call!.cancelled).toBe(true)
     call!.answer(Buffer.from('late'))
     const { outcome: second } = sendRequest(a, b, 100)
-    await until(() => second.calls > 0, 'the second deadline')
+    await until('the second deadline', () => second.calls > 0)
     expect(outcome.calls).toBe(1)
   })
 
@@ -91,10 +92,10 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
       incoming.onCancel = () => cancelled++
     })
     const { outcome, call } = sendRequest(a, b, WAIT_MS_MAX)
-    await until(() => started > 0, 'the handler has it')
+    await until('the handler has it', () => started > 0)
     call.cancel()
     expect(outcome.calls).toBe(0)
-    await until(() => outcome.calls > 0 && cancelled > 0, 'the cancellation')
+    await until('the cancellation', () => outcome.calls > 0 && cancelled > 0)
     expect(outcome.error).toMatchObject({ code: 'CANCELLED' })
     call.cancel()
     expect([outcome.calls, cancelled]).toEqual([1, 1])
@@ -103,7 +104,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
   test('a channel without a handler returns NOT_FOUND', async () => {
     const { a, b } = await pair()
     const { outcome } = sendRequest(a, b, WAIT_MS_MAX)
-    await until(() => outcome.calls > 0, 'the refusal')
+    await until('the refusal', () => outcome.calls > 0)
     expect(outcome.error).toMatchObject({ code: 'NOT_FOUND' })
   })
 
@@ -112,7 +113,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
     b.peers.handleRequests(requests_, () => {})
     a.kill()
     const { outcome } = sendRequest(a, b, WAIT_MS_MAX)
-    await until(() => outcome.calls > 0, 'the refusal')
+    await until('the refusal', () => outcome.calls > 0)
     expect(outcome.error).toMatchObject({ code: 'CLOSED' })
   })
 
@@ -153,13 +154,13 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
         },
       },
     )
-    await until(() => chunks.length === 5, 'the first credit is used')
+    await until('the first credit is used', () => chunks.length === 5)
     expect(written).toBe(5)
     while (ended === undefined) {
       const had = bytes
       bytes = 0
       stream.grant(had)
-      await until(() => bytes > 0 || ended !== undefined, 'more chunks')
+      await until('more chunks', () => bytes > 0 || ended !== undefined)
     }
     expect(ended).toBeNull()
     expect(chunks).toEqual(Array.from({ length: 500 }, (_, i) => i))
@@ -185,16 +186,16 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
         { chunk() {}, ended: (error) => void ended.push(error) },
       )
     open(1)
-    await until(() => ended.length === 1, 'the failure')
+    await until('the failure', () => ended.length === 1)
     expect(ended[0]).toMatchObject({ code: 'REPLICA_GONE' })
     open(2, 60)
-    await until(() => ended.length === 2 && cancelled === 1, 'the silence')
+    await until('the silence', () => ended.length === 2 && cancelled === 1)
     expect(ended[1]).toMatchObject({ code: 'TIMEOUT' })
     sink = null
     const third = open(3)
-    await until(() => sink !== null, 'the handler has it')
+    await until('the handler has it', () => sink !== null)
     third.cancel()
-    await until(() => ended.length === 3 && cancelled === 2, 'the cancellation')
+    await until('the cancellation', () => ended.length === 3 && cancelled === 2)
     expect(ended[2]).toMatchObject({ code: 'CANCELLED' })
     expect(sink!.ready).toBe(false)
   })
@@ -205,7 +206,7 @@ describe.each(['another node', 'this node'])('calls to %s', (where) => {
     const channel = messages()
     b.peers.handleMessages(channel, { received: (_from, message) => void seen.push(message[0]!) })
     for (let i = 0; i < 50; i++) a.peers.send(b.id, channel, Uint8Array.of(i))
-    await until(() => seen.length === 50, 'all of them')
+    await until('all of them', () => seen.length === 50)
     expect(seen).toEqual(Array.from({ length: 50 }, (_, i) => i))
   })
 })
@@ -223,14 +224,14 @@ describe('a node', () => {
         outcomes.push(error?.code ?? null)
       })
     sendRequest()
-    await until(() => waiting.length === 1, 'the call')
+    await until('the call', () => waiting.length === 1)
     expect(b.peers.drain()).toBe(false)
     sendRequest()
-    await until(() => outcomes.length === 1, 'the refusal')
+    await until('the refusal', () => outcomes.length === 1)
     // The caller sees UNAVAILABLE, because CLOSED would mean that its own node is closing.
     expect(outcomes).toEqual(['UNAVAILABLE'])
     waiting[0]!.answer(Buffer.from('y'))
-    await until(() => b.peers.drain(), 'nothing is left')
+    await until('nothing is left', () => b.peers.drain())
     expect(outcomes).toEqual(['UNAVAILABLE', null])
   })
 
@@ -243,7 +244,7 @@ describe('a node', () => {
     a.peers.request(b.id, requests(), Buffer.from('x'), { deadlineMs: WAIT_MS_MAX }, (error) => {
       code = error?.code
     })
-    await until(() => a.peers.linkState(b.id, 'deliveries') === 'open', 'the link')
+    await until('the link', () => a.peers.linkState(b.id, 'deliveries') === 'open')
     a.peers.forget(b.id)
     expect(code).toBe('UNAVAILABLE')
     expect(a.peers.send(b.id, messages(), Buffer.from('x'))).toBe('unknown-peer')
@@ -259,13 +260,13 @@ describe('a node', () => {
       const record = (error: BrokerError | null) => void codes.push(error?.code)
       a.peers.request(b.id, requests(), Buffer.from('x'), { deadlineMs: WAIT_MS_MAX }, record)
     }
-    await until(() => codes.length === 1, 'the fourth call')
+    await until('the fourth call', () => codes.length === 1)
     expect(codes).toEqual(['OVERLOADED'])
     const receiver = { chunk() {}, ended: (error: BrokerError | null) => void codes.push(error?.code) }
     const options = { creditBytes: 10, idleMs: WAIT_MS_MAX }
     a.peers.open(b.id, streams(), Buffer.from('x'), options, receiver)
     a.peers.open(b.id, streams(), Buffer.from('x'), options, receiver)
-    await until(() => codes.length === 2, 'the second stream')
+    await until('the second stream', () => codes.length === 2)
     expect(codes[1]).toBe('OVERLOADED')
   })
 })

@@ -4,7 +4,8 @@ import type { NodeId } from '../../../src/base/ids.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
 import { FRAME_HEADER_BYTES } from '../../../src/rpc/link/core/packet.ts'
 import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
-import { Forwarder, introduce, messages, requests, startNode, stopAll, until } from '../rig.ts'
+import { until } from '../../support/wait.ts'
+import { Forwarder, introduce, messages, requests, startNode, stopAll } from '../rig.ts'
 
 afterEach(stopAll)
 
@@ -42,10 +43,10 @@ describe('messages', () => {
         a.peers.send(b.id, channel, i === 500 ? large : number(i, i === 550 ? 300_000 : i > 600 ? 1_000 : 8)),
       ).toBe('accepted')
     }
-    await until(() => seen.length === 1_000, 'everything arrived')
+    await until('everything arrived', () => seen.length === 1_000)
     expect(seen).toEqual(Array.from({ length: 1_000 }, (_, i) => i))
     expect(largeBytes).toBe(5_000_000)
-    await until(() => a.peers.bufferedBytes(b.id, 'deliveries') === 0, 'everything is acknowledged')
+    await until('everything is acknowledged', () => a.peers.bufferedBytes(b.id, 'deliveries') === 0)
     expect(a.peers.linkState(b.id, 'deliveries')).toBe('open')
   })
 
@@ -61,7 +62,7 @@ describe('messages', () => {
       received: (_, message) => void intact.push(sent[intact.length]!.equals(message)),
     })
     for (const chunk of sent) expect(a.peers.send(b.id, channel, chunk)).toBe('accepted')
-    await until(() => intact.length === sent.length, 'all chunks arrived')
+    await until('all chunks arrived', () => intact.length === sent.length)
     expect(intact).not.toContain(false)
   })
 
@@ -102,7 +103,7 @@ describe('messages', () => {
       const a = await startNode('a', { links: QUICK })
       a.peers.join({ node: 'x' as NodeId, address })
       expect(a.peers.send('x' as NodeId, messages(), number(1))).toBe('accepted')
-      await until(() => a.peers.linkState('x' as NodeId, 'deliveries') === 'waiting', 'the failure')
+      await until('the failure', () => a.peers.linkState('x' as NodeId, 'deliveries') === 'waiting')
       a.peers.forget('x' as NodeId)
     },
   )
@@ -114,7 +115,7 @@ describe('messages', () => {
     let seen = 0
     b.peers.handleMessages(messages(), { received: () => void seen++ })
     a.peers.send(b.id, messages(), number(1))
-    await until(() => seen === 1, 'it arrived')
+    await until('it arrived', () => seen === 1)
   })
 
   test('an unknown node, an oversized message and a full buffer have distinct results', async () => {
@@ -139,8 +140,8 @@ test('metrics report batches, queue times, bytes and links', async () => {
   b.peers.handleMessages(messages('raft'), { received() {} })
   for (let i = 0; i < 40; i++) a.peers.send(b.id, messages('raft'), number(i))
   await until(
-    () => a.peers.linkState(b.id, 'raft') === 'open' && a.peers.bufferedBytes(b.id, 'raft') === 0,
     'all arrived',
+    () => a.peers.linkState(b.id, 'raft') === 'open' && a.peers.bufferedBytes(b.id, 'raft') === 0,
   )
   const metricValues = new Map<string, number>()
   const add = (name: string, _help: string, value: number, labels: object = {}) => {
@@ -238,7 +239,7 @@ describe('a connection that is cut', () => {
         forwarder.budget = 1 + Math.floor(Math.random() * 3_000)
       await new Promise((resolve) => setImmediate(resolve))
     }
-    await until(() => seen.length >= sent && answers.size === requestsSent, `${sent} messages arrived`)
+    await until(`${sent} messages arrived`, () => seen.length >= sent && answers.size === requestsSent)
     expect(seen.length).toBe(sent)
     expect(seen.every((value, i) => value === i)).toBe(true)
     expect([...answers.values()].every((count) => count === 1)).toBe(true)
@@ -270,7 +271,7 @@ describe('a connection that is cut', () => {
       sendRequest(2)
     })
     sendRequest(1)
-    await until(() => handled.length >= 3, 'the requests that were not abandoned are handled')
+    await until('the requests that were not abandoned are handled', () => handled.length >= 3)
     expect(handled).toEqual(['lasting 1', 'lapsing 2', 'lasting 2'])
   })
 
@@ -294,10 +295,10 @@ describe('a connection that is cut', () => {
     }
     b.peers.handleMessages(channel, received)
     a.peers.send(b.id, channel, number(1))
-    await until(() => seen.length === 1 && a.peers.bufferedBytes(b.id, 'deliveries') === 0, 'the first arrived')
+    await until('the first arrived', () => seen.length === 1 && a.peers.bufferedBytes(b.id, 'deliveries') === 0)
     const { port } = b
     b.kill()
-    await until(() => a.peers.linkState(b.id, 'deliveries') === 'waiting', 'the break was seen')
+    await until('the break was seen', () => a.peers.linkState(b.id, 'deliveries') === 'waiting')
     a.peers.send(b.id, channel, number(2))
     let outcome: BrokerError | null = null
     a.peers.request(b.id, requestChannel, number(3), { deadlineMs: WAIT_MS_MAX }, (error) => {
@@ -305,11 +306,11 @@ describe('a connection that is cut', () => {
     })
     b = await startNode('b', { port, incarnation: 2, links: QUICK })
     b.peers.handleMessages(channel, received)
-    await until(() => lost.length > 0 && outcome !== null, 'the pending message is discarded')
+    await until('the pending message is discarded', () => lost.length > 0 && outcome !== null)
     expect(lost).toEqual([2])
     expect(outcome).toMatchObject({ code: 'UNAVAILABLE' })
     a.peers.send(b.id, channel, number(4))
-    await until(() => seen.length === 2, 'the next arrived')
+    await until('the next arrived', () => seen.length === 2)
     expect(seen).toEqual([1, 4])
   })
 
@@ -327,17 +328,17 @@ describe('a connection that is cut', () => {
     const states: string[] = []
     const unwatch = a.peers.watchLinks((node, kind, state) => void states.push(`${node} ${kind} ${state}`))
     a.peers.send(b.id, channel, number(1))
-    await until(() => a.peers.bufferedBytes(b.id, 'deliveries') === 0 && seen.length === 1, 'the first')
+    await until('the first', () => a.peers.bufferedBytes(b.id, 'deliveries') === 0 && seen.length === 1)
     forwarder.cut()
-    await until(() => a.peers.linkState(b.id, 'deliveries') !== 'open', 'the cut')
+    await until('the cut', () => a.peers.linkState(b.id, 'deliveries') !== 'open')
     unwatch()
     expect(states).toEqual(['b deliveries connecting', 'b deliveries open', 'b deliveries waiting'])
     b.peers.forget(a.id)
     a.peers.send(b.id, channel, number(2))
-    await until(() => lost.length === 1, 'the report')
+    await until('the report', () => lost.length === 1)
     expect(lost).toEqual(['2 session-lost'])
     a.peers.send(b.id, channel, number(3))
-    await until(() => a.peers.bufferedBytes(b.id, 'deliveries') === 0, 'the third')
+    await until('the third', () => a.peers.bufferedBytes(b.id, 'deliveries') === 0)
     expect(seen).toEqual([1, 3])
     forwarder.close()
   })

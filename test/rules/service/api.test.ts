@@ -10,6 +10,7 @@ import { run } from '../../../src/cli/index.ts'
 import { RULE_LIMITS } from '../../../src/rules/contract.ts'
 import { RULES, TEST_RESULT } from '../../../src/rules/service/schemas.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { until } from '../../support/wait.ts'
 import { apiOf, connect, dropRule, EXAMPLE, EXAMPLE_NAMES, namesOf } from './helpers.ts'
 
 const tokenOf = (name: string) => `${name}-0123456789abcdef0123456789abcdef`
@@ -94,7 +95,7 @@ test('reading needs read, testing publish and writing admin, within the tenant o
   ])
   expect(await statuses('PUT', '/tenants/roles/rules/a', dropRule('a'))).toEqual([403, 403, 403, 200, 403])
   expect((await as('other')('PUT', '/tenants/other/rules/a', dropRule('a'))).status).toBe(200)
-  await vi.waitFor(async () => {
+  await until(async () => {
     const { entries } = (await call('GET', '/audit')).body
     for (const outcome of ['ok', 'refused'])
       expect(entries).toContainEqual(

@@ -17,6 +17,7 @@ import { writeList } from '../../../src/rules/service/lists.ts'
 import { decodeList, digestOf, encodeList, listOf } from '../../../src/rules/service/records.ts'
 import { RuleStatistics } from '../../../src/rules/service/statistics.ts'
 import { expectFrozen } from '../../formats.ts'
+import { until } from '../../support/wait.ts'
 import { dropRule } from './helpers.ts'
 
 const TENANT = 'default' as TenantId
@@ -189,7 +190,7 @@ test('the file that changed last wins, and an outdated file does not come back',
   await second.applied(60_000)
   expect(names()).toEqual([])
   apply({ type: 'gone', gone: { host: 'n2', goneMs: 0 } } as MetaChange)
-  await vi.waitFor(() => expect(names()).toEqual(['old']))
+  await until(() => expect(names()).toEqual(['old']))
   first.apply(fileOf([]))
   await first.applied(60_000)
   expect(state.settings.size).toBe(0)

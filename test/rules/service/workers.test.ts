@@ -2,11 +2,11 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { ANY_PORTS, runCli, spawnCli } from '../../cli/run-cli.ts'
+import { until } from '../../support/wait.ts'
 import { apiOf, connect, dropRule, EXAMPLE, EXAMPLE_NAMES, namesOf } from './helpers.ts'
 
-const WAIT = { timeout: 60_000, interval: 100 }
 const RULES = '/tenants/default/rules'
 
 test('workers follow the file and the API, and their counters are added up', { timeout: 180_000 }, async () => {
@@ -20,16 +20,16 @@ test('workers follow the file and the API, and their counters are added up', { t
     await node.finished
     rmSync(folder, { recursive: true })
   })
-  await vi.waitFor(() => expect(node.stdout + node.stderr).toMatch(/^ready /m), WAIT)
+  await until(() => expect(node.stdout + node.stderr).toMatch(/^ready /m))
   const address = (listener: string) => new RegExp(`^listening {2}${listener} \\S+ (\\S+)$`, 'm').exec(node.stdout)![1]!
   const call = apiOf(address('api'))
   /** Repeats a request until every worker has responded within the second for which the node waits. */
   const callAll = (...request: Parameters<typeof call>) =>
-    vi.waitFor(async () => {
+    until(async () => {
       const { body } = await call(...request)
       expect(body).toMatchObject({ unreachable: [] })
       return body
-    }, WAIT)
+    })
   const clients = await Promise.all(Array.from({ length: 6 }, () => connect(Number(address('tcp').split(':').at(-1)))))
   const publish = (topic: string) =>
     Promise.allSettled(clients.map((client) => client.publishAsync(topic, '{"temp":31}', { qos: 1 })))
@@ -65,7 +65,7 @@ test('workers follow the file and the API, and their counters are added up', { t
   )
   write(EXAMPLE.slice(0, EXAMPLE.indexOf('  - name: stamp')))
   expect((await call('POST', '/config/reload')).body).toMatchObject({ applied: ['rules'], warnings: [] })
-  await vi.waitFor(async () => expect(namesOf((await call('GET', RULES)).body)).toEqual(['legacy', 'never']), WAIT)
+  await until(async () => expect(namesOf((await call('GET', RULES)).body)).toEqual(['legacy', 'never']))
   expect((await callAll('GET', `${RULES}/legacy`)).counters.changed).toBe(6)
 
   node.kill('SIGTERM')

@@ -14,9 +14,9 @@ import { type StreamServices, streamRoutes } from '../../../src/stream/service/r
 import { openTestApi, token } from '../../api/helpers.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { realScheduler } from '../../support/scheduler.ts'
+import { until } from '../../support/wait.ts'
 import { messageOf, STREAM } from '../store/harness.ts'
 
-const WAIT = { timeout: 30_000, interval: 20 }
 const [ACME, OPERATOR] = [token('acme', 'publish', 'acme'), token('operator', 'admin')]
 const OTHERS = ['b', 'c', 'd', 'e', 'f'].map((name) => token(name, 'publish', name))
 const MESSAGE = messageOf('t', 'x'.repeat(30_000))
@@ -117,7 +117,7 @@ describe.each(['fields', 'fields.csv'])('%s', (route) => {
     const responses = [await request(`${route}?fields=payload&filter=none`), await request(`${route}?fields=payload`)]
     expect(open).toBe(2)
     await Promise.all(responses.map(cancel))
-    await vi.waitFor(() => expect(open).toBe(0), WAIT)
+    await until(() => expect(open).toBe(0))
     await untilIdle()
     for (const response of responses) {
       const body = await text(response).catch(() => null)
@@ -133,7 +133,7 @@ describe.each(['fields', 'fields.csv'])('%s', (route) => {
     expect(store.reads).toBeLessThan(store.records / 2)
     const body = await text(response)
     expect(body.match(/1970-01-01T00:00:00\.\d+Z(\n|","topic)/g)).toHaveLength(store.records)
-    await vi.waitFor(() => expect(open).toBe(0), WAIT)
+    await until(() => expect(open).toBe(0))
   })
 })
 
@@ -141,7 +141,7 @@ test('a client that reads no events for over a minute is disconnected', async ()
   await request('fields?fields=payload')
   await untilIdle()
   for (let beat = 0; beat < 5; beat++) clock.advance(15_000)
-  await vi.waitFor(() => expect(open).toBe(0), WAIT)
+  await until(() => expect(open).toBe(0))
 })
 
 test('a failure midway is an error event, or breaks the download', async () => {
@@ -167,7 +167,7 @@ test.each([
   let received = ''
   let isStarted = false
   store.beforeRead = async () => {
-    if (isStarted) await vi.waitFor(() => expect(received).toHaveLength(store.reads - 2), { ...WAIT, interval: 1 })
+    if (isStarted) await until(() => expect(received).toHaveLength(store.reads - 2))
     isStarted = true
     clock.advance(KEEPALIVE_MS)
   }
@@ -188,7 +188,7 @@ test('tenants share the slots for queries, and downloads of CSV leave those of b
   const first = await startAll()
   expect(first).toHaveLength(14)
   for (const other of OTHERS) expect((await startAll(other)).length).toBeGreaterThanOrEqual(3)
-  await vi.waitFor(() => expect(open).toBeLessThanOrEqual(28), WAIT)
+  await until(() => expect(open).toBeLessThanOrEqual(28))
   await expect(text(first.at(-1)!)).rejects.toThrow('aborted')
   expect((await start(OPERATOR)).statusCode).toBe(200)
   expect(await text(await request('/backup', OPERATOR))).toBe('ok')

@@ -8,7 +8,8 @@ import { silentLogger } from '../../../../src/base/logging.ts'
 import { Overlay } from '../../../../src/cluster/overlay/index.ts'
 import { UnderlayDriver } from '../../../../src/cluster/underlay/index.ts'
 import { freePorts } from '../../../support/free-ports.ts'
-import { at, until } from '../../underlay/shell/real-cluster.ts'
+import { until } from '../../../support/wait.ts'
+import { at } from '../../underlay/shell/real-cluster.ts'
 import { bytes, text } from '../sim-overlay.ts'
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-overlay-'))
@@ -74,7 +75,7 @@ test('three nodes on loopback replicate members, keys of every size and hints ac
   const ports = await freePorts(3)
   const nodes = [0, 1, 2].map((index) => new Node(index, ports))
   await Promise.all(nodes.map((node) => node.start()))
-  const all = (condition: (node: Node) => boolean, what: string) => until(() => nodes.every(condition), what)
+  const all = (condition: (node: Node) => boolean, what: string) => until(what, () => nodes.every(condition))
   for (const { overlay } of nodes) overlay.agent('mqtt').join(new Map([['v', '1']]))
   await all((node) => node.members() === 'h0=1 h1=1 h2=1', 'all are members')
   nodes[1]!.overlay.agent('mqtt').update(new Map([['v', '2']]))
@@ -89,14 +90,13 @@ test('three nodes on loopback replicate members, keys of every size and hints ac
   expect(text(nodes[0]!.overlay.hints.get('leader')!)).toBe('h1')
 
   await nodes[2]!.stop()
-  await until(
-    () => nodes.slice(0, 2).every((node) => node.members() === 'h0=1 h1=2'),
-    'the stopped node is no longer a member',
+  await until('the stopped node is no longer a member', () =>
+    nodes.slice(0, 2).every((node) => node.members() === 'h0=1 h1=2'),
   )
   nodes[2] = new Node(2, ports)
   await nodes[2].start()
   nodes[2].overlay.agent('mqtt').join(new Map([['v', '3']]))
   await all((node) => node.members() === 'h0=1 h1=2 h2=3', 'it is back')
-  await until(() => nodes[2]!.overlay.keys.entries('large/').length === 20, 'it has the large keys')
-  await until(() => nodes[2]!.overlay.hints.get('leader') !== null, 'it has the hint')
+  await until('it has the large keys', () => nodes[2]!.overlay.keys.entries('large/').length === 20)
+  await until('it has the hint', () => nodes[2]!.overlay.hints.get('leader') !== null)
 })

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { resolve } from 'node:path'
 import { expect, test } from 'vitest'
-import { until } from '../shell/real-cluster.ts'
+import { until } from '../../../support/wait.ts'
 import { ProcessCluster } from './process-host.ts'
 
 /**
@@ -29,14 +29,14 @@ class Network {
 
   static async create(): Promise<Network> {
     const network = new Network(`fmq${process.pid}`)
-    await until(() => network.#answers === 1, 'the network is there')
+    await until('the network is there', () => network.#answers === 1)
     return network
   }
 
   async change(line: string): Promise<void> {
     const before = this.#answers
     this.#child.stdin!.write(`${line}\n`)
-    await until(() => this.#answers > before, line)
+    await until(line, () => this.#answers > before)
   }
 
   async end(): Promise<void> {
@@ -61,7 +61,7 @@ test.runIf(RUN).each([
       const options = { host: `10.77.0.${space + 1}`, port, seeds: i === 0 ? [] : ['10.77.0.1:7946'], secrets: ['s'] }
       cluster.add(options, ['ip', 'netns', 'exec', `${network.name}${space}`]).start()
     }
-    await until(() => cluster.whole, 'one cluster', 60_000)
+    await until('one cluster', () => cluster.whole)
     const clusterId = cluster.hosts[0]!.view.cluster
     const heals: number[] = []
     for (const cut of ['cut 0 1,2', 'cut 0,1 2']) {
@@ -75,9 +75,11 @@ test.runIf(RUN).each([
         inSpace(left).every((host) =>
           inSpace(right).every((other) => host.sees(other) === 'dead' && other.sees(host) === 'dead'),
         )
-      await until(apart, 'both sides are dead to each other', 90_000)
+      await until('both sides are dead to each other', apart)
       await network.change('join')
-      heals.push(Math.round(await until(() => cluster.whole, 'whole again', 60_000)))
+      const joinedMs = performance.now()
+      await until('whole again', () => cluster.whole)
+      heals.push(Math.round(performance.now() - joinedMs))
     }
     process.stdout.write(`${what}: whole ${heals.join(' and ')} ms after the joint\n`)
     expect(new Set(cluster.hosts.map(({ view }) => view.cluster))).toEqual(new Set([clusterId]))

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { freePorts } from '../../../support/free-ports.ts'
-import { at, until } from '../shell/real-cluster.ts'
+import { until } from '../../../support/wait.ts'
+import { at } from '../shell/real-cluster.ts'
 import { ProcessCluster, type ProcessHost } from './process-host.ts'
 
 /** Set MEASURE=20 to repeat the timed steps that often and print the results. */
@@ -27,28 +28,28 @@ test('nine processes form a cluster, and handle a kill, a stall and a clean rest
   await using(async (cluster) => {
     const begin = performance.now()
     await star(cluster, 9)
-    await until(() => cluster.whole, 'nine in one cluster')
+    await until('nine in one cluster', () => cluster.whole)
     report(`nine processes: ${Math.round(performance.now() - begin)} ms from the first spawn`)
     const [, still, killed, paused] = cluster.hosts as [ProcessHost, ProcessHost, ProcessHost, ProcessHost]
     still.signal('SIGUSR2')
     await killed.kill()
     const others = () => cluster.hosts.filter((host) => host.up)
-    report(
-      `killed: ${Math.round(await until(() => others().every((host) => host.sees(killed) === 'dead'), 'known dead'))} ms`,
-    )
+    const killedMs = performance.now()
+    await until('known dead', () => others().every((host) => host.sees(killed) === 'dead'))
+    report(`killed: ${Math.round(performance.now() - killedMs)} ms`)
     // Despite its 3 s stall, it declares only the killed node dead.
     expect(still.notices).toContain('stalled')
     const blamed = still.notices.filter((notice) => notice.startsWith('dead') && notice.endsWith(`by ${still.id}`))
     expect(blamed.filter((notice) => !notice.startsWith(`dead ${killed.id} `))).toEqual([])
     paused.signal('SIGTERM')
-    await until(() => others().every((host) => host === paused || host.sees(paused) === 'dead'), 'it pauses')
+    await until('it pauses', () => others().every((host) => host === paused || host.sees(paused) === 'dead'))
     // Wait for the notice, which can lag behind the view. Some nodes may have declared it dead before its announcement
     // arrived.
     const sawCleanStop = (host: ProcessHost) => host.notices.includes(`dead ${paused.id} by ${paused.id}`)
-    await until(() => others().some(sawCleanStop), 'its own announcement has arrived')
+    await until('its own announcement has arrived', () => others().some(sawCleanStop))
     await paused.kill()
     paused.start()
-    await until(() => cluster.whole, 'it is back')
+    await until('it is back', () => cluster.whole)
   })
 })
 
@@ -57,12 +58,14 @@ test.runIf(REPEAT > 1)('a process killed among 5', { timeout: 900_000 }, async (
     await star(cluster, 5)
     const times: number[] = []
     for (let i = 0; i < REPEAT; i++) {
-      await until(() => cluster.whole, 'all five')
+      await until('all five', () => cluster.whole)
       await new Promise((resolve) => setTimeout(resolve, 3_000 + Math.random() * 1_000))
       const killed = cluster.hosts[1 + (i % 4)]!
       await killed.kill()
       const others = cluster.hosts.filter((host) => host !== killed)
-      times.push(Math.round(await until(() => others.every((host) => host.sees(killed) === 'dead'), 'known dead')))
+      const killedMs = performance.now()
+      await until('known dead', () => others.every((host) => host.sees(killed) === 'dead'))
+      times.push(Math.round(performance.now() - killedMs))
       killed.start()
     }
     times.sort((a, b) => a - b)

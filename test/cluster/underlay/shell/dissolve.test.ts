@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
-import { RealCluster, until, using } from './real-cluster.ts'
+import { until } from '../../../support/wait.ts'
+import { RealCluster, using } from './real-cluster.ts'
 
 test('a node that declines to dissolve keeps its cluster, and others can join it', {
   timeout: 60_000,
@@ -12,7 +13,7 @@ test('a node that declines to dissolve keeps its cluster, and others can join it
     await kept!.stop()
     kept!.options = { ...kept!.options, seeds: [older!.node.self.address] }
     await kept!.start()
-    await until(() => older!.sees(kept!) === 'alive' && kept!.sees(older!) === 'alive', 'the other node joins it')
+    await until('the other node joins it', () => older!.sees(kept!) === 'alive' && kept!.sees(older!) === 'alive')
     expect(kept!.noticesOf('dissolve')).toHaveLength(1)
     expect(kept!.node.cluster!.id).toBe(id)
     expect(older!.node.cluster!.id).toBe(id)

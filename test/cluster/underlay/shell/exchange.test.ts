@@ -9,7 +9,7 @@ import {
   CONNECTIONS_PER_ADDRESS_MAX,
   ExchangeServer,
 } from '../../../../src/cluster/underlay/shell/tcp-server.ts'
-import { until } from './real-cluster.ts'
+import { until } from '../../../support/wait.ts'
 
 const closing: (() => void)[] = []
 afterEach(() => {
@@ -106,28 +106,28 @@ test('oversized and truncated frames are counted', async () => {
   const { port, counters, server } = await serve(() => null, 100)
   const long = await dial(port)
   long.write(frameOf(new Uint8Array(101)))
-  await until(() => counters.oversized === 1 && server.connections === 0, 'it is refused')
+  await until('it is refused', () => counters.oversized === 1 && server.connections === 0)
   const broken = await dial(port)
   broken.write(frameOf(new Uint8Array(100)).subarray(0, 50))
-  await until(() => server.connections === 1, 'it is there')
+  await until('it is there', () => server.connections === 1)
   broken.destroy()
-  await until(() => counters.connectionsBroken === 2, 'it is counted')
+  await until('it is counted', () => counters.connectionsBroken === 2)
 })
 
 // Only Linux has all of 127.0.0.0/8.
 test.runIf(process.platform === 'linux')('connections are limited per address and in total', async () => {
   const { port, counters, server } = await serve(() => 'later')
   for (let i = 0; i < CONNECTIONS_PER_ADDRESS_MAX + 3; i++) await dial(port)
-  await until(() => counters.connectionsRefused === 3, 'the excess connections are refused')
+  await until('the excess connections are refused', () => counters.connectionsRefused === 3)
   expect(server.connections).toBe(CONNECTIONS_PER_ADDRESS_MAX)
   for (let i = 0; i < CONNECTIONS_MAX + 4; i++) await dial(port, `127.0.0.${2 + (i % 10)}`)
   await until(
-    () => counters.connections === CONNECTIONS_PER_ADDRESS_MAX + 3 + CONNECTIONS_MAX + 4,
     'all packets arrive',
+    () => counters.connections === CONNECTIONS_PER_ADDRESS_MAX + 3 + CONNECTIONS_MAX + 4,
   )
   expect(server.connections).toBe(CONNECTIONS_MAX)
   server.close()
-  await until(() => server.connections === 0, 'all gone')
+  await until('all gone', () => server.connections === 0)
 })
 
 test('incomplete frames hold at most 16 MiB in total, which is released afterwards', async () => {
@@ -135,10 +135,10 @@ test('incomplete frames hold at most 16 MiB in total, which is released afterwar
   const begin = frameOf(new Uint8Array(3 * 1_048_576)).subarray(0, 1_200_000)
   const sockets = await Promise.all(Array.from({ length: 16 }, () => dial(port)))
   for (const socket of sockets) socket.write(begin)
-  await until(() => counters.connectionsRefused >= 4, 'some of them, which would hold 2 MiB each')
+  await until('some of them, which would hold 2 MiB each', () => counters.connectionsRefused >= 4)
   expect(server.connections).toBeGreaterThanOrEqual(6)
   for (const socket of sockets) socket.destroy()
-  await until(() => server.connections === 0, 'all gone')
+  await until('all gone', () => server.connections === 0)
   expect(await sendRequest(port, new Uint8Array(2 * 1_048_576))).toHaveLength(1)
 })
 
@@ -146,9 +146,9 @@ test('slow connections are closed', async () => {
   const { port, counters, server, timers } = await serve(() => 'later')
   const socket = await dial(port)
   socket.write('\0')
-  await until(() => timers.size === 1, 'it has a deadline')
+  await until('it has a deadline', () => timers.size === 1)
   for (const fire of timers) fire()
-  await until(() => server.connections === 0, 'it is ended')
+  await until('it is ended', () => server.connections === 0)
   expect(counters.connectionsOverdue).toBe(1)
 })
 

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
-import { at, RealCluster, until, using } from './real-cluster.ts'
+import { until } from '../../../support/wait.ts'
+import { at, RealCluster, using } from './real-cluster.ts'
 
 /** The formation cases of the simulation, on real sockets. They mostly wait, so they run concurrently. */
 describe.concurrent('forming', () => {
@@ -9,7 +10,7 @@ describe.concurrent('forming', () => {
   test('all nodes start together with one seed that has no seeds itself', async () => {
     await using(RealCluster.of(5, star), async (cluster) => {
       await cluster.start()
-      await until(() => cluster.whole, 'one cluster')
+      await until('one cluster', () => cluster.whole)
       expect(cluster.founders).toEqual([cluster.hosts[0]])
     })
   })
@@ -19,7 +20,7 @@ describe.concurrent('forming', () => {
       RealCluster.of(9, (ports) => ({ seeds: [at(ports[0]!)] })),
       async (cluster) => {
         await cluster.start()
-        await until(() => cluster.whole, 'one cluster')
+        await until('one cluster', () => cluster.whole)
         expect(cluster.founders).toEqual([cluster.hosts[0]])
         expect(cluster.hosts[0]!.lines.join('\n')).toContain('The only seed is this node')
       },
@@ -33,9 +34,9 @@ describe.concurrent('forming', () => {
         for (const host of cluster.hosts.toReversed()) {
           await host.start()
           if (host === cluster.hosts[0]) continue
-          await until(() => host.lines.some((line) => line.startsWith('Waiting')), 'the node waits for its seed')
+          await until('the node waits for its seed', () => host.lines.some((line) => line.startsWith('Waiting')))
         }
-        await until(() => cluster.whole, 'one cluster')
+        await until('one cluster', () => cluster.whole)
         expect(cluster.founders).toEqual([cluster.hosts[0]])
         const [line] = cluster.hosts[1]!.lines.filter((logged) => logged.startsWith('Waiting'))
         expect(line).toContain('never founds a cluster itself')
@@ -55,7 +56,7 @@ describe.concurrent('forming', () => {
         await host.start()
         await pause(100)
       }
-      await until(() => cluster.whole, 'one cluster')
+      await until('one cluster', () => cluster.whole)
       expect(cluster.founders).toEqual([cluster.hosts[0]])
     })
   })
@@ -65,11 +66,11 @@ describe.concurrent('forming', () => {
     await using(RealCluster.of(3, options), async (cluster) => {
       const [first, second, third] = cluster.hosts
       await Promise.all([first!.start(), second!.start()])
-      await until(() => first!.lines.some((line) => line.includes('this node sees 2')), 'the node reports it')
+      await until('the node reports it', () => first!.lines.some((line) => line.includes('this node sees 2')))
       await pause(1_500)
       expect(cluster.founders).toEqual([])
       await third!.start()
-      await until(() => cluster.whole, 'one cluster')
+      await until('one cluster', () => cluster.whole)
     })
   })
 
@@ -78,13 +79,13 @@ describe.concurrent('forming', () => {
       RealCluster.of(3, (ports) => ({ seeds: [at(ports[0]!)] })),
       async (cluster) => {
         await cluster.start()
-        await until(() => cluster.whole, 'one cluster')
+        await until('one cluster', () => cluster.whole)
         const [seed, other] = cluster.hosts
         const { id } = other!.node.cluster!
         await seed!.stop()
-        await until(() => other!.sees(seed!) === 'dead', 'the clean stop is known')
+        await until('the clean stop is known', () => other!.sees(seed!) === 'dead')
         await seed!.start()
-        await until(() => cluster.whole, 'one cluster again')
+        await until('one cluster again', () => cluster.whole)
         expect(seed!.node.cluster!.id).toBe(id)
         expect(seed!.noticesOf('formed')).toHaveLength(1)
         expect(other!.noticesOf('restarted')).toHaveLength(1)
@@ -99,24 +100,24 @@ describe.concurrent('forming', () => {
     const options = (ports: number[], i: number) => ({ seeds: i === 0 && !own ? [] : [at(ports[0]!)] })
     await using(RealCluster.of(3, options), async (cluster) => {
       await cluster.start()
-      await until(() => cluster.whole, 'one cluster')
+      await until('one cluster', () => cluster.whole)
       const [seed, other] = cluster.hosts
       const { id } = other!.node.cluster!
       await seed!.stop()
       seed!.wipe()
       await seed!.start()
       // If it has no seeds, it is found when the others ping the seed address, every 10 s.
-      await until(() => cluster.whole && seed!.node.cluster!.id === id, 'one cluster again')
+      await until('one cluster again', () => cluster.whole && seed!.node.cluster!.id === id)
     })
   })
 
   test('nodes that restart without the seed find each other through their saved peers', async () => {
     await using(RealCluster.of(4, star), async (cluster) => {
       await cluster.start()
-      await until(() => cluster.whole, 'one cluster')
+      await until('one cluster', () => cluster.whole)
       for (const host of cluster.hosts) await host.stop()
       await Promise.all(cluster.hosts.slice(1).map((host) => host.start()))
-      await until(() => cluster.whole, 'one cluster again')
+      await until('one cluster again', () => cluster.whole)
       expect(cluster.founders).toEqual([cluster.hosts[0]])
     })
   })
@@ -127,15 +128,15 @@ describe.concurrent('forming', () => {
       async (cluster) => {
         await cluster.start()
         const [a, b, c, d] = cluster.hosts
-        await until(() => a!.sees(b!) === 'alive' && c!.sees(d!) === 'alive', 'two clusters')
+        await until('two clusters', () => a!.sees(b!) === 'alive' && c!.sees(d!) === 'alive')
         await a!.stop()
         a!.options = { ...a!.options, seeds: c!.options.port === undefined ? [] : [at(c!.options.port)] }
         await a!.start()
         await until(
-          () => a!.noticesOf('refused-cluster').length > 0 && c!.noticesOf('refused-cluster').length > 0,
           'both clusters report the refusal',
+          () => a!.noticesOf('refused-cluster').length > 0 && c!.noticesOf('refused-cluster').length > 0,
         )
-        await until(() => a!.sees(b!) === 'alive', 'the restarted node has found its own cluster')
+        await until('the restarted node has found its own cluster', () => a!.sees(b!) === 'alive')
         expect(c!.lines.join('\n')).toContain('Another cluster named "test" is at 127.0.0.1')
         expect([a!.sees(b!), c!.sees(d!), a!.sees(c!), c!.sees(a!)]).toEqual(['alive', 'alive', 'unknown', 'unknown'])
       },

@@ -4,8 +4,9 @@ import { expect, test } from 'vitest'
 import { seededRandom } from '../../../../src/base/clock.ts'
 import { LAN } from '../../../../src/cluster/underlay/core/index.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../../src/cluster/underlay/core/wire.ts'
+import { until } from '../../../support/wait.ts'
 import { MESSAGES } from '../messages.ts'
-import { at, RealCluster, type RealHost, until, using } from './real-cluster.ts'
+import { at, RealCluster, type RealHost, using } from './real-cluster.ts'
 
 /** FUZZ=1000000 for the full run. */
 const PACKETS = Number(process.env.FUZZ ?? 10_000)
@@ -18,7 +19,7 @@ test.each([
   const options = (ports: number[], i: number) => ({ seeds: i === 0 ? [] : [at(ports[0]!)], secrets })
   await using(RealCluster.of(3, options), async (cluster) => {
     await cluster.start()
-    await until(() => cluster.whole, 'one cluster')
+    await until('one cluster', () => cluster.whole)
     const [first, victim] = cluster.hosts
     const packet = packets(victim!, first!)
     const before = process.memoryUsage().arrayBuffers
@@ -99,10 +100,10 @@ async function answers(port: number, victim: RealHost, member: RealHost): Promis
     if (typeof packet === 'string') return
     answered ||= packet.messages.some((message) => message.type === 'ack' && message.seq === 4_711)
   })
-  await until(() => {
+  await until('the host answers', () => {
     socket.send(joinPacket(header, [encodeMessage({ type: 'ping', seq: 4_711, target: '' })]), port, '127.0.0.1')
     return answered
-  }, 'the host answers')
+  })
   socket.close()
 }
 

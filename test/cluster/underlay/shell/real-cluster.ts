@@ -137,16 +137,6 @@ export class RealHost {
   }
 }
 
-/** Waits until the condition holds. The timeout is generous, because the simulation is what checks timing. */
-export async function until(condition: () => boolean, what: string, maxMs = 60_000): Promise<number> {
-  const start = performance.now()
-  while (!condition()) {
-    if (performance.now() - start > maxMs) throw new Error(`Not within ${maxMs} ms: ${what}`)
-    await new Promise((resolve) => setTimeout(resolve, 5))
-  }
-  return performance.now() - start
-}
-
 /** Runs a test with a cluster and always stops it afterwards. */
 export async function using(made: Promise<RealCluster>, run: (cluster: RealCluster) => Promise<void>): Promise<void> {
   const cluster = await made

@@ -8,7 +8,7 @@ import { ShellCounters } from '../../../../src/cluster/underlay/shell/counters.t
 import { Keyring } from '../../../../src/cluster/underlay/shell/keyring.ts'
 import { bindSockets, type Sockets } from '../../../../src/cluster/underlay/shell/sockets.ts'
 import { Transport } from '../../../../src/cluster/underlay/shell/transport.ts'
-import { until } from './real-cluster.ts'
+import { until } from '../../../support/wait.ts'
 
 const open: Transport[] = []
 afterEach(async () => {
@@ -57,7 +57,7 @@ test('datagrams and exchanges are sent from the listen address', async () => {
   a.transport.send({ to: b.address, bytes })
   a.transport.exchange({ exchange: 7, to: b.address, bytes, answered: true, timeoutMs: 60_000 })
   a.transport.exchange({ exchange: 8, to: b.address, bytes, answered: false, timeoutMs: 60_000 })
-  await until(() => b.received.length === 3 && a.received.length === 1, 'all packets arrive')
+  await until('all packets arrive', () => b.received.length === 3 && a.received.length === 1)
   expect(b.received.toSorted()).toEqual([
     `datagram abc from ${a.address}`,
     `request abc from ${ip}`,
@@ -80,11 +80,11 @@ test('an exchange with a grace period reports its connection, and outlasts one w
   await once(silent, 'listening')
   const to = addressOf('127.0.0.1', silent.address().port)
   transport.exchange({ exchange: 7, to, bytes, answered: true, timeoutMs: 500, graceMs: 60_000 })
-  await until(() => received.length === 1, 'the connection is reported')
+  await until('the connection is reported', () => received.length === 1)
   transport.exchange({ exchange: 8, to, bytes, answered: true, timeoutMs: 600, graceMs: 0 })
-  await until(() => requests === 2, 'both requests arrive')
+  await until('both requests arrive', () => requests === 2)
   for (const fire of [...timers]) fire()
-  await until(() => received.length === 2, 'an exchange ends')
+  await until('an exchange ends', () => received.length === 2)
   expect(received).toEqual(['connected 7', 'exchanged 8 nothing'])
   silent.close()
 })
@@ -96,7 +96,7 @@ test('an invalid IP address is never resolved as a name', async () => {
     transport.exchange({ exchange: 7, to, bytes, answered: true, timeoutMs: 60_000 })
   }
   expect(received).toEqual([])
-  await until(() => received.length === 2, 'both exchanges end')
+  await until('both exchanges end', () => received.length === 2)
   expect(received).toEqual(['exchanged 7 nothing', 'exchanged 7 nothing'])
   expect(counters).toMatchObject({ sendFailures: 2, exchangesRefused: 2 })
 })
@@ -121,8 +121,8 @@ test('requests and responses with the wrong encryption are refused', async () =>
   other.transport.exchange({ exchange: 7, to: sealed.address, bytes, answered: true, timeoutMs: 60_000 })
   sealed.transport.send({ to: plain.address, bytes })
   await until(
-    () => sealed.received.length === 2 && plain.received.length === 1 && other.received.length === 1,
     'all refused',
+    () => sealed.received.length === 2 && plain.received.length === 1 && other.received.length === 1,
   )
   expect(sealed.received.toSorted()).toEqual([
     `refused plain from ${plain.address}`,
@@ -140,6 +140,6 @@ test('no handler is called after close', async () => {
   a.transport.exchange({ exchange: 7, to: '127.0.0.1:1' as Address, bytes, answered: true, timeoutMs: 60_000 })
   await Promise.all([a.transport.close(), b.transport.close()])
   open.splice(0)
-  await until(() => idle.destroyed, 'connections are ended')
+  await until('connections are ended', () => idle.destroyed)
   expect(a.received).toEqual([])
 })

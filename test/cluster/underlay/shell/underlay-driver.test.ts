@@ -6,7 +6,8 @@ import type { NodeId } from '../../../../src/base/ids.ts'
 import type { Address } from '../../../../src/cluster/underlay/core/index.ts'
 import type { Hello, Packet } from '../../../../src/cluster/underlay/core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../../src/cluster/underlay/core/wire.ts'
-import { at, RealCluster, until, using } from './real-cluster.ts'
+import { until } from '../../../support/wait.ts'
+import { at, RealCluster, using } from './real-cluster.ts'
 
 const star = (ports: number[], i: number) => ({ seeds: i === 0 ? [] : [at(ports[0]!)] })
 
@@ -15,7 +16,7 @@ describe.concurrent('secrets', () => {
     const options = (ports: number[], i: number) => ({ ...star(ports, i), secrets: ['old'] })
     await using(RealCluster.of(3, options), async (cluster) => {
       await cluster.start()
-      await until(() => cluster.whole, 'one cluster')
+      await until('one cluster', () => cluster.whole)
       const waitForGossip = async () => {
         for (const host of cluster.hosts) host.node.setMetadata(new Map([['at', `${performance.now()}`]]))
         const expected = cluster.hosts.map(({ id, node }) => ({ id, incarnation: node.self.incarnation }))
@@ -23,7 +24,7 @@ describe.concurrent('secrets', () => {
           cluster.hosts.every(({ id: own, node }) =>
             expected.every(({ id, incarnation }) => id === own || node.member(id)!.incarnation === incarnation),
           )
-        await until(all, 'every node has the latest incarnations')
+        await until('every node has the latest incarnations', all)
       }
       for (const secrets of [['old', 'new'], ['new', 'old'], ['new']]) {
         await cluster.hosts[0]!.node.setSecrets(secrets)
@@ -48,7 +49,7 @@ describe.concurrent('secrets', () => {
       await cluster.start()
       const [member, outsider] = cluster.hosts
       const refused = () => member!.metric('flockmq_cluster_packets_refused_total', { reason }) ?? 0
-      await until(() => refused() > 2, 'packets are refused')
+      await until('packets are refused', () => refused() > 2)
       expect(outsider!.node.cluster).toBeNull()
       expect(member!.node.members()).toEqual([])
       expect(member!.lines.filter((logged) => logged.includes(line))).toHaveLength(1)
@@ -59,7 +60,7 @@ describe.concurrent('secrets', () => {
     const options = (ports: number[], i: number) => ({ ...star(ports, i), secrets: ['right'] })
     await using(RealCluster.of(2, options), async (cluster) => {
       await cluster.start()
-      await until(() => cluster.whole, 'one cluster')
+      await until('one cluster', () => cluster.whole)
       const [first, second] = cluster.hosts
       const tap = createSocket('udp4')
       const recorded: Buffer[] = []
@@ -69,11 +70,11 @@ describe.concurrent('secrets', () => {
       second!.options = { ...second!.options, seeds: [...second!.options.seeds!, at(tap.address().port)] }
       await second!.stop()
       await second!.start()
-      await until(() => cluster.whole && recorded.length > 0, 'a packet is recorded')
+      await until('a packet is recorded', () => cluster.whole && recorded.length > 0)
       const replayed = () => first!.metric('flockmq_cluster_packets_refused_total', { reason: 'replayed' })
       expect(replayed()).toBe(0)
       for (let i = 0; i < 3; i++) tap.send(recorded[0]!, first!.options.port!, '127.0.0.1')
-      await until(() => replayed() === 2, 'replays are counted')
+      await until('replays are counted', () => replayed() === 2)
       tap.close()
       expect(cluster.whole).toBe(true)
     })
@@ -94,7 +95,7 @@ describe.concurrent('refused nodes and configurations', () => {
       await cluster.start()
       const [member, outsider] = cluster.hosts
       const refused = () => member!.metric('flockmq_cluster_packets_refused_total', { reason: 'foreign-name' }) ?? 0
-      await until(() => refused() > 1, 'packets are refused')
+      await until('packets are refused', () => refused() > 1)
       expect(outsider!.node.cluster).toBeNull()
       expect(member!.lines.join('\n')).toContain('they come from a cluster with another cluster.name')
     })
@@ -105,10 +106,10 @@ describe.concurrent('refused nodes and configurations', () => {
       const [first, second, copy] = cluster.hosts
       await first!.start()
       await second!.start()
-      await until(() => first!.sees(second!) === 'alive', 'one cluster')
+      await until('one cluster', () => first!.sees(second!) === 'alive')
       copy!.id = second!.id
       await copy!.start()
-      await until(() => copy!.fatal.length > 0, 'the copy stops')
+      await until('the copy stops', () => copy!.fatal.length > 0)
       expect(copy!.fatal[0]!.message).toContain('node id "h1" is in use at 127.0.0.1')
       copy!.up = false
       expect(first!.sees(second!)).toBe('alive')
@@ -178,8 +179,8 @@ describe.concurrent('addresses', () => {
       async (cluster) => {
         const [both, ip4, ip6, mapped] = cluster.hosts
         await cluster.start()
-        await until(() => both!.sees(ip4!) === 'alive' && both!.sees(ip6!) === 'alive', 'both kinds')
-        await until(() => mapped!.sees(ip4!) === 'alive' && mapped!.sees(ip6!) === 'alive', 'both kinds, again')
+        await until('both kinds', () => both!.sees(ip4!) === 'alive' && both!.sees(ip6!) === 'alive')
+        await until('both kinds, again', () => mapped!.sees(ip4!) === 'alive' && mapped!.sees(ip6!) === 'alive')
         expect(both!.node.member(ip4!.id)!.address).toMatch(/^127\.0\.0\.1:/)
         expect(both!.node.member(ip6!.id)!.address).toMatch(/^\[::1\]:/)
       },
@@ -201,11 +202,11 @@ describe.concurrent('addresses', () => {
       async (cluster) => {
         const [seed, late] = cluster.hosts
         await cluster.start()
-        await until(() => (late!.metric('flockmq_cluster_refused_total', { what: 'lookup' }) ?? 0) > 0, 'no such name')
+        await until('no such name', () => (late!.metric('flockmq_cluster_refused_total', { what: 'lookup' }) ?? 0) > 0)
         expect(late!.node.cluster).toBeNull()
         known.set('flock', ['127.0.0.7', '127.0.0.1'])
-        await until(() => seed!.sees(late!) === 'alive', 'it is found')
-        await until(() => seed!.node.member(late!.id)!.address.startsWith('127.0.0.'), 'it is reached')
+        await until('it is found', () => seed!.sees(late!) === 'alive')
+        await until('it is reached', () => seed!.node.member(late!.id)!.address.startsWith('127.0.0.'))
       },
     )
   })
@@ -223,13 +224,13 @@ describe.concurrent('addresses', () => {
   test('the cluster follows a node to its new address', async () => {
     await using(RealCluster.of(3, star), async (cluster) => {
       await cluster.start()
-      await until(() => cluster.whole, 'one cluster')
+      await until('one cluster', () => cluster.whole)
       const [first, , moved] = cluster.hosts
       await moved!.stop()
       moved!.options = { ...moved!.options, port: 0 }
       await moved!.start()
       const { address } = moved!.node.self
-      await until(() => first!.node.member(moved!.id)!.address === address && cluster.whole, 'the others follow')
+      await until('the others follow', () => first!.node.member(moved!.id)!.address === address && cluster.whole)
     })
   })
 })
@@ -238,20 +239,20 @@ describe.concurrent('generation', () => {
   test('a clean stop is announced immediately, and leaving is permanent', async () => {
     await using(RealCluster.of(3, star), async (cluster) => {
       await cluster.start()
-      await until(() => cluster.whole, 'one cluster')
+      await until('one cluster', () => cluster.whole)
       const [first, second, third] = cluster.hosts
       await second!.stop('pause')
-      await until(() => first!.sees(second!) === 'dead', 'it is known')
+      await until('it is known', () => first!.sees(second!) === 'dead')
       expect(first!.lines.join('\n')).toContain('stopped cleanly and is expected to restart')
       const pausedMs = first!.node.stateAgeMs(second!.id)!
       expect(pausedMs).toBeLessThan(first!.node.stateAgeMs(third!.id)!)
       expect(first!.node.stateAgeMs('unknown' as NodeId)).toBeNull()
       await third!.stop('leave')
       expect(first!.node.stateAgeMs(second!.id)).toBeGreaterThan(pausedMs)
-      await until(() => first!.sees(third!) === 'left', 'it is known')
+      await until('it is known', () => first!.sees(third!) === 'left')
       await expect(third!.start()).rejects.toThrow('left cluster "test" permanently')
       await second!.start()
-      await until(() => first!.sees(second!) === 'alive', 'it is back')
+      await until('it is back', () => first!.sees(second!) === 'alive')
     })
   })
 
@@ -261,19 +262,19 @@ describe.concurrent('generation', () => {
         RealCluster.of(2, (ports, i) => ({ ...star(ports, i), secrets })),
         async (cluster) => {
           await cluster.start()
-          await until(() => cluster.whole, 'one cluster')
+          await until('one cluster', () => cluster.whole)
           const [a, b] = cluster.hosts
           // Include sizes that just fill a datagram before encryption.
           const sizes = [0, 1, 1_150, 1_290, 1_310, 1_330, 1_400, 65_535]
           for (const size of sizes) a!.node.sendPayload(b!.id, new Uint8Array(size).fill(size % 251))
-          await until(() => b!.payloads.length === sizes.length, 'all are there')
+          await until('all are there', () => b!.payloads.length === sizes.length)
           const got = b!.payloads.toSorted((x, y) => x.bytes.length - y.bytes.length)
           expect(got.map(({ bytes }) => bytes.length)).toEqual(sizes)
           expect(
             got.every(({ from, bytes }) => from === a!.id && bytes.every((byte) => byte === bytes.length % 251)),
           ).toBe(true)
           await b!.stop()
-          await until(() => a!.sees(b!) === 'dead', 'it pauses')
+          await until('it pauses', () => a!.sees(b!) === 'dead')
           a!.node.sendPayload(b!.id, new Uint8Array(1))
           expect(a!.metric('flockmq_cluster_refused_total', { what: 'payload' })).toBe(1)
         },
@@ -294,7 +295,7 @@ describe.concurrent('generation', () => {
         })
       }
       await cluster.start()
-      await until(() => cluster.hosts[1]!.payloads.length > 0, 'the answer to the notice')
+      await until('the answer to the notice', () => cluster.hosts[1]!.payloads.length > 0)
       end()
       expect(received).toEqual(['formed', 'joined'])
       expect(
@@ -354,10 +355,10 @@ describe.concurrent('disk', () => {
         rmSync(dirname(founder!.statePath), { recursive: true, force: true })
         // A founder sends the new cluster id to every node that it has seen, so let it see one.
         const hello = helloOf(outsider.address)
-        await until(() => {
+        await until('the founder ends', () => {
           outsider.socket.send(hello, founder!.options.port!, '127.0.0.1')
           return founder!.fatal.length > 0
-        }, 'the founder ends')
+        })
         founder!.up = false
         expect(founder!.fatal[0]!.message).toContain('Cannot write')
         await outsider.settled()
@@ -397,7 +398,7 @@ async function listen() {
   /** Waits until all earlier packets have been received, by sending a marker to itself. */
   const settled = () => {
     socket.send('not a packet', port, '127.0.0.1')
-    return until(() => echoed, 'its own packet')
+    return until('its own packet', () => echoed)
   }
   return { socket, address: at(port) as Address, received, settled }
 }

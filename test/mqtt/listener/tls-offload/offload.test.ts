@@ -9,7 +9,8 @@ import { type Listener, type ListenerOptions, Offload } from '../../../../src/mq
 import { builtMain } from '../../../build.ts'
 import { ManualClock, recordingLogger } from '../../../plugin/helpers.ts'
 import { CURVES, groupsServed } from '../../../support/tls-groups.ts'
-import { Authority, Client, cleanup, dial, NO_TLS, open, type Seen, temporaryDirectory, until } from '../harness.ts'
+import { until } from '../../../support/wait.ts'
+import { Authority, Client, cleanup, dial, NO_TLS, open, type Seen, temporaryDirectory } from '../harness.ts'
 
 const authority = new Authority()
 const server = authority.issue('server', '/CN=broker')
@@ -106,7 +107,7 @@ test('in a burst of TLS clients, the main thread does only the first twenty hand
   onTestFinished(() => given.mockRestore())
   const clients = Array.from({ length: 100 }, () => secure(listener))
   for (const [i, { socket }] of clients.entries()) socket.write(`client ${i}`)
-  await vi.waitFor(() => expect(seen.filter(({ bytes }) => bytes > 0)).toHaveLength(100), 30_000)
+  await until(() => expect(seen.filter(({ bytes }) => bytes > 0)).toHaveLength(100))
   expect(given.mock.calls.filter(([event]) => String(event) === 'connection')).toHaveLength(20)
   expect(offload.processes).toHaveLength(1)
   expect(listener.counters).toMatchObject({ accepted: 100, open: 100, handshaking: 0 })
@@ -224,7 +225,7 @@ describe('a TLS process serves a client like the node does', () => {
     expect(Math.min(node.transport.writableBytes, client.socket.writableLength)).toBeGreaterThan(0)
     client.socket.resume()
     node.transport.resume()
-    await vi.waitFor(() => expect([node.bytes, client.bytes]).toEqual([up.length, down.length]), 30_000)
+    await until(() => expect([node.bytes, client.bytes]).toEqual([up.length, down.length]))
     expect([Buffer.concat(node.received).equals(up), Buffer.concat(got).equals(down)]).toEqual([true, true])
   })
 
