@@ -28,7 +28,7 @@ const inbox = createInbox({
   node: 'n1',
   others: { peers: new ClusterOfOne('n1', systemClock).peers, led: () => store.led('inbox') },
   leases: LEASE_PORTS,
-  isOpen: () => false,
+  isOpen: () => true,
   incarnations: { next: () => 1 },
   serve: (coprocessor, observer) => store.serve(coprocessor, observer),
 })

@@ -1,8 +1,10 @@
+import type { Gate } from './feature-gates.ts'
+
 export interface KeySpaceDeclaration {
   /** The node role that hosts the ranges. The balancer rules of the service with that name are the defaults. */
   role: 'dist' | 'inbox' | 'retain'
   /** The feature gate that must be open before the first range is created. */
-  gate: string
+  gate: Gate
   /**
    * The options of its RocksDB column family. `memtable` and `cache` are fractions of the configured memory, on top of
    * what the other families get. They are allocated only when the family is used. `bulk` marks a family that holds

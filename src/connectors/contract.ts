@@ -10,6 +10,7 @@
 import type { CivilMs } from '../base/civil-time.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
+import type { Gate } from '../base/feature-gates.ts'
 import type { NodeId, TenantId } from '../base/ids.ts'
 import type { HttpEnvironment } from '../base/io/http-environment.ts'
 import type { Logger } from '../base/logging.ts'
@@ -41,7 +42,7 @@ export interface ConnectorKind<Definition extends ConnectorDefinition = Connecto
   /** Imports the driver on first use, so that a node loads only the libraries of the connectors that it runs. */
   loadDriver(): Promise<ConnectorDriver<Definition>>
   /** The feature gate that must be open to store such a connector. A kind that a release lacks needs one. */
-  gate?: string
+  gate?: Gate
   /** Whether the driver needs the matching rule to find the destination of a message or event. */
   sendsByRule: boolean
   /**

@@ -1,6 +1,7 @@
 import { CIVIL_TIME_GATE, toCivil } from '../base/civil-time.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
+import type { Gate } from '../base/feature-gates.ts'
 import type { TenantId } from '../base/ids.ts'
 import { isShared, isValidTopicFilter, isValidTopicName } from '../base/topic.ts'
 import type { ReservedTopics } from '../events/index.ts'
@@ -37,7 +38,7 @@ export interface DelayedAdd extends MessageRecord, Pick<DelayedTopic, 'delayMs' 
 export interface DelayedClientParts {
   clock: Clock
   reservedTopics: Pick<ReservedTopics, 'has'>
-  isOpen(gate: string): boolean
+  isOpen(gate: Gate): boolean
 }
 
 /**
@@ -53,7 +54,7 @@ export class DelayedStoreClient {
   readonly #ranges: DelayedRanges
   readonly #space: KeySpace
   readonly #clock: Clock
-  readonly #isOpen: (gate: string) => boolean
+  readonly #isOpen: (gate: Gate) => boolean
   readonly #reserved: Pick<ReservedTopics, 'has'>
   #creation: Promise<void> | null = null
   #awaitingCreation = 0

@@ -1,6 +1,3 @@
-import { FAST_TAKEOVER } from '../kv/lease/index.ts'
-import { QUEUE_LIMITS_GATE } from '../tenant/index.ts'
-
 /**
  * Feature gate that keeps a QoS 0 message from overtaking the messages in a session's stored queue. Once it is enabled,
  * a forwarded QoS 0 message carries the sequence number of the last message in that queue. The receiving node delivers
@@ -76,23 +73,3 @@ export const GROUP_PARTITIONS = 'group-partitions'
  * command `member-decline`, and extends `member-open` and a group's record.
  */
 export const GROUP_SELECTION = 'group-selection'
-
-export const INBOX_FEATURES: readonly string[] = [
-  QOS0_ORDER,
-  TRANSIENT_MEMBERS,
-  FAST_TAKEOVER,
-  BACKUP_GATE,
-  QUEUE_LIMITS_GATE,
-  RECENT_PUBLISHERS,
-  SESSION_OWNERS,
-  FILLING_QUEUES,
-  WILL_LISTENER,
-  QUEUE_ADMIN,
-  SESSION_LOOKUPS,
-  DELIVERY_WINDOWS,
-  INDEXED_SWEEP,
-  SUBSCRIPTION_SETTINGS,
-  WILL_SENDER,
-  GROUP_PARTITIONS,
-  GROUP_SELECTION,
-]

@@ -36,7 +36,7 @@ export {
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
 export type { ExportedInbox, InboxExporter } from './export.ts'
-export { BACKUP_GATE, GROUP_PARTITIONS, INBOX_FEATURES, SESSION_OWNERS } from './features.ts'
+export { BACKUP_GATE, GROUP_PARTITIONS, SESSION_OWNERS } from './features.ts'
 export { StorageWindow } from './feed/storage-window.ts'
 export type { InboxRanges } from './feed/types.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'

@@ -15,6 +15,7 @@
  */
 
 import { QueueFull } from '../base/errors.ts'
+import type { Gate } from '../base/feature-gates.ts'
 import { Fifo } from '../base/fifo.ts'
 import { BY_PUBLISHER, orderingKey } from '../base/group-order.ts'
 import type { InboxId, NodeId, TenantId } from '../base/ids.ts'
@@ -45,7 +46,7 @@ export interface Qos0RouterOptions {
   /** Forwards QoS 0 messages to other nodes. */
   forwarder: Qos0Forwarder
   feedOf: (tenant: TenantId, inbox: InboxId) => SessionFeed | undefined
-  isOpen: (gate: string) => boolean
+  isOpen: (gate: Gate) => boolean
   /** Counts a QoS 0 message that another node forwarded here and that could not be delivered. */
   dropped: (key: InboxKey) => void
 }

@@ -1,6 +1,7 @@
 import { backoffMs } from '../base/backoff.ts'
 import { type Clock, type Random, systemRandom } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
+import type { Gate } from '../base/feature-gates.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import { PRESENCE_GATE, type PresenceState } from '../base/presence.ts'
@@ -111,7 +112,7 @@ export interface InboxStoreClientOptions {
   /** This node's leases: time-limited rights to serve sessions. */
   leases: NodeLeases
   /** Returns whether all nodes of the cluster support the named feature, so that it can be used. */
-  isOpen: (gate: string) => boolean
+  isOpen: (gate: Gate) => boolean
   /** Whether the cluster is large enough to divide a group's queue. By default it is not. */
   mayDivide?: () => boolean
 }
@@ -151,7 +152,7 @@ export class InboxStoreClient implements Inbox {
   readonly #scheduler: FeedScheduler
   readonly #qos0: Qos0Router
   readonly #watchServer: FeedWatchServer
-  readonly #isOpen: (gate: string) => boolean
+  readonly #isOpen: (gate: Gate) => boolean
   /**
    * The readers that deliver queued messages to connected clients, by tenant and client id. A second index has the same
    * readers by storage key, but a lookup here does not need to build that key.

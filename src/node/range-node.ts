@@ -1,10 +1,7 @@
-import { BACKUP_TIMES_GATE } from '../admin/backup/freshness.ts'
-import { RESTORE_GATE } from '../admin/backup/restore/state.ts'
-import { MEMBER_PROFILES_GATE } from '../admin/members/profiles.ts'
 import { recordChecks } from '../admin/tenants/prefix-gates.ts'
-import { CIVIL_TIME_GATE } from '../base/civil-time.ts'
 import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
+import { ALL_GATES, type Gate } from '../base/feature-gates.ts'
 import type { NodeId } from '../base/ids.ts'
 import { isKeySpace, KEY_SPACE_NAMES, type KeySpaceName } from '../base/key-spaces.ts'
 import type { Logger } from '../base/logging.ts'
@@ -13,9 +10,8 @@ import { identityOf, parentOf } from '../cluster/member-metadata.ts'
 import type { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { MemberRecord, MemberState, UnderlayDriver, UnderlayPort } from '../cluster/underlay/index.ts'
-import { BRIDGE_STATE_GATE, CONNECTORS_GATE, KIND_GATES } from '../connectors/manager/index.ts'
 import type { LeasePorts } from '../inbox/index.ts'
-import { CPU_BALANCING, isEnabled, LOAD_BALANCING, type Rules, SLOW_NODES } from '../kv/balance/index.ts'
+import { isEnabled, type Rules, SLOW_NODES } from '../kv/balance/index.ts'
 import { serviceRules } from '../kv/balance/rules.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
@@ -34,29 +30,22 @@ import { type Replication, rulesOf } from '../kv/controller/rules.ts'
 import { SizeEstimator } from '../kv/controller/size-estimator.ts'
 import { type NodeCapacity, SlowNodes } from '../kv/controller/slow-nodes.ts'
 import { SPLIT_POINTS_GATE, SplitPoints } from '../kv/controller/split-points.ts'
-import { STOP_RESERVATIONS_GATE } from '../kv/controller/stop-reservations.ts'
 import { StoreReports } from '../kv/controller/store-reports.ts'
-import { BACKGROUND_DELETION, type Engine } from '../kv/engine/engine.ts'
+import type { Engine } from '../kv/engine/engine.ts'
 import { FAST_TAKEOVER } from '../kv/lease/index.ts'
 import { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import { checkCommand, type MetaChange, MetaObserver, metaCommandBytes, metaCoprocessor } from '../kv/meta/index.ts'
 import { cutFor } from '../kv/range/boundary.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
-import { COUNT_LIMITS_GATE, USERS_GATE } from '../kv/records/index.ts'
 import { READ_WITNESS } from '../kv/remote/call-codec.ts'
 import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
-import { SHORT_LOGS, StoreLinks } from '../kv/remote/store-links.ts'
-import { CHECKSUM_MAJORITY } from '../kv/store/health/checksum-vote.ts'
+import { StoreLinks } from '../kv/remote/store-links.ts'
 import type { RepairPort } from '../kv/store/lifecycle/repair-port.ts'
-import { SCRUB, SCRUB_INTERVAL_MS } from '../kv/store/scrub/contract.ts'
+import { SCRUB_INTERVAL_MS } from '../kv/store/scrub/contract.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
-import { STORE_HEARTBEATS } from '../kv/store/store-heartbeats.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
-import { NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Peers } from '../rpc/index.ts'
-import { SERVICES } from '../services/index.ts'
-import { USER_NETWORKS_GATE } from '../tenant/index.ts'
 import { TimelineKeeper } from './timeline-keeper.ts'
 
 /** The part of `ClusterNode` that the range layer uses. */
@@ -89,6 +78,8 @@ export interface RangeNodeOptions {
   capacity: () => NodeCapacity
   /** The value of `node.demoteWhenSlow`. */
   demoteWhenSlow: boolean
+  /** The feature gates that the node declares. Default: all. The simulator passes those of earlier releases. */
+  gates?: readonly Gate[]
   clock: ClusterClock
   random: Random
   log: Logger
@@ -100,32 +91,6 @@ export interface RangeNodeOptions {
   defer?: (callback: () => void) => void
 }
 
-/** The features that this release supports. A feature is enabled only once every node in the cluster supports it. */
-export const FEATURES: readonly string[] = [
-  SHORT_LOGS,
-  LOAD_BALANCING,
-  CPU_BALANCING,
-  CONNECTORS_GATE,
-  BRIDGE_STATE_GATE,
-  ...KIND_GATES,
-  USERS_GATE,
-  COUNT_LIMITS_GATE,
-  SPLIT_POINTS_GATE,
-  STORE_HEARTBEATS,
-  READ_WITNESS,
-  CHECKSUM_MAJORITY,
-  SCRUB,
-  NODE_REGISTRY_GATE,
-  CIVIL_TIME_GATE,
-  BACKGROUND_DELETION,
-  STOP_RESERVATIONS_GATE,
-  RESTORE_GATE,
-  MEMBER_PROFILES_GATE,
-  BACKUP_TIMES_GATE,
-  SLOW_NODES,
-  USER_NETWORKS_GATE,
-  ...SERVICES.flatMap(({ gates = [] }) => gates),
-]
 /** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */
 const CORE_SERVICES = STATEFUL_ROLES
 /** Deadline of calls to the metadata range. It is shorter than an API call's, so that the operator sees the cause. */
@@ -206,7 +171,7 @@ export class RangeNode implements MetricSource {
     this.#unwatch = this.#watchMembership()
   }
 
-  isOpen(gate: string): boolean {
+  isOpen(gate: Gate): boolean {
     return this.meta.state.isOpen(gate)
   }
 
@@ -610,7 +575,7 @@ export class RangeNode implements MetricSource {
         clock,
         log,
         services: CORE_SERVICES,
-        features: FEATURES,
+        features: this.#options.gates ?? ALL_GATES,
         state: () => this.meta.state,
         banned,
         beforeRegister: () => recordChecks(new MetaSettings({ meta: this.metaRanges, local: this.meta }, clock)),

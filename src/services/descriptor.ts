@@ -6,6 +6,7 @@ import type { UsageMeter } from '../admin/tenants/quota-sync.ts'
 import type { ApiRoute } from '../api/index.ts'
 import type { BanList } from '../auth/index.ts'
 import type { Clock, Random } from '../base/clock.ts'
+import type { Gate } from '../base/feature-gates.ts'
 import type { KeySpaceName } from '../base/key-spaces.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
@@ -33,8 +34,6 @@ import type { KeySpaceSalvage } from './salvage.ts'
 
 /** The members other than `open` need no running node, so offline commands such as `check` can use them. */
 export interface ServiceDescriptor {
-  /** The feature gates that the service adds. Each opens once every node of the cluster declares it. */
-  gates?: readonly string[]
   /** The service's own ranges. No column family can be added, so a new service uses `sections` instead. */
   keySpace?: StoredKeySpace
   /** The sections of the cluster metadata that hold the service's user data. */
@@ -116,7 +115,7 @@ export interface ServiceRanges {
   /** Returns a key space that is created on first use. */
   keySpace(name: KeySpaceName): KeySpace
   /** Whether a feature gate is open. */
-  isOpen(gate: string): boolean
+  isOpen(gate: Gate): boolean
 }
 
 /** A service in one process. The node calls `start`, `configuration`, `routes`, `drain` and `stop` in this order. */
@@ -161,7 +160,7 @@ export interface PendingDefinition {
   /** Those of its topic filters whose messages would miss it. */
   filters: readonly string[]
   /** The feature gates that it needs. */
-  gates: readonly string[]
+  gates: readonly Gate[]
   /** Why the cluster has refused it, if it has. */
   problem?: string | undefined
 }

@@ -1,3 +1,4 @@
+import type { Gate } from '../base/feature-gates.ts'
 import type { BooleanOption, ChoiceOption, IntegerOption, ListOption } from '../base/option.ts'
 
 /** A table of tenant settings by name. Every setting has a default and can change without a restart. */
@@ -9,8 +10,8 @@ export interface SettingTable {
      * The feature gate that must be open before the setting is stored in the cluster. Every setting that a release does
      * not know needs a gate which that release lacks, because it cannot restore a backup that has the setting.
      */
-    readonly gate?: string
+    readonly gate?: Gate
     /** The feature gates of the choices that are newer than the setting itself. */
-    readonly choiceGates?: Readonly<Record<string, string>>
+    readonly choiceGates?: Readonly<Record<string, Gate>>
   }
 }

@@ -1,3 +1,4 @@
+import type { Gate } from '../base/feature-gates.ts'
 import type { OptionValues } from '../base/option.ts'
 import { parseOption } from '../base/option-value.ts'
 import { QUOTA_SETTINGS } from './quota/resources.ts'
@@ -35,7 +36,7 @@ export function defaultSettings(): TenantSettings {
 }
 
 /** Returns the feature gate that must be open before a value is stored, or null if every release can read it. */
-export function gateOfSetting(name: keyof TenantSettings, value?: unknown): string | null {
+export function gateOfSetting(name: keyof TenantSettings, value?: unknown): Gate | null {
   const { gate, choiceGates } = (SETTINGS as SettingTable)[name]!
   return choiceGates?.[String(value)] ?? gate ?? null
 }

@@ -72,7 +72,7 @@ const apart: Setup = ({ chaos, observer }, watcher) => {
     node: 'store',
     others: others('store'),
     leases: new ClusterOfOne('store', clock, defer).nodeLeases(),
-    isOpen: () => false,
+    isOpen: () => true,
   })
   const mqttNode = new InboxObserver(silentLogger, defer)
   const fleet = new Fleet(world, client, mqttNode, watcher, { ...others('n1'), led: () => [] })

@@ -52,7 +52,7 @@ export class Fleet implements WillPublisher {
       node: 'n1',
       others,
       leases: new ClusterOfOne('n1', world.clock, world.defer).nodeLeases(),
-      isOpen: () => false,
+      isOpen: () => true,
     })
   }
 

@@ -742,7 +742,6 @@ describe.each([GROUP, ORDERED])('a message that a member may not receive (ordere
 
   test('reaches an allowed member that connects while it is being passed on', async () => {
     const team = new Team(group)
-    team.world.openGates.add('group-selection')
     const allowed = await team.join('c')
     allowed.client.feed.close()
     const dropped: string[] = []
@@ -763,7 +762,6 @@ describe.each([GROUP, ORDERED])('a message that a member may not receive (ordere
 
   test('is dropped and reported once if no member may', async () => {
     const team = new Team(group)
-    team.world.openGates.add('group-selection')
     const dropped: string[] = []
     for (const name of 'abc') await team.join(name, { ...denied, denied: (topic) => dropped.push(topic) })
     await team.put('x')

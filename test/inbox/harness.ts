@@ -1,6 +1,7 @@
 import type { Clock } from '../../src/base/clock.ts'
 import { seededRandom } from '../../src/base/clock.ts'
 import { BrokerError } from '../../src/base/errors.ts'
+import { ALL_GATES } from '../../src/base/feature-gates.ts'
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../src/base/message.ts'
@@ -159,7 +160,8 @@ export class World implements WillPublisher {
   readonly drops: string[] = []
   /** The user name that rules would see, for each of `wills`. */
   readonly willSenders: (string | undefined)[] = []
-  readonly openGates = new Set<string>()
+  /** A test of a closed feature gate deletes it here. */
+  readonly openGates = new Set(ALL_GATES)
   leads = true
   /** While true, publishing a will fails. */
   failWills = false

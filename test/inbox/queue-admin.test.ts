@@ -7,7 +7,6 @@ import type { SessionFeed } from '../../src/inbox/feed/session-feed.ts'
 import {
   type createInbox,
   type GroupKey,
-  INBOX_FEATURES,
   type InboxKey,
   inboxStart,
   type QueueSelection,
@@ -23,7 +22,6 @@ type Queue = InboxKey & { incarnation: number }
 const LARGE = { ...LIMITS, messagesMax: 100_000, bytesMax: 100_000_000 }
 
 function setUp(world = new World(lastingEngine())) {
-  for (const gate of INBOX_FEATURES) world.openGates.add(gate)
   const { queues, queueMetrics } = world.start().inbox as ReturnType<typeof createInbox>
   const put = async (queue: Queue, payloads: Iterable<string>, qos: QoS = 1) => {
     const target = { ...queue, qos, retain: false, subscriptionIds: [] }

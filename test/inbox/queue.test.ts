@@ -119,8 +119,9 @@ describe('insert', () => {
     expect(world.keys).toBe(keys)
   })
 
-  test('keeps deduplication state for a bounded number of publishers and publish numbers', async () => {
+  test('before the gate `recent-publishers`, keeps the state of a bounded number of publishers and numbers', async () => {
     const world = new World()
+    world.openGates.delete('recent-publishers')
     const owner = await world.owner('c', { limits: { ...LIMITS, messagesMax: 10 } })
     const put = (publisher: string, number: number) =>
       world.insert('m', [owner], 2, { publisher: publisher as never, number })
@@ -137,8 +138,7 @@ describe('insert', () => {
     const world = new World()
     const owner = await world.owner('c', { limits: { ...LIMITS, messagesMax: 10, dropPolicy: 'oldest' } })
     const fleet = async (name: string) => {
-      const put = (i: number) =>
-        world.insert('m', [owner], 1, { publisher: `${i}${name}` as never, number: 1, keepsRecent: true })
+      const put = (i: number) => world.insert('m', [owner], 1, { publisher: `${i}${name}` as never, number: 1 })
       return new Set((await Promise.all(Array.from({ length: 3_000 }, (_, i) => put(i)))).flat())
     }
     for (const name of 'abcde') {

@@ -11,7 +11,6 @@ let owner: SessionHandle
 
 beforeEach(async () => {
   world = new World().start()
-  world.openGates.add('queue-limits')
   owner = await world.owner('a', { limits })
 })
 

@@ -181,9 +181,9 @@ describe('a will', () => {
     ['been resumed by another user', 3_600, 0],
     ['been resumed by another user after the will delay', 3_600, 5],
   ])('keeps its user in retries when its session has %s, once the gate is open', async (_, expirySeconds, delay) => {
-    const sendersWith = async (gate: string) => {
+    const sendersWith = async (isOpen: boolean) => {
       const world = new World().start()
-      world.openGates.add(gate)
+      if (!isOpen) world.openGates.delete('will-sender')
       world.failWills = true
       await world.detach(await world.owner('c', { expirySeconds, will: will('w', delay) }))
       await world.advance(delay * 1_000)
@@ -191,8 +191,8 @@ describe('a will', () => {
       for (let retry = 0; retry < 2; retry++) await world.advance(30_000)
       return world.willSenders
     }
-    expect(await sendersWith('will-sender')).toEqual(['u', 'u', 'u'])
-    expect(await sendersWith('another')).toEqual(['u', '', ''])
+    expect(await sendersWith(true)).toEqual(['u', 'u', 'u'])
+    expect(await sendersWith(false)).toEqual(['u', '', ''])
   })
 
   test('is not retried while its publication is in flight', async () => {

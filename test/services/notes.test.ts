@@ -1,4 +1,4 @@
-/** Shows that a stored service needs only its folder and one registration. The node and the commands are the real ones. */
+/** Shows that a stored service needs only its folder, its gate and one registration. The node and the commands are the real ones. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -14,6 +14,8 @@ vi.resetModules()
 const { SERVICES } = await import('../../src/services/index.ts')
 const services = SERVICES as ServiceDescriptor[]
 services.push((await import('./notes/index.ts')).notesService)
+const gates = (await import('../../src/base/feature-gates.ts')).ALL_GATES as string[]
+gates.push('notes')
 
 const { openOfflineEngine } = await import('../../src/cli/commands/check.ts')
 const { run } = await import('../../src/cli/index.ts')
@@ -43,6 +45,7 @@ afterAll(async () => {
   await broker?.stop()
   rmSync(folder, { recursive: true, force: true })
   services.pop()
+  gates.pop()
   vi.unstubAllEnvs()
   vi.resetModules()
 })

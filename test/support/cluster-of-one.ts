@@ -25,7 +25,7 @@ export const LEASE_PORTS: LeasePorts = {
   send: unreachable,
   attach: () => {},
   lonely: () => true,
-  fastTakeover: () => false,
+  fastTakeover: () => true,
   refusesConnections: async () => false,
   processOf: () => null,
 }

@@ -1,8 +1,10 @@
 /** Civil time in simulated clusters that lose power, and whose wall clocks are wrong. */
-import { describe, expect, onTestFinished, test } from 'vitest'
+
+import { describe, expect, test } from 'vitest'
 import { ApiPublisher } from '../../src/admin/messages/publisher.ts'
 import { FeatureGateAdmin } from '../../src/admin/ranges/feature-gates.ts'
 import { CIVIL_TIME_GATE, civilNow, civilOfTimestamp, toCivil } from '../../src/base/civil-time.ts'
+import { ALL_GATES } from '../../src/base/feature-gates.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { messageEnvelope } from '../../src/connectors/envelope.ts'
 import { outboundMapping } from '../../src/connectors/kafka/mapping.ts'
@@ -11,22 +13,21 @@ import { civilDueTime } from '../../src/delayed/index.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
 import type { FilterRequest } from '../../src/mqtt/session/effects.ts'
 import { locateStream } from '../../src/mqtt/subscriptions/stream-requests.ts'
-import { FEATURES } from '../../src/node/range-node.ts'
 import type { Stream } from '../../src/stream/index.ts'
 import { StreamHistory } from '../../src/stream/service/history.ts'
 import { kafkaConnector } from '../connectors/kafka/fixtures.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, TENANT } from './scripted-client.ts'
-import { settledCluster } from './settled-cluster.ts'
+import { settle } from './settled-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 const HOUR_MS = 3_600_000
 const YEAR_MS = 365 * 24 * HOUR_MS
 const acme = TENANT as TenantId
 
-async function cluster(nodes: number): Promise<BrokerWorld> {
-  if (nodes > 1) return settledCluster(5, nodes)
-  const it = new BrokerWorld({ seed: 5, nodes })
+async function cluster(nodes: number, gates = ALL_GATES): Promise<BrokerWorld> {
+  const it = new BrokerWorld({ seed: 5, nodes, gates })
+  if (nodes > 1) return settle(it)
   it.start(it.machines[0]!)
   await it.untilReady()
   await it.world.run(1_000)
@@ -35,14 +36,12 @@ async function cluster(nodes: number): Promise<BrokerWorld> {
 
 /** A cluster that was founded without the gate `civil-time`, and was then upgraded with its gates held. */
 async function heldCluster(nodes: number): Promise<BrokerWorld> {
-  const features = FEATURES as string[]
-  const all = [...features]
-  const restore = () => void features.splice(0, features.length, ...all)
-  onTestFinished(restore)
-  features.splice(features.indexOf(CIVIL_TIME_GATE), 1)
-  const it = await cluster(nodes)
+  const it = await cluster(
+    nodes,
+    ALL_GATES.filter((gate) => gate !== CIVIL_TIME_GATE),
+  )
   await holdGates(it, true)
-  restore()
+  it.declare(ALL_GATES)
   return it
 }
 

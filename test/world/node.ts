@@ -3,6 +3,7 @@ import { followRecords } from '../../src/admin/tenants/records.ts'
 import { GuardedAuth } from '../../src/auth/index.ts'
 import { NoAuth } from '../../src/auth/none.ts'
 import type { ClusterClock } from '../../src/base/cluster-clock.ts'
+import { ALL_GATES } from '../../src/base/feature-gates.ts'
 import type { NodeId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { metadataOf } from '../../src/cluster/member-metadata.ts'
@@ -61,6 +62,8 @@ export class Machine {
   zone: string | null = null
   /** Takes effect at the next start. */
   demoteWhenSlow = true
+  /** The feature gates that its node declares. Takes effect at the next start. */
+  gates = ALL_GATES
   /** The CPU quota that the node can read. What it really gets is `EventLoop.cores`. */
   quotaCores = Number.POSITIVE_INFINITY
   gossipState = NO_GOSSIP_STATE
@@ -217,6 +220,7 @@ export class Node {
       }),
       capacity: () => ({ cores: machine.quotaCores, connections: MQTT_OPTIONS.connectionsMax }),
       demoteWhenSlow: machine.demoteWhenSlow,
+      gates: machine.gates,
       clock,
       random,
       log,

@@ -1,14 +1,15 @@
 /** `$delayed/`, `$stream/`, `$presence/` and `$sparkplug/` stay ordinary for the programs that used them before an upgrade. */
+
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { FeatureGateAdmin } from '../../src/admin/ranges/feature-gates.ts'
 import { PrefixCheck } from '../../src/admin/tenants/prefix-check.ts'
 import { recordChecks } from '../../src/admin/tenants/prefix-gates.ts'
+import { ALL_GATES } from '../../src/base/feature-gates.ts'
 import type { NodeId, TenantId } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { MetaState } from '../../src/kv/meta/state.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
-import { FEATURES } from '../../src/node/range-node.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
@@ -34,12 +35,8 @@ function startCheck(machine: Machine, warn = silentLogger.warn): void {
 
 /** A cluster that was founded without these features, and whose nodes all have them now. */
 async function upgraded(seed: number, nodes: number, beforeUpgrade: (it: BrokerWorld) => Promise<unknown>) {
-  const features = FEATURES as string[]
-  const all = [...features]
-  const restore = () => void features.splice(0, features.length, ...all)
-  onTestFinished(restore)
-  features.splice(0, all.length, ...all.filter((gate) => !['delayed', 'streams', 'presence', 'rules'].includes(gate)))
-  const it = new BrokerWorld({ seed, nodes })
+  const gates = ALL_GATES.filter((gate) => !['delayed', 'streams', 'presence', 'rules'].includes(gate))
+  const it = new BrokerWorld({ seed, nodes, gates })
   // The nodes stand for a release that records no checks.
   const setting = vi.spyOn(await import('../../src/admin/tenants/prefix-gates.ts'), 'recordChecks').mockResolvedValue()
   onTestFinished(() => setting.mockRestore())
@@ -48,7 +45,7 @@ async function upgraded(seed: number, nodes: number, beforeUpgrade: (it: BrokerW
   await it.world.run(20_000)
   await beforeUpgrade(it)
   for (const machine of it.machines) await it.stop(machine)
-  restore()
+  it.declare(ALL_GATES)
   setting.mockRestore()
   for (const machine of it.machines) it.start(machine)
   await it.untilReady()

@@ -1,3 +1,4 @@
+import { ALL_GATES, type GateRelease, gatesOfRelease } from '../../src/base/feature-gates.ts'
 import { slowedBy } from './budget.ts'
 import { Checks } from './checks.ts'
 import { Device } from './device.ts'
@@ -20,6 +21,8 @@ const RETAINED_MS = 500
 const SLOWDOWN = 5
 
 export interface RunOptions extends Partial<Plan> {
+  /** Opens only the feature gates of this release, as in a cluster that was upgraded from it with its gates held. */
+  release?: GateRelease
   /** See {@link SETTLE_MS_MAX}. */
   settleMsMax?: number
   /** Receives each log line of the nodes and clients. */
@@ -32,14 +35,17 @@ export type Counts = Record<string, number>
 export interface Outcome {
   counts: Counts
   trace: string
+  /** The feature gates that were open at the end, sorted. */
+  gates: string[]
 }
 
 /** Runs one seed: clients under faults, then a period without faults. Throws at the first violated guarantee. */
 export async function run(seed: number, options: RunOptions = {}): Promise<Outcome> {
-  const { tell, settleMsMax = SETTLE_MS_MAX, ...given } = options
+  const { tell, release, settleMsMax = SETTLE_MS_MAX, ...given } = options
+  const gates = release === undefined ? ALL_GATES : gatesOfRelease(release)
   const plan = planOf(seed, given)
   const hasSlowNodes = plan.meanMs['slow node'] !== undefined
-  const it = new BrokerWorld({ seed, nodes: plan.nodes, ...(hasSlowNodes && { costs: slowedBy(SLOWDOWN) }) })
+  const it = new BrokerWorld({ seed, nodes: plan.nodes, gates, ...(hasSlowNodes && { costs: slowedBy(SLOWDOWN) }) })
   if (tell !== undefined) it.onLogLine = tell
   const others = process.listeners('unhandledRejection')
   process.removeAllListeners('unhandledRejection')
@@ -88,7 +94,7 @@ async function live(it: BrokerWorld, plan: Plan, settleMsMax: number): Promise<O
     received: received.reduce((a, b) => a + b, 0),
     simulatedMs: Math.round(world.elapsedMs),
   }
-  return { counts, trace: it.trace }
+  return { counts, trace: it.trace, gates: [...it.up[0]!.node!.ranges.meta.state.gates].sort() }
 }
 
 /** Describes a node that has not returned from its demotion, or returns null. */

@@ -4,16 +4,16 @@ import { NodeNames } from '../../src/admin/node-names.ts'
 import { RangeCollector } from '../../src/admin/ranges/range-collector.ts'
 import { pageOf } from '../../src/admin/ranges/views.ts'
 import { BrokerError } from '../../src/base/errors.ts'
+import { ALL_GATES } from '../../src/base/feature-gates.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { reservedNodes, STOP_RESERVATIONS_GATE } from '../../src/kv/controller/stop-reservations.ts'
-import { FEATURES } from '../../src/node/range-node.ts'
 import { seeds } from '../sim/seeds.ts'
 import type { Machine } from './node.ts'
-import { settledCluster, votersFor } from './settled-cluster.ts'
+import { settle, settledCluster, votersFor } from './settled-cluster.ts'
 import { led, setRule, until, votersOf } from './spread-cluster.ts'
-import type { BrokerWorld } from './world.ts'
+import { BrokerWorld } from './world.ts'
 
 /** Builds the node's service, which the simulated node leaves out. It reads the other nodes' replicas directly. */
 function permissionOf(it: BrokerWorld, machine: Machine): StopPermission {
@@ -160,12 +160,9 @@ test('without a quorum of the meta range, the check alone decides', async () => 
   expect(await request(it, first)).toMatchObject({ safe: true, reserved: false })
 })
 
-test('while the gate is closed, the check alone decides and nothing is stored', async ({ onTestFinished }) => {
-  const features = FEATURES as string[]
-  const at = features.indexOf(STOP_RESERVATIONS_GATE)
-  features.splice(at, 1)
-  onTestFinished(() => void features.splice(at, 0, STOP_RESERVATIONS_GATE))
-  const it = await settledCluster(1, 3)
+test('while the gate is closed, the check alone decides and nothing is stored', async () => {
+  const gates = ALL_GATES.filter((gate) => gate !== STOP_RESERVATIONS_GATE)
+  const it = await settle(new BrokerWorld({ seed: 1, nodes: 3, gates }))
   const [first, second] = it.machines as [Machine, Machine]
   expect(await request(it, first)).toMatchObject({ safe: true, reserved: false })
   expect(first.node!.ranges.meta.state.settings.has('stop')).toBe(false)

@@ -1,3 +1,4 @@
+import { ALL_GATES, type Gate } from '../../src/base/feature-gates.ts'
 import type { Address } from '../../src/cluster/underlay/core/index.ts'
 import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
 import type { BrokerEvent } from '../../src/plugin/index.ts'
@@ -14,6 +15,8 @@ export interface BrokerWorldOptions {
   nodes: number
   /** Gives each node a finite CPU and disk. By default, work takes no time. */
   costs?: Costs
+  /** The feature gates that the nodes declare, and that therefore open. Default: all. */
+  gates?: readonly Gate[]
 }
 
 /** A simulated cluster of complete brokers: machines, the network between them, and client connections. */
@@ -46,11 +49,17 @@ export class BrokerWorld {
   #lines = new Set<FakeSocket>()
   readonly #cuts = new Set<string>()
 
-  constructor({ seed, nodes, costs }: BrokerWorldOptions) {
+  constructor({ seed, nodes, costs, gates = ALL_GATES }: BrokerWorldOptions) {
     this.world = new World({ seed })
     this.wires = new Wires(this.world)
     this.nodeLosses = new NodeLossLog(this.world)
     this.machines = Array.from({ length: nodes }, (_, index) => new Machine(this, index, costs))
+    this.declare(gates)
+  }
+
+  /** Sets the feature gates that every node declares from its next start on, as an upgrade does. */
+  declare(gates: readonly Gate[]): void {
+    for (const machine of this.machines) machine.gates = gates
   }
 
   get up(): Machine[] {

@@ -1,6 +1,8 @@
 /** The interface between backup and the kinds of data that it stores. README.md shows how to add one. */
+
 import { assert } from '../../base/assert.ts'
 import type { Clock } from '../../base/clock.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
@@ -26,12 +28,12 @@ export interface BackupStage<Service = unknown> {
     /** The byte that stands for the stage in a cursor. */
     code: number
     /** The stage is left out while this gate is closed, because an older node may serve the next page. */
-    gate?: string
+    gate?: Gate
     /** Adds the records of one storage read. Returns the position at which to continue, or null at the end. */
     read(step: ExportStep, service: Service): Promise<ExportPosition | null> | ExportPosition | null
   }
   /** Returns the feature gates that the records need. If one is closed, the whole batch is refused. */
-  requiredGates?(records: readonly BackupRecord[]): string[]
+  requiredGates?(records: readonly BackupRecord[]): Gate[]
   /** Restores the records of a batch that belong to this stage. It must be idempotent. */
   restore?(step: RestoreStep, service: Service): Promise<void>
   /** Whether the cluster stores any data of this stage with a timestamp in cluster time. */

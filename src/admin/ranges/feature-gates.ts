@@ -48,7 +48,7 @@ export class FeatureGateAdmin {
       const without = members.filter((member) => !member.features.includes(feature))
       const lacking = [...new Set(without.map(({ host }) => this.#options.names.of(host)))].sort()
       const opening = isOpening(state, feature)
-      return { feature, open: state.isOpen(feature) && !opening, opening, lacking }
+      return { feature, open: state.gates.has(feature) && !opening, opening, lacking }
     })
     return { held: state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null, gates }
   }

@@ -7,6 +7,7 @@
  * The check finds the tenants that already use the prefix. It is recorded as pending before the gate can open, so no node
  * sees the open gate without it. A new cluster, and one whose gate opened under an earlier release, has no such record.
  */
+import type { Gate } from '../../base/feature-gates.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { GATE_HOLD, type MetaState, type SettingChange } from '../../kv/meta/index.ts'
 import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS, type PrefixSetting } from '../../tenant/index.ts'
@@ -29,19 +30,19 @@ export function ordinaryPrefixes(state: MetaState): PrefixSetting[] {
  * even before the gates open.
  * @param except a node whose features do not count
  */
-export function isKeptClosed(state: MetaState, gate: string, except?: string): boolean {
+export function isKeptClosed(state: MetaState, gate: Gate, except?: string): boolean {
   if (state.isOpen(gate)) return false
   if (state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null) return true
   return [...state.members.values()].some(({ host, features }) => host !== except && !features.includes(gate))
 }
 
-/** True if a gate is open, but its feature still waits for the check. */
+/** True if a gate, which may be one of a newer release, is open, but its feature still waits for the check. */
 export function isOpening(state: MetaState, gate: string): boolean {
-  return state.isOpen(gate) && isCheckPending(state, gate)
+  return state.gates.has(gate) && isCheckPending(state, gate)
 }
 
 /** Returns the closed gates whose check is not yet recorded as pending. */
-export function unrecordedChecks(state: MetaState): string[] {
+export function unrecordedChecks(state: MetaState): Gate[] {
   const gates = DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!)
   return gates.filter((gate) => isKeptClosed(state, gate) && state.setting(CHECK_SECTION, gate) === null)
 }
@@ -55,7 +56,7 @@ export async function recordChecks(meta: MetaSettings): Promise<void> {
   for (const gate of unrecordedChecks(meta.state)) await meta.write('the check of gate', [changeOf(gate, PENDING, 0)])
 }
 
-export async function finishCheck(meta: MetaSettings, gate: string): Promise<void> {
+export async function finishCheck(meta: MetaSettings, gate: Gate): Promise<void> {
   await meta.write('the check of gate', [changeOf(gate, DONE, null)])
 }
 
@@ -63,6 +64,6 @@ function isCheckPending(state: MetaState, gate: string): boolean {
   return state.setting(CHECK_SECTION, gate)?.value[0] === PENDING
 }
 
-function changeOf(gate: string, value: number, expected: number | null): SettingChange {
+function changeOf(gate: Gate, value: number, expected: number | null): SettingChange {
   return { section: CHECK_SECTION, name: gate, value: Uint8Array.of(value), expected }
 }

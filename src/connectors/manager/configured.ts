@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { errorMessage, isTemporary } from '../../base/errors.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { ConnectorDefinition } from '../contract.ts'
@@ -102,7 +103,8 @@ export class ConfiguredConnectors {
       const [stored, outcome] = [this.#catalog.records.get(key), this.#outcomes.get(declaration)]
       if (outcome === 'stored' && stored !== undefined) return []
       const queued = stored?.applied ? stored.definition.out.map(localFilter) : []
-      const gates = [CONNECTORS_GATE, kindOf(definition.type).gate ?? []].flat()
+      const { gate } = kindOf(definition.type)
+      const gates: Gate[] = gate === undefined ? [CONNECTORS_GATE] : [CONNECTORS_GATE, gate]
       if (needsBridgeStateGate(declaration)) gates.push(BRIDGE_STATE_GATE)
       return {
         subject: `connector "${name}"`,

@@ -9,7 +9,6 @@ import type { NodeId, TenantId } from '../../base/ids.ts'
 import { isMapping } from '../../base/mapping.ts'
 import type { Connector, ConnectorDefinition, FormerRules } from '../contract.ts'
 import { restoreDefinition } from '../definition.ts'
-import { CONNECTOR_TYPES, kindOf } from '../kinds.ts'
 import { isBridge } from '../mqtt/definition.ts'
 
 /**
@@ -19,7 +18,6 @@ import { isBridge } from '../mqtt/definition.ts'
 export const CONNECTORS_GATE = 'connectors'
 /** The feature gate for what was added after `connectors`, such as the option `resendRetained` and `formerRules`. */
 export const BRIDGE_STATE_GATE = 'bridge-state'
-export const KIND_GATES = CONNECTOR_TYPES.flatMap((type) => kindOf(type).gate ?? [])
 
 export const CONNECTORS_SECTION = 'connectors'
 export const TOMBSTONES_SECTION = 'connectors-deleted'

@@ -1,5 +1,4 @@
 import type { RunningService, ServiceDescriptor } from '../../services/descriptor.ts'
-import { DELAYED_GATE } from '../index.ts'
 import { DelayedService } from '../node.ts'
 import { mendDelayed, nameDelayed } from '../store/mend.ts'
 import { verifyDelayed } from '../store/verify.ts'
@@ -11,7 +10,6 @@ import { delayedRoutes } from './routes.ts'
 import { DELAYED_SALVAGE } from './salvage.ts'
 
 export const delayedService = {
-  gates: [DELAYED_GATE],
   keySpace: {
     name: 'delayed',
     nameRecord: nameDelayed,

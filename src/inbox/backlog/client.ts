@@ -1,4 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { parseSharedFilter } from '../../base/topic.ts'
 import { compareBytes } from '../../kv/engine/bytes.ts'
@@ -15,9 +16,9 @@ const PURGE_STEPS_MAX = 1_000
 /** Lists, inspects and edits the stored queues of sessions and groups, from any node. */
 export class QueueClient {
   readonly #ranges: InboxRanges
-  readonly #isOpen: (gate: string) => boolean
+  readonly #isOpen: (gate: Gate) => boolean
 
-  constructor(ranges: InboxRanges, isOpen: (gate: string) => boolean) {
+  constructor(ranges: InboxRanges, isOpen: (gate: Gate) => boolean) {
     this.#ranges = ranges
     this.#isOpen = isOpen
   }

@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { coalesce } from '../../base/coalesce.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { InboxKey } from '../contract.ts'
 import type { LeaseWatch } from '../leases/contract.ts'
@@ -43,7 +44,7 @@ export interface FeedSchedulerOptions {
   /** The total time in ms for which the event loop has been busy. */
   busyMs: () => number
   /** Whether a feature gate is open. */
-  isOpen: (gate: string) => boolean
+  isOpen: (gate: Gate) => boolean
 }
 
 /** Time in ms for which a client's acknowledgements are collected before one command deletes their queue entries. */

@@ -1,5 +1,6 @@
 import { setBounded } from '../../base/bounded-map.ts'
 import type { Clock } from '../../base/clock.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { InboxHead } from '../contract.ts'
 import { FILLING_QUEUES } from '../features.ts'
 import type { InboxRanges } from '../feed/types.ts'
@@ -15,13 +16,13 @@ const ADDRESS_MS = 60_000
 export class FillingQueues {
   readonly #ranges: Pick<InboxRanges, 'locate' | 'query'>
   readonly #clock: Pick<Clock, 'monotonic'>
-  readonly #isOpen: (gate: string) => boolean
+  readonly #isOpen: (gate: Gate) => boolean
   readonly #addresses = new Map<string, { address: string | null; untilMs: number }>()
 
   constructor(
     ranges: Pick<InboxRanges, 'locate' | 'query'>,
     clock: Pick<Clock, 'monotonic'>,
-    isOpen: (gate: string) => boolean,
+    isOpen: (gate: Gate) => boolean,
   ) {
     this.#ranges = ranges
     this.#clock = clock

@@ -2,7 +2,6 @@ import type { MetricSink } from '../../base/metrics.ts'
 import { engineReader } from '../../kv/range/boundary.ts'
 import type { ServiceDescriptor } from '../../services/descriptor.ts'
 import type { InboxStats } from '../contract.ts'
-import { INBOX_FEATURES } from '../features.ts'
 import { mendInboxes, withoutAcknowledgements } from '../mend/index.ts'
 import { nameInboxRecord } from '../mend/names.ts'
 import { inboxCoprocessor } from '../store/coprocessor.ts'
@@ -11,7 +10,6 @@ import { routeCheck } from './route-check.ts'
 import { INBOX_SALVAGE } from './salvage.ts'
 
 export const inboxService = {
-  gates: INBOX_FEATURES,
   keySpace: {
     name: 'inbox',
     nameRecord: nameInboxRecord,

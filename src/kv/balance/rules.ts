@@ -1,4 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import { roleOf } from '../../base/key-spaces.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 
@@ -19,7 +20,7 @@ export const CPU_BALANCING = 'cpu-balancing'
 export const SLOW_NODES = 'slow-nodes'
 
 /** The rules that older nodes cannot parse, each with the feature gate that must be open before it can be set. */
-export const RULE_GATES: ReadonlyMap<string, string> = new Map([
+export const RULE_GATES: ReadonlyMap<string, Gate> = new Map([
   ['spreadLoad', LOAD_BALANCING],
   ['loadCoolDownMs', LOAD_BALANCING],
   ['enabled.slow-nodes', SLOW_NODES],

@@ -1,5 +1,6 @@
 import { type Clock, within } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import {
   exceededLimit,
   GATE_HOLD,
@@ -105,7 +106,7 @@ export class MetaSettings {
   }
 
   /** Throws UNAVAILABLE if a feature gate is closed. It waits briefly, because a new cluster opens them after start-up. */
-  async requireGate(gate: string, problem: string): Promise<void> {
+  async requireGate(gate: Gate, problem: string): Promise<void> {
     const isOpen = () => this.#access.local.state.isOpen(gate)
     await this.until(isOpen)
     if (isOpen()) return

@@ -1,3 +1,4 @@
+import type { Gate } from '../../base/feature-gates.ts'
 import type { DamageLog, ReadOptions } from './damage.ts'
 import type { Bounds, Family } from './families.ts'
 
@@ -57,7 +58,7 @@ export interface Engine {
    */
   reclaim?(): void
   /** Lets the engine check feature gates. Until this is called, all gates count as closed. */
-  useGates?(isOpen: (gate: string) => boolean): void
+  useGates?(isOpen: (gate: Gate) => boolean): void
   /** Waits for pending writes, then releases all resources. Idempotent. */
   close(): Promise<void>
 }

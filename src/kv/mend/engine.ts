@@ -1,3 +1,4 @@
+import type { Gate } from '../../base/feature-gates.ts'
 import { type Damage, DamageError, type DamageLog, type ReadOptions, STRICT, VERIFY } from '../engine/damage.ts'
 import type { Batch, Bounds, Cursor, Engine, EngineStats, Family, Scan } from '../engine/engine.ts'
 import { rowsOf } from '../engine/scan.ts'
@@ -123,7 +124,7 @@ export class MendingEngine implements Engine, DamageReplacer {
     this.#engine.reclaim?.()
   }
 
-  useGates(isOpen: (gate: string) => boolean): void {
+  useGates(isOpen: (gate: Gate) => boolean): void {
     this.#engine.useGates?.(isOpen)
   }
 

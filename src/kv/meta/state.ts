@@ -1,4 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 
 /** An in-memory copy of the cluster metadata at one revision. */
@@ -43,7 +44,7 @@ export class MetaState {
     return this.settings.get(section)?.get(name) ?? null
   }
 
-  isOpen(gate: string): boolean {
+  isOpen(gate: Gate): boolean {
     return this.gates.has(gate)
   }
 

@@ -1,5 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import { errorMessage } from '../../base/errors.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
@@ -47,7 +48,7 @@ export interface StoreLinksOptions {
   clock: Pick<Clock, 'monotonic'>
   log: Logger
   /** Whether all nodes of the cluster support the named feature. */
-  isOpen(gate: string): boolean
+  isOpen(gate: Gate): boolean
 }
 
 /** Transports packets between this store and others. A store's id is its node's id. */
@@ -55,7 +56,7 @@ export class StoreLinks {
   readonly #peers: Peers
   readonly #clock: Pick<Clock, 'monotonic'>
   readonly #log: Logger
-  readonly #isOpen: (gate: string) => boolean
+  readonly #isOpen: (gate: Gate) => boolean
   /** When each node's undecodable frames were last logged. */
   readonly #warnedMs = new Map<NodeId, number>()
   /** The number of Raft messages that the link to another node refused to send. Raft resends what is needed. */

@@ -1,4 +1,5 @@
 import type { Clock, Random } from '../../base/clock.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { QueueingDelay } from '../../base/queueing-delay.ts'
 import type { ClientLimits } from '../client/routed-client.ts'
@@ -57,7 +58,7 @@ export interface StoreOptions {
    */
   stores?: () => readonly string[]
   /** Whether all nodes of the cluster support the named feature. By default none is supported. */
-  isOpen?: (gate: string) => boolean
+  isOpen?: (gate: Gate) => boolean
   /** Whether a store's learners are only read caches, as on a worker. They never count in a dispute. Default: none is. */
   isCache?: (store: string) => boolean
   /** The time between the starts of two passes of the periodic scrub. Default: there is none. */

@@ -1,5 +1,6 @@
 import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Engine } from '../engine/engine.ts'
 import type { RaftLimits } from '../raft/index.ts'
@@ -47,7 +48,7 @@ export interface StoreContext {
   /** See `StoreOptions.isCache`. */
   isCache(store: string): boolean
   /** Whether a feature gate is open. */
-  isOpen(gate: string): boolean
+  isOpen(gate: Gate): boolean
   /** Called when the local replica of a range has halted, because its checksum differs from the majority's. */
   outvoted(range: string): void
 }

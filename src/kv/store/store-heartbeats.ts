@@ -1,4 +1,5 @@
 import type { Clock, Random } from '../../base/clock.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { RunQueue } from './run-queue.ts'
 import type { PacketOutbox } from './transport/outbox.ts'
@@ -21,7 +22,7 @@ export interface StoreHeartbeatsParts {
   registry: { replicas(): Iterable<ReplicaHandle> }
   outbox: PacketOutbox
   runQueue: RunQueue
-  isOpen(gate: string): boolean
+  isOpen(gate: Gate): boolean
 }
 
 /** The latest response of another store. */

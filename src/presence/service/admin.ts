@@ -2,6 +2,7 @@ import { quote } from '../../admin/messages/dto.ts'
 import { civilNow, requireCivilSettled } from '../../base/civil-time.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { TenantId } from '../../base/ids.ts'
 import {
   PRESENCE_GATE,
@@ -33,7 +34,7 @@ export interface PresenceQuery {
 export interface PresenceParts {
   retain: Pick<Retain, 'get' | 'match' | 'usage'>
   settings: Pick<SettingsSource, 'of'>
-  isOpen(gate: string): boolean
+  isOpen(gate: Gate): boolean
   clock: Clock
 }
 

@@ -1,4 +1,5 @@
-import { isPresenceState, isPresenceTopic, PRESENCE_CLIENT_IDS_GATE, PRESENCE_GATE } from '../../base/presence.ts'
+import type { Gate } from '../../base/feature-gates.ts'
+import { isPresenceState, isPresenceTopic, PRESENCE_CLIENT_IDS_GATE } from '../../base/presence.ts'
 import type { RunningService, ServiceDescriptor } from '../../services/descriptor.ts'
 import { Presence } from '../publisher.ts'
 import { PresenceRepair } from '../repair.ts'
@@ -8,10 +9,9 @@ import { presenceRoutes } from './routes.ts'
 
 /** Presence has no key space. `inbox` records each change with its session, and `retain` keeps the published states. */
 export const presenceService = {
-  gates: [PRESENCE_GATE, PRESENCE_CLIENT_IDS_GATE],
   backup: PRESENCE_BACKUP,
   open({ ranges, inbox, retain, settings, clock, log }) {
-    const isOpen = (gate: string) => ranges.isOpen(gate)
+    const isOpen = (gate: Gate) => ranges.isOpen(gate)
     const admin = new PresenceAdmin({ retain, settings, isOpen, clock })
     let publisher: Presence | undefined
     let repair: PresenceRepair | undefined

@@ -1,6 +1,7 @@
 import { type Clock, within } from '../../base/clock.ts'
 import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import { errorMessage } from '../../base/errors.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { RetriedTasks } from '../../base/retried-tasks.ts'
@@ -39,7 +40,7 @@ export interface ConfiguredParts {
 }
 
 const CHECK_MS = 500
-const closed = (gate: string): string =>
+const closed = (gate: Gate): string =>
   `the feature gate "${gate}" is not open: it opens once the cluster has formed and every node supports it, unless the gates are held (see \`flockmq gates\`)`
 
 /**
@@ -96,7 +97,7 @@ export class ConfiguredRules implements ServiceConfiguration {
     return [...this.#files].flatMap(([tenant, rules]) => {
       const stored = this.#stored(tenant)
       if (this.#next(rules, stored) === undefined) return []
-      const gates = this.#gated.get(tenant) ? [RULES_GATE, FUNCTIONS_GATE] : [RULES_GATE]
+      const gates: Gate[] = this.#gated.get(tenant) ? [RULES_GATE, FUNCTIONS_GATE] : [RULES_GATE]
       return changedRules(rules, listIn(stored).rules).map(({ name, filter }) => {
         return { subject: `rule "${name}"`, tenant, filters: [filter], gates }
       })

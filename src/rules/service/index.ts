@@ -10,14 +10,13 @@ import { RuleCatalog } from './catalog.ts'
 import { ChangeFilter } from './change-filter.ts'
 import { ConfiguredRules } from './configured.ts'
 import { ChangeMemory, MEMORY_GATE } from './memory.ts'
-import { CONFIGURED_SECTION, FUNCTIONS_GATE, RULES_GATE, RULES_SECTION } from './records.ts'
+import { CONFIGURED_SECTION, RULES_SECTION } from './records.ts'
 import { ruleRoutes } from './routes.ts'
 import { rulesServer } from './rpc.ts'
 import { RuleStatistics } from './statistics.ts'
 import { RulesStep, ruleHost } from './step.ts'
 
 export const rulesService = {
-  gates: [RULES_GATE, MEMORY_GATE, FUNCTIONS_GATE],
   sections: [
     { name: RULES_SECTION, restricts: true, verify: checkList },
     { name: CONFIGURED_SECTION, verify: checkList, isDerived: true },

@@ -91,7 +91,7 @@ export class ConfiguredStreams {
         subject: `stream "${definition.name}"`,
         tenant: definition.tenant,
         filters: definition.filters.filter((filter) => !recorded.includes(filter)),
-        gates: [STREAMS_GATE],
+        gates: [STREAMS_GATE] as const,
         problem: typeof outcome === 'object' ? outcome.refusal : undefined,
       }
     })

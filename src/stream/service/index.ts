@@ -1,5 +1,5 @@
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../../services/descriptor.ts'
-import { STREAM_MARKS_GATE, STREAM_PREFIX_GATE, STREAMS_GATE, STREAMS_SECTION } from '../catalog/records.ts'
+import { STREAMS_SECTION } from '../catalog/records.ts'
 import { StreamService } from '../node.ts'
 import { nameStreamRecord } from '../store/mend.ts'
 import { verifyStreams } from '../store/verify.ts'
@@ -16,7 +16,6 @@ import { streamRoutes } from './routes.ts'
 import { STREAM_SALVAGE } from './salvage.ts'
 
 export const streamService = {
-  gates: [STREAMS_GATE, STREAM_MARKS_GATE, STREAM_PREFIX_GATE],
   keySpace: {
     name: 'stream',
     nameRecord: nameStreamRecord,

@@ -1,3 +1,4 @@
+import type { Gate } from '../../base/feature-gates.ts'
 import { KEY_SPACES } from '../../base/key-spaces.ts'
 import type { IntegerOption, OptionUnit } from '../../base/option.ts'
 
@@ -74,7 +75,7 @@ export function limitOf(settings: QuotaLimits, resource: Resource): number {
 type QuotaOption = Omit<IntegerOption, 'keywords' | 'reload'> & {
   readonly default: number
   readonly live: true
-  readonly gate?: string
+  readonly gate?: Gate
 }
 
 const GIB = 1024 ** 3

@@ -62,7 +62,7 @@ class Apart {
       incarnations: { next: () => 1 },
       others: { peers: this.links.node('n2').peers, led: () => [] },
       leases: LEASE_PORTS,
-      isOpen: () => false,
+      isOpen: () => true,
     })
   }
 

@@ -2,8 +2,10 @@
  * The simulation CLI (`npm run sim`). Runs many seeds of the store or broker simulation in worker processes, and
  * reports failures and event counts.
  */
+
 import { type ChildProcess, fork } from 'node:child_process'
-import { Argument, Command, InvalidArgumentError } from 'commander'
+import { Argument, Command, InvalidArgumentError, Option } from 'commander'
+import { GATE_RELEASES, type GateRelease } from '../../../src/base/feature-gates.ts'
 import { LONG, SLOW_NODES } from '../../world/plan.ts'
 import type { Outcome, Task } from './worker.ts'
 
@@ -16,6 +18,7 @@ interface Given {
   divide?: true
   members?: number
   slowNodes?: true
+  release?: GateRelease
   pairs?: number
   rate?: number
   seconds?: number
@@ -60,6 +63,11 @@ const command = new Command('sim')
     'broker, streams, rules, changed and consumers only: keep nodes offline for longer than a node lease',
   )
   .option('--slow-nodes', 'broker only: make one node at a time slow, or cut one link, for long enough to demote it')
+  .addOption(
+    new Option('--release <name>', 'broker only: open only the feature gates of this release (default: all)').choices(
+      GATE_RELEASES,
+    ),
+  )
   .option('--divide', "broker and consumers only: keep dividing the groups' queues, and splitting their ranges")
   .option('--members <count>', 'scale only: deliver all messages to one shared group with this many members', integer)
   .option('--pairs <count>', 'scale only: publishers, each with a persistent subscriber', integer)
@@ -83,6 +91,7 @@ const {
   nodes,
   long,
   slowNodes,
+  release,
   divide,
   workers,
   scenario,
@@ -96,6 +105,7 @@ const world = command.processedArgs[0] as Task['world'] | 'scale' | 'overload'
 if (long && !['broker', 'streams', 'rules', 'changed', 'consumers'].includes(world))
   command.error('error: --long is for the worlds "broker", "streams", "rules", "changed" and "consumers"')
 if (slowNodes && world !== 'broker') command.error('error: --slow-nodes is for the world "broker"')
+if (release && world !== 'broker') command.error('error: --release is for the world "broker"')
 for (const [name, value] of Object.entries({
   scenario,
   presence,
@@ -135,6 +145,7 @@ for (const name of Object.keys(sizes)) command.error(`error: --${name} is for th
 const options = {
   ...(long && LONG),
   ...(slowNodes && SLOW_NODES),
+  ...(release && { release }),
   ...(divide && { divides: true }),
   ...(nodes !== undefined && { stores: nodes, nodes }),
 }
@@ -156,6 +167,7 @@ function take({ seed: at, counts, error, cpuMs: took }: Outcome): void {
     (nodes === undefined ? '' : ` --nodes ${nodes}`) +
     (long ? ' --long' : '') +
     (slowNodes ? ' --slow-nodes' : '') +
+    (release ? ` --release ${release}` : '') +
     (divide ? ' --divide' : '')
   process.stderr.write(`\nseed ${at} failed; replay: npm run sim -- ${world} --seed ${at}${more}\n${error}\n`)
 }

@@ -6,7 +6,6 @@ import { decodeNote, NOTES_GATE, NOTES_SECTION } from './note.ts'
 import { noteRoutes } from './routes.ts'
 
 export const notesService = {
-  gates: [NOTES_GATE],
   sections: [{ name: NOTES_SECTION, verify: ({ value }) => void decodeNote(value) }],
   backup: sectionStage({
     section: NOTES_SECTION,

@@ -1,6 +1,9 @@
+import type { Gate } from '../../../src/base/feature-gates.ts'
+
 /** A note is a setting `TENANT/NAME` in the cluster metadata. Its value is JSON: `{"text": "..."}`. */
 export const NOTES_SECTION = 'notes'
-export const NOTES_GATE = 'notes'
+/** A real service has a row in the table of gates, and needs no cast. */
+export const NOTES_GATE = 'notes' as Gate
 
 export function encodeNote(text: string): Uint8Array {
   return Buffer.from(JSON.stringify({ text }))

@@ -1,5 +1,6 @@
 import { CIVIL_TIME_GATE, civilNow } from '../../../base/civil-time.ts'
 import { BrokerError } from '../../../base/errors.ts'
+import type { Gate } from '../../../base/feature-gates.ts'
 import { BACKUP_GATE } from '../../../inbox/index.ts'
 import { decodeRecords } from '../format/index.ts'
 import { RecordSequence } from '../format/validation.ts'
@@ -45,7 +46,7 @@ export async function restoreBatch(
   return report
 }
 
-function checkGate({ meta: { state } }: RestoreParts, gate: string): void {
+function checkGate({ meta: { state } }: RestoreParts, gate: Gate): void {
   if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot restore: the node is not in a cluster yet')
   if (state.isOpen(gate)) return
   // A feature gate opens once every node supports it. In a new cluster that happens

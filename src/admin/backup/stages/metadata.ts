@@ -1,4 +1,5 @@
 /** Backs up and restores settings, traffic rules, users, roles, API tokens and bans. */
+
 import { checkBanRecord } from '../../../auth/bans/records.ts'
 import { isUnchangedFirstUser } from '../../../auth/builtin/first-user.ts'
 import {
@@ -10,6 +11,7 @@ import {
   encodeUser,
 } from '../../../auth/builtin/records.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
+import type { Gate } from '../../../base/feature-gates.ts'
 import type { ExportPosition } from '../../../inbox/index.ts'
 import { ANY_KEY } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
@@ -102,7 +104,7 @@ export const ROW_STAGES: readonly BackupStage[] = [
 ]
 
 /** Other limits are skipped while their gate is closed. Skipping `networks` would grant access, so it refuses the batch. */
-function gatesOfRows(records: RestoreStep['records']): string[] {
+function gatesOfRows(records: RestoreStep['records']): Gate[] {
   return ofType(records, 'row').some(isNetworkLimited) ? [QUEUE_LIMITS_GATE, USER_NETWORKS_GATE] : []
 }
 

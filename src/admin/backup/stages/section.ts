@@ -1,6 +1,8 @@
 /** Backs up data that is stored in a section of the meta range. */
+
 import { asBuffer } from '../../../base/binary.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
+import type { Gate } from '../../../base/feature-gates.ts'
 import type { ExportPosition } from '../../../inbox/index.ts'
 import type { CountLimit } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
@@ -20,9 +22,9 @@ export interface SectionBackup extends Pick<RecordType, 'field' | 'label'> {
   /** The byte that stands for the stage in a cursor. */
   code: number
   /** The section is exported and restored only while this feature gate is open. */
-  gate: string
+  gate: Gate
   /** Returns the further gates that must be open to restore a record. */
-  gatesOf?(record: SectionRecord): string[]
+  gatesOf?(record: SectionRecord): Gate[]
   /** The limits that the section's other writes obey. A restore fails at the first record that would exceed one. */
   limits?: readonly CountLimit[]
   /** Throws if the record must not be stored. Only the message of a BrokerError is shown, as others may quote the value. */

@@ -2,6 +2,7 @@ import { mkdir, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { systemClock } from '../../../base/clock.ts'
 import { BrokerError } from '../../../base/errors.ts'
+import type { Gate } from '../../../base/feature-gates.ts'
 import { trackMappedDatabase } from '../../../base/io/process-memory.ts'
 import { DamagedStoreError, DamageLog, type ReadOptions } from '../damage.ts'
 import { countFirst } from '../disk/count.ts'
@@ -72,7 +73,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
   protected readonly commit: GroupCommit
   readonly #cursors = new Set<Cursor>()
   readonly #untrack = trackMappedDatabase()
-  #isOpen: (gate: string) => boolean = () => false
+  #isOpen: (gate: Gate) => boolean = () => false
   #released = false
 
   private constructor({ options, damage, snapshots, signals, stopDelayingExit, writer, opened }: Parts) {
@@ -162,7 +163,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
     return this.commit.write(batch.sync ? batch : { writes: batch.writes, sync: true })
   }
 
-  useGates(isOpen: (gate: string) => boolean): void {
+  useGates(isOpen: (gate: Gate) => boolean): void {
     this.#isOpen = isOpen
   }
 

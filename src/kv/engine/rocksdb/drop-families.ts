@@ -3,6 +3,7 @@ import { open, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { BinaryWriter } from '../../../base/binary.ts'
 import { errorMessage } from '../../../base/errors.ts'
+import type { Gate } from '../../../base/feature-gates.ts'
 import { KEY_SPACES } from '../../../base/key-spaces.ts'
 import { maskedChecksum } from './log-format.ts'
 import { BLOCK_BYTES, FRAGMENT, HEADER_BYTES, Manifest, TAG } from './manifest.ts'
@@ -16,7 +17,7 @@ import { BLOCK_BYTES, FRAGMENT, HEADER_BYTES, Manifest, TAG } from './manifest.t
 export class FamilyDropper {
   readonly #directory: string
   readonly #markerPath: string
-  #isOpen: ((gate: string) => boolean) | null = null
+  #isOpen: ((gate: Gate) => boolean) | null = null
 
   /** @param path the store's directory */
   constructor(path: string) {
@@ -24,7 +25,7 @@ export class FamilyDropper {
     this.#markerPath = join(path, 'keep-families')
   }
 
-  useGates(isOpen: (gate: string) => boolean): void {
+  useGates(isOpen: (gate: Gate) => boolean): void {
     this.#isOpen = isOpen
     // The node may join another cluster, whose gates are held, and then crash.
     rmSync(this.#markerPath, { force: true })

@@ -2,6 +2,7 @@ import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { errorMessage } from '../../../base/errors.ts'
+import type { Gate } from '../../../base/feature-gates.ts'
 import type { HealthReason } from '../../../base/health.ts'
 import { DamagedStoreError, DamageLog, type ReadOptions } from '../damage.ts'
 import { readDurable } from '../disk/durable-marker.ts'
@@ -33,7 +34,7 @@ export class RocksEngine implements Engine {
   /** These differ only during a replacement, when the writer has failed and rejects all writes in their order. */
   #reader!: RocksInstance
   #writer!: RocksInstance
-  #isOpen: ((gate: string) => boolean) | null = null
+  #isOpen: ((gate: Gate) => boolean) | null = null
   #mending: Promise<void> | null = null
   /** Each repeats one of the writes that were rejected during a replacement. */
   #retries: (() => void)[] = []
@@ -141,7 +142,7 @@ export class RocksEngine implements Engine {
     this.#writer.reclaim()
   }
 
-  useGates(isOpen: (gate: string) => boolean): void {
+  useGates(isOpen: (gate: Gate) => boolean): void {
     this.#isOpen = isOpen
     this.#writer.useGates(isOpen)
   }

@@ -4,6 +4,7 @@ import type Binding from 'rocksdb/binding.js'
 import type { Column, Columns, Database, OpenOptions } from 'rocksdb/binding.js'
 import { type Clock, systemClock } from '../../../base/clock.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
+import type { Gate } from '../../../base/feature-gates.ts'
 import { KEY_SPACE_NAMES } from '../../../base/key-spaces.ts'
 import { type Damage, DamageError, type DamageLog, damagedRecord, type ReadOptions, STRICT } from '../damage.ts'
 import { DiskEngine } from '../disk/disk-engine.ts'
@@ -382,7 +383,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     this.#reclaimer.hurry()
   }
 
-  useGates(isOpen: (gate: string) => boolean): void {
+  useGates(isOpen: (gate: Gate) => boolean): void {
     this.#dropper.useGates(isOpen)
   }
 

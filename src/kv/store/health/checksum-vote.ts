@@ -1,3 +1,4 @@
+import type { Gate } from '../../../base/feature-gates.ts'
 import type { ErasedRange } from '../erased-types.ts'
 import type { RaftGroup } from '../replica/raft-group.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
@@ -15,7 +16,7 @@ const RECENT_MAX = 16
 export interface VoteContext {
   readonly storeId: string
   readonly outbox: Pick<PacketOutbox, 'send'>
-  isOpen(gate: string): boolean
+  isOpen(gate: Gate): boolean
   isCache(store: string): boolean
 }
 

@@ -1,4 +1,5 @@
 import type { Clock } from '../../../base/clock.ts'
+import type { Gate } from '../../../base/feature-gates.ts'
 import type { Logger } from '../../../base/logging.ts'
 import type { Engine } from '../../engine/engine.ts'
 import type { ErasedRange } from '../erased-types.ts'
@@ -17,7 +18,7 @@ export interface ScrubContext {
   readonly batches: { readonly writing: boolean; readonly pending: boolean }
   readonly scrubBudget: ScrubBudget
   readonly repair: RepairPort | undefined
-  isOpen(gate: string): boolean
+  isOpen(gate: Gate): boolean
   isCache(store: string): boolean
   outvoted(range: string): void
 }

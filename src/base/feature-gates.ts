@@ -1,0 +1,72 @@
+/** The releases, oldest first. Two of them call themselves 0.2.0. The last one is not released yet. */
+export const GATE_RELEASES = ['0.1.0', '0.2.0-early', '0.2.0-late', '0.3.0', '0.4.0', '0.5.0'] as const
+export type GateRelease = (typeof GATE_RELEASES)[number]
+
+/**
+ * Every feature gate, with the release that introduced it. A node declares all of them when it registers, and a gate
+ * opens once every member has declared it. The names are stored, so none is ever renamed or removed.
+ * A new gate needs a row here with the last release, and one in docs/upgrading.md.
+ */
+export const FEATURE_GATES = {
+  'short-logs': '0.1.0',
+
+  'fast-takeover': '0.2.0-early',
+  'load-balancing': '0.2.0-early',
+  'qos0-order': '0.2.0-early',
+  backup: '0.2.0-early',
+  'transient-members': '0.2.0-early',
+  users: '0.2.0-early',
+  connectors: '0.2.0-early',
+
+  'recent-publishers': '0.2.0-late',
+  'will-listener': '0.2.0-late',
+  presence: '0.2.0-late',
+  'bridge-state': '0.2.0-late',
+  'postgres-connector': '0.2.0-late',
+  'split-points': '0.2.0-late',
+  delayed: '0.2.0-late',
+  streams: '0.2.0-late',
+
+  'cpu-balancing': '0.3.0',
+  'indexed-sweep': '0.3.0',
+  'session-lookups': '0.3.0',
+  'node-registry': '0.3.0',
+  'civil-time': '0.3.0',
+  'stream-marks': '0.3.0',
+  'count-limits': '0.3.0',
+  'stream-prefix': '0.3.0',
+  'subscription-settings': '0.3.0',
+  'background-deletion': '0.3.0',
+  'store-heartbeats': '0.3.0',
+  rules: '0.3.0',
+  'presence-client-ids': '0.3.0',
+  'will-sender': '0.3.0',
+
+  'queue-admin': '0.4.0',
+  'queue-limits': '0.4.0',
+  'delivery-windows': '0.4.0',
+  'read-witness': '0.4.0',
+  'backup-times': '0.4.0',
+  scrub: '0.4.0',
+  'checksum-majority': '0.4.0',
+  'changed-memory': '0.4.0',
+  'rule-functions': '0.4.0',
+  'filling-queues': '0.4.0',
+  'stop-reservations': '0.4.0',
+  'restore-barrier': '0.4.0',
+  'session-owners': '0.4.0',
+  'slow-nodes': '0.4.0',
+  'group-partitions': '0.4.0',
+  'group-selection': '0.4.0',
+  'user-networks': '0.4.0',
+  'member-profiles': '0.4.0',
+} as const satisfies Record<string, GateRelease>
+
+export type Gate = keyof typeof FEATURE_GATES
+
+export const ALL_GATES = Object.keys(FEATURE_GATES) as readonly Gate[]
+
+/** Returns the gates that a release supports. */
+export function gatesOfRelease(release: GateRelease): Gate[] {
+  return ALL_GATES.filter((gate) => GATE_RELEASES.indexOf(FEATURE_GATES[gate]) <= GATE_RELEASES.indexOf(release))
+}
