@@ -1,42 +1,70 @@
 import { relative } from 'node:path'
-import { configDefaults, defineConfig } from 'vitest/config'
+import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
 import { BaseSequencer, parseCLI, type TestSpecification } from 'vitest/node'
 import { plainExports } from './plain-exports.ts'
-import { expectedSeconds, filesOf } from './suite/groups.ts'
+import { DURATIONS } from './suite/durations.ts'
+import { isLong, STAGES, type Stage, stageOf, testFiles } from './suite/stages.ts'
 import { WAIT_MS_MAX } from './suite/timeouts.ts'
 
-/** Starts the longest files first, so that no worker is idle at the end of a run. */
+/** Starts the longest files first, so that no worker is idle at the end of a stage. */
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     return files
-      .map((file) => ({ file, seconds: expectedSeconds(relative('.', file.moduleId).replaceAll('\\', '/')) }))
+      .map((file) => ({ file, seconds: DURATIONS[relative('.', file.moduleId).replaceAll('\\', '/')] ?? 0 }))
       .sort((a, b) => b.seconds - a.seconds || a.file.moduleId.localeCompare(b.file.moduleId))
       .map(({ file }) => file)
   }
 }
 
-/** `--mode=quick` and `--mode=slow` select a group, unless the command line names files. */
-function included(mode: string): string[] {
-  if (mode !== 'quick' && mode !== 'slow') return configDefaults.include
-  const { filter } = parseCLI(['vitest', ...process.argv.slice(2)])
-  return filter.length > 0 ? configDefaults.include : filesOf(mode)
+/** Returns what `--mode` selects. `quick` and `slow` yield to files that the command line names. */
+function selectionOf(mode: string): { stages: readonly Stage[]; skipsLong: boolean } {
+  const namesFiles = parseCLI(['vitest', ...process.argv.slice(2)]).filter.length > 0
+  if (mode === 'quick' && !namesFiles) return { stages: ['quick'], skipsLong: true }
+  if (mode === 'slow' && !namesFiles) return { stages: ['simulations', 'processes'], skipsLong: false }
+  return { stages: STAGES, skipsLong: mode === 'ci' }
 }
 
-export default defineConfig(({ mode }) => ({
-  plugins: [plainExports],
-  test: {
-    include: included(mode),
-    globalSetup: ['test/suite/await-tools.ts', 'test/worker-sources.js'],
-    setupFiles: ['test/suite/property-seed.ts', 'test/suite/node-logs.ts', 'test/suite/wait-timeout.ts'],
-    expect: { poll: { timeout: WAIT_MS_MAX } },
-    execArgv: [
-      // The simulations allocate many short-lived objects, and run faster with a larger young generation.
-      '--min-semi-space-size=64',
-      '--max-semi-space-size=128',
-      // A worker runs hundreds of files. It should neither collect its large heap often nor compile the broker twice.
-      '--initial-old-space-size=512',
-      '--no-flush-bytecode',
-    ],
-    sequence: { sequencer: LongestFirst },
-  },
-}))
+function projectOf(stage: Stage, files: readonly string[], skipsLong: boolean): TestProjectInlineConfiguration {
+  return {
+    plugins: [plainExports],
+    test: {
+      name: stage,
+      include: files.filter((path) => stageOf(path) === stage),
+      sequence: { groupOrder: STAGES.indexOf(stage) },
+      ...(stage === 'processes' && { maxWorkers: 1 }),
+      tags: [{ name: 'long', description: 'Left out of `npm test` and of CI.' }],
+      ...(skipsLong && { tagsFilter: ['!long'] }),
+      env: { SKIP_LONG_TESTS: String(skipsLong) },
+      isolate: false,
+      testTimeout: 600_000,
+      hookTimeout: 300_000,
+      setupFiles: ['test/suite/property-seed.ts', 'test/suite/node-logs.ts', 'test/suite/wait-timeout.ts'],
+      expect: { poll: { timeout: WAIT_MS_MAX } },
+      execArgv: [
+        // The simulations allocate many short-lived objects, and run faster with a larger young generation.
+        '--min-semi-space-size=64',
+        '--max-semi-space-size=128',
+        // A worker runs hundreds of files. It should neither collect its large heap often nor compile the broker twice.
+        '--initial-old-space-size=512',
+        '--no-flush-bytecode',
+      ],
+    },
+  }
+}
+
+// Vitest would apply this variable to every stage, and so run clusters beside each other.
+const maxWorkers = process.env.VITEST_MAX_WORKERS ?? '100%'
+delete process.env.VITEST_MAX_WORKERS
+
+export default defineConfig(({ mode }) => {
+  const { stages, skipsLong } = selectionOf(mode)
+  const files = testFiles().filter((path) => !(skipsLong && isLong(path)))
+  return {
+    test: {
+      projects: stages.map((stage) => projectOf(stage, files, skipsLong)),
+      maxWorkers,
+      globalSetup: ['test/suite/await-tools.ts', 'test/worker-sources.js'],
+      sequence: { sequencer: LongestFirst },
+    },
+  }
+})

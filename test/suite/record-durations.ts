@@ -1,6 +1,6 @@
 import { existsSync, writeFileSync } from 'node:fs'
 import type { Reporter, TestModule } from 'vitest/node'
-import { DURATIONS, DURATIONS_PATH } from './groups.ts'
+import { DURATIONS, DURATIONS_PATH } from './durations.ts'
 
 /** A reporter that records the duration of each file that passed, and forgets files that no longer exist. */
 export default class RecordDurations implements Reporter {

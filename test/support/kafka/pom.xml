@@ -1,4 +1,4 @@
-<!-- The Kafka broker that the tests run. .ci/run shows how to download its jars. -->
+<!-- The Kafka broker that the tests run. .ci/install downloads its jars. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>flockmq</groupId>
