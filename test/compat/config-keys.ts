@@ -12,6 +12,7 @@ const SAMPLES = [
   'Name:value',
   '/sample',
   'sha256:4096',
+  'jobs:topic',
 ]
 /** The value for a key such as `api.tokenFile`, which names a file with the value of `api.token`. */
 const SECRET_FILE = 'test/compat/sample-secret.txt'

@@ -31,8 +31,9 @@ import {
   UNRELEASED,
 } from './data-directory.ts'
 import { Installation, killAll, type RunningNode, until } from './installation.ts'
+import { door, MILL_SETTINGS, millUser, OWNER_LIMITS } from './mill.ts'
 import { LINE_MEMBERS, ORDERS, PLANT_SETTINGS, plantUser } from './plant.ts'
-import { hasRules, hasStreams, isFirst, RELEASES } from './release.ts'
+import { hasOwners, hasRules, hasStreams, isFirst, RELEASES } from './release.ts'
 
 const text = ({ payload }: IPublishPacket) => payload.toString()
 
@@ -263,6 +264,23 @@ describe.each([...FIXTURES, SALVAGED])('the %s of release %s', (kind, release, e
       await watcher.publish('signed', 'new')
       await received(messages, 'new')
       expect(messages.map(({ topic }) => topic)).toEqual(Array(isBackup ? 1 : 2).fill('signed/worker'))
+    })
+  })
+
+  describe.runIf(hasOwners(release))('the tenant with owners and limits', () => {
+    test('its settings and the limits of its user are kept', async () => {
+      type Settings = { settings: { name: string; value: unknown }[] }
+      const { settings } = await node.call<Settings>('GET', '/tenants/mill/settings')
+      expect(Object.fromEntries(settings.map(({ name, value }) => [name, value]))).toMatchObject(MILL_SETTINGS)
+      expect(await node.call('GET', '/tenants/mill/users/owner')).toMatchObject({ limits: OWNER_LIMITS })
+    })
+
+    test('the owner of a session resumes it, and gets the earlier change and the next one', async () => {
+      const owner = await resume('owned', millUser('owner'))
+      const messages = consume(owner)
+      await owner.publish('door', door(false))
+      await received(messages, door(false))
+      expect(messages.map(text)).toEqual([door(true), door(false)])
     })
   })
 

@@ -5,8 +5,9 @@ import { dirname, join } from 'node:path'
 import { type Command, writeAdministration } from './administration.ts'
 import { Client, type ConnectOptions, NEVER } from './client.ts'
 import { type Installation, type RunningNode, until } from './installation.ts'
+import { writeMill } from './mill.ts'
 import { connectPlant, writePlant } from './plant.ts'
-import { fixtureOf, hasRules, hasStreams, isFirst, type Release } from './release.ts'
+import { fixtureOf, hasOwners, hasRules, hasStreams, isFirst, type Release } from './release.ts'
 
 export const ENGINES = ['rocksdb', 'lmdb'] as const
 export const archiveOf = (release: Release, engine: string): string => fixtureOf(release, `${engine}.tar.gz`)
@@ -67,6 +68,7 @@ export async function recordDataDirectory(
   if (!isFirst(name)) writeFileSync(tokenFileOf(name, engine), `${await writeAdministration(first, flockmq)}\n`)
   if (hasStreams(name)) await writeStreamAndDelayed(first, flockmq)
   if (hasRules(name)) await writePlant(first, flockmq)
+  if (hasOwners(name)) await writeMill(first, flockmq)
   await first.process.stop('SIGTERM')
   const second = await start()
   await writeInFlightState(second)
