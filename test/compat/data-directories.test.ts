@@ -10,6 +10,7 @@ import { json } from 'node:stream/consumers'
 import type { IPublishPacket } from 'mqtt-packet'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { builtMain } from '../build.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { BACKLOG, CONNECTOR, PASSWORD } from './administration.ts'
 import { Client, type ConnectOptions } from './client.ts'
 import {
@@ -57,13 +58,13 @@ async function received(messages: IPublishPacket[], payload: string): Promise<vo
   )
 }
 
-const FIXTURES = RELEASES.flatMap((release) => [
+const FIXTURES = RELEASES.toReversed().flatMap((release) => [
   ...ENGINES.map((engine) => [`${engine} data directory`, release, engine] as const),
   ...(isFirst(release) ? [] : [['backup', release, BACKUP_ENGINE] as const]),
 ])
 const SALVAGED = ['salvaged data directory', '68417114', 'lmdb'] as const
 
-describe.each([...FIXTURES, SALVAGED])('the %s of release %s', (kind, release, engine) => {
+describe.each(fewerInCi([...FIXTURES, SALVAGED], ENGINES.length + 1))('the %s of release %s', (kind, release, engine) => {
   const isSalvaged = kind === SALVAGED[0]
   const isBackup = kind === 'backup' || isSalvaged
   const current = new Installation('.')

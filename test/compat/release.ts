@@ -1,6 +1,6 @@
-import { execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync } from 'node:fs'
-import { join } from 'node:path'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { existsSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { join, resolve } from 'node:path'
 import { Installation } from './installation.ts'
 
 /** The released commits, oldest first. */
@@ -22,6 +22,10 @@ export const hasOwners = (release: Release): boolean => RELEASES.indexOf(release
 /** The path of a file that was recorded from a release. */
 export const fixtureOf = (release: Release, name: string): string => `test/compat/released/${release}/${name}`
 
+/** False in a shallow clone and in a source archive. */
+export const isInHistory = (release: Release): boolean =>
+  spawnSync('git', ['cat-file', '-e', `${release}^{commit}`]).status === 0
+
 /** Returns the built release in `from`. Without `from`, builds the release from git history below `scratch`. */
 export function obtainRelease(release: Release, from: string | undefined, scratch: string): Installation {
   if (from !== undefined) {
@@ -39,7 +43,17 @@ export function obtainRelease(release: Release, from: string | undefined, scratc
   mkdirSync(root)
   execFileSync('tar', ['-xf', archive, '-C', root])
   const npm = (...args: string[]) => execFileSync('npm', args, { cwd: root, stdio: ['ignore', 'ignore', 'inherit'] })
-  npm('ci', '--ignore-scripts', '--include=dev', '--no-audit', '--no-fund')
+  if (hasPackagesOf(root)) symlinkSync(resolve('node_modules'), join(root, 'node_modules'))
+  else npm('ci', '--ignore-scripts', '--include=dev', '--no-audit', '--no-fund')
   npm('run', 'build')
   return new Installation(root)
+}
+
+/** True if this checkout's lock file has every package of the one in `root`, at the same place and version. */
+function hasPackagesOf(root: string): boolean {
+  const packagesIn = (folder: string): Record<string, { version: string }> =>
+    JSON.parse(readFileSync(join(folder, 'package-lock.json'), 'utf8')).packages
+  const ours = packagesIn('.')
+  // The entry with the empty path is the project itself.
+  return Object.entries(packagesIn(root)).every(([path, { version }]) => path === '' || ours[path]?.version === version)
 }
