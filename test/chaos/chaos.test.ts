@@ -97,7 +97,10 @@ test(`a node that is isolated and then killed loses no acknowledged message, see
   for (const type of connectors) expect(counts[`${type}Delivered`]).toBeGreaterThanOrEqual(counts.acknowledged!)
 })
 
-test('a broker that acknowledges before a majority has the message is caught', { timeout: RUN_MS_MAX }, async () => {
+test('a broker that acknowledges before a majority has the message is caught', {
+  tags: 'long',
+  timeout: RUN_MS_MAX,
+}, async () => {
   // This run waits out the silence, because messages are really lost.
   const set = ['tenants.default.durability=none']
   const { findings } = await run({ set, plan: [[]], script: loseMinorityWrite, silenceMs: 12_000 })

@@ -3,6 +3,7 @@ import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { Client } from '../compat/client.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { Cluster } from './cluster.ts'
 import { filesOf, flip, type Inject, offsetsOf, overwrite, PAGE_BYTES } from './faults.ts'
 import { LEADER_WINS } from './leader-wins.ts'
@@ -66,10 +67,10 @@ function suiteCluster(engine: EngineName, patches?: Patches): () => Cluster {
   return () => cluster
 }
 
-describe.each(ENGINES)('%s', (engine) => {
+describe.each(fewerInCi(ENGINES))('%s', (engine) => {
   const cluster = suiteCluster(engine)
 
-  for (const [i, [name, plan, inject]] of CASES[engine].entries()) {
+  for (const [i, [name, plan, inject]] of fewerInCi(CASES[engine]).entries()) {
     test(`a node is rebuilt after ${name}`, TIMEOUT, async () => {
       const trial = new Trial(cluster(), { ...BASE, engine, victim: i % 3, ...plan }, inject)
       expect(await trial.run()).toBe('rebuilt')
@@ -78,7 +79,7 @@ describe.each(ENGINES)('%s', (engine) => {
   }
 
   for (const plan of SEEDS.map(planOf).filter((each) => each.engine === engine)) {
-    test(describePlan(plan), TIMEOUT, async () => {
+    test(describePlan(plan), { ...TIMEOUT, tags: 'long' }, async () => {
       expect(await new Trial(cluster(), plan).run()).not.toBe('unchanged')
     })
   }
@@ -93,7 +94,7 @@ describe.each(ENGINES)('%s', (engine) => {
   })
 })
 
-describe('the planted rule "the leader wins"', () => {
+describe('the planted rule "the leader wins"', { tags: 'long' }, () => {
   const cluster = suiteCluster('rocksdb', LEADER_WINS)
 
   test('is caught', TIMEOUT, async () => {

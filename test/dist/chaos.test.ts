@@ -156,7 +156,7 @@ function holds(entry: TopicEntry, { filter, receiver }: RouteChange): boolean {
   }
 }
 
-for (const seed of seeds(40)) {
+for (const seed of seeds(40, 8)) {
   test(`matches agree with the model after every acknowledged change, seed=${seed}`, async () => {
     const scene = new Scene(seed)
     for (let i = 0; i < ROUNDS; i++) {

@@ -49,7 +49,7 @@ async function run(seed: number, options: RunOptions = {}): Promise<Run> {
   return { damage, history, violations: check(history), health, acknowledged: fleet.acknowledged }
 }
 
-test.each(seeds(20))('losing unsynced writes loses no acknowledged message, seed %i', async (seed) => {
+test.each(seeds(20, 3))('losing unsynced writes loses no acknowledged message, seed %i', async (seed) => {
   const { violations, damage, health, acknowledged } = await run(seed)
   expect(violations).toEqual([])
   expect(damage).toEqual([])

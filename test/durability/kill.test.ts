@@ -72,7 +72,7 @@ test(
   ROUNDS * ROUND_MS_MAX + 30_000,
 )
 
-test('due wills are published once across kill -9', async () => {
+test('due wills are published once across kill -9', { tags: 'long' }, async () => {
   const stage = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
   await stage.start()
   // The stage's generator also serves reconnects and acknowledgements, whose number depends on real time.
@@ -82,14 +82,14 @@ test('due wills are published once across kill -9', async () => {
   expect(stage.node.errors).toBe('')
 })
 
-test('sessions expire on time across kill -9', async () => {
+test('sessions expire on time across kill -9', { tags: 'long' }, async () => {
   const stage = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
   await stage.start()
   expect(await expiryScenario(stage)).toEqual([])
   expect(stage.node.errors).toBe('')
 })
 
-test('acknowledged retained messages survive kill -9', async () => {
+test('acknowledged retained messages survive kill -9', { tags: 'long' }, async () => {
   const stage = new ProcessStage(newPath(), SEED, [`store.engine=${ENGINE}`])
   await stage.start()
   expect(await retainScenario(stage, 2)).toEqual([])

@@ -201,12 +201,12 @@ function check(fleet: Fleet, devices: readonly Device[], publishers: readonly Pu
 describe('sessions under chaos', () => {
   afterEach(() => vi.restoreAllMocks())
 
-  test.each(seeds(6))('no message is lost, duplicated or reordered, and wills fire once, seed %i', async (seed) => {
+  test.each(seeds(6, 1))('no message is lost, duplicated or reordered, and wills fire once, seed %i', async (seed) => {
     const fleet = await run(seed)
     expect(fleet.willsAnnounced).toBeGreaterThan(0)
   })
 
-  test.each(seeds(6))(
+  test.each(seeds(6, 1))(
     'each message of a group goes to one member, QoS 2 never to a second one, seed %i',
     async (seed) => {
       const { delivered, acknowledged } = await runGroup(seed, seed % 2 === 0)
@@ -216,7 +216,7 @@ describe('sessions under chaos', () => {
     },
   )
 
-  test.each(seeds(6))('the guarantees also hold on a node without a replica, seed %i', async (seed) => {
+  test.each(seeds(6, 1))('the guarantees also hold on a node without a replica, seed %i', async (seed) => {
     const fleet = await run(seed, {}, 60, apart)
     expect(fleet.willsAnnounced).toBeGreaterThan(0)
     const { acknowledged, delivered } = await runGroup(seed, seed % 2 === 0, apart)

@@ -186,7 +186,7 @@ test.each([
   },
 )
 
-test('a reload reaches the workers, and the connection limit counts the whole node', async () => {
+test('a reload reaches the workers, and the connection limit counts the whole node', { tags: 'long' }, async () => {
   await until(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]))
   writeFileSync(a.file, 'mqtt: { limits: { connectionsMax: 2 } }\ntenants: { default: { maximumQos: 1 } }\n')
   await a.api('/config/reload', 'POST')
@@ -226,7 +226,7 @@ async function freeze(pids: readonly number[], ms: number): Promise<void> {
   for (const pid of pids) process.kill(pid, 'SIGCONT')
 }
 
-test('a node that is frozen with its workers for longer than a lease keeps its clients', async () => {
+test('a node that is frozen with its workers for longer than a lease keeps its clients', { tags: 'long' }, async () => {
   const clients: MqttClient[] = []
   for (const id of ['f0', 'f1', 'f2', 'f3']) {
     const will = { topic: 'wills', payload: Buffer.from(id), qos: 1 } as const
@@ -239,7 +239,7 @@ test('a node that is frozen with its workers for longer than a lease keeps its c
   expect(clients.filter(({ connected }) => connected)).toHaveLength(4)
 })
 
-test('a worker that was stopped until it was fenced disconnects its clean subscribers', async () => {
+test('a worker that was stopped until it was fenced disconnects its clean subscribers', { tags: 'long' }, async () => {
   await until(async () => expect(await a.metric('listener_sockets')).toEqual([0, 0, 0, 0]))
   const clients = await spread(['s0', 's1'])
   for (const client of clients) await client.subscribeAsync('live', { qos: 1 })
@@ -260,7 +260,9 @@ test('a worker that was stopped until it was fenced disconnects its clean subscr
   await until(() => expect(clients.filter(({ connected }) => connected)).toHaveLength(1))
 })
 
-test('workers end with a killed node, and a restart with fewer workers keeps the data and removes the others', async () => {
+test('workers end with a killed node, and a restart with fewer workers keeps the data and removes the others', {
+  tags: 'long',
+}, async () => {
   const sleeper = await a.client('sleeper', PERSISTENT)
   await sleeper.subscribeAsync('stored', { qos: 1 })
   await sleeper.endAsync()
@@ -285,7 +287,7 @@ test('workers end with a killed node, and a restart with fewer workers keeps the
   expect((await a.api('/stores')).stores).toMatchObject([{ node: 'a' }])
 })
 
-test('rebalance, drain and shutdown reach the clients of all workers', async () => {
+test('rebalance, drain and shutdown reach the clients of all workers', { tags: 'long' }, async () => {
   const b = await startNode('b', 2, [`cluster.seeds=${a.address('cluster')}`, 'node.roles=mqtt,api'])
   expect((await a.api('/members')).members).toMatchObject([{ name: 'a' }, { name: 'b' }])
   const openers = Array.from({ length: 40 }, (_, i) => () => b.client(`r${i}`))
@@ -313,7 +315,9 @@ test('rebalance, drain and shutdown reach the clients of all workers', async () 
   expect(b.cli.stdout).not.toMatch(/ ERROR /)
 })
 
-test('a decommission removes a node and its workers while another node with workers is stopped', async () => {
+test('a decommission removes a node and its workers while another node with workers is stopped', {
+  tags: 'long',
+}, async () => {
   const c = await startNode('c', 2, [`cluster.seeds=${a.address('cluster')}`, 'node.roles=mqtt,api'])
   const ids = [1, 2].map((i) => JSON.parse(readFileSync(join(c.data, `workers/${i}/flockmq.json`), 'utf8')).hostId)
   await a.api('/decommission/c', 'POST', { yes: true })
@@ -323,7 +327,7 @@ test('a decommission removes a node and its workers while another node with work
   }
 })
 
-test('startBroker runs workers, and leaves no process when it stops', async () => {
+test('startBroker runs workers, and leaves no process when it stops', { tags: 'long' }, async () => {
   const program = `
     import { readFileSync } from 'node:fs'
     import { connectAsync } from 'mqtt'
@@ -384,7 +388,7 @@ function burstsTo(node: TestNode, hasStalled: () => boolean): (count: number, ex
   }
 }
 
-test('each worker adds its own open file limit to the connections of the node', async () => {
+test('each worker adds its own open file limit to the connections of the node', { tags: 'long' }, async () => {
   // Half of a low limit is for clients, so each process takes 150.
   const node = await startNode('files', 2, [], ['prlimit', '--nofile=300'])
   const burst = burstsTo(node, watchStalls(node))
@@ -392,7 +396,9 @@ test('each worker adds its own open file limit to the connections of the node', 
   await burst(50, 0)
 })
 
-test('in a burst the workers accept evenly and within the limit, and the main process takes over when they die', async () => {
+test('in a burst the workers accept evenly and within the limit, and the main process takes over when they die', {
+  tags: 'long',
+}, async () => {
   const node = await startNode('burst', 2, ['mqtt.limits.connectionsMax=900'])
   const hasStalled = watchStalls(node)
   const burst = burstsTo(node, hasStalled)

@@ -1,6 +1,8 @@
 import { appendFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Reporter, SerializedError, TestModule } from 'vitest/node'
+import { PROMISED_TESTS } from './promises.ts'
+import { pathOf } from './stages.ts'
 
 const SLOWEST_SHOWN = 15
 const NAME_CHARACTERS_MAX = 200
@@ -34,12 +36,23 @@ export default class CiReporter implements Reporter {
         if (state === 'passed') passed++
         if (state === 'failed') failures.push(failure(`${name}, after ${Math.round(ms)} ms`, errors[0]))
       }
+      for (const title of unkeptPromisesOf(module)) {
+        failures.push(failure(path, { message: `promises.ts names "${title}", but no such test ran` }))
+      }
     }
     const file = (name: string) => join(process.env.CI_REPORTS!, name)
     writeFileSync(file('counts'), `${passed} ${failures.length}\n`)
     writeFileSync(file('slowest'), `  slowest files:\n${slowest(files)}  slowest tests:\n${slowest(tests)}`)
     appendFileSync(file('failures'), failures.join(''))
   }
+}
+
+/** Returns the names from `promises.ts` whose tests in this file were renamed, skipped or made long. */
+function unkeptPromisesOf(module: TestModule): string[] {
+  const ran = [...module.children.allTests()].filter((test) => test.result().state !== 'skipped')
+  return PROMISED_TESTS.filter(({ file }) => pathOf(file) === module.relativeModuleId)
+    .map(({ title }) => title)
+    .filter((title) => !ran.some(({ fullName }) => fullName.includes(title)))
 }
 
 function slowest(durations: [name: string, ms: number][]): string {

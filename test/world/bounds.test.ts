@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
+import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { type Answer, connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { spreadCluster, THIRDS, until } from './spread-cluster.ts'
@@ -36,11 +37,11 @@ async function expectToGoOn(seed: number, fail: 'kill' | 'isolate', withinMs: nu
   expect(got).toEqual(accepted)
 }
 
-test.each(seeds(4))('the majority recovers within 1.5 s of a kill, seed %i', (seed) =>
+test.each(seeds(4, 1))('the majority recovers within 1.5 s of a kill, seed %i', (seed) =>
   expectToGoOn(seed, 'kill', AFTER_KILL_MS),
 )
 
-test.each(seeds(3))('the majority recovers within 5 s of a partition, seed %i', (seed) =>
+test.each(seeds(3, 1))('the majority recovers within 5 s of a partition, seed %i', (seed) =>
   expectToGoOn(seed, 'isolate', AFTER_CUT_MS),
 )
 
@@ -85,7 +86,7 @@ const ASKS: Record<string, [code: number, prepare: (it: BrokerWorld, at: Machine
 const AFTER = [0, 0, 2_000, 15_000].map((afterMs, i) => ({ afterMs, seed: 4 + i }))
 
 describe.each(Object.entries(ASKS))('the minority refuses %s within 5 s', (_, [refusal, prepare]) => {
-  test.each(AFTER)(
+  test.each(fewerInCi(AFTER))(
     '$afterMs ms after a partition, and accepts them after it heals, seed $seed',
     async ({ afterMs, seed }) => {
       const it = await spreadCluster(seed)

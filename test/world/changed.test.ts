@@ -4,6 +4,7 @@ import { LastValues } from '../../src/retain/last-values.ts'
 import { CLAIM_MS } from '../../src/retain/store/last-value.ts'
 import { MEMORY_GATE } from '../../src/rules/service/memory.ts'
 import { RecordBatch } from '../../src/rules/service/record-batch.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { runChanged } from './changed-check.ts'
 import type { Machine } from './node.ts'
 import type { Plan } from './plan.ts'
@@ -13,14 +14,20 @@ import { settledCluster } from './settled-cluster.ts'
 
 const RULE = { name: 'c', filter: 'in', changed: 'text', publish: { topic: 'out' } }
 
-test.each<[string, number, Plan['meanMs']]>([
-  ['crashes and power loss', 1, { crash: 2_000, 'power loss': 2_000, 'slow disk': 1_000 }],
-  ['partitions, splits and transfers', 2, { 'symmetric partition': 1_500, pause: 3_000, transfer: 400, split: 1_000 }],
-])('no change is hidden through %s', async (_, seed, meanMs) => {
+test.each(
+  fewerInCi<[string, number, Plan['meanMs']]>([
+    ['crashes and power loss', 1, { crash: 2_000, 'power loss': 2_000, 'slow disk': 1_000 }],
+    [
+      'partitions, splits and transfers',
+      2,
+      { 'symmetric partition': 1_500, pause: 3_000, transfer: 400, split: 1_000 },
+    ],
+  ]),
+)('no change is hidden through %s', async (_, seed, meanMs) => {
   expect((await runChanged(seed, { nodes: 3, durationMs: 4_000, meanMs })).changedSkipped).toBeGreaterThan(0)
 })
 
-test('a planted bug is caught: a value does not count while `when` is false', async () => {
+test('a planted bug is caught: a value does not count while `when` is false', { tags: 'long' }, async () => {
   onTestFinished(() => void vi.restoreAllMocks())
   vi.spyOn(RecordBatch.prototype, 'passed').mockReturnValue()
   await expect(runChanged(1, { nodes: 3, durationMs: 5_000, meanMs: {} })).rejects.toThrow('M15: hidden')

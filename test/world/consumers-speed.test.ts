@@ -1,5 +1,6 @@
 /** A connected consumer is limited only by its own speed. All times are simulated. */
 import { describe, expect, test } from 'vitest'
+import { fewerInCi } from '../suite/long.ts'
 import { ConsumerTrial, type Habits } from './consumer-trial.ts'
 
 async function drainMs(apartMs: number, count: number, habits: Habits): Promise<number> {
@@ -12,7 +13,7 @@ async function drainMs(apartMs: number, count: number, habits: Habits): Promise<
   return tookMs
 }
 
-describe.each(['data', '$share/g/data'])('a subscriber of %s', (filter) => {
+describe.each(fewerInCi(['data', '$share/g/data']))('a subscriber of %s', (filter) => {
   test.each([
     [1, 20, 300],
     [1, 1, 1_000],
@@ -30,11 +31,11 @@ describe.each(['data', '$share/g/data'])('a subscriber of %s', (filter) => {
     [{ lateMs: 200 }, 1_000],
     [{ lateMs: 500 }, filter === 'data' ? 1_800 : 2_300],
     [{ lateMs: 3_000 }, 8_000],
-  ])('keeps its rate if it acknowledges with %o', async (habits, msMax) => {
+  ])('keeps its rate if it acknowledges with %o', { tags: 'long' }, async (habits, msMax) => {
     expect(await drainMs(1, 3_000, { filter, ...habits })).toBeLessThan(msMax)
   })
 
-  test('is up to date within a second after its queue has overflowed in a pause', async () => {
+  test('is up to date within a second after its queue has overflowed in a pause', { tags: 'long' }, async () => {
     const trial = await ConsumerTrial.start(1, { queueMessagesMax: 1_000 })
     const consumer = await trial.connect('c', { filter, window: 20 })
     consumer.pausedUntilMs = trial.it.world.elapsedMs + 1_000
@@ -46,7 +47,7 @@ describe.each(['data', '$share/g/data'])('a subscriber of %s', (filter) => {
   test.each([
     ['expired', { properties: { messageExpiryInterval: 1 } }],
     ['too large', { bytes: 300 }],
-  ])('passes messages that are %s in bulk', async (_reason, options) => {
+  ])('passes messages that are %s in bulk', { tags: 'long' }, async (_reason, options) => {
     const trial = await ConsumerTrial.start()
     const habits = { filter, window: 1, packetBytesMax: 200 }
     await trial.register('c', habits)
@@ -67,7 +68,7 @@ describe.each(['data', '$share/g/data'])('a subscriber of %s', (filter) => {
     expect(consumer.heldMax).toBeLessThan(120)
   })
 
-  test('goes on after omitting more PUBACKs than its window and its byte limit hold', async () => {
+  test('goes on after omitting more PUBACKs than its window and its byte limit hold', { tags: 'long' }, async () => {
     const trial = await ConsumerTrial.start()
     await trial.connect('c', { filter, omits: (payload) => payload % 4 === 1 })
     await trial.publish(400, 100, { bytes: 20_000 })
@@ -75,10 +76,12 @@ describe.each(['data', '$share/g/data'])('a subscriber of %s', (filter) => {
   })
 })
 
-describe.each([
-  ['with a queue', false],
-  ['of clean sessions', true],
-])('a group %s', (_kind, clean) => {
+describe.each(
+  fewerInCi([
+    ['with a queue', false],
+    ['of clean sessions', true],
+  ]),
+)('a group %s', (_kind, clean) => {
   const member = { filter: '$share/g/data', clean }
 
   test('gives nothing more to a member that hangs', async () => {
@@ -117,7 +120,7 @@ describe.each([
     expect(await trial.msUntil(100)).toBeLessThan(1_500)
   })
 
-  test('fills the batches of all its members', async () => {
+  test('fills the batches of all its members', { tags: 'long' }, async () => {
     const trial = await ConsumerTrial.start()
     const members = [
       await trial.connect('a', { ...member, batch: 1_000 }),
@@ -211,7 +214,7 @@ test.each(['$share', '$oshare'])(
   },
 )
 
-test('a member that has omitted a PUBACK keeps its share', async () => {
+test('a member that has omitted a PUBACK keeps its share', { tags: 'long' }, async () => {
   const trial = await ConsumerTrial.start()
   const habits = { filter: '$share/g/data', workMs: 200 }
   await trial.connect('a', { ...habits, omits: (payload) => payload === 0 })
@@ -222,7 +225,7 @@ test('a member that has omitted a PUBACK keeps its share', async () => {
   expect(await trial.msUntil(25)).toBeLessThan(2_800)
 })
 
-test('an omitted PUBACK does not stop a session when its packet id comes round again', async () => {
+test('an omitted PUBACK does not stop a session when its packet id comes round again', { tags: 'long' }, async () => {
   const trial = await ConsumerTrial.start()
   const consumer = await trial.connect('c', { qos: 2, omits: (payload) => payload === 5 || payload === 500 })
   await trial.publish(33_000, 20_000)

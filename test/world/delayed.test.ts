@@ -4,6 +4,7 @@ import type { TenantId } from '../../src/base/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
 import { DelayedStoreClient } from '../../src/delayed/store-client.ts'
 import { Router } from '../../src/mqtt/index.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { runDelayed } from './delayed-check.ts'
 import { checkDisk } from './disks.ts'
 import type { Machine } from './node.ts'
@@ -42,11 +43,11 @@ function leaderOf(it: BrokerWorld): Machine {
 const numbers = (count: number) => Array.from({ length: count }, (_, at) => `${at}`)
 
 describe('under faults', { timeout: 120_000 }, () => {
-  test.each(SEEDS)('seed %i: delayed messages arrive once, in order and not early', async (seed) => {
+  test.each(fewerInCi(SEEDS))('seed %i: delayed messages arrive once, in order and not early', async (seed) => {
     expect(await runDelayed(seed)).toBeGreaterThan(5)
   })
 
-  test('a planted bug is caught: due messages are published without their numbers', async () => {
+  test('a planted bug is caught: due messages are published without their numbers', { tags: 'long' }, async () => {
     restoreMocks()
     const { publish } = Router.prototype
     vi.spyOn(Router.prototype, 'publish').mockImplementation(function (this: Router, origin, tenant, message) {
@@ -55,7 +56,7 @@ describe('under faults', { timeout: 120_000 }, () => {
     await expect(untilCaught()).rejects.toThrow(/M13: .* twice/)
   })
 
-  test('a planted bug is caught: a retransmitted QoS 2 publish is stored again', async () => {
+  test('a planted bug is caught: a retransmitted QoS 2 publish is stored again', { tags: 'long' }, async () => {
     restoreMocks()
     const { add } = DelayedStoreClient.prototype
     vi.spyOn(DelayedStoreClient.prototype, 'add').mockImplementation(function (this: DelayedStoreClient, tenant, each) {

@@ -1,5 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Wills } from '../../src/node/wills.ts'
+import { RUNS_LONG_TESTS } from '../suite/long.ts'
 import { numbers, SCENARIOS, Scenario } from './delivery-scenarios.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
@@ -9,7 +10,7 @@ import type { BrokerWorld } from './world.ts'
 type Three = [Machine, Machine, Machine]
 
 /** Runs of each scenario. */
-const ROUNDS = Number(process.env.ROUNDS ?? 12)
+const ROUNDS = Number(process.env.ROUNDS ?? (RUNS_LONG_TESTS ? 12 : 3))
 
 /** Clients are much closer to their nodes than the nodes are to each other, which is when messages can overtake. */
 async function cluster(seed: number, spare = 0): Promise<BrokerWorld> {

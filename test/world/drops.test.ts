@@ -25,7 +25,7 @@ test('queues that refuse publishes drop nothing, also through crashes', async ()
   expect(counts.crash).toBeGreaterThan(0)
 })
 
-describe('a planted bug is caught', () => {
+describe('a planted bug is caught', { tags: 'long' }, () => {
   test.each<[string, RegExp, () => void, ConsumerRunOptions]>([
     [
       "the storage window is tied to the client's window",

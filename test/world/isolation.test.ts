@@ -8,6 +8,7 @@ import type { TenantId } from '../../src/base/ids.ts'
 import { encodePacket, PACKET, type Packet } from '../../src/mqtt/codec/index.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { connectOf, subscriptionOf } from '../mqtt/session/values.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { BrokerWorld } from './world.ts'
 
 /**
@@ -147,11 +148,13 @@ const storm: Noise = async (node) => {
   for (let i = 0; i < 500; i++) connect(`s${i}`)
 }
 
-describe.each<[string, 0 | 1, Limits, Noise]>([
-  ['floods subscribers', 0, { inboundMessagesPerSecondMax: 10_000 }, flood(0, 50, 64)],
-  ['floods queues', 1, { inboundMessagesPerSecondMax: 5_000 }, flood(1, 50, 64)],
-  ['storms with connects', 0, { connectsPerSecondMax: 100 }, storm],
-])('a tenant that %s', (_, qos, limits, noise) => {
+describe.each(
+  fewerInCi<[string, 0 | 1, Limits, Noise]>([
+    ['floods subscribers', 0, { inboundMessagesPerSecondMax: 10_000 }, flood(0, 50, 64)],
+    ['floods queues', 1, { inboundMessagesPerSecondMax: 5_000 }, flood(1, 50, 64)],
+    ['storms with connects', 0, { connectsPerSecondMax: 100 }, storm],
+  ]),
+)('a tenant that %s', (_, qos, limits, noise) => {
   test("at its limit raises another tenant's p99 by less than a quarter", async () => {
     expect(await p99(qos, limits, noise)).toBeLessThan(1.25 * (await p99(qos)))
   })

@@ -60,14 +60,16 @@ async function isolateBusyClients(): Promise<void> {
 
 test('the connections of an isolated node are silent before their wills are published', isolateBusyClients)
 
-test('a node that acts after its lease has expired is caught', async () => {
+test('a node that acts after its lease has expired is caught', { tags: 'long' }, async () => {
   vi.spyOn(NodeHolder.prototype, 'holds').mockReturnValue(true)
   vi.spyOn(NodeHolder.prototype, 'endsMs').mockReturnValue(Number.POSITIVE_INFINITY)
   vi.spyOn(NodeHolder.prototype, 'activeUntilMs').mockReturnValue(Number.POSITIVE_INFINITY)
   await expect(isolateBusyClients()).rejects.toThrow(/M6: .* though /)
 })
 
-test('a leader that fences nodes with valid leases is caught: wills fire while their connections are active', async () => {
+test('a leader that fences nodes with valid leases is caught: wills fire while their connections are active', {
+  tags: 'long',
+}, async () => {
   const { toFence } = NodeLeader.prototype
   vi.spyOn(NodeLeader.prototype, 'toFence').mockImplementation(function (this: NodeLeader, nowMs) {
     return toFence.call(this, nowMs + 8_500)

@@ -22,7 +22,7 @@ async function expectNoPause(traffic: Traffic): Promise<void> {
   expect(got).toEqual(accepted)
 }
 
-test.each(seeds(3))(
+test.each(seeds(3, 1))(
   'a stopping node transfers leadership first, so clients of other nodes see no pause, seed %i',
   async (seed) => {
     const it = await spreadCluster(seed)
@@ -37,7 +37,7 @@ test.each(seeds(3))(
   },
 )
 
-test.each(seeds(2))(
+test.each(seeds(2, 1))(
   'a joining node takes its share of the replicas, and clients see no pause, seed %i',
   async (seed) => {
     const it = await spreadCluster(seed, 1)
@@ -53,7 +53,7 @@ test.each(seeds(2))(
   },
 )
 
-test.each(seeds(2))('a node is replaced after a long outage, and no sooner, seed %i', async (seed) => {
+test.each(seeds(2, 1))('a node is replaced after a long outage, and no sooner, seed %i', async (seed) => {
   const it = await spreadCluster(seed, 1)
   const [first, second, lost, late] = it.machines as Four
   it.start(late)

@@ -1,6 +1,7 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { PreferredClients } from '../../src/mqtt/admission/preferred-clients.ts'
 import { seeds } from '../sim/seeds.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { withoutAdmissionControl } from './bugs.ts'
 import { OVERLOAD_DEFAULTS, pacedArrivalMs, play, SCENARIOS, type ScenarioName } from './overload.ts'
 
@@ -18,14 +19,17 @@ describe.each(seeds(1))('a fleet that overloads three nodes, seed %i', { timeout
     return { trial, replay: `npm run sim -- overload --scenario ${name} --seed ${seed}\n${timeline.join('\n')}\n` }
   }
 
-  test.each(Object.keys(SCENARIOS) as ScenarioName[])('%s: the cluster slows down, and recovers', async (name) => {
-    const { trial, replay } = await run(name)
-    expect(trial.missed(), replay).toEqual([])
-    // Guard against a run that passes because the nodes were never busy.
-    expect(trial.cpuPercentMax, replay).toBeGreaterThan(70)
-  })
+  test.each(fewerInCi(Object.keys(SCENARIOS) as ScenarioName[]))(
+    '%s: the cluster slows down, and recovers',
+    async (name) => {
+      const { trial, replay } = await run(name)
+      expect(trial.missed(), replay).toEqual([])
+      // Guard against a run that passes because the nodes were never busy.
+      expect(trial.cpuPercentMax, replay).toBeGreaterThan(70)
+    },
+  )
 
-  test('back-ends: unless they are preferred, they wait among the devices', async () => {
+  test('back-ends: unless they are preferred, they wait among the devices', { tags: 'long' }, async () => {
     const takePass = vi.spyOn(PreferredClients.prototype, 'takePass').mockReturnValue(false)
     onTestFinished(() => takePass.mockRestore())
     // A paced time of 0 ends the run before the devices are online.
@@ -33,7 +37,7 @@ describe.each(seeds(1))('a fleet that overloads three nodes, seed %i', { timeout
     expect(trial.missed().join('\n')).toMatch(/back ends admitted: not reached/)
   })
 
-  test('impatient: without admission control, the cluster collapses', async () => {
+  test('impatient: without admission control, the cluster collapses', { tags: 'long' }, async () => {
     const { trial, replay } = await withoutAdmissionControl(() => run('impatient'))
     expect(trial.fleet.online, replay).toBeLessThan(options.devices / 4)
     expect(trial.missed().join('\n'), replay).toMatch(/connected clients/)

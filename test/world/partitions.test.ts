@@ -134,7 +134,9 @@ test.each([
   expect(messages).toBe(0)
 })
 
-test('planted bug: members that read a child without waiting for its parent break the order', async () => {
+test('planted bug: members that read a child without waiting for its parent break the order', {
+  tags: 'long',
+}, async () => {
   onTestFinished(() => void vi.restoreAllMocks())
   const { opened } = MemberFeeds.prototype
   vi.spyOn(MemberFeeds.prototype, 'opened').mockImplementation(function (this: MemberFeeds, feed, response) {
@@ -174,7 +176,7 @@ test('a QoS 2 message that is retransmitted after a division arrives once', asyn
   expect(await retransmitAfterDivision()).toBe(12)
 })
 
-test('planted bug: a retransmission that skips the ancestors arrives twice', async () => {
+test('planted bug: a retransmission that skips the ancestors arrives twice', { tags: 'long' }, async () => {
   onTestFinished(() => void vi.restoreAllMocks())
   const { insert } = PartitionRouter.prototype
   vi.spyOn(PartitionRouter.prototype, 'insert').mockImplementation(function (this: PartitionRouter, command, ...rest) {
@@ -310,7 +312,7 @@ describe.each([
   test.each([
     ['topic', 24, (topic: string) => topic],
     ['level2', 8, (topic: string) => topic.split('/')[1]!],
-  ])('spreads one gateway by its %s', async (by, keys, keyOf) => {
+  ])('spreads one gateway by its %s', { tags: 'long' }, async (by, keys, keyOf) => {
     const group = new Group('$share/g/j/#', { groupOrderKeys: [`g:${by}`] })
     for (const i of upTo(4)) await group.join(`m${i}`, session)
     if (isDivided) await group.intoFour()
@@ -326,7 +328,9 @@ describe.each([
   })
 })
 
-test('sustained load divides a large queue once for each set of voters, and no other queue', async () => {
+test('sustained load divides a large queue once for each set of voters, and no other queue', {
+  tags: 'long',
+}, async () => {
   await setRule(it, 'spreadLoad', '8')
   onTestFinished(() => setRule(it, 'spreadLoad', '0'))
   const settings = [{}, { groupPartitionsMax: 1 }, { groupQueueMessagesMax: 10_000 }, {}]

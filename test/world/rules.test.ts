@@ -5,13 +5,16 @@ import { SessionReceiver } from '../../src/mqtt/routing/session-receiver.ts'
 import { TenantBackpressure } from '../../src/mqtt/routing/tenant-backpressure.ts'
 import { RulesStep } from '../../src/rules/service/step.ts'
 import { StreamReceiver } from '../../src/stream/service/receiver.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { type RuleRunOptions, runRules } from './rule-check.ts'
 
 describe('under faults', { timeout: 120_000 }, () => {
-  test.each<[string, number, RuleRunOptions['meanMs'] & {}]>([
-    ['crashes and power loss', 1, { crash: 2_000, 'power loss': 2_000, 'slow disk': 1_000 }],
-    ['partitions and leader transfers', 2, { 'symmetric partition': 1_500, pause: 3_000, transfer: 400 }],
-  ])('every output arrives once and in order through %s', async (_, seed, meanMs) => {
+  test.each(
+    fewerInCi<[string, number, RuleRunOptions['meanMs'] & {}]>([
+      ['crashes and power loss', 1, { crash: 2_000, 'power loss': 2_000, 'slow disk': 1_000 }],
+      ['partitions and leader transfers', 2, { 'symmetric partition': 1_500, pause: 3_000, transfer: 400 }],
+    ]),
+  )('every output arrives once and in order through %s', async (_, seed, meanMs) => {
     const counts = await runRules(seed, { nodes: 3, durationMs: 4_000, cutsPower: seed === 1, meanMs })
     for (const name of [
       'FromPublish',
@@ -27,7 +30,7 @@ describe('under faults', { timeout: 120_000 }, () => {
   })
 })
 
-describe('a planted bug is caught', { timeout: 120_000 }, () => {
+describe('a planted bug is caught', { tags: 'long', timeout: 120_000 }, () => {
   /** A missing will or delayed message would prove nothing, because these short runs do not wait for its retry. */
   const LOST_OUTPUT = /lost: rules\/out\/.*rules-(publish|api|connector)-/
   const unawaited = ({ dedup }: PublishCompletion) =>

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { formatScale, SCALE_DEFAULTS, type ScaleOptions, simulateScale } from './scale.ts'
 
 type Work = readonly [frames: number, entries: number, syncs: number]
@@ -43,7 +44,7 @@ const BOUNDS: readonly Bounds[] = [
 
 for (const seed of seeds(1)) {
   const name = `$nodes nodes come to rest, and their work is bounded, seed=${seed}`
-  test.each(BOUNDS)(name, { timeout: 900_000 }, async (bounds) => {
+  test.each(fewerInCi(BOUNDS, 2))(name, { timeout: 900_000 }, async (bounds) => {
     const { idleFrames, message, arrival, rangesMax, carries, ...given } = bounds
     const timeline: string[] = []
     const result = await simulateScale({ ...SCALE_DEFAULTS, seconds: 90, ...given, seed }, (line) =>

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { DEFAULT_TENANT } from '../../src/base/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/base/message.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { slowedBy } from './budget.ts'
 import type { Machine } from './node.ts'
 import { SLOW_NODES } from './plan.ts'
@@ -118,11 +119,13 @@ class Scene {
 const healthOf = ({ node }: Machine) => node!.services.health()
 const leadsAny = ({ node }: Machine): boolean => node!.ranges.store.ranges().some(({ leads }) => leads)
 
-test.each([
-  ['150 ms of delay', 3, 'network'],
-  ['15 % packet loss', 3, 'network'],
-  ['150 ms of delay', 6, 'network'],
-] as const)('%s on one of %i nodes stops mattering to the others', async (slowness, nodes, cause) => {
+test.each(
+  fewerInCi([
+    ['150 ms of delay', 3, 'network'],
+    ['15 % packet loss', 3, 'network'],
+    ['150 ms of delay', 6, 'network'],
+  ] as const),
+)('%s on one of %i nodes stops mattering to the others', async (slowness, nodes, cause) => {
   const scene = await Scene.start(nodes)
   const { it, victim, others } = scene
   SLOWNESS[slowness](it, victim)
@@ -193,6 +196,7 @@ test.each([
   ['2 % of a shared core', 8],
 ] as const)(
   'a leader with %s is named and loses its leaders, and the others are served',
+  { tags: 'long' },
   async (slowness, slowdown) => {
     const scene = await Scene.start()
     for (const { budget } of scene.it.machines) budget!.costs.slowdown = slowdown
@@ -205,7 +209,9 @@ test.each([
   },
 )
 
-test('a node with slow syncs loses its leaders and gets none back, but keeps its clients', async () => {
+test('a node with slow syncs loses its leaders and gets none back, but keeps its clients', {
+  tags: 'long',
+}, async () => {
   const scene = await Scene.start()
   const { it, victim } = scene
   SLOWNESS['syncs of 300 ms'](it, victim)
@@ -233,7 +239,7 @@ test('when one link is cut, the third node leads, and both ends stay ready and s
   await until(it, () => scene.slowNodes().length === 0 && ends.every(leadsAny))
 })
 
-test('a withdrawn node serves again when another node dies', async () => {
+test('a withdrawn node serves again when another node dies', { tags: 'long' }, async () => {
   const scene = await Scene.start()
   const { it, victim, others } = scene
   await scene.expectNoDemotion(1_000)
@@ -245,7 +251,7 @@ test('a withdrawn node serves again when another node dies', async () => {
   await connected(it, victim, { id: 'needed', filters: ['a'], ...PERSISTENT_SESSION })
 })
 
-test('turning the balancer off ends a demotion, and prevents the next', async () => {
+test('turning the balancer off ends a demotion, and prevents the next', { tags: 'long' }, async () => {
   const scene = await Scene.start()
   const { it, victim } = scene
   await scene.expectNoDemotion(1_000)
@@ -259,7 +265,7 @@ test('turning the balancer off ends a demotion, and prevents the next', async ()
   expect([client.closed, scene.slowNodes()]).toEqual([false, []])
 })
 
-test('a node with demoteWhenSlow off is not demoted', async () => {
+test('a node with demoteWhenSlow off is not demoted', { tags: 'long' }, async () => {
   const scene = await Scene.start(3, ({ machines }) => {
     for (const machine of machines) machine.demoteWhenSlow = false
   })
@@ -296,13 +302,13 @@ test.each<[string, (scene: Scene) => void]>([
       process.clock().after(0, work)
     },
   ],
-])('%s demotes no node', async (_name, change) => {
+])('%s demotes no node', { tags: 'long' }, async (_name, change) => {
   const scene = await Scene.start()
   change(scene)
   await scene.expectNoDemotion(REACTION_MS)
 })
 
-test('the guarantees hold while nodes are demoted, evicted and brought back', async () => {
+test('the guarantees hold while nodes are demoted, evicted and brought back', { tags: 'long' }, async () => {
   // The seed chooses the kind of slowness, and a slow disk or a lightly loaded quota evicts no client.
   const plan = { ...SLOW_NODES, nodes: 3, durationMs: 25_000, meanMs: { 'slow node': 500 } }
   const isEvicted = ({ counts }: Outcome): boolean =>

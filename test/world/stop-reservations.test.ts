@@ -67,7 +67,7 @@ function rangesLostWithout(it: BrokerWorld, stopped: Machine[]): string[] {
   return ranges.filter((range) => isLost(votersOf(range))).map(({ id }) => id)
 }
 
-test.each(seeds(2).flatMap((seed) => [3, 5, 7].map((nodes) => [nodes, seed] as const)))(
+test.each(seeds(2, 1).flatMap((seed) => [3, 5, 7].map((nodes) => [nodes, seed] as const)))(
   'when all %i nodes request at once, those that may stop cost no quorum, and no other could join them, seed %i',
   async (nodes, seed) => {
     const it = await settledCluster(seed, nodes)

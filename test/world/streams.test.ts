@@ -34,7 +34,7 @@ describe('under faults', () => {
   })
 })
 
-describe('a planted bug is caught', () => {
+describe('a planted bug is caught', { tags: 'long' }, () => {
   const SHORT: StreamRunOptions = { nodes: 3, meanMs: {}, settleMsMax: 3_000 }
   const { position, offer } = Reader.prototype
   const { sendRecord } = Outbound.prototype
@@ -128,7 +128,7 @@ describe('a planted bug is caught', () => {
   }
 })
 
-test('a stalled reader and a hundred replays do not hold up live traffic', async () => {
+test('a stalled reader and a hundred replays do not hold up live traffic', { tags: 'long' }, async () => {
   const RECORDS = 500
   const it = await settle(new BrokerWorld({ seed: 2, nodes: 3, costs: slowedBy(0) }))
   const { world, machines } = it

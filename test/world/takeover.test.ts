@@ -1,5 +1,6 @@
 import type { IConnectPacket } from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
+import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { spreadCluster, THIRDS } from './spread-cluster.ts'
@@ -89,7 +90,7 @@ const CASES = Object.entries(SILENT_FAILURES).flatMap(([name, steps]) =>
   [0, 15_000].map((ms) => [name, ms, steps] as const),
 )
 
-describe.each(CASES)('a node that %s after %i ms without writes', (_name, idleMs, [fail, heal]) => {
+describe.each(fewerInCi(CASES))('a node that %s after %i ms without writes', (_name, idleMs, [fail, heal]) => {
   test('gives up its sessions before its lease ends, and never acts on them again', async () => {
     const scene = await setUp(4, idleMs)
     const { it, next, failing, clients } = scene

@@ -94,14 +94,18 @@ test('a topic with only history is reached from its stream, and its whole week i
   await harness.checkAccessibility(page)
 })
 
-test('a slow device has a connected line, gaps at its outages, and a visible isolated point', async () => {
+test('a slow device has a connected line, gaps at its outages, and a visible isolated point', {
+  tags: 'long',
+}, async () => {
   const chart = await open({ tenant: 'odd', topic: 'odd/slow', ...between(END_MS - 600 * MINUTE_MS, END_MS) })
   await chart.loaded(10)
   const isDrawn = async (share: number) => (await chart.bluePixels(share - 0.005, share + 0.005)) > 0
   expect(await Promise.all([0.05, 0.3, 0.5, 0.7, 0.85].map(isDrawn))).toEqual([true, false, true, false, true])
 })
 
-test('a heater is drawn as steps with a time-weighted mean, and downloaded for a German spreadsheet', async () => {
+test('a heater is drawn as steps with a time-weighted mean, and downloaded for a German spreadsheet', {
+  tags: 'long',
+}, async () => {
   const view = { tenant: 'odd', topic: 'odd/heater', ...between(END_MS - 25 * HOUR_MS, END_MS) }
   const chart = await open(view, { context: { locale: 'de-DE' } })
   const { page } = chart
@@ -134,7 +138,7 @@ test('a heater is drawn as steps with a time-weighted mean, and downloaded for a
   await until(async () => expect(await chart.legend.bind(chart)()).toEqual(['state | 0 | 0 | 0 | 0 | 0 | 0 | 0']))
 })
 
-test('shows progress, and never takes a response that was cut off as complete', async () => {
+test('shows progress, and never takes a response that was cut off as complete', { tags: 'long' }, async () => {
   const chart = await open(WEEK)
   await chart.loaded(HALL_MESSAGES)
   const progress = JSON.stringify('event: progress\ndata: {"fraction":0.4,"messages":1234}\n\n')
@@ -159,7 +163,7 @@ test('shows progress, and never takes a response that was cut off as complete', 
   expect(await chart.legend()).toHaveLength(1)
 })
 
-test('zooms by dragging and by keyboard to finer data, and returns', async () => {
+test('zooms by dragging and by keyboard to finer data, and returns', { tags: 'long' }, async () => {
   const chart = await open(WEEK)
   const { page } = chart
   await chart.interval('30 min')
@@ -182,7 +186,7 @@ test('zooms by dragging and by keyboard to finer data, and returns', async () =>
   expect(await chart.button('Reset zoom').count()).toBe(0)
 })
 
-test('reads values and zooms by touch', async () => {
+test('reads values and zooms by touch', { tags: 'long' }, async () => {
   const chart = await open(WEEK, { width: 390, context: { hasTouch: true } })
   await chart.interval('1 h')
   await chart.plot.tap({ position: { x: 40, y: 100 } })
@@ -203,7 +207,9 @@ test('reads values and zooms by touch', async () => {
   await chart.interval('30 min')
 })
 
-test('discovers nested fields, gives each its own axis, and takes the links of earlier releases', async () => {
+test('discovers nested fields, gives each its own axis, and takes the links of earlier releases', {
+  tags: 'long',
+}, async () => {
   const chart = await open({ tenant: 'odd', topic: 'odd/air', range: '24h', stream: 'odd', field: 'env.pressure.0' })
   await chart.loaded(2)
   expect(await chart.legend()).toEqual(['env.pressure[0] | 101,320 | 101,300 | 101,310 | 101,320 | 2 | 0 | 0'])
@@ -219,7 +225,9 @@ test('discovers nested fields, gives each its own axis, and takes the links of e
   await until(async () => expect(await chart.legend.bind(chart)()).toEqual(['payload | 5 | 5 | 5 | 5 | 10 | 0 | 0']))
 })
 
-test('compares siblings of any level, counts bad values, and copies a link that restores the view', async () => {
+test('compares siblings of any level, counts bad values, and copies a link that restores the view', {
+  tags: 'long',
+}, async () => {
   const elsewhere = 'lab/berlin/hall/state'
   await cluster.api('PUT', '/tenants/default/retained/message', { topic: elsewhere, payload: '1' })
   const chart = await open({ ...WEEK, fields: 'temp' }, { context: { timezoneId: 'Asia/Kolkata' } })
@@ -250,7 +258,7 @@ test('compares siblings of any level, counts bad values, and copies a link that 
   await other.button('Time zone: Asia/Kolkata').waitFor()
 })
 
-test('finds one of many stored siblings, and states the limit', async () => {
+test('finds one of many stored siblings, and states the limit', { tags: 'long' }, async () => {
   const compare = [1, 2, 3, 4].map((i) => `odd/room${i}/state`).join()
   const chart = await open({ tenant: 'odd', topic: 'odd/room0/state', compare })
   await chart.button('Compare').click()
@@ -263,7 +271,9 @@ test('finds one of many stored siblings, and states the limit', async () => {
   await chart.loaded(6)
 })
 
-test('applies a time zone to the axis, cursor, range, messages and CSV, across the end of daylight saving', async () => {
+test('applies a time zone to the axis, cursor, range, messages and CSV, across the end of daylight saving', {
+  tags: 'long',
+}, async () => {
   const day = iso(CHANGE_MS).slice(0, 10)
   const chart = await open(
     { tenant: 'odd', topic: 'odd/autumn', ...between(CHANGE_MS - 3 * HOUR_MS, CHANGE_MS + 3 * HOUR_MS) },
@@ -295,7 +305,9 @@ test('applies a time zone to the axis, cursor, range, messages and CSV, across t
   ])
 })
 
-test('downloads what is shown, and saves nothing of a download that is cut off or too large', async () => {
+test('downloads what is shown, and saves nothing of a download that is cut off or too large', {
+  tags: 'long',
+}, async () => {
   const chart = await open(WEEK)
   await chart.loaded(HALL_MESSAGES)
   const [header, ...rows] = await chart.download(/^What the chart shows/)
@@ -325,7 +337,9 @@ test('downloads what is shown, and saves nothing of a download that is cut off o
   expect(saved).toBe(0)
 })
 
-test('explains malformed links, empty ranges, texts and a missing role, and shows hostile names as text', async () => {
+test('explains malformed links, empty ranges, texts and a missing role, and shows hostile names as text', {
+  tags: 'long',
+}, async () => {
   const chart = await open({ tenant: 'odd', topic: HOSTILE, range: 'soon', tz: MARKUP, compare: 'a/+', stream: 'none' })
   const { page } = chart
   const go = (query: Record<string, string>) =>
@@ -360,14 +374,14 @@ test('explains malformed links, empty ranges, texts and a missing role, and show
   await viewer.page.getByText('Charts and stored messages require the role “publish”.').waitFor()
 })
 
-test('a silent topic with subtopics has its chart', async () => {
+test('a silent topic with subtopics has its chart', { tags: 'long' }, async () => {
   await cluster.api('PUT', '/tenants/odd/retained/message', { topic: 'odd/slow/config', payload: 'x' })
   const chart = await open({ tenant: 'odd', topic: 'odd/slow' })
   await chart.page.getByText('Messages in this subtree').waitFor()
   await chart.loaded(10)
 })
 
-test('all time stays complete while the status of the stream cannot be read', async () => {
+test('all time stays complete while the status of the stream cannot be read', { tags: 'long' }, async () => {
   const chart = await open({ tenant: 'odd', topic: 'odd/slow', range: 'all' })
   const { page } = chart
   await chart.loaded(10)
@@ -381,7 +395,9 @@ test('all time stays complete while the status of the stream cannot be read', as
   await page.unrouteAll({ behavior: 'ignoreErrors' })
 })
 
-test('the chart loads although the sample of fields fails, and reports messages that the node left out', async () => {
+test('the chart loads although the sample of fields fails, and reports messages that the node left out', {
+  tags: 'long',
+}, async () => {
   const chart = await open({ tenant: 'odd', topic: 'odd/air', range: 'all' })
   const { page } = chart
   await chart.loaded(2)
@@ -398,7 +414,7 @@ test('the chart loads although the sample of fields fails, and reports messages 
   await page.unrouteAll({ behavior: 'ignoreErrors' })
 })
 
-test('an open chart of a past range loses purged messages', async () => {
+test('an open chart of a past range loses purged messages', { tags: 'long' }, async () => {
   const chart = await open({
     tenant: 'odd',
     topic: 'odd/room1999/state',
@@ -410,7 +426,7 @@ test('an open chart of a past range loses purged messages', async () => {
   await chart.loaded(0)
 })
 
-test('hidden tabs leave connections for further tabs, and continue when they are shown', async () => {
+test('hidden tabs leave connections for further tabs, and continue when they are shown', { tags: 'long' }, async () => {
   const first = await open({ tenant: 'odd', topic: 'odd/air' })
   const badge = (text: string) =>
     first.page.locator('.card', { hasText: 'Recent messages' }).getByText(text, { exact: true })
@@ -428,7 +444,9 @@ test('hidden tabs leave connections for further tabs, and continue when they are
 })
 
 // This test comes last, because it kills the node.
-test('shows live values, switches to a new stream, and stays exact through a hidden tab, an outage and a restart', async () => {
+test('shows live values, switches to a new stream, and stays exact through a hidden tab, an outage and a restart', {
+  tags: 'long',
+}, async () => {
   const startedAt = Date.now()
   const [tenant, topic] = ['live', 'plant/line1/level']
   const chart = await open({ tenant, topic })

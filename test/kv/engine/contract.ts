@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { compareBytes } from '../../../src/kv/engine/bytes.ts'
 import type { Bounds, Cursor, Engine, Family, Write } from '../../../src/kv/engine/engine.ts'
 import { engineReader, getMany } from '../../../src/kv/range/boundary.ts'
+import { RUNS_LONG_TESTS } from '../../suite/long.ts'
 
 const bytes = (text: string) => new TextEncoder().encode(text)
 const text = (data: Uint8Array | undefined) => (data === undefined ? undefined : new TextDecoder().decode(data))
@@ -202,7 +203,7 @@ export function engineContract(name: string, open: () => Engine): void {
           }
           await engine.close()
         }),
-        { numRuns: 60 },
+        { numRuns: RUNS_LONG_TESTS ? 60 : 10 },
       )
     })
   })

@@ -22,6 +22,7 @@ import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { fileName } from '../../../src/kv/engine/rocksdb/file-marker.ts'
 import { Manifest } from '../../../src/kv/engine/rocksdb/manifest.ts'
 import { rowsOf } from '../../../src/kv/engine/scan.ts'
+import { RUNS_LONG_TESTS } from '../../suite/long.ts'
 import {
   batchOf,
   check,
@@ -40,7 +41,10 @@ import {
 } from './damage-rig.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
-const SEEDS = Array.from({ length: Number(process.env.DAMAGE_SEEDS ?? 8) }, (_, index) => index + 1)
+const SEEDS = Array.from(
+  { length: Number(process.env.DAMAGE_SEEDS ?? (RUNS_LONG_TESTS ? 8 : 2)) },
+  (_, index) => index + 1,
+)
 
 const originals = mkdtempSync(join(MEMORY, 'flockmq-damage-'))
 const models = {} as Record<Kind, MemoryEngine>

@@ -10,6 +10,7 @@ import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
 import { FreeSpace } from '../../../src/kv/engine/lmdb/free-space.ts'
 import { SCRUB_DUE_KEY } from '../../../src/kv/engine/lmdb/scrubber.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
+import { fewerInCi } from '../../suite/long.ts'
 import { until } from '../../support/wait.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
@@ -51,7 +52,7 @@ function rowsOf(engine: Engine): string[] {
   return rows
 }
 
-describe('a large deleteRange', () => {
+describe('a large deleteRange', { tags: 'long' }, () => {
   const OLD = Buffer.from('old')
 
   test('is complete for readers at once, and continues in the background after a restart', async () => {
@@ -120,40 +121,43 @@ describe('erasure', () => {
     return Buffer.alloc(bytes, `<marker${String(id).padStart(8, '0')}>`)
   }
 
-  test.each([1, 2])('leaves exactly the live values in the file, across writes and restarts, seed %i', async (seed) => {
-    const random = seededRandom(seed)
-    const path = newDirectory(MEMORY)
-    let { engine, settled, close } = await open(path)
-    const model = new MemoryEngine()
-    let id = 0
-    const someWrite = (): Write => {
-      const n = random.below(4_000)
-      return random.below(3) === 0 ? { type: 'delete', key: keyOf(n) } : put(n, markedValue(random, id++))
-    }
-    for (let round = 0; round < 4; round++) {
-      for (let batch = 0; batch < 40; batch++) {
-        const from = random.below(4_000)
-        const writes = Array.from({ length: 100 }, someWrite)
-        // The second value takes the pages of the first.
-        writes.push(put(from + 99, Buffer.alloc(30_000, markedValue(random, id++))))
-        writes.push(put(from + 99, Buffer.alloc(9_000, markedValue(random, id++))), deleteRange(from, from + 20))
-        if (batch === 39 && round % 2 === 1) writes.push(deleteRange(100, 3_000))
-        await Promise.all([write(engine, writes), write(model, writes)])
-        // The restart interrupts a pass, and LMDB then reuses the pages that its file lists as free.
-        if (batch === 13 * round) ({ engine, settled, close } = await close().then(() => open(path)))
+  test.each(fewerInCi([1, 2]))(
+    'leaves exactly the live values in the file, across writes and restarts, seed %i',
+    async (seed) => {
+      const random = seededRandom(seed)
+      const path = newDirectory(MEMORY)
+      let { engine, settled, close } = await open(path)
+      const model = new MemoryEngine()
+      let id = 0
+      const someWrite = (): Write => {
+        const n = random.below(4_000)
+        return random.below(3) === 0 ? { type: 'delete', key: keyOf(n) } : put(n, markedValue(random, id++))
       }
-      await settled()
-      // Reading verifies the checksum of every value.
-      const rows = rowsOf(engine)
-      expect(rows).toEqual(rowsOf(model))
-      const live = new Set(rows.map((row) => row.slice(9)))
-      const found = new Set(readFileSync(dataOf(path), 'latin1').match(/<marker\d{8}>/g))
-      expect([...found].filter((marker) => !live.has(marker))).toEqual([])
-      expect(found.size).toBe(live.size)
-    }
-  })
+      for (let round = 0; round < 4; round++) {
+        for (let batch = 0; batch < 40; batch++) {
+          const from = random.below(4_000)
+          const writes = Array.from({ length: 100 }, someWrite)
+          // The second value takes the pages of the first.
+          writes.push(put(from + 99, Buffer.alloc(30_000, markedValue(random, id++))))
+          writes.push(put(from + 99, Buffer.alloc(9_000, markedValue(random, id++))), deleteRange(from, from + 20))
+          if (batch === 39 && round % 2 === 1) writes.push(deleteRange(100, 3_000))
+          await Promise.all([write(engine, writes), write(model, writes)])
+          // The restart interrupts a pass, and LMDB then reuses the pages that its file lists as free.
+          if (batch === 13 * round) ({ engine, settled, close } = await close().then(() => open(path)))
+        }
+        await settled()
+        // Reading verifies the checksum of every value.
+        const rows = rowsOf(engine)
+        expect(rows).toEqual(rowsOf(model))
+        const live = new Set(rows.map((row) => row.slice(9)))
+        const found = new Set(readFileSync(dataOf(path), 'latin1').match(/<marker\d{8}>/g))
+        expect([...found].filter((marker) => !live.has(marker))).toEqual([])
+        expect(found.size).toBe(live.size)
+      }
+    },
+  )
 
-  test('waits for an open snapshot, which stays intact', async () => {
+  test('waits for an open snapshot, which stays intact', { tags: 'long' }, async () => {
     const path = newDirectory(MEMORY)
     const { engine, settled } = await open(path)
     const value = Buffer.alloc(10_000, SECRET)
@@ -186,7 +190,7 @@ describe('erasure', () => {
     expect(hasSecret(crashed)).toBe(false)
   })
 
-  test('is not prevented by a damaged page', async () => {
+  test('is not prevented by a damaged page', { tags: 'long' }, async () => {
     const path = newDirectory(MEMORY)
     const first = await open(path)
     await write(first.engine, puts(100, Buffer.alloc(1_000, SECRET)))
@@ -205,7 +209,7 @@ describe('erasure', () => {
   })
 })
 
-test('a file that is mostly free pages shrinks at the next start', async () => {
+test('a file that is mostly free pages shrinks at the next start', { tags: 'long' }, async () => {
   const path = newDirectory(MEMORY)
   const first = await open(path, { scrubDelayMs: 600_000 })
   await write(first.engine, puts(80, Buffer.alloc(MIB, 'x')))
@@ -226,7 +230,9 @@ test('a file that is mostly free pages shrinks at the next start', async () => {
   expect(rowsOf((await open(path, { shrink: true })).engine)).toEqual(rows)
 })
 
-test('on an exhausted file system, only the pages that were freed since the file last grew count as free', () => {
+test('on an exhausted file system, only the pages that were freed since the file last grew count as free', {
+  tags: 'long',
+}, () => {
   const pages = (fileMib: number, freeMib: number) => ({
     familyBytes: [],
     fileBytes: fileMib * MIB,

@@ -3,6 +3,7 @@ import { type Random, seededRandom } from '../../../src/base/clock.ts'
 import type { Cursor, Engine, Family, Write } from '../../../src/kv/engine/engine.ts'
 import { CHUNK_BYTES } from '../../../src/kv/engine/lmdb/layout.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
+import { fewerInCi } from '../../suite/long.ts'
 import { engineContract } from './contract.ts'
 import { OpeningEngine } from './disk-engine.ts'
 import { oldCursors } from './old-cursors.ts'
@@ -55,7 +56,7 @@ function moves(cursor: Cursor, targets: readonly Uint8Array[]): string[] {
   return places
 }
 
-test.each([1, 2, 3, 4])('keys longer than LMDB allows behave like any others, seed %i', async (seed) => {
+test.each(fewerInCi([1, 2, 3, 4]))('keys longer than LMDB allows behave like any others, seed %i', async (seed) => {
   const random = seededRandom(seed)
   const engine: Engine = new OpeningEngine('lmdb')
   const model = new MemoryEngine()

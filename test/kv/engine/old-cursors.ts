@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import { compareBytes } from '../../../src/kv/engine/bytes.ts'
 import type { Cursor, Engine, Write } from '../../../src/kv/engine/engine.ts'
+import { fewerInCi } from '../../suite/long.ts'
 
 /** Short keys, some at the very end of the key space, and one that is longer than any seek target. */
 const KEYS = [...Array.from({ length: 30 }, (_, n) => [n]), [], [255], [255, 255], new Array<number>(1_100).fill(255)]
@@ -10,7 +11,7 @@ const KEYS = [...Array.from({ length: 30 }, (_, n) => [n]), [], [255], [255, 255
 
 /** Extra tests for disk engines: many open cursors, each of which must keep its own snapshot. */
 export function oldCursors(name: string, open: () => Engine): void {
-  test.each([1, 2, 3])(
+  test.each(fewerInCi([1, 2, 3]))(
     `${name}: old cursors move in both directions within their own snapshot, seed %i`,
     async (seed) => {
       const random = seededRandom(seed)

@@ -1,8 +1,9 @@
 import { execFileSync } from 'node:child_process'
 import { afterAll, expect, test } from 'vitest'
+import { RUNS_LONG_TESTS } from '../../suite/long.ts'
 import { type Counts, run } from './run.ts'
 
-const SEEDS = 100
+const SEEDS = RUNS_LONG_TESTS ? 100 : 20
 /** The lowest commit-derived seed. Smaller seeds are left for manual runs. */
 const FROM = 100_000
 

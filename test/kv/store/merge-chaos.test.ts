@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { seeds } from '../../sim/seeds.ts'
 import { mergeChaos } from './merge-chaos.ts'
 
-test.each(seeds(4))('merges and splits under random faults, seed %i', async (seed) => {
+test.each(seeds(4, 1))('merges and splits under random faults, seed %i', async (seed) => {
   const counts = await mergeChaos(seed)
   expect(counts.splits).toBeGreaterThan(0)
 })

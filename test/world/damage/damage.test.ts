@@ -15,7 +15,7 @@ const LEADER: DamagePlan = {
 
 afterEach(() => void vi.restoreAllMocks())
 
-test.each(seeds(2))('damage on a minority loses no acknowledged message, seed %i', async (seed) => {
+test.each(seeds(2, 1))('damage on a minority loses no acknowledged message, seed %i', async (seed) => {
   expect((await runDamage(seed)).acknowledged).toBeGreaterThan(30)
 })
 
@@ -27,7 +27,7 @@ test.each<[string, Partial<DamagePlan>, number]>([
   expect(await runDamage(1, { ...LEADER, ...plan })).toMatchObject({ 'repairs reported': victims })
 })
 
-test('the planted rule "the leader wins" is caught', async () => {
+test('the planted rule "the leader wins" is caught', { tags: 'long' }, async () => {
   vi.spyOn(Majority, 'decide').mockImplementation(leaderWins)
   await expect(runDamage(1, LEADER)).rejects.toThrow(/M17: the good copy on n\d was taken for damaged/)
 })

@@ -1,0 +1,75 @@
+/**
+ * The main CI tests of each guarantee and feature. An entry is a file, named as in `files.ts`, and optionally a colon and
+ * a part of a test's name. `promises.test.ts` checks that none is missing, and `ci-reporter.ts` that each one ran.
+ */
+type Tests = Readonly<Record<string, readonly [string, ...string[]]>>
+
+/** By the headings of docs/guarantees.md. */
+export const GUARANTEES: Tests = {
+  'An acknowledgement means stored': [
+    'durability/disk: losing unsynced writes',
+    'durability/kill: rounds of kill -9',
+    'chaos/chaos: loses no acknowledged message',
+  ],
+  'One bad disk loses nothing': ['world/damage/damage: damage on a minority', 'damage/damage: a node is rebuilt'],
+  'A consumer is limited only by its own speed': ['world/consumers-speed: drains a backlog'],
+  'A SUBACK means routed': ['cluster/node/delivery: after its SUBACK', 'world/delivery: holds for random nodes'],
+  'Shared subscriptions': ['world/delivery: the clean members of', 'cluster/node/groups: a member that may receive it'],
+  Order: ['world/world: the guarantees hold under faults', 'cluster/node/delivery: QoS 0 never overtakes'],
+  'The last retained message wins': ['world/clocks: the last acknowledged retained message wins'],
+  'One owner per session': ['world/leases: sessions have one owner', 'auth/session-owners'],
+  'A connector loses no acknowledged message': ['connectors/takeover: another node continues after kill -9'],
+  'A will is published once': ['world/leases: wills fire once', 'world/will-withdrawal'],
+  'A delayed message is published once': ['world/delayed: arrive once, in order and not early'],
+  'A stream is read once and in order': ['world/streams: every record is read once and in order'],
+  'A query of fields counts each message once': ['world/stream-fields: counts each message once'],
+  'An acknowledgement covers every output of a rule': ['world/rules: every output arrives once'],
+  'A rule never hides a change': ['world/changed: no change is hidden'],
+  'Purged messages leave the disk': ['kv/engine/rocksdb-erase', 'kv/engine/lmdb-space: erasure', 'kv/store/log-eraser'],
+  Presence: ['world/presence: the checker passes under faults'],
+  'A backup is not a snapshot': ['admin/backup/cluster: every kind of stored data', 'admin/backup/restore: a rerun'],
+  'No silent drop': ['world/drops: a healthy cluster drops only', 'telemetry/drops: counts each once'],
+  'Tenants are isolated': ['world/isolation: at its limit', 'embedded/broker: keeps tenants apart'],
+  'One tenant cannot block another through the API': ['api/fairness: block neither another tenant'],
+  'Overload slows, and never stops': ['world/overload: the cluster slows down, and recovers'],
+  'More machines carry more': ['world/scale: 3 nodes come to rest', 'world/scale: 6 nodes come to rest'],
+  'A slow node costs no more than a dead one': ['world/slow-nodes: stops mattering to the others'],
+  'Faults heal': ['world/bounds: the majority recovers', 'world/takeover: after kill -9', 'world/temporary-faults'],
+  'During an upgrade': ['world/releases', 'compat/upgrade/rolling: a rolling upgrade from'],
+}
+
+/** By the list under "Features" in README.md. */
+export const FEATURES: Tests = {
+  MQTT: ['conformance/qos', 'conformance/websocket', 'mqtt/listener/tls', 'mqtt/http/devices', 'sparkplug/profile'],
+  Durability: ['kv/engine/rocksdb', 'kv/engine/lmdb', 'kv/sim/simulation', 'kv/raft/simulation'],
+  Failover: ['world/takeover', 'node/workers: a killed worker'],
+  Overload: ['mqtt/admission/server'],
+  Connectors: [
+    'connectors/mqtt/bridge',
+    'connectors/kafka/producer',
+    'connectors/postgres/driver',
+    'connectors/http/driver',
+  ],
+  Rules: ['mqtt/origins/rules', 'rules/service/api'],
+  Streams: ['stream/end-to-end'],
+  'Fields and CSV': ['stream/fields/routes', 'stream/fields/intervals'],
+  Charts: ['console/chart/browser: its whole week is drawn', 'console/chart/logic'],
+  'Fleet health': ['presence/admin', 'console/console: counts the clients of the largest tenants'],
+  'Delayed publish': ['delayed/publish'],
+  Tenants: ['mqtt/connection/quotas', 'tenant/limits-cluster'],
+  Security: ['auth/builtin-cluster', 'auth/jwt', 'auth/postgres', 'auth/bans-cluster', 'mqtt/listener/crl'],
+  'Backup and migration': ['admin/backup/restore', 'admin/import/mosquitto', 'salvage/releases'],
+  Operations: [
+    'console/console: signs in and out',
+    'docs/getting-started',
+    'admin/sessions/traces',
+    'deploy/observability',
+    'deploy/backup-chart',
+    'compat/interface',
+  ],
+}
+
+export const PROMISED_TESTS = [...Object.values(GUARANTEES), ...Object.values(FEATURES)].flat().map((entry) => {
+  const [file, title = ''] = entry.split(/: (.*)/) as [string, string?]
+  return { file, title }
+})
