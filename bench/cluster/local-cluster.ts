@@ -137,7 +137,7 @@ export class LocalCluster {
 
   get ranges(): Ranges {
     const { host, apiPort } = this.running[0]!.target
-    return new Ranges(`http://${host}:${apiPort}`, this.#options.token)
+    return new Ranges({ url: `http://${host}:${apiPort}`, token: this.#options.token })
   }
 
   /** Returns a metric summed over the nodes, counting only the series whose labels contain `labels`. */

@@ -1,4 +1,5 @@
 /** Lists, splits and transfers a cluster's ranges through the HTTP API. */
+import type { Api } from '../connectors/api.ts'
 import { until } from './until.ts'
 
 export interface Range {
@@ -25,15 +26,17 @@ export const SERVICES = ['dist', 'inbox', 'retain']
 export class Ranges {
   readonly #url: string
   readonly #headers: Record<string, string>
+  readonly #fetch: typeof fetch
 
-  /** @param api the API URL of any node, as `http://host:port` */
-  constructor(api: string, token?: string) {
-    this.#url = `${api}/api/v1`
+  /** @param api the API of any node */
+  constructor({ url, token, fetch = globalThis.fetch }: Api) {
+    this.#url = `${url}/api/v1`
+    this.#fetch = fetch
     this.#headers = token === undefined ? {} : { authorization: `Bearer ${token}` }
   }
 
   async list(): Promise<Range[]> {
-    const answer = await fetch(`${this.#url}/ranges`, { headers: this.#headers })
+    const answer = await this.#fetch(`${this.#url}/ranges`, { headers: this.#headers })
     const { ranges } = (await answer.json()) as {
       ranges: (Omit<Range, 'leader' | 'voterNodes'> & {
         leader: { node: string } | null
@@ -105,7 +108,7 @@ export class Ranges {
 
   async #send(method: string, path: string, body: object): Promise<void> {
     const headers = { ...this.#headers, 'content-type': 'application/json' }
-    const answer = await fetch(`${this.#url}/${path}`, { method, headers, body: JSON.stringify(body) })
+    const answer = await this.#fetch(`${this.#url}/${path}`, { method, headers, body: JSON.stringify(body) })
     const text = await answer.text()
     if (!answer.ok) throw new Error(`${method} ${path}: ${answer.status} ${text}`)
   }

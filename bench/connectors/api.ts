@@ -5,7 +5,9 @@ const PATH = '/api/v1/tenants/default/connectors'
 
 export interface Api {
   url: string
-  token?: string
+  token?: string | undefined
+  /** Replaces the built-in `fetch`, to trust a private certificate. */
+  fetch?: typeof fetch
 }
 
 /** The fields of the API's response that the benchmarks and the chaos run use. */
@@ -33,7 +35,7 @@ export async function showConnector(api: Api, name: string): Promise<ConnectorSt
   return (await response.json()) as ConnectorStatus
 }
 
-export function request({ url, token }: Api, path: string, body?: object): Promise<Response> {
+export function request({ url, token, fetch = globalThis.fetch }: Api, path: string, body?: object): Promise<Response> {
   const headers: Record<string, string> = token === undefined ? {} : { authorization: `Bearer ${token}` }
   if (body === undefined) return fetch(url + path, { headers })
   headers['content-type'] = 'application/json'

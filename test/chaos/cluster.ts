@@ -1,13 +1,17 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import { connect, createSecureContext, type SecureContext } from 'node:tls'
 import { Ranges } from '../../bench/cluster/ranges.ts'
 import type { Api } from '../../bench/connectors/api.ts'
 import { CpuQuotas, DEFAULT_PERIOD_MICROS } from '../../bench/scale-model/cpu-quotas.ts'
 import type { Health } from '../../src/base/health.ts'
-import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
+import { rssMib } from '../../src/loadgen/proc.ts'
 import { runCli } from '../cli/run-cli.ts'
-import { eventually, Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
+import { type Credentials, Fleet } from '../support/fleet.ts'
+import type { NodeProcess } from '../support/node-process.ts'
+import { until } from '../support/wait.ts'
+import { createUsers, loginOf, type User } from './users.ts'
 import { Network } from '../cluster/node/network.ts'
-import { type Dial, dialTcp } from '../durability/peer.ts'
+import { type Dial, dialSocket } from '../durability/peer.ts'
 import { SlowDisk } from '../support/slow-disk.ts'
 import { FaultLog } from './fault-log.ts'
 import {
@@ -20,16 +24,8 @@ import {
   type Round,
 } from './plan.ts'
 
-const TOKEN = 'chaos'
-const PORTS = {
-  'cluster.port': 7_946,
-  'rpc.port': 7_947,
-  'api.port': 8_091,
-  'mqtt.listeners.tcp.port': 1_883,
-}
-/** A port on which nothing listens. */
-const NO_PORT = 1
-const WHOLE_MS_MAX = 90_000
+const SETTINGS = ['log.level=warn', 'tenants.default.queueMessagesMax=1000000', 'tenants.default.queueBytesMax=1GiB']
+const CRASH_CHARS_SHOWN = 2_000
 /** The default number of voters of a range. */
 const VOTERS = 3
 /**
@@ -62,7 +58,7 @@ export interface ClusterOptions {
   slowDisks?: boolean
 }
 
-/** Runs the nodes as separate processes and injects faults into them. */
+/** Runs the nodes from what `flockmq init --tls` writes, and injects faults into them. */
 export class Cluster {
   readonly powers: NetworkCapabilities
   /** Why network faults are disabled, or null if they are enabled. */
@@ -70,8 +66,10 @@ export class Cluster {
   readonly #network: Network | null
   /** By node. Empty if disks cannot be slowed. */
   readonly #disks: SlowDisk[] = []
-  readonly #fleet = new Fleet(TOKEN)
-  readonly #addresses: readonly string[]
+  readonly #fleet: Fleet
+  readonly size: number
+  credentials!: Credentials
+  #trust!: SecureContext
   /** Number of active faults, by node. */
   readonly #touches: number[]
   /** When the last fault of each node ended. */
@@ -86,21 +84,19 @@ export class Cluster {
   readonly counts = new Map<string, number>()
   /** Processes that exited unexpectedly, with their last output. */
   readonly crashes: string[] = []
-  #expected = new WeakSet<object>()
-  #workers = 1
+  readonly #workers: number
   /** The `kill` faults that hit only one worker, and the `stop` faults that hit only the main process. */
   readonly #partial = new WeakSet<FaultAction>()
 
   static async start(options: ClusterOptions): Promise<Cluster> {
-    const { nodes, engine = 'rocksdb', workers = 1, set, network, slowDisks } = options
+    const { nodes, engine = 'rocksdb', network, slowDisks } = options
     const reason = network ? Network.unavailableReason() : 'disabled with --no-network'
     const opened = reason === null ? Network.open(nodes) : null
     const noSlow = opened === null ? reason : await opened.enableDelays()
-    const cluster = new Cluster(nodes, opened, { cuts: opened !== null, slows: noSlow === null }, noSlow)
-    cluster.#workers = workers
+    const cluster = new Cluster(options, opened, { cuts: opened !== null, slows: noSlow === null }, noSlow)
     try {
       for (let i = 0; slowDisks && i < nodes; i++) cluster.#disks.push(new SlowDisk())
-      await cluster.#begin(engine, [`node.workers=${workers}`, ...set])
+      await cluster.#begin(engine)
       return cluster
     } catch (error) {
       await cluster.end()
@@ -108,21 +104,28 @@ export class Cluster {
     }
   }
 
-  private constructor(count: number, network: Network | null, powers: NetworkCapabilities, noNetwork: string | null) {
+  private constructor(options: ClusterOptions, network: Network | null, powers: NetworkCapabilities, noNetwork: string | null) {
+    const { nodes, workers = 1, set } = options
     this.powers = powers
     this.noNetwork = noNetwork
     this.#network = network
-    const own = `127.${64 + (process.pid & 63)}.${(process.pid >> 6) & 255}`
-    this.#addresses = Array.from({ length: count }, (_, i) => network?.address(i) ?? `${own}.${i + 1}`)
-    this.#touches = this.#addresses.map(() => 0)
-    this.#touchedMs = this.#addresses.map(() => Number.NEGATIVE_INFINITY)
-    this.#downs = this.#addresses.map(() => 0)
-    this.#stills = this.#addresses.map(() => 0)
-    this.#chains = this.#addresses.map(() => Promise.resolve())
-  }
-
-  get size(): number {
-    return this.#addresses.length
+    this.size = nodes
+    this.#workers = workers
+    this.#fleet = new Fleet({
+      ...(network && { network }),
+      workers,
+      set: [...SETTINGS, ...set],
+      onExit: (report) => {
+        const [summary, ...output] = report.split('\n')
+        this.crashes.push(`${summary} ${output.join('\n').slice(-CRASH_CHARS_SHOWN)}`)
+      },
+    })
+    const each = <Value>(value: Value) => Array<Value>(nodes).fill(value)
+    this.#touches = each(0)
+    this.#touchedMs = each(Number.NEGATIVE_INFINITY)
+    this.#downs = each(0)
+    this.#stills = each(0)
+    this.#chains = each(Promise.resolve())
   }
 
   get nodes(): readonly NodeProcess[] {
@@ -141,12 +144,8 @@ export class Cluster {
 
   /** The first node's HTTP API. */
   get api(): Api {
-    return { url: this.nodes[0]!.api, token: TOKEN }
-  }
-
-  /** The address of each node's gRPC services. */
-  get rpcAddresses(): string[] {
-    return this.#addresses.map((address) => `${address}:${PORTS['rpc.port']}`)
+    const { api, trustingFetch } = this.nodes[0]!
+    return { url: api, token: this.credentials.token, fetch: trustingFetch }
   }
 
   /** The address at which the nodes reach servers that this process starts. */
@@ -154,11 +153,12 @@ export class Cluster {
     return this.#network?.outsideAddress ?? '127.0.0.1'
   }
 
-  /** Returns a function that connects clients to a node. Connections fail while the node is down. */
-  dial(node: number): Dial {
-    const port = () => (this.nodes[node]!.up ? PORTS['mqtt.listeners.tcp.port'] : NO_PORT)
-    const dial = dialTcp(port, this.#addresses[node]!)
-    return (handlers) => ({ ...dial(handlers), node: this.nodes[node]!.name })
+  /** Returns a function that connects a user's clients to a node over TLS. Connections fail while the node is down. */
+  dial(index: number, user: User = 'app'): Dial {
+    const node = this.nodes[index]!
+    const { host, mqttPort: port } = node
+    const dial = dialSocket(() => (node.up ? connect({ host, port, secureContext: this.#trust }) : null))
+    return (handlers) => ({ ...dial(handlers), node: node.name, login: loginOf(user) })
   }
 
   /** Whether any fault has affected the node since `sinceMs`. */
@@ -205,10 +205,8 @@ export class Cluster {
 
   /** Waits until the given nodes report that they are ready. */
   async ready(nodes: readonly number[]): Promise<void> {
-    await eventually(
-      async () => (await Promise.all(nodes.map((node) => isReady(this.nodes[node]!)))).every(Boolean),
-      'the nodes are ready',
-      WHOLE_MS_MAX,
+    await until('the nodes are ready', async () =>
+      (await Promise.all(nodes.map((node) => isReady(this.nodes[node]!)))).every(Boolean),
     )
   }
 
@@ -228,7 +226,7 @@ export class Cluster {
 
   /** Stops all nodes and runs `flockmq check` on each data directory. Returns the problems found. */
   async check(): Promise<string[]> {
-    await Promise.all(this.nodes.map((node, i) => this.#kill(i, node)))
+    await this.#fleet.kill()
     const checks = await Promise.all(this.nodes.map((node) => runCli(['check', node.data])))
     return checks.flatMap(({ code, stdout, stderr }, i) =>
       code === 0 ? [] : [`${this.nodes[i]!.name}: flockmq check exited with ${code}: ${stdout}${stderr}`],
@@ -236,49 +234,26 @@ export class Cluster {
   }
 
   async end(): Promise<void> {
-    for (const index of this.nodes.keys()) this.#signalWorkers(index, 'SIGCONT')
     await this.#fleet.end()
     this.#network?.end()
     for (const disk of this.#disks) disk.end()
   }
 
-  async #begin(engine: EngineChoice, set: readonly string[]): Promise<void> {
-    const beyond = this.#network !== null
-    const common = [
-      ...['log.level=warn', 'mqtt.listeners.ws.enabled=false', `api.token=${TOKEN}`],
-      ...['tenants.default.queueMessagesMax=1000000', 'tenants.default.queueBytesMax=1GiB'],
-      ...(beyond ? ['cluster.secret=chaos', 'plugins.authNone.beyondLoopback=true'] : []),
-      ...Object.entries(PORTS).map(([key, port]) => `${key}=${port}`),
-      ...set,
-    ]
-    for (const [i, address] of this.#addresses.entries()) {
-      const own = ['cluster.host', 'api.host', 'mqtt.listeners.tcp.host'].map((key) => `${key}=${address}`)
-      const seed = i === 0 ? [] : ['--seed', `${this.#addresses[0]}:${PORTS['cluster.port']}`]
-      const args = [
-        ...[`store.engine=${engineOf(engine, i)}`, ...common, ...own].flatMap((text) => ['--set', text]),
-        ...seed,
-      ]
-      const prefix = [...(this.#network?.prefix(i) ?? []), ...(this.#disks[i]?.prefix ?? [])]
-      await this.#start(this.#fleet.add(args, prefix))
-    }
-    await this.#fleet.waitUntilFormed()
-    const ranges = new Ranges(this.nodes[0]!.api, TOKEN)
+  async #begin(engine: EngineChoice): Promise<void> {
+    const fleet = this.#fleet
+    const optionsOf = (i: number) => ({ engine: engineOf(engine, i), prefix: this.#disks[i]?.prefix ?? [] })
+    this.credentials = await fleet.addSecured(this.size, optionsOf)
+    this.#trust = createSecureContext({ ca: this.credentials.certificate })
+    await fleet.startAll()
+    await this.whole()
+    const ranges = new Ranges(this.api)
     const isReplicated = async (): Promise<boolean> => (await ranges.list()).every(({ voters }) => voters >= VOTERS)
     // With more nodes than voters, some nodes have no replica of a range.
-    if (this.size <= VOTERS) await this.#fleet.replicated(this.size)
-    else await eventually(isReplicated, `${VOTERS} voters of each range`, WHOLE_MS_MAX)
+    if (this.size <= VOTERS) await fleet.replicated(this.size)
+    else await until(`each range has ${VOTERS} voters`, isReplicated)
+    await createUsers(fleet)
     const names = this.nodes.map(({ name }) => name)
-    if (this.#workers > 1 || this.size > VOTERS) await this.whole()
     await ranges.spread(CUTS, names)
-  }
-
-  async #start(node: NodeProcess): Promise<void> {
-    await node.start()
-    const { ended } = node
-    void ended.then(({ code, stdout, stderr }) => {
-      if (this.#expected.has(ended)) return
-      this.crashes.push(`${node.name} exited unexpectedly with ${code}: ${(stdout + stderr).slice(-2_000)}`)
-    })
   }
 
   #begins(fault: ActiveFault): void {
@@ -296,7 +271,7 @@ export class Cluster {
     const turn = this.counts.get(deed.kind)!
     if (this.#workers > 1 && deed.kind !== 'restart' && turn % 2 === 1) this.#partial.add(deed)
     if (deed.kind === 'kill' && this.#partial.has(deed)) {
-      for (const node of deed.nodes) this.#signalWorkers(node, 'SIGKILL', turn >> 1)
+      for (const node of deed.nodes) this.nodes[node]!.signalWorkers('SIGKILL', turn >> 1)
       return
     }
     for (const node of deed.nodes) {
@@ -330,35 +305,14 @@ export class Cluster {
     this.#chains[index] = this.#chains[index]!.then(async () => {
       const node = this.nodes[index]!
       const down = this.#downs[index]! > 0
-      if (down && node.up) await this.#kill(index, node, signal)
-      if (!down && !node.up) await this.#start(node)
+      if (down && node.up) await node.kill(signal)
+      if (!down && !node.up) await node.start()
       if (node.up) node.signal(this.#stills[index]! > 0 ? 'SIGSTOP' : 'SIGCONT')
       const stopsAll = ({ deed }: ActiveFault) =>
         deed.kind === 'stop' && deed.nodes.includes(index) && !this.#partial.has(deed)
-      this.#signalWorkers(index, [...this.#faults].some(stopsAll) ? 'SIGSTOP' : 'SIGCONT')
+      if (this.#workers > 1) node.signalWorkers([...this.#faults].some(stopsAll) ? 'SIGSTOP' : 'SIGCONT')
     }).catch((error: unknown) => void this.crashes.push(String(error)))
     return this.#chains[index]!
-  }
-
-  /** Signals all workers of a node, or the one that `choice` selects. */
-  #signalWorkers(index: number, signal: NodeJS.Signals, choice?: number): void {
-    const node = this.nodes[index]!
-    const pids = this.#workers > 1 && node.up ? childrenOf(node.pid) : []
-    for (const pid of pids.filter((_, i) => choice === undefined || i === choice % pids.length)) {
-      try {
-        process.kill(pid, signal)
-      } catch (error) {
-        if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
-      }
-    }
-  }
-
-  async #kill(index: number, node: NodeProcess, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
-    if (!node.up) return
-    this.#expected.add(node.ended)
-    // A paused worker could not exit with its node.
-    this.#signalWorkers(index, 'SIGCONT')
-    await node.kill(signal)
   }
 
   /** Gives each disk the longest delay of its active faults. */
@@ -397,7 +351,7 @@ function touchedBy(deed: Exclude<FaultAction, Overload>): Set<number> {
 }
 
 async function isReady(node: NodeProcess): Promise<boolean> {
-  const answer = await fetch(`${node.api}/readyz`)
+  const answer = await node.fetch('GET', '/readyz')
   const { reasons } = (await answer.json()) as Health
   return answer.ok && !reasons.some(({ part }) => part === 'workers')
 }

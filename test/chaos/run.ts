@@ -80,6 +80,8 @@ export interface ChaosReport {
 
 const SILENCE_MS = 30_000
 const SAMPLE_MS = 2_000
+/** A `spreadLoad` that the workload exceeds. */
+const BUSY_LOAD = 20
 /** The run ends after this many findings, because more would add no information. */
 const FINDINGS_MAX = 500
 
@@ -114,7 +116,7 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
     if (cluster.noNetwork !== null) log(`network faults are disabled: ${cluster.noNetwork}`)
     await connectors.start(cluster, options.connectors ?? [])
     await presence?.start(cluster)
-    if (options.divide) await countAsBusy(cluster)
+    if (options.divide) await cluster.nodes[0]!.call('PUT', '/balancers/rules/spreadLoad', { value: BUSY_LOAD })
     await crowd.start()
     await delayed?.start()
     await streams?.start()
@@ -177,17 +179,9 @@ export async function chaos(options: ChaosOptions, log: (line: string) => void):
   }
 }
 
-async function countAsBusy({ api }: Cluster): Promise<void> {
-  const headers = { authorization: `Bearer ${api.token}`, 'content-type': 'application/json' }
-  const request = { method: 'PUT', headers, body: JSON.stringify({ value: 20 }) }
-  const response = await fetch(`${api.url}/api/v1/balancers/rules/spreadLoad`, request)
-  if (!response.ok) throw new Error(`Cannot set spreadLoad: ${await response.text()}`)
-}
-
-async function countPartitions({ api }: Cluster): Promise<number> {
-  const url = `${api.url}/api/v1/tenants/default/queues/${encodeURIComponent('$share/g/t/#')}`
-  const response = await fetch(url, { headers: { authorization: `Bearer ${api.token}` } })
-  return ((await response.json()) as { partitions: number }).partitions
+async function countPartitions({ nodes }: Cluster): Promise<number> {
+  const path = `/tenants/default/queues/${encodeURIComponent('$share/g/t/#')}`
+  return (await nodes[0]!.call<{ partitions: number }>('GET', path)).partitions
 }
 
 interface Stage {

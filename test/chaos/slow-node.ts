@@ -1,7 +1,7 @@
 /** Runs a round with one slow node, and checks that the node is demoted and that it returns. */
 import { setTimeout as delay } from 'node:timers/promises'
 import type { SlowNode } from '../../src/kv/controller/slow-nodes.ts'
-import type { NodeProcess } from '../cluster/node/fleet.ts'
+import type { NodeProcess } from '../support/node-process.ts'
 import type { ChaosChecker } from './checker.ts'
 import type { Cluster } from './cluster.ts'
 import { describeFault, type Fault, nodeName, type Round } from './plan.ts'

@@ -10,6 +10,7 @@ import { CleanSubscriber, RoamingSubscriber, type StaleDelivery, WillClient } fr
 import type { Cluster } from './cluster.ts'
 import type { Round } from './plan.ts'
 import { StormDevice } from './storm.ts'
+import type { User } from './users.ts'
 
 const TOPICS = ['t/a', 't/b', 't/c', 't/d']
 const FILTERS = ['t/#', 't/a', 't/+', 't/b', '+/c']
@@ -166,7 +167,7 @@ export class ChaosWorkload {
       if (deed.kind !== 'storm') continue
       for (let i = 0; i < deed.devices; i++) {
         // The checker knows the clients that have a will by the prefix of their names.
-        this.#stormDevices[i] ??= new StormDevice(this.optionsOf(`mortal-device${i + 1}`, i), i % 4 < 2)
+        this.#stormDevices[i] ??= new StormDevice(this.optionsOf(`mortal-device${i + 1}`, i, 'device'), i % 4 < 2)
         this.#stormDevices[i]!.arriveAfter(atMs + (i * forMs) / deed.devices)
       }
     }
@@ -302,20 +303,20 @@ export class ChaosWorkload {
     else comer.leave(this.#flip())
   }
 
-  optionsOf(clientId: string, i: number): PeerOptions {
+  optionsOf(clientId: string, i: number, user: User = 'app'): PeerOptions {
     return {
       clientId,
       version: i % 2 === 0 ? 5 : 4,
-      surroundings: this.#surroundings(),
+      surroundings: this.#surroundings(user),
       patienceMs: PATIENCE_MS,
       redialMsMax: REDIAL_MS_MAX,
     }
   }
 
   /** Lets each client choose the nodes that it connects to. */
-  #surroundings(): ClientEnvironment {
+  #surroundings(user: User): ClientEnvironment {
     return {
-      dial: (handlers) => this.#cluster.dial(this.#random.below(this.#cluster.size))(handlers),
+      dial: (handlers) => this.#cluster.dial(this.#random.below(this.#cluster.size), user)(handlers),
       history: this.history,
       random: this.#random,
       now: () => performance.now(),

@@ -1,4 +1,4 @@
-import { connect as openSocket } from 'node:net'
+import { connect as openSocket, type Socket } from 'node:net'
 import {
   generate,
   type IConnackPacket,
@@ -18,6 +18,8 @@ export interface Link {
   destroy(): void
   /** The node at the other end. Set only in a cluster. */
   readonly node?: string
+  /** The credentials for the CONNECT packet. Set only if the broker requires a login. */
+  readonly login?: { username: string; password: Buffer }
 }
 
 /**
@@ -55,6 +57,8 @@ export interface PeerOptions {
 
 const REDIAL_MS_MAX = 20
 const NEVER_SECONDS = 0xffffffff
+/** Bad credentials and Not authorized, after which a real client would not retry. */
+const BAD_LOGIN_CODES = { 4: [4, 5], 5: [0x86, 0x87] }
 
 /**
  * A client with a persistent session that reconnects automatically.
@@ -211,6 +215,7 @@ export abstract class Peer {
       clean: this.transient,
       keepalive: 0,
       ...(this.#username === undefined ? {} : { username: this.#username }),
+      ...link.login,
       ...(this.version === 5
         ? {
             properties: {
@@ -256,8 +261,12 @@ export abstract class Peer {
   }
 
   #accept({ sessionPresent, reasonCode, returnCode }: IConnackPacket): void {
+    const code = (this.version === 5 ? reasonCode : returnCode)!
+    if (this.#link?.login && BAD_LOGIN_CODES[this.version].includes(code)) {
+      this.notice('protocol', `a valid login was refused with 0x${code.toString(16)} by ${this.#link.node}`)
+    }
     // A broker that is starting or stopping may refuse the connection. The client then reconnects.
-    if ((this.version === 5 ? reasonCode : returnCode) !== 0) return
+    if (code !== 0) return
     this.#accepted = true
     this.#acceptedMs = this.around.now()
     if (this.#established && !sessionPresent) {
@@ -290,16 +299,23 @@ export function idOf({ payload }: Pick<IPublishPacket, 'payload'>): string {
 
 /** Connects over TCP to a port that changes with every start of the broker. */
 export function dialTcp(port: () => number, host = '127.0.0.1'): Dial {
+  return dialSocket(() => openSocket({ port: port(), host }))
+}
+
+/** Connects through the socket that `open` returns. Null refuses the connection. */
+export function dialSocket(open: () => Socket | null): Dial {
   return ({ onData, onClose }) => {
-    const socket = openSocket({ port: port(), host, noDelay: true })
-    socket.on('data', onData)
-    socket.on('error', () => {})
-    socket.on('close', onClose)
+    const socket = open()
+    if (socket === null) setImmediate(onClose)
+    socket?.setNoDelay(true)
+    socket?.on('data', onData)
+    socket?.on('error', () => {})
+    socket?.on('close', onClose)
     return {
       write: (bytes) => {
-        if (!socket.destroyed) socket.write(bytes)
+        if (socket?.destroyed === false) socket.write(bytes)
       },
-      destroy: () => void socket.destroy(),
+      destroy: () => void socket?.destroy(),
     }
   }
 }

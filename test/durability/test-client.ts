@@ -29,7 +29,7 @@ export class TestClient {
   async connect(clientId: string, fields: Partial<IConnectPacket> = {}): Promise<Packet & { cmd: 'connack' }> {
     const properties = { sessionExpiryInterval: NEVER, ...fields.properties }
     const head = { cmd: 'connect', protocolId: 'MQTT', protocolVersion: 5, clean: false, keepalive: 0 } as const
-    this.send({ ...head, clientId, ...fields, properties })
+    this.send({ ...head, ...this.#link.login, clientId, ...fields, properties })
     return await this.expect('connack')
   }
 

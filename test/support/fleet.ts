@@ -1,9 +1,11 @@
 /** Starts clusters of real processes. It does not import vitest, because the chaos, damage and upgrade runs use it too. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { MemberList } from '../../src/cluster/member-list.ts'
 import type { Network } from '../cluster/node/network.ts'
+import { runCli } from '../cli/run-cli.ts'
+import { freePorts } from './free-ports.ts'
 import { type NodeOptions, NodeProcess } from './node-process.ts'
 import { until } from './wait.ts'
 
@@ -14,6 +16,14 @@ const RANGES = ['cluster-1', 'dist-1', 'inbox-1', 'retain-1']
 export interface FleetOptions extends NodeOptions {
   /** Runs each node in the namespace with its index. */
   network?: Network
+}
+
+/** What `flockmq init --tls` has generated. */
+export interface Credentials {
+  token: string
+  /** The self-signed certificate of all nodes and its key, as PEM. */
+  certificate: string
+  key: string
 }
 
 /** The nodes n1, n2 and so on, with their data directories in one temporary directory. */
@@ -61,6 +71,32 @@ export class Fleet {
     const seeds = [`cluster.seeds=${peers.map(({ address }) => address)}`, `cluster.expect=${count}`]
     for (const { options } of peers) options.set = [...seeds, ...options.set!]
     return peers
+  }
+
+  /**
+   * Runs `flockmq init --tls --cluster`, and adds the nodes with the files that it writes. Only their names, data
+   * directories, hosts and ports are replaced, so that nodes of several runs fit on this machine.
+   * @param optionsOf returns further options for the node with an index
+   */
+  async addSecured(count: number, optionsOf: (index: number) => NodeOptions = () => ({})): Promise<Credentials> {
+    const ports = await freePorts(count)
+    const hosts = ports.map((_, i) => this.#options.network?.address(i) ?? '127.0.0.1')
+    const cluster = count === 1 ? ['--tls-name', hosts[0]!] : ['--cluster', `${ports.map((port, i) => `${hosts[i]}:${port}`)}`]
+    const directory = join(this.directory, 'init')
+    const { code, stdout, stderr } = await runCli(['init', directory, '--tls', ...cluster, '--json'])
+    if (code !== 0) throw new Error(`flockmq init exited with ${code}: ${stderr}`)
+    const configs = (JSON.parse(stdout) as { files: string[] }).files.filter((file) => file.endsWith('.yml'))
+    const read = (name: string) => readFileSync(join(directory, name), 'utf8').trim()
+    const [token, certificate] = [read('api-token'), read('tls-cert.pem')]
+    for (const [i, port] of ports.entries()) {
+      await this.add(['-c', configs[i]!], { host: hosts[i]!, token, certificate, ...optionsOf(i) }).reservePorts(port)
+    }
+    return { token, certificate, key: read('tls-key.pem') }
+  }
+
+  /** Starts all nodes that are not up, at the same time, and waits until they listen. */
+  async startAll(): Promise<void> {
+    await Promise.all(this.nodes.filter(({ up }) => !up).map((node) => node.start()))
   }
 
   /** Waits until all running nodes are in one cluster and see each other as alive. Returns each node's member list. */

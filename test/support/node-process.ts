@@ -5,7 +5,7 @@ import type { Member, MemberList } from '../../src/cluster/member-list.ts'
 import { childrenOf } from '../../src/loadgen/proc.ts'
 import { builtMain } from '../build.ts'
 import { type CliProcess, type Finished, type RunOptions, runCli, spawnProgram } from '../cli/run-cli.ts'
-import { freePorts } from './free-ports.ts'
+import { freePort, freePorts } from './free-ports.ts'
 import { fetchTrusting } from './https.ts'
 import { until, WAIT_MS_MAX } from './wait.ts'
 
@@ -57,7 +57,8 @@ export class NodeProcess {
   api = ''
   /** The gossip address. */
   address = ''
-  readonly #fetch: typeof fetch
+  /** A `fetch` that trusts the node's certificate. */
+  readonly trustingFetch: typeof fetch
   readonly #processes: CliProcess[] = []
   #current: CliProcess | null = null
   #lastExited: CliProcess | null = null
@@ -67,7 +68,7 @@ export class NodeProcess {
     this.name = options.name ?? basename(data)
     this.data = data
     this.options = { ...options }
-    this.#fetch = options.certificate === undefined ? fetch : fetchTrusting(options.certificate)
+    this.trustingFetch = options.certificate === undefined ? fetch : fetchTrusting(options.certificate)
   }
 
   get args(): readonly string[] {
@@ -96,6 +97,10 @@ export class NodeProcess {
     return this.#ports?.mqtt ?? this.port(this.#mqttListener)
   }
 
+  get rpcAddress(): string {
+    return `${this.host}:${this.#ports?.rpc ?? this.port('rpc')}`
+  }
+
   get mqttUrl(): string {
     return `${this.#mqttListener === 'tls' ? 'mqtts' : 'mqtt'}://${this.host}:${this.mqttPort}`
   }
@@ -122,9 +127,10 @@ export class NodeProcess {
   }
 
   /** Fixes the node's ports, so that `api`, `address` and `mqttPort` are known before it starts. */
-  async reservePorts(): Promise<void> {
+  async reservePorts(gossipPort?: number): Promise<void> {
     if (this.#ports !== null) return
-    const [api, cluster, rpc, mqtt] = (await freePorts(4)) as [number, number, number, number]
+    const [api, rpc, mqtt] = (await freePorts(3)) as [number, number, number]
+    const cluster = gossipPort ?? (await freePort())
     this.#ports = { api, cluster, rpc, mqtt }
     this.api = `${this.options.certificate === undefined ? 'http' : 'https'}://${this.host}:${api}`
     this.address = `${this.host}:${cluster}`
@@ -291,7 +297,7 @@ export class NodeProcess {
     }
     const signal = AbortSignal.timeout(REQUEST_MS_MAX)
     try {
-      return await this.#fetch(this.api + path, { method, headers, body: JSON.stringify(body) ?? null, signal })
+      return await this.trustingFetch(this.api + path, { method, headers, body: JSON.stringify(body) ?? null, signal })
     } catch (error) {
       await this.assertAlive()
       throw error

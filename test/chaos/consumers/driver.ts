@@ -37,7 +37,7 @@ export class ConsumerDriver {
       prefix: `round${round}`,
       limits: LIMITS,
       random: this.#random,
-      dial: (handlers) => cluster.dial(this.#random.below(cluster.size))(handlers),
+      dial: (handlers) => cluster.dial(this.#random.below(cluster.size), 'consumer')(handlers),
       now: () => performance.now(),
       later: (ms, callback) => void setTimeout(callback, ms),
       failed: (fromMs, untilMs) =>

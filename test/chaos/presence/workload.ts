@@ -76,10 +76,9 @@ export class PresenceWorkload {
 
   /** Waits until all nodes record presence, and subscribes. Call it before any other client connects. */
   async start(cluster: Cluster): Promise<void> {
-    const headers = { authorization: `Bearer ${cluster.api.token}` }
-    for (const { api, name } of cluster.nodes) {
-      await until(`presence is on at ${name}`, async () => {
-        const response = await fetch(`${api}/api/v1/tenants/default/presence`, { headers })
+    for (const node of cluster.nodes) {
+      await until(`presence is on at ${node.name}`, async () => {
+        const response = await node.fetch('GET', '/api/v1/tenants/default/presence')
         await response.body?.cancel()
         return response.ok
       })

@@ -9,7 +9,7 @@ import { untilReal } from '../../durability/process-node.ts'
 import type { ChaosChecker } from '../checker.ts'
 import type { Cluster } from '../cluster.ts'
 import { mayOvertake } from '../reordering.ts'
-import { createStream, listRecords, request } from '../streams/api.ts'
+import { createStream, listRecords } from '../streams/api.ts'
 import { type Call, RuleWorkload } from './workload.ts'
 
 const PUBLISH_EVERY_MS = 100
@@ -26,7 +26,10 @@ export class RuleDriver {
     const random = seededRandom(seed ^ 0x7a1e)
     const anyNode = () => random.below(cluster.size)
     const options = { 'grpc.enable_http_proxy': 0, 'grpc.max_reconnect_backoff_ms': 1_000 }
-    this.#channels = cluster.rpcAddresses.map((address) => new Client(address, credentials.createInsecure(), options))
+    // With `rpc.tls`, a gRPC client needs a certificate that the nodes trust.
+    const [certificate, key] = [cluster.credentials.certificate, cluster.credentials.key].map((pem) => Buffer.from(pem))
+    const tls = credentials.createSsl(certificate, key, certificate)
+    this.#channels = cluster.nodes.map(({ rpcAddress }) => new Client(rpcAddress, tls, options))
     this.#checker = checker
     this.#workload = new RuleWorkload({
       random,
@@ -39,12 +42,9 @@ export class RuleDriver {
       mayOvertake: (overtaken) => mayOvertake(overtaken, cluster.faultLog),
       calls: {
         http: async (message) => {
-          const api = { ...cluster.api, url: cluster.nodes[anyNode()]!.api }
-          const response = await request(api, 'tenants/default/publish', message)
-          const text = await response.text()
-          if (!response.ok) throw new Error(text)
+          await cluster.nodes[anyNode()]!.call('POST', '/tenants/default/publish', message)
         },
-        grpc: grpcCall(() => this.#channels[anyNode()]!, cluster.api.token!),
+        grpc: grpcCall(() => this.#channels[anyNode()]!, cluster.credentials.token),
       },
     })
   }

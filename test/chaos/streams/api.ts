@@ -37,7 +37,7 @@ export async function listRecords(api: Api, name: string, identify: Identify): P
   }
 }
 
-export function request({ url, token }: Api, path: string, body?: object): Promise<Response> {
+export function request({ url, token, fetch = globalThis.fetch }: Api, path: string, body?: object): Promise<Response> {
   const headers = { authorization: `Bearer ${token}`, 'content-type': 'application/json' }
   return fetch(`${url}/api/v1/${path}`, { headers, ...(body && { method: 'POST', body: JSON.stringify(body) }) })
 }

@@ -93,8 +93,7 @@ export class StreamDriver {
   }
 
   async #split(): Promise<void> {
-    const { url, token } = this.#cluster.api
-    const ranges = (await new Ranges(url, token).list()).filter(({ service }) => service === 'stream')
+    const ranges = (await new Ranges(this.#cluster.api).list()).filter(({ service }) => service === 'stream')
     if (ranges.length >= RANGES_MAX) return
     const at = Buffer.from(this.#workload.splitKey()).toString('hex')
     const range = ranges.find(({ start, end }) => (start ?? '') < at && (!end || at < end))
