@@ -8,7 +8,8 @@ import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { builtMain } from '../build.ts'
 import { Client, type ConnectOptions } from '../compat/client.ts'
 import { numbered } from '../compat/data-directory.ts'
-import { Installation, killAll, type RunningNode } from '../compat/installation.ts'
+import { Installation } from '../compat/installation.ts'
+import { killNodes, type NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 
 const SECRET = 'a-secret-of-more-than-thirty-two-bytes'
@@ -17,22 +18,19 @@ const QUEUED = numbered('m', 50)
 const flockmq = new Installation('.')
 const scratch = mkdtempSync(join(tmpdir(), 'flockmq-owners-'))
 const command = (args: string[], input = '') => flockmq.output([...args, '--data', join(scratch, 'n1')], { input })
-let first: RunningNode
+let first: NodeProcess
 /** This node stores no sessions. */
-let second: RunningNode
+let second: NodeProcess
 
 type Login = ConnectOptions & { port: number }
-const addressOf = ({ process }: RunningNode, name: string) =>
-  new RegExp(`^listening +${name} .*?(127\\.0\\.0\\.1:\\d+)`, 'm').exec(process.stdout)![1]!
-const portOf = (node: RunningNode, name: string) => Number(addressOf(node, name).split(':')[1])
 const user = (username: string, node = first): Login => ({ port: node.mqttPort, username, password: Buffer.from('pw') })
-const anonymous = (): Login => ({ port: portOf(first, 'open') })
+const anonymous = (): Login => ({ port: first.port('open') })
 const connect = (id: string, login: Login) => Client.connect(login.port, id, login)
 const codeOf = async (id: string, login: Login) => (await new Client(login.port, id, login).next('connack')).reasonCode
 
 async function token(sub: string, id: string): Promise<Login> {
   const jwt = new SignJWT({ sub, id }).setProtectedHeader({ alg: 'HS256' }).setExpirationTime('1h')
-  return { port: portOf(first, 'tokens'), username: sub, password: Buffer.from(await jwt.sign(Buffer.from(SECRET))) }
+  return { port: first.port('tokens'), username: sub, password: Buffer.from(await jwt.sign(Buffer.from(SECRET))) }
 }
 
 async function leaveBacklog(id: string, login: Login, payloads = QUEUED, filter = id): Promise<void> {
@@ -72,13 +70,13 @@ beforeAll(async () => {
   const hash = await hashPasswordForMosquitto('pw', 1)
   const rows = Object.entries(BOUND).map(([name, id]) => `${name},${hash},${id}\n`)
   await command(['users', 'import', '-', '--format', 'csv'], `name,password_hash,client_id\n${rows.join('')}`)
-  const joining = ['node.name=n2', 'node.roles=mqtt,api', `cluster.seeds=${addressOf(first, 'cluster')}`]
+  const joining = ['node.name=n2', 'node.roles=mqtt,api', `cluster.seeds=${first.address}`]
   second = await flockmq.start(join(scratch, 'n2'), [...common, ...joining])
   await second.ready()
   await until('the users', async () => (await codeOf('probe', user('bob', second))) === 0)
 })
 afterAll(async () => {
-  await killAll()
+  await killNodes()
   rmSync(scratch, { recursive: true, force: true })
 })
 

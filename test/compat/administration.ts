@@ -1,6 +1,7 @@
 /** The users, roles, tokens, bans and connector in the fixtures of the releases that store them. */
 import { Client } from './client.ts'
-import type { RunningNode, RunOptions } from './installation.ts'
+import { type NodeProcess } from '../support/node-process.ts'
+import { type RunOptions } from '../cli/run-cli.ts'
 
 export type Command = (args: readonly string[], options?: RunOptions) => Promise<string>
 
@@ -15,7 +16,7 @@ export const CONNECTOR = {
 }
 
 /** Returns the secret of the API token `reader`. */
-export async function writeAdministration(node: RunningNode, flockmq: Command): Promise<string> {
+export async function writeAdministration(node: NodeProcess, flockmq: Command): Promise<string> {
   await flockmq(['roles', 'set', 'sensor', 'allow publish sensors/%u/#'])
   await flockmq(['users', 'add', 'alice', '--role', 'sensor', '--stdin'], { input: PASSWORD })
   await flockmq(['users', 'add', 'disabled', '--stdin'], { input: PASSWORD })

@@ -10,7 +10,7 @@ import {
   parser,
   type QoS,
 } from 'mqtt-packet'
-import { until } from './installation.ts'
+import { until } from '../support/wait.ts'
 
 /** The Session Expiry Interval of a session that never expires. */
 export const NEVER = 0xffffffff

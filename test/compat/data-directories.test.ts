@@ -31,7 +31,9 @@ import {
   tokenFileOf,
   UNRELEASED,
 } from './data-directory.ts'
-import { Installation, killAll, type RunningNode, until } from './installation.ts'
+import { Installation } from './installation.ts'
+import { killNodes, type NodeProcess } from '../support/node-process.ts'
+import { until } from '../support/wait.ts'
 import { door, MILL_SETTINGS, millUser, OWNER_LIMITS } from './mill.ts'
 import { LINE_MEMBERS, ORDERS, PLANT_SETTINGS, plantUser } from './plant.ts'
 import { hasOwners, hasRules, hasStreams, isFirst, RELEASES } from './release.ts'
@@ -71,7 +73,7 @@ describe.each(fewerInCi([...FIXTURES, SALVAGED], ENGINES.length + 1))(
     const isBackup = kind === 'backup' || isSalvaged
     const current = new Installation('.')
     let data: string
-    let node: RunningNode
+    let node: NodeProcess
     let publisher: Client
 
     beforeAll(async () => {
@@ -87,7 +89,7 @@ describe.each(fewerInCi([...FIXTURES, SALVAGED], ENGINES.length + 1))(
       publisher = await Client.connect(node.mqttPort, 'new-publisher', { clean: true })
     })
     afterAll(async () => {
-      await killAll()
+      await killNodes()
       rmSync(data, { recursive: true, force: true })
     })
 
@@ -325,7 +327,7 @@ describe.each(fewerInCi([...FIXTURES, SALVAGED], ENGINES.length + 1))(
       })
 
       test('users keep their passwords and roles', async () => {
-        expect((await node.process.stop('SIGTERM')).code).toBe(0)
+        expect((await node.kill('SIGTERM'))!.code).toBe(0)
         node = await current.start(data, ['plugins.auth=builtin'])
         await node.ready()
         const password = Buffer.from(PASSWORD)
@@ -338,7 +340,7 @@ describe.each(fewerInCi([...FIXTURES, SALVAGED], ENGINES.length + 1))(
     })
 
     test('the node stops cleanly and leaves an undamaged data directory', async () => {
-      expect((await node.process.stop('SIGTERM')).code).toBe(0)
+      expect((await node.kill('SIGTERM'))!.code).toBe(0)
       expect(await current.run(['check', data])).toMatchObject({ code: 0 })
     })
   },

@@ -4,7 +4,9 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { type Command, writeAdministration } from './administration.ts'
 import { Client, type ConnectOptions, NEVER } from './client.ts'
-import { type Installation, type RunningNode, until } from './installation.ts'
+import { type Installation } from './installation.ts'
+import { type NodeProcess } from '../support/node-process.ts'
+import { until } from '../support/wait.ts'
 import { writeMill } from './mill.ts'
 import { connectPlant, writePlant } from './plant.ts'
 import { fixtureOf, hasOwners, hasRules, hasStreams, isFirst, type Release } from './release.ts'
@@ -69,12 +71,12 @@ export async function recordDataDirectory(
   if (hasStreams(name)) await writeStreamAndDelayed(first, flockmq)
   if (hasRules(name)) await writePlant(first, flockmq)
   if (hasOwners(name)) await writeMill(first, flockmq)
-  await first.process.stop('SIGTERM')
+  await first.kill('SIGTERM')
   const second = await start()
   await writeInFlightState(second)
   if (hasRules(name)) await connectPlant(second)
   if (!isFirst(name) && engine === BACKUP_ENGINE) await flockmq(['backup', backupOf(name)])
-  await second.process.stop('SIGKILL')
+  await second.kill()
 
   // The pid file holds the boot id of the machine, and LMDB's lock file is shared memory.
   for (const file of ['flockmq.pid', 'store/lmdb/lock.mdb']) rmSync(join(data, file), { force: true })
@@ -87,7 +89,7 @@ export async function recordDataDirectory(
   execFileSync('tar', [...neutral, '-czf', archiveOf(name, engine), '-C', data, '.'])
 }
 
-async function writeSessions(node: RunningNode, flockmq: Command): Promise<void> {
+async function writeSessions(node: NodeProcess, flockmq: Command): Promise<void> {
   await flockmq(['settings', 'set', '--all-tenants', `sessionExpirySecondsMax=${NEVER}`])
   await flockmq(['settings', 'set', 'acme', ...Object.entries(TENANT_SETTINGS).map((entry) => entry.join('='))])
   await flockmq(['traffic', 'set', 'gold', '--tag', 'premium'])
@@ -117,7 +119,7 @@ async function writeSessions(node: RunningNode, flockmq: Command): Promise<void>
   await publisher.disconnect()
 }
 
-async function writeStreamAndDelayed(node: RunningNode, flockmq: Command): Promise<void> {
+async function writeStreamAndDelayed(node: NodeProcess, flockmq: Command): Promise<void> {
   await flockmq(['streams', 'create', 'history', '--filter', 'history/#', '--retention', '36500d', '--partitions', '2'])
   const publisher = await Client.connect(node.mqttPort, 'publisher', { clean: true })
   for (const payload of HISTORY.payloads.slice(0, HISTORY.read)) await publisher.publish('history/a', payload)
@@ -133,7 +135,7 @@ async function writeStreamAndDelayed(node: RunningNode, flockmq: Command): Promi
   await publisher.disconnect()
 }
 
-async function writeInFlightState(node: RunningNode): Promise<void> {
+async function writeInFlightState(node: NodeProcess): Promise<void> {
   const connect = (clientId: string, options?: ConnectOptions) => Client.connect(node.mqttPort, clientId, options)
   const publisher = await connect('publisher', { clean: true })
   for (const payload of QUEUED.slice(10)) await publisher.publish('queue/a', payload, { qos: 2 })

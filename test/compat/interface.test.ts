@@ -6,7 +6,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { builtMain, builtTypes } from '../build.ts'
 import { acceptedValues, connectorKeys, schemaKeys } from './config-keys.ts'
 import { type Facts, fieldsOf, missingFacts, ofKind, readRecordedFacts, unionOf } from './facts.ts'
-import { Installation, killAll } from './installation.ts'
+import { Installation } from './installation.ts'
+import { killNodes } from '../support/node-process.ts'
 import { compilePlugin } from './plugin-types.ts'
 import { Probe } from './probe.ts'
 import { RELEASES } from './release.ts'
@@ -17,7 +18,7 @@ const scratch = mkdtempSync(join(tmpdir(), 'flockmq-compat-'))
 
 beforeAll(() => builtMain())
 afterAll(async () => {
-  await killAll()
+  await killNodes()
   rmSync(scratch, { recursive: true, force: true })
 })
 

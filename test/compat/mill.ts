@@ -1,7 +1,7 @@
 /** The tenant `mill` in the fixtures of the releases that store the owners of sessions and the limits of users. */
 import { type Command, PASSWORD } from './administration.ts'
 import { Client } from './client.ts'
-import type { RunningNode } from './installation.ts'
+import { type NodeProcess } from '../support/node-process.ts'
 
 export const MILL_SETTINGS = { ackTimeoutSeconds: 3600, groupOrderKeys: ['meters:level2'], groupPartitionsMax: 4 }
 export const OWNER_LIMITS = { queueMessagesMax: 50, networks: ['127.0.0.0/8'] }
@@ -11,7 +11,7 @@ export const millUser = (name: string) => ({ username: `mill/${name}`, password:
 export const door = (open: boolean): string => JSON.stringify({ open })
 
 /** Leaves a session of the user `owner`, whose queue has the one output of a rule that remembers its last value. */
-export async function writeMill(node: RunningNode, flockmq: Command): Promise<void> {
+export async function writeMill(node: NodeProcess, flockmq: Command): Promise<void> {
   await node.call('PUT', '/tenants/mill/settings', { settings: MILL_SETTINGS })
   await flockmq(['rules', 'apply', '--tenant', 'mill'], { input: JSON.stringify(RULES) })
   const limits = Object.entries(OWNER_LIMITS).map((entry) => entry.join('='))

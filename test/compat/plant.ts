@@ -1,7 +1,7 @@
 /** The tenant `plant` in the fixtures of the releases that store rules and subscription settings. */
 import { type Command, PASSWORD } from './administration.ts'
 import { Client } from './client.ts'
-import type { RunningNode } from './installation.ts'
+import { type NodeProcess } from '../support/node-process.ts'
 
 export const PLANT_SETTINGS = {
   orderedGroups: ['line'],
@@ -15,7 +15,7 @@ const RULES = { rules: [{ name: 'sender', filter: 'signed', set: { topic: 'signe
 
 export const plantUser = (name: string) => ({ username: `plant/${name}`, password: Buffer.from(PASSWORD) })
 
-export async function writePlant(node: RunningNode, flockmq: Command): Promise<void> {
+export async function writePlant(node: NodeProcess, flockmq: Command): Promise<void> {
   await node.call('PUT', '/tenants/plant/settings', { settings: PLANT_SETTINGS })
   await flockmq(['rules', 'apply', '--tenant', 'plant'], { input: JSON.stringify(RULES) })
   await flockmq(['users', 'add', 'plant/billing', '--client-id', 'billing', '--stdin'], { input: PASSWORD })
@@ -38,7 +38,7 @@ export async function writePlant(node: RunningNode, flockmq: Command): Promise<v
 }
 
 /** Connects two clients that stay until the node is killed: one has a will, and one unacknowledged messages of a group. */
-export async function connectPlant(node: RunningNode): Promise<void> {
+export async function connectPlant(node: NodeProcess): Promise<void> {
   const will = { topic: 'signed', payload: Buffer.from('will'), qos: 1 } as const
   await Client.connect(node.mqttPort, 'signer', { ...plantUser('worker'), will })
   await (await Client.connect(node.mqttPort, LINE_MEMBERS[0]!, plantUser('worker'))).next('publish')

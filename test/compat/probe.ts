@@ -5,7 +5,9 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { CONNECTOR, PASSWORD } from './administration.ts'
 import { Client } from './client.ts'
 import { declaredFields, type Facts, fieldsOf, type Schema } from './facts.ts'
-import { ANY_PORTS, type Installation, type RunningNode, type RunOptions } from './installation.ts'
+import { ANY_PORTS, type RunOptions } from '../cli/run-cli.ts'
+import { type Installation } from './installation.ts'
+import { type NodeProcess } from '../support/node-process.ts'
 import { isFirst, type Release } from './release.ts'
 
 const TOKEN = 'a-sample-token-of-more-than-32-characters'
@@ -118,7 +120,7 @@ export class Probe {
     await this.#metrics(node)
     await this.#commandOutput()
     await this.#exitCode('stop', ['stop', '--data', this.#data])
-    this.#add('exit-code start, when stopped', [String((await node.process.finished).code)])
+    this.#add('exit-code start, when stopped', [String((await node.ended).code)])
     for (const line of readFileSync(events, 'utf8').trimEnd().split('\n')) {
       const event = JSON.parse(line)
       this.#add(`event ${event.type}`, fieldsOf(event))
@@ -178,7 +180,7 @@ export class Probe {
   }
 
   /** Gives the node something of everything, so that no list is empty. */
-  async #populate(node: RunningNode): Promise<void> {
+  async #populate(node: NodeProcess): Promise<void> {
     await node.call('POST', `${TENANT}/traces`, { client: 'online' })
     await node.call('PUT', '/traffic/gold', { tag: 'premium' })
     const offline = await Client.connect(node.mqttPort, 'offline')
@@ -203,7 +205,7 @@ export class Probe {
     if (this.#expected === null) await delay(6_000)
   }
 
-  async #declaredRoutes(node: RunningNode): Promise<void> {
+  async #declaredRoutes(node: NodeProcess): Promise<void> {
     const document = (await (await node.fetch('GET', '/api/docs/openapi.json')).json()) as {
       paths: Record<string, Record<string, Operation>>
     }
@@ -227,7 +229,7 @@ export class Probe {
     }
   }
 
-  async #administration(node: RunningNode): Promise<void> {
+  async #administration(node: NodeProcess): Promise<void> {
     const data = ['--data', this.#data]
     for (const [command, input = ''] of LATER_COMMANDS) {
       const args = command.split(' ').map((word) => word.replaceAll('_', ' '))
@@ -243,7 +245,7 @@ export class Probe {
     this.#add('json restore', await this.#json(['restore', file, '--dry-run', '--on-conflict', 'skip', ...data]))
   }
 
-  async #responses(node: RunningNode, paths: readonly string[]): Promise<void> {
+  async #responses(node: NodeProcess, paths: readonly string[]): Promise<void> {
     for (const path of paths) {
       await this.#observe(`response ${path}`, async () => {
         const response = await node.fetch('GET', path)
@@ -254,7 +256,7 @@ export class Probe {
     }
   }
 
-  async #metrics(node: RunningNode): Promise<void> {
+  async #metrics(node: NodeProcess): Promise<void> {
     await this.#observe('metrics exposed', async () => {
       const families = (await (await node.fetch('GET', '/metrics')).text()).split(/^# TYPE /m).slice(1)
       return families.flatMap((family) => {
@@ -294,7 +296,7 @@ export class Probe {
     const { stdout } = await this.#flockmq.run(['status', '--json'], { env })
     this.#add('variable FLOCKMQ_API_URL and FLOCKMQ_API_TOKEN', fieldsOf(JSON.parse(stdout).details.version))
     await this.#exitCode('status, not ready', ['status'], { env })
-    await node.process.stop('SIGKILL')
+    await node.kill()
   }
 }
 

@@ -7,7 +7,8 @@ import { connectorKeys, recordConfigValues, schemaKeys } from './config-keys.ts'
 import { ENGINES, recordDataDirectory } from './data-directory.ts'
 import { type Facts, writeRecordedFacts } from './facts.ts'
 import { recordInputs } from './inputs/record.ts'
-import { type Installation, killAll } from './installation.ts'
+import { type Installation } from './installation.ts'
+import { killNodes } from '../support/node-process.ts'
 import { compilePlugin, recordLibraryTypes, recordPluginTypes } from './plugin-types.ts'
 import { Probe } from './probe.ts'
 import { fixtureOf, isFirst, obtainRelease, RELEASES, type Release } from './release.ts'
@@ -70,6 +71,6 @@ try {
       await recordDataDirectory(values.release, release, { engine, data: join(scratch, engine) })
   }
 } finally {
-  await killAll()
+  await killNodes()
   rmSync(scratch, { recursive: true, force: true })
 }

@@ -86,7 +86,7 @@ async function addIncidents(cluster: DemoCluster): Promise<void> {
     password: 'outdated',
     reconnectPeriod: 0,
   }
-  await connectAsync(cluster.nodes[1]!.mqtt, login, false).catch(() => {})
+  await connectAsync(cluster.nodes[1]!.mqttUrl, login, false).catch(() => {})
 }
 
 /** Loads a week of temperature and humidity, and continues it with one message a minute. */

@@ -14,5 +14,5 @@ try {
   throw error
 }
 for (const node of cluster.nodes)
-  console.log(`${node.name}     ${node.api}/console/  ${node.mqtt}  pid ${node.process.child.pid}`)
+  console.log(`${node.name}     ${node.api}/console/  ${node.mqttUrl}  pid ${node.pid}`)
 console.log(`token  ${TOKEN}\nPress Ctrl-C, or stop pid ${process.pid}, to end the demo and delete its data.`)

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { Client } from '../compat/client.ts'
-import { until } from '../compat/installation.ts'
+import { until } from '../support/wait.ts'
 import { Violation } from '../kv/sim/violation.ts'
 import type { NodeProcess } from '../support/node-process.ts'
 import { retry } from './retry.ts'

@@ -102,9 +102,9 @@ describe('a write that the disk refuses', () => {
     expect(await publish(talker, 1, 'kept')).toBe(0)
     writeFileSync(order, 'fail')
     send(talker, 2, 'lost')
-    const { code } = await node.finished
+    const { code } = await node.ended
     expect(code).toBe(1)
-    expect(node.output).toMatch(/Disk write failed: exiting.*\n?.*Input\/output error/)
+    expect(node.allOutput).toMatch(/Disk write failed: exiting.*\n?.*Input\/output error/)
     expect(talker.received.filter(({ cmd }) => cmd === 'puback')).toEqual([])
     rmSync(order)
     await node.start()
@@ -126,8 +126,8 @@ describe('a write that the disk refuses', () => {
     expect(await publish(talker, 1, 'kept')).toBe(0)
     writeFileSync(order, '')
     send(talker, 2, 'lost')
-    expect((await node.finished).code).toBe(1)
-    expect(node.output).toMatch(/Disk write failed: exiting.*no space left on device/)
+    expect((await node.ended).code).toBe(1)
+    expect(node.allOutput).toMatch(/Disk write failed: exiting.*no space left on device/)
     rmSync(order)
     await node.start()
     expect(await takeAll(node, 'kept')).toEqual(['kept'])
@@ -143,8 +143,8 @@ describe('a write that the disk refuses', () => {
       return
     }
     for (let id = 2; id < 100; id++) send(talker, id, 'x'.repeat(50_000))
-    expect((await node.finished).code).toBe(1)
-    expect(node.output).toMatch(/Disk write failed: exiting.*\n?.*File too large/)
+    expect((await node.ended).code).toBe(1)
+    expect(node.allOutput).toMatch(/Disk write failed: exiting.*\n?.*File too large/)
     const acked = talker.received.filter(({ cmd }) => cmd === 'puback').length
     await node.start()
     const { talker: next } = await talk(node, 'publisher')
@@ -183,7 +183,7 @@ describe('a disk that has lost data', () => {
     const node = new ProcessNode(newPath(), ['store.engine=rocksdb'])
     const talker = await withQueue(node)
     for (let id = 1; id <= publishes; id++) expect(await publish(talker, id, `${id}`)).toBe(0)
-    await node.kill()
+    await node.crash()
     return node
   }
 
@@ -216,7 +216,9 @@ describe('a disk that has lost data', () => {
     const check = await runCli(['check', node.data])
     expect([check.code, check.stdout]).toEqual([1, ''])
     expect(check.stderr).toMatch(named)
-    await node.start(['--accept-loss'])
+    node.args = ['--accept-loss']
+    await node.start()
+    node.args = []
     // What remains is a prefix of the acknowledged messages.
     const { talker } = await talk(node, 'publisher')
     expect(await publish(talker, 1_000, 'last')).toBe(0)
@@ -264,7 +266,7 @@ describe('a disk that has lost data', () => {
     const payloadsRead = await takeAll(node, payloadOf(200))
     const other = await talk(node, 'other')
     expect(await publish(other.talker, 1, 'fine', 'elsewhere')).toBe(0x10)
-    expect(node.output).toMatch(/Damage found kind=lost .*queued message \d+ of client/)
+    expect(node.allOutput).toMatch(/Damage found kind=lost .*queued message \d+ of client/)
     await node.stop()
     expect(payloadsRead.length).toBeLessThan(200)
     expect(payloadsRead.length).toBeGreaterThanOrEqual(200 - 2 * tables.length)
@@ -361,9 +363,9 @@ test('a stream that fills the disk of LMDB survives kill -9, and deleting it fre
 }) => {
   const path = smallDisk(160) ?? skip('This user may not mount a tmpfs')
   const node = new ProcessNode(path, ['store.engine=lmdb'])
-  const streams = 'tenants/default/streams'
+  const streams = '/api/v1/tenants/default/streams'
   const marker = 'a payload to erase '
-  const create = (name: string) => async () => (await node.request('POST', streams, { name, filters: ['t'] })).ok
+  const create = (name: string) => async () => (await node.fetch('POST', streams, { name, filters: ['t'] })).ok
   await node.start()
   await until(async () => expect(await create('first')()).toBe(true))
   const { talker } = await talk(node, 'publisher')
@@ -374,11 +376,11 @@ test('a stream that fills the disk of LMDB survives kill -9, and deleting it fre
   expect(acknowledged).toBeGreaterThan(250)
   await until(async () => expect((await node.readiness()).text).toContain('the disk is nearly full'))
 
-  await node.kill()
+  await node.crash()
   await node.start()
-  const status = async () => (await node.request('GET', `${streams}/first`)).json()
+  const status = async () => (await node.fetch('GET', `${streams}/first`)).json()
   await until(async () => expect(await status()).toMatchObject({ messages: acknowledged }))
-  expect((await node.request('DELETE', `${streams}/first`)).ok).toBe(true)
+  expect((await node.fetch('DELETE', `${streams}/first`)).ok).toBe(true)
   await until(async () => expect(await create('second')()).toBe(true))
   const { talker: next } = await talk(node, 'publisher')
   let id = 0
@@ -390,7 +392,7 @@ test('a stream that fills the disk of LMDB survives kill -9, and deleting it fre
   await node.start()
   expect(statSync(file).size).toBeLessThan(10 * MIB)
   await until(async () =>
-    expect(await (await node.request('GET', `${streams}/second`)).json()).toMatchObject({ messages: 1 }),
+    expect(await (await node.fetch('GET', `${streams}/second`)).json()).toMatchObject({ messages: 1 }),
   )
   await node.stop()
 }, 300_000)

@@ -35,7 +35,7 @@ beforeAll(async () => {
   const running = await runCli(['check', data])
   expect(running).toMatchObject({ code: 1, stdout: '' })
   expect(running.stderr).toMatch(/^flockmq: Cannot use the data directory .*: it is in use by process \d+/)
-  await node.kill()
+  await node.crash()
 })
 
 afterEach(endAll)
@@ -109,7 +109,7 @@ test.each([
     const talker = new TestClient(node.dial, node.until)
     await talker.connect('c')
     await talker.publish(topic, 'retained', { retain: true })
-    await node.kill()
+    await node.crash()
   }
   const store = `${node.data}/store`
   const whole = digestsOf(store)

@@ -47,18 +47,18 @@ test(
       await fleet.publish(skewed(random, PUBLISHES_MAX))
       fleet.disturb()
       await delay(random.float() * 5)
-      await node.kill()
+      await node.crash()
       await node.spawn()
       // Sometimes kill the node again during startup.
       if (random.below(4) === 0) {
         await delay(random.float() * 400)
-        await node.kill()
+        await node.crash()
         await node.spawn()
       }
-      await node.ready()
+      await node.listening()
     }
     await fleet.drain()
-    await node.kill()
+    await node.crash()
     expect(check(history)).toEqual([])
     expect(node.errors).toBe('')
     expect(await runCli(['check', node.data])).toMatchObject({ code: 0, stderr: '' })

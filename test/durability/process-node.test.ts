@@ -13,7 +13,7 @@ test('a wait for clients says that their node exited, with its output', async ()
   const fleet = new Fleet(surroundings, until)
   await fleet.start()
   process.kill(node.pid, 'SIGKILL')
-  await expect(fleet.publish(1_000)).rejects.toThrow(/^The node exited with SIGKILL\. Its output:\n.*^ready /ms)
+  await expect(fleet.publish(1_000)).rejects.toThrow(/^Node \S+ exited with SIGKILL\. Its output:\n.*^ready /ms)
   for (const peer of [...fleet.publishers, ...fleet.subscribers]) peer.leave(false)
 })
 

@@ -1,112 +1,58 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { seededRandom } from '../../src/base/clock.ts'
-import { ANY_PORTS, type CliProcess, type Finished, spawnCli } from '../cli/run-cli.ts'
+import { connect } from 'node:net'
+import { NodeProcess } from '../support/node-process.ts'
 import { newHistory } from './checker.ts'
 import type { Until } from './fleet.ts'
-import { type ClientEnvironment, type Dial, dialTcp } from './peer.ts'
+import { type ClientEnvironment, type Dial, dialSocket } from './peer.ts'
 import type { Stage } from './stage.ts'
 
-/** A node in its own process, which can be killed and restarted on the same data directory. */
-export class ProcessNode {
+/** A single node for the scripted clients of this folder. It logs only errors. */
+export class ProcessNode extends NodeProcess {
   kills = 0
-  #process: CliProcess | null = null
-  #port = 1
-  readonly data: string
-  readonly #settings: readonly string[]
-  readonly #preload: string | undefined
-  #api = ''
-  /** True if the test has ended the current process. */
-  #stopped = false
+  /** The MQTT port of the current process, once it listens. */
+  #port: number | null = null
 
   /** @param preload JavaScript that runs first, in the process and in its storage thread */
   constructor(data: string, settings: readonly string[] = [], preload?: string) {
-    this.data = data
-    this.#preload = preload
-    this.#settings = ['log.level=error', 'tenants.default.queueMessagesMax=1000000', ...settings]
+    const set = ['log.level=error', 'tenants.default.queueMessagesMax=1000000', ...settings]
+    super(data, { set, ...(preload !== undefined && { preload }) })
   }
 
-  /** Connects a client to the current process's port. */
-  readonly dial: Dial = dialTcp(() => this.#port)
-
-  /** Spawns the process without waiting, so that it can be killed before it is ready. */
-  async spawn(flags: readonly string[] = []): Promise<void> {
-    const sets = this.#settings.flatMap((setting) => ['--set', setting])
-    const args = ['start', '--data', this.data, ...ANY_PORTS, ...sets, ...flags]
-    this.#process = await spawnCli(args, this.#preload === undefined ? {} : { preload: this.#preload })
-    this.#stopped = false
-  }
+  /** Connects a client to the current process. */
+  readonly dial: Dial = dialSocket(() => (this.#port === null ? null : connect(this.#port, this.host)))
 
   /** Waits in real time. Throws, with the node's output, if the process exits without `kill` or `stop`. */
   readonly until: Until = async (condition, msMax) => {
-    const hasExited = () => !this.#stopped && this.#process?.exitReport != null
-    const isMet = await untilReal(() => hasExited() || condition(), msMax)
-    if (!hasExited()) return isMet
-    await this.finished
-    throw new Error(`The node ${this.#process!.exitReport}`)
+    const isMet = await untilReal(() => this.exitReport !== null || condition(), msMax)
+    await this.assertAlive()
+    return isMet
   }
 
-  /** Resolves when the node accepts connections. */
-  async ready(): Promise<void> {
-    const [, port] = await this.#process!.waitFor(/^listening {2}tcp \(tcp\) \S+:(\d+)\n[\s\S]*^ready /m)
-    this.#port = Number(port)
-    const api = /^listening {2}api \(http\) (\S+)$/m.exec(this.#process!.stdout)
-    this.#api = api?.[1] ?? ''
-  }
-
-  async start(flags: readonly string[] = []): Promise<void> {
-    await this.spawn(flags)
-    await this.ready()
-  }
-
-  get pid(): number {
-    return this.#process!.child.pid!
-  }
-
-  /** Resolves when the process exits by itself. */
-  get finished(): Promise<Finished> {
-    return this.#process!.finished
-  }
-
-  /** The process's output so far. */
-  get output(): string {
-    return this.#process!.stdout + this.#process!.stderr
-  }
-
-  /** Sends a request to a path below /api/v1. */
-  request(method: string, path: string, body?: object): Promise<Response> {
-    const content = body && { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
-    return fetch(`${this.#api}/api/v1/${path}`, { method, ...content })
+  override async listening(): Promise<void> {
+    await super.listening()
+    await this.logged(/^ready /m)
+    this.#port = this.mqttPort
   }
 
   /** Returns the node's readiness report. */
   async readiness(): Promise<{ ready: boolean; degraded: boolean; text: string }> {
-    const answer = await fetch(`${this.#api}/readyz`)
-    const text = await answer.text()
-    return { ready: answer.ok, degraded: JSON.parse(text).degraded, text }
+    const response = await this.fetch('GET', '/readyz')
+    const text = await response.text()
+    return { ready: response.ok, degraded: JSON.parse(text).degraded, text }
   }
 
-  /** kill -9. */
-  async kill(): Promise<void> {
+  /** Kills the process with SIGKILL, and throws if it had already exited. */
+  async crash(): Promise<void> {
     this.kills++
-    this.#stopped = true
-    this.#process!.kill('SIGKILL')
-    const { code, stdout, stderr } = await this.#process!.finished
+    this.#port = null
+    const { code, stdout, stderr } = (await this.kill())!
     if (code !== null) throw new Error(`The node ended by itself with ${code}: ${stdout}${stderr}`)
-    this.#errors += stdout.replace(/^(listening|console|ready) .*\n/gm, '') + stderr
   }
 
   /** The error output of all processes so far. */
   get errors(): string {
-    return this.#errors
-  }
-  #errors = ''
-
-  async stop(): Promise<void> {
-    this.#stopped = true
-    this.#process!.kill('SIGTERM')
-    const { code, stdout, stderr } = await this.#process!.finished
-    if (code !== 0) throw new Error(`The node stopped with ${code}: ${stdout}${stderr}`)
-    this.#errors += stdout.replace(/^(listening|console|ready) .*\n/gm, '') + stderr
+    return this.allOutput.replace(/^(listening|console|ready) .*\n/gm, '')
   }
 }
 
@@ -136,7 +82,7 @@ export class ProcessStage implements Stage {
   }
 
   crash(): Promise<void> {
-    return this.node.kill()
+    return this.node.crash()
   }
 
   start(): Promise<void> {

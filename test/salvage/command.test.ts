@@ -7,7 +7,8 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import { builtMain } from '../build.ts'
 import { Client } from '../compat/client.ts'
 import { ENGINES, numbered } from '../compat/data-directory.ts'
-import { Installation, killAll, type RunningNode } from '../compat/installation.ts'
+import { Installation } from '../compat/installation.ts'
+import { killNodes, type NodeProcess } from '../support/node-process.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { until } from '../support/wait.ts'
 import { filesIn, flip } from './faults.ts'
@@ -25,12 +26,12 @@ beforeEach(async () => {
   file = join(root, 'salvaged.backup')
 })
 afterEach(async () => {
-  await killAll()
+  await killNodes()
   rmSync(root, { recursive: true })
 })
 
 /** The subscriber stays connected and acknowledges nothing, so the last messages are only in the Raft log. */
-async function fill(node: RunningNode): Promise<void> {
+async function fill(node: NodeProcess): Promise<void> {
   await node.ready()
   const publisher = await Client.connect(node.mqttPort, 'publisher', { clean: true })
   for (const name of ['a', 'b', 'c']) await publisher.publish(`state/${name}`, `state of ${name}`, { retain: true })
@@ -69,7 +70,7 @@ test.each(ENGINES)('serves what a killed and damaged node had on %s, and names t
     stderr: expect.stringContaining('a node is using it'),
   })
   await fill(node)
-  await node.process.stop('SIGKILL')
+  await node.kill()
   for (const path of filesIn(data, /(\.json|CURRENT|MANIFEST-\d+)$/)) rmSync(path)
   for (const path of filesIn(join(data, 'store'), /(\.log|data\.mdb)$/)) {
     const bytes = readFileSync(path)
@@ -96,7 +97,7 @@ test('salvages the store of a member, and does not call it complete', async () =
     return ranges.length >= 4 && ranges.every(({ replicas }) => replicas.length === 2)
   })
   await fill(first)
-  await killAll()
+  await killNodes()
   const { code, stdout } = await flockmq.run(['salvage', join(data, 'store'), file, '--json'])
   expect(code).toBe(4)
   expect(JSON.parse(stdout)).toMatchObject({ complete: false, counts: { queued: PAYLOADS.length, retained: 3 } })

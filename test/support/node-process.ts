@@ -148,6 +148,11 @@ export class NodeProcess {
   /** Starts the process, and waits until it listens. The node may not be ready yet. */
   async start(program?: string): Promise<void> {
     await this.spawn(program)
+    await this.listening()
+  }
+
+  /** Waits until the current process listens. */
+  async listening(): Promise<void> {
     await this.logged(/^(ready|started) .*\n/m)
     if (this.#ports !== null) return
     this.api = this.listener('api')

@@ -1,7 +1,6 @@
-import { appendFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { freePorts } from '../../support/free-ports.ts'
-import { type Installation, type RunningNode, until } from '../installation.ts'
+import { Fleet } from '../../support/fleet.ts'
+import { until } from '../../support/wait.ts'
+import type { Installation } from '../installation.ts'
 
 export const NODES = [0, 1, 2]
 
@@ -13,63 +12,32 @@ export interface Gate {
 }
 
 /** Three nodes on loopback. Each keeps its ports and its data directory when it is restarted with another build. */
-export class Cluster {
-  readonly mqttPorts: readonly number[]
-  readonly #gossipPorts: readonly number[]
-  readonly #rpcPorts: readonly number[]
-  readonly #directory: string
-  readonly #settings: readonly string[]
-  readonly #nodes = new Map<number, { build: Installation; running: RunningNode }>()
-
-  private constructor(ports: number[], directory: string, settings: readonly string[]) {
-    this.mqttPorts = ports.slice(0, 3)
-    this.#gossipPorts = ports.slice(3, 6)
-    this.#rpcPorts = ports.slice(6)
-    this.#directory = directory
-    this.#settings = settings
+export class Cluster extends Fleet {
+  get mqttPorts(): number[] {
+    return this.nodes.map(({ mqttPort }) => mqttPort)
   }
 
-  static async create(directory: string, settings: readonly string[]): Promise<Cluster> {
-    return new Cluster(await freePorts(9), directory, settings)
+  async start(index: number, { program }: Installation): Promise<void> {
+    const node = this.nodes[index]!
+    node.options.program = program
+    await node.start()
   }
 
-  dataOf(node: number): string {
-    return join(this.#directory, `n${node + 1}`)
-  }
-
-  async start(node: number, build: Installation): Promise<void> {
-    const running = await build.start(this.dataOf(node), [
-      `node.name=n${node + 1}`,
-      `mqtt.listeners.tcp.port=${this.mqttPorts[node]}`,
-      `cluster.port=${this.#gossipPorts[node]}`,
-      `rpc.port=${this.#rpcPorts[node]}`,
-      `cluster.seeds=${this.#gossipPorts.map((port) => `127.0.0.1:${port}`)}`,
-      'cluster.expect=3',
-      ...this.#settings,
-    ])
-    void running.process.finished.then(({ stdout, stderr }) =>
-      appendFileSync(`${this.dataOf(node)}.log`, stdout + stderr),
-    )
-    this.#nodes.set(node, { build, running })
-  }
-
-  async stop(node: number, signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
-    this.#assertRunning()
-    const { running } = this.#nodes.get(node)!
-    this.#nodes.delete(node)
-    const { code } = await running.process.stop(signal)
-    if (signal === 'SIGTERM' && code !== 0) throw new Error(`n${node + 1} stopped with exit code ${code}`)
+  async stop(index: number, signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
+    await this.#assertAlive()
+    const node = this.nodes[index]!
+    await (signal === 'SIGTERM' ? node.stop() : node.kill())
   }
 
   /** Waits as the upgrade guide says: until `flockmq ranges` notes `ok` for every replica. Also waits for readiness. */
   async healthy(): Promise<void> {
-    for (const [node, { build, running }] of this.#nodes) {
+    for (const node of this.nodes) {
       let table = ''
       await until(
-        () => `three healthy replicas of every range, as n${node + 1} sees them:\n${table}`,
+        () => `${node.name} sees three healthy replicas of every range:\n${table}`,
         async () => {
-          this.#assertRunning()
-          const { code, stdout } = await build.run(['ranges', '--api', running.api])
+          await this.#assertAlive()
+          const { code, stdout } = await node.run('ranges')
           table = stdout
           const replicas = stdout.split('\n').filter((line) => /\b(leader|follower|learner|candidate)\b/.test(line))
           const leaders = replicas.filter((line) => /\bleader\b/.test(line))
@@ -77,21 +45,15 @@ export class Cluster {
           return code === 0 && complete && replicas.every((line) => / ok$/.test(line))
         },
       )
-      await running.ready()
+      await node.ready()
     }
   }
 
-  async gates(node: number): Promise<Gate[]> {
-    return (await this.#nodes.get(node)!.running.call<{ gates: Gate[] }>('GET', '/gates')).gates
+  async gates(index: number): Promise<Gate[]> {
+    return (await this.nodes[index]!.call<{ gates: Gate[] }>('GET', '/gates')).gates
   }
 
-  running(node: number): RunningNode {
-    return this.#nodes.get(node)!.running
-  }
-
-  #assertRunning(): void {
-    for (const [node, { running }] of this.#nodes) {
-      if (!running.process.isRunning) throw new Error(`n${node + 1} exited by itself`)
-    }
+  async #assertAlive(): Promise<void> {
+    for (const node of this.nodes) await node.assertAlive()
   }
 }

@@ -3,7 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
-import { Installation, killAll, until } from '../installation.ts'
+import { Installation } from '../installation.ts'
+import { until } from '../../support/wait.ts'
 import { obtainRelease, RELEASES, type Release } from '../release.ts'
 import { Cluster, NODES } from './cluster.ts'
 import { PrefixUsers } from './prefixes.ts'
@@ -33,7 +34,7 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
 
   const found: string[] = []
   const prefixes = await PrefixUsers.start(cluster)
-  if (options.hold) await cluster.running(0).call('PUT', '/gates/hold')
+  if (options.hold) await cluster.nodes[0]!.call('PUT', '/gates/hold')
   // The second node goes back once: that must work until the last node is upgraded.
   for (const [node, build] of [
     [0, current],
@@ -51,7 +52,7 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
     await workload.beforeStop(node)
     await cluster.stop(node, options.kill ? 'SIGKILL' : 'SIGTERM')
     // After a crash, the current build must close the database once before an older release can open it.
-    if (options.kill && build === release) await current.run(['check', '--prepare-downgrade', cluster.dataOf(node)])
+    if (options.kill && build === release) await current.run(['check', '--prepare-downgrade', cluster.nodes[node]!.data])
     await cluster.start(node, build)
     await cluster.healthy()
     await workload.exercise()
@@ -64,13 +65,13 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
 
   if (options.hold) {
     const isOpen = (await cluster.gates(0)).some(({ feature, open }) => feature === 'presence' && open)
-    const { ok } = await cluster.running(0).fetch('PUT', '/api/v1/settings', { settings: { presence: false } })
+    const { ok } = await cluster.nodes[0]!.fetch('PUT', '/api/v1/settings', { settings: { presence: false } })
     if (ok !== isOpen) found.push(`The setting presence was ${ok ? 'stored before' : 'refused after'} its gate opened`)
-    const [lost] = await Promise.all([prefixes.check(), cluster.running(0).call('DELETE', '/gates/hold')])
+    const [lost] = await Promise.all([prefixes.check(), cluster.nodes[0]!.call('DELETE', '/gates/hold')])
     found.push(...lost)
   }
   for (const node of NODES) {
-    await until(`all feature gates to open on n${node + 1}`, async () =>
+    await until(`all feature gates are open on n${node + 1}`, async () =>
       (await cluster.gates(node)).every(({ open }) => open),
     )
   }
@@ -80,34 +81,32 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
   workload.stop()
   for (const node of NODES) {
     await cluster.stop(node, options.kill ? 'SIGKILL' : 'SIGTERM')
-    const { code, stdout, stderr } = await current.run(['check', cluster.dataOf(node)])
+    const { code, stdout, stderr } = await current.run(['check', cluster.nodes[node]!.data])
     if (code !== 0) found.push(`flockmq check failed on n${node + 1}: ${stdout}${stderr}`)
   }
   return found
 }
 
 const scratch = mkdtempSync(join(tmpdir(), 'flockmq-upgrade-'))
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void killAll().then(() => process.exit(1)))
+// The offline subscriber's queue must hold the whole run, also on a slow machine.
+const cluster = new Cluster({ engine: options.engine, set: ['tenants.default.queueMessagesMax=1000000'] })
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void cluster.end().then(() => process.exit(1)))
 let failures: string[]
 try {
   const release = obtainRelease(options.release, options.from, scratch)
-  // The offline subscriber's queue must hold the whole run, also on a slow machine.
-  const cluster = await Cluster.create(scratch, [
-    `store.engine=${options.engine}`,
-    'tenants.default.queueMessagesMax=1000000',
-  ])
+  await cluster.addPeers(NODES.length)
   const workload = new Workload(cluster.mqttPorts)
   failures = await upgrade(release, cluster, workload).finally(() => workload.stop())
   report(workload.summary())
 } catch (error) {
   failures = [(error as Error).message]
 }
-await killAll()
+await (failures.length === 0 ? cluster.end() : cluster.endAndKeep())
+rmSync(scratch, { recursive: true, force: true })
 if (failures.length === 0) {
-  rmSync(scratch, { recursive: true, force: true })
   console.log('PASSED: no acknowledged message was lost or reordered, and no QoS 2 message was duplicated')
 } else {
   console.error(failures.slice(0, VIOLATIONS_SHOWN).join('\n'))
-  console.error(`FAILED with ${failures.length} problem(s). Logs and data directories are in ${scratch}`)
+  console.error(`FAILED with ${failures.length} problem(s). Logs and data directories are in ${cluster.directory}`)
   process.exitCode = 1
 }
