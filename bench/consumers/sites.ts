@@ -1,6 +1,6 @@
 /** The brokers against which the consumer cases run. */
 import { randomUUID } from 'node:crypto'
-import { Network } from '../../test/cluster/node/network.ts'
+import { Network } from '../../test/support/network.ts'
 import { SlowDisk } from '../../test/support/slow-disk.ts'
 import { startBroker } from '../brokers/index.ts'
 import { LocalCluster, type LocalClusterOptions } from '../cluster/local-cluster.ts'

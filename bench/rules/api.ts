@@ -2,7 +2,10 @@ import { until } from '../cluster/until.ts'
 import type { Api } from '../connectors/api.ts'
 
 /** Replaces the default tenant's rules. Retries while the cluster is unavailable, as it is until the gate has opened. */
-export async function saveRules({ url, token, fetch = globalThis.fetch }: Api, rules: readonly object[]): Promise<void> {
+export async function saveRules(
+  { url, token, fetch = globalThis.fetch }: Api,
+  rules: readonly object[],
+): Promise<void> {
   const headers = { 'content-type': 'application/json', ...(token && { authorization: `Bearer ${token}` }) }
   await until('the cluster accepts rules', async () => {
     const body = JSON.stringify({ rules })

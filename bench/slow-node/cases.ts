@@ -1,5 +1,5 @@
 /** The faults of the `slow-node` benchmark. Each hits the first node, which leads the range that the case names. */
-import type { Network } from '../../test/cluster/node/network.ts'
+import type { Network } from '../../test/support/network.ts'
 import type { SlowDisk } from '../../test/support/slow-disk.ts'
 
 /** What a case can change. */

@@ -5,11 +5,12 @@ import { describe, expect, onTestFinished, test } from 'vitest'
 import { hashPassword } from '../../src/auth/index.ts'
 import { inspectConfig } from '../../src/config/index.ts'
 import { checkFiles } from '../../src/node/check-files.ts'
-import { ANY_PORTS, runCli, spawnCli } from '../cli/run-cli.ts'
+import { runCli } from '../cli/run-cli.ts'
 import { RawClient } from '../conformance/client.ts'
 import * as wire from '../conformance/wire.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
 import { startBroker, TEST_AUTH } from '../support/broker.ts'
+import { NodeProcess } from '../support/node-process.ts'
 import { rawConnect } from '../support/raw-connect.ts'
 import { until } from '../support/wait.ts'
 
@@ -114,13 +115,10 @@ test("workers apply a listener's provider, its changed ACL, and a reloaded path"
     return write('flockmq.yml', JSON.stringify({ node: { workers: 2, data: `${acl}.data` }, mqtt: { listeners } }))
   }
   const config = configure(write('users', `alice:${HASH}\n`))
-  const node = await spawnCli(['start', '-c', config, ...ANY_PORTS])
-  onTestFinished(async () => {
-    node.kill('SIGTERM')
-    await node.finished
-  })
-  await node.waitFor(/^ready /m)
-  const port = (name: string) => Number(new RegExp(`^listening +${name} .*:(\\d+)$`, 'm').exec(node.stdout)![1])
+  const node = new NodeProcess(`${acl}.data`, { args: ['-c', config] })
+  onTestFinished(async () => void (await node.kill()))
+  await node.start()
+  const port = (name: string) => node.port(name)
   const clients: RawClient[] = []
   for (const clientId of ['a', 'b', 'c', 'd']) {
     expect([await login(port('tcp')), await login(port('own'))]).toEqual([0, 0x87])

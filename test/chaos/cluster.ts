@@ -6,13 +6,12 @@ import { CpuQuotas, DEFAULT_PERIOD_MICROS } from '../../bench/scale-model/cpu-qu
 import type { Health } from '../../src/base/health.ts'
 import { rssMib } from '../../src/loadgen/proc.ts'
 import { runCli } from '../cli/run-cli.ts'
-import { type Credentials, Fleet } from '../support/fleet.ts'
-import type { NodeProcess } from '../support/node-process.ts'
-import { until } from '../support/wait.ts'
-import { createUsers, loginOf, type User } from './users.ts'
-import { Network } from '../cluster/node/network.ts'
 import { type Dial, dialSocket } from '../durability/peer.ts'
+import { type Credentials, Fleet } from '../support/fleet.ts'
+import { Network } from '../support/network.ts'
+import type { NodeProcess } from '../support/node-process.ts'
 import { SlowDisk } from '../support/slow-disk.ts'
+import { until } from '../support/wait.ts'
 import { FaultLog } from './fault-log.ts'
 import {
   type DirectedLink,
@@ -23,6 +22,7 @@ import {
   type Overload,
   type Round,
 } from './plan.ts'
+import { createUsers, loginOf, type User } from './users.ts'
 
 const SETTINGS = ['log.level=warn', 'tenants.default.queueMessagesMax=1000000', 'tenants.default.queueBytesMax=1GiB']
 const CRASH_CHARS_SHOWN = 2_000
@@ -104,7 +104,12 @@ export class Cluster {
     }
   }
 
-  private constructor(options: ClusterOptions, network: Network | null, powers: NetworkCapabilities, noNetwork: string | null) {
+  private constructor(
+    options: ClusterOptions,
+    network: Network | null,
+    powers: NetworkCapabilities,
+    noNetwork: string | null,
+  ) {
     const { nodes, workers = 1, set } = options
     this.powers = powers
     this.noNetwork = noNetwork

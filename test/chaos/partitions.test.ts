@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../build.ts'
-import { Network } from '../cluster/node/network.ts'
+import { Network } from '../support/network.ts'
 import type { DirectedLink, Round } from './plan.ts'
 import { chaos } from './run.ts'
 

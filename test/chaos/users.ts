@@ -10,7 +10,11 @@ const allow = (action: string, ...topics: string[]) => ({ effect: 'allow', actio
 
 const ROLES = [
   { tenant: 'default', name: 'presence', rules: [allow('subscribe', '$presence/#')] },
-  { tenant: 'default', name: 'device', rules: [allow('publish', 'status/%c', 'w/#'), allow('subscribe', 'command/%c/#')] },
+  {
+    tenant: 'default',
+    name: 'device',
+    rules: [allow('publish', 'status/%c', 'w/#'), allow('subscribe', 'command/%c/#')],
+  },
   { tenant: CONSUMERS, name: 'worker', rules: [allow('both', '+/jobs')] },
 ]
 

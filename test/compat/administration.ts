@@ -1,7 +1,8 @@
 /** The users, roles, tokens, bans and connector in the fixtures of the releases that store them. */
+
+import type { RunOptions } from '../cli/run-cli.ts'
+import type { NodeProcess } from '../support/node-process.ts'
 import { Client } from './client.ts'
-import { type NodeProcess } from '../support/node-process.ts'
-import { type RunOptions } from '../cli/run-cli.ts'
 
 export type Command = (args: readonly string[], options?: RunOptions) => Promise<string>
 

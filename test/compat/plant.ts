@@ -1,7 +1,8 @@
 /** The tenant `plant` in the fixtures of the releases that store rules and subscription settings. */
+
+import type { NodeProcess } from '../support/node-process.ts'
 import { type Command, PASSWORD } from './administration.ts'
 import { Client } from './client.ts'
-import { type NodeProcess } from '../support/node-process.ts'
 
 export const PLANT_SETTINGS = {
   orderedGroups: ['line'],

@@ -4,8 +4,9 @@ import { createConnector, showConnector } from '../../bench/connectors/api.ts'
 import { builtMain } from '../build.ts'
 import { HttpTarget } from '../chaos/connectors/http-target.ts'
 import type { Arrival } from '../chaos/connectors/target.ts'
-import { Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
+import { Fleet } from '../support/fleet.ts'
 import { freePorts } from '../support/free-ports.ts'
+import type { NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 
 const PARTITIONS = 6

@@ -13,6 +13,5 @@ try {
   await cluster.stop()
   throw error
 }
-for (const node of cluster.nodes)
-  console.log(`${node.name}     ${node.api}/console/  ${node.mqttUrl}  pid ${node.pid}`)
+for (const node of cluster.nodes) console.log(`${node.name}     ${node.api}/console/  ${node.mqttUrl}  pid ${node.pid}`)
 console.log(`token  ${TOKEN}\nPress Ctrl-C, or stop pid ${process.pid}, to end the demo and delete its data.`)

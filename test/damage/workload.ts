@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
 import { Client } from '../compat/client.ts'
-import { until } from '../support/wait.ts'
 import { Violation } from '../kv/sim/violation.ts'
 import type { NodeProcess } from '../support/node-process.ts'
+import { until } from '../support/wait.ts'
 import { retry } from './retry.ts'
 
 export const TOPIC_PREFIX = 'sensor-'

@@ -13,7 +13,8 @@ import { connect, type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import type { RangeList } from '../../src/admin/ranges/views.ts'
 import { runCli } from '../cli/run-cli.ts'
-import { Fleet, type NodeProcess } from '../cluster/node/fleet.ts'
+import { Fleet } from '../support/fleet.ts'
+import type { NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 import { INSTALL_MS_MAX, PackedRelease } from './packed-release.ts'
 
@@ -162,7 +163,7 @@ describe.skipIf(skipsArm64())('the tarball, installed for linux-arm64', { timeou
   }, INSTALL_MS_MAX)
 
   async function startArm(...args: string[]): Promise<NodeProcess> {
-    const node = fleet.add(['--set', 'store.engine=auto', ...args], emulated)
+    const node = fleet.add(['--set', 'store.engine=auto', ...args], { prefix: emulated })
     await node.start(flockmq)
     expect(node.allOutput).toMatch(/using LMDB.*no prebuilt binary for linux-arm64/)
     expect(node.allOutput).not.toContain('File locking is not available')

@@ -1,14 +1,15 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { MqttClient } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { type CliProcess, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
+import { runCli } from '../cli/run-cli.ts'
+import { Fleet } from '../support/fleet.ts'
 import { freePorts } from '../support/free-ports.ts'
+import type { NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 import { SECRETS, textOf } from './examples.ts'
 
@@ -18,12 +19,6 @@ const hasHaproxy = spawnSync('haproxy', ['-v'], { env: { ...process.env, PATH } 
 
 const USE_ANOTHER_SERVER = 0x9c
 
-interface Node {
-  name: string
-  cli: CliProcess
-  ports: { mqtt: number; ws: number; api: number }
-}
-
 /** A connected client, as the HTTP API lists it. */
 interface Online {
   client: string
@@ -32,7 +27,7 @@ interface Online {
 }
 
 interface Behind {
-  nodes: Node[]
+  nodes: NodeProcess[]
   haproxy: ChildProcess
   /** HAProxy's MQTT port. */
   port: number
@@ -41,17 +36,16 @@ interface Behind {
 }
 
 describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (skipped without haproxy)', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'flockmq-haproxy-'))
+  const fleet = new Fleet({ engine: 'auto', host: '127.0.0.1', env: SECRETS, token: SECRETS.FLOCKMQ_API_TOKEN })
   let behind: Behind
 
   beforeAll(async () => {
-    behind = await start(folder)
+    behind = await start(fleet)
   }, 120_000)
 
   afterAll(async () => {
     behind?.haproxy.kill('SIGKILL')
-    await endAll()
-    rmSync(folder, { recursive: true, force: true })
+    await fleet.end()
   })
 
   test('clients are spread, and each node sees the address of its clients', async () => {
@@ -88,7 +82,7 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     for (const each of clients) each.on('disconnect', ({ reasonCode }) => reasonCodes.push(reasonCode!))
 
     // At least 12 clients at 3 a second outlast the two failed checks after which haproxy marks a server down.
-    const api = ['--api', `http://127.0.0.1:${node.ports.api}`]
+    const api = ['--api', node.api]
     const drained = runCli(['drain', '--rate', '3', ...api], { env: SECRETS })
     await until(async () => (await stateOf(behind.socket, node.name)) === 'NOLB')
     expect(await drained).toMatchObject({ code: 0 })
@@ -106,7 +100,7 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     const clients = await Promise.all([1, 2, 3].map((i) => client(behind.port, `127.0.2.${i}`)))
     const [first] = await untilOnline(behind.nodes[0]!, clients)
     const victim = behind.nodes.find(({ name }) => name === first!.node)!
-    victim.cli.kill('SIGKILL')
+    await victim.kill()
     await until(async () => (await stateOf(behind.socket, victim.name)) === 'DOWN')
     await until(() => clients.every((each) => each.connected))
     // A node may refuse publishes until the victim's ranges have new leaders.
@@ -119,29 +113,21 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
   })
 })
 
-async function start(folder: string): Promise<Behind> {
+async function start(fleet: Fleet): Promise<Behind> {
+  const folder = fleet.directory
   const users = join(folder, 'users.yml')
   const made = await runCli(['passwd', users, 'alice', '--stdin'], { input: 'secret\n' })
   expect(made).toMatchObject({ code: 0 })
-  const [port, wsPort, ...ports] = await freePorts(2 + 3 * 5)
-  const nodes: Node[] = []
-  const seeds = [0, 1, 2].map((i) => `127.0.0.1:${ports[5 * i + 3]}`).join(',')
-  for (let i = 0; i < 3; i++) {
-    const [mqtt, ws, api, gossip, rpc] = ports.slice(5 * i) as [number, number, number, number, number]
-    const sets = [
-      ...[`node.name=node-${i + 1}`, `node.data=${join(folder, String(i))}`, `plugins.authFile.path=${users}`],
-      ...['cluster.host=127.0.0.1', `cluster.seeds=${seeds}`, `cluster.port=${gossip}`, `rpc.port=${rpc}`],
-      ...[`mqtt.listeners.tcp.port=${mqtt}`, `mqtt.listeners.ws.port=${ws}`, `api.port=${api}`],
-      'log.format=pretty',
-    ].flatMap((set) => ['--set', set])
-    const cli = await spawnCli(['start', '-c', 'deploy/docker/flockmq.yml', ...sets], { env: SECRETS })
-    nodes.push({ name: `node-${i + 1}`, cli, ports: { mqtt, ws, api } })
-  }
-  for (const { cli, ports } of nodes) {
-    await cli.waitFor(/^(ready|started) /m)
-    // Wait for the nodes first, because HAProxy assumes that a node is up until its first health check.
-    await until(async () => (await fetch(`http://127.0.0.1:${ports.api}/readyz`)).ok)
-  }
+  const [port, wsPort] = await freePorts(2)
+  const set = [`plugins.authFile.path=${users}`, 'log.format=pretty', 'mqtt.listeners.ws.host=127.0.0.1']
+  const nodes = await fleet.addPeers(3, (i) => ({
+    name: `node-${i + 1}`,
+    set,
+    args: ['-c', 'deploy/docker/flockmq.yml'],
+  }))
+  await fleet.startAll()
+  // Wait for the nodes first, because HAProxy assumes that a node is up until its first health check.
+  await fleet.ready()
   const socket = join(folder, 'haproxy.sock')
   const haproxy = await startHaproxy({ folder, socket, port: port!, wsPort: wsPort!, nodes })
   for (const { name } of nodes) await until(async () => (await stateOf(socket, name)) === 'UP')
@@ -154,7 +140,7 @@ async function startHaproxy(given: {
   socket: string
   port: number
   wsPort: number
-  nodes: readonly Node[]
+  nodes: readonly NodeProcess[]
 }): Promise<ChildProcess> {
   const { folder, socket, port, wsPort, nodes } = given
   let config = textOf('docker/haproxy.cfg')
@@ -162,10 +148,11 @@ async function startHaproxy(given: {
     .replace('bind :1883', `bind 127.0.0.1:${port}`)
     .replace('bind :8083', `bind 127.0.0.1:${wsPort}`)
     .replaceAll(' port 8091 ', ' ')
-  for (const { name, ports } of nodes) {
+  for (const node of nodes) {
+    const check = `check port ${node.port('api')}`
     config = config
-      .replace(`${name}:1883 check`, `127.0.0.1:${ports.mqtt} check port ${ports.api}`)
-      .replace(`${name}:8083 check`, `127.0.0.1:${ports.ws} check port ${ports.api}`)
+      .replace(`${node.name}:1883 check`, `127.0.0.1:${node.mqttPort} ${check}`)
+      .replace(`${node.name}:8083 check`, `127.0.0.1:${node.port('ws')} ${check}`)
   }
   const file = join(folder, 'haproxy.cfg')
   writeFileSync(file, config)
@@ -197,21 +184,20 @@ async function client(port: number, localAddress: string): Promise<MqttClient> {
   return made
 }
 
-async function get<Body>({ ports }: Node, path: string): Promise<Body> {
-  const headers = { authorization: `Bearer ${SECRETS.FLOCKMQ_API_TOKEN}` }
-  return (await fetch(`http://127.0.0.1:${ports.api}/api/v1${path}`, { headers })).json() as Promise<Body>
+async function get<Body>(node: NodeProcess, path: string): Promise<Body> {
+  return (await node.get(`/api/v1${path}`)) as Body
 }
 
-async function connectionsOf(node: Node): Promise<number> {
+async function connectionsOf(node: NodeProcess): Promise<number> {
   return (await get<{ connections: number }>(node, '/status')).connections
 }
 
-async function toleratedBy(node: Node): Promise<number> {
+async function toleratedBy(node: NodeProcess): Promise<number> {
   return (await get<{ tolerance: { nodeFailures: number } }>(node, '/status')).tolerance.nodeFailures
 }
 
 /** Waits until the API lists all these clients as online. The log cannot show this, because it is rate limited. */
-function untilOnline(node: Node, clients: readonly MqttClient[]): Promise<Online[]> {
+function untilOnline(node: NodeProcess, clients: readonly MqttClient[]): Promise<Online[]> {
   const ids = clients.map(({ options }) => options.clientId)
   return until(async () => {
     const { sessions = [] } = await get<{ sessions?: Online[] }>(node, '/tenants/default/clients?state=online')

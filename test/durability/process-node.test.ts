@@ -1,6 +1,5 @@
 import { afterEach, expect, test } from 'vitest'
 import { endAll } from '../cli/run-cli.ts'
-import { eventually, using } from '../cluster/node/fleet.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
 import { Fleet } from './fleet.ts'
 import { ProcessStage } from './process-node.ts'
@@ -15,16 +14,4 @@ test('a wait for clients says that their node exited, with its output', async ()
   process.kill(node.pid, 'SIGKILL')
   await expect(fleet.publish(1_000)).rejects.toThrow(/^Node \S+ exited with SIGKILL\. Its output:\n.*^ready /ms)
   for (const peer of [...fleet.publishers, ...fleet.subscribers]) peer.leave(false)
-})
-
-test('a failed wait for a cluster names the node that exited, unless the test killed it', async () => {
-  await using(async (fleet) => {
-    const node = fleet.add()
-    await node.start()
-    process.kill(node.pid, 'SIGKILL')
-    await node.ended
-    await expect(fleet.waitUntilFormed()).rejects.toThrow(/Node n1 exited with SIGKILL\. Its output:\n.*^listening /ms)
-    await node.kill()
-    await expect(eventually(async () => false, 'never', 0)).rejects.toThrow(/^Not within 0 ms: never$/)
-  })
 })

@@ -1,6 +1,6 @@
+import { connect } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { seededRandom } from '../../src/base/clock.ts'
-import { connect } from 'node:net'
 import { NodeProcess } from '../support/node-process.ts'
 import { newHistory } from './checker.ts'
 import type { Until } from './fleet.ts'

@@ -1,6 +1,6 @@
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
-import { using } from '../cluster/node/fleet.ts'
+import { using } from '../support/fleet.ts'
 import { SlowDisk, skipsSlowDisk } from '../support/slow-disk.ts'
 
 const PUBLISHES = 20
@@ -9,7 +9,7 @@ test.skipIf(skipsSlowDisk())('on a slow disk, a write waits for one sync and not
   const disk = new SlowDisk()
   onTestFinished(() => disk.end())
   await using(async (fleet) => {
-    const node = fleet.add(['--set', 'store.engine=rocksdb'], disk.prefix)
+    const node = fleet.add(['--set', 'store.engine=rocksdb'], { prefix: disk.prefix })
     await node.start()
     const client = await connectAsync(`mqtt://${node.listener('tcp')}`, { reconnectPeriod: 0 })
     disk.setDelay(150)

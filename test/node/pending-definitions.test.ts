@@ -4,9 +4,10 @@ import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { stringify } from 'yaml'
-import { type NodeProcess, using } from '../cluster/node/fleet.ts'
 import { temporaryDirectory } from '../mqtt/listener/harness.ts'
+import { using } from '../support/fleet.ts'
 import { freePorts } from '../support/free-ports.ts'
+import type { NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 
 const DISK = ['--set', 'store.engine=auto']

@@ -11,8 +11,8 @@ import { encodeConnect } from '../../src/loadgen/codec.ts'
 import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
 import { WINDOW_MIN } from '../../src/node/workers/accept-credit.ts'
 import { builtMain } from '../build.ts'
-import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
+import { killNodes, NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 
 const WAIT = { timeout: 45_000, interval: 100 }
@@ -20,44 +20,34 @@ const authority = new Authority()
 const { cert, key } = authority.issue('server', '/CN=broker')
 const ca = readFileSync(authority.ca.cert)
 const directory = mkdtempSync('/tmp/flockmq-workers-')
-const running: CliProcess[] = []
 afterAll(async () => {
-  for (const cli of running) cli.kill('SIGKILL')
-  await Promise.all(running.map(({ finished }) => finished))
+  await killNodes()
   authority.remove()
   rmSync(directory, { recursive: true, force: true })
 })
 
 async function startNode(name: string, workers: number, more: string[] = [], prefix: string[] = []) {
   const data = join(directory, name)
-  const settings = [`node.name=${name}`, `node.data=${data}`, `node.workers=${workers}`, ...more]
   const file = join(directory, `${name}.yml`)
   if (!existsSync(file)) writeFileSync(file, 'log: { level: info }\n')
-  const cli = await spawnCli(
-    ['start', '--config', file, ...ANY_PORTS, ...settings.flatMap((each) => ['--set', each])],
-    { prefix },
-  )
-  running.push(cli)
-  await until(() => expect(cli.stdout + cli.stderr).toMatch(/^ready /m))
-  const address = (listener: string) => new RegExp(`^listening {2}${listener} \\S+ (\\S+)$`, 'm').exec(cli.stdout)![1]!
-  const api = async (path: string, method = 'GET', body?: object) => {
-    const content = body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }
-    const response = await fetch(`${address('api')}/api/v1${path}`, { method, ...content })
-    expect(response.ok, `${path}: ${await response.clone().text()}`).toBe(true)
-    return JSON.parse((await response.text()) || 'null')
-  }
+  const node = new NodeProcess(data, { name, workers, set: more, args: ['--config', file], prefix })
+  await node.start()
+  await node.logged(/^ready /m)
+  const address = (listener: string) => node.listener(listener)
+  // biome-ignore lint/suspicious/noExplicitAny: the tests match parts of many responses
+  const api = (path: string, method = 'GET', body?: object) => node.call<any>(method, path, body)
   const metric = async (metricName: string) => {
-    const text = await (await fetch(`${address('api')}/metrics`)).text()
+    const text = await node.metrics()
     return [...text.matchAll(new RegExp(`^flockmq_${metricName}(?:{.*})? (\\S+)$`, 'gm'))].map(([, n]) => Number(n))
   }
-  const client = async (clientId: string, options: IClientOptions = {}, url = `mqtt://${address('tcp')}`) => {
+  const client = async (clientId: string, options: IClientOptions = {}, url = node.mqttUrl) => {
     const connected = await connectAsync(url, { clientId, protocolVersion: 5, reconnectPeriod: 0, ...options }, false)
     onTestFinished(() => void connected.end(true))
     return connected.on('error', () => {})
   }
   const whole = () => until(async () => expect(await metric('worker_up')).toEqual(Array(workers).fill(1)))
   if (workers > 1) await whole()
-  return { cli, pid: cli.child.pid!, data, file, address, api, metric, client, whole }
+  return { process: node, pid: node.pid, data, file, address, api, metric, client, whole }
 }
 
 type TestNode = Awaited<ReturnType<typeof startNode>>
@@ -245,7 +235,7 @@ test('a worker that was stopped until it was fenced disconnects its clean subscr
   for (const client of clients) await client.subscribeAsync('live', { qos: 1 })
   const texts = clients.map(received)
   const worker = childrenOf(a.pid)[0]!
-  const fences = () => a.cli.stdout.split('Node fenced').length + a.cli.stderr.split('Node fenced').length
+  const fences = () => a.process.allOutput.split('Node fenced').length
   const before = fences()
   process.kill(worker, 'SIGSTOP')
   try {
@@ -269,7 +259,7 @@ test('workers end with a killed node, and a restart with fewer workers keeps the
   await (await a.client('writer')).publishAsync('stored', 'kept', { qos: 1 })
   const pids = childrenOf(a.pid)
   const ids = [1, 2].map((i) => JSON.parse(readFileSync(join(a.data, `workers/${i}/flockmq.json`), 'utf8')).hostId)
-  a.cli.kill('SIGKILL')
+  a.process.signal('SIGKILL')
   await until(() => expect(pids.map(rssMib)).toEqual([null, null]))
 
   a = await startNode('a', 1)
@@ -309,10 +299,10 @@ test('rebalance, drain and shutdown reach the clients of all workers', { tags: '
   const last = [received(await b.client('last1')), received(await b.client('last2'))]
   const pids = childrenOf(b.pid)
   for (const pid of [...pids, b.pid]) process.kill(pid, 'SIGTERM')
-  expect(await b.cli.finished).toMatchObject({ code: 0 })
+  expect(await b.process.ended).toMatchObject({ code: 0 })
   await until(() => expect(last).toEqual(Array(2).fill(['disconnect 0x8b'])))
   expect(pids.map(rssMib)).toEqual([null, null])
-  expect(b.cli.stdout).not.toMatch(/ ERROR /)
+  expect(b.process.output).not.toMatch(/ ERROR /)
 })
 
 test('a decommission removes a node and its workers while another node with workers is stopped', {
@@ -321,7 +311,7 @@ test('a decommission removes a node and its workers while another node with work
   const c = await startNode('c', 2, [`cluster.seeds=${a.address('cluster')}`, 'node.roles=mqtt,api'])
   const ids = [1, 2].map((i) => JSON.parse(readFileSync(join(c.data, `workers/${i}/flockmq.json`), 'utf8')).hostId)
   await a.api('/decommission/c', 'POST', { yes: true })
-  expect(await c.cli.finished).toMatchObject({ code: 0 })
+  expect(await c.process.ended).toMatchObject({ code: 0 })
   for (const id of ids) {
     await until(async () => expect(await a.api(`/decommission/${id}`)).toMatchObject({ state: 'gone' }))
   }

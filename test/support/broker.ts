@@ -7,8 +7,9 @@ import { loadConfig } from '../../src/config/index.ts'
 import type { ListenerInfo } from '../../src/node/contract.ts'
 import { openDataDirectory } from '../../src/node/data-dir/data-dir.ts'
 import { startNode } from '../../src/node/index.ts'
-import { ANY_PORTS, type CliProcess, spawnCli } from '../cli/run-cli.ts'
+import { ANY_PORTS } from '../cli/run-cli.ts'
 import { CompanionNodes } from './companion-nodes.ts'
+import { NodeProcess } from './node-process.ts'
 
 /** The setting that enables the auth plugin in `auth.js`. */
 export const TEST_AUTH = `plugins.auth=${resolve('test/support/auth.js')}`
@@ -43,10 +44,10 @@ export async function startBroker(options: BrokerOptions = {}): Promise<TestBrok
   const directory = mkdtempSync('/tmp/flockmq-broker-')
   const data = join(directory, 'data')
   const set = ['log.level=warn', ...(options.set ?? [])]
-  const companions = await CompanionNodes.start(directory, set)
+  const companions = await CompanionNodes.start(set)
   const settings = [`node.data=${data}`, ...FREE_PORTS, ...set, ...(companions?.settings ?? [])]
   const started = options.process
-    ? await startProcess(settings)
+    ? await startProcess(data, settings)
     : await startInside(settings, options.log ?? silentLogger)
   await companions?.whole()
   return {
@@ -57,7 +58,7 @@ export async function startBroker(options: BrokerOptions = {}): Promise<TestBrok
     api: started.listeners.find(({ name }) => name === 'api')!.address,
     stop: async () => {
       await started.stop()
-      await companions?.stop()
+      await companions?.end()
       rmSync(directory, { recursive: true, force: true })
     },
   }
@@ -100,19 +101,11 @@ async function startInside(settings: readonly string[], log: Logger, file: strin
   }
 }
 
-async function startProcess(settings: readonly string[]): Promise<Started> {
-  const cli: CliProcess = await spawnCli(['start', ...settings.flatMap((setting) => ['--set', setting])])
-  await cli.waitFor(/^ready /m)
-  const lines = cli.stdout.matchAll(/^listening {2}(\S+) \((\S+)\) (\S+)$/gm)
-  const listeners = [...lines].map(([, name, type, address]) => ({ name: name!, type: type!, address: address! }))
-  return {
-    pid: cli.child.pid!,
-    listeners,
-    stop: async () => {
-      cli.kill('SIGTERM')
-      await cli.finished
-    },
-  }
+async function startProcess(data: string, set: readonly string[]): Promise<Started> {
+  const node = new NodeProcess(data, { set })
+  await node.start()
+  await node.logged(/^ready /m)
+  return { pid: node.pid, listeners: node.listeners, stop: async () => void (await node.kill('SIGTERM')) }
 }
 
 function portOf(listeners: readonly ListenerInfo[], name: string): number {

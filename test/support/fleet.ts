@@ -3,9 +3,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { MemberList } from '../../src/cluster/member-list.ts'
-import type { Network } from '../cluster/node/network.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { freePorts } from './free-ports.ts'
+import type { Network } from './network.ts'
 import { type NodeOptions, NodeProcess } from './node-process.ts'
 import { until } from './wait.ts'
 
@@ -17,6 +17,9 @@ export interface FleetOptions extends NodeOptions {
   /** Runs each node in the namespace with its index. */
   network?: Network
 }
+
+/** Returns further options for the node with an index. */
+type OptionsOf = (index: number) => NodeOptions
 
 /** What `flockmq init --tls` has generated. */
 export interface Credentials {
@@ -47,7 +50,7 @@ export class Fleet {
       ...(network && { host: network.address(index) }),
       ...common,
       ...own,
-      args: [...(common.args ?? []), ...args],
+      args: [...(common.args ?? []), ...(own.args ?? []), ...args],
       set: [...(common.set ?? []), ...(own.set ?? [])],
       prefix: [...(network?.prefix(index) ?? []), ...(common.prefix ?? []), ...(own.prefix ?? [])],
     })
@@ -65,8 +68,8 @@ export class Fleet {
   }
 
   /** Adds nodes with fixed ports that all have each other as seeds, and form a cluster once all have started. */
-  async addPeers(count: number, args: readonly string[] = []): Promise<NodeProcess[]> {
-    const peers = Array.from({ length: count }, () => this.add(args))
+  async addPeers(count: number, optionsOf: OptionsOf = () => ({})): Promise<NodeProcess[]> {
+    const peers = Array.from({ length: count }, (_, i) => this.add([], optionsOf(i)))
     for (const node of peers) await node.reservePorts()
     const seeds = [`cluster.seeds=${peers.map(({ address }) => address)}`, `cluster.expect=${count}`]
     for (const { options } of peers) options.set = [...seeds, ...options.set!]
@@ -76,12 +79,12 @@ export class Fleet {
   /**
    * Runs `flockmq init --tls --cluster`, and adds the nodes with the files that it writes. Only their names, data
    * directories, hosts and ports are replaced, so that nodes of several runs fit on this machine.
-   * @param optionsOf returns further options for the node with an index
    */
-  async addSecured(count: number, optionsOf: (index: number) => NodeOptions = () => ({})): Promise<Credentials> {
+  async addSecured(count: number, optionsOf: OptionsOf = () => ({})): Promise<Credentials> {
     const ports = await freePorts(count)
     const hosts = ports.map((_, i) => this.#options.network?.address(i) ?? '127.0.0.1')
-    const cluster = count === 1 ? ['--tls-name', hosts[0]!] : ['--cluster', `${ports.map((port, i) => `${hosts[i]}:${port}`)}`]
+    const cluster =
+      count === 1 ? ['--tls-name', hosts[0]!] : ['--cluster', `${ports.map((port, i) => `${hosts[i]}:${port}`)}`]
     const directory = join(this.directory, 'init')
     const { code, stdout, stderr } = await runCli(['init', directory, '--tls', ...cluster, '--json'])
     if (code !== 0) throw new Error(`flockmq init exited with ${code}: ${stderr}`)

@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { basename } from 'node:path'
 import type { Member, MemberList } from '../../src/cluster/member-list.ts'
 import { childrenOf } from '../../src/loadgen/proc.ts'
+import type { ListenerInfo } from '../../src/node/contract.ts'
 import { builtMain } from '../build.ts'
 import { type CliProcess, type Finished, type RunOptions, runCli, spawnProgram } from '../cli/run-cli.ts'
 import { freePort, freePorts } from './free-ports.ts'
@@ -201,15 +202,20 @@ export class NodeProcess {
     throw new NodeExited(loop + this.exitReport)
   }
 
+  get listeners(): ListenerInfo[] {
+    const lines = this.output.matchAll(/^listening {2}(\S+) \((\S+)\) (\S+)$/gm)
+    return [...lines].map(([, name, type, address]) => ({ name: name!, type: type!, address: address! }))
+  }
+
   /** Returns the address of the named listener. */
   listener(name: string): string {
-    const match = new RegExp(`^listening {2}${name} \\(\\S+\\) (\\S+)$`, 'm').exec(this.output)
-    if (match === null) throw new Error(`${this.name} has no listener "${name}": ${this.output}`)
-    return match[1]!
+    const found = this.listeners.find((each) => each.name === name)
+    if (found === undefined) throw new Error(`${this.name} has no listener "${name}": ${this.output}`)
+    return found.address
   }
 
   port(listener: string): number {
-    return Number(this.listener(listener).split(':').at(-1))
+    return Number(/:(\d+)(\/|$)/.exec(this.listener(listener))![1])
   }
 
   /** Signals the main process. */

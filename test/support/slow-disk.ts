@@ -47,7 +47,7 @@ int fdatasync(int fd) { delay(); return syscall(SYS_fdatasync, fd); }
 
 /** A disk whose syncs take as long as a test decides. It applies to the processes that start with {@link prefix}. */
 export class SlowDisk {
-  /** A command that wraps a process and its children, for example as the second argument of `Fleet.add`. */
+  /** A command that wraps a process and its children, for example as a node's `prefix`. */
   readonly prefix: readonly string[]
   readonly #directory = mkdtempSync(join(tmpdir(), 'flockmq-slow-disk-'))
   readonly #delayFile = join(this.#directory, 'delay')

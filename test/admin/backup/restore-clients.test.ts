@@ -9,7 +9,8 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { connect, connectAsync, type IClientOptions } from 'mqtt'
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { runCli, spawnCli } from '../../cli/run-cli.ts'
-import { type NodeProcess, using } from '../../cluster/node/fleet.ts'
+import { using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
 
 const DEVICES = Array.from({ length: 10 }, (_, index) => index)

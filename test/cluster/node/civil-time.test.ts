@@ -5,9 +5,10 @@ import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { connectAsync } from 'mqtt'
 import { afterAll, expect, onTestFinished, test } from 'vitest'
+import { type Fleet, using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { PostgresServer, skipsPostgres } from '../../support/postgres.ts'
 import { until } from '../../support/wait.ts'
-import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 const HOUR_MS = 3_600_000
 const PRELOAD = pathToFileURL(resolve('test/support/fake-clock.js'))
@@ -25,9 +26,9 @@ class Machine {
   constructor(fleet: Fleet, name: string, offsetMs: number) {
     this.#clockFile = join(directory, `${name}.clock`)
     this.#setClock(offsetMs)
-    const environment = [`FAKE_CLOCK_FILE=${this.#clockFile}`, 'FAKE_UPTIME=30', `NODE_OPTIONS=--import=${PRELOAD}`]
+    const env = { FAKE_CLOCK_FILE: this.#clockFile, FAKE_UPTIME: '30', NODE_OPTIONS: `--import=${PRELOAD}` }
     const args = ['--set', 'store.engine=lmdb', '--set', 'tenants.default.presence=true']
-    this.node = fleet.add(args, ['env', ...environment])
+    this.node = fleet.add(args, { env })
   }
 
   now(): number {

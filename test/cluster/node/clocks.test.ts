@@ -4,8 +4,9 @@ import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { connect as dial, type IClientOptions, type IPublishPacket, type MqttClient } from 'mqtt'
 import { afterAll, expect, test } from 'vitest'
+import { type Fleet, using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 const HOUR_MS = 3_600_000
 const YEAR_MS = 365 * 24 * HOUR_MS
@@ -26,7 +27,7 @@ let clockFiles = 0
 function addNode(fleet: Fleet, offsetMs: number, args: readonly string[] = []): SkewedNode {
   const file = join(directory, String(++clockFiles))
   writeFileSync(file, String(offsetMs))
-  const node = fleet.add(args, ['env', `FAKE_CLOCK_FILE=${file}`, `NODE_OPTIONS=--import=${PRELOAD}`])
+  const node = fleet.add(args, { env: { FAKE_CLOCK_FILE: file, NODE_OPTIONS: `--import=${PRELOAD}` } })
   const setClock = async (ms: number) => {
     const from = node.output.length
     writeFileSync(file, String(ms))

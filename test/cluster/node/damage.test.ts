@@ -2,8 +2,9 @@
 import { readFileSync, rmSync, statSync, truncateSync } from 'node:fs'
 import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
+import { type Fleet, using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 type Nodes = [NodeProcess, NodeProcess, NodeProcess]
 

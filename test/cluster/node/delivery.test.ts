@@ -1,8 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { connect as dial, type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { Fleet } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { Fleet, type NodeProcess } from './fleet.ts'
 
 interface Client {
   mqtt: MqttClient

@@ -3,8 +3,9 @@ import { randomBytes } from 'node:crypto'
 import { connectAsync } from 'mqtt'
 import { expect, test } from 'vitest'
 import { filesWith } from '../../kv/engine/search-files.ts'
+import { using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type NodeProcess, using } from './fleet.ts'
 
 const STREAMS = '/api/v1/tenants/default/streams'
 

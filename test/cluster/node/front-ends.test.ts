@@ -1,7 +1,8 @@
 import { connectAsync, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
+import { using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type NodeProcess, using } from './fleet.ts'
 
 interface Client {
   mqtt: MqttClient

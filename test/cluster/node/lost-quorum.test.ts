@@ -2,8 +2,9 @@ import { expect, test } from 'vitest'
 import type { RangeList } from '../../../src/admin/ranges/views.ts'
 import type { Health } from '../../../src/base/health.ts'
 import { runCli } from '../../cli/run-cli.ts'
+import { using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type NodeProcess, using } from './fleet.ts'
 
 const healthOf = (node: NodeProcess) => node.get('/readyz') as Promise<Health>
 const tolerated = (node: NodeProcess) => node.metric('flockmq_cluster_tolerated_node_failures')

@@ -1,7 +1,8 @@
 import { connectAsync, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
+import { type Fleet, using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 const KEPT = { clean: false, properties: { sessionExpiryInterval: 600 } }
 

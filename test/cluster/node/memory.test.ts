@@ -1,8 +1,9 @@
 import { connectAsync } from 'mqtt'
 import { beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
+import { using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type NodeProcess, using } from './fleet.ts'
 
 beforeAll(async () => {
   await builtMain()
@@ -10,7 +11,7 @@ beforeAll(async () => {
 
 /** Every node exceeds this limit, because it counts the memory that the module below allocates. */
 const LIMIT = ['--set', 'mqtt.limits.processBytesMax=64MiB']
-const BALLAST = ['env', 'NODE_OPTIONS=--import=data:text/javascript,globalThis.ballast=Buffer.alloc(2**26,1)']
+const BALLAST = { preload: 'globalThis.ballast = Buffer.alloc(2 ** 26, 1)' }
 const REASON = {
   part: 'memory',
   message: 'The node refuses new connections: its memory is above mqtt.limits.processBytesMax',

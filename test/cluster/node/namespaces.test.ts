@@ -1,12 +1,13 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
+import { Fleet } from '../../support/fleet.ts'
+import { Network } from '../../support/network.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { Fleet, type NodeProcess } from './fleet.ts'
-import { Network } from './network.ts'
 
 const TOKEN = 'hush'
 const reason = Network.unavailableReason()
-const fleet = new Fleet(TOKEN)
+let fleet: Fleet
 let network: Network
 
 beforeAll(async () => {
@@ -14,7 +15,7 @@ beforeAll(async () => {
 })
 
 afterAll(async () => {
-  await fleet.end()
+  await fleet?.end()
   network?.end()
 })
 
@@ -22,14 +23,9 @@ test.skipIf(reason !== null)(
   `three nodes in network namespaces survive one-way partitions and heal${reason === null ? '' : ` (skipped: ${reason})`}`,
   async () => {
     network = Network.open(3)
-    for (let index = 0; index < 3; index++) {
-      const address = network.address(index)
-      const set = [`cluster.host=${address}`, `api.host=${address}`, `api.token=${TOKEN}`, 'cluster.secret=s']
-      const seed = index === 0 ? [] : ['--seed', fleet.nodes[0]!.address]
-      const node = fleet.add([...set.flatMap((text) => ['--set', text]), ...seed], network.prefix(index))
-      await node.start()
-    }
-    const [a, b, c] = fleet.nodes as [NodeProcess, NodeProcess, NodeProcess]
+    const set = [`api.token=${TOKEN}`, 'cluster.secret=s', 'plugins.authNone.beyondLoopback=true']
+    fleet = new Fleet({ network, token: TOKEN, set })
+    const [a, b, c] = (await fleet.star(3)) as [NodeProcess, NodeProcess, NodeProcess]
     await fleet.waitUntilFormed()
 
     // a cannot reach b, but c can, so indirect probes keep everyone alive.

@@ -2,8 +2,8 @@ import { beforeAll, expect, test } from 'vitest'
 import type { StoreList } from '../../../src/admin/ranges/stores.ts'
 import type { RangeInfo, RangeList } from '../../../src/admin/ranges/views.ts'
 import { builtMain } from '../../build.ts'
+import { using } from '../../support/fleet.ts'
 import { until } from '../../support/wait.ts'
-import { using } from './fleet.ts'
 
 const NAMES = ['n1', 'n2', 'n3', 'n4']
 

@@ -4,12 +4,12 @@ import { builtMain } from '../../build.ts'
 import { dialTcp } from '../../durability/peer.ts'
 import { untilReal } from '../../durability/process-node.ts'
 import { TestClient } from '../../durability/test-client.ts'
+import { Fleet } from '../../support/fleet.ts'
+import { Network } from '../../support/network.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { Fleet, type NodeProcess } from './fleet.ts'
-import { Network } from './network.ts'
 
 const TOKEN = 'hush'
-const MQTT_PORT = 1_883
 const TRANSIENT = { clean: true, properties: { sessionExpiryInterval: 0 } }
 const SUCCESS = 0
 /** Implementation specific error: try again later. */
@@ -18,29 +18,22 @@ const SERVER_UNAVAILABLE = 0x88
 const SERVER_BUSY = 0x89
 
 const reason = Network.unavailableReason()
-const fleet = new Fleet(TOKEN)
+let fleet: Fleet
 let network: Network
 
 beforeAll(async () => {
   if (reason !== null) return
   await builtMain()
   network = Network.open(3)
-  for (let index = 0; index < 3; index++) {
-    const address = network.address(index)
-    const set = [
-      ...[`cluster.host=${address}`, `api.host=${address}`, `api.token=${TOKEN}`, 'cluster.secret=s'],
-      ...[`mqtt.listeners.tcp.host=${address}`, `mqtt.listeners.tcp.port=${MQTT_PORT}`],
-      'plugins.authNone.beyondLoopback=true',
-    ]
-    const seed = index === 0 ? [] : ['--seed', fleet.nodes[0]!.address]
-    await fleet.add([...set.flatMap((text) => ['--set', text]), ...seed], network.prefix(index)).start()
-  }
+  const set = [`api.token=${TOKEN}`, 'cluster.secret=s', 'plugins.authNone.beyondLoopback=true']
+  fleet = new Fleet({ network, token: TOKEN, set })
+  await fleet.star(3)
   await fleet.waitUntilFormed()
   await fleet.replicated(3)
 }, 240_000)
 
 afterAll(async () => {
-  await fleet.end()
+  await fleet?.end()
   network?.end()
 })
 
@@ -50,7 +43,7 @@ async function client(
   fields: Parameters<TestClient['connect']>[1] = {},
 ): Promise<TestClient> {
   const rawClient = new TestClient(
-    dialTcp(() => MQTT_PORT, network.address(node)),
+    dialTcp(() => fleet.nodes[node]!.mqttPort, network.address(node)),
     untilReal,
   )
   const { reasonCode } = await rawClient.connect(clientId, fields)
@@ -120,7 +113,7 @@ test.skipIf(reason !== null)(
     const subscribe = { cmd: 'subscribe', messageId: 9, subscriptions } as const
     const [subscribeCode, subscribeMs] = await timedRequest(subscriber, subscribe, 'disconnect')
     const late = new TestClient(
-      dialTcp(() => MQTT_PORT, network.address(2)),
+      dialTcp(() => fleet.nodes[2]!.mqttPort, network.address(2)),
       untilReal,
     )
     const lateMs = performance.now()

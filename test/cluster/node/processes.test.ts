@@ -6,10 +6,11 @@ import type { ServiceInstance } from '../../../src/rpc/index.ts'
 import { builtMain } from '../../build.ts'
 import { runCli, spawnCli } from '../../cli/run-cli.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
+import { facts, using } from '../../support/fleet.ts'
 import { freePorts } from '../../support/free-ports.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
 import { at } from '../underlay/shell/real-cluster.ts'
-import { facts, type NodeProcess, using } from './fleet.ts'
 
 beforeAll(async () => {
   await builtMain()

@@ -4,8 +4,9 @@ import { connect, connectAsync, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
 import type { RangeList } from '../../../src/admin/ranges/views.ts'
 import { accepted } from '../../support/accepted.ts'
+import { using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type NodeProcess, using } from './fleet.ts'
 
 const ON_DISK = ['--set', 'store.engine=rocksdb']
 

@@ -3,9 +3,10 @@ import { expect, test } from 'vitest'
 import type { RebalanceInfo } from '../../../src/admin/rebalance/rebalance.ts'
 import type { ServiceInstance } from '../../../src/rpc/index.ts'
 import { accepted } from '../../support/accepted.ts'
+import { using } from '../../support/fleet.ts'
 import { freePorts } from '../../support/free-ports.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type NodeProcess, using } from './fleet.ts'
 
 interface Client {
   id: string

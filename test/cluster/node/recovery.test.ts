@@ -4,8 +4,9 @@ import { connect, type IClientOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { smallDisk } from '../../kv/engine/small-disk.ts'
 import { accepted } from '../../support/accepted.ts'
+import { type Fleet, using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 // What clients see of a cluster of real processes while it has a temporary fault.
 

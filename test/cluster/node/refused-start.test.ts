@@ -4,8 +4,9 @@ import { beforeAll, expect, test } from 'vitest'
 import { rssMib } from '../../../src/loadgen/proc.ts'
 import { builtMain } from '../../build.ts'
 import { ANY_PORTS, type Finished, runCli } from '../../cli/run-cli.ts'
+import { using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type NodeProcess, using } from './fleet.ts'
 
 beforeAll(async () => {
   await builtMain()

@@ -15,8 +15,9 @@ import { expect, test } from 'vitest'
 import type { DamageStatus, NodeStatus } from '../../../src/admin/node-service/status.ts'
 import { startBroker } from '../../../src/index.ts'
 import { readRecord } from '../../../src/node/data-dir/node-record.ts'
+import { type Fleet, using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 type Nodes = [NodeProcess, NodeProcess, NodeProcess]
 const SLOW = { timeout: 600_000 }
@@ -242,7 +243,9 @@ test('after repeated unclean exits, a store is replaced only if it crashes a pro
     const [a] = (await fleet.star(2)) as Nodes
     const preload = `${a.data}-preload.cjs`
     writeFileSync(preload, '')
-    const node = fleet.add(['--seed', a.address, '--set', 'store.engine=lmdb'], ['env', `NODE_OPTIONS=-r ${preload}`])
+    const node = fleet.add(['--seed', a.address, '--set', 'store.engine=lmdb'], {
+      env: { NODE_OPTIONS: `-r ${preload}` },
+    })
     const killTwice = async () => {
       for (let i = 0; i < 2; i++) {
         await node.kill()

@@ -4,8 +4,9 @@ import { expect, test } from 'vitest'
 import type { Batch } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { rowsOf } from '../../../src/kv/engine/scan.ts'
+import { using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type NodeProcess, using } from './fleet.ts'
 
 const OFTEN = ['--set', 'store.scrubIntervalMs=1000']
 

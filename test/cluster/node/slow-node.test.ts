@@ -1,8 +1,9 @@
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
+import { using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { SlowDisk, skipsSlowDisk } from '../../support/slow-disk.ts'
 import { until } from '../../support/wait.ts'
-import { type NodeProcess, using } from './fleet.ts'
 
 const ON_DISK = ['--set', 'store.engine=auto']
 const MESSAGE =
@@ -17,7 +18,7 @@ test.skipIf(skipsSlowDisk())(
       onTestFinished(() => disk.end())
       // The healthy nodes keep their data in memory, so that the machine's real disk cannot make them slow too.
       const [first] = (await fleet.star(2)) as [NodeProcess]
-      const slow = fleet.add([...ON_DISK, '--seed', first.address], disk.prefix)
+      const slow = fleet.add([...ON_DISK, '--seed', first.address], { prefix: disk.prefix })
       await slow.start()
       await fleet.replicated(3)
       const client = await connectAsync(`mqtt://${first.listener('tcp')}`)

@@ -5,8 +5,9 @@ import { connect as begin, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { builtMain } from '../../build.ts'
 import { accepted } from '../../support/accepted.ts'
+import { type Fleet, using } from '../../support/fleet.ts'
+import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
-import { type Fleet, type NodeProcess, using } from './fleet.ts'
 
 /** A feature that only the simulated next version has. */
 const FEATURE = 'made-up'

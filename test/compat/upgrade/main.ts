@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
-import { Installation } from '../installation.ts'
 import { until } from '../../support/wait.ts'
+import { Installation } from '../installation.ts'
 import { obtainRelease, RELEASES, type Release } from '../release.ts'
 import { Cluster, NODES } from './cluster.ts'
 import { PrefixUsers } from './prefixes.ts'
@@ -52,7 +52,8 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
     await workload.beforeStop(node)
     await cluster.stop(node, options.kill ? 'SIGKILL' : 'SIGTERM')
     // After a crash, the current build must close the database once before an older release can open it.
-    if (options.kill && build === release) await current.run(['check', '--prepare-downgrade', cluster.nodes[node]!.data])
+    if (options.kill && build === release)
+      await current.run(['check', '--prepare-downgrade', cluster.nodes[node]!.data])
     await cluster.start(node, build)
     await cluster.healthy()
     await workload.exercise()

@@ -1,5 +1,5 @@
-import { Client } from '../client.ts'
 import { until } from '../../support/wait.ts'
+import { Client } from '../client.ts'
 import { type Cluster, NODES } from './cluster.ts'
 
 const TOPICS = ['$delayed/orders', '$delayed/5/orders', '$stream/cam1', '$presence/door']

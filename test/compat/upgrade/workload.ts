@@ -1,7 +1,7 @@
 /** The clients of the upgrade test: publishers, persistent subscribers, a shared group, retained messages and wills. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { Client, type ConnectOptions } from '../client.ts'
 import { until } from '../../support/wait.ts'
+import { Client, type ConnectOptions } from '../client.ts'
 import { Publisher, Subscriber } from './clients.ts'
 import { type Published, type Receiver, violations } from './ledger.ts'
 

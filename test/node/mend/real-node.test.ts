@@ -4,27 +4,23 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import mqtt, { type IClientOptions } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
-import { ANY_PORTS, endAll, runCli, spawnCli } from '../../cli/run-cli.ts'
+import { runCli } from '../../cli/run-cli.ts'
+import { killNodes, NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
 
 const COUNT = 500
 
 async function start(data: string, engine: string) {
-  const cli = await spawnCli(['start', '--data', data, '--set', `store.engine=${engine}`, ...ANY_PORTS])
-  await cli.waitFor(/^ready /m)
-  const port = /^listening {2}tcp .*:(\d+)$/m.exec(cli.stdout)![1]
+  const node = new NodeProcess(data, { engine })
+  await node.start()
   const connect = (options: IClientOptions = {}) => {
-    const client = mqtt.connect(`mqtt://127.0.0.1:${port}`, { reconnectPeriod: 0, ...options })
+    const client = mqtt.connect(node.mqttUrl, { reconnectPeriod: 0, ...options })
     onTestFinished(() => void client.end(true))
     const received = new Map<string, string>()
     client.on('error', () => {}).on('message', (topic, payload) => received.set(topic, payload.toString()))
     return Object.assign(client, { received })
   }
-  const stop = async () => {
-    cli.kill('SIGTERM')
-    expect(await cli.finished).toMatchObject({ code: 0 })
-  }
-  return { cli, connect, stop }
+  return Object.assign(node, { connect })
 }
 
 /** Flips the bits of `mask` in every copy of `text` in the data files. */
@@ -58,7 +54,7 @@ test.for([
   async ({ engine, mask, lostMax, names }) => {
     const directory = mkdtempSync(join(tmpdir(), 'flockmq-mend-'))
     onTestFinished(async () => {
-      await endAll()
+      await killNodes()
       rmSync(directory, { recursive: true, force: true })
     })
     const data = join(directory, 'data')
@@ -84,9 +80,9 @@ test.for([
     const backup = await runCli(['backup', join(directory, 'backup'), '--data', data])
     const summary = lostMax > 0 ? /holds all undamaged records/ : /queued messages +500\nretained messages +500\n/
     expect(backup).toMatchObject({ code: 0, stdout: expect.stringMatching(summary) })
-    const corrections = () => (node.cli.stdout + node.cli.stderr).match(/Damage found .*bit that was corrected/g) ?? []
+    const corrections = () => node.allOutput.match(/Damage found .*bit that was corrected/g) ?? []
     await until(() => expect(corrections()).toHaveLength(lostMax === 0 ? 2 : 0))
-    for (const output of [checked.stdout, backup.stderr, node.cli.stdout + node.cli.stderr]) {
+    for (const output of [checked.stdout, backup.stderr, node.allOutput]) {
       for (const name of names) expect(output).toMatch(name)
     }
 

@@ -3,7 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { ANY_PORTS, runCli, spawnCli } from '../../cli/run-cli.ts'
+import { runCli } from '../../cli/run-cli.ts'
+import { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
 import { apiOf, connect, dropRule, EXAMPLE, EXAMPLE_NAMES, namesOf } from './helpers.ts'
 
@@ -14,15 +15,13 @@ test('workers follow the file and the API, and their counters are added up', { t
   const [file, data] = [join(folder, 'flockmq.yml'), join(folder, 'data')]
   const write = (rules: string) => writeFileSync(file, `node: { data: ${data}, workers: 2 }\n${rules}`)
   write(EXAMPLE)
-  const node = await spawnCli(['start', '--config', file, ...ANY_PORTS])
+  const node = new NodeProcess(data, { args: ['--config', file] })
   onTestFinished(async () => {
-    node.kill('SIGTERM')
-    await node.finished
+    await node.kill()
     rmSync(folder, { recursive: true })
   })
-  await until(() => expect(node.stdout + node.stderr).toMatch(/^ready /m))
-  const address = (listener: string) => new RegExp(`^listening {2}${listener} \\S+ (\\S+)$`, 'm').exec(node.stdout)![1]!
-  const call = apiOf(address('api'))
+  await node.start()
+  const call = apiOf(node.api)
   /** Repeats a request until every worker has responded within the second for which the node waits. */
   const callAll = (...request: Parameters<typeof call>) =>
     until(async () => {
@@ -30,7 +29,9 @@ test('workers follow the file and the API, and their counters are added up', { t
       expect(body).toMatchObject({ unreachable: [] })
       return body
     })
-  const clients = await Promise.all(Array.from({ length: 6 }, () => connect(Number(address('tcp').split(':').at(-1)))))
+  const clients = await Promise.all(
+    Array.from({ length: 6 }, () => connect(Number(node.listener('tcp').split(':').at(-1)))),
+  )
   const publish = (topic: string) =>
     Promise.allSettled(clients.map((client) => client.publishAsync(topic, '{"temp":31}', { qos: 1 })))
 
@@ -68,7 +69,6 @@ test('workers follow the file and the API, and their counters are added up', { t
   await until(async () => expect(namesOf((await call('GET', RULES)).body)).toEqual(['legacy', 'never']))
   expect((await callAll('GET', `${RULES}/legacy`)).counters.changed).toBe(6)
 
-  node.kill('SIGTERM')
-  await node.finished
+  await node.stop()
   expect(JSON.parse((await runCli(['check', data, '--json'])).stdout)).toMatchObject({ ok: true })
 })

@@ -8,7 +8,7 @@ const BRIDGE = 'fmqb'
 const SPACE = 'fmqn'
 /** The number of /24 subnets in 10.64.0.0/10. */
 const SUBNETS = 2 ** 14
-const FORWARDER_SOURCE = resolve('test/cluster/node/slow-network.c')
+const FORWARDER_SOURCE = resolve('test/support/slow-network.c')
 
 /**
  * Network namespaces on a local bridge, each with one address that this process can also reach. A cut silently drops
