@@ -56,6 +56,7 @@ export interface PeerOptions {
 }
 
 const REDIAL_MS_MAX = 20
+const CHECKS_PER_PATIENCE = 3
 const NEVER_SECONDS = 0xffffffff
 /** Bad credentials and Not authorized, after which a real client would not retry. */
 const BAD_LOGIN_CODES = { 4: [4, 5], 5: [0x86, 0x87] }
@@ -229,15 +230,21 @@ export abstract class Peer {
     if (Number.isFinite(this.#patienceMs)) this.#watch(link, () => heardMs)
   }
 
-  #watch(link: Link, heardMs: () => number): void {
-    this.around.later(this.#patienceMs / 3, () => {
+  /**
+   * Closes the connection once it has been silent for too long. It must also have been silent at every check, because
+   * after a stall of this process the timers run before the sockets are read.
+   */
+  #watch(link: Link, heardMs: () => number, silentChecks = 0): void {
+    const heardBeforeMs = heardMs()
+    this.around.later(this.#patienceMs / CHECKS_PER_PATIENCE, () => {
       if (this.#link !== link) return
-      if (this.around.now() - heardMs() > this.#patienceMs) {
+      const checks = heardMs() === heardBeforeMs ? silentChecks + 1 : 0
+      if (checks >= CHECKS_PER_PATIENCE && this.around.now() - heardMs() > this.#patienceMs) {
         this.timedOut = this.connection
         return link.destroy()
       }
       if (this.#accepted) this.send({ cmd: 'pingreq' })
-      this.#watch(link, heardMs)
+      this.#watch(link, heardMs, checks)
     })
   }
 
@@ -309,6 +316,8 @@ export function dialSocket(open: () => Socket | null): Dial {
     if (socket === null) setImmediate(onClose)
     socket?.setNoDelay(true)
     socket?.on('data', onData)
+    // A completed TLS handshake also shows that the broker is not silent.
+    socket?.on('secureConnect', () => onData(Buffer.alloc(0)))
     socket?.on('error', () => {})
     socket?.on('close', onClose)
     return {
