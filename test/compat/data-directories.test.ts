@@ -11,6 +11,8 @@ import type { IPublishPacket } from 'mqtt-packet'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { builtMain } from '../build.ts'
 import { fewerInCi } from '../suite/long.ts'
+import { killNodes, type NodeProcess } from '../support/node-process.ts'
+import { until } from '../support/wait.ts'
 import { BACKLOG, CONNECTOR, PASSWORD } from './administration.ts'
 import { Client, type ConnectOptions } from './client.ts'
 import {
@@ -32,8 +34,6 @@ import {
   UNRELEASED,
 } from './data-directory.ts'
 import { Installation } from './installation.ts'
-import { killNodes, type NodeProcess } from '../support/node-process.ts'
-import { until } from '../support/wait.ts'
 import { door, MILL_SETTINGS, millUser, OWNER_LIMITS } from './mill.ts'
 import { LINE_MEMBERS, ORDERS, PLANT_SETTINGS, plantUser } from './plant.ts'
 import { hasOwners, hasRules, hasStreams, isFirst, RELEASES } from './release.ts'

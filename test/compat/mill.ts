@@ -1,7 +1,8 @@
 /** The tenant `mill` in the fixtures of the releases that store the owners of sessions and the limits of users. */
+
+import type { NodeProcess } from '../support/node-process.ts'
 import { type Command, PASSWORD } from './administration.ts'
 import { Client } from './client.ts'
-import { type NodeProcess } from '../support/node-process.ts'
 
 export const MILL_SETTINGS = { ackTimeoutSeconds: 3600, groupOrderKeys: ['meters:level2'], groupPartitionsMax: 4 }
 export const OWNER_LIMITS = { queueMessagesMax: 50, networks: ['127.0.0.0/8'] }

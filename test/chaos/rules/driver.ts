@@ -25,7 +25,11 @@ export class RuleDriver {
   constructor(cluster: Cluster, checker: ChaosChecker, seed: number) {
     const random = seededRandom(seed ^ 0x7a1e)
     const anyNode = () => random.below(cluster.size)
-    const options = { 'grpc.enable_http_proxy': 0, 'grpc.max_reconnect_backoff_ms': 1_000, 'grpc.ssl_target_name_override': 'localhost' }
+    const options = {
+      'grpc.enable_http_proxy': 0,
+      'grpc.max_reconnect_backoff_ms': 1_000,
+      'grpc.ssl_target_name_override': 'localhost',
+    }
     // With `rpc.tls`, a gRPC client needs a certificate that the nodes trust.
     const [certificate, key] = [cluster.credentials.certificate, cluster.credentials.key].map((pem) => Buffer.from(pem))
     const tls = credentials.createSsl(certificate, key, certificate)
