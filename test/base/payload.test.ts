@@ -2,7 +2,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { readJson, tryReadJson } from '../../src/base/payload/json.ts'
-import { isExact } from '../../src/base/payload/numbers.ts'
+import { isExact, mayBeId } from '../../src/base/payload/numbers.ts'
 import { JsonText } from '../../src/connectors/postgres/json-text.ts'
 import { cellOf, type TypeGroup } from '../../src/connectors/postgres/parameters.ts'
 import { findFields } from '../../src/console/screens/topics/chart/fields.ts'
@@ -34,7 +34,7 @@ const PAYLOADS: [payload: string, json: string | null, listed: unknown, counted:
   ['{"a":nan,"v":9007199254740993}\0', '{"a":null,"v":9007199254740993}', '9007199254740993', INVALID],
   ['{"v":1700000000.123456789}', '{"v":1700000000.123456789}', '1700000000.123456789', 1700000000.1234567],
   ['{"v":0.30000000000000004}', '{"v":0.30000000000000004}', 0.1 + 0.2, 0.1 + 0.2],
-  ['{"v":"0012345678"}', '{"v":"0012345678"}', '0012345678', INVALID],
+  ['{"v":"0012345678"}', '{"v":"0012345678"}', '0012345678', 12_345_678],
   ['{"v":"21.5"}', '{"v":"21.5"}', '21.5', 21.5],
   ['{"v":""}', '{"v":""}', '', INVALID],
   ['{"v":true}', '{"v":true}', true, 1],
@@ -51,11 +51,18 @@ const PAYLOADS: [payload: string, json: string | null, listed: unknown, counted:
   ['ON\0', null, 'ON', 1],
   ['nan', null, 'nan', INVALID],
   ['+021.50', null, 21.5, 21.5],
-  ['0012345678', null, '0012345678', INVALID],
+  ['00012345', null, '00012345', 12_345],
+  ['00000000\r\n', null, '00000000', 0],
+  ['+00012345', null, '+00012345', 12_345],
+  ['-00012345', null, -12_345, -12_345],
+  ['00012345.678', null, 12_345.678, 12_345.678],
+  ['00000000000000012345', null, '00000000000000012345', 12_345],
+  ['12345e3', null, '12345e3', 12_345_000],
+  ['012345E-3', null, 12.345, 12.345],
   ['04512E19', null, '04512E19', INVALID],
   ['14512E19\r\n', null, '14512E19', INVALID],
   ['04A2B3C4\0', null, '04A2B3C4', INVALID],
-  ['+4915112345678', null, '+4915112345678', INVALID],
+  ['+4915112345678', null, '+4915112345678', 4_915_112_345_678],
   ['89490200001234567891', '89490200001234567891', '89490200001234567891', INVALID],
   ['', null, null, null],
 ]
@@ -73,7 +80,8 @@ test.each(PAYLOADS)('every reader agrees on %j', (payload, json, listed, counted
 
   const { last, invalid } = aggregate([{ time: '2026-01-01', topic: 't', payload }], [name], 1000)[0]!.fields[0]!
   expect(invalid > 0 ? INVALID : last).toBe(counted)
-  expect(findFields(payload).has(name)).toBe(Number.isFinite(counted))
+  // What may be an id is charted only on request.
+  expect(findFields(payload).has(name)).toBe(Number.isFinite(counted) && !mayBeId(String(listed)))
   expect(indentJson(payload) !== null).toBe(json !== null)
 })
 

@@ -246,7 +246,7 @@ test.each([
   ['temp', 'ON', 'The payload is not a JSON object: --fields payload shows it'],
   ['payload', '21,5', 'The payload is text. A number has a decimal point and no unit, as in 21.5'],
   ['temp', '{"temp":"21.5"}', expect.stringContaining('Add --convert')],
-  ['payload', '0012345678', 'It is an id, which is listed without --every'],
+  ['payload', '89490200001234567891', 'It is an id, which is listed without --every'],
   ['temp', '{"temp":"hot"}', 'It is a string, which is listed without --every'],
   ['payload', '{"temp":1,"time":2}', 'One payload has these: --fields temp,payload.time'],
   ['temp;hum', '{"temp":1,"hum":2}', 'One payload has these: --fields temp,hum'],

@@ -5,10 +5,8 @@ export const DECIMAL = /^[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i
 const INTEGER = /^[+-]?\d+$/
 /** Hexadecimal digits that happen to have the form of a number with an exponent, such as `4512E190`. */
 export const HEX_ID = /^(?=.{6}|0\d)(?:\d{2,}e|\d+E)\d+$/
-/** A badge with a leading zero, or a telephone number. */
-const DECIMAL_ID = /^[0+]\d{7,}$/
-/** `007` and `12E3` can be readings or ids. */
-const AMBIGUOUS = /^(?:0\d+|(?=.{4})\d+e\d+)$/i
+/** `00012345`, `+4915112345678` and `12E3` can be readings or ids. */
+const AMBIGUOUS = /^(?:0\d+|\+\d{7,}|(?=.{4})\d+e\d+)$/i
 /** The digits with which C libraries print a double, as in 21.100000000000001. */
 const DOUBLE_DIGITS = 17
 
@@ -16,13 +14,13 @@ export function isLongInteger(text: string): boolean {
   return INTEGER.test(text) && !Number.isSafeInteger(Number(text))
 }
 
-/** Whether a text has the form of a number, but names something. */
+/** Whether a text has the form of a whole number, but is beyond 2^53, so that statistics would report other digits. */
 export function isId(text: string): boolean {
-  return DECIMAL_ID.test(text) || HEX_ID.test(text) || isLongInteger(text)
+  return (INTEGER.test(text) || HEX_ID.test(text)) && !Number.isSafeInteger(Number(text))
 }
 
 export function mayBeId(text: string): boolean {
-  return AMBIGUOUS.test(text) || isId(text)
+  return AMBIGUOUS.test(text) || HEX_ID.test(text) || isLongInteger(text)
 }
 
 /** Whether a double holds all the digits of a {@link DECIMAL}. */
