@@ -106,6 +106,26 @@ test('skips unknown columns and fields on request', async () => {
   }
 })
 
+test.each(
+  [
+    ['name,limits\na,gold', 'name;Limits\na;100', 'name,limits\na,max=5', 'name,limits\na,{rate: 5}'],
+    ['{"name":"a","limits":100}', '{"name":"a","limits":["x"]}', '{"name":"a","limits":{"rate":5}}'],
+  ].flat(),
+)("skips another system's limits on request, and otherwise says how: %j", async (file) => {
+  expect(await read(file, { ignoreUnknown: true })).toEqual([{ name: 'a' }])
+  await expect(read(file)).rejects.toThrow(/"limits" must be .* --ignore-unknown/)
+})
+
+test("reads and checks FlockMQ's own limits while it skips unknown columns", async () => {
+  const skipping = (file: string) => read(file, { ignoreUnknown: true })
+  for (const cell of ['networks=10.0.0.0/8', '"{""networks"": ""10.0.0.0/8""}"'])
+    expect(await skipping(`name,site,limits\na,x,${cell}`)).toEqual([{ name: 'a', limits: { networks: '10.0.0.0/8' } }])
+  await expect(skipping('name,limits\na,connectionsMax=many')).rejects.toThrow('limit "connectionsMax" must be')
+  // An empty cell of a foreign column must not remove a stored user's limits.
+  expect(await skipping('name,limits\na,')).toEqual([{ name: 'a' }])
+  expect(await read('name,limits\na,')).toEqual([{ name: 'a', limits: null }])
+})
+
 test("converts EMQX's salted digests", async () => {
   // The SHA-256 test vector for "abc", with "a" as the salt.
   const digest = 'ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad'

@@ -1,6 +1,7 @@
 import { DIGEST_BYTES, hexPbkdf2Hash, saltedDigestHash } from '../../../auth/password-formats.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import { splitLimitPairs, type UserLimitsInput } from '../../../tenant/user-limits.ts'
+import { isMapping } from '../../../base/mapping.ts'
+import { splitLimitPairs, USER_LIMIT_NAMES, type UserLimitsInput } from '../../../tenant/user-limits.ts'
 import type { UserInput } from '../user-input.ts'
 import { PBKDF2_FORM, PBKDF2_PATTERN, type SaltPosition } from './formats.ts'
 
@@ -50,6 +51,7 @@ export type Fields = Partial<Record<Field, unknown>>
 const FIELDS = new Map(Object.entries(NAMES).flatMap(([field, names]) => names.map((name) => [name, field as Field])))
 /** The names of algorithms other than PBKDF2. */
 const OTHER_ALGORITHM = /^(?:md5|sha\d{0,3}|plain|bcrypt)$/
+const LIMIT_NAME = new RegExp(String.raw`\b(?:${USER_LIMIT_NAMES.join('|')})(?:\s*=|"\s*:)`)
 const BOOLEANS = new Map([
   ...['true', 'yes', 'y', '1'].map((word) => [word, true] as const),
   ...['false', 'no', 'n', '0', ''].map((word) => [word, false] as const),
@@ -77,8 +79,8 @@ export function fieldsOf(titles: readonly string[], what: 'column' | 'field', ig
 }
 
 /** Converts a CSV row or JSON object from a user file to a user. The caller validates the result. */
-export function toUser(fields: Fields, options: HashContext): FileUser {
-  const { name, tenant, password, passwordHash, roles, disabled, clientId } = fields
+export function toUser(fields: Fields, options: HashContext & { ignoreUnknown?: boolean | undefined }): FileUser {
+  const { name, tenant, password, passwordHash, roles, disabled, clientId, limits } = fields
   if (name === undefined || name === '') refuse('the user has no name')
   const user: FileUser = { name: textOf('name', name) }
   if (isGiven(tenant)) user.tenant = textOf('tenant', tenant)
@@ -88,14 +90,27 @@ export function toUser(fields: Fields, options: HashContext): FileUser {
   if (roles !== undefined) user.roles = typeof roles === 'string' ? parseRoles(roles) : ((roles ?? []) as string[])
   if (disabled !== undefined) user.disabled = booleanOf(disabled ?? false)
   if (clientId !== undefined) user.clientId = isGiven(clientId) ? textOf('client_id', clientId) : null
-  if (fields.limits !== undefined) user.limits = limitsOf(fields.limits)
+  if (namesLimit(limits) || (limits !== undefined && !options.ignoreUnknown)) user.limits = limitsOf(limits)
   return user
 }
 
+/** Whether a value of `limits` is meant for FlockMQ. Files of other systems have their own columns of that name. */
+function namesLimit(value: unknown): boolean {
+  if (typeof value === 'string') return LIMIT_NAME.test(value)
+  return isMapping(value) && USER_LIMIT_NAMES.some((name) => name in value)
+}
+
 function limitsOf(value: unknown): UserLimitsInput | null {
-  if (typeof value !== 'string') return value as UserLimitsInput | null
+  const isEmpty =
+    value === null || /^\s*(?:\{\s*\}\s*)?$/.test(typeof value === 'string' ? value : JSON.stringify(value))
+  if (isEmpty) return null
+  if (!namesLimit(value))
+    refuse(
+      `"limits" must be NAME=VALUE pairs of ${USER_LIMIT_NAMES.join(', ')}; skip other values with --ignore-unknown`,
+    )
+  if (typeof value !== 'string') return value as UserLimitsInput
   const text = value.trim()
-  if (!text.startsWith('{')) return text === '' ? null : splitLimitPairs(text.split(/[;|]|[,\s](?=\w+=)/), refuse)
+  if (!text.startsWith('{')) return splitLimitPairs(text.split(/[;|]|[,\s](?=\w+=)/), refuse)
   try {
     return JSON.parse(text)
   } catch {
