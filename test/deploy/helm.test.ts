@@ -16,6 +16,7 @@ import {
   manifests,
   podEnvironment,
   removeWritten,
+  textOf,
   writtenAs,
   yamlOf,
 } from './examples.ts'
@@ -23,6 +24,7 @@ import { CHART, hasHelm, helm, render } from './helm.ts'
 
 type Manifests = Map<string, Document>
 
+const NAMESPACED = /^(ConfigMap|NetworkPolicy|PodDisruptionBudget|Secret|Service|ServiceAccount|StatefulSet)\//
 const FILLED = {
   'metadata.name': 'flockmq-0',
   'status.podIP': '10.1.2.3',
@@ -221,7 +223,9 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
 
   test('the pods may only get nodes, and the values choose the label, the account, or no lookup', async () => {
     const rbacOf = (all: Manifests) => [...all.keys()].filter((name) => /^(ClusterRole|ServiceAccount)/.test(name))
-    const all = await render({ zone: { label: 'example.com/rack', spread: 'required', serviceAccount: 'mine' } })
+    const all = await render({
+      zone: { label: 'example.com/rack', spread: 'required', serviceAccount: 'mine', rbac: true },
+    })
     expect(rbacOf(all)).toEqual(['ClusterRole/flockmq:default:flockmq', 'ClusterRoleBinding/flockmq:default:flockmq'])
     const [role, binding] = rbacOf(all).map((name) => all.get(name))
     expect(role.rules).toEqual([{ apiGroups: [''], resources: ['nodes'], verbs: ['get'] }])
@@ -238,6 +242,28 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     const off = await render({ zone: { enabled: false } })
     expect(rbacOf(off)).toEqual([])
     expect(JSON.stringify(podOf(off))).not.toMatch(/K8S_|serviceAccount/)
+  })
+
+  test("a namespace's administrator can install and upgrade, and an upgrade keeps a release's ClusterRole", async () => {
+    const clusterScoped = (all: Manifests) => new Map([...all].filter(([name]) => !NAMESPACED.test(name)))
+    const plain = manifests(textOf('kubernetes/zones.yml'))
+    const granted = await render({ zone: { rbac: true } })
+    expect(Object.fromEntries(clusterScoped(granted))).toMatchObject(Object.fromEntries(plain))
+    expect(manifestErrors([...plain.values()])).toBe('')
+    for (const all of [manifests(), await render(EVERYTHING), await render(INDEPENDENT)])
+      expect(clusterScoped(all).size).toBe(0)
+
+    const setOf = (all: Manifests) => all.get('StatefulSet/flockmq')
+    const unmarked = (set: Document) => ({ ...set, metadata: { name: 'flockmq' } })
+    const [byDefault, withoutZones] = [setOf(await render()), setOf(await render({ zone: { enabled: false } }))]
+    for (const [installed, live, values, count] of [
+      ['0.3.0', unmarked(withoutZones), {}, 0],
+      ['0.4.0', unmarked(byDefault), {}, 2],
+      ['0.4.0 without the role', unmarked(byDefault), { zone: { rbac: false } }, 0],
+      ['this chart', byDefault, {}, 0],
+      ['this chart with the role', setOf(granted), {}, 2],
+    ] as const)
+      expect(clusterScoped(await upgradeOver(live, values)).size, installed).toBe(count)
   })
 
   test('each storage role can have its own StatefulSet, and all of them share one budget', async () => {
@@ -398,7 +424,8 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
 
 /** Renders an upgrade in a Kubernetes cluster that holds only `stored`. */
 async function upgradeOver(stored: Document, values: object): Promise<Manifests> {
-  const server = await mockApiServer([...manifests().values(), { apiVersion: 'v1', kind: 'Secret' }], stored)
+  const known = manifests(`${textOf('kubernetes/flockmq.yml')}---\n${textOf('kubernetes/zones.yml')}`)
+  const server = await mockApiServer([...known.values(), { apiVersion: 'v1', kind: 'Secret' }], stored)
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   const args = ['template', 'flockmq', CHART, '--is-upgrade', '--dry-run=server', '--disable-openapi-validation']
   try {

@@ -93,8 +93,9 @@ zone:
   label: topology.kubernetes.io/zone
   # Of the pods over the zones. With `required`, a pod stays pending rather than crowd a zone or use a machine without the label.
   spread: preferred
-  # Creates a ClusterRole and its binding that allow `get` on nodes. Set it to false if you may not create those.
-  rbac: true
+  # true creates a ClusterRole and its binding that allow `get` on nodes, which takes a cluster's administrator. Without them,
+  # only a label of the pod gives a zone. auto keeps them if the installed release has them, and creates none.
+  rbac: auto
   # An existing ServiceAccount for the pods. When empty, the chart creates one.
   serviceAccount: ""
 

@@ -21,9 +21,20 @@ does not read values.yaml.
 {{- end -}}
 
 {{- define "flockmq.zone" -}}
-{{- $defaults := dict "enabled" true "label" "topology.kubernetes.io/zone" "spread" "preferred" "rbac" true "serviceAccount" "" -}}
+{{- $defaults := dict "enabled" true "label" "topology.kubernetes.io/zone" "spread" "preferred" "rbac" "auto" "serviceAccount" "" -}}
 {{- range $key, $value := .Values.zone }}{{ $_ := set $defaults $key $value }}{{ end -}}
+{{- if eq (toString $defaults.rbac) "auto" }}{{ $_ := set $defaults "rbac" (eq (include "flockmq.hasZoneRbac" .) "true") }}{{ end -}}
 {{- toJson $defaults -}}
+{{- end -}}
+
+{{/*
+Whether the installed release has the ClusterRole. A namespace's administrator may not look that up, so the StatefulSet
+records it. Chart 0.4.0 wrote no such annotation, and had the ClusterRole by default wherever it looked up zones.
+*/}}
+{{- define "flockmq.hasZoneRbac" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "flockmq.name" .) -}}
+{{- dig "metadata" "annotations" "flockmq/zone-rbac" (contains "K8S_ZONE_LABEL" (toJson .spec)) . -}}
+{{- end -}}
 {{- end -}}
 
 {{/* The Secret with users.yml. */}}

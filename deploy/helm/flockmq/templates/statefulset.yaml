@@ -30,6 +30,7 @@ kind: StatefulSet
 metadata:
   name: {{ $set.name }}
   labels: {{ include "flockmq.labels" $ }}
+  annotations: { flockmq/zone-rbac: {{ and $zone.enabled $zone.rbac | quote }} }
 spec:
   serviceName: {{ $set.service }}
   replicas: {{ $values.replicaCount }}
