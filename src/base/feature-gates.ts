@@ -60,6 +60,8 @@ export const FEATURE_GATES = {
   'group-selection': '0.4.0',
   'user-networks': '0.4.0',
   'member-profiles': '0.4.0',
+
+  'changed-inputs': '0.5.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

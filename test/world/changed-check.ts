@@ -1,4 +1,4 @@
-/** Checks that a rule with `changed` hides no change, while publishers on all nodes share a few topics. */
+/** Checks that a rule with `changed` hides no change, while publishers on all nodes share a few input and output topics. */
 import { checkDisk } from './disks.ts'
 import { Faults } from './faults.ts'
 import { Violation } from './history.ts'
@@ -10,7 +10,7 @@ import { settledCluster } from './settled-cluster.ts'
 
 const RULE = {
   name: 'c',
-  filter: 'in/+',
+  filter: 'in/+/+',
   when: 'payload.v < 2',
   changed: 'payload.v',
   publish: { topic: 'out/{topic[1]}' },
@@ -19,6 +19,8 @@ const RULE = {
 const SILENT = 2
 const FAULTS: Plan['meanMs'] = { crash: 5_000, 'symmetric partition': 6_000, transfer: 700 }
 const TOPICS = 6
+/** The input topics of each output topic. */
+const ROOMS = 2
 const STEP_MS = 15
 const NEVER = Number.POSITIVE_INFINITY
 
@@ -26,6 +28,7 @@ const NEVER = Number.POSITIVE_INFINITY
 interface Sent {
   id: number
   topic: number
+  room: number
   v: number
   connection: number
   sentAt: number
@@ -58,10 +61,11 @@ export async function runChanged(seed: number, given: Partial<Plan> = {}): Promi
     const { client, connection } = publisher
     for (let burst = oneOf(random, [1, 1, 1, 4]); burst > 0; burst--) {
       if (random.below(2) === 0) values[topic] = oneOf(random, [0, 0, 1, 1, SILENT])
-      const message = { id: sent.length, topic, v: values[topic]!, connection, sentAt: ++now, ackedAt: NEVER }
+      const room = random.below(4) === 0 ? random.below(ROOMS) : 0
+      const message = { id: sent.length, topic, room, v: values[topic]!, connection, sentAt: ++now, ackedAt: NEVER }
       sent.push(message)
       const qos = connection % 2 === 0 ? 1 : 2
-      void client.publish(`in/${topic}`, JSON.stringify(message), { qos }).then(({ code }) => {
+      void client.publish(`in/${topic}/${room}`, JSON.stringify(message), { qos }).then(({ code }) => {
         if (code < 0x80) message.ackedAt = ++now
       })
     }
@@ -88,12 +92,16 @@ export async function runChanged(seed: number, given: Partial<Plan> = {}): Promi
   for (let topic = 0; topic < TOPICS; topic++) {
     const isOwn = (message: Sent) => message.topic === topic
     changedSkipped += check(sent.filter(isOwn), outputs.filter(isOwn))
+    for (let room = 0; room < ROOMS; room++) {
+      const isOfRoom = (message: Sent) => isOwn(message) && message.room === room
+      check(sent.filter(isOfRoom), outputs.filter(isOfRoom))
+    }
   }
   await world.runUntil(() => it.up.every((machine) => checkDisk(machine) === null))
   return { ...it.counts, changedSkipped, changedOutputs: outputs.length }
 }
 
-/** Checks one topic, and returns the number of skipped outputs. */
+/** Checks one input or output topic, and returns the number of skipped outputs. */
 function check(sent: readonly Sent[], outputs: readonly Sent[]): number {
   const lastOf = new Map<number, number>()
   for (const { id, connection } of outputs.filter(({ ackedAt }) => ackedAt !== NEVER)) {

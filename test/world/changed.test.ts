@@ -2,6 +2,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
 import { LastValues } from '../../src/retain/last-values.ts'
 import { CLAIM_MS } from '../../src/retain/store/last-value.ts'
+import { ChangeFilter } from '../../src/rules/service/change-filter.ts'
 import { MEMORY_GATE } from '../../src/rules/service/memory.ts'
 import { RecordBatch } from '../../src/rules/service/record-batch.ts'
 import { fewerInCi } from '../suite/long.ts'
@@ -31,6 +32,20 @@ test('a planted bug is caught: a value does not count while `when` is false', { 
   onTestFinished(() => void vi.restoreAllMocks())
   vi.spyOn(RecordBatch.prototype, 'passed').mockReturnValue()
   await expect(runChanged(1, { nodes: 3, durationMs: 5_000, meanMs: {} })).rejects.toThrow('M15: hidden')
+})
+
+test('a planted bug is caught: only the output topic has a value', async () => {
+  onTestFinished(() => void vi.restoreAllMocks())
+  const { hold } = ChangeFilter.prototype
+  vi.spyOn(ChangeFilter.prototype, 'hold').mockImplementation(function (this: ChangeFilter, tenant, held, candidates) {
+    return hold.call(
+      this,
+      tenant,
+      held,
+      candidates.map((each) => ({ ...each, keys: each.keys.slice(0, 1) })),
+    )
+  })
+  await expect(runChanged(1, { nodes: 3, durationMs: 2_000, meanMs: {} })).rejects.toThrow('M15: hidden')
 })
 
 describe('with a publisher on each of two nodes', () => {
@@ -122,6 +137,16 @@ describe('with a publisher on each of two nodes', () => {
     sendQos0(a, 'plain')
     await it.world.runUntil(() => got.length === 4)
     expect(got).toEqual(['last', 'will', 'held', 'plain'])
+  })
+
+  test('no value from before the gate `changed-inputs` is trusted after it has opened', async () => {
+    const { first, got, a, send } = await start()
+    const isOpen = vi.spyOn(first.node!.ranges, 'isOpen').mockImplementation((gate) => gate !== 'changed-inputs')
+    for (let i = 0; i < 2; i++) await send(a, 'ON')
+    expect(got).toEqual(['ON'])
+    isOpen.mockRestore()
+    for (let i = 0; i < 2; i++) await send(a, 'ON')
+    expect(got).toEqual(['ON', 'ON'])
   })
 
   test('a shut gate stores nothing, and a node that learns late of its opening hides nothing', async () => {

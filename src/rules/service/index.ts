@@ -9,7 +9,7 @@ import { checkList, RULES_BACKUP } from './backup.ts'
 import { RuleCatalog } from './catalog.ts'
 import { ChangeFilter } from './change-filter.ts'
 import { ConfiguredRules } from './configured.ts'
-import { ChangeMemory, MEMORY_GATE } from './memory.ts'
+import { ChangeMemory } from './memory.ts'
 import { CONFIGURED_SECTION, RULES_SECTION } from './records.ts'
 import { ruleRoutes } from './routes.ts'
 import { rulesServer } from './rpc.ts'
@@ -36,7 +36,7 @@ export const rulesService = {
       clock,
       random,
       step: (tenant, key, step) => retain.lastValues.step(tenant, key, step, settings.of(tenant).changedTopicsMax),
-      isOpen: () => ranges.isOpen(MEMORY_GATE),
+      isOpen: (gate) => ranges.isOpen(gate),
       catchUp: () => meta.catchUp(),
     })
     const changes = new ChangeFilter(memory, clock)

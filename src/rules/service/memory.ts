@@ -1,5 +1,6 @@
 import { type Clock, type Random, randomName } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { Gate } from '../../base/feature-gates.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { type LastValueResult, type LastValueStep, NO_VALUE } from '../../retain/index.ts'
 
@@ -18,7 +19,7 @@ export interface MemoryParts {
   clock: Clock
   random: Random
   step(tenant: TenantId, key: string, step: LastValueStep): Promise<LastValueResult>
-  isOpen(): boolean
+  isOpen(gate: Gate): boolean
   /** Brings this node's copy of the feature gates up to date. Resolves with false if it is still behind. */
   catchUp(): Promise<boolean>
 }
@@ -45,13 +46,21 @@ export class ChangeMemory {
     this.#parts = parts
   }
 
+  /**
+   * A part of every value. A node without the gate `changed-inputs` leaves the records of input topics outdated, so no
+   * value from before its opening may match afterwards.
+   */
+  get epoch(): string {
+    return this.#parts.isOpen('changed-inputs') ? '+inputs' : ''
+  }
+
   newId(): string {
     return randomName(this.#parts.random, ID_LENGTH)
   }
 
   /** Resolves with null if the record cannot be read or trusted. Never rejects. */
   async read(tenant: TenantId, key: string, step: Exclude<LastValueStep, Settlement>): Promise<LastValueResult | null> {
-    if (this.isDown || this.#awaitingGate > 0 || this.#stale.has(key) || !this.#parts.isOpen()) return null
+    if (this.isDown || this.#awaitingGate > 0 || this.#stale.has(key) || !this.#parts.isOpen(MEMORY_GATE)) return null
     try {
       const result = await this.#parts.step(tenant, key, step)
       this.isDown = false
@@ -64,7 +73,7 @@ export class ChangeMemory {
   /** Resolves with the error if the step may not have been applied. The record is then erased as soon as possible. */
   async settle(tenant: TenantId, key: string, step: Settlement): Promise<Error | null> {
     try {
-      if (this.#parts.isOpen() || (await this.#hasOpened())) await this.#parts.step(tenant, key, step)
+      if (this.#parts.isOpen(MEMORY_GATE) || (await this.#hasOpened())) await this.#parts.step(tenant, key, step)
       this.isDown = false
       return null
     } catch (error) {
@@ -89,7 +98,7 @@ export class ChangeMemory {
     })
     this.#awaitingGate++
     try {
-      if (await this.#nextGateCheck) return this.#parts.isOpen()
+      if (await this.#nextGateCheck) return this.#parts.isOpen(MEMORY_GATE)
       throw new BrokerError('UNAVAILABLE', "Cannot publish: this node is behind the cluster's settings; retry later")
     } finally {
       this.#awaitingGate--

@@ -97,7 +97,8 @@ export class RulesStep implements RulesRow {
     // After a change of the rules, outputs without `changed` must not overtake those that are still held.
     if (result.comparisons.length === 0 && !this.#changes.isHolding(tenant, input))
       return { message, outputs, refusal, hold: null }
-    return { message, outputs, refusal, hold: this.#holder(tenant, candidatesOf(tenant, rules, result, outputs)) }
+    const candidates = candidatesOf(tenant, rules, result, outputs, this.#changes.epoch)
+    return { message, outputs, refusal, hold: this.#holder(tenant, candidates) }
   }
 
   /** This is a separate method, so that {@link apply} allocates no closure context. */
@@ -180,6 +181,7 @@ function candidatesOf(
   rules: RunningRules,
   result: RuleResult,
   allowed: readonly Output[],
+  epoch: string,
 ): Candidate[] {
   return result.comparisons.map(({ ruleIndex, names, family, value, everyMs }) => {
     const rule = rules.set.definitions[ruleIndex]!.name
@@ -191,7 +193,7 @@ function candidatesOf(
       rule,
       keys: names.map((name) => digest(tenant, name)),
       family: family && digest(tenant, family),
-      value: value === null || !hasAll ? NO_VALUE : digest(rules.version, value),
+      value: value === null || !hasAll ? NO_VALUE : digest(rules.version + epoch, value),
       traits: (first?.qos ? RELIABLE : 0) | (first?.retain ? RETAINED : 0),
       everyMs,
       hasOutputs: own.length > 0,

@@ -192,6 +192,12 @@ describe('`changed`', () => {
       [[1], [2], [1], [], [2], [1], [1]],
       '1100110',
     ],
+    [
+      'a topic from a part of the value',
+      { changed: 'payload', ...to('out/{payload[0]}') },
+      [[1], [0], [1], [1]],
+      '1110',
+    ],
     ['two sensors in bytes', { changed: 'bytes.uint8(1)', ...to('out/{bytes.uint8(0)}') }, [10, 20, 10, 21], '1101'],
     ['the value in the topic in another form', to("out/{payload > 0 ? 'on' : 'off'}"), [1, 0, 1, 1], '1110'],
     ['a bare long decimal', { changed: 'payload' }, [`${LONG}1`, `${LONG}2`, `${LONG}2`], '110'],
@@ -221,13 +227,35 @@ describe('`changed`', () => {
     expect(await outputsOf(pipelined)).toEqual(await outputsOf(tenant))
   })
 
+  // A step is an input topic below `in/`, and + for a leak or - for none.
+  test.each([
+    ['in/+', 'out', 'a- b- c- a+ b+ c+ a+ b+ c+', '000111000'],
+    ['in/+', 'out', 'a+ b+ b- a+ b+ b+', '110110'],
+    ['in/#', 'out/{topic[1]}', 'a/1+ a/2+ b/1+ a/1+ a/2+', '11100'],
+    ['in/+/+', 'out/{topic[1]}{topic[2]}', 'a/bc+ ab/c+ a/bc+', '110'],
+  ])(
+    'with the filter %s and the output topic %s, each room has its alarm: %s',
+    async (filter, topic, steps, expected) => {
+      const tenant = await tenantWith([{ ...CHANGES, ...LEAK, filter, ...to(topic) }])
+      const client = await connect(tenant)
+      let [counts, total] = ['', 0]
+      for (const step of steps.split(' ')) {
+        await client.publish(`in/${step.slice(0, -1)}`, JSON.stringify(step.endsWith('+') ? wet : dry), { qos: 1 })
+        const { length } = await outputsOf(tenant)
+        counts += length - total
+        total = length
+      }
+      expect(counts).toBe(expected)
+    },
+  )
+
   test.each(ORIGINS)('shares its memory with $name', async ({ send }) => {
     const tenant = await tenantWith([{ ...CHANGES, publish: { topic: 'out', retain: false } }])
     const client = await connect(tenant)
     await client.publish('in/a', 'ON', { qos: 1 })
-    for (const payload of ['ON', 'OFF']) {
-      await send(tenant, { topic: `in/${payload}`, payload })
-      await tenant.untilReceived(`in/${payload}`)
+    for (const [i, payload] of ['ON', 'OFF'].entries()) {
+      await send(tenant, { topic: 'in/a', payload })
+      await until(() => expect(tenant.received.filter(({ topic }) => topic === 'in/a')).toHaveLength(i + 2))
     }
     await client.publish('in/a', 'ON', { qos: 1 })
     expect(await outputsOf(tenant)).toEqual(['out ON', 'out OFF', 'out ON'])
@@ -250,7 +278,7 @@ describe('`changed`', () => {
 
   test('remembers neither a refused message nor a failed output, nor more than its quota', async () => {
     const rules = [
-      { ...CHANGES, ...to('out/{topic[1]}') },
+      { ...CHANGES, filter: 'in/+', ...to('out/{topic[1]}') },
       { name: 'r', filter: 'in/#', require: 'qos < 2' },
     ]
     const tenant = await tenantWith(rules, { changedTopicsMax: 1, retainTopicsMax: 1 })
