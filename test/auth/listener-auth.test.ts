@@ -9,8 +9,9 @@ import { runCli } from '../cli/run-cli.ts'
 import { RawClient } from '../conformance/client.ts'
 import * as wire from '../conformance/wire.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
-import { startBroker, TEST_AUTH } from '../support/broker.ts'
+import { type BrokerOptions, startBroker, TEST_AUTH } from '../support/broker.ts'
 import { NodeProcess } from '../support/node-process.ts'
+import { PausableClock } from '../support/pausable-clock.ts'
 import { rawConnect } from '../support/raw-connect.ts'
 import { until } from '../support/wait.ts'
 
@@ -35,8 +36,11 @@ async function login(port: number, fields: wire.ConnectFields = {}): Promise<num
   return reasonCode!
 }
 
-async function start(set: string[]): Promise<{ port(name: string): number; api: string; wsPort: number }> {
-  const broker = await startBroker({ set })
+async function start(
+  set: string[],
+  options: BrokerOptions = {},
+): Promise<{ port(name: string): number; api: string; wsPort: number }> {
+  const broker = await startBroker({ ...options, set })
   onTestFinished(() => broker.stop())
   const port = (name: string) => Number(broker.listeners.find((each) => each.name === name)!.address.split(':')[1])
   return { port, api: broker.api, wsPort: broker.wsPort }
@@ -78,32 +82,36 @@ test('each listener authenticates with its own provider, and the metrics have ea
 
 test("a delayed will is authorized by the current rules of its client's listener", async () => {
   const write = fileWriter()
-  const { port } = await start([
+  const clock = new PausableClock()
+  const set = [
     'plugins.auth=file',
     `plugins.authFile.path=${write('main', '')}`,
     ...listener('open', 'auth=none'),
     ...listener('own', `authFile.path=${write('users', `alice:${HASH}\n`)}`),
     `mqtt.listeners.own.authFile.acl=${write('acl', 'user alice\ntopic #\n')}`,
-  ])
+  ]
+  const { port } = await start(set, { clock })
   const watcher = await rawConnect(port('open'), { clientId: 'watcher' })
   await watcher.subscribe('+', 1)
-  const wills = [
-    ['own', 'withdrawn'],
-    ['own', 'kept'],
-    ['open', 'open'],
-  ] as const
-  const properties = { sessionExpiry: 600 }
-  for (const [name, topic] of wills) {
-    const will = { topic, payload: 'x', properties: { willDelay: 600 } }
-    await (await rawConnect(port(name), { clientId: topic, will, properties, ...ALICE })).disconnect(0x04)
-  }
   const probe = await rawConnect(port('own'), { clientId: 'probe', ...ALICE })
-  write('acl', 'user alice\ntopic kept\n')
-  await until(async () => expect(await probe.publish('not/watched', '', { qos: 1 })).toBe(0x87))
-  // Clean Start ends the session, which makes its will due. The ping response follows the publication of that will.
-  for (const [name, clientId] of wills) {
-    await (await rawConnect(port(name), { clientId, clean: true, properties, ...ALICE })).expectSilence()
-  }
+  await clock.paused(async (elapse) => {
+    for (const [name, topic, willDelay] of [
+      ['own', 'withdrawn', 4],
+      ['own', 'kept', 5],
+      ['open', 'open', 5],
+    ] as const) {
+      const will = { topic, payload: 'x', properties: { willDelay } }
+      const properties = { sessionExpiry: 600 }
+      await (await rawConnect(port(name), { clientId: topic, will, properties, ...ALICE })).disconnect(0x04)
+    }
+    write('acl', 'user alice\ntopic kept\n')
+    await until('the new ACL applies', async () => {
+      await elapse(50)
+      return (await probe.publish('not/watched', '', { qos: 1 })) === 0x87
+    })
+    await watcher.expectSilence()
+  })
+  // The withdrawn will is due first.
   expect([(await watcher.receive()).topic, (await watcher.receive()).topic].sort()).toEqual(['kept', 'open'])
 })
 

@@ -1,7 +1,7 @@
 import { connect as openSocket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { expect } from 'vitest'
-import { WAIT_MS_MAX } from '../suite/timeouts.ts'
+import { WAIT_MS_MAX } from '../support/wait.ts'
 import * as wire from './wire.ts'
 
 /** Timeout for a response, generous because the machine may be busy. Mutation runs use a shorter one. */

@@ -1,6 +1,6 @@
 /** Sections 3.1 and 3.2: CONNECT and CONNACK. Wills, sessions and enhanced authentication have files of their own. */
 import { expect, test } from 'vitest'
-import { elapse, inBoth, KEPT, name, useBroker } from './harness.ts'
+import { inBoth, KEPT, name, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
 
 const h = useBroker({
@@ -413,30 +413,18 @@ test.concurrent('[MQTT-3.1.2-22] [MQTT-3.2.2-22] [v3:MQTT-3.1.2-24] [paho3:test_
   await Promise.all([run(4), run(5)])
 })
 
-test.concurrent('[MQTT-3.1.2-22] [v3:MQTT-3.1.2-24] any packet resets the keep-alive timer', async () => {
-  const run = async (version: 4 | 5) => {
-    // The send time of the latest packet that the broker has responded to.
-    let confirmedMs = performance.now()
-    const client = await h.connect({ version, keepAlive: 1 })
-    const ping = async () => {
-      const sentMs = performance.now()
-      await client.expectSilence()
-      confirmedMs = sentMs
-    }
-    try {
-      for (let i = 0; i < 4; i++) {
-        await elapse(600)
-        if (i % 2 === 0) await ping()
-        else await client.publish(name(), 'x')
+test('[MQTT-3.1.2-22] [v3:MQTT-3.1.2-24] any packet resets the keep-alive timer', async () => {
+  await h.clock.paused(async (elapse) => {
+    const clients = [await h.connect({ version: 4, keepAlive: 1 }), await h.connect({ version: 5, keepAlive: 1 })]
+    // Two of these intervals exceed the timeout of 1.5 s, so each packet is needed.
+    for (const packet of ['PINGREQ', 'PUBLISH', 'PINGREQ']) {
+      await elapse(1000)
+      for (const client of clients) {
+        if (packet === 'PINGREQ') await client.expectSilence()
+        else await client.publish(name(), 'x', { qos: 1 })
       }
-      await ping()
-    } catch (error) {
-      // The broker may close the connection only if a stall has kept the client silent for the whole timeout.
-      if (performance.now() - confirmedMs < 1_500) throw error
-      await client.expectClose()
     }
-  }
-  await Promise.all([run(4), run(5)])
+  })
 })
 
 test('[MQTT-3.2.2-22] a keep-alive of 0 is accepted unchanged', async () => {

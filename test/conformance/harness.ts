@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, expect } from 'vitest'
-import { WAIT_MS_MAX } from '../suite/timeouts.ts'
 import { type BrokerOptions, startBroker, TEST_AUTH, type TestBroker } from '../support/broker.ts'
+import { PausableClock } from '../support/pausable-clock.ts'
+import { until } from '../support/wait.ts'
 import { RawClient } from './client.ts'
 import { type ConnectFields, connect } from './wire.ts'
 
@@ -24,14 +25,11 @@ export function elapse(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms))
 }
 
-/** Returns the whole seconds that have passed since a value of `Date.now()`. */
-export function secondsSince(startedMs: number): number {
-  return Math.floor((Date.now() - startedMs) / 1_000)
-}
-
 /** One broker for a test file, and the clients of its tests. */
 export class Harness {
   broker!: TestBroker
+  /** The broker's clock. A test that pauses it must not be concurrent. */
+  readonly clock = new PausableClock()
   readonly #clients: RawClient[] = []
 
   /** A connection without CONNECT. */
@@ -75,13 +73,11 @@ export class Harness {
    */
   async stored(topic: string, payload: string): Promise<void> {
     const client = await this.connect()
-    const deadlineMs = Date.now() + WAIT_MS_MAX
-    while (Date.now() < deadlineMs) {
+    await until(`"${payload}" is retained on ${topic}`, async () => {
       client.sendSubscribe([[topic, 0]])
-      const received = await client.drain()
-      if (received.some((one) => one.payload === payload && one.retain)) return client.drop()
-    }
-    throw new Error(`No retained message "${payload}" of ${topic} was seen`)
+      return (await client.drain()).some((one) => one.payload === payload && one.retain)
+    })
+    client.drop()
   }
 
   closeClients(): void {
@@ -93,7 +89,7 @@ export class Harness {
 export function useBroker(options: BrokerOptions = {}): Harness {
   const harness = new Harness()
   beforeAll(async () => {
-    harness.broker = await startBroker({ ...options, set: [TEST_AUTH, ...(options.set ?? [])] })
+    harness.broker = await startBroker({ ...options, clock: harness.clock, set: [TEST_AUTH, ...(options.set ?? [])] })
   })
   afterAll(async () => {
     harness.closeClients()

@@ -1,6 +1,6 @@
 /** Section 3.3: PUBLISH. Retained messages have their own file. */
 import { expect, test } from 'vitest'
-import { elapse, inBoth, KEPT, NO_LOCAL, name, secondsSince, useBroker } from './harness.ts'
+import { inBoth, KEPT, NO_LOCAL, name, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
 
 const h = useBroker()
@@ -153,39 +153,40 @@ test('properties that do not belong to PUBLISH, or come twice, end the connectio
   for (const properties of twice) await refusesPacket(5, wire.publish({ properties }), 0x82)
 })
 
-test.concurrent('[MQTT-3.3.2-5] [MQTT-3.3.2-6] [paho5:test_publication_expiry] an expired message is not delivered, and others carry their remaining expiry interval', async () => {
-  const topic = name()
-  const fields = { clientId: name('c'), ...KEPT }
-  await (await h.subscriber(topic, 2, fields)).disconnect()
-  const publisher = await h.connect()
-  const startedMs = Date.now()
-  for (const qos of [1, 2]) {
-    await publisher.publish(topic, 'short', { qos, properties: { messageExpiry: 1 } })
-    await publisher.publish(topic, 'long', { qos, properties: { messageExpiry: 100 } })
-    await publisher.publish(topic, 'for ever', { qos })
-  }
-  await elapse(1600)
-  const again = await h.connect(fields)
-  for (const qos of [1, 2]) {
-    const { properties } = await again.receive({ payload: 'long', qos })
-    expect(properties.messageExpiry).toBeGreaterThanOrEqual(98 - secondsSince(startedMs))
-    expect(properties.messageExpiry).toBeLessThan(100)
-    await again.receive({ payload: 'for ever', qos, properties: {} })
-  }
-  await again.expectSilence()
+test('[MQTT-3.3.2-5] [MQTT-3.3.2-6] [paho5:test_publication_expiry] an expired message is not delivered, and others carry their remaining expiry interval', async () => {
+  await h.clock.paused(async (elapse) => {
+    const topic = name()
+    const fields = { clientId: name('c'), ...KEPT }
+    await (await h.subscriber(topic, 2, fields)).disconnect()
+    const publisher = await h.connect()
+    for (const qos of [1, 2]) {
+      await publisher.publish(topic, 'short', { qos, properties: { messageExpiry: 1 } })
+      await publisher.publish(topic, 'long', { qos, properties: { messageExpiry: 100 } })
+      await publisher.publish(topic, 'for ever', { qos })
+    }
+    await elapse(1600)
+    const again = await h.connect(fields)
+    for (const qos of [1, 2]) {
+      const { properties } = await again.receive({ payload: 'long', qos })
+      expect(properties.messageExpiry).toBeGreaterThanOrEqual(98)
+      expect(properties.messageExpiry).toBeLessThan(100)
+      await again.receive({ payload: 'for ever', qos, properties: {} })
+    }
+    await again.expectSilence()
+  })
 })
 
 test('[MQTT-3.3.2-6] a message that does not wait keeps its expiry interval', async () => {
-  const topic = name()
-  const subscriber = await h.subscriber(topic, 2)
-  const publisher = await h.connect()
-  for (const qos of [0, 1, 2]) {
-    const sentMs = Date.now()
-    await publisher.publish(topic, 'x', { qos, properties: { messageExpiry: 1000 } })
-    const { properties } = await subscriber.receive({ qos })
-    expect(properties.messageExpiry).toBeGreaterThanOrEqual(998 - secondsSince(sentMs))
-    expect(properties.messageExpiry).toBeLessThanOrEqual(1000)
-  }
+  await h.clock.paused(async () => {
+    const topic = name()
+    const subscriber = await h.subscriber(topic, 2)
+    const publisher = await h.connect()
+    for (const qos of [0, 1, 2]) {
+      await publisher.publish(topic, 'x', { qos, properties: { messageExpiry: 1000 } })
+      const { properties } = await subscriber.receive({ qos })
+      expect(properties.messageExpiry).toBe(1000)
+    }
+  })
 })
 
 test('[MQTT-3.3.2-7] [paho5:test_client_topic_alias] topic aliases end with their connection', async () => {

@@ -1,7 +1,7 @@
 /** Sections 3.4 to 3.7, 4.3, 4.4 and 4.6: acknowledgements, delivery protocols, redelivery, order. */
 import { expect, test } from 'vitest'
 import type { RawClient } from './client.ts'
-import { elapse, inBoth, KEPT, name, secondsSince, useBroker } from './harness.ts'
+import { elapse, inBoth, KEPT, name, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
 
 const h = useBroker()
@@ -252,43 +252,27 @@ test('[fails:21] acks of unknown identifiers: PUBREL is answered by PUBCOMP and 
   })
 })
 
-/**
- * Publishes a QoS 2 message that expires after a second, and returns its unacknowledged delivery. If a stall lets it expire
- * before it is sent, the marker behind it arrives alone, and it is published again.
- */
-async function deliverExpiring(subscriber: RawClient, topic: string, payload: string): Promise<wire.Received> {
-  const publisher = await h.connect()
-  for (;;) {
-    const sentMs = Date.now()
-    await publisher.publish(topic, payload, { qos: 2, properties: { messageExpiry: 1 } })
-    await publisher.publish(topic, 'marker', { qos: 1 })
-    const first = await subscriber.expect('publish')
-    if (first.payload === payload) {
-      await subscriber.receive({ payload: 'marker' })
-      return first
-    }
-    expect(first.payload).toBe('marker')
-    expect(secondsSince(sentMs)).toBeGreaterThanOrEqual(1)
-    await subscriber.acknowledge(first)
-  }
-}
-
 test('[MQTT-4.3.3-7] [MQTT-4.3.3-13] [fails:10] expiry does not touch a message whose exchange has begun', async () => {
-  const topic = name()
-  const fields = { clientId: name('c'), ...KEPT }
-  let subscriber = await h.subscriber(topic, 2, fields)
-  const sent = await deliverExpiring(subscriber, topic, 'sent')
-  const received = await deliverExpiring(subscriber, topic, 'received')
-  subscriber.send(wire.ack('pubrec', received.packetId!))
-  await subscriber.expect('pubrel', { packetId: received.packetId })
-  subscriber.drop()
-  await elapse(1600)
-  subscriber = await h.connect(fields)
-  await subscriber.expect('publish', { payload: 'sent', packetId: sent.packetId, dup: true })
-  await subscriber.expect('pubrel', { packetId: received.packetId })
-  subscriber.send(wire.ack('pubcomp', received.packetId!))
-  await subscriber.acknowledge(sent)
-  await subscriber.expectSilence()
+  await h.clock.paused(async (elapse) => {
+    const topic = name()
+    const fields = { clientId: name('c'), ...KEPT }
+    let subscriber = await h.subscriber(topic, 2, fields)
+    const publisher = await h.connect()
+    await publisher.publish(topic, 'sent', { qos: 2, properties: { messageExpiry: 1 } })
+    await publisher.publish(topic, 'received', { qos: 2, properties: { messageExpiry: 1 } })
+    const sent = await subscriber.expect('publish', { payload: 'sent' })
+    const received = await subscriber.expect('publish', { payload: 'received' })
+    subscriber.send(wire.ack('pubrec', received.packetId!))
+    await subscriber.expect('pubrel', { packetId: received.packetId })
+    subscriber.drop()
+    await elapse(1600)
+    subscriber = await h.connect(fields)
+    await subscriber.expect('publish', { payload: 'sent', packetId: sent.packetId, dup: true })
+    await subscriber.expect('pubrel', { packetId: received.packetId })
+    subscriber.send(wire.ack('pubcomp', received.packetId!))
+    await subscriber.acknowledge(sent)
+    await subscriber.expectSilence()
+  })
 })
 
 test('[MQTT-4.3.3-9] a PUBLISH that was refused by PUBREC may come again as a new message', async () => {

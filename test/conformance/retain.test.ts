@@ -1,7 +1,7 @@
 /** Section 3.3.1.3 and related rules: retained messages. */
 import { expect, test } from 'vitest'
 import type { RawClient } from './client.ts'
-import { elapse, inBoth, KEPT, name, RETAIN_AS_PUBLISHED, retainHandling, useBroker } from './harness.ts'
+import { inBoth, KEPT, name, RETAIN_AS_PUBLISHED, retainHandling, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
 
 const h = useBroker()
@@ -240,22 +240,18 @@ test('retained messages carry the identifier of the subscription that asked for 
 })
 
 test('[MQTT-3.3.2-5] [MQTT-3.3.2-6] a retained message expires', async () => {
-  const root = name()
-  const publisher = await h.connect()
-  await publisher.publish(`${root}/long`, 'long', { qos: 1, retain: true, properties: { messageExpiry: 100 } })
-  const early = async (): Promise<string[]> => {
-    const sentAtMs = Date.now()
+  await h.clock.paused(async (elapse) => {
+    const root = name()
+    const publisher = await h.connect()
+    await publisher.publish(`${root}/long`, 'long', { qos: 1, retain: true, properties: { messageExpiry: 100 } })
     await publisher.publish(`${root}/short`, 'short', { qos: 1, retain: true, properties: { messageExpiry: 1 } })
-    const found = await retained(5, `${root}/short`)
-    // On a slow disk the message may expire before the subscription, which proves nothing, so try again.
-    return found.length === 0 && Date.now() - sentAtMs >= 1_000 ? early() : found
-  }
-  expect(await early()).toEqual(['short'])
-  await elapse(1600)
-  expect(await retained(5, `${root}/#`)).toEqual(['long'])
-  const late = await h.subscriber(`${root}/long`, 0)
-  const { properties } = await late.receive({ payload: 'long' })
-  expect(properties.messageExpiry).toBeLessThan(100)
+    expect(await retained(5, `${root}/short`)).toEqual(['short'])
+    await elapse(1600)
+    expect(await retained(5, `${root}/#`)).toEqual(['long'])
+    const late = await h.subscriber(`${root}/long`, 0)
+    const { properties } = await late.receive({ payload: 'long' })
+    expect(properties.messageExpiry).toBeLessThan(100)
+  })
 })
 
 test('[fails:26] [MQTT-4.7.2-1] [v3:MQTT-4.7.2-1] retained messages of $ topics are not matched by a leading wildcard', async () => {

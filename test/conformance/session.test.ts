@@ -1,6 +1,6 @@
 /** Sections 3.1.2.4, 3.1.2.11.2 and 4.1: sessions, their resumption and their end. */
 import { expect, test } from 'vitest'
-import { elapse, inBoth, KEPT, name, secondsSince, useBroker } from './harness.ts'
+import { elapse, inBoth, KEPT, name, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
 
 const h = useBroker({ set: ['tenants.q0.queueQos0=true', 'tenants.short.sessionExpirySecondsMax=2'] })
@@ -151,41 +151,44 @@ test('[v3:MQTT-3.1.2-6] a clean session of 3.1.1 leaves nothing behind', async (
   expect(again.connack.sessionPresent).toBe(false)
 })
 
-test.concurrent('[MQTT-4.1.0-2] [fails:20] [paho5:test_session_expiry] a session ends when its expiry has passed, not before', async () => {
-  const topic = name()
-  const fields = { clientId: name('c'), clean: false, properties: { sessionExpiry: 1 } }
-  const first = await h.subscriber(topic, 1, fields)
-  const leftMs = Date.now()
-  await first.disconnect()
-  await elapse(500)
-  const early = await h.connect(fields)
-  // The session may be gone only if a stall has delayed the reconnect until its expiry.
-  if (secondsSince(leftMs) < 1) expect(early.connack.sessionPresent).toBe(true)
-  // The time counts from the end of each connection.
-  await elapse(700)
-  await early.disconnect()
-  const publisher = await h.connect()
-  await publisher.publish(topic, 'lost', { qos: 1 })
-  await elapse(1600)
-  const late = await h.connect(fields)
-  expect(late.connack.sessionPresent).toBe(false)
-  await publisher.publish(topic, 'x', { qos: 1 })
-  await late.expectSilence()
+test('[MQTT-4.1.0-2] [fails:20] [paho5:test_session_expiry] a session ends when its expiry has passed, not before', async () => {
+  await h.clock.paused(async (elapse) => {
+    const topic = name()
+    const fields = { clientId: name('c'), clean: false, properties: { sessionExpiry: 1 } }
+    const first = await h.subscriber(topic, 1, fields)
+    await first.disconnect()
+    await elapse(900)
+    const early = await h.connect(fields)
+    expect(early.connack.sessionPresent).toBe(true)
+    // The time counts from the end of each connection.
+    await elapse(700)
+    await early.disconnect()
+    const publisher = await h.connect()
+    await publisher.publish(topic, 'lost', { qos: 1 })
+    await elapse(1600)
+    const late = await h.connect(fields)
+    expect(late.connack.sessionPresent).toBe(false)
+    await publisher.publish(topic, 'x', { qos: 1 })
+    await late.expectSilence()
+  })
 })
 
-test.concurrent('[fails:20] [paho5:test_session_expiry] DISCONNECT may change the expiry of a session that has one', async () => {
-  const lengthen = async () => {
-    const fields = { clientId: name('c'), clean: false, properties: { sessionExpiry: 1 } }
-    await (await h.connect(fields)).disconnect(0, { sessionExpiry: 60 })
-    await elapse(1600)
-    expect((await h.connect(fields)).connack.sessionPresent).toBe(true)
-  }
-  const end = async () => {
-    const fields = { clientId: name('c'), clean: false, properties: { sessionExpiry: 60 } }
-    await (await h.connect(fields)).disconnect(0, { sessionExpiry: 0 })
-    expect((await h.connect(fields)).connack.sessionPresent).toBe(false)
-  }
-  await Promise.all([lengthen(), end()])
+test('[fails:20] [paho5:test_session_expiry] DISCONNECT may change the expiry of a session that has one', async () => {
+  await h.clock.paused(async (elapse) => {
+    const lengthen = async () => {
+      const fields = { clientId: name('c'), clean: false, properties: { sessionExpiry: 1 } }
+      await (await h.connect(fields)).disconnect(0, { sessionExpiry: 60 })
+      await elapse(1600)
+      expect((await h.connect(fields)).connack.sessionPresent).toBe(true)
+    }
+    const end = async () => {
+      const fields = { clientId: name('c'), clean: false, properties: { sessionExpiry: 60 } }
+      await (await h.connect(fields)).disconnect(0, { sessionExpiry: 0 })
+      expect((await h.connect(fields)).connack.sessionPresent).toBe(false)
+    }
+    await lengthen()
+    await end()
+  })
 })
 
 test('a session without expiry cannot be given one by DISCONNECT: 0x82', async () => {

@@ -1,6 +1,6 @@
 /** Sections 4.7 and 4.8: topics, filters, shared subscriptions. */
 import { expect, test } from 'vitest'
-import { WAIT_MS_MAX } from '../suite/timeouts.ts'
+import { until } from '../support/wait.ts'
 import type { RawClient } from './client.ts'
 import { inBoth, KEPT, name, RETAIN_AS_PUBLISHED, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
@@ -150,16 +150,16 @@ test('[MQTT-4.8.2-1] [MQTT-4.8.2-2] a shared filter has a name without wildcards
 /** Waits until the members have received `count` messages in total, and returns each member's payloads. */
 async function spread(members: readonly RawClient[], count: number): Promise<string[][]> {
   const got: string[][] = members.map(() => [])
-  const deadlineMs = Date.now() + WAIT_MS_MAX
-  while (got.flat().length < count) {
+  const receive = async () => {
     for (const [i, member] of members.entries()) {
       for (const received of await member.drain()) {
         got[i]!.push(received.payload!)
         await member.acknowledge(received)
       }
     }
-    if (Date.now() > deadlineMs) throw new Error(`Of ${count} messages only these came: ${JSON.stringify(got)}`)
+    return got.flat().length >= count
   }
+  await until(() => `${count} messages arrive: ${JSON.stringify(got)}`, receive)
   return got
 }
 

@@ -1,7 +1,7 @@
 /** Will messages: 3.1.2.5 to 3.1.2.7, 3.1.3.2, 3.14.4. */
 import { expect, test } from 'vitest'
 import type { RawClient } from './client.ts'
-import { elapse, inBoth, KEPT, name, secondsSince, useBroker } from './harness.ts'
+import { inBoth, KEPT, name, useBroker } from './harness.ts'
 import * as wire from './wire.ts'
 
 const h = useBroker()
@@ -113,30 +113,31 @@ test('[MQTT-3.1.2-15] [v3:MQTT-3.1.2-17] a will with retain is retained', async 
 })
 
 test('[MQTT-3.1.3-10] [paho5:test_will_message] the properties of the will are passed on, in their order', async () => {
-  const topic = name()
-  const subscriber = await h.subscriber(topic, 1)
-  const properties: wire.Properties = {
-    payloadFormat: 1,
-    messageExpiry: 100,
-    contentType: 'text',
-    responseTopic: 'reply',
-    correlationData: Buffer.from([1, 2]),
-    user: [
-      ['b', '1'],
-      ['a', '2'],
-      ['b', '3'],
-    ],
-  }
-  const startedMs = Date.now()
-  const client = await h.connect({ will: { topic, payload: 'gone', properties: { willDelay: 0, ...properties } } })
-  client.drop()
-  const received = await subscriber.receive({ payload: 'gone' })
-  expect(received.properties).toEqual({
-    ...properties,
-    correlationData: '\u0001\u0002',
-    messageExpiry: expect.any(Number),
+  await h.clock.paused(async () => {
+    const topic = name()
+    const subscriber = await h.subscriber(topic, 1)
+    const properties: wire.Properties = {
+      payloadFormat: 1,
+      messageExpiry: 100,
+      contentType: 'text',
+      responseTopic: 'reply',
+      correlationData: Buffer.from([1, 2]),
+      user: [
+        ['b', '1'],
+        ['a', '2'],
+        ['b', '3'],
+      ],
+    }
+    const client = await h.connect({ will: { topic, payload: 'gone', properties: { willDelay: 0, ...properties } } })
+    client.drop()
+    const received = await subscriber.receive({ payload: 'gone' })
+    expect(received.properties).toEqual({
+      ...properties,
+      correlationData: '\u0001\u0002',
+      messageExpiry: expect.any(Number),
+    })
+    expect(received.properties.messageExpiry).toBe(100)
   })
-  expect(received.properties.messageExpiry).toBeGreaterThanOrEqual(98 - secondsSince(startedMs))
 })
 
 test.concurrent('[MQTT-3.1.2-8] [paho5:test_will_delay] the will waits for its delay', async () => {
@@ -164,19 +165,18 @@ test.concurrent('[MQTT-3.1.2-8] [paho5:test_will_delay] the will does not wait l
   expect(Date.now() - startedMs).toBeGreaterThanOrEqual(900)
 })
 
-test.concurrent('[MQTT-3.1.3-9] [MQTT-3.1.2-8] a will is not sent where its session is resumed within the delay', async () => {
-  const topic = name()
-  const subscriber = await h.subscriber(topic, 1)
-  const fields = { clientId: name('c'), ...KEPT }
-  const client = await h.connect({ ...fields, will: { topic, payload: 'never', properties: { willDelay: 1 } } })
-  const droppedMs = Date.now()
-  client.drop()
-  const again = await h.connect(fields)
-  // The will may be sent only if a stall has made the reconnect take longer than the delay.
-  const isWithinDelay = secondsSince(droppedMs) < 1
-  expect(again.connack.sessionPresent).toBe(true)
-  await elapse(1600)
-  if (isWithinDelay) await expectNothing(subscriber, topic)
+test('[MQTT-3.1.3-9] [MQTT-3.1.2-8] a will is not sent where its session is resumed within the delay', async () => {
+  await h.clock.paused(async (elapse) => {
+    const topic = name()
+    const subscriber = await h.subscriber(topic, 1)
+    const fields = { clientId: name('c'), ...KEPT }
+    const client = await h.connect({ ...fields, will: { topic, payload: 'never', properties: { willDelay: 1 } } })
+    client.drop()
+    const again = await h.connect(fields)
+    expect(again.connack.sessionPresent).toBe(true)
+    await elapse(1600)
+    await expectNothing(subscriber, topic)
+  })
 })
 
 test('[fails:19] at takeover the will is sent, unless the session is resumed and the will has a delay', async () => {

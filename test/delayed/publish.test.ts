@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
 import { Router } from '../../src/mqtt/index.ts'
-import { KEPT, name, secondsSince, useBroker } from '../conformance/harness.ts'
+import { KEPT, name, useBroker } from '../conformance/harness.ts'
 
 const h = useBroker({
   set: [
@@ -33,19 +33,21 @@ test('a message of any version and QoS arrives on its inner topic, in order and 
 })
 
 test('RETAIN, properties and topic aliases work, and the expiry counts from delivery', async () => {
-  const topic = name()
-  const subscriber = await h.subscriber(topic, 1, KEPT)
-  const client = await h.connect()
-  const properties = { topicAlias: 1, contentType: 'text/plain', messageExpiry: 3_600 }
-  const sentMs = Date.now()
-  await client.publish(`$delayed/2/${topic}`, 'first', { qos: 1, properties })
-  await client.publish('', 'second', { qos: 1, retain: true, properties: { topicAlias: 1 } })
-  const first = await subscriber.receive({ topic, payload: 'first' })
-  expect(first.properties).toMatchObject({ contentType: 'text/plain' })
-  // The delay of 2 s is not deducted. One second is left for rounding.
-  expect(first.properties.messageExpiry).toBeGreaterThanOrEqual(3_601 - secondsSince(sentMs))
-  await subscriber.receive({ topic, payload: 'second' })
-  await h.stored(topic, 'second')
+  await h.clock.paused(async (elapse) => {
+    const topic = name()
+    const subscriber = await h.subscriber(topic, 1, KEPT)
+    const client = await h.connect()
+    const properties = { topicAlias: 1, contentType: 'text/plain', messageExpiry: 3_600 }
+    await client.publish(`$delayed/2/${topic}`, 'first', { qos: 1, properties })
+    await client.publish('', 'second', { qos: 1, retain: true, properties: { topicAlias: 1 } })
+    await elapse(2_500)
+    const first = await subscriber.receive({ topic, payload: 'first' })
+    expect(first.properties).toMatchObject({ contentType: 'text/plain' })
+    // The delay of 2 s is not deducted.
+    expect(first.properties.messageExpiry).toBeGreaterThanOrEqual(3_599)
+    await subscriber.receive({ topic, payload: 'second' })
+    await h.stored(topic, 'second')
+  })
 })
 
 test('a large number is a Unix time, and one in the past is due immediately', async () => {

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { totalmem } from 'node:os'
 import { join, resolve } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
+import { type Clock, systemClock } from '../../src/base/clock.ts'
 import { type Logger, silentLogger } from '../../src/base/logging.ts'
 import { loadConfig } from '../../src/config/index.ts'
 import type { ListenerInfo } from '../../src/node/contract.ts'
@@ -10,6 +10,7 @@ import { startNode } from '../../src/node/index.ts'
 import { ANY_PORTS } from '../cli/run-cli.ts'
 import { CompanionNodes } from './companion-nodes.ts'
 import { NodeProcess } from './node-process.ts'
+import { until } from './wait.ts'
 
 /** The setting that enables the auth plugin in `auth.js`. */
 export const TEST_AUTH = `plugins.auth=${resolve('test/support/auth.js')}`
@@ -21,6 +22,8 @@ export interface BrokerOptions {
   process?: boolean
   /** The logger of an in-process node. By default, nothing is logged. */
   log?: Logger
+  /** The clock of an in-process node. */
+  clock?: Clock
 }
 
 /** A test broker on free ports, with its own data directory. */
@@ -46,9 +49,7 @@ export async function startBroker(options: BrokerOptions = {}): Promise<TestBrok
   const set = ['log.level=warn', ...(options.set ?? [])]
   const companions = await CompanionNodes.start(set)
   const settings = [`node.data=${data}`, ...FREE_PORTS, ...set, ...(companions?.settings ?? [])]
-  const started = options.process
-    ? await startProcess(data, settings)
-    : await startInside(settings, options.log ?? silentLogger)
+  const started = options.process ? await startProcess(data, settings) : await startInside(settings, options)
   await companions?.whole()
   return {
     ...started,
@@ -67,7 +68,7 @@ export async function startBroker(options: BrokerOptions = {}): Promise<TestBrok
 /** Starts a node in this process with the listeners and the data directory of a configuration file. */
 export function startFromFile(file: string): Promise<Started> {
   const settings = FREE_PORTS.filter((setting) => !setting.startsWith('mqtt.'))
-  return startInside(settings, silentLogger, file)
+  return startInside(settings, {}, file)
 }
 
 interface Started {
@@ -76,7 +77,12 @@ interface Started {
   stop(): Promise<void>
 }
 
-async function startInside(settings: readonly string[], log: Logger, file: string | null = null): Promise<Started> {
+async function startInside(
+  settings: readonly string[],
+  options: BrokerOptions,
+  file: string | null = null,
+): Promise<Started> {
+  const { log = silentLogger, clock = systemClock } = options
   // Report one core, so that it starts no TLS processes, which would need a build.
   const machine = { hostName: 'test', memoryBytes: totalmem(), cores: 1 }
   const { config } = loadConfig({ file, settings, environment: {}, machine })
@@ -86,10 +92,11 @@ async function startInside(settings: readonly string[], log: Logger, file: strin
     hostId: directory.hostId,
     dataPath: directory.path,
     version: 'test',
+    clock,
   }
   const node = await startNode(config, context)
   // A founder refuses publishes, and all its feature gates are closed, until it has written its cluster's metadata.
-  while (config.cluster.seeds.length === 0 && node.messagePath.metadata.missing) await delay(5)
+  if (config.cluster.seeds.length === 0) await until('the cluster is founded', () => !node.messagePath.metadata.missing)
   directory.lock.publish(node.listeners.find(({ name }) => name === 'api')!.address)
   return {
     pid: process.pid,

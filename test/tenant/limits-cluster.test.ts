@@ -95,26 +95,17 @@ test.each(['csv', 'jsonl'])('limits survive an export as %s', async (format) => 
 
 test('connectionsMax holds for concurrent logins on two nodes, and allows a takeover', async () => {
   const { connect } = await tenantWith({}, { connectionsMax: 3 })
-  const startedMs = performance.now()
   const attempts = await Promise.allSettled(numbers(12).map((clientId, i) => connect({ clientId }, i % 2)))
   const admitted = attempts.flatMap((each) => (each.status === 'fulfilled' ? each.value : []))
-  // A node does not count the connections of another that is stalled for a second, so each may then admit three.
-  if (performance.now() - startedMs >= 1_000) await Promise.all(admitted.splice(3, 3).map((each) => each.endAsync()))
   expect(admitted).toHaveLength(3)
   const clientId = admitted[0]!.options.clientId!
   await connect({ clientId }, 1 - (Number(clientId) % 2))
-  const refusal = async (retries: number): Promise<unknown> => {
-    const sentMs = performance.now()
-    const error = await connect().then(
-      (extra) => extra.endAsync().then(() => null),
-      (refused: unknown) => refused,
-    )
-    // Only a stall excuses a fourth connection.
-    return error === null && retries > 0 && performance.now() - sentMs >= 1_000 ? await refusal(retries - 1) : error
-  }
-  expect(await refusal(3)).toMatchObject({ code: 0x97 })
+  await expect(connect()).rejects.toMatchObject({ code: 0x97 })
   await admitted[1]!.endAsync()
-  await until(() => connect())
+  // The node of that client may not have seen its DISCONNECT yet.
+  await until('the quota admits a client again', () =>
+    connect().catch((error) => (error.code === 0x97 ? null : Promise.reject(error))),
+  )
 })
 
 test("a user's limits do not lift the tenant's quotas", async () => {

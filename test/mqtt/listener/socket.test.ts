@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:net'
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { Admission, openListeners } from '../../../src/mqtt/listener/index.ts'
 import { hookAccept } from '../../../src/mqtt/listener/node-internals.ts'
 import { LINGER_MS } from '../../../src/mqtt/listener/socket-transport.ts'
@@ -356,11 +356,14 @@ describe('lingering', () => {
     const { listener, seen } = await open()
     const client = dial(listener, { allowHalfOpen: true })
     await until(() => seen.length === 1)
-    const endedMs = performance.now()
+    vi.useFakeTimers({ toFake: ['setTimeout'] })
+    onTestFinished(() => void vi.useRealTimers())
     seen[0]!.transport.end()
     await until(() => client.ended)
-    // The socket may be closed already only if a stall has outlasted the linger timer.
-    if (performance.now() - endedMs < LINGER_MS / 2) expect(seen[0]!.closed).toBe(undefined)
+    vi.advanceTimersByTime(LINGER_MS - 1)
+    await new Promise((resolve) => setImmediate(() => setImmediate(resolve)))
+    expect(seen[0]!.closed).toBe(undefined)
+    vi.advanceTimersByTime(1)
     await until(() => seen[0]!.closed !== undefined)
     expect(listener.counters.open).toBe(0)
   })
