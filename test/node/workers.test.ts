@@ -3,25 +3,28 @@ import { execFile } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { connectAsync, type IClientOptions, MqttClient } from 'mqtt'
 import { afterAll, expect, onTestFinished, test } from 'vitest'
+import type { RebalanceInfo } from '../../src/admin/rebalance/rebalance.ts'
 import { encodeConnect } from '../../src/loadgen/codec.ts'
 import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
 import { WINDOW_MIN } from '../../src/node/workers/accept-credit.ts'
 import { builtMain } from '../build.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
+import { HeldTimers } from '../support/held-timers.ts'
 import { killNodes, NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 
-const WAIT = { timeout: 45_000, interval: 100 }
+/** A node counts a worker as unresponsive after eight polls without a report, and then avoids it. */
+const workerPolls = new HeldTimers('#poll', 250)
 const authority = new Authority()
 const { cert, key } = authority.issue('server', '/CN=broker')
 const ca = readFileSync(authority.ca.cert)
 const directory = mkdtempSync('/tmp/flockmq-workers-')
 afterAll(async () => {
   await killNodes()
+  workerPolls.remove()
   authority.remove()
   rmSync(directory, { recursive: true, force: true })
 })
@@ -30,7 +33,14 @@ async function startNode(name: string, workers: number, more: string[] = [], pre
   const data = join(directory, name)
   const file = join(directory, `${name}.yml`)
   if (!existsSync(file)) writeFileSync(file, 'log: { level: info }\n')
-  const node = new NodeProcess(data, { name, workers, set: more, args: ['--config', file], prefix })
+  const node = new NodeProcess(data, {
+    name,
+    workers,
+    set: more,
+    args: ['--config', file],
+    prefix,
+    env: workerPolls.env,
+  })
   await node.start()
   await node.logged(/^ready /m)
   const address = (listener: string) => node.listener(listener)
@@ -76,25 +86,32 @@ const LISTENERS = [
 ]
 let a: TestNode
 
-/**
- * Connects clients to a node, half of them to each worker. A node avoids a worker that has stalled, so clients that
- * were spread unevenly disconnect and try again.
- */
+/** Runs `work` while all workers of the node count as responsive, however slow they are. */
+function whileResponsive<Result>(node: TestNode, work: () => Promise<Result>): Promise<Result> {
+  return workerPolls.during(async () => {
+    await node.whole()
+    return await work()
+  })
+}
+
+/** Waits until the two workers have `total` connections, and returns the number of each. */
+function loadsAt(node: TestNode, total: number): Promise<[number, number]> {
+  return until(async () => {
+    const loads = (await node.metric('worker_connections')) as [number, number]
+    expect(loads[0] + loads[1]).toBe(total)
+    return loads
+  })
+}
+
+/** Connects clients to a node, and expects half of them on each worker. */
 async function spreadOver(node: TestNode, openers: (() => Promise<MqttClient>)[]): Promise<MqttClient[]> {
-  const loadsAt = (total: number) =>
-    until(async () => {
-      const loads = (await node.metric('worker_connections')) as [number, number]
-      expect(loads[0] + loads[1]).toBe(total)
-      return loads
-    })
-  for (;;) {
-    await loadsAt(0)
-    const clients: MqttClient[] = []
+  await loadsAt(node, 0)
+  const clients: MqttClient[] = []
+  await whileResponsive(node, async () => {
     for (const open of openers) clients.push(await open())
-    const [first, second] = await loadsAt(openers.length)
-    if (first === second) return clients
-    await Promise.all(clients.map((client) => client.endAsync()))
-  }
+  })
+  expect(await loadsAt(node, openers.length)).toEqual([openers.length / 2, openers.length / 2])
+  return clients
 }
 
 function spread(ids: string[], optionsOf: (id: string) => IClientOptions = () => ({})): Promise<MqttClient[]> {
@@ -284,11 +301,12 @@ test('rebalance, drain and shutdown reach the clients of all workers', { tags: '
   const clients = await spreadOver(b, openers)
   const texts = clients.map(received)
   await until(async () => expect(await b.api('/status')).toMatchObject({ connections: 40 }))
-  // A plan leaves out a node that is not ready or does not respond in time, and then moves no client.
-  await until(async () => {
-    const { nodes } = await a.api('/rebalance', 'POST', { perSecond: 1_000 })
-    expect(nodes).toMatchObject([{ name: 'a' }, { name: 'b', connections: 40, excess: 20 }])
+  // A plan that lists one of the two nodes with an error moves nothing.
+  const plan = await until('a plan includes both nodes', async () => {
+    const { nodes } = (await a.api('/rebalance', 'POST', { perSecond: 1_000 })) as RebalanceInfo
+    return nodes.every(({ error }) => error === null) && nodes
   })
+  expect(plan).toMatchObject([{ name: 'a' }, { name: 'b', connections: 40, excess: 20 }])
   await until(async () => expect(await b.metric('worker_connections')).toEqual([10, 10]))
 
   await a.api('/drain/b', 'POST', { perSecond: 1_000 })
@@ -334,55 +352,20 @@ test('startBroker runs workers, and leaves no process when it stops', { tags: 'l
   expect(stdout).toBe('received 2\nstopped 0\n')
 })
 
-/** A worker counts as unresponsive after 2 s without a report, and a scrape waits as long for it. */
-const STALL_MS = 1_500
-
-/** Scrapes a node until the test ends. Returns a function that reports whether one of its processes has stalled. */
-function watchStalls(node: TestNode): () => boolean {
-  let scrapedMs = performance.now()
-  let longestMs = 0
-  let isWatching = true
-  const watching = (async () => {
-    while (isWatching) {
-      await node.metric('worker_up').catch(() => {})
-      longestMs = Math.max(longestMs, performance.now() - scrapedMs)
-      scrapedMs = performance.now()
-      await delay(250)
-    }
-  })()
-  onTestFinished(async () => {
-    isWatching = false
-    await watching
-  })
-  return () => Math.max(longestMs, performance.now() - scrapedMs) > STALL_MS
-}
-
-/**
- * Returns a function that connects `count` clients concurrently, and expects the node to accept exactly `expected`. The
- * credit of an unresponsive worker counts towards the limit, so the refused clients try again if there was a stall.
- */
-function burstsTo(node: TestNode, hasStalled: () => boolean): (count: number, expected: number) => Promise<void> {
+/** Returns a function that connects `count` clients concurrently, and expects the node to accept exactly `expected`. */
+function burstsTo(node: TestNode): (count: number, expected: number) => Promise<void> {
   let clients = 0
-  const attempt = async (count: number) => {
-    const outcomes = await Promise.all(Array.from({ length: count }, () => isAccepted(node, `b${clients++}`)))
-    return outcomes.filter(Boolean).length
-  }
   return async (count, expected) => {
-    let accepted = await attempt(count)
-    const endMs = performance.now() + WAIT.timeout
-    while (accepted < expected && hasStalled() && performance.now() < endMs) {
-      await delay(WAIT.interval)
-      accepted += await attempt(count - accepted)
-    }
-    expect(accepted).toBe(expected)
+    const outcomes = await Promise.all(Array.from({ length: count }, () => isAccepted(node, `b${clients++}`)))
+    expect(outcomes.filter(Boolean)).toHaveLength(expected)
   }
 }
 
 test('each worker adds its own open file limit to the connections of the node', { tags: 'long' }, async () => {
   // Half of a low limit is for clients, so each process takes 150.
   const node = await startNode('files', 2, [], ['prlimit', '--nofile=300'])
-  const burst = burstsTo(node, watchStalls(node))
-  for (let open = 0; open < 300; open += 50) await burst(50, 50)
+  const burst = burstsTo(node)
+  for (let open = 0; open < 300; open += 50) await whileResponsive(node, () => burst(50, 50))
   await burst(50, 0)
 })
 
@@ -390,25 +373,19 @@ test('in a burst the workers accept evenly and within the limit, and the main pr
   tags: 'long',
 }, async () => {
   const node = await startNode('burst', 2, ['mqtt.limits.connectionsMax=900'])
-  const hasStalled = watchStalls(node)
-  const burst = burstsTo(node, hasStalled)
-  await burst(500, 500)
-  // The node gives the share of a stalled worker to the other one.
-  const wasResponsive = !hasStalled()
-  await until(async () => {
-    const [first, second] = (await node.metric('worker_connections')) as [number, number]
-    expect(first + second).toBe(500)
-    if (wasResponsive) expect(Math.abs(first - second)).toBeLessThan(2 * WINDOW_MIN)
-  })
-  await burst(450, 400)
+  const burst = burstsTo(node)
+  await whileResponsive(node, () => burst(500, 500))
+  const [first, second] = await loadsAt(node, 500)
+  expect(Math.abs(first - second)).toBeLessThan(2 * WINDOW_MIN)
+  await whileResponsive(node, () => burst(450, 400))
   await until(async () => expect(await node.metric('listener_accepted_total')).toContain(900))
 
   for (const pid of childrenOf(node.pid)) process.kill(pid, 'SIGKILL')
   await until(async () => expect(await node.metric('worker_restarts_total')).toEqual([1, 1]))
   await node.whole()
-  await burst(300, 300)
+  await whileResponsive(node, () => burst(300, 300))
   // The workers die while they have credit, which must not count towards the limit any longer.
   for (const pid of childrenOf(node.pid)) process.kill(pid, 'SIGKILL')
   await until(async () => expect(await node.metric('worker_restarts_total')).toEqual([2, 2]))
-  await burst(950, 900)
+  await workerPolls.during(() => burst(950, 900))
 })
