@@ -7,6 +7,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { builtMain } from '../build.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 
 const TOKEN = 'owner-9b1deb4d3b7d'
@@ -35,15 +36,16 @@ afterAll(async () => {
 async function call(path: string, method = 'GET', body?: object): Promise<string> {
   const headers = { authorization: `Bearer ${TOKEN}`, ...(body && { 'content-type': 'application/json' }) }
   const response = await fetch(local.api + path, { method, headers, body: body ? JSON.stringify(body) : null })
-  expect(response.status).toBe(200)
-  return await response.text()
+  const text = await response.text()
+  expect(response.status, text).toBe(200)
+  return text
 }
 
 const CONNECTORS = '/api/v1/tenants/default/connectors'
 const bridge = (rules: object) => ({ type: 'mqtt', url: `mqtt://127.0.0.1:${remote.port}`, ...rules })
 
 async function create(name: string, rules: object): Promise<void> {
-  await until(() => call(CONNECTORS, 'POST', { name, definition: bridge(rules) }))
+  await repeatIfAllowed(() => call(CONNECTORS, 'POST', { name, definition: bridge(rules) }))
   await until(async () => expect(await call(`${CONNECTORS}/${name}`)).toContain('"state":"connected"'))
 }
 

@@ -1,6 +1,7 @@
 /** Who may read, write and delete the certificates of a Sparkplug Aware tenant. */
 import { describe, expect, test } from 'vitest'
 import { originalFilter } from '../../src/base/sparkplug.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { CERTIFICATES, type Client, PERSISTENT, Tenant, untilReceived, useBroker } from './rig.ts'
 
@@ -190,7 +191,7 @@ test('no client, will, API call, delayed message or rule writes under the prefix
 test('a will and a rule from before the setting was turned on write nothing under the prefix', async () => {
   const tenant = new Tenant()
   const publish = { topic: '$sparkplug/{topic}', retain: true }
-  await until(() => tenant.api('PUT', '/rules', { rules: [{ name: 'old', filter: 'a', publish }] }))
+  await repeatIfAllowed(() => tenant.api('PUT', '/rules', { rules: [{ name: 'old', filter: 'a', publish }] }))
   const will = { topic: CERTIFICATES + OPEN, payload: Buffer.from('forged'), retain: true }
   await tenant.connect('edge', { will, clientId: 'edge' })
   await tenant.set({ sparkplugAware: true })

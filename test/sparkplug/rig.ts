@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, onTestFinished } from 'vitest'
 import { type AclMode, ClientAcl } from '../../src/auth/acl.ts'
 import type { TenantId } from '../../src/base/ids.ts'
 import { type Broker, type Permissions, startBroker } from '../../src/index.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 
 export const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
@@ -123,7 +124,7 @@ export class Tenant {
 
   /** Retries, because a new broker opens its feature gates just after its start. */
   async set(settings: object): Promise<void> {
-    await until(() => this.api('PUT', '/settings', { settings }))
+    await repeatIfAllowed(() => this.api('PUT', '/settings', { settings }))
   }
 
   async retainedTopics(filter = '$sparkplug/#'): Promise<string[]> {

@@ -4,13 +4,13 @@ import { type BackupRecord, encodeRecords } from '../../../src/admin/backup/form
 import type { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
 import type { SettingList } from '../../../src/admin/tenants/settings-admin.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
-import { until } from '../../support/wait.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { FORMAT, MESSAGE, RECORDS } from './sample.ts'
 
 let broker: Broker
 beforeAll(async () => {
   broker = await startBroker({ store: { engine: 'memory' }, log: { level: 'error' } })
-  await until(() => restore([]))
+  await repeatIfAllowed(() => restore([]))
 })
 afterAll(() => broker.stop())
 

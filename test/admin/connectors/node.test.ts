@@ -11,6 +11,7 @@ import { builtMain } from '../../build.ts'
 import { runCli } from '../../cli/run-cli.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 
 const OWNER = 'owner-9b1deb4d3b7d'
@@ -40,7 +41,7 @@ beforeAll(async () => {
   const acme = [`token=${ACME}`, 'tenant=acme', 'role=admin'].map((setting) => `api.tokens.acme.${setting}`)
   broker = await startBroker({ set: ['node.name=n1', `api.token=${OWNER}`, ...acme], log })
   // Connectors can be created once their feature gate is open.
-  await until(async () => expect(await create('other', 'theirs', hook())).toMatchObject({ status: 200 }))
+  expect(await repeatIfAllowed(() => create('other', 'theirs', hook()))).toMatchObject({ status: 200 })
 })
 afterAll(async () => {
   await broker?.stop()

@@ -7,6 +7,7 @@ import { afterAll, afterEach, beforeAll, expect, onTestFinished, test, vi } from
 import { run } from '../../../src/cli/index.ts'
 import { RangeNode } from '../../../src/node/range-node.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 
 const TOKENS = {
@@ -63,11 +64,7 @@ function request(node: TestBroker, body: object, options?: CallOptions) {
 
 /** Sends short requests until one has published its command in time, which a busy machine can prevent. */
 function unanswered(node: TestBroker, body: object) {
-  return until(async () => {
-    const response = await request(node, { timeoutSeconds: 0.2, ...body })
-    expect(response.body.code).not.toBe('TIMEOUT')
-    return response
-  })
+  return repeatIfAllowed(() => request(node, { timeoutSeconds: 0.2, ...body }))
 }
 
 async function hasSubscriber(topic: string): Promise<boolean> {

@@ -11,6 +11,7 @@ import { hashPassword } from '../../../src/auth/index.ts'
 import { createProgram } from '../../../src/cli/program.ts'
 import { runCli } from '../../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 
 type Described = { responses: { 200: { content: { 'application/json': { schema: Schema } } } } }
@@ -22,7 +23,7 @@ let paths: Record<string, Record<string, Described>>
 beforeAll(async () => {
   broker = await startBroker({ set: ['plugins.auth=builtin'] })
   ;({ paths } = (await (await fetch(`${broker.api}/api/docs/openapi.json`)).json()) as { paths: typeof paths })
-  await until(async () => expect((await call('PUT /tenants/ready/roles/r', { rules: [] })).status).toBe(200))
+  expect((await repeatIfAllowed(() => call('PUT /tenants/ready/roles/r', { rules: [] }))).status).toBe(200)
 })
 afterAll(() => broker.stop())
 
@@ -242,10 +243,8 @@ test('with plugins.tenantFromUser off, an imported name with a / logs in', async
   const whole = await startBroker({ set: ['plugins.auth=builtin', 'plugins.tenantFromUser=false', ...first] })
   onTestFinished(() => whole.stop())
   const url = `${whole.api}/api/v1/tenants/default`
-  await until(async () => {
-    const response = await fetch(`${url}/user-import`, { method: 'POST', body: 'name,password\nacme/anna,pw\n' })
-    expect(response.status).toBe(200)
-  })
+  const importUser = () => fetch(`${url}/user-import`, { method: 'POST', body: 'name,password\nacme/anna,pw\n' })
+  expect((await repeatIfAllowed(importUser)).status).toBe(200)
   const client = await connectAsync(`mqtt://127.0.0.1:${whole.port}`, {
     username: 'acme/anna',
     password: 'pw',

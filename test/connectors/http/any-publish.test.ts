@@ -1,6 +1,7 @@
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../support/broker.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll } from '../any-publish.ts'
 import { startEndpoint } from './endpoint.ts'
@@ -21,7 +22,7 @@ test.each([
     })
   const definition = { type: 'http', url: endpoint.url + path, headers, out: [{ filter: ANY_FILTER }] }
   const create = () => call('/api/v1/tenants/default/connectors', { name: 'hook', definition })
-  await until(async () => expect((await create()).status).toBe(200))
+  expect((await repeatIfAllowed(create)).status).toBe(200)
   const deadLetters: number[] = []
   const client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { protocolVersion: 5 })
   onTestFinished(() => client.endAsync(true))

@@ -2,6 +2,7 @@ import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../support/broker.ts'
 import { FakeKafka, type FakeRecord } from '../../support/kafka/fake.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll } from '../any-publish.ts'
 
@@ -32,7 +33,7 @@ test.each([
   const out = [{ filter: ANY_FILTER, headers: ['index: {topic[1]}', 'topic: {topic}', 'client: {clientId}'], ...rule }]
   const definition = { type: 'kafka', brokers: [kafka.address], createTopics: false, compression, out }
   const create = () => call('/api/v1/tenants/default/connectors', { name: 'lake', definition })
-  await until(async () => expect((await create()).status).toBe(200))
+  expect((await repeatIfAllowed(create)).status).toBe(200)
   const deadLetters: number[] = []
   const client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { protocolVersion: 5 })
   onTestFinished(() => client.endAsync(true))

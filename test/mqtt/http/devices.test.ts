@@ -15,6 +15,7 @@ import { saltedDigestHash } from '../../../src/auth/password-formats.ts'
 import { restore } from '../../../src/cli/backup/restore.ts'
 import { type Broker, type BrokerEvent, startBroker } from '../../../src/index.ts'
 import { bytesOf, recordsOf } from '../../admin/backup/sample.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 import { Authority } from '../listener/harness.ts'
 
@@ -51,7 +52,7 @@ beforeAll(async () => {
       events: [{ name: 'recorder', types: ['client.refused'], report: (event) => void events.push(event) }],
     },
   })
-  await until(() => addUser('alice'))
+  await repeatIfAllowed(() => addUser('alice'))
   const rules = [{ effect: 'allow', action: 'both', topics: ['devices/%c/#'] }]
   await api('PUT', '/tenants/default/roles/device', { rules })
 })
@@ -346,7 +347,7 @@ describe('networks', () => {
   beforeAll(async () => {
     const rules = [{ effect: 'allow', action: 'both', topics: ['#'] }]
     const role = { rules, limits: { networks: ['10.0.0.0/8', 'fd00::/8'] } }
-    await until(() => api('PUT', '/tenants/default/roles/site', role))
+    await repeatIfAllowed(() => api('PUT', '/tenants/default/roles/site', role))
     await addUser('plant', { roles: ['site'] })
   })
 

@@ -10,7 +10,7 @@ import { openDataDirectory } from '../../../src/node/data-dir/data-dir.ts'
 import { startNode } from '../../../src/node/index.ts'
 import { verifyNode } from '../../../src/node/verify.ts'
 import { ANY_PORTS } from '../../cli/run-cli.ts'
-import { until } from '../../support/wait.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 
 export const TENANT = '/tenants/default'
 export const NUMBERS = ['1', '2', '3']
@@ -76,7 +76,7 @@ export async function call(node: SingleNode, method: string, path: string, body?
 }
 
 export async function populate(node: SingleNode): Promise<void> {
-  await until(() => call(node, 'PUT', `${TENANT}/roles/staff`, { rules: STAFF_RULES }))
+  await repeatIfAllowed(() => call(node, 'PUT', `${TENANT}/roles/staff`, { rules: STAFF_RULES }))
   await call(node, 'PUT', `${TENANT}/roles/all`, { rules: [{ effect: 'allow', action: 'both', topics: ['#'] }] })
   await call(node, 'PUT', `${TENANT}/roles/default`, { rules: STAFF_RULES })
   await call(node, 'POST', `${TENANT}/users`, { name: 'alice', passwordHash: PASSWORD_HASH, roles: ['staff', 'all'] })
