@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
+import { until } from './support/wait.ts'
 
 const MAIN = resolve('build/main.js')
 const TYPES = resolve('build/types/plugin/contract.d.ts')
@@ -45,7 +45,7 @@ function compiler(project: string): string[] {
 /** @param builder the Node.js arguments that build the program */
 async function built(program: string, builder: readonly string[], sources: readonly string[]): Promise<string> {
   if (current.has(program)) return program
-  while (!takeLock()) await delay(50)
+  await until('no other process is building', takeLock)
   try {
     if (sources.some((folder) => isStale(program, folder)))
       execFileSync(process.execPath, builder, { stdio: 'inherit' })

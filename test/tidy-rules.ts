@@ -254,6 +254,51 @@ export function checkText(path: string, text: string): string[] {
   return problems
 }
 
+/** The loops that sleep for another reason than to wait for one state. */
+const SLEEPING_LOOPS = [
+  'test/support/wait.ts',
+  // This waits for an installation, which can take longer than any test.
+  'test/suite/await-tools.ts',
+  // These generate load.
+  'test/chaos/probes.ts',
+  'test/durability/bad-disk.test.ts',
+  // These collect what arrives until it stops, and their callers report what is missing.
+  'test/admin/import/differential/observe.ts',
+  'test/chaos/connectors/workload.ts',
+  'test/chaos/rules/driver.ts',
+  'test/chaos/streams/driver.ts',
+  'test/compat/probe.ts',
+  'test/fuzz/targets/kafka-replies.ts',
+]
+
+/** Checks that a file under test/ waits in real time only with `until`, and retries no failed test. */
+export function checkWaits(path: string, text: string): string[] {
+  const code = stripComments(text, true)
+  const problems: string[] = []
+  if (/\b(expect\s*\.\s*poll|vi\s*\.\s*wait(For|Until))\b/.test(code)) {
+    problems.push(`${path}: waits with vitest; use until from test/support/wait.ts`)
+  }
+  if (/\b(test|it|describe)\b[.\w]*\(\s*['"`]+,\s*\{[^}]*\bretry:/.test(code)) {
+    problems.push(`${path}: retries a failed test`)
+  }
+  if (!SLEEPING_LOOPS.includes(path) && openLoopsOf(code).some((loop) => SLEEP.test(loop))) {
+    problems.push(`${path}: polls in a loop; use until from test/support/wait.ts`)
+  }
+  return problems
+}
+
+const SLEEP = /\bawait (delay\(|sleep\(|setTimeout\(|new Promise\b.*\bsetTimeout\()/
+
+/** Returns the formatted loops that have no fixed number of rounds: `while`, `do`, and `for` without a counter. */
+function openLoopsOf(code: string): string[] {
+  return [...code.matchAll(/^ *(while \(|do \{|for \((?!.*\b(of|in)\b|.*(\+\+|--|[+-]= \w+)\)) ?).*/gm)].map(
+    (match) => {
+      const end = match.index + match[0].length
+      return match[0].endsWith('{') ? code.slice(match.index, closingBrace(code, end)) : match[0]
+    },
+  )
+}
+
 export function importsOf(text: string): string[] {
   const code = stripComments(text, false)
   const pattern = /(?:\bfrom\s*|\bimport\s*\(\s*|\bimport\s+)(['"])([^'"\n]+)\1/g

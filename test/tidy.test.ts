@@ -8,6 +8,7 @@ import {
   checkPurity,
   checkSource,
   checkText,
+  checkWaits,
   importsOf,
   MACHINES,
   PURE,
@@ -45,6 +46,11 @@ describe('the source tree', () => {
       (path) => path.endsWith('.ts') && !path.startsWith('test/tidy'),
     )
     expect(own.flatMap((path) => checkText(path, readFileSync(path, 'utf8')))).toEqual([])
+  })
+
+  test('tests wait in one way', () => {
+    const own = filesOf('test').filter((path) => path.endsWith('.ts') && !path.startsWith('test/tidy'))
+    expect(own.flatMap((path) => checkWaits(path, readFileSync(path, 'utf8')))).toEqual([])
   })
 
   test('every metric named in src has a row in docs/metrics.md', () => {
@@ -223,6 +229,20 @@ test('work markers and focused tests are caught', () => {
   expect(checkText('test/x.test.ts', `// ${mark}: later`)).toHaveLength(1)
   expect(checkText('test/x.test.ts', "test.only('x', () => {})")).toHaveLength(1)
   expect(checkText('test/x.test.ts', 'describe.only("x", () => {})')).toHaveLength(1)
+})
+
+test.each([
+  ['await expect\n  .poll(read).toBe(1)', 1],
+  ['await vi.waitFor(check)', 1],
+  ['await vi.waitUntil(isDone)', 1],
+  ["test('x', { retry: 2 }, run)", 1],
+  ['while (!isDone()) await delay(5)', 1],
+  ['for (;;) {\n  if (isDone()) return\n  await new Promise((resolve) => setTimeout(resolve, 5))\n}', 1],
+  ['for (const endMs = now() + 5; now() < endMs; await sleep(1)) check()', 1],
+  ['for (let i = 0; i < 3; i++) await delay(5)', 0],
+  ['while (!isDone()) {\n  await world.run(5)\n}\nawait delay(5)', 0],
+])('other ways to wait are caught: %j', (text, count) => {
+  expect(checkWaits('test/x.test.ts', text)).toHaveLength(count)
 })
 
 test('imports of every form are found', () => {

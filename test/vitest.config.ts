@@ -4,7 +4,6 @@ import { BaseSequencer, parseCLI, type TestSpecification } from 'vitest/node'
 import { plainExports } from './plain-exports.ts'
 import { DURATIONS } from './suite/durations.ts'
 import { isLong, STAGES, type Stage, stageOf, testFiles } from './suite/stages.ts'
-import { WAIT_MS_MAX } from './suite/timeouts.ts'
 
 /** Starts the longest files first, so that no worker is idle at the end of a stage. */
 class LongestFirst extends BaseSequencer {
@@ -38,8 +37,7 @@ function projectOf(stage: Stage, files: readonly string[], skipsLong: boolean): 
       isolate: false,
       testTimeout: 600_000,
       hookTimeout: 300_000,
-      setupFiles: ['test/suite/property-seed.ts', 'test/suite/node-logs.ts', 'test/suite/wait-timeout.ts'],
-      expect: { poll: { timeout: WAIT_MS_MAX } },
+      setupFiles: ['test/suite/property-seed.ts', 'test/suite/node-logs.ts'],
       execArgv: [
         // The simulations allocate many short-lived objects, and run faster with a larger young generation.
         '--min-semi-space-size=64',

@@ -2,14 +2,10 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { SlowNode } from '../../src/kv/controller/slow-nodes.ts'
 import type { NodeProcess } from '../support/node-process.ts'
+import { until } from '../support/wait.ts'
 import type { ChaosChecker } from './checker.ts'
 import type { Cluster } from './cluster.ts'
 import { describeFault, type Fault, nodeName, type Round } from './plan.ts'
-
-/** These only end a hang. The simulator checks the guaranteed times. */
-const DEMOTION_MS_MAX = 180_000
-const RETURN_MS_MAX = 240_000
-const POLL_MS = 1_000
 
 interface Parts {
   cluster: Cluster
@@ -40,7 +36,7 @@ async function performUntilDemoted({ cluster, checker, log }: Parts, fault: Faul
   log(describeFault(fault))
   const repair = cluster.inject(fault.deed)
   const planned = delay(fault.forMs)
-  const tookMs = await msUntil(DEMOTION_MS_MAX, async () => (await slowNodesOf(witness))?.includes(name) === true)
+  const tookMs = await msUntil(`${name} is demoted`, async () => (await slowNodesOf(witness))?.includes(name) === true)
   if (tookMs === null) checker.report('demotion', '-', `${name} was not demoted: ${describeFault(fault)}`)
   else log(`${name} was demoted after ${tookMs} ms`)
   await planned
@@ -51,8 +47,8 @@ async function performUntilDemoted({ cluster, checker, log }: Parts, fault: Faul
 async function awaitReturn({ cluster, checker, log }: Parts): Promise<void> {
   const isOver = async (): Promise<boolean> =>
     (await Promise.all(cluster.nodes.map(slowNodesOf))).every((names) => names?.length === 0)
-  const tookMs = await msUntil(RETURN_MS_MAX, isOver)
-  if (tookMs === null) checker.report('demotion', '-', `a node is still demoted ${RETURN_MS_MAX} ms after the repair`)
+  const tookMs = await msUntil('no node is demoted', isOver)
+  if (tookMs === null) checker.report('demotion', '-', 'a node stays demoted after the repair')
   else log(`no node is demoted after ${tookMs} ms`)
 }
 
@@ -62,10 +58,11 @@ async function slowNodesOf(node: NodeProcess): Promise<string[] | null> {
   return status?.slowNodes?.map(({ name }) => name) ?? null
 }
 
-/** Returns the time until a condition holds, or null if it does not within `msMax`. */
-async function msUntil(msMax: number, holds: () => Promise<boolean>): Promise<number | null> {
-  for (const beganMs = performance.now(); performance.now() - beganMs < msMax; await delay(POLL_MS)) {
-    if (await holds()) return Math.round(performance.now() - beganMs)
-  }
-  return null
+/** Returns the time until a condition holds, or null if it never does. */
+function msUntil(what: string, holds: () => Promise<boolean>): Promise<number | null> {
+  const beganMs = performance.now()
+  return until(what, holds).then(
+    () => Math.round(performance.now() - beganMs),
+    () => null,
+  )
 }

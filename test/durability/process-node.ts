@@ -2,6 +2,7 @@ import { connect } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
 import { seededRandom } from '../../src/base/clock.ts'
 import { NodeProcess } from '../support/node-process.ts'
+import { until } from '../support/wait.ts'
 import { newHistory } from './checker.ts'
 import type { Until } from './fleet.ts'
 import { type ClientEnvironment, type Dial, dialSocket } from './peer.ts'
@@ -56,10 +57,10 @@ export class ProcessNode extends NodeProcess {
   }
 }
 
-/** Waits in real time. */
+/** The real-time form of the wait that scenarios share with the simulator. Their checkers report what did not happen. */
 export const untilReal: Until = async (condition, msMax = 30_000) => {
   const endMs = performance.now() + msMax
-  while (!condition() && performance.now() < endMs) await delay(2)
+  await until(`${condition}`, () => condition() || performance.now() >= endMs)
   return condition()
 }
 

@@ -33,8 +33,7 @@ import {
 import { ServiceHub } from '../../../src/rpc/services/hub.ts'
 import { methodsOf } from '../../../src/rpc/services/method.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
-import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
-import { until } from '../../support/wait.ts'
+import { until, WAIT_MS_MAX } from '../../support/wait.ts'
 import { Forwarder, startNode as startOldNode, stopAll } from '../rig.ts'
 
 /** The Dist messages with policies that cover every case. The servers are scripted by each test. */
@@ -308,11 +307,11 @@ describe('streams', () => {
       },
     })
     for await (const _ of a.client.any.watchRoutes({})) {
-      let before: number
-      do {
-        before = produced
+      await until('the server stops producing', async () => {
+        const before = produced
         await new Promise((resolve) => setTimeout(resolve, 100))
-      } while (produced !== before)
+        return produced === before
+      })
       expect([ended, produced < 200]).toEqual([false, true])
       break
     }

@@ -1,8 +1,7 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { IncomingCall, StreamSink } from '../../../src/rpc/contract.ts'
-import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
-import { until } from '../../support/wait.ts'
+import { until, WAIT_MS_MAX } from '../../support/wait.ts'
 import { introduce, messages, requests, startNode, stopAll, streams, type TestNode } from '../rig.ts'
 
 afterEach(stopAll)

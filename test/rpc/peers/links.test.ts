@@ -3,8 +3,7 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import { LINK_OPTIONS } from '../../../src/rpc/link/core/index.ts'
 import { FRAME_HEADER_BYTES } from '../../../src/rpc/link/core/packet.ts'
-import { WAIT_MS_MAX } from '../../suite/timeouts.ts'
-import { until } from '../../support/wait.ts'
+import { until, WAIT_MS_MAX } from '../../support/wait.ts'
 import { Forwarder, introduce, messages, requests, startNode, stopAll } from '../rig.ts'
 
 afterEach(stopAll)

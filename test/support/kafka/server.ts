@@ -5,18 +5,16 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { freePorts } from '../free-ports.js'
+import { until, WAIT_MS_MAX } from '../wait.ts'
 
 const JARS = process.env.KAFKA_JARS ?? ''
 /** Flags for a cheap start. They cost peak throughput, so a benchmark passes its own. */
 const FAST_START = ['-XX:TieredStopAtLevel=1', '-XX:+UseSerialGC', '-XX:-UsePerfData', '-Xms256m', '-Xmx512m']
 const SMALL_HEAP = ['-Xms64m', '-Xmx192m']
 const CLUSTER_ID = 'MkU3OEVBNTcwNTJENDM2Qk'
-const START_TIMEOUT_MS = 120_000
 const LOG_CHARACTERS_MAX = 8000
-const POLL_MS = 100
 /** An ApiVersions request of version 0, without a client id. */
 const PROBE = Buffer.from('0000000a0012000000000001ffff', 'hex')
 
@@ -118,13 +116,15 @@ export class KafkaServer {
       log = `${log}${text}`.slice(-LOG_CHARACTERS_MAX)
     }
     child.on('error', record).stderr.on('data', record)
-    const deadline = AbortSignal.timeout(START_TIMEOUT_MS)
-    while (!(await responds(this.address, deadline))) {
-      const exit = child.exitCode ?? child.signalCode
-      if (exit !== null) throw new Error(`Kafka exited with ${exit} while it was starting\n${log}`)
-      if (deadline.aborted) throw new Error(`Kafka did not start within ${START_TIMEOUT_MS} ms\n${log}`)
-      await delay(POLL_MS)
-    }
+    const deadline = AbortSignal.timeout(WAIT_MS_MAX)
+    await until(
+      () => `Kafka has started\n${log}`,
+      () => {
+        const exit = child.exitCode ?? child.signalCode
+        if (exit !== null) throw new Error(`Kafka exited with ${exit} while it was starting\n${log}`)
+        return responds(this.address, deadline)
+      },
+    )
   }
 
   /** Freezes the process: connections stay open and new ones are accepted, but nothing responds. */

@@ -7,6 +7,7 @@ import { RawClient } from '../../../conformance/client.ts'
 import * as wire from '../../../conformance/wire.ts'
 import { type Mosquitto, startMosquitto } from '../../../support/mosquitto.ts'
 import { rawConnect } from '../../../support/raw-connect.ts'
+import { until } from '../../../support/wait.ts'
 import { type Login, type Scenario, SYNC, TOPICS } from './generate.ts'
 
 /** An accepted login, or a delivery. */
@@ -184,13 +185,12 @@ export class Observer {
       [REMOTE, 'in'],
     ] as const) {
       const mark = String(this.#mark++)
-      const endMs = Date.now() + 2 * LOST_MS
-      for (let attempt = 0; !this.#marks.has(mark); attempt++) {
-        if (Date.now() > endMs) throw new Error(`No message crosses the bridge in the direction ${side}`)
-        if (attempt % 20 === 0) await this.#publish(name, `${SYNC}/${side}`, false, mark)
+      let attempts = 0
+      await until(`a message crosses the bridge in the direction ${side}`, async () => {
+        if (attempts++ % 10 === 0) await this.#publish(name, `${SYNC}/${side}`, false, mark)
         await this.#collect()
-        if (!this.#marks.has(mark)) await sleep(10)
-      }
+        return this.#marks.has(mark)
+      })
     }
   }
 
