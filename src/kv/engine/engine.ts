@@ -32,6 +32,7 @@ export interface Engine {
   /**
    * Continues a check of what no cursor reads, such as logs, free lists and the presence of files. It reads about
    * `bytesMax`, reports to {@link damage}, and resolves to true at the end of a pass. Calls must not overlap.
+   * It rejects if a file cannot be read, and the next call begins a new pass.
    */
   verifyFiles?(bytesMax: number): Promise<boolean>
   /**

@@ -1,10 +1,12 @@
-/** Tells reads that fail once from parts of a file that stay unreadable. */
+/** An error of the environment is reported as such. It is not damage, which a last copy would delete. */
 import { randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { VERIFY } from '../../../src/kv/engine/damage.ts'
+import { damageKindOf } from '../../../src/kv/engine/disk/errors.ts'
+import { corruptionOf } from '../../../src/kv/engine/rocksdb/corruption.ts'
 import { loadBinding } from '../../../src/kv/engine/rocksdb/platform.ts'
 import { batchOf, damageIn, erasureOf, type Kind, keyOf, openEngine } from './damage-rig.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
@@ -34,28 +36,65 @@ async function filled(kind: Kind) {
   return { path, engine, isRight }
 }
 
-test('LMDB takes only a repeated EIO for damage', async () => {
+test.each(['EIO', 'EBADMSG', 'ENOMEM'])('LMDB repeats a read after %s, and then reports that error', async (code) => {
   const { engine, isRight } = await filled('lmdb')
-  const read = vi.spyOn(fs, 'readSync').mockImplementationOnce(throwing(EIO))
+  const fail = throwing(Object.assign(new Error(`${code}: read`), { code, syscall: 'read' }))
+  const read = vi.spyOn(fs, 'readSync').mockImplementationOnce(fail)
   syncBuiltinESMExports()
   while (!(await engine.verifyFiles(2 ** 20)));
-  expect([isRight(1), engine.damage.found]).toEqual([true, []])
-  read.mockImplementation(throwing(EIO))
-  const damage = damageIn(() => isRight(1))
+  expect([isRight(1), await engine.verifyFiles(1)]).toEqual([true, false])
+  read.mockImplementation(fail)
+  expect(() => damageIn(() => isRight(1))).toThrow(`Cannot read the database: ${code}`)
+  await expect(engine.verifyFiles(2 ** 20)).rejects.toThrow(code)
   read.mockRestore()
   syncBuiltinESMExports()
-  expect(damage).toMatchObject({ family: 'retain' })
+  expect([await engine.verifyFiles(1), isRight(1), engine.damage.found]).toEqual([false, true, []])
 })
 
-test('RocksDB takes neither one EIO nor a lack of memory for damage', async () => {
-  const { engine, isRight } = await filled('rocksdb')
-  const get = vi.spyOn(await loadBinding(), 'db_get_many_sync')
-  get.mockImplementationOnce(throwing(preadError('Input/output error')))
-  expect(isRight(1)).toBe(true)
-  get.mockImplementation(throwing(preadError('Cannot allocate memory')))
-  expect(() => isRight(1)).toThrow('Cannot allocate memory')
-  get.mockRestore()
+test.each(['Input/output error', 'Bad message', 'Cannot allocate memory'])(
+  'RocksDB repeats a read after "%s", and then reports that error',
+  async (text) => {
+    const { engine, isRight } = await filled('rocksdb')
+    const get = vi.spyOn(await loadBinding(), 'db_get_many_sync')
+    get.mockImplementationOnce(throwing(preadError(text)))
+    expect(isRight(1)).toBe(true)
+    get.mockImplementation(throwing(preadError(text)))
+    expect(() => damageIn(() => isRight(1))).toThrow(text)
+    get.mockRestore()
+    expect([isRight(1), engine.damage.found]).toEqual([true, []])
+  },
+)
+
+test.each([
+  ['IO error: while stat a file for size: /store/000012.sst: Permission denied', undefined],
+  ['IO error: While open a file for random read: /store/000012.sst: Too many open files', undefined],
+  ['IO error: No such file or directory: While open a file for random read: /store/000012.sst', 'unreadable'],
+])('what RocksDB calls a corruption is judged by its cause: %s', (cause, kind) => {
+  const error = Object.assign(new Error(`Corruption: ${cause}`), { code: 'LEVEL_CORRUPTION' })
+  expect([damageKindOf(error), corruptionOf(error) !== null]).toEqual([kind, kind !== undefined])
+})
+
+test.each([/sst$/, /log$/, /MANIFEST/])('RocksDB does not take EIO in %s for a missing file', async (pattern) => {
+  const { engine } = await filled('rocksdb')
+  const { open } = fs.promises
+  vi.spyOn(fs.promises, 'open').mockImplementation((path, ...rest) =>
+    pattern.test(String(path)) ? Promise.reject(EIO) : open(path, ...rest),
+  )
+  syncBuiltinESMExports()
+  await expect(engine.verifyFiles(2 ** 30)).rejects.toThrow('EIO')
   expect(engine.damage.found).toEqual([])
+})
+
+test.each(['moved', 'copied'])('LMDB leaves another database alone that is %s over its open file', async (how) => {
+  const [own, other] = [await filled('lmdb'), await filled('lmdb')]
+  for (const _ of [1, 2, 3]) await other.engine.write(batchOf('retain', []))
+  await other.engine.close()
+  const [to, from] = [own, other].map(({ path }) => join(path, 'lmdb/data.mdb')) as [string, string]
+  const bytes = fs.readFileSync(from)
+  if (how === 'moved') fs.renameSync(from, to)
+  else fs.writeFileSync(to, bytes)
+  await expect(own.engine.write(batchOf('retain', []))).rejects.toThrow('was replaced while it was open')
+  expect(fs.readFileSync(to).equals(bytes)).toBe(true)
 })
 
 test("the check of RocksDB's files survives one EIO", async () => {

@@ -1,7 +1,7 @@
 import {
   closeSync,
+  constants,
   copyFileSync,
-  existsSync,
   fdatasyncSync,
   fsyncSync,
   openSync,
@@ -45,8 +45,8 @@ export class DurableMarker {
   number: number | null = null
 
   constructor(path: string) {
-    const isNew = !existsSync(path)
-    this.#file = openSync(path, isNew ? 'w+' : 'r+', 0o600)
+    const isNew = statSync(path, { throwIfNoEntry: false }) === undefined
+    this.#file = openSync(path, constants.O_RDWR | constants.O_CREAT, 0o600)
     if (isNew) syncDirectory(dirname(path))
     const slots = [0, 1].map((slot) => readSlot(this.#file, slot))
     for (const [slot, number] of slots.entries()) {

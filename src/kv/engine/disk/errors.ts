@@ -18,7 +18,24 @@ export function storageFailed(message: string, cause: Error): BrokerError {
 /** An error from another thread keeps its fields, but not its class. */
 export function damageKindOf(error: unknown): DamagedStoreError['kind'] | undefined {
   const { kind, code } = error as { kind?: DamagedStoreError['kind']; code?: string }
-  return code === 'LEVEL_CORRUPTION' || error instanceof DamageError ? 'unreadable' : kind
+  const isCorruption = code === 'LEVEL_CORRUPTION' && !isEnvironmentError(error)
+  return isCorruption || error instanceof DamageError ? 'unreadable' : kind
+}
+
+/** These errors of a system call show that a file is absent. */
+const ABSENT = ['ENOENT', 'ENOTDIR', 'EISDIR', 'ENAMETOOLONG']
+
+export function isAbsent(error: unknown): boolean {
+  return ABSENT.includes((error as NodeJS.ErrnoException).code ?? '')
+}
+
+/**
+ * Whether a system call has failed for a reason that says nothing about the stored bytes, such as EIO, ENOMEM, EMFILE or
+ * EACCES. RocksDB names such a failure in its message, also where it calls the result a corruption.
+ */
+export function isEnvironmentError(error: unknown): boolean {
+  const { syscall, message } = error as NodeJS.ErrnoException
+  return syscall === undefined ? /IO error: (?!.*No such file)/.test(message) : !isAbsent(error)
 }
 
 const readFailures = new WeakSet<object>()

@@ -1,4 +1,5 @@
 import { closeSync, openSync, readSync } from 'node:fs'
+import { readFailed } from '../disk/errors.ts'
 import { waitToReread } from '../disk/reread.ts'
 import { HEADER_BYTES, hasHeader, META_PAGES, PAGE_KIND, Page, type PageSet, WORD_BYTES, wordAt } from './page.ts'
 
@@ -18,7 +19,7 @@ export class PageFile {
     this.descriptor = openSync(path, 'r')
   }
 
-  /** What stays unreadable, or is beyond the end of the file, reads as zeros. */
+  /** What is beyond the end of the file reads as zeros. */
   read(at: number, bytes: Buffer): Buffer {
     let filled = 0
     for (let count = 1, repetitions = 0; count > 0 && filled < bytes.length; ) {
@@ -26,8 +27,7 @@ export class PageFile {
         count = readSync(this.descriptor, bytes, filled, bytes.length - filled, at + filled)
         filled += count
       } catch (error) {
-        if (!['EIO', 'EBADMSG'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
-        if (!waitToReread(repetitions++)) break
+        if (!waitToReread(repetitions++)) throw readFailed(error)
       }
     }
     if (filled < bytes.length) bytes.fill(0, filled)

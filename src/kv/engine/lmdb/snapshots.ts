@@ -90,10 +90,18 @@ export class Snapshots {
       this.#audit = { survey, walk: survey.walk(), state, release: this.hold() }
     }
     const { survey, walk, release } = this.#audit
-    for (let bytes = state.pageBytes; survey.problem === null && !walk.next().done; bytes += state.pageBytes)
-      if (bytes >= bytesMax && survey.problem === null) return false
-    this.#audit = null
-    release()
+    let isPaused = false
+    try {
+      for (let bytes = state.pageBytes; survey.problem === null && !walk.next().done; bytes += state.pageBytes) {
+        isPaused = bytes >= bytesMax && survey.problem === null
+        if (isPaused) return false
+      }
+    } finally {
+      if (!isPaused) {
+        this.#audit = null
+        release()
+      }
+    }
     if (survey.problem === null) return true
     this.#requestRewrite(file)
     if (!survey.isLeftToScans) this.#log.report(fileDamage(survey.problem))

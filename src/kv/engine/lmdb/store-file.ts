@@ -87,9 +87,12 @@ export class StoreFile {
     }
     if (obstacle === undefined) return
     const old = this.current
-    this.#rewrite(old, { problem: obstacle?.message ?? 'a page is damaged', shouldReport: obstacle !== null }, () =>
-      old.close(),
-    )
+    old.checkNotReplaced()
+    this.#rewrite(old, { problem: obstacle?.message ?? 'a page is damaged', shouldReport: obstacle !== null }, () => {
+      // The copy can take minutes.
+      old.checkNotReplaced()
+      old.close()
+    })
     this.current = new WritableFile(this.#options, (old.serial + 1) | 0)
     this.#publish(true)
     const again = this.#attempt(work)
@@ -158,8 +161,10 @@ export class StoreFile {
       close()
       installCopy(path)
     } catch (cause) {
+      // In the file of an older release, the problem may be just an inexact list of free pages.
       const message = `data.mdb is damaged (${problem}) and cannot be rewritten: ${errorMessage(cause)}`
-      if (problem !== null) throw new DamagedStoreError('unreadable', message)
+      if (problem === null) return
+      throw state.hasChecksum ? new DamagedStoreError('unreadable', message) : new Error(message)
     } finally {
       discardCopy(path)
     }

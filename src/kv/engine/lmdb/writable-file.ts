@@ -1,4 +1,5 @@
-import { closeSync, fstatSync, ftruncateSync, openSync } from 'node:fs'
+import { closeSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs'
+import { constants } from 'node:os'
 import { join } from 'node:path'
 import type { Transaction } from 'lmdb'
 import { DamagedStoreError } from '../damage.ts'
@@ -9,7 +10,7 @@ import { InternalKeys } from './internal-keys.ts'
 import { type FreePages, PageFile, PageSource } from './page-source.ts'
 import { SIGNAL } from './signals.ts'
 import { SizeMarker } from './size-marker.ts'
-import { isRolledBack, readFreePages, readState, rootSlot, type State } from './state.ts'
+import { isRolledBack, readFreePages, readMetas, readState, rootSlot, type State } from './state.ts'
 import { Tree } from './tree.ts'
 import { WriteGuard, WriteObstacle } from './write-guard.ts'
 
@@ -26,6 +27,7 @@ export interface Writing {
 /** LMDB's file, open for writing. LMDB gets to see only the pages that were checked just before. */
 export class WritableFile {
   readonly file: PageFile
+  readonly #path: string
   readonly #native: Environment
   readonly #signals: Int32Array
   readonly #length: SizeMarker
@@ -44,7 +46,8 @@ export class WritableFile {
     this.#native = openEnvironment(path, { mapBytes, families: FAMILIES })
     this.#signals = signals
     this.serial = serial
-    this.file = new PageFile(join(path, 'data.mdb'))
+    this.#path = join(path, 'data.mdb')
+    this.file = new PageFile(this.#path)
     this.#length = new SizeMarker(path)
     const descriptor = openSync(join(path, 'lock.mdb'), 'r+')
     this.#lock = { descriptor, bytes: fstatSync(descriptor).size }
@@ -95,6 +98,15 @@ export class WritableFile {
     if (nlink === 0) throw new WriteObstacle('it was deleted or replaced')
     if (isLockCut) throw new WriteObstacle('its lock file is damaged')
     if (state.flaw !== null) throw new WriteObstacle(state.flaw)
+  }
+
+  /** Throws if the path leads to another database by now. A rewrite would destroy that one. */
+  checkNotReplaced(): void {
+    const own = fstatSync(this.file.descriptor)
+    const { dev, ino } = statSync(this.#path, { throwIfNoEntry: false }) ?? own
+    const isOverwritten = (readMetas(this.file)[1]?.transaction ?? 0) > this.state.transaction
+    if (dev !== own.dev || ino !== own.ino || isOverwritten)
+      throw new Error(`"${this.#path}" was replaced while it was open; restart the node to use the new file`)
   }
 
   /** Reads the state from the file. Call it after writing to the file directly. */
@@ -151,6 +163,7 @@ export class WritableFile {
       this.#pins.push({ serial: this.serial - 1, transaction: environment.useReadTransaction() })
       environment.resetReadTxn()
     } catch (error) {
+      if ((error as { code?: number }).code === constants.errno.ENOMEM) throw error
       throw new WriteObstacle(`its lock file is damaged (${(error as Error).message})`)
     }
   }

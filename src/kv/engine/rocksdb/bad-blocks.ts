@@ -137,7 +137,10 @@ export class BadBlocks {
         )
         return false
       } catch (error) {
-        return corruptionOf(error)?.reason === reason
+        const corruption = corruptionOf(error)
+        // A probe that could not read says nothing about the block's bounds.
+        if (corruption === null) throw readFailed(error)
+        return corruption.reason === reason
       }
     }
     // A range tombstone lets a seek jump over the block or into it.

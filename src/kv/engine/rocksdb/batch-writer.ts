@@ -1,5 +1,6 @@
 import binding, { type Column, type Database } from 'rocksdb/binding.js'
 import { isBulk } from '../../../base/key-spaces.ts'
+import { isEnvironmentError } from '../disk/errors.ts'
 import {
   BATCH_HEADER_BYTES,
   DELETE,
@@ -131,7 +132,7 @@ export class RocksBatchWriter implements BatchWriter {
       try {
         return binding.iterator_nextv_sync(iterator, keysMax).rows.filter((_, i) => i % 2 === 0)
       } catch (error) {
-        if (corruptionOf(error) === null) throw error
+        if (corruptionOf(error) === null && !isEnvironmentError(error)) throw error
         return null
       }
     })

@@ -1,5 +1,6 @@
 /** Corrects one flipped bit in a block of a table file: see `correction.ts`. */
 import { open } from 'node:fs/promises'
+import { errorMessage } from '../../../base/errors.ts'
 import { serveCall } from '../disk/blocking-call.ts'
 import { correctBlock, TRAILER_BYTES } from '../salvage/rocksdb-blocks.ts'
 import { loadCodecs } from '../salvage/rocksdb-codecs.ts'
@@ -28,5 +29,4 @@ async function correct({ path, offset, bodyBytes, checksum }: CorrectionRequest)
   }
 }
 
-// After an I/O error, the block stays damaged and is reported as such.
-serveCall((request: CorrectionRequest) => correct(request).catch(() => false))
+serveCall((request: CorrectionRequest) => correct(request).catch(errorMessage))

@@ -6,6 +6,7 @@ import { lstatSync } from 'node:fs'
 import { join } from 'node:path'
 import type { DamageLog } from '../damage.ts'
 import { callBlocking } from '../disk/blocking-call.ts'
+import { readFailed } from '../disk/errors.ts'
 import { CORRECTED_BYTES_MAX } from '../salvage/flipped-bit.ts'
 import type { CorrectionRequest } from './correction-worker.ts'
 import { corruptionOf } from './corruption.ts'
@@ -27,7 +28,10 @@ export class BitCorrection {
     this.#damage = damage
   }
 
-  /** Returns true if the cause of a read's error has been corrected and reported, so that the read can be repeated. */
+  /**
+   * Returns true if the cause of a read's error has been corrected and reported, so that the read can be repeated. Throws
+   * if the search could not run, because the caller would give up a block that may be correctable.
+   */
   correct(error: unknown): boolean {
     const corruption = corruptionOf(error)
     const mismatch = MISMATCH.exec((error as Error).message)
@@ -40,9 +44,11 @@ export class BitCorrection {
     const path = join(this.#directory, fileName(table, 'sst'))
     // An inspection reads the tables through symbolic links, and must change no byte.
     if (!lstatSync(path, { throwIfNoEntry: false })?.isFile()) return false
-    this.#searches.set(table, searches + 1)
     const request: CorrectionRequest = { path, offset, bodyBytes, checksum }
-    const isCorrected = callBlocking(new URL('./correction-worker.js', import.meta.url), 'correction', request) === true
+    const isCorrected = callBlocking(new URL('./correction-worker.js', import.meta.url), 'correction', request)
+    if (typeof isCorrected !== 'boolean')
+      throw readFailed(new Error(`${reason}, and the attempt to correct it failed: ${isCorrected ?? 'timeout'}`))
+    this.#searches.set(table, searches + 1)
     if (isCorrected) this.#damage.report({ family: null, reason: `${reason}, from a flipped bit that was corrected` })
     else this.#uncorrectable.add(reason)
     return isCorrected

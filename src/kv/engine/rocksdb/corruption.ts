@@ -1,5 +1,6 @@
 /** Locates the damage behind an error of RocksDB, which names a table file but no keys. */
 import { compareBytes, FIRST_KEY, keyAfter } from '../bytes.ts'
+import { isEnvironmentError } from '../disk/errors.ts'
 import { fileName } from './file-marker.ts'
 
 export interface Corruption {
@@ -13,14 +14,12 @@ export interface Corruption {
 
 /** A search for a bound ends after this many bytes 0xff in a row, because the keys may have no maximum. */
 const HIGH_BYTES_MAX = 32
-/** Of the errors of a read, only EIO and EBADMSG mean a bad sector. ENOMEM or ESTALE says nothing about the data. */
-const DAMAGE = /Corruption: |While pread.*: (Input\/output error|Bad message)/
 
 /** Returns null for any other error. */
 export function corruptionOf(error: unknown): Corruption | null {
   const { message } = error as Error
   const number = /(\d+)\.sst/.exec(message)?.[1]
-  if (number === undefined || !DAMAGE.test(message)) return null
+  if (number === undefined || !message.includes('Corruption: ') || isEnvironmentError(error)) return null
   const name = fileName(Number(number), 'sst')
   const offset = /checksum mismatch.* offset (\d+)/.exec(message)?.[1]
   const reason = offset === undefined ? `${name} is unreadable` : `checksum mismatch in ${name} at byte ${offset}`

@@ -99,10 +99,12 @@ export class RocksEngine implements Engine {
       }
     } catch (error) {
       const isGone = (error as NodeJS.ErrnoException).code === 'ENOENT'
-      // The advice after the semicolon is meant for a start. After any other error, the next pass tries again.
+      const isCurrent = pass === this.#filePass
+      this.#filePass = null
+      if (isCurrent && !isGone && !(error instanceof DamagedStoreError)) throw error
+      // The advice after the semicolon is meant for a start.
       const reason = isGone ? 'the directory "rocksdb" is missing' : errorMessage(error).split(';')[0]!
-      const isDamage = (isGone || error instanceof DamagedStoreError) && pass === this.#filePass
-      if (isDamage) this.damage.report({ family: null, reason: reason.replace(/^batch \d+ was durable, but /, '') })
+      if (isCurrent) this.damage.report({ family: null, reason: reason.replace(/^batch \d+ was durable, but /, '') })
     }
     this.#filePass = null
     return true

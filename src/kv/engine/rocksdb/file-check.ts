@@ -7,6 +7,7 @@ import { basename, join } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { BrokerError } from '../../../base/errors.ts'
 import { DamagedStoreError } from '../damage.ts'
+import { isAbsent } from '../disk/errors.ts'
 import { decodeNumber, LAST_BATCH_KEY } from '../disk/layout.ts'
 import { lostWrites } from '../disk/open-checks.ts'
 import { fileName, type KnownFiles, manifestNumber, numbersOf, readFileMarker } from './file-marker.ts'
@@ -88,7 +89,7 @@ export class FileCheck {
           if (this.#seen !== null && familyBytes <= HASHED_FAMILY_BYTES_MAX)
             yield* this.#hash(name, this.#seen, isFinal)
         } catch (error) {
-          if (!isMissing(error)) throw error
+          if (!isAbsent(error)) throw error
           await refresh(manifest)
           if (manifest.has(number)) throw unreadable(`${name} is missing`)
         }
@@ -122,7 +123,7 @@ export class FileCheck {
         // RocksDB begins a new log only after a write to the previous one.
         if (size === 0 && number !== needed.at(-1)) replay.gap()
       } catch (error) {
-        if (!isMissing(error)) throw error
+        if (!isAbsent(error)) throw error
         await refresh(manifest)
         if (number < manifest.firstLog || durable === 0) return
         throw lostWrites(durable, `lacks ${name}`)
@@ -166,13 +167,9 @@ async function refresh(manifest: Manifest): Promise<void> {
     await manifest.refresh()
   } catch (error) {
     const { syscall, code } = error as NodeJS.ErrnoException
-    const isDamage = error instanceof BrokerError || syscall === undefined || isMissing(error) || code === 'EISDIR'
+    const isDamage = error instanceof BrokerError || syscall === undefined || isAbsent(error) || code === 'EISDIR'
     throw isDamage ? unreadable('CURRENT or the MANIFEST is missing or damaged') : error
   }
-}
-
-function isMissing(error: unknown): boolean {
-  return ['ENOENT', 'ENOTDIR', 'ENAMETOOLONG', 'EIO'].includes((error as NodeJS.ErrnoException).code ?? '')
 }
 
 function unreadable(message: string): DamagedStoreError {

@@ -7,6 +7,7 @@
 import { open, readdir, readFile, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { crc32 } from 'node:zlib'
+import { isAbsent } from '../disk/errors.ts'
 import type { Manifest } from './manifest.ts'
 
 const FILE_MARKER = 'lengths'
@@ -19,7 +20,10 @@ export interface KnownFiles {
 
 /** Returns null if the marker is missing or damaged. */
 export async function readFileMarker(directory: string): Promise<KnownFiles | null> {
-  const text = await readFile(join(directory, FILE_MARKER), 'latin1').catch(() => '')
+  const text = await readFile(join(directory, FILE_MARKER), 'latin1').catch((error: unknown) => {
+    if (isAbsent(error)) return ''
+    throw error
+  })
   const [crc, manifest, manifestBytes, ...logs] = text.split(' ').map(Number)
   if (manifest === undefined || manifestBytes === undefined) return null
   return crc === crc32(text.slice(text.indexOf(' ') + 1)) ? { manifest, manifestBytes, logs } : null

@@ -10,7 +10,7 @@ import { type Damage, DamageError, type DamageLog, damagedRecord, type ReadOptio
 import { DiskEngine } from '../disk/disk-engine.ts'
 import { DiskMonitor } from '../disk/disk-monitor.ts'
 import { diskSpace } from '../disk/disk-space.ts'
-import { openFailed, readFailed } from '../disk/errors.ts'
+import { isEnvironmentError, openFailed, readFailed } from '../disk/errors.ts'
 import { type DiskEngineOptions, GroupCommit } from '../disk/group-commit.ts'
 import { HOLES_KEY, HoleCursor, Holes } from '../disk/holes.ts'
 import { encodeNumber, LAST_BATCH_KEY } from '../disk/layout.ts'
@@ -553,6 +553,7 @@ function readErasures(parts: Parts): Uint8Array[] {
   try {
     return readRows(parts, { column: parts.columns[INTERNAL_FAMILY]!, ...ERASURE_KEYS })
   } catch (error) {
+    if (isEnvironmentError(error)) throw error
     parts.damage.report({ family: null, reason: corruptionOf(error)?.reason ?? errorMessage(error) })
     return []
   }

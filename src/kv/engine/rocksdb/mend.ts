@@ -4,7 +4,7 @@
  *
  *     mending/next/rocksdb   the copy, which is complete once `rocksdb` has moved to mending/old
  */
-import { existsSync, renameSync, rmSync } from 'node:fs'
+import { renameSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type Binding from 'rocksdb/binding.js'
@@ -86,14 +86,19 @@ async function rewrite(
 export function installMended(path: string): void {
   const mending = join(path, MENDING_DIRECTORY)
   for (const directory of [mendedDirectory(path), join(mending, 'next'), mending, path]) syncDirectory(directory)
-  if (existsSync(join(path, 'rocksdb'))) renameSync(join(path, 'rocksdb'), join(mending, 'old'))
+  if (exists(join(path, 'rocksdb'))) renameSync(join(path, 'rocksdb'), join(mending, 'old'))
   renameSync(mendedDirectory(path), join(path, 'rocksdb'))
   syncDirectory(path)
 }
 
 /** Completes a replacement that a crash interrupted, and removes what is left of one. */
 export function finishMending(path: string): void {
-  const isHalfInstalled = existsSync(join(path, MENDING_DIRECTORY, 'old')) && existsSync(mendedDirectory(path))
+  const isHalfInstalled = exists(join(path, MENDING_DIRECTORY, 'old')) && exists(mendedDirectory(path))
   if (isHalfInstalled) installMended(path)
   rmSync(join(path, MENDING_DIRECTORY), { recursive: true, force: true })
+}
+
+/** Unlike `existsSync`, this throws if it cannot tell. A wrong "no" would delete both the database and its copy. */
+function exists(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false }) !== undefined
 }

@@ -1,5 +1,6 @@
 import { constants, copyFileSync, mkdirSync, readdirSync, symlinkSync } from 'node:fs'
 import { join } from 'node:path'
+import { isEnvironmentError } from '../disk/errors.ts'
 import { Manifest } from './manifest.ts'
 
 /**
@@ -11,8 +12,10 @@ import { Manifest } from './manifest.ts'
 export async function copyToScratch(from: string, to: string): Promise<void> {
   mkdirSync(to, { recursive: true, mode: 0o700 })
   const manifest = new Manifest(from)
-  // RocksDB reports an unreadable MANIFEST when it opens the copy.
-  await manifest.refresh().catch(() => {})
+  // RocksDB reports a damaged MANIFEST when it opens the copy.
+  await manifest.refresh().catch((error: unknown) => {
+    if (isEnvironmentError(error)) throw error
+  })
   for (const name of readdirSync(from)) {
     const isTable = name.endsWith('.sst')
     if (

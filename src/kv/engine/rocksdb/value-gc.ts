@@ -2,6 +2,7 @@ import type Binding from 'rocksdb/binding.js'
 import type { Column, Database } from 'rocksdb/binding.js'
 import type { Clock } from '../../../base/clock.ts'
 import { keyAfter } from '../bytes.ts'
+import { isEnvironmentError } from '../disk/errors.ts'
 import {
   idOfReference,
   isReference,
@@ -154,12 +155,12 @@ export class ValueGc {
       this.#work()
     } catch (error) {
       const corruption = corruptionOf(error)
-      if (corruption === null) throw error
+      if (corruption === null && !isEnvironmentError(error)) throw error
       // Without a complete count, a later collection could overlook a family.
       if (this.#phase === 'count') this.stop()
       else this.#phase = 'idle'
       this.#usedBytes = this.#bytes
-      this.#source.onDamage(corruption.reason)
+      if (corruption !== null) this.#source.onDamage(corruption.reason)
     }
   }
 
