@@ -20,6 +20,7 @@ import type { Batch, Engine } from '../../../src/kv/engine/engine.ts'
 import { openReadOnly } from '../../../src/kv/engine/lmdb/read-only.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { fileName } from '../../../src/kv/engine/rocksdb/file-marker.ts'
+import { linkWithout } from '../../../src/kv/engine/rocksdb/linked-copy.ts'
 import { Manifest } from '../../../src/kv/engine/rocksdb/manifest.ts'
 import { rowsOf } from '../../../src/kv/engine/scan.ts'
 import { RUNS_LONG_TESTS } from '../../suite/long.ts'
@@ -297,6 +298,14 @@ describe('rocksdb', () => {
       expect(check(await open(), model, random)).toBeLessThanOrEqual(12)
     },
   )
+
+  test('makes no mended copy from a MANIFEST whose last record is damaged', async () => {
+    const { path, files } = copyOf('rocksdb')
+    const copy = () => linkWithout(join(path, 'rocksdb'), join(path, 'copy'), [])
+    expect(await copy()).toEqual([])
+    truncateSync(files(/MANIFEST/)[0]!, statSync(files(/MANIFEST/)[0]!).size - 1)
+    await expect(copy()).rejects.toThrow('the MANIFEST is damaged')
+  })
 
   test('fails such a write as damage unless it is tolerant', async () => {
     const { path, open } = copyOf('rocksdb')

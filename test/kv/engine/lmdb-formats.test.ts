@@ -1,15 +1,11 @@
-import { writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, test } from 'vitest'
 import { damagedRecord } from '../../../src/kv/engine/damage.ts'
 import { HOLES_KEY, Holes } from '../../../src/kv/engine/disk/holes.ts'
-import { DataFile, type Meta } from '../../../src/kv/engine/lmdb/data-file.ts'
 import { DELETIONS_KEY, decodeDeletions, encodeDeletions } from '../../../src/kv/engine/lmdb/deletions.ts'
 import { SCRUBBED_KEY } from '../../../src/kv/engine/lmdb/layout.ts'
 import { SCRUB_DUE_KEY } from '../../../src/kv/engine/lmdb/scrubber.ts'
-import { CHECKSUM_KEY, internalChecksum } from '../../../src/kv/engine/lmdb/state.ts'
+import { CHECKSUM_KEY, internalChecksum, readMetas } from '../../../src/kv/engine/lmdb/state.ts'
 import { frozen } from '../../formats.ts'
-import { newDirectory } from './disk-engine.ts'
 
 frozen(
   "LMDB's pending deletions",
@@ -21,16 +17,19 @@ test("the names of LMDB's internal keys are unchanged", () => {
   expect([DELETIONS_KEY, SCRUB_DUE_KEY, SCRUBBED_KEY].map(String)).toEqual(['deletions', 'scrub-due', 'scrubbed'])
 })
 
-function decodeMeta(bytes: Uint8Array): Meta {
-  const path = join(newDirectory(), 'data.mdb')
-  const page = Buffer.concat([bytes], 4_096)
-  writeFileSync(path, Buffer.concat([page, page]))
-  const file = new DataFile(path)
-  onTestFinished(() => file.close())
-  return file.meta()
+function decodeMeta(page: Uint8Array) {
+  const read = (at: number, bytes: Buffer) => bytes.fill(0, at === 0 ? Buffer.from(page).copy(bytes) : 0)
+  const readPage = () => expect.fail('Only the meta pages are read')
+  const metas = [8, 4].flatMap((wordBytes) => readMetas({ wordBytes, verified: new Set(), read, readPage }))
+  return metas.map(({ free, main, lastPage, transaction }) => ({
+    freeRoot: free.root,
+    mainRoot: main.root,
+    lastPage,
+    transaction,
+  }))
 }
 
-const META: Meta = { freeRoot: 0x3f, mainRoot: null, lastPage: 0x41, transaction: 0x0d }
+const META = [{ freeRoot: 0x3f, mainRoot: -1, lastPage: 0x41, transaction: 0x0d }]
 
 /** Returns a meta page whose words have this many bytes. */
 function metaPage(wordBytes: number): string {

@@ -2,8 +2,18 @@
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
-import { DataFile, type TreePage } from '../../../src/kv/engine/lmdb/data-file.ts'
 import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
+import { PageFile } from '../../../src/kv/engine/lmdb/page-file.ts'
+import { PageSource } from '../../../src/kv/engine/lmdb/page-source.ts'
+import {
+  everyFreePage,
+  readMetas,
+  readRows,
+  readSound,
+  readTrees,
+  rootSlot,
+} from '../../../src/kv/engine/lmdb/state.ts'
+import { walk } from '../../../src/kv/engine/lmdb/walk.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
 const KEYS = 1_600
@@ -11,30 +21,22 @@ const BYTES = Buffer.alloc(60_000, 1)
 const keyOf = (n: number) => Buffer.from(String(n).padStart(8, '0'))
 
 /** Returns the pages that do not occur exactly once in all trees and lists of free pages together. */
-function misfiledPages(file: DataFile): number[] {
-  const { mainRoot, freeRoot, lastPage } = file.meta()
+function misfiledPages(file: PageFile): number[] {
+  const meta = readMetas(file)[0]!
+  const { lastPage } = meta
+  const source = new PageSource(file, meta)
   const uses = new Uint8Array(lastPage + 1).fill(1, 0, 2)
-  const walk = (number: number | null, visit?: (leaf: TreePage, node: number) => void): void => {
-    if (number === null) return
-    uses[number]!++
-    const page = file.treePage(number, 0)!
-    for (const node of page.nodes) {
-      if (!page.isLeaf) {
-        walk(file.childOf(page, node), visit)
-        continue
+  for (const tree of [meta.main, meta.free, ...readTrees(file, meta).values()]) {
+    for (const { page, slot, nodes } of walk(rootSlot(meta, tree), (each) => readSound(source, meta, tree, each))) {
+      uses[slot.number]!++
+      for (const node of nodes.filter((each) => page.isLeaf && page.hasOverflow(each))) {
+        const { first, pages } = page.overflowOf(node)
+        for (let each = first; each < first + pages; each++) uses[each]!++
       }
-      visit?.(page, node)
-      const overflow = file.overflowOf(page, node)
-      if (overflow === null) continue
-      const end = (overflow.tail.at + overflow.tail.bytes) / file.pageBytes
-      for (let each = Math.floor(overflow.value.at / file.pageBytes); each < end; each++) uses[each]!++
     }
   }
-  walk(mainRoot, (leaf, node) => walk(file.rootOf(file.valueOf(leaf, node))))
-  walk(freeRoot, (leaf, node) => {
-    const overflow = file.overflowOf(leaf, node)
-    for (const page of file.freePages(overflow ? file.read(overflow.value) : file.valueOf(leaf, node))) uses[page]!++
-  })
+  for (const [, list] of readRows(file, meta, meta.free).rows)
+    everyFreePage(list, file.wordBytes, meta, (page) => ++uses[page]! > 0)
   const pages: number[] = []
   for (let page = 0; page <= lastPage; page++) if (uses[page] !== 1) pages.push(page)
   return pages
@@ -44,7 +46,7 @@ test.each([1, 2, 3])('every page is either in use or listed as free, seed %i', {
   const random = seededRandom(seed)
   const path = newDirectory(MEMORY)
   const { environment, internal } = openEnvironment(path, { mapBytes: 256 * 1024 * 1024, families: [] })
-  const file = new DataFile(join(path, 'data.mdb'))
+  const file = new PageFile(join(path, 'data.mdb'))
   onTestFinished(() => environment.close().then(() => file.close()))
   const put = (n: number, bytesMax: number) =>
     void internal.putSync(keyOf(n), BYTES.subarray(0, 2_500 + random.below(bytesMax)))

@@ -14,10 +14,10 @@ import {
 } from '../disk/layout.ts'
 import type { BatchWriter } from '../disk/storage-worker.ts'
 import { FAMILIES } from '../engine.ts'
-import { LayoutError } from './data-file.ts'
 import { DELETIONS_KEY, RangeDeleter } from './deletions.ts'
 import type { InternalKeys } from './internal-keys.ts'
 import { NODE_KEY } from './layout.ts'
+import { LayoutError } from './page.ts'
 import { pagesOf } from './pages.ts'
 import { Scrubber } from './scrubber.ts'
 import { SIGNAL } from './signals.ts'
@@ -50,7 +50,7 @@ export class LmdbBatchWriter implements BatchWriter {
   constructor(store: StoreFile, options: LmdbWriterOptions) {
     this.#store = store
     this.#options = options
-    this.#scrubber = new Scrubber(store, options.path, options.scrubDelayMs)
+    this.#scrubber = new Scrubber(store, options.scrubDelayMs)
   }
 
   get syncs(): number {
@@ -75,7 +75,6 @@ export class LmdbBatchWriter implements BatchWriter {
 
   close(): void {
     clearTimeout(this.#timer)
-    this.#scrubber.close()
     this.#store.current.close()
   }
 
@@ -142,8 +141,7 @@ export class LmdbBatchWriter implements BatchWriter {
       try {
         this.#schedule(Math.max(this.#step(), performance.now() - startedMs))
       } catch (error) {
-        if (!(error instanceof WriteObstacle || error instanceof LayoutError || error instanceof RangeError))
-          throw error
+        if (!(error instanceof WriteObstacle || error instanceof LayoutError)) throw error
         this.#store.reportDamage(error.message)
       }
     }, ms)
@@ -185,9 +183,7 @@ export class LmdbBatchWriter implements BatchWriter {
   #commit(work: (writing: Writing) => void): void {
     const before = this.#store.current
     this.#store.commit(work)
-    if (this.#store.current === before) return
-    this.#scrubber.close()
-    this.#scrubber = new Scrubber(this.#store, this.#options.path, this.#options.scrubDelayMs)
+    if (this.#store.current !== before) this.#scrubber = new Scrubber(this.#store, this.#options.scrubDelayMs)
   }
 }
 

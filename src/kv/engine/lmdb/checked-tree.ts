@@ -5,10 +5,10 @@
  * An absence, or the end of a scan, is believed only between two adjacent records whose checksums match.
  */
 import { compareBytes, keyAfter, overlaps } from '../bytes.ts'
-import { Leaf, type Loss } from './leaf.ts'
-import type { Page } from './page.ts'
-import { childSlot, type PageSource, type Slot } from './page-source.ts'
+import { type Leaf, type Loss, loadPage } from './leaf.ts'
+import type { PageSource, Slot } from './page-source.ts'
 import { leafOf, type Place } from './survey.ts'
+import { SoundPage } from './walk.ts'
 
 export interface Row {
   key: Uint8Array
@@ -18,29 +18,14 @@ export interface Row {
 /** A tree forgets its pages after it has read this many bytes of them. */
 const CACHED_BYTES_MAX = 4 * 1024 * 1024
 
+/** A branch, with those of its children that are cached. */
 class Branch {
-  readonly page: Page
-  readonly slot: Slot
-  readonly nodes: readonly number[]
+  readonly own: SoundPage
   readonly children: (Branch | Leaf | undefined)[]
 
-  constructor(page: Page, slot: Slot, nodes: readonly number[]) {
-    this.page = page
-    this.slot = slot
-    this.nodes = nodes
-    this.children = new Array(nodes.length)
-  }
-
-  /** Returns the index of the child for `key`, or for the keys just before it. */
-  search(key: Uint8Array, before: boolean): number {
-    let low = 1
-    let high = this.nodes.length
-    while (low < high) {
-      const middle = (low + high) >>> 1
-      if (this.page.compare(this.nodes[middle]!, key) < (before ? 0 : 1)) low = middle + 1
-      else high = middle
-    }
-    return low - 1
+  constructor(own: SoundPage) {
+    this.own = own
+    this.children = new Array(own.nodes.length)
   }
 }
 
@@ -133,9 +118,9 @@ export class CheckedTree {
 
   /** Returns the branches between the root and a leaf that is cached. */
   branchesAbove(leaf: Leaf): { slot: Slot }[] {
-    const path: Branch[] = []
+    const path: SoundPage[] = []
     let at: Branch | Leaf | null | undefined = this.#root
-    for (; at instanceof Branch; at = at.children[at.search(leaf.slot.low, false)]) path.push(at)
+    for (; at instanceof Branch; at = at.children[at.own.search(leaf.slot.low, false)]) path.push(at.own)
     return path.slice(1)
   }
 
@@ -160,8 +145,8 @@ export class CheckedTree {
     }
     let at = this.#root
     while (at instanceof Branch) {
-      const index = at.search(key, before)
-      const child: Branch | Leaf | null = at.children[index] ?? this.#load(childSlot(at.slot, at.page, at.nodes, index))
+      const index = at.own.search(key, before)
+      const child: Branch | Leaf | null = at.children[index] ?? this.#load(at.own.childSlot(index))
       at.children[index] = child ?? undefined
       at = child
     }
@@ -169,15 +154,9 @@ export class CheckedTree {
   }
 
   #load(slot: Slot): Branch | Leaf | null {
-    const page = slot.depth > 0 ? this.#source.page(slot) : null
-    if (page === null) return null
-    this.#cachedBytes += page.bytes.length
-    if (page.isLeaf) {
-      const leaf = new Leaf(this.#source, page, slot)
-      return leaf.fits ? leaf : null
-    }
-    const nodes = page.soundNodes(0)
-    return nodes !== null && page.isOrdered(nodes, slot.low, slot.high) ? new Branch(page, slot, nodes) : null
+    const found = loadPage(this.#source, slot)
+    this.#cachedBytes += this.#source.pageBytes
+    return found instanceof SoundPage ? new Branch(found) : found
   }
 
   #surveyed(key: Uint8Array, before: boolean): Leaf {

@@ -1,4 +1,3 @@
-import { crc32 } from 'node:zlib'
 import { viewOf } from '../disk/layout.ts'
 import { checksum } from './checksum.ts'
 
@@ -81,10 +80,16 @@ export function addChecksum(lmdbKey: Uint8Array, value: Uint8Array, allocate: Al
  * Verifies the checksum of a value read from LMDB, and returns a view of the value without it. Throws on a mismatch.
  */
 export function stripChecksum(lmdbKey: Uint8Array, bytes: Uint8Array): Uint8Array {
-  const value = bytes.subarray(CRC_BYTES)
-  const isIntact = bytes.length >= CRC_BYTES && viewOf(bytes).getUint32(0, true) === crc32(value, crc32(lmdbKey))
+  const isIntact = bytes.length >= CRC_BYTES && mismatchOf(lmdbKey, bytes) === 0
   if (!isIntact) throw new Error(`the record at ${Buffer.from(lmdbKey).toString('hex')} is damaged: checksum mismatch`)
-  return value
+  return bytes.subarray(CRC_BYTES)
+}
+
+/** Returns the checksum at the start of a stored value XOR the computed one. */
+export function mismatchOf(lmdbKey: Uint8Array, bytes: Uint8Array): number {
+  return (
+    viewOf(bytes).getInt32(0, true) ^ checksum(bytes, CRC_BYTES, bytes.length, checksum(lmdbKey, 0, lmdbKey.length))
+  )
 }
 
 export function encodeNode(node: number): Buffer {

@@ -1,8 +1,9 @@
 import { compareBytes, keyAfter, within } from '../bytes.ts'
 import { checksum, originalKey } from './checksum.ts'
 import { CRC_BYTES } from './layout.ts'
-import { HEADER_BYTES, NODE_FLAG, NODE_HEADER_BYTES, type Page } from './page.ts'
+import { NODE_FLAG, NODE_HEADER_BYTES, type Page } from './page.ts'
 import type { PageSource, Slot } from './page-source.ts'
+import { SoundPage } from './walk.ts'
 
 /** A span of LMDB keys whose records cannot be read. */
 export interface Loss {
@@ -41,10 +42,9 @@ export class Leaf {
     this.#source = source
     this.page = page
     this.slot = slot
-    const nodes = isLost ? null : page.soundNodes(NODE_FLAG.overflow)
-    this.isSound = nodes !== null && page.isOrdered(nodes, slot.low, slot.high)
-    if (isLost) this.items = [this.#gap(undefined, undefined)]
-    else this.items = this.isSound ? nodes! : this.#inspect()
+    const sound = isLost ? null : SoundPage.of(page, slot, NODE_FLAG.overflow)
+    this.isSound = sound !== null
+    this.items = isLost ? [this.#gap(undefined, undefined)] : (sound?.nodes ?? this.#inspect())
   }
 
   /** Whether the page has records, and all of them belong in its slot. */
@@ -200,11 +200,19 @@ export class Leaf {
     const isTableRight =
       page.tiles(listed, first) &&
       listed.every((node) => this.isIntact(node)) &&
-      differsByOneBitAtMost(page.upper - HEADER_BYTES, first - HEADER_BYTES)
+      differsByOneBitAtMost(page.upper - page.headerBytes, first - page.headerBytes)
     if (isChainRight && isTableRight) return chained.length === listed.length ? listed : null
     if (isTableRight) return listed
     return isChainRight ? chained : null
   }
+}
+
+/** Reads a branch or leaf of a column family. Returns null if it is not the page that its parent means. */
+export function loadPage(source: PageSource, slot: Slot): SoundPage | Leaf | null {
+  const page = source.page(slot)
+  if (!page?.isLeaf) return SoundPage.of(page, slot)
+  const leaf = new Leaf(source, page, slot)
+  return leaf.fits ? leaf : null
 }
 
 function differsByOneBitAtMost(a: number, b: number): boolean {

@@ -1,65 +1,98 @@
 /**
- * A private copy of a branch or leaf of LMDB's file, whose bytes may be damaged. `data-file.ts` draws the layout.
- * This is on the hot path of reads and writes (benchmark: `bench/micro/rocksdb.ts`).
+ * The pages of LMDB's file, in version 2 of its data format. This is on the hot path of reads and writes (benchmark:
+ * `bench/micro/rocksdb.ts`). Numbers are little endian, and a word has 8 bytes, or 4 on a 32-bit system.
+ *
+ *     page      number word | transaction word | u16 | kind u16 | lower u16 | upper u16 | body
+ *               of an overflow, `lower` and `upper` are its number of pages u32
+ *     body      of a branch or leaf: node offsets u16, up to `lower` | unused | nodes, from `upper`
+ *               of pages 0 and 1:    magic u32 | version u32 | word | word | tree of free pages | tree of trees | last page word
+ *                                    | transaction word
+ *     tree      page size u32 | flags u16 | depth u16 | words: branches, leaves, overflow pages, entries, root or -1
+ *     node      of a branch: child page u48 | key length u16 | key
+ *               of a leaf:   value length u32 | flags u16 | key length u16 | key | value or overflow
+ *     overflow  first page word | transaction word | number of pages word
+ *
+ * Pages are copied on write, so no page has a higher transaction number than its parent.
  */
 
-export const WORD_BYTES = process.arch === 'arm' || process.arch === 'ia32' ? 4 : 8
-export const HEADER_BYTES = 2 * WORD_BYTES + 8
+export const NATIVE_WORD_BYTES = process.arch === 'arm' || process.arch === 'ia32' ? 4 : 8
+export const PAGE_SIZES = [4_096, 8_192, 16_384, 32_768, 65_536]
 export const META_PAGES = 2
 export const PAGE_KIND = { branch: 1, leaf: 2, overflow: 4, meta: 8 } as const
 export const NODE_FLAG = { overflow: 1, tree: 2 } as const
 export const NODE_HEADER_BYTES = 8
 
-/** Reads a signed word. */
-export function wordAt(bytes: Buffer, at: number): number {
-  return WORD_BYTES === 8 ? bytes.readUInt32LE(at) + 2 ** 32 * bytes.readInt32LE(at + 4) : bytes.readInt32LE(at)
+/** The file does not have the layout that is drawn above. */
+export class LayoutError extends Error {}
+
+export function headerBytesOf(wordBytes: number): number {
+  return 2 * wordBytes + 8
 }
 
-export function hasHeader(bytes: Buffer, number: number, kind: number): boolean {
-  return wordAt(bytes, 0) === number && bytes.readUInt16LE(HEADER_BYTES - 6) === kind
+/** Reads a signed word. */
+export function wordAt(bytes: Buffer, at: number, wordBytes: number): number {
+  return wordBytes === 8 ? bytes.readUInt32LE(at) + 2 ** 32 * bytes.readInt32LE(at + 4) : bytes.readInt32LE(at)
 }
 
 /** Scratch space of {@link Page.tiles}: the end of the node at each even position. */
 const nodeEnds = new Int32Array(64 * 1024)
 
-/** A node is identified by its position in the page. */
+/** A private copy of a page, or of its beginning. Its bytes may be damaged. A node is identified by its position. */
 export class Page {
   readonly bytes: Buffer
   readonly isLeaf: boolean
+  readonly headerBytes: number
+  readonly #wordBytes: number
   readonly #view: DataView
 
-  constructor(bytes: Buffer, isLeaf: boolean) {
+  /** @param isLeaf how to read the nodes, whatever the header says */
+  constructor(bytes: Buffer, wordBytes: number, isLeaf = true) {
     this.bytes = bytes
     this.isLeaf = isLeaf
+    this.headerBytes = headerBytesOf(wordBytes)
+    this.#wordBytes = wordBytes
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   }
 
+  hasHeader(number: number, kind: number): boolean {
+    return this.word(0) === number && this.#u16(this.headerBytes - 6) === kind
+  }
+
+  word(at: number): number {
+    return wordAt(this.bytes, at, this.#wordBytes)
+  }
+
   get transaction(): number {
-    return wordAt(this.bytes, WORD_BYTES)
+    return this.word(this.#wordBytes)
+  }
+
+  /** The number of pages of an overflow that begins with this page. */
+  get overflowPages(): number {
+    return this.#view.getUint32(this.headerBytes - 4, true)
   }
 
   /** The size of the table of node offsets. */
   get tableBytes(): number {
-    return this.#u16(HEADER_BYTES - 4)
+    return this.#u16(this.headerBytes - 4)
   }
 
   /** The position of the node that is physically first. */
   get upper(): number {
-    return HEADER_BYTES + this.#u16(HEADER_BYTES - 2)
+    return this.headerBytes + this.#u16(this.headerBytes - 2)
   }
 
   /** Returns the nodes that the table of offsets lists, unchecked. */
   listedNodes(): number[] {
-    const end = Math.min(HEADER_BYTES + this.tableBytes, this.bytes.length)
+    const end = Math.min(this.headerBytes + this.tableBytes, this.bytes.length)
     const nodes: number[] = []
-    for (let at = HEADER_BYTES; at + 2 <= end; at += 2) nodes.push(HEADER_BYTES + this.#u16(at))
+    for (let at = this.headerBytes; at + 2 <= end; at += 2) nodes.push(this.headerBytes + this.#u16(at))
     return nodes
   }
 
   /** Returns the nodes, or null unless they fill their part of the page exactly and have only the allowed flags. */
   soundNodes(flags: number): number[] | null {
     const { tableBytes, upper } = this
-    if (tableBytes === 0 || tableBytes % 2 !== 0 || HEADER_BYTES + tableBytes > upper) return null
+    if (tableBytes === 0 || tableBytes % 2 !== 0 || this.headerBytes + tableBytes > upper) return null
     const nodes = this.listedNodes()
     if (!this.tiles(nodes, upper)) return null
     if (this.isLeaf) for (const node of nodes) if ((this.flagsOf(node) & ~flags) !== 0) return null
@@ -93,7 +126,7 @@ export class Page {
   endOf(node: number): number {
     if (node + NODE_HEADER_BYTES > this.bytes.length) return 0
     let end = this.valueAt(node)
-    if (this.isLeaf) end += this.hasOverflow(node) ? 3 * WORD_BYTES : this.valueBytes(node)
+    if (this.isLeaf) end += this.hasOverflow(node) ? 3 * this.#wordBytes : this.valueBytes(node)
     return end > this.bytes.length ? 0 : end + (end & 1)
   }
 
@@ -120,14 +153,14 @@ export class Page {
   overflowOf(node: number): { first: number; transaction: number; pages: number } {
     const at = this.valueAt(node)
     return {
-      first: wordAt(this.bytes, at),
-      transaction: wordAt(this.bytes, at + WORD_BYTES),
-      pages: wordAt(this.bytes, at + 2 * WORD_BYTES),
+      first: this.word(at),
+      transaction: this.word(at + this.#wordBytes),
+      pages: this.word(at + 2 * this.#wordBytes),
     }
   }
 
   childOf(node: number): number {
-    return this.bytes.readUIntLE(node, WORD_BYTES === 8 ? 6 : 4)
+    return this.bytes.readUIntLE(node, this.#wordBytes === 8 ? 6 : 4)
   }
 
   /** Compares a node's key with `key`. */

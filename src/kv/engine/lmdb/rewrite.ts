@@ -33,7 +33,7 @@ export function isWorthShrinking(path: string, state: State): boolean {
   const { fileBytes, freeBytes } = pagesOf(state)
   const liveBytes = fileBytes - freeBytes
   if (liveBytes > LIVE_BYTES_MAX || freeBytes < Math.max(FREE_BYTES_MIN, FREE_SHARE_MIN * fileBytes)) return false
-  return !state.hasUnknownTrees && hasSpace(path, 2 * liveBytes)
+  return state.unknownTrees.length === 0 && hasSpace(path, 2 * liveBytes)
 }
 
 export function discardCopy(path: string): void {
@@ -45,7 +45,7 @@ export function writeCopy(
   snapshot: Snapshot,
   { path, mapBytes, signals }: { path: string; mapBytes: number; signals: Int32Array },
 ): Damage[] {
-  if (snapshot.source.state.hasUnknownTrees) throw new Error('it has data of a later release')
+  if (snapshot.source.state.unknownTrees.length > 0) throw new Error('it has data of a later release')
   mkdirSync(join(path, 'copy'), { mode: 0o700 })
   const { environment, internal, databases } = openEnvironment(join(path, 'copy'), { mapBytes, families: FAMILIES })
   const commit = (work: () => void) => withoutExit(signals, () => environment.transactionSync(work))

@@ -1,6 +1,4 @@
-import { join } from 'node:path'
 import { decodeNumber, encodeNumber } from '../disk/layout.ts'
-import { DataFile } from './data-file.ts'
 import type { InternalKeys } from './internal-keys.ts'
 import { SCRUBBED_KEY } from './layout.ts'
 import { ScrubPass } from './scrub-pass.ts'
@@ -16,16 +14,14 @@ const NOTHING = Buffer.alloc(0)
 export class Scrubber {
   readonly #store: StoreFile
   readonly #delayMs: number
-  readonly #file: DataFile
   #pass: ScrubPass | null = null
   /** When the next pass may begin, or null if none is requested. */
   #dueMs: number | null = null
 
   /** @param delayMs the time from a request to the pass. A purge takes many writes, which then share one pass. */
-  constructor(store: StoreFile, path: string, delayMs: number) {
+  constructor(store: StoreFile, delayMs: number) {
     this.#store = store
     this.#delayMs = delayMs
-    this.#file = new DataFile(join(path, 'data.mdb'))
     if (store.getInternal(SCRUB_DUE_KEY) !== undefined) this.#dueMs = performance.now() + delayMs
   }
 
@@ -47,10 +43,10 @@ export class Scrubber {
     store.current.checkUnchanged()
     if (this.#pass === null) {
       this.#dueMs = null
-      this.#pass = new ScrubPass(this.#file, decodeNumber(store.getInternal(SCRUBBED_KEY)))
+      this.#pass = new ScrubPass(store.current.file, store.current.state, decodeNumber(store.getInternal(SCRUBBED_KEY)))
     }
     const { transaction } = this.#pass
-    const progress = this.#pass.step(oldestReader(store.current.readers()))
+    const progress = this.#pass.step(store.current.state, oldestReader(store.current.readers()))
     store.current.reload()
     if (progress === 'working') return 0
     if (progress === 'blocked') {
@@ -64,10 +60,6 @@ export class Scrubber {
       if (this.#dueMs === null) keys.remove(SCRUB_DUE_KEY)
     })
     return 0
-  }
-
-  close(): void {
-    this.#file.close()
   }
 }
 

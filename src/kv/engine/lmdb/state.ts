@@ -1,6 +1,6 @@
 /**
  * Reads and checks the pages that describe a committed state of LMDB's file: the meta pages, the tree of trees, the
- * engine's internal keys and the lists of free pages. `data-file.ts` draws their layout.
+ * engine's internal keys and the lists of free pages. `page.ts` draws their layout.
  */
 import { fstatSync } from 'node:fs'
 import { asBuffer } from '../../../base/binary.ts'
@@ -9,10 +9,21 @@ import { DamagedStoreError } from '../damage.ts'
 import { decodeNumber, encodeNumber } from '../disk/layout.ts'
 import { FAMILIES } from '../engine.ts'
 import { checksum } from './checksum.ts'
-import { LayoutError, MAGIC, VERSION } from './data-file.ts'
 import { INTERNAL_FAMILY } from './layout.ts'
-import { HEADER_BYTES, hasHeader, META_PAGES, NODE_FLAG, PAGE_KIND, PageSet, WORD_BYTES, wordAt } from './page.ts'
-import { childSlot, type PageFile, PageSource, type Slot } from './page-source.ts'
+import {
+  headerBytesOf,
+  LayoutError,
+  META_PAGES,
+  NODE_FLAG,
+  PAGE_KIND,
+  PAGE_SIZES,
+  Page,
+  PageSet,
+  wordAt,
+} from './page.ts'
+import type { PageFile } from './page-file.ts'
+import { type PageReader, PageSource, type Slot } from './page-source.ts'
+import { SoundPage, throwDamaged, walk } from './walk.ts'
 
 /**
  * This internal key holds the transaction that wrote it, and a CRC of the other internal keys (two u64 BE). An older
@@ -20,17 +31,16 @@ import { childSlot, type PageFile, PageSource, type Slot } from './page-source.t
  */
 export const CHECKSUM_KEY = Buffer.from('checksum')
 
-const TREE_BYTES = 8 + 5 * WORD_BYTES
-const TREES_AT = HEADER_BYTES + 8 + 2 * WORD_BYTES
-const META_BYTES = TREES_AT + 2 * TREE_BYTES + 2 * WORD_BYTES
-const PAGE_SIZES = [4_096, 8_192, 16_384, 32_768, 65_536]
+const MAGIC = 0xbeefc0de
+const VERSION = 2
 const INTEGER_KEYS = 8
-const DEPTH_MAX = 32
+export const DEPTH_MAX = 32
 const PAGES_MAX = 2 ** 32
 
 export interface TreeRecord {
   /** -1 if the tree is empty. */
   root: number
+  flags: number
   depth: number
   leaves: number
   pages: number
@@ -53,12 +63,13 @@ export interface State extends Meta {
   internal: Map<string, Uint8Array>
   /** False if an older release made the last commit. */
   hasChecksum: boolean
-  hasUnknownTrees: boolean
+  /** The trees of a later release. */
+  unknownTrees: TreeRecord[]
   /** Damage that affects no record, but that LMDB itself must not meet. */
   flaw: string | null
 }
 
-const EMPTY: TreeRecord = { root: -1, depth: 0, leaves: 0, pages: 0, entries: 0 }
+export const EMPTY: TreeRecord = { root: -1, flags: 0, depth: 0, leaves: 0, pages: 0, entries: 0 }
 
 /** Returns the latest state that can be read. The durable marker reveals whether a later one is lost. */
 export function readState(file: PageFile): State {
@@ -79,7 +90,7 @@ export function readState(file: PageFile): State {
 }
 
 /** Returns the valid meta pages, the latest first. */
-export function readMetas(file: PageFile): Meta[] {
+export function readMetas(file: PageReader): Meta[] {
   const first = readMeta(file, 0, 0)
   for (const pageBytes of first === null ? PAGE_SIZES : [first.pageBytes]) {
     const second = readMeta(file, 1, pageBytes)
@@ -89,32 +100,43 @@ export function readMetas(file: PageFile): Meta[] {
   return first === null ? [] : [first]
 }
 
-function readMeta(file: PageFile, number: number, at: number): Meta | null {
-  const bytes = file.read(at, Buffer.allocUnsafe(META_BYTES))
+function readMeta(file: PageReader, number: number, at: number): Meta | null {
+  const { wordBytes } = file
+  const body = headerBytesOf(wordBytes)
+  const freeAt = body + 8 + 2 * wordBytes
+  const mainAt = freeAt + treeBytesOf(wordBytes)
+  const lastPageAt = mainAt + treeBytesOf(wordBytes)
+  const bytes = file.read(at, Buffer.allocUnsafe(lastPageAt + 2 * wordBytes))
+  const page = new Page(bytes, wordBytes)
   const meta = {
-    pageBytes: bytes.readUInt32LE(TREES_AT),
-    free: treeRecordAt(bytes, TREES_AT),
-    main: treeRecordAt(bytes, TREES_AT + TREE_BYTES),
-    lastPage: wordAt(bytes, TREES_AT + 2 * TREE_BYTES),
-    transaction: wordAt(bytes, TREES_AT + 2 * TREE_BYTES + WORD_BYTES),
+    pageBytes: bytes.readUInt32LE(freeAt),
+    free: treeRecordAt(bytes, freeAt, wordBytes),
+    main: treeRecordAt(bytes, mainAt, wordBytes),
+    lastPage: page.word(lastPageAt),
+    transaction: page.word(lastPageAt + wordBytes),
   }
   const isValid =
-    hasHeader(bytes, number, PAGE_KIND.meta) &&
-    bytes.readUInt32LE(HEADER_BYTES) === MAGIC &&
-    bytes.readUInt16LE(HEADER_BYTES + 4) === VERSION &&
-    bytes.readUInt16LE(TREES_AT + 4) === INTEGER_KEYS &&
-    bytes.readUInt16LE(TREES_AT + TREE_BYTES + 4) === 0 &&
+    page.hasHeader(number, PAGE_KIND.meta) &&
+    bytes.readUInt32LE(body) === MAGIC &&
+    bytes.readUInt16LE(body + 4) === VERSION &&
+    meta.free.flags === INTEGER_KEYS &&
+    meta.main.flags === 0 &&
     PAGE_SIZES.includes(meta.pageBytes) &&
     meta.lastPage >= META_PAGES - 1 &&
     meta.lastPage < PAGES_MAX
   return isValid ? meta : null
 }
 
-function treeRecordAt(bytes: Buffer, at: number): TreeRecord {
-  const word = (index: number) => wordAt(bytes, at + 8 + index * WORD_BYTES)
+function treeBytesOf(wordBytes: number): number {
+  return 8 + 5 * wordBytes
+}
+
+function treeRecordAt(bytes: Buffer, at: number, wordBytes: number): TreeRecord {
+  const word = (index: number) => wordAt(bytes, at + 8 + index * wordBytes, wordBytes)
   const leaves = word(1)
   return {
     root: word(4),
+    flags: bytes.readUInt16LE(at + 4),
     depth: bytes.readUInt16LE(at + 6),
     leaves,
     pages: word(0) + leaves + word(2),
@@ -133,28 +155,32 @@ function stateOf(file: PageFile, { pageBytes, transaction, lastPage, free, main 
     internalTree: EMPTY,
     internal: new Map(),
     hasChecksum: false,
-    hasUnknownTrees: false,
+    unknownTrees: [],
     flaw: null,
   }
-  const { rows, written } = readRows(file, state, main)
-  if (written !== transaction) throw new LayoutError('the list of trees is damaged')
-  for (const [key, value] of rows) {
-    if (value.length !== TREE_BYTES) throw new LayoutError('the list of trees is damaged')
-    const name = key.toString('latin1', 0, key.at(-1) === 0 ? key.length - 1 : key.length)
+  for (const [name, tree] of readTrees(file, state)) {
     const index = (FAMILIES as readonly string[]).indexOf(name)
-    const tree = treeRecordAt(value, 0)
     if (index >= 0) state.trees[index] = tree
     else if (name === INTERNAL_FAMILY) state.internalTree = tree
-    else state.hasUnknownTrees = true
+    else state.unknownTrees.push(tree)
     const isEmpty = tree.root === -1
-    if (value.readUInt16LE(4) !== 0 || isEmpty !== (tree.depth === 0) || isEmpty !== (tree.entries === 0))
+    if (tree.flags !== 0 || isEmpty !== (tree.depth === 0) || isEmpty !== (tree.entries === 0))
       state.flaw = 'the record of a tree is damaged'
   }
   // An older release has fewer trees and a later one more, but only damage renames one.
-  if (state.hasUnknownTrees && [state.internalTree, ...state.trees].includes(EMPTY))
+  if (state.unknownTrees.length > 0 && [state.internalTree, ...state.trees].includes(EMPTY))
     throw new LayoutError('the name of a tree is damaged')
   readInternal(file, state)
   return state
+}
+
+/** Returns the trees by name, and throws LayoutError if their list is damaged. */
+export function readTrees(file: PageReader, meta: Meta): Map<string, TreeRecord> {
+  const { rows, written } = readRows(file, meta, meta.main)
+  if (written !== meta.transaction || rows.some(([, value]) => value.length !== treeBytesOf(file.wordBytes)))
+    throw new LayoutError('the list of trees is damaged')
+  const nameOf = (key: Buffer) => key.toString('latin1', 0, key.at(-1) === 0 ? key.length - 1 : key.length)
+  return new Map(rows.map(([key, value]) => [nameOf(key), treeRecordAt(value, 0, file.wordBytes)]))
 }
 
 function readInternal(file: PageFile, state: State): void {
@@ -184,73 +210,91 @@ export function rootSlot({ transaction }: Meta, { root, depth, entries }: TreeRe
   return { number: root, depth: Math.min(depth, DEPTH_MAX), transaction, low: FIRST_KEY, high: undefined }
 }
 
+/** Reads a page of a tree that must be undamaged, and throws LayoutError otherwise. */
+export function readSound(source: PageSource, meta: Meta, tree: TreeRecord, slot: Slot): SoundPage {
+  const flags = tree === meta.main ? NODE_FLAG.tree : NODE_FLAG.overflow
+  return SoundPage.of(source.page(slot), slot, flags, tree !== meta.free) ?? throwDamaged(slot)
+}
+
 /**
  * Reads all of a tree whose records have no checksums, and throws LayoutError at damage. `written` is the transaction
  * of its root, and `pages` are the pages that it occupies.
  */
 export function readRows(
-  file: PageFile,
+  file: PageReader,
   meta: Meta,
   tree: TreeRecord,
 ): { rows: [Buffer, Buffer][]; written: number; pages: number[] } {
   const source = new PageSource(file, meta)
   const result = { rows: [] as [Buffer, Buffer][], written: 0, pages: [] as number[] }
-  const flags = tree === meta.main ? NODE_FLAG.tree : NODE_FLAG.overflow
-  const visit = (slot: Slot): void => {
-    const page = slot.depth > 0 ? source.page(slot) : null
-    const nodes = page?.soundNodes(flags)
-    if (!page || !nodes || (tree !== meta.free && !page.isOrdered(nodes, slot.low, slot.high)))
-      throw new LayoutError(`page ${slot.number} is damaged`)
+  const root = rootSlot(meta, tree)
+  for (const { page, slot, nodes } of walk(root, (each) => readSound(source, meta, tree, each))) {
     result.written ||= page.transaction
     result.pages.push(slot.number)
-    for (const [index, node] of nodes.entries()) {
-      if (!page.isLeaf) {
-        visit(childSlot(slot, page, nodes, index))
-        continue
-      }
+    for (const node of page.isLeaf ? nodes : []) {
       const value = source.stored(page, node)
-      if (value === null || (tree === meta.main && page.flagsOf(node) !== flags))
-        throw new LayoutError(`page ${slot.number} is damaged`)
+      if (value === null || (tree === meta.main && page.flagsOf(node) !== NODE_FLAG.tree)) throwDamaged(slot)
       result.rows.push([page.keyOf(node), value])
       if (!page.hasOverflow(node)) continue
       const { first, pages } = page.overflowOf(node)
       for (let each = first; each < first + pages; each++) result.pages.push(each)
     }
   }
-  const root = rootSlot(meta, tree)
-  if (root !== null) visit(root)
   if (result.rows.length !== tree.entries || (root === null && (tree.root !== -1 || tree.depth !== 0)))
     throw new LayoutError('the record of a tree is damaged')
   return result
 }
 
 /** Returns the free pages and their number, or null if their lists are damaged. */
-export function readFreePages(file: PageFile, meta: Meta): { pages: PageSet; count: number } | null {
+export function readFreePages(file: PageReader, meta: Meta): { pages: PageSet; count: number } | null {
   const free = { pages: PageSet.upTo(meta.lastPage), count: 0 }
+  const add = (page: number) => {
+    free.count++
+    return free.pages.add(page)
+  }
   try {
     let previous = -1
     for (const [key, list] of readRows(file, meta, meta.free).rows) {
-      if (key.length !== WORD_BYTES || list.length < WORD_BYTES) return null
-      const freedBy = wordAt(key, 0)
-      const end = (wordAt(list, 0) + 1) * WORD_BYTES
-      if (freedBy <= previous || freedBy > meta.transaction || end < WORD_BYTES || end > list.length) return null
+      const freedBy = freedByOf(key, file.wordBytes)
+      if (freedBy <= previous || freedBy > meta.transaction) return null
       previous = freedBy
-      for (let at = WORD_BYTES; at < end; at += WORD_BYTES) {
-        const entry = wordAt(list, at)
-        if (entry === 0) continue
-        if (entry < 0) at += WORD_BYTES
-        const first = at + WORD_BYTES <= list.length ? wordAt(list, at) : 0
-        const length = Math.max(1, -entry)
-        if (first < META_PAGES || first + length - 1 > meta.lastPage) return null
-        for (let page = first; page < first + length; page++) if (!free.pages.add(page)) return null
-        free.count += length
-      }
+      if (!everyFreePage(list, file.wordBytes, meta, add)) return null
     }
   } catch (error) {
     if (error instanceof LayoutError) return null
     throw error
   }
   return free
+}
+
+/** Returns the transaction that freed the pages under a key of the tree of free pages. */
+export function freedByOf(key: Buffer, wordBytes: number): number {
+  if (key.length !== wordBytes) throw damagedFreeList()
+  return wordAt(key, 0, wordBytes)
+}
+
+/**
+ * Visits the pages in a value of the tree of free pages, and returns false as soon as `visit` does. The value has a count
+ * and that many entries. An entry is a page, or 0 for none, or the negated length of a run whose first page follows.
+ */
+export function everyFreePage(list: Buffer, wordBytes: number, meta: Meta, visit: (page: number) => boolean): boolean {
+  const word = (index: number) =>
+    (index + 1) * wordBytes <= list.length ? wordAt(list, index * wordBytes, wordBytes) : -1
+  const count = word(0)
+  if (count < 0 || (count + 1) * wordBytes > list.length) throw damagedFreeList()
+  for (let index = 1; index <= count; index++) {
+    const entry = word(index)
+    if (entry === 0) continue
+    const first = entry > 0 ? entry : word(++index)
+    const end = first + Math.max(1, -entry)
+    if (first < META_PAGES || end - 1 > meta.lastPage) throw damagedFreeList()
+    for (let page = first; page < end; page++) if (!visit(page)) return false
+  }
+  return true
+}
+
+function damagedFreeList(): LayoutError {
+  return new LayoutError('the list of free pages is damaged')
 }
 
 /** Whether a page that is in use lies beyond the end of the file. A page that was freed unwritten may do so. */

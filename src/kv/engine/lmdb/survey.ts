@@ -1,18 +1,14 @@
 import { compareBytes, FIRST_KEY } from '../bytes.ts'
-import { LayoutError } from './data-file.ts'
-import { Leaf } from './leaf.ts'
-import { HEADER_BYTES, hasHeader, META_PAGES, PAGE_KIND, Page, PageSet } from './page.ts'
-import { childSlot, type PageFile, PageSource, type Slot } from './page-source.ts'
+import { Leaf, loadPage } from './leaf.ts'
+import { LayoutError, META_PAGES, PAGE_KIND, Page, PageSet } from './page.ts'
+import type { PageFile } from './page-file.ts'
+import { PageSource, type Slot } from './page-source.ts'
 import { lacksPages, readFreePages, readRows, rootSlot, type State } from './state.ts'
+import { SoundPage, walk } from './walk.ts'
 
 /** A leaf, or a lost subtree. A tree's places cover all keys, in order. */
 export interface Place extends Slot {
   isLost: boolean
-}
-
-interface Branch {
-  page: Page
-  nodes: number[]
 }
 
 /**
@@ -52,9 +48,12 @@ export class Survey {
       }
     }
     for (const tree of state.trees) {
-      const root = rootSlot(state, tree)
       const counts = { entries: 0, leaves: 0, pages: 0 }
-      if (root !== null) yield* this.#visit(root, counts)
+      for (const found of walk(rootSlot(state, tree), (slot) => this.#visit(slot))) {
+        yield
+        if (found !== null) counts.pages++
+        if (found instanceof Leaf) yield* this.#visitRecords(found, counts)
+      }
       if (counts.entries !== tree.entries || counts.leaves !== tree.leaves || counts.pages !== tree.pages)
         this.problem ??= 'a tree does not have the size that is recorded for it'
     }
@@ -65,8 +64,10 @@ export class Survey {
     for (const _ of this.walk());
     const state = this.#state
     const trees = state.trees.map((tree) => {
-      const root = rootSlot(state, tree)
-      return root === null ? [] : this.#placesOf(root)
+      const places: Place[] = []
+      for (const found of walk(rootSlot(state, tree), (slot) => this.#placeOrBranch(slot)))
+        if (!(found instanceof SoundPage)) places.push(found)
+      return places
     })
     // A leaf does not name its tree, so orphans can be adopted only if a single tree lacks leaves.
     const lacking = trees.filter((places) => places.some(({ isLost }) => isLost))
@@ -74,28 +75,25 @@ export class Survey {
     return trees.map((places, index) => (places === lacking[0] && this.#adopt(places, index)) || places)
   }
 
-  *#visit(slot: Slot, counts: { entries: number; leaves: number; pages: number }): Generator<void> {
+  /** Claims a page. Returns null if it is damaged, or was claimed before. */
+  #visit(slot: Slot): SoundPage | Leaf | null {
     const found = this.#load(slot)
-    yield
     const hasLoss = found instanceof Leaf && found.items.some((item) => typeof item !== 'number')
     if (this.problem === null) this.isLeftToScans = hasLoss || (found === null && slot.depth === 1)
     if (found === null || (found instanceof Leaf && !found.isSound)) this.problem ??= `page ${slot.number} is damaged`
-    if (found === null || !this.#claim(slot.number)) return
-    counts.pages++
-    if (!(found instanceof Leaf)) {
-      for (const index of found.nodes.keys())
-        yield* this.#visit(childSlot(slot, found.page, found.nodes, index), counts)
-      return
-    }
+    return found !== null && this.#claim(slot.number) ? found : null
+  }
+
+  *#visitRecords(leaf: Leaf, counts: { entries: number; leaves: number; pages: number }): Generator<void> {
     counts.leaves++
-    counts.entries += found.items.length
-    for (const item of found.items) {
-      if (typeof item !== 'number' || !found.page.hasOverflow(item)) continue
-      const { first, pages } = found.page.overflowOf(item)
+    counts.entries += leaf.items.length
+    for (const item of leaf.items) {
+      if (typeof item !== 'number' || !leaf.page.hasOverflow(item)) continue
+      const { first, pages } = leaf.page.overflowOf(item)
       counts.pages += pages
-      if (found.canRemove(item)) for (let page = first; page < first + pages; page++) this.#claim(page)
+      if (leaf.canRemove(item)) for (let page = first; page < first + pages; page++) this.#claim(page)
       else if (this.problem === null) {
-        this.problem = `a value of page ${slot.number} is damaged`
+        this.problem = `a value of page ${leaf.slot.number} is damaged`
         this.isLeftToScans = true
       }
       yield
@@ -112,27 +110,19 @@ export class Survey {
     return isFirst
   }
 
-  #load(slot: Slot): Leaf | Branch | null {
-    const page = slot.depth > 0 ? this.#source.page(slot) : null
-    if (page === null) return null
-    if (page.isLeaf) {
-      const leaf = new Leaf(this.#source, page, slot)
-      return leaf.fits ? leaf : null
-    }
-    const nodes = page.soundNodes(0)
-    return nodes !== null && page.isOrdered(nodes, slot.low, slot.high) ? { page, nodes } : null
+  #load(slot: Slot): SoundPage | Leaf | null {
+    return loadPage(this.#source, slot)
   }
 
-  #placesOf(pointer: Slot): Place[] {
+  #placeOrBranch(pointer: Slot): Place | SoundPage {
     const slot = this.#contested.has(pointer.number) ? this.#settle(pointer) : pointer
-    if (slot === null) return [{ ...pointer, isLost: true }]
+    if (slot === null) return { ...pointer, isLost: true }
     const found = this.#load(slot)
-    if (found !== null && !(found instanceof Leaf))
-      return found.nodes.flatMap((_, index) => this.#placesOf(childSlot(slot, found.page, found.nodes, index)))
+    if (found instanceof SoundPage) return found
     // If nothing else claims a page whose records belong here, then only its header is damaged.
     const isFound = found !== null || (slot.depth === 1 && this.#isOrphan(slot.number) && this.#leafAt(slot).fits)
     if (isFound) this.#used.add(slot.number)
-    return [{ ...slot, isLost: !isFound }]
+    return { ...slot, isLost: !isFound }
   }
 
   /**
@@ -142,7 +132,7 @@ export class Survey {
   #settle(slot: Slot): Slot | null {
     const current = this.#load(slot)
     if (current === null) return null
-    const keysOf = ({ page }: Leaf | Branch) =>
+    const keysOf = ({ page }: Leaf | SoundPage) =>
       page.listedNodes().map((node) => (page.endOf(node) === 0 ? '' : page.keyOf(node).toString('latin1')))
     const keys = new Set(keysOf(current))
     let settled: Slot | null = slot
@@ -182,12 +172,10 @@ export class Survey {
 
   /** Lists the pages that are neither free nor in a tree. It skips values, whose bytes could imitate a leaf. */
   *#orphans(): Generator<number> {
-    const { file, lastPage, pageBytes } = this.#source
-    for (let number = META_PAGES; number <= lastPage; number++) {
+    for (let number = META_PAGES; number <= this.#source.lastPage; number++) {
       if (!this.#isOrphan(number)) continue
-      const header = file.read(number * pageBytes, Buffer.allocUnsafe(HEADER_BYTES))
-      if (hasHeader(header, number, PAGE_KIND.overflow))
-        number += Math.max(1, header.readUInt32LE(HEADER_BYTES - 4)) - 1
+      const head = this.#source.head(number)
+      if (head.hasHeader(number, PAGE_KIND.overflow)) number += Math.max(1, head.overflowPages) - 1
       else yield number
     }
   }
@@ -203,6 +191,6 @@ export class Survey {
 
 /** Reads the leaf of a place, regardless of its header. */
 export function leafOf(source: PageSource, place: Place): Leaf {
-  const bytes = place.isLost ? Buffer.alloc(0) : source.file.readPage(place.number, source.pageBytes)
-  return new Leaf(source, new Page(bytes, true), place, place.isLost)
+  const page = place.isLost ? new Page(Buffer.alloc(0), source.file.wordBytes) : source.read(place.number)
+  return new Leaf(source, page, place, place.isLost)
 }

@@ -7,7 +7,8 @@ import { FAMILIES } from '../engine.ts'
 import { type Environment, openEnvironment } from './environment.ts'
 import { withoutExit } from './exit-barrier.ts'
 import { InternalKeys } from './internal-keys.ts'
-import { type FreePages, PageFile, PageSource } from './page-source.ts'
+import { PageFile } from './page-file.ts'
+import { type FreePages, PageSource } from './page-source.ts'
 import { SIGNAL } from './signals.ts'
 import { SizeMarker } from './size-marker.ts'
 import { isRolledBack, readFreePages, readMetas, readState, rootSlot, type State } from './state.ts'
@@ -47,7 +48,7 @@ export class WritableFile {
     this.#signals = signals
     this.serial = serial
     this.#path = join(path, 'data.mdb')
-    this.file = new PageFile(this.#path)
+    this.file = new PageFile(this.#path, 'r+')
     this.#length = new SizeMarker(path)
     const descriptor = openSync(join(path, 'lock.mdb'), 'r+')
     this.#lock = { descriptor, bytes: fstatSync(descriptor).size }

@@ -2,8 +2,8 @@
 import { open } from 'node:fs/promises'
 import { errorMessage } from '../../../base/errors.ts'
 import { serveCall } from '../disk/blocking-call.ts'
-import { correctBlock, TRAILER_BYTES } from '../salvage/rocksdb-blocks.ts'
-import { loadCodecs } from '../salvage/rocksdb-codecs.ts'
+import { loadCodecs } from './codecs.ts'
+import { correctBlock, TRAILER_BYTES } from './table-blocks.ts'
 
 export interface CorrectionRequest {
   path: string

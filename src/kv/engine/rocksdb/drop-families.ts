@@ -5,8 +5,8 @@ import { BinaryWriter } from '../../../base/binary.ts'
 import { errorMessage } from '../../../base/errors.ts'
 import type { Gate } from '../../../base/feature-gates.ts'
 import { KEY_SPACES } from '../../../base/key-spaces.ts'
-import { maskedChecksum } from './log-format.ts'
-import { BLOCK_BYTES, FRAGMENT, HEADER_BYTES, Manifest, TAG } from './manifest.ts'
+import { frameRecord } from './log-format.ts'
+import { Manifest, TAG } from './manifest.ts'
 
 /**
  * Lets a release that lacks the key spaces open the database, for as long as going back to one is possible. That ends
@@ -82,23 +82,4 @@ function dropEdit(id: number): Uint8Array {
   const writer = new BinaryWriter(16)
   for (const value of [TAG.family, id, TAG.familyDrop]) writer.varint(value)
   return writer.view()
-}
-
-/** Frames a record that is shorter than a block, for the file position `offset`. Source: db/log_writer.cc. */
-export function frameRecord(record: Uint8Array, offset: number): Buffer {
-  const left = BLOCK_BYTES - (offset % BLOCK_BYTES)
-  if (left < HEADER_BYTES) return Buffer.concat([Buffer.alloc(left), fragment(FRAGMENT.full, record)])
-  const fitting = left - HEADER_BYTES
-  if (record.length <= fitting) return fragment(FRAGMENT.full, record)
-  return Buffer.concat([
-    fragment(FRAGMENT.first, record.subarray(0, fitting)),
-    fragment(FRAGMENT.last, record.subarray(fitting)),
-  ])
-}
-
-function fragment(type: number, payload: Uint8Array): Buffer {
-  const bytes = Buffer.concat([Buffer.alloc(HEADER_BYTES - 1), Uint8Array.of(type), payload])
-  bytes.writeUInt32LE(maskedChecksum(bytes.subarray(HEADER_BYTES - 1)), 0)
-  bytes.writeUInt16LE(payload.length, 4)
-  return bytes
 }

@@ -5,19 +5,14 @@
 import { readdir, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { crc32 } from 'node:zlib'
-import { BrokerError } from '../../../base/errors.ts'
 import { DamagedStoreError } from '../damage.ts'
 import { isAbsent } from '../disk/errors.ts'
-import { decodeNumber, LAST_BATCH_KEY } from '../disk/layout.ts'
 import { lostWrites } from '../disk/open-checks.ts'
 import { fileName, type KnownFiles, manifestNumber, numbersOf, readFileMarker } from './file-marker.ts'
-import { piecesOf, scanLog } from './log-format.ts'
+import { type LogRecord, piecesOf, scanLog } from './log-format.ts'
 import { Manifest } from './manifest.ts'
+import { lastBatchOf, sequencesOf } from './write-batch.ts'
 
-/** A write starts with its first sequence number u64 LE and its count u32 LE. */
-const WRITE_HEADER_BYTES = 12
-/** The write of a group ends with these bytes and the number of its last batch. */
-const NUMBER_PUT = Buffer.concat([Buffer.of(1, LAST_BATCH_KEY.length), LAST_BATCH_KEY, Buffer.of(8)])
 /** The tables of a larger family are left to scans, which find few of its blocks in the cache. */
 const HASHED_FAMILY_BYTES_MAX = 256 * 1024 * 1024
 
@@ -51,32 +46,30 @@ export class FileCheck {
     if (isNew && this.#seen === null) return
     for (const name of this.#seen?.keys() ?? []) if (!names.includes(name)) this.#seen?.delete(name)
     const manifest = new Manifest(this.#directory)
-    await refresh(manifest)
+    await manifest.refresh()
     // A later release may write records that are unknown here. RocksDB then has to judge the files.
-    if (manifest.end() === null && this.#seen === null) return
-    yield* this.#checkManifest(manifest, known, names)
+    if (manifest.rest === 'unknown' && this.#seen === null) return
+    yield this.#checkManifest(manifest, known, names)
     yield* this.#checkTables(manifest, isFinal)
-    const isCurrent = known?.manifest === manifestNumber(manifest.end()?.path ?? '')
+    const isCurrent = known?.manifest === manifestNumber(manifest.path)
     yield* this.#checkLogs(manifest, [...numbersOf(names, 'log'), ...(isCurrent ? known.logs : [])], durable)
   }
 
-  async *#checkManifest(manifest: Manifest, known: KnownFiles | null, names: string[]): AsyncGenerator<number> {
-    const path = manifest.end()?.path
-    if (path === undefined) throw unreadable('the MANIFEST is damaged')
-    let validBytes = 0
-    let hasGap = false
-    let isBroken = false
-    const record = (_: Buffer[], end: number) => (hasGap ? (isBroken = true) : (validBytes = end))
-    yield* scanLog(path, { record, gap: () => (hasGap = true) })
+  /** Returns the number of bytes that are valid. */
+  #checkManifest(manifest: Manifest, known: KnownFiles | null, names: string[]): number {
+    const { path } = manifest
+    const validBytes = manifest.end()?.offset ?? 0
     const number = manifestNumber(path)
+    let isBroken = false
     if (known !== null && known.manifest >= number) {
-      isBroken ||= known.manifest > number || validBytes < known.manifestBytes
-    } else if (hasGap && this.#seen === null) {
+      isBroken = known.manifest > number || validBytes < known.manifestBytes
+    } else if (manifest.rest === 'torn' && this.#seen === null) {
       // If a crash interrupted the record of a new table, the log from which the table was made still exists.
       const [firstLog = Number.POSITIVE_INFINITY] = numbersOf(names, 'log')
-      isBroken ||= numbersOf(names, 'sst').some((table) => !manifest.has(table) && table < firstLog)
+      isBroken = numbersOf(names, 'sst').some((table) => !manifest.has(table) && table < firstLog)
     }
     if (isBroken || validBytes === 0) throw unreadable(`${basename(path)} is truncated or damaged`)
+    return validBytes
   }
 
   async *#checkTables(manifest: Manifest, isFinal: boolean): AsyncGenerator<number> {
@@ -90,7 +83,7 @@ export class FileCheck {
             yield* this.#hash(name, this.#seen, isFinal)
         } catch (error) {
           if (!isAbsent(error)) throw error
-          await refresh(manifest)
+          await manifest.refresh()
           if (manifest.has(number)) throw unreadable(`${name} is missing`)
         }
       }
@@ -119,12 +112,12 @@ export class FileCheck {
         const { size } = await stat(path)
         if (size < (this.#seen?.get(name) ?? 0)) throw lostWrites(durable, `has a truncated ${name}`)
         this.#seen?.set(name, size)
-        yield* scanLog(path, replay)
+        yield* scanLog(path, (record) => replay.add(record))
         // RocksDB begins a new log only after a write to the previous one.
         if (size === 0 && number !== needed.at(-1)) replay.gap()
       } catch (error) {
         if (!isAbsent(error)) throw error
-        await refresh(manifest)
+        await manifest.refresh()
         if (number < manifest.firstLog || durable === 0) return
         throw lostWrites(durable, `lacks ${name}`)
       }
@@ -147,28 +140,18 @@ class Replay {
     this.#hasGap = true
   }
 
-  record(fragments: Buffer[]): void {
-    const head = fragments.length === 1 ? fragments[0]! : Buffer.concat(fragments, WRITE_HEADER_BYTES)
-    if (head.length < WRITE_HEADER_BYTES) return
-    const sequence = head.readUIntLE(0, 6)
-    if (sequence > (this.#nextSequence ?? sequence)) this.gap()
-    this.#nextSequence = sequence + head.readUInt32LE(8)
-    const tail = fragments.length === 1 ? head : Buffer.concat(fragments.slice(-2))
-    if (!tail.subarray(-NUMBER_PUT.length - 8, -8).equals(NUMBER_PUT)) return
+  add(record: LogRecord): void {
+    if (record.state !== 'intact') return this.gap()
+    const { first, next } = sequencesOf(record)
+    if (first === 0) return
+    if (first > (this.#nextSequence ?? first)) this.gap()
+    this.#nextSequence = next
+    const stated = lastBatchOf(record)
+    if (stated === null) return
     // A value at the end of another write could imitate a number, so numbers only grow.
-    const number = Math.max(decodeNumber(tail.subarray(-8)), this.last ?? 0)
+    const number = Math.max(stated, this.last ?? 0)
     if (!this.#hasGap) this.last = number
     else if (number !== this.last) this.afterGap ??= number
-  }
-}
-
-async function refresh(manifest: Manifest): Promise<void> {
-  try {
-    await manifest.refresh()
-  } catch (error) {
-    const { syscall, code } = error as NodeJS.ErrnoException
-    const isDamage = error instanceof BrokerError || syscall === undefined || isAbsent(error) || code === 'EISDIR'
-    throw isDamage ? unreadable('CURRENT or the MANIFEST is missing or damaged') : error
   }
 }
 

@@ -1,4 +1,4 @@
-import { constants, copyFile, link, mkdir, readdir, readFile, rm, truncate } from 'node:fs/promises'
+import { constants, copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { BinaryWriter } from '../../../base/binary.ts'
 import { keyAfter } from '../bytes.ts'
@@ -27,7 +27,8 @@ export async function linkWithout(from: string, to: string, tables: readonly num
   const manifest = new Manifest(to)
   await manifest.refresh()
   const end = manifest.end()
-  if (end === null) throw new Error('the MANIFEST is damaged')
+  // Without a damaged last record, the copy would lack the table that it adds.
+  if (end === null || manifest.rest !== 'none') throw new Error('the MANIFEST is damaged')
   const dropped: DroppedTable[] = []
   const edits: Uint8Array[] = []
   for (const family of COLUMN_NAMES) {
@@ -44,7 +45,6 @@ export async function linkWithout(from: string, to: string, tables: readonly num
     }
   }
   for (const number of logs) if (number >= manifest.firstLog) await copy(fileName(number, 'log'))
-  await truncate(end.path, end.offset)
   await appendEdits(end, edits)
   return dropped
 }

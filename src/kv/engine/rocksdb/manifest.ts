@@ -1,6 +1,10 @@
-import { open, readFile } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { BinaryReader, binaryFormat } from '../../../base/binary.ts'
+import { BinaryReader } from '../../../base/binary.ts'
+import { DamagedStoreError } from '../damage.ts'
+import { isAbsent } from '../disk/errors.ts'
+import { KEY_TRAILER_BYTES, ROCKSDB_FORMAT } from './layout.ts'
+import { type LogRecord, scanLog } from './log-format.ts'
 
 /** The total size of one column family's SST files, and the part that is in level 0. */
 export interface FamilyFiles {
@@ -9,12 +13,6 @@ export interface FamilyFiles {
   level0Files: number
 }
 
-export const BLOCK_BYTES = 32 * 1024
-export const HEADER_BYTES = 7
-/** The fragment types of a record in RocksDB's log format, which the MANIFEST file uses. */
-export const FRAGMENT = { full: 1, first: 2, last: 4 } as const
-/** The number of bytes read from the MANIFEST file at a time, unless a record is longer. */
-const READ_BYTES = 1024 * 1024
 /**
  * The tags of RocksDB's MANIFEST records (version edits) that are used here or have a special encoding. Source: RocksDB
  * 9.7, db/version_edit.h.
@@ -37,8 +35,6 @@ export const TAG = {
 } as const
 /** The tag that ends the custom fields of a "new file" entry in RocksDB's MANIFEST. */
 const FIELDS_END = 1
-/** A key in the MANIFEST ends with its sequence number and type. */
-const KEY_TRAILER_BYTES = 8
 
 export interface File {
   level: number
@@ -55,7 +51,7 @@ export interface File {
  * Reads RocksDB's MANIFEST, the journal of which SST files each column family has at each level. This is needed because
  * the binding exposes properties only for the default family.
  *
- * It reads incrementally and never writes. If the format is not understood, it reports nothing.
+ * It reads incrementally and never writes. If it is damaged or its format is not understood, it reports nothing.
  */
 export class Manifest {
   readonly #directory: string
@@ -64,7 +60,11 @@ export class Manifest {
   #offset = 0
   #names = new Map<number, string>()
   #files = new Map<number, Map<number, File>>()
-  #broken = false
+  /**
+   * What follows the records that were read. It is `torn` if that has no intact record, as after a crash, and `unknown`
+   * if it is a record of a later release.
+   */
+  rest: 'none' | 'torn' | 'damaged' | 'unknown' = 'none'
   /** The number of the first write-ahead log that the database still needs. */
   firstLog = 0
 
@@ -72,29 +72,29 @@ export class Manifest {
     this.#directory = directory
   }
 
-  /** Reads the records that RocksDB has appended to its MANIFEST since the last call. */
+  /**
+   * Reads the records that RocksDB has appended to its MANIFEST since the last call. Throws DamagedStoreError if there is
+   * no MANIFEST.
+   */
   async refresh(): Promise<void> {
-    const name = (await readFile(join(this.#directory, 'CURRENT'), 'utf8')).trim()
-    if (name !== this.#name) this.#restart(name)
-    if (this.#broken) return
-    const file = await open(join(this.#directory, name), 'r')
     try {
-      const { size } = await file.stat()
-      for (let length = READ_BYTES; this.#offset < size; ) {
-        const bytes = Buffer.alloc(Math.min(length, size - this.#offset))
-        const { bytesRead } = await file.read(bytes, 0, bytes.length, this.#offset)
-        if (this.#take(bytes.subarray(0, bytesRead)) > 0) continue
-        if (this.#offset + length >= size) break
-        length *= 2
-      }
-    } finally {
-      await file.close()
+      const name = manifestNameIn(await readFile(join(this.#directory, 'CURRENT'), 'latin1'))
+      if (name === undefined) throw noManifest()
+      if (name !== this.#name) this.#restart(name)
+      this.rest = 'none'
+      for await (const _ of scanLog(this.path, (record) => this.#take(record), this.#offset));
+    } catch (error) {
+      throw isAbsent(error) ? noManifest() : error
     }
   }
 
-  /** Returns the SST file statistics by column family, or null if the MANIFEST's format is not understood. */
+  get path(): string {
+    return join(this.#directory, this.#name)
+  }
+
+  /** Returns the SST file statistics by column family, or null if the MANIFEST is not understood. */
   families(): Record<string, FamilyFiles> | null {
-    if (this.#broken) return null
+    if (this.end() === null) return null
     const families: Record<string, FamilyFiles> = {}
     for (const [id, files] of this.#files) {
       const sum: FamilyFiles = { bytes: 0, level0Files: 0 }
@@ -118,9 +118,9 @@ export class Manifest {
     return null
   }
 
-  /** Returns the position after the last record that was read, or null if the format is not understood. */
+  /** Returns the position after the last record that was read, or null if the MANIFEST is not understood. */
   end(): { path: string; offset: number } | null {
-    return this.#broken ? null : { path: join(this.#directory, this.#name), offset: this.#offset }
+    return this.rest === 'damaged' || this.rest === 'unknown' ? null : { path: this.path, offset: this.#offset }
   }
 
   /** True if the SST file with this number belongs to a column family. */
@@ -132,46 +132,19 @@ export class Manifest {
   #restart(name: string): void {
     this.#name = name
     this.#offset = 0
-    this.#broken = false
     this.#names = new Map()
     this.#files = new Map()
   }
 
-  /**
-   * Applies the complete MANIFEST records in `bytes`, which start at the current file offset. Returns the number of
-   * bytes consumed.
-   */
-  #take(bytes: Buffer): number {
-    let taken = 0
-    let at = 0
-    let pieces: Buffer[] = []
-    while (at + HEADER_BYTES <= bytes.length) {
-      const left = BLOCK_BYTES - ((this.#offset + at) % BLOCK_BYTES)
-      if (left < HEADER_BYTES) {
-        at += left
-        continue
-      }
-      const length = bytes.readUInt16LE(at + 4)
-      const type = bytes[at + 6]!
-      const end = at + HEADER_BYTES + length
-      if (type < FRAGMENT.full || type > FRAGMENT.last || end > bytes.length) break
-      pieces.push(bytes.subarray(at + HEADER_BYTES, end))
-      at = end
-      if (type !== FRAGMENT.full && type !== FRAGMENT.last) continue
-      this.#apply(pieces.length === 1 ? pieces[0]! : Buffer.concat(pieces))
-      pieces = []
-      taken = at
-    }
-    this.#offset += taken
-    return taken
-  }
-
-  #apply(record: Buffer): void {
-    const edit = readEdit(record)
+  #take({ payloads, end, state }: LogRecord): void {
+    if (this.rest === 'torn' && state === 'intact') this.rest = 'damaged'
+    if (this.rest !== 'none') return
+    const edit = state === 'intact' ? readEdit(payloads) : null
     if (edit === null) {
-      this.#broken = true
+      this.rest = state === 'intact' ? 'unknown' : 'torn'
       return
     }
+    this.#offset = end
     this.firstLog = Math.max(this.firstLog, edit.minLog ?? 0)
     if (edit.dropped) {
       this.#names.delete(edit.family)
@@ -186,11 +159,14 @@ export class Manifest {
   }
 }
 
-/**
- * The binary format of a MANIFEST record. Its varints have up to 64 bits and lose precision above 2^53. That is
- * harmless: no database reaches such a sequence number, and other such fields are ignored here.
- */
-const EDIT_FORMAT = binaryFormat('a version edit', null, 10, Number.POSITIVE_INFINITY)
+/** Parses the content of the file CURRENT. */
+export function manifestNameIn(current: string): string | undefined {
+  return /^(MANIFEST-\d+)\n$/.exec(current)?.[1]
+}
+
+function noManifest(): DamagedStoreError {
+  return new DamagedStoreError('unreadable', 'CURRENT or the MANIFEST is missing or damaged')
+}
 
 export interface Edit {
   family: number
@@ -205,8 +181,8 @@ export interface Edit {
 }
 
 /** Parses one MANIFEST record, which RocksDB calls a version edit. Returns null if it has an unknown tag. */
-export function readEdit(record: Buffer): Edit | null {
-  const reader = new BinaryReader(record, EDIT_FORMAT)
+export function readEdit(payloads: Buffer[]): Edit | null {
+  const reader = new BinaryReader(Buffer.concat(payloads), ROCKSDB_FORMAT)
   const edit: Edit = { family: 0, name: null, dropped: false, deleted: [], added: [] }
   while (!reader.done) {
     const tag = reader.varint()

@@ -4,18 +4,22 @@
  */
 import { join } from 'node:path'
 import { keyAfter, spanAt, within } from '../bytes.ts'
+import { SourceFile } from '../disk/source-file.ts'
 import { type Bounds, FAMILIES, type Family } from '../engine.ts'
 import { DELETIONS_KEY, decodeDeletions } from '../lmdb/deletions.ts'
 import { CHUNK_BYTES, decodeNode, endOf, lmdbKeyOf, prefixBytes, ROOT } from '../lmdb/layout.ts'
+import { PAGE_KIND, type Page } from '../lmdb/page.ts'
+import type { PageSource } from '../lmdb/page-source.ts'
 import type { Classifier, CopyFindings } from './contract.ts'
-import { corrected, LmdbFile, type Page, verified } from './lmdb-file.ts'
+import { corrected, pagesIn, rowOf, searchNodes, verified } from './lmdb-file.ts'
 import { LmdbTrees, type WalkedPage } from './lmdb-trees.ts'
 import { type Row, type Scratch, STAGING } from './scratch.ts'
-import { SourceFile } from './source-file.ts'
 
 const FILE = 'data.mdb'
 const NOTHING = Buffer.alloc(0)
 const ROOT_END = endOf(ROOT)
+/** A record with wrong flags is still intact if its checksum matches. */
+const ANY_FLAGS = 0xffff
 
 export interface LmdbCopyParts {
   scratch: Scratch
@@ -45,27 +49,27 @@ interface TreeState {
 export async function copyLmdb(directory: string, parts: LmdbCopyParts): Promise<void> {
   const source = new SourceFile(join(directory, FILE))
   try {
-    await new LmdbCopy(new LmdbFile(source), parts).run()
+    await new LmdbCopy(pagesIn(source), parts).run()
   } finally {
     source.close()
   }
 }
 
 class LmdbCopy {
-  readonly #file: LmdbFile
+  readonly #source: PageSource
   readonly #trees: LmdbTrees
   readonly #scratch: Scratch
   readonly #findings: CopyFindings
   readonly #classify: Classifier
   readonly #visited: Uint8Array
 
-  constructor(file: LmdbFile, { scratch, findings, classify, durable }: LmdbCopyParts) {
-    this.#file = file
-    this.#trees = new LmdbTrees(file, durable, (problem) => findings.damaged(FILE, problem))
+  constructor(source: PageSource, { scratch, findings, classify, durable }: LmdbCopyParts) {
+    this.#source = source
+    this.#trees = new LmdbTrees(source, durable, (problem) => findings.damaged(FILE, problem))
     this.#scratch = scratch
     this.#findings = findings
     this.#classify = classify
-    this.#visited = new Uint8Array(file.pages)
+    this.#visited = new Uint8Array(source.lastPage + 1)
   }
 
   async run(): Promise<void> {
@@ -76,7 +80,7 @@ class LmdbCopy {
       await this.#fillHoles(tree)
       await this.#joinLongKeys(tree.family, ROOT, NOTHING)
     }
-    for (const { key, value } of this.#trees.internal ?? []) {
+    for (const [key, value] of this.#trees.internal ?? []) {
       this.#scratch.put(STAGING, key, value)
       if (key.equals(DELETIONS_KEY)) this.#finishDeletions(value)
     }
@@ -88,7 +92,7 @@ class LmdbCopy {
     const tree: TreeState = { family, holes: [], missing: root.entries, hasLongKeys: false, broken: [], orphans: [] }
     let previous: Buffer | undefined
     let hole: Hole | null = null
-    for (const walked of this.#trees.walk(root)) {
+    for (const walked of this.#trees.leaves(root.root)) {
       for (const { key, value } of this.#readLeaf(tree, walked)) {
         if (key !== null && value !== null) {
           if (hole !== null) hole.end = Buffer.from(key)
@@ -106,40 +110,38 @@ class LmdbCopy {
   }
 
   /** Yields the records of a leaf, with null for what is unreadable. */
-  *#readLeaf(
-    tree: TreeState,
-    { page, bounds, belongs }: WalkedPage,
-  ): Generator<{ key: Buffer | null; value: Buffer | null }> {
-    const file = this.#file
-    const damaged = (problem: string): void => this.#findings.damaged(FILE, `page ${page.number} ${problem}`)
-    const isLeaf = belongs && page.kind === 'leaf' && page.isWhole
+  *#readLeaf(tree: TreeState, { slot, page }: WalkedPage): Generator<{ key: Buffer | null; value: Buffer | null }> {
+    const source = this.#source
+    const { number, low, high } = slot
+    const damaged = (problem: string): void => this.#findings.damaged(FILE, `page ${number} ${problem}`)
+    const nodes = page?.hasHeader(number, PAGE_KIND.leaf) ? page.soundNodes(ANY_FLAGS) : null
     const isForeign = (node: number): boolean =>
-      !within(file.keyOf(page, node), bounds) && verified(file.rowOf(page, node)) !== null
-    if (!isLeaf || page.nodes.some(isForeign)) {
-      damaged(page.number < file.pages ? 'is unreadable' : 'is beyond the end of the file')
-      if (belongs && !page.isWhole) tree.broken.push(page.number)
+      !within(page!.keyOf(node), { start: low, end: high }) && verified(rowOf(source, page!, node)) !== null
+    if (page === null || nodes === null || nodes.some(isForeign)) {
+      damaged(number <= source.lastPage ? 'is unreadable' : 'is beyond the end of the file')
+      if (page !== null && nodes === null) tree.broken.push(number)
       yield { key: null, value: null }
       return
     }
-    this.#visited[page.number] = 1
-    for (const node of page.nodes) {
-      const row = file.rowOf(page, node)
+    this.#visited[number] = 1
+    for (const node of nodes) {
+      const row = rowOf(source, page, node)
       const intact = verified(row)
       const record = intact ?? corrected(row)
       if (intact === null)
         damaged(record === null ? 'has an unreadable record' : 'has a flipped bit, which was corrected')
-      yield record ?? { key: file.keyOf(page, node), value: null }
+      yield record ?? { key: page.keyOf(node), value: null }
     }
   }
 
   async #findOrphans(trees: readonly TreeState[]): Promise<void> {
     const { free, transaction, isCurrent } = this.#trees
     const damaged = trees.filter(({ holes }) => holes.length > 0)
-    for (let number = 0; number < this.#file.pages; number++) {
+    for (let number = 0; number <= this.#source.lastPage; number++) {
       if (number % 4_096 === 0) await this.#scratch.flush()
-      const page = this.#visited[number] ? null : this.#file.page(number)
-      if (page?.kind !== 'leaf') continue
-      const isInUse = isCurrent && free?.[number] === 0 && page.transaction <= transaction
+      const page = this.#visited[number] ? null : this.#source.read(number)
+      if (!page?.hasHeader(number, PAGE_KIND.leaf)) continue
+      const isInUse = isCurrent && free?.has(number) === false && page.transaction <= transaction
       const family = isInUse && damaged.length === 1 ? damaged[0]!.family : this.#familyOf(page)
       const tree = trees.find((each) => each.family === family)
       if (tree === undefined) continue
@@ -158,8 +160,8 @@ class LmdbCopy {
   }
 
   *#recordsOf(page: Page): Generator<Row> {
-    for (const node of page.nodes) {
-      const record = verified(this.#file.rowOf(page, node))
+    for (const node of page.listedNodes()) {
+      const record = verified(rowOf(this.#source, page, node))
       if (record !== null) yield record
     }
   }
@@ -175,10 +177,10 @@ class LmdbCopy {
     const orphans = missing === 0 && this.#trees.isCurrent ? inUse : tree.orphans
     // A leaf that is in use is current, however old it is.
     orphans.sort((a, b) => Number(a.isInUse) - Number(b.isInUse) || a.transaction - b.transaction)
-    for (const { number } of orphans) await this.#overlay(tree, this.#file.page(number))
+    for (const { number } of orphans) await this.#overlay(tree, this.#source.read(number))
     if (missing === 0) return
     for (const number of tree.broken) {
-      for (const record of this.#file.searchNodes(this.#file.page(number))) {
+      for (const record of searchNodes(this.#source, this.#source.read(number))) {
         if (spanAt(tree.holes, record.key)) this.#put(tree, record)
         if (this.#scratch.isFull) await this.#scratch.flush()
       }

@@ -1,118 +1,116 @@
 import { KEY_SPACE_NAMES } from '../../../base/key-spaces.ts'
-import { within } from '../bytes.ts'
+import { FIRST_KEY } from '../bytes.ts'
 import { decodeNumber, LAST_BATCH_KEY } from '../disk/layout.ts'
-import { type Bounds, FAMILIES } from '../engine.ts'
+import { FAMILIES } from '../engine.ts'
 import { INTERNAL_FAMILY } from '../lmdb/layout.ts'
-import type { LmdbFile, Page, TreeRoot } from './lmdb-file.ts'
-import type { Row } from './scratch.ts'
+import { LayoutError, NODE_FLAG, PAGE_KIND, type Page, type PageSet } from '../lmdb/page.ts'
+import type { PageSource, Slot } from '../lmdb/page-source.ts'
+import {
+  DEPTH_MAX,
+  EMPTY,
+  type Meta,
+  readFreePages,
+  readMetas,
+  readRows,
+  readTrees,
+  type TreeRecord,
+} from '../lmdb/state.ts'
+import { SoundPage, walk } from '../lmdb/walk.ts'
 
-const DEPTH_MAX = 32
 const NAMES: readonly string[] = [INTERNAL_FAMILY, ...FAMILIES]
 const REQUIRED_NAMES = NAMES.slice(0, -KEY_SPACE_NAMES.length)
 
 /** A page at which a walk ends: a leaf, or a page that is not what its parent expects. */
 export interface WalkedPage {
-  page: Page
-  bounds: Bounds
-  /** False if the page is free or was written after its parent, so that it may belong to another tree. */
-  belongs: boolean
+  slot: Slot
+  /** Null if the page does not exist, is free or was written after its parent, so that it may belong to another tree. */
+  page: Page | null
+}
+
+/** A page that lists the engine's trees, with the meta page that would name it. */
+interface TreeList {
+  meta: Meta
+  roots: Map<string, TreeRecord>
 }
 
 /** The trees of the latest transaction that can be found. */
 export class LmdbTrees {
-  readonly roots: ReadonlyMap<string, TreeRoot>
+  readonly roots: ReadonlyMap<string, TreeRecord>
   readonly transaction: number
   /** The engine's internal keys, or null if some are unreadable. */
-  readonly internal: Row[] | null
+  readonly internal: [key: Buffer, value: Buffer][] | null
   /** Whether these trees hold every durable batch. */
   readonly isCurrent: boolean
-  /** One byte per page, which is 1 if the page is free. Null if that is unknown. */
-  readonly free: Uint8Array | null = null
-  readonly #file: LmdbFile
+  /** Null if the free pages are unknown. */
+  readonly free: PageSet | null
+  readonly #source: PageSource
 
   /** @param durable the number of the last durable batch, if it is known */
-  constructor(file: LmdbFile, durable: number | null, damaged: (problem: string) => void) {
-    this.#file = file
-    const metas = [0, 1].flatMap((number) => file.meta(number) ?? [])
+  constructor(source: PageSource, durable: number | null, damaged: (problem: string) => void) {
+    this.#source = source
+    const metas = readMetas(source.file)
     if (metas.length < 2) damaged('has a damaged meta page')
-    const isDurable = (page: Page | null): boolean => {
-      const number = this.#internalOf(page)?.find(({ key }) => key.equals(LAST_BATCH_KEY))?.value
+    const isDurable = (list: TreeList | null): boolean => {
+      const number = this.#internalOf(list)?.find(([key]) => key.equals(LAST_BATCH_KEY))?.[1]
       return number?.length === 8 && decodeNumber(number) >= (durable ?? Number.POSITIVE_INFINITY)
     }
     const named = this.#latestOf(metas.map(({ main }) => main.root))
     // A search can find a transaction that was never committed, so it is the second choice.
-    const main = isDurable(named) ? named : this.#latestOf(new Uint8Array(file.pages).keys())
-    const meta = metas.find((each) => each.main.root === main?.number)
+    const list = isDurable(named) ? named : this.#latestOf(new Uint8Array(source.lastPage + 1).keys())
+    const meta = metas.find(({ main }) => main.root === list?.meta.main.root)
     if (meta === undefined) damaged('has lost the root of its last transaction')
-    this.roots = (main && file.treesIn(main)) ?? new Map()
-    this.transaction = main?.transaction ?? 0
-    this.internal = this.#internalOf(main)
-    this.isCurrent = isDurable(main)
-    this.free = meta === undefined ? null : this.#freePages(meta.free)
+    this.roots = list?.roots ?? new Map()
+    this.transaction = list?.meta.transaction ?? 0
+    this.internal = this.#internalOf(list)
+    this.isCurrent = isDurable(list)
+    this.free = (meta && readFreePages(source.file, { ...meta, transaction: this.transaction })?.pages) ?? null
   }
 
-  /** Yields the leaves of a tree in key order. */
-  *walk({ root }: TreeRoot, transaction = this.transaction): Generator<WalkedPage> {
-    if (root !== -1) yield* this.#below(root, {}, transaction, [])
+  /** Yields the leaves of a tree in key order. The pages' headers decide its depth, because the recorded one may be wrong. */
+  *leaves(root: number): Generator<WalkedPage> {
+    const slot = { number: root, depth: DEPTH_MAX, transaction: this.transaction, low: FIRST_KEY, high: undefined }
+    for (const found of walk(root === -1 ? null : slot, (each) => this.#load(each)))
+      if (!(found instanceof SoundPage)) yield found
   }
 
-  *#below(number: number, bounds: Bounds, transaction: number, path: readonly number[]): Generator<WalkedPage> {
-    const file = this.#file
-    const page = file.page(number)
-    const belongs = (page.kind === null || page.transaction <= transaction) && !this.free?.[number]
-    const isBranch =
-      belongs && page.kind === 'branch' && page.isWhole && path.length < DEPTH_MAX && !path.includes(number)
-    const keys = isBranch ? page.nodes.slice(1).map((node) => file.keyOf(page, node)) : []
-    if (!isBranch || keys.some((key, at) => !within(key, { start: keys[at - 1] ?? bounds.start, end: bounds.end }))) {
-      yield { page, bounds, belongs }
-      return
-    }
-    for (const [at, node] of page.nodes.entries()) {
-      const own = { start: keys[at - 1] ?? bounds.start, end: keys[at] ?? bounds.end }
-      yield* this.#below(file.childOf(page, node), own, page.transaction, [...path, number])
-    }
+  #load(slot: Slot): SoundPage | WalkedPage {
+    const { number } = slot
+    if (!this.#source.exists(number) || this.free?.has(number)) return { slot, page: null }
+    const page = this.#source.read(number)
+    const isBranch = page.hasHeader(number, PAGE_KIND.branch)
+    if ((isBranch || page.hasHeader(number, PAGE_KIND.leaf)) && page.transaction > slot.transaction)
+      return { slot, page: null }
+    return (isBranch ? SoundPage.of(this.#source.page(slot), slot) : null) ?? { slot, page }
   }
 
   /** Returns the newest of these pages that lists the engine's trees. */
-  #latestOf(numbers: Iterable<number>): Page | null {
-    let latest: Page | null = null
-    for (const number of numbers) {
-      const page = this.#file.page(number)
-      const names = [...(this.#file.treesIn(page)?.keys() ?? [])]
-      const isList = names.every((name) => NAMES.includes(name)) && REQUIRED_NAMES.every((name) => names.includes(name))
-      if (isList && page.transaction > (latest?.transaction ?? 0)) latest = page
+  #latestOf(numbers: Iterable<number>): TreeList | null {
+    const { file, pageBytes, lastPage } = this.#source
+    let latest: TreeList | null = null
+    for (const root of numbers) {
+      const page = this.#source.exists(root) ? this.#source.read(root) : null
+      const nodes = page?.hasHeader(root, PAGE_KIND.leaf) && page.soundNodes(NODE_FLAG.tree)
+      if (!page || !nodes || page.flagsOf(nodes[0]!) === 0 || page.transaction <= (latest?.meta.transaction ?? 0))
+        continue
+      const main = { ...EMPTY, root, depth: 1, entries: nodes.length }
+      const meta: Meta = { pageBytes, lastPage, transaction: page.transaction, free: EMPTY, main }
+      const roots = unlessDamaged(() => readTrees(file, meta))
+      if (roots === null || [...roots.keys()].some((name) => !NAMES.includes(name))) continue
+      if (REQUIRED_NAMES.every((name) => roots.has(name))) latest = { meta, roots }
     }
     return latest
   }
 
-  #internalOf(main: Page | null): Row[] | null {
-    return main && this.#rowsOf(this.#file.treesIn(main)!.get(INTERNAL_FAMILY)!, main.transaction)
+  #internalOf(list: TreeList | null): [Buffer, Buffer][] | null {
+    return list && unlessDamaged(() => readRows(this.#source.file, list.meta, list.roots.get(INTERNAL_FAMILY)!).rows)
   }
+}
 
-  /** Reads a small tree that has no checksums. Returns null if any part is unreadable. */
-  #rowsOf(tree: TreeRoot, transaction: number): Row[] | null {
-    const rows: (Row | null)[] = []
-    for (const { page, belongs } of this.walk(tree, transaction)) {
-      if (!belongs || page.kind !== 'leaf' || !page.isWhole || rows.length > tree.entries) return null
-      rows.push(...page.nodes.map((node) => this.#file.rowOf(page, node)))
-    }
-    return rows.length === tree.entries && rows.every((row) => row !== null) ? rows : null
-  }
-
-  /** `DataFile.freePages` describes the values. */
-  #freePages(tree: TreeRoot): Uint8Array | null {
-    const file = this.#file
-    const rows = this.#rowsOf(tree, this.transaction)
-    const free = new Uint8Array(file.pages)
-    for (const { value } of rows ?? []) {
-      const count = file.word(value, 0)
-      if (!(count >= 0) || Number.isNaN(file.word(value, count))) return null
-      for (let index = 1; index <= count; index++) {
-        const entry = file.word(value, index)
-        const [first, length] = entry >= 0 ? [entry, 1] : [file.word(value, ++index), -entry]
-        if (first > 0) free.fill(1, first, first + length)
-      }
-    }
-    return rows && free
+function unlessDamaged<Result>(read: () => Result): Result | null {
+  try {
+    return read()
+  } catch (error) {
+    if (error instanceof LayoutError) return null
+    throw error
   }
 }

@@ -3,12 +3,13 @@ import { KEY_SPACE_NAMES } from '../../../base/key-spaces.ts'
 import { BATCH_HEADER_BYTES, DELETE, INTERNAL_FAMILY_INDEX, LAST_BATCH_KEY, PUT, writesOf } from '../disk/layout.ts'
 import { isReference, sharedKeyOf } from '../disk/value-dedup.ts'
 import { FAMILIES, type Family, type Write } from '../engine.ts'
+import { type Codecs, loadCodecs } from '../rocksdb/codecs.ts'
+import { fileName } from '../rocksdb/file-marker.ts'
 import { INTERNAL_FAMILY, PENDING_KEY } from '../rocksdb/layout.ts'
+import { mergeTables, Table, type TableListener } from '../rocksdb/table.ts'
 import { COLUMN_NAMES } from '../rocksdb/tuning.ts'
 import type { CopyFindings, Loss } from './contract.ts'
-import { type Codecs, loadCodecs } from './rocksdb-codecs.ts'
-import { Inventory, padded } from './rocksdb-inventory.ts'
-import { mergeTables, Table, type TableListener } from './rocksdb-table.ts'
+import { Inventory } from './rocksdb-inventory.ts'
 import { readWal } from './rocksdb-wal.ts'
 import { type Scratch, STAGING } from './scratch.ts'
 
@@ -39,7 +40,7 @@ class RocksCopy {
     this.#scratch = scratch
     this.#findings = findings
     this.#codecs = codecs
-    this.#files = new Inventory(directory, codecs, findings)
+    this.#files = new Inventory(directory, findings)
   }
 
   async run(): Promise<void> {
@@ -63,7 +64,7 @@ class RocksCopy {
     }
     for (const [number, { family, firstKey, lastKey }] of listed) {
       if (tables.includes(number)) continue
-      this.#findings.damaged(`${padded(number)}.sst`, 'is missing')
+      this.#findings.damaged(fileName(number, 'sst'), 'is missing')
       this.#lose(this.#nameOf(family), { first: firstKey, last: lastKey })
     }
     for (const family of COLUMN_NAMES) {
@@ -76,7 +77,7 @@ class RocksCopy {
 
   /** A file that the MANIFEST does not list is used too: it repeats other files, or the MANIFEST has lost its end. */
   #survey(number: number): Source[] {
-    const name = `${padded(number)}.sst`
+    const name = fileName(number, 'sst')
     const damaged = (problem: string): void => this.#findings.damaged(name, problem)
     const listed = this.#files.listed.get(number)
     const table = new Table(join(this.#directory, name), this.#codecs)
@@ -109,12 +110,7 @@ class RocksCopy {
   }
 
   async #copyLog(): Promise<void> {
-    for (const { log, family: id, write, isLost } of readWal(
-      this.#directory,
-      this.#files,
-      this.#codecs,
-      this.#findings,
-    )) {
+    for (const { log, family: id, write, isLost } of readWal(this.#directory, this.#files, this.#findings)) {
       const family = this.#nameOf(id)
       if (log < (this.#files.firstLogs.get(id) ?? 0) && !this.#withLosses.has(family)) continue
       if (!isLost) this.#add(family, write)

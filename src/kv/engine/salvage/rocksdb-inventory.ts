@@ -1,10 +1,10 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Edit, type File, readEdit } from '../rocksdb/manifest.ts'
+import { SourceFile } from '../disk/source-file.ts'
+import { manifestNumber, numbersOf } from '../rocksdb/file-marker.ts'
+import { salvageLog } from '../rocksdb/log-format.ts'
+import { type Edit, type File, manifestNameIn, readEdit } from '../rocksdb/manifest.ts'
 import type { CopyFindings } from './contract.ts'
-import type { Codecs } from './rocksdb-codecs.ts'
-import { readLog } from './rocksdb-log.ts'
-import { SourceFile } from './source-file.ts'
 
 /** The files that a RocksDB directory has, and those that it should have according to what is left of its MANIFEST. */
 export class Inventory {
@@ -25,30 +25,26 @@ export class Inventory {
   readonly manifest: number
   isIntact = false
 
-  constructor(directory: string, codecs: Codecs, findings: CopyFindings) {
+  constructor(directory: string, findings: CopyFindings) {
     const names = readdirSync(directory)
-    const numbers = (pattern: RegExp): number[] =>
-      names
-        .flatMap((name) => pattern.exec(name)?.[1] ?? [])
-        .map(Number)
-        .sort((a, b) => a - b)
-    this.tables = numbers(/^(\d{6,})\.sst$/)
-    this.logs = numbers(/^(\d{6,})\.log$/)
-    const manifests = numbers(/^MANIFEST-(\d{6,})$/)
-    const current = names.includes('CURRENT') ? readCurrent(directory) : Number.NaN
-    this.manifest = manifests.includes(current) ? current : (manifests.at(-1) ?? 0)
-    if (manifests.length === 0) findings.damaged('MANIFEST', 'is missing')
+    this.tables = numbersOf(names, 'sst')
+    this.logs = numbersOf(names, 'log')
+    const manifests = names.filter((name) => /^MANIFEST-\d+$/.test(name))
+    const current = readCurrent(directory)
+    manifests.sort((a, b) => manifestNumber(a) - manifestNumber(b))
+    const name = manifests.find((each) => each === current) ?? manifests.at(-1)
+    this.manifest = manifestNumber(name ?? '')
+    if (name === undefined) findings.damaged('MANIFEST', 'is missing')
     else {
-      if (this.manifest !== current) findings.damaged('CURRENT', 'is missing or damaged')
-      this.#read(directory, codecs, findings)
+      if (name !== current) findings.damaged('CURRENT', 'is missing or damaged')
+      this.#read(directory, name, findings)
     }
   }
 
-  #read(directory: string, codecs: Codecs, findings: CopyFindings): void {
-    const name = `MANIFEST-${padded(this.manifest)}`
+  #read(directory: string, name: string, findings: CopyFindings): void {
     let isDamaged = false
-    for (const { at, bytes, state } of readLog(join(directory, name), codecs)) {
-      const edit = state === 'damaged' ? null : readEdit(bytes)
+    for (const { at, payloads, state } of salvageLog(join(directory, name))) {
+      const edit = state === 'damaged' ? null : readEdit(payloads)
       if (state === 'corrected') findings.damaged(name, `has a flipped bit after byte ${at}, which was corrected`)
       if (edit === null) findings.damaged(name, `has an unreadable record at byte ${at}`)
       else this.#apply(edit)
@@ -82,14 +78,9 @@ export class Inventory {
   }
 }
 
-/** Formats a file number as it appears in the file's name. */
-export function padded(number: number): string {
-  return String(number).padStart(6, '0')
-}
-
-function readCurrent(directory: string): number {
+function readCurrent(directory: string): string | undefined {
   const file = new SourceFile(join(directory, 'CURRENT'))
   const text = file.read(0, 64).toString()
   file.close()
-  return Number(/^MANIFEST-(\d+)\n$/.exec(text)?.[1])
+  return manifestNameIn(text)
 }

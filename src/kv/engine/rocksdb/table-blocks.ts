@@ -10,9 +10,9 @@
  *
  * A checksum is the block's hash plus (its offset xor a salt). The footer has the salt, and any two blocks reveal it.
  */
-import { CORRECTED_BYTES_MAX } from './flipped-bit.ts'
-import type { Codecs } from './rocksdb-codecs.ts'
-import type { SourceFile } from './source-file.ts'
+import { CORRECTED_BYTES_MAX } from '../disk/flipped-bit.ts'
+import type { SourceFile } from '../disk/source-file.ts'
+import type { Codecs } from './codecs.ts'
 
 export const TRAILER_BYTES = 5
 const SALT_FROM_END = 44

@@ -1,15 +1,19 @@
 import { asBuffer, BinaryReader } from '../../../base/binary.ts'
-import { afterBlock, type Block, BlockScanner } from './rocksdb-blocks.ts'
-import { type Codecs, ENTRY, ROCKSDB_FORMAT } from './rocksdb-codecs.ts'
-import type { Row } from './scratch.ts'
-import { SourceFile } from './source-file.ts'
+import { SourceFile } from '../disk/source-file.ts'
+import type { Codecs } from './codecs.ts'
+import { KEY_TRAILER_BYTES, ROCKSDB_FORMAT } from './layout.ts'
+import { afterBlock, type Block, BlockScanner } from './table-blocks.ts'
 
-/** A stored key ends with its type u8 and its sequence number u56 LE. */
-const TRAILER_BYTES = 8
+const ENTRY = { delete: 0, put: 1, deleteRange: 15 } as const
 /** A failed search for a flipped bit takes up to seconds, so a file gets only this many. */
 const FAILED_CORRECTIONS_MAX = 4
 const ENTRY_TYPES: readonly number[] = Object.values(ENTRY)
 const NOTHING: Buffer = Buffer.alloc(0)
+
+interface Row {
+  key: Buffer
+  value: Buffer
+}
 
 /** For a range deletion, the value is the end key. */
 export interface TableEntry extends Row {
@@ -131,7 +135,7 @@ export class Table {
 
   #surveyBlock(body: Buffer): void {
     const [first] = rowsIn(body)
-    const type = first!.key.at(-TRAILER_BYTES)!
+    const type = first!.key.at(-KEY_TRAILER_BYTES)!
     if (type === ENTRY.deleteRange) {
       for (const row of rowsIn(body)) this.rangeDeletions.push(toEntry(row))
       this.hasAllDeletions = true
@@ -170,7 +174,7 @@ function* rowsIn(body: Buffer): Generator<Row> {
 }
 
 function toEntry({ key, value }: Row): TableEntry {
-  const end = key.length - TRAILER_BYTES
+  const end = key.length - KEY_TRAILER_BYTES
   return { key: key.subarray(0, end), value, type: key[end]!, sequence: key.readUIntLE(end + 1, 6) }
 }
 

@@ -1,15 +1,8 @@
 import { createRequire } from 'node:module'
-import { createCRC32, createXXHash3, type IHasher } from 'hash-wasm'
-import { binaryFormat } from '../../../base/binary.ts'
-import { POLYNOMIALS } from './flipped-bit.ts'
+import { createXXHash3 } from 'hash-wasm'
 
-export const ROCKSDB_FORMAT = binaryFormat('a record of RocksDB', 'STORAGE_FAILED', 10, Number.POSITIVE_INFINITY)
-/** The types of entries in table files. */
-export const ENTRY = { delete: 0, put: 1, deleteRange: 15 } as const
-
-/** The checksums and the compression of RocksDB's files, in WebAssembly. */
+/** The checksum and the compression of RocksDB's table files, in WebAssembly. */
 export interface Codecs {
-  crc32c(bytes: Uint8Array): number
   /** Returns the low 32 bits of the hash. */
   xxh3(bytes: Uint8Array): number
   decompress(frame: Uint8Array, dictionary: Uint8Array): Uint8Array
@@ -31,16 +24,14 @@ export function loadCodecs(): Promise<Codecs> {
 async function load(): Promise<Codecs> {
   // Node.js 20 has no Zstandard.
   const zstd: Zstd = require('@bokuweb/zstd-wasm')
-  const [crc, xxh3] = await Promise.all([createCRC32(POLYNOMIALS.crc32c), createXXHash3(), zstd.init()])
+  const [xxh3] = await Promise.all([createXXHash3(), zstd.init()])
   const context = zstd.createDCtx()
   return {
-    crc32c: (bytes) => low32(crc, bytes),
-    xxh3: (bytes) => low32(xxh3, bytes),
+    xxh3: (bytes) => low32(xxh3.init().update(bytes).digest('binary')),
     decompress: (frame, dictionary) => zstd.decompressUsingDict(context, frame, dictionary),
   }
 }
 
-function low32(hasher: IHasher, bytes: Uint8Array): number {
-  const digest = hasher.init().update(bytes).digest('binary')
+function low32(digest: Uint8Array): number {
   return digest.reduce((value, byte) => (value << 8) | byte, 0) >>> 0
 }
