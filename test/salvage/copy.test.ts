@@ -157,6 +157,16 @@ describe.each(['rocksdb', 'lmdb'] as const)('%s', (kind) => {
     expect(await copyWith(file, zeroPages(1, 'retain/'))).toMatchObject(recovered)
   })
 
+  test.runIf(kind === 'lmdb')('ignores the unused byte of the kind in every page header', async () => {
+    const inEveryHeader: Change = (bytes) => {
+      const size = bytes.readUInt32LE(48)
+      for (let at = 2 * size; at < bytes.length; at += size)
+        if (bytes.readUInt32LE(at) === at / size) flip(bytes, at + 19)
+      return bytes
+    }
+    expect(await copyWith(join(path, 'lmdb/data.mdb'), inEveryHeader)).toEqual({ ...EXACT, damage: [] })
+  })
+
   // This test changes the database, so it is the last.
   test.runIf(kind === 'lmdb')('reports damage that the engine has already cut out', async () => {
     const file = fileWith('<0 27 101>')

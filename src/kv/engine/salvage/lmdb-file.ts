@@ -2,7 +2,7 @@
 import { correctBit, POLYNOMIALS } from '../disk/flipped-bit.ts'
 import type { SourceFile } from '../disk/source-file.ts'
 import { CRC_BYTES, mismatchOf } from '../lmdb/layout.ts'
-import { NODE_FLAG, NODE_HEADER_BYTES, PAGE_KIND, PAGE_SIZES, type Page } from '../lmdb/page.ts'
+import { headerBytesOf, NODE_FLAG, NODE_HEADER_BYTES, PAGE_KIND, PAGE_SIZES, type Page } from '../lmdb/page.ts'
 import { PageSource } from '../lmdb/page-source.ts'
 import type { Row } from './scratch.ts'
 
@@ -12,11 +12,15 @@ const SAMPLED_PAGES = 1_024
 /** The meta pages may be lost, so this takes the sizes with which most pages have their own number and a valid kind. */
 export function pagesIn(file: SourceFile): PageSource {
   const read = (at: number, bytes: Buffer): Buffer => bytes.fill(0, file.read(at, bytes.length).copy(bytes))
-  const readPage = (number: number, pageBytes: number): Buffer =>
-    read(number * pageBytes, Buffer.allocUnsafe(pageBytes))
   const candidates = PAGE_SIZES.flatMap((pageBytes) =>
     [8, 4].map((wordBytes) => {
       const size = { pageBytes, lastPage: Math.ceil(file.size / pageBytes) - 1 }
+      const readPage = (number: number): Buffer => {
+        const bytes = read(number * pageBytes, Buffer.allocUnsafe(pageBytes))
+        // No kind of page uses the upper byte of its field, so damage there need not cost the page.
+        bytes[headerBytesOf(wordBytes) - 5] = 0
+        return bytes
+      }
       const source = new PageSource({ wordBytes, verified: new Set(), read, readPage }, size)
       return { source, score: scoreOf(source) }
     }),

@@ -102,7 +102,11 @@ export class LmdbTrees {
   }
 
   #internalOf(list: TreeList | null): [Buffer, Buffer][] | null {
-    return list && unlessDamaged(() => readRows(this.#source.file, list.meta, list.roots.get(INTERNAL_FAMILY)!).rows)
+    if (list === null) return null
+    const source = this.#source
+    const tree = list.roots.get(INTERNAL_FAMILY)!
+    const isLeaf = source.exists(tree.root) && source.read(tree.root).hasHeader(tree.root, PAGE_KIND.leaf)
+    return unlessDamaged(() => readRows(source.file, list.meta, isLeaf ? { ...tree, depth: 1 } : tree).rows)
   }
 }
 
