@@ -44,6 +44,8 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation' | 'au
 
 /** A built-in provider also receives the tenant to which the login is attributed: see {@link LoginOwners}. */
 interface BuiltInAuth {
+  /** False if the provider's options rule out {@link Identity.ownsClientId}. */
+  readonly bindsClientIds?: boolean
   authenticate(request: AuthRequest, owner: string): AuthResult | Promise<AuthResult>
 }
 
@@ -59,6 +61,8 @@ export interface GuardedAuthOptions extends GuardOptions {
  */
 export class GuardedAuth implements AuthPlugin, ClientAuth {
   readonly name: string
+  /** True if the provider may set {@link Identity.ownsClientId}. */
+  readonly bindsClientIds: boolean
   /**
    * Handles MQTT 5 enhanced authentication. Absent if the plugin does not implement it: clients then get 0x8C (bad
    * authentication method).
@@ -73,6 +77,8 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
 
   constructor(plugin: AuthPlugin, options: GuardedAuthOptions) {
     this.name = plugin.name
+    const declared = options.trusted ? (plugin as BuiltInAuth).bindsClientIds : undefined
+    this.bindsClientIds = declared ?? !['none', 'file', 'builtin'].includes(plugin.name)
     this.#plugin = plugin
     this.#guard = new PluginGuard(plugin.name, options)
     this.#trusted = options.trusted

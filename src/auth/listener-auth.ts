@@ -37,7 +37,7 @@ export class ListenerAuth implements ClientAuth {
     this.name = options.fallback.name
     this.tenantFromUser = options.tenantFromUser
     this.providers = [...new Set([options.fallback, ...options.own.values()])]
-    this.marksSessions = this.providers.some(({ name }) => !['none', 'file', 'builtin'].includes(name))
+    this.marksSessions = this.providers.some(({ bindsClientIds }) => bindsClientIds)
     this.verifiesUsers = this.providers.some(({ name }) => name !== 'none')
   }
 

@@ -18,7 +18,10 @@ import type { Busy } from './metrics/top-clients.ts'
 import { CLIENT_NODE_DEADLINE_MS, MQTT_SERVICE, SAMPLE_MS } from './service.ts'
 import type { AdminSubscription } from './session/subscriptions.ts'
 
-/** The result of an operation on a connected client. `result` is null if no node that responded has the client. */
+/**
+ * The result of an operation on a connected client. `result` is null if no node that responded has the client,
+ * which proves its absence only if `silent` is empty.
+ */
 export interface ClientResult<Result> {
   result: Result | null
   silent: UnreachableNode[]
@@ -47,9 +50,17 @@ export class MqttServiceClient {
     this.#client = host.client(MQTT_SERVICE, legacyMqttAdapter(control))
   }
 
-  /** Finds a client's connection. Two nodes may both report a client that is moving; the newer connection wins. */
-  async find(tenant: TenantId, clientId: string): Promise<ClientResult<{ node: Member; session: OpenSession }>> {
-    const { answers, silent } = await this.#client.all((stub) => stub.getLocalClient({ tenant, clientId }))
+  /**
+   * Finds a client's connection. Two nodes may both report a client that is moving; the newer connection wins.
+   * @param findMs how long to wait for each node, here and in the methods that must first find the client
+   */
+  async find(
+    tenant: TenantId,
+    clientId: string,
+    findMs?: number,
+  ): Promise<ClientResult<{ node: Member; session: OpenSession }>> {
+    const options = { deadlineMs: findMs, conclusive: true }
+    const { answers, silent } = await this.#client.all((stub) => stub.getLocalClient({ tenant, clientId }), options)
     const found = answers.flatMap(({ node, answer: { client } }) =>
       client ? [{ node, session: fromClient(client) }] : [],
     )
@@ -68,28 +79,43 @@ export class MqttServiceClient {
   }
 
   /** Closes a client's connection. The result is false if the client left in the meantime. */
-  disconnect(tenant: TenantId, clientId: string, redirect: RedirectTarget | null): Promise<ClientResult<boolean>> {
-    return this.#onClientNode(tenant, clientId, async (stub) => {
+  disconnect(
+    tenant: TenantId,
+    clientId: string,
+    redirect: RedirectTarget | null,
+    findMs?: number,
+  ): Promise<ClientResult<boolean>> {
+    return this.#onClientNode(tenant, clientId, findMs, async (stub) => {
       return (await stub.disconnectLocalClient({ tenant, clientId, redirect })).ended
     })
   }
 
-  subscriptions(tenant: TenantId, clientId: string, page: Page): Promise<ClientResult<ListSubscriptionsResponse>> {
-    return this.#onClientNode(tenant, clientId, async (stub) => {
+  subscriptions(
+    tenant: TenantId,
+    clientId: string,
+    page: Page,
+    findMs?: number,
+  ): Promise<ClientResult<ListSubscriptionsResponse>> {
+    return this.#onClientNode(tenant, clientId, findMs, async (stub) => {
       return (await stub.listLocalSubscriptions({ tenant, clientId, ...page })).page
     })
   }
 
   /** Adds a subscription on behalf of a connected client. The result is the SUBACK reason code. */
-  subscribe(tenant: TenantId, clientId: string, subscription: AdminSubscription): Promise<ClientResult<number>> {
-    return this.#onClientNode(tenant, clientId, async (stub) => {
+  subscribe(
+    tenant: TenantId,
+    clientId: string,
+    subscription: AdminSubscription,
+    findMs?: number,
+  ): Promise<ClientResult<number>> {
+    return this.#onClientNode(tenant, clientId, findMs, async (stub) => {
       return (await stub.subscribeLocal(toSubscribeRequest(tenant, clientId, subscription))).reasonCode
     })
   }
 
   /** Unsubscribes a connected client. The result is whether the subscription existed. */
-  unsubscribe(tenant: TenantId, clientId: string, filter: string): Promise<ClientResult<boolean>> {
-    return this.#onClientNode(tenant, clientId, async (stub) => {
+  unsubscribe(tenant: TenantId, clientId: string, filter: string, findMs?: number): Promise<ClientResult<boolean>> {
+    return this.#onClientNode(tenant, clientId, findMs, async (stub) => {
       return (await stub.unsubscribeLocal({ tenant, clientId, filter })).existed
     })
   }
@@ -141,19 +167,19 @@ export class MqttServiceClient {
   async #onClientNode<Result>(
     tenant: TenantId,
     clientId: string,
+    findMs: number | undefined,
     call: (stub: Stub<MqttRpc>) => Promise<Result | null>,
   ): Promise<ClientResult<Result>> {
-    const { result: found, silent } = await this.find(tenant, clientId)
+    const { result: found, silent } = await this.find(tenant, clientId, findMs)
     if (found === null) return { result: null, silent }
     const { id, name } = found.node
-    const { answers, silent: failed } = await this.#client.all(call, { only: id, deadlineMs: CLIENT_NODE_DEADLINE_MS })
+    const { answers, silent: failed } = await this.#client.all(call, {
+      only: id,
+      deadlineMs: CLIENT_NODE_DEADLINE_MS,
+      conclusive: true,
+    })
     if (failed.length === 0) return { result: answers[0]?.answer ?? null, silent }
     const text = `The request to node ${name}, where client "${clientId}" is connected, failed and may still take effect: ${failed[0]!.error}`
     throw new BrokerError('UNAVAILABLE', text)
   }
-}
-
-/** Returns a suffix for a "not found" message that names the nodes that did not respond. */
-export function noResponseSuffix(silent: readonly UnreachableNode[]): string {
-  return silent.length === 0 ? '' : ` (no response from ${silent.map(({ node }) => node).join(', ')})`
 }

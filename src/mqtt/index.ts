@@ -1,4 +1,4 @@
-export { type ClientResult, MqttServiceClient, noResponseSuffix } from './client.ts'
+export { type ClientResult, MqttServiceClient } from './client.ts'
 export { ClientRegistryDriver, type ClientRegistryDriverOptions, NODE_REGISTRY_GATE } from './client-registry/index.ts'
 export type { MqttOptions, MqttParts } from './contract.ts'
 export { Forwarder, type ForwarderOptions } from './forward/index.ts'

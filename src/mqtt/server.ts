@@ -1,10 +1,12 @@
+import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
+import { NoResponse, untilKnown } from '../base/no-response.ts'
 import type { Message } from '../rpc/generated/message.ts'
 import type * as rpc from '../rpc/generated/mqtt.ts'
-import type { CallContext, UnreachableNode } from '../rpc/index.ts'
+import type { CallContext } from '../rpc/index.ts'
 import { invalidField } from '../rpc/services/validate.ts'
-import { type MqttServiceClient, noResponseSuffix } from './client.ts'
+import type { ClientResult, MqttServiceClient } from './client.ts'
 import { toClient, toSample } from './conversions.ts'
 import type { OpenSessions } from './lifecycle/open-sessions.ts'
 import { mergePages } from './merge-pages.ts'
@@ -38,6 +40,7 @@ export interface MqttServiceParts {
   subscriptions: ClusterSubscriptions
   /** Publishes on this node, under the tenant's settings and quotas. */
   publisher: { publish(tenant: TenantId, message: Message, byTenantToken: boolean): Promise<rpc.PublishResponse> }
+  clock: Clock
 }
 
 /**
@@ -52,9 +55,9 @@ export class MqttServiceServer implements rpc.MqttRpc {
   }
 
   async getClient(request: rpc.GetClientRequest): Promise<rpc.Client> {
-    const { result, silent } = await this.#parts.cluster.find(...clientOf(request))
-    if (result === null) throw notConnected(request.clientId, silent)
-    return toClient(result.session, result.node.name)
+    const [tenant, clientId] = clientOf(request)
+    const { session, node } = await this.#ofConnected(clientId, (ms) => this.#parts.cluster.find(tenant, clientId, ms))
+    return toClient(session, node.name)
   }
 
   async listClients(request: rpc.ListClientsRequest): Promise<rpc.ListClientsResponse> {
@@ -68,11 +71,9 @@ export class MqttServiceServer implements rpc.MqttRpc {
   }
 
   async disconnectClient(request: rpc.DisconnectClientRequest): Promise<rpc.DisconnectClientResponse> {
-    const { result, silent } = await this.#parts.cluster.disconnect(
-      ...clientOf(request),
-      checkRedirect(request.redirect),
-    )
-    if (result !== true) throw notConnected(request.clientId, silent)
+    const [tenant, clientId] = clientOf(request)
+    const redirect = checkRedirect(request.redirect)
+    await this.#ofConnected(clientId, (ms) => this.#parts.cluster.disconnect(tenant, clientId, redirect, ms))
     return {}
   }
 
@@ -159,6 +160,19 @@ export class MqttServiceServer implements rpc.MqttRpc {
     const query = { tenant: tenant === null ? null : checkTenant(tenant), limit: checkLimit(limit), ms: SAMPLE_MS }
     return toSample(await this.#parts.sessions.busiest(query))
   }
+
+  /** Runs an operation on a connected client. Throws NOT_FOUND only if every node reports that it lacks the client. */
+  #ofConnected<Result>(
+    clientId: string,
+    operation: (findMs: number) => Promise<ClientResult<Result | false>>,
+  ): Promise<Result> {
+    return untilKnown<Result>(this.#parts.clock, `find client "${clientId}"`, async (findMs) => {
+      const { result, silent } = await operation(findMs)
+      if (result !== null && result !== false) return result
+      if (silent.length > 0) return new NoResponse(silent)
+      throw new BrokerError('NOT_FOUND', `Client "${clientId}" is not connected`)
+    })
+  }
 }
 
 function clientOf({ tenant, clientId }: rpc.GetClientRequest): [tenant: TenantId, clientId: string] {
@@ -176,10 +190,6 @@ function queryOf(request: rpc.ListClientsRequest): { after: string; prefix: stri
 function pageOfClients(all: readonly rpc.Client[], limit: number, until: string | null): rpc.ListLocalClientsResponse {
   const clients = firstPage(all, limit, ({ clientId, user }) => clientId + user)
   return { clients, until: clients.length < all.length ? clients.at(-1)!.clientId : until }
-}
-
-function notConnected(clientId: string, silent: readonly UnreachableNode[]): BrokerError {
-  return new BrokerError('NOT_FOUND', `Client "${clientId}" is not connected${noResponseSuffix(silent)}`)
 }
 
 /** Only a node may report whose request it forwards. For any other caller, its own token decides. */

@@ -40,7 +40,7 @@ export const MQTT_SERVICE: ServiceDefinition<MqttRpc> = {
   proto: MQTT_PROTO,
   role: 'mqtt',
   methods: {
-    getClient: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions/{client}'] },
+    getClient: { ...READ, deadlineMs: CLUSTER_DEADLINE_MS, access: ROLE_OF['GET /tenants/{tenant}/sessions/{client}'] },
     listClients: { ...READ, access: ROLE_OF['GET /tenants/{tenant}/sessions'] },
     disconnectClient: { ...OPERATE, access: ROLE_OF['DELETE /tenants/{tenant}/sessions/{client}'] },
     listSubscriptions: {

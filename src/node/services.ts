@@ -464,6 +464,7 @@ function connectMqttServers(
   })
   const userConnections = new UserConnections({
     peers,
+    clock,
     nodes: () => (inbox.acceptsQueueLimits ? [...known].filter(isAwaited) : []),
   })
   return {

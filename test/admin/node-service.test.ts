@@ -50,12 +50,11 @@ function call<Method extends keyof NodeRpc>(method: Method, request: object = {}
   }) as ReturnType<NodeRpc[Method]>
 }
 
-/** Repeats an idempotent call while its response lacks a node, which happens if that node takes more than 1.5 s. */
-function fromAllNodes<Result extends { silent: unknown }>(send: () => Promise<Result>): Promise<Result> {
-  return until(async () => {
+/** Repeats a listing while it names a silent node, which says that it is incomplete. */
+function fromAllNodes<Result extends { silent: readonly unknown[] }>(send: () => Promise<Result>): Promise<Result> {
+  return until('every node responds', async () => {
     const result = await send()
-    expect(result.silent).toEqual([])
-    return result
+    return result.silent.length === 0 && result
   })
 }
 
@@ -125,13 +124,12 @@ test('ranges are listed in pages, and explained, and operations reach their lead
 test('log levels are set and restored', async () => {
   const { nodes: before } = await fromAllNodes(() => call('listLogLevels'))
   expect(before.map(({ node }) => node)).toEqual(['n1', 'n2'])
-  expect(await fromAllNodes(() => call('setLogLevel', { node: 'n2', level: 'LOG_LEVEL_ERROR' }))).toEqual({
+  expect(await call('setLogLevel', { node: 'n2', level: 'LOG_LEVEL_ERROR' })).toEqual({
     nodes: [{ ...before[1], level: 'LOG_LEVEL_ERROR' }],
     silent: [],
   })
   const restored = before.map((entry) => ({ ...entry, level: entry.configured }))
-  const after = await fromAllNodes(() => call('setLogLevel', { level: 'LOG_LEVEL_CONFIGURED' }))
-  expect(after.nodes).toEqual(restored)
+  expect((await call('setLogLevel', { level: 'LOG_LEVEL_CONFIGURED' })).nodes).toEqual(restored)
 })
 
 test('a rebalance is planned, started and cancelled', async () => {

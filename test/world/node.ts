@@ -264,7 +264,8 @@ export class Node {
     watchAlive(this.gossip, this.peers.clocks, 'mqtt', (alive) => it.nodeLosses.sees(machine, alive))
     this.ranges.start()
     const provider = new NoAuth()
-    const auth = new GuardedAuth(budget?.auth(provider) ?? provider, { clock, logger: log, events, trusted: true })
+    const guard = { clock, logger: log, events, trusted: true }
+    const auth = it.authOf?.(guard) ?? new GuardedAuth(budget?.auth(provider) ?? provider, guard)
     this.mqtt = new MqttServer(
       {
         ...this.services.parts,

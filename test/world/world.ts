@@ -1,3 +1,4 @@
+import type { ClientAuth, GuardedAuthOptions } from '../../src/auth/guard.ts'
 import { ALL_GATES, type Gate } from '../../src/base/feature-gates.ts'
 import type { Address } from '../../src/cluster/underlay/core/index.ts'
 import type { ConnectionInfo } from '../../src/mqtt/listener/index.ts'
@@ -26,6 +27,8 @@ export class BrokerWorld {
   readonly machines: Machine[]
   /** A cluster that has user data never dissolves to join another one. */
   hasUserData = false
+  /** Returns the authentication of a starting node, if it is not `none`. */
+  authOf: ((options: GuardedAuthOptions) => ClientAuth) | null = null
   /** Events of all nodes. */
   onEvent: (node: string, event: BrokerEvent) => void = () => {}
   /** Called for each new incarnation of a node. */

@@ -1,6 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { LogLevel } from '../../base/logging.ts'
+import { KNOWN_MS_MAX } from '../../base/no-response.ts'
 import type { RedirectRequest } from '../../mqtt/index.ts'
 import type { NodeRpc } from '../../rpc/generated/node.ts'
 import type { BroadcastResult, LegacyAdapter, ServiceCallOptions, ServiceClient, ServiceHost } from '../../rpc/index.ts'
@@ -63,7 +64,8 @@ export class NodeClient {
 
   updateLogLevels(level: LogLevel | null | undefined, only: NodeId | null): Promise<BroadcastResult<NodeLogLevel>> {
     const request = { level: levelToProto(level) }
-    return this.#nodes.all(async (node) => nodeLevelFromProto(await node.updateLocalLogLevel(request)), { only })
+    const options = { only, deadlineMs: level === undefined ? undefined : KNOWN_MS_MAX }
+    return this.#nodes.all(async (node) => nodeLevelFromProto(await node.updateLocalLogLevel(request)), options)
   }
 
   load(node: NodeId): Promise<LoadReport> {

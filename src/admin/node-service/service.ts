@@ -6,7 +6,7 @@ import type { ServiceDefinition } from '../../rpc/index.ts'
  * The deadline of an admin call that queries other nodes. It is long enough for the response to report which nodes did
  * not respond.
  */
-const FAN_OUT_MS = 10_000
+const FAN_OUT_MS = 15_000
 /** The deadline of a range operation on the range's leader. */
 const OPERATION_MS = 60_000
 

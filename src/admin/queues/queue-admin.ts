@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
+import { NoResponse, untilKnown } from '../../base/no-response.ts'
 import { isValidTopicFilter, parseSharedFilter } from '../../base/topic.ts'
 import {
   furthestBehind,
@@ -17,7 +18,7 @@ import {
   type WholeQueue,
 } from '../../inbox/index.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
-import type { UnreachableNode } from '../../rpc/index.ts'
+import type { BroadcastOptions, UnreachableNode } from '../../rpc/index.ts'
 import { type MessageOutput, quote, showMessage } from '../messages/dto.ts'
 import type { NodeNames } from '../node-names.ts'
 import { GROUP_PAGE_MAX, type TopicsClient } from '../topics/service.ts'
@@ -70,12 +71,15 @@ export class QueueAdmin {
   }
 
   async show(name: QueueName): Promise<QueueDetails> {
-    const { mqtt, names } = this.#parts
+    const { mqtt, names, clock } = this.#parts
     const report = await this.#report(name)
     if (report === null) {
-      const [group] = kindOf(name) === 'group' ? (await this.#unstored(name.tenant, name.queue)).groups : []
-      if (group === undefined) throw notFound(name)
-      return group
+      if (kindOf(name) !== 'group') throw notFound(name)
+      return await untilKnown(clock, `find queue ${quote(name.queue)}`, async (deadlineMs) => {
+        const { groups, silent } = await this.#unstored(name.tenant, name.queue, { deadlineMs, conclusive: true })
+        if (groups.length === 0 && silent.length === 0) throw notFound(name)
+        return groups[0] ?? new NoResponse(silent)
+      })
     }
     const view = storedView(report, names)
     if (view.kind === 'group' || view.consumers === 0) return view
@@ -140,9 +144,10 @@ export class QueueAdmin {
   async #unstored(
     tenant: TenantId,
     only: string,
+    options?: BroadcastOptions,
   ): Promise<{ groups: QueueDetails[]; more: boolean; silent: UnreachableNode[] }> {
     const request = { tenant, after: '', limit: GROUP_PAGE_MAX, withoutQueue: true, only }
-    const { answers, silent } = await this.#parts.topics.all((stub) => stub.listLocalGroups(request))
+    const { answers, silent } = await this.#parts.topics.all((stub) => stub.listLocalGroups(request), options)
     const reports = answers.flatMap(({ node, answer }) => answer.groups.map((group) => ({ ...group, node: node.name })))
     return { groups: unstoredViews(reports), more: answers.some(({ answer }) => answer.more), silent }
   }

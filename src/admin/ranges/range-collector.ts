@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
+import { NoResponse, untilKnown } from '../../base/no-response.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
 import { type ClusterState, explain, type Rules } from '../../kv/balance/index.ts'
@@ -65,16 +66,15 @@ export class RangeCollector {
     return { nodes, ranges, next }
   }
 
-  /** Returns one range. Throws NOT_FOUND if no node knows it. */
-  async range(id: string): Promise<{ range: RangeInfo; nodes: QueriedNode[] }> {
-    const { ranges, nodes } = await this.list({ service: null, id, after: '', limit: 1 })
-    const range = ranges[0]
-    if (range === undefined) {
-      const silent = nodes.filter(({ error }) => error !== null).map(({ name }) => name)
-      const lacking = silent.length === 0 ? '' : ` (no response from ${silent.join(', ')})`
-      throw new BrokerError('NOT_FOUND', `There is no range "${id}"${lacking}`)
-    }
-    return { range, nodes }
+  /** Returns one range. Throws NOT_FOUND if every node reports that it does not know the range. */
+  range(id: string): Promise<{ range: RangeInfo; nodes: QueriedNode[] }> {
+    return untilKnown(this.#options.clock, `find range "${id}"`, async () => {
+      const { ranges, nodes } = await this.list({ service: null, id, after: '', limit: 1 })
+      if (ranges[0] !== undefined) return { range: ranges[0], nodes }
+      const silent = nodes.filter(({ error }) => error !== null).map(({ name }) => ({ node: name }))
+      if (silent.length > 0) return new NoResponse(silent)
+      throw new BrokerError('NOT_FOUND', `There is no range "${id}"`)
+    })
   }
 
   async explain(id: string): Promise<RangeExplanation> {

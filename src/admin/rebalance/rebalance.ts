@@ -3,6 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Health } from '../../base/health.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import { NoResponse, untilKnown } from '../../base/no-response.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import type { RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type * as proto from '../../rpc/generated/node.ts'
@@ -98,27 +99,34 @@ export class Rebalance {
     return info
   }
 
-  /** Cancels the connection rebalance on all nodes. */
+  /** Cancels the connection rebalance on all nodes. Throws UNAVAILABLE if one that may be running does not confirm it. */
   async cancel(): Promise<RebalanceInfo> {
-    const { info } = await this.#plan({ spreadPercent: null, perSecond: null })
-    const none = { count: 0, keep: 0, to: [] }
-    await Promise.all(
-      info.nodes
-        .filter(({ connections }) => connections !== null)
-        .map(async (node) => {
-          const { moving, error } = await this.#order({ from: node.id, ...none }, 1)
-          Object.assign(node, { moving, error })
+    const confirmed = new Set<NodeId>()
+    const unconfirmed = () => this.#serving().filter(({ id, stopped }) => !stopped && !confirmed.has(id))
+    await untilKnown(this.#options.clock, 'cancel the rebalance on every node', async () => {
+      await Promise.all(
+        unconfirmed().map(async ({ id }) => {
+          if ((await this.#order({ from: id, count: 0, keep: 0, to: [] }, 1)).error === null) confirmed.add(id)
         }),
-    )
-    return info
+      )
+      return unconfirmed().length === 0 ? null : noResponseFrom(unconfirmed())
+    })
+    return await this.info({ spreadPercent: null, perSecond: null })
   }
 
   /**
    * Returns the nodes that should take over the clients of `node` when it is drained. Returns null if no other node
    * accepts clients now.
    */
-  async redirectTargetsFor(node: NodeId): Promise<RedirectRequest['to'] | null> {
-    return planDrainTargets((await this.#loads()).loads, node)
+  redirectTargetsFor(node: NodeId): Promise<RedirectRequest['to'] | null> {
+    return untilKnown(this.#options.clock, 'find a node that is ready for more clients', async () => {
+      const { serving, reports, loads } = await this.#loads()
+      const targets = planDrainTargets(loads, node)
+      const silent = serving.filter(
+        ({ id, state }, i) => id !== node && state !== 'dead' && reports[i]!.connections === null,
+      )
+      return targets === null && silent.length > 0 ? noResponseFrom(silent) : targets
+    })
   }
 
   async #plan(parameters: RebalanceParameters): Promise<{ info: RebalanceInfo; moves: Move[] }> {
@@ -139,13 +147,17 @@ export class Rebalance {
    * are ready to take part in rebalancing connections.
    */
   async #loads() {
-    const serving = this.#options.members().filter(({ state, roles }) => state !== 'left' && roles.includes('mqtt'))
+    const serving = this.#serving()
     const reports = await Promise.all(serving.map((member) => this.#queryNode(member)))
     const loads = serving.flatMap(({ id, name }, i): NodeLoad[] => {
       const { connections, reference, unready } = reports[i]!
       return connections === null || unready !== null ? [] : [{ id, name, connections, reference }]
     })
     return { serving, reports, loads }
+  }
+
+  #serving(): Member[] {
+    return this.#options.members().filter(({ state, roles }) => state !== 'left' && roles.includes('mqtt'))
   }
 
   async #queryNode({
@@ -232,6 +244,10 @@ export class Rebalance {
       if (!this.#stopped) this.#scheduleCheck()
     }
   }
+}
+
+function noResponseFrom(members: readonly Member[]): NoResponse {
+  return new NoResponse(members.map(({ name }) => ({ node: name })))
 }
 
 function bounded(name: string, value: number, min: number, max: number): number {

@@ -1,7 +1,9 @@
+import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
+import { NoResponse, untilKnown } from '../../base/no-response.ts'
 import type { InboxClient, InboxKey } from '../../inbox/index.ts'
-import { type MqttServiceClient, noResponseSuffix, type OpenPage, type RedirectTarget } from '../../mqtt/index.ts'
+import type { MqttServiceClient, OpenPage, RedirectTarget } from '../../mqtt/index.ts'
 import { type CollectedSession, mergePages } from '../../mqtt/merge-pages.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 import type { MessageOutput } from '../messages/dto.ts'
@@ -13,6 +15,7 @@ export interface SessionAdminOptions {
   mqtt: MqttServiceClient
   names: NodeNames
   inbox: Pick<InboxClient, 'head' | 'list' | 'peek' | 'remove' | 'expire'>
+  clock: Clock
 }
 
 export interface SessionQuery {
@@ -69,14 +72,22 @@ export class SessionAdmin {
   }
 
   /** Returns one session. Throws NOT_FOUND if the client is not connected and has no persistent session. */
-  async one(tenant: TenantId, client: string): Promise<SessionInfo> {
-    const { mqtt, names, inbox } = this.#options
-    const { result: found, silent } = await mqtt.find(tenant, client)
-    const known: CollectedSession = { client, open: found?.session ?? null, node: found?.node.name ?? null, head: null }
-    if (known.open !== null) await this.#addHeads(tenant, [known])
-    else known.head = await inbox.head(keyOf(tenant, client))
-    if (known.open === null && known.head === null) throw sessionNotFound(client, silent)
-    return sessionOf(known, (id) => names.of(id))
+  one(tenant: TenantId, client: string): Promise<SessionInfo> {
+    const { mqtt, names, inbox, clock } = this.#options
+    return untilKnown(clock, `find client "${client}"`, async (findMs) => {
+      const { result: found, silent } = await mqtt.find(tenant, client, findMs)
+      const known: CollectedSession = {
+        client,
+        open: found?.session ?? null,
+        node: found?.node.name ?? null,
+        head: null,
+      }
+      if (known.open !== null) await this.#addHeads(tenant, [known])
+      else known.head = await inbox.head(keyOf(tenant, client))
+      if (known.open !== null || known.head !== null) return sessionOf(known, (id) => names.of(id))
+      if (silent.length > 0) return new NoResponse(silent)
+      throw sessionNotFound(client)
+    })
   }
 
   /** Returns a page of a persistent session's queue. Without `payload`, payloads and properties are omitted. */
@@ -103,13 +114,18 @@ export class SessionAdmin {
     client: string,
     { remove, redirect }: { remove: boolean; redirect: RedirectTarget | null },
   ): Promise<SessionEnd> {
-    const { mqtt, inbox } = this.#options
-    const { result, silent } = await mqtt.disconnect(tenant, client, redirect)
-    const disconnected = result === true
-    const removed = remove && (await inbox.remove(keyOf(tenant, client)))
+    const { mqtt, inbox, clock } = this.#options
+    const key = keyOf(tenant, client)
+    const disconnected = await untilKnown(clock, `disconnect client "${client}"`, async (findMs) => {
+      const { result, silent } = await mqtt.disconnect(tenant, client, redirect, findMs)
+      if (result === true || silent.length === 0) return result === true
+      // A stored session that is offline shows that the silent nodes do not have the client either.
+      return (await inbox.head(key))?.connection === null ? false : new NoResponse(silent)
+    })
+    const removed = remove && (await inbox.remove(key))
     if (disconnected || removed) return { client, disconnected, removed }
-    if (remove || (await inbox.head(keyOf(tenant, client))) === null) throw sessionNotFound(client, silent)
-    const message = `Client "${client}" is not connected${noResponseSuffix(silent)}; use "remove" to delete its persistent session`
+    if (remove || (await inbox.head(key)) === null) throw sessionNotFound(client)
+    const message = `Client "${client}" is not connected; use "remove" to delete its persistent session`
     throw new BrokerError('CONFLICT', message)
   }
 
@@ -147,6 +163,6 @@ export function keyOf(tenant: TenantId, client: string): InboxKey {
   return { tenant, inbox: client as InboxId }
 }
 
-export function sessionNotFound(client: string, silent: readonly UnreachableNode[]): BrokerError {
-  return new BrokerError('NOT_FOUND', `There is no session of client "${client}"${noResponseSuffix(silent)}`)
+export function sessionNotFound(client: string): BrokerError {
+  return new BrokerError('NOT_FOUND', `There is no session of client "${client}"`)
 }

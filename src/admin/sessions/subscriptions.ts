@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, type ErrorCode } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
+import { NoResponse, untilKnown } from '../../base/no-response.ts'
 import type { InboxClient, InboxHead } from '../../inbox/index.ts'
 import { reasonName } from '../../mqtt/codec/index.ts'
 import type { AdminSubscription, ClientResult, ClusterSubscriptions, MqttServiceClient } from '../../mqtt/index.ts'
@@ -16,13 +17,6 @@ export interface SubscriptionsOptions {
   inbox: Pick<InboxClient, 'head' | 'subscriptions' | 'subscribe' | 'unsubscribe'>
   clock: Clock
 }
-
-/**
- * Maximum attempts to change a client's subscriptions. An attempt can fail while the client connects or disconnects:
- * its stored session is then marked as online, but no node has its connection.
- */
-const ATTEMPTS = 5
-const RETRY_MS = 100
 
 /** Maps SUBACK reason codes to error codes. All others become INVALID_ARGUMENT. */
 const CODES: Readonly<Record<number, ErrorCode>> = {
@@ -52,7 +46,7 @@ export class SessionSubscriptions implements ClusterSubscriptions {
     return await this.#onlineOrOffline<SubscriptionList>(
       tenant,
       client,
-      () => mqtt.subscriptions(tenant, client, page),
+      (findMs) => mqtt.subscriptions(tenant, client, page, findMs),
       async (head) => {
         const { subscriptions, next } = await inbox.subscriptions(head, page)
         return { subscriptions: subscriptions.map(({ filter, options }) => ({ filter, ...options })), next }
@@ -66,7 +60,7 @@ export class SessionSubscriptions implements ClusterSubscriptions {
     const reasonCode = await this.#onlineOrOffline(
       tenant,
       client,
-      () => mqtt.subscribe(tenant, client, subscription),
+      (findMs) => mqtt.subscribe(tenant, client, subscription, findMs),
       (head) => inbox.subscribe(head, subscription),
     )
     if (reasonCode >= 0x80) {
@@ -82,7 +76,7 @@ export class SessionSubscriptions implements ClusterSubscriptions {
     const existed = await this.#onlineOrOffline(
       tenant,
       client,
-      () => mqtt.unsubscribe(tenant, client, filter),
+      (findMs) => mqtt.unsubscribe(tenant, client, filter, findMs),
       (head) => inbox.unsubscribe(head, filter),
     )
     if (existed) return { filter }
@@ -95,29 +89,27 @@ export class SessionSubscriptions implements ClusterSubscriptions {
    * responding nodes has that connection.
    * @param offline runs the operation on the client's persistent session instead
    */
-  async #onlineOrOffline<Result>(
+  #onlineOrOffline<Result>(
     tenant: TenantId,
     client: string,
-    online: () => Promise<ClientResult<Result>>,
+    online: (findMs: number) => Promise<ClientResult<Result>>,
     offline: (head: InboxHead) => Promise<Result>,
   ): Promise<Result> {
     const { inbox, clock } = this.#options
-    for (let left = ATTEMPTS; ; left--) {
-      const { result, silent } = await online()
+    return untilKnown<Result>(clock, `reach client "${client}"`, async (findMs) => {
+      const { result, silent } = await online(findMs)
       if (result !== null) return result
       const head = await inbox.head(keyOf(tenant, client))
-      if (head === null) throw sessionNotFound(client, silent)
+      if (head === null && silent.length === 0) throw sessionNotFound(client)
       try {
-        if (head.connection === null) return await offline(head)
+        if (head?.connection === null) return await offline(head)
       } catch (error) {
         // The client appeared to be offline, so we tried to change its subscriptions in its stored session. CONFLICT
         // means that it has reconnected meanwhile. Retry then, on the node that it is now connected to.
         if (!(error instanceof BrokerError && error.code === 'CONFLICT')) throw error
       }
-      if (left === 0 || silent.length > 0) {
-        throw new BrokerError('UNAVAILABLE', `Client "${client}" is connected to a node that does not respond`)
-      }
-      await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
-    }
+      // While a client connects or disconnects, its stored session is online although no node has its connection.
+      return new NoResponse(silent.length > 0 ? silent : [{ node: 'its node' }])
+    })
   }
 }

@@ -1,8 +1,8 @@
 import type { Grant } from '../../base/api-access.ts'
 import { type Clock, type Random, randomName } from '../../base/clock.ts'
-import { BrokerError, nullIfNotFound } from '../../base/errors.ts'
+import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
-import { noResponseSuffix } from '../../mqtt/index.ts'
+import { NoResponse, untilKnown } from '../../base/no-response.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 import type { DiagnosticsClient } from '../diagnostics-service/client.ts'
 import { fromTraceEvent } from '../diagnostics-service/trace-events.ts'
@@ -72,16 +72,26 @@ export class Traces {
     const { clock, random, nodes } = this.#options
     const until = new Date(clock.now() + seconds * 1_000).toISOString()
     const info: TraceInfo = { id: randomName(random, ID_LENGTH), until, ...filter }
-    const { answers, silent } = await nodes.all((stub) => stub.beginTrace({ tenant, info, byTenantToken }))
-    if (answers.length > 0) return { ...info, silent }
-    throw new BrokerError('OVERLOADED', `Cannot trace: ${silent[0]?.error ?? 'no node serves clients'}`)
+    return await untilKnown(clock, 'start a trace', async (deadlineMs) => {
+      let refusal: BrokerError | undefined
+      const noteRefusal = (error: unknown): never => {
+        if (error instanceof BrokerError && error.code === 'OVERLOADED') refusal = error
+        throw error
+      }
+      const request = { tenant, info, byTenantToken }
+      const { answers, silent } = await nodes.all((stub) => stub.beginTrace(request).catch(noteRefusal), { deadlineMs })
+      if (answers.length > 0) return { ...info, silent }
+      if (refusal === undefined) return new NoResponse(silent)
+      throw new BrokerError('OVERLOADED', `Cannot trace: ${refusal.message}`)
+    })
   }
 
   /** Ends a trace on all nodes if `grant` is revoked within `seconds`. */
   async endWith(grant: Grant, tenant: TenantId, id: string, seconds: number): Promise<void> {
     const watched = this.#watched.get(tenant) ?? new Map<string, () => void>()
     const earlier = [...watched]
-    const unwatch = grant.watch(() => void this.end(tenant, id).catch(nullIfNotFound))
+    // A node that misses the end keeps the trace until it expires, but the revoked token cannot read it.
+    const unwatch = grant.watch(() => void this.end(tenant, id).catch(() => {}))
     const cancel = this.#options.clock.after(seconds * 1_000, () => forget())
     const forget = () => {
       unwatch()
@@ -106,10 +116,19 @@ export class Traces {
   async read(tenant: TenantId, id: string, { after, limit }: { after: string; limit: number }): Promise<TracePage> {
     const { nodes, clock } = this.#options
     const read = readCursor(after)
-    const { answers, silent } = await nodes.all((stub) => stub.readTrace({ tenant, id, after: read, limit }))
-    const info = answers.find(({ answer }) => answer.info !== null)?.answer.info
-    if (info === undefined || info === null) throw noTrace(id, silent)
-    const isOver = Date.parse(info.until) <= clock.now()
+    const request = { tenant, id, after: read, limit }
+    const { answers, silent, info, isOver } = await untilKnown(clock, `read trace "${id}"`, async (shortMs, leftMs) => {
+      const query = (deadlineMs: number) =>
+        nodes.all((stub) => stub.readTrace(request), { deadlineMs, conclusive: true })
+      const first = await query(shortMs)
+      const info = first.answers.find(({ answer }) => answer.info !== null)?.answer.info
+      if (!info && first.silent.length > 0) return new NoResponse(first.silent)
+      if (!info) throw noTrace(id)
+      const isOver = Date.parse(info.until) <= clock.now()
+      // No later page would bring the events of a node that is only slow.
+      const isLast = isOver && first.answers.flatMap(({ answer }) => answer.events).length < limit
+      return { info, isOver, ...(isLast && first.silent.length > 0 ? await query(leftMs) : first) }
+    })
     // Some nodes may not know this diagnostic trace, because they joined after it began or were unreachable then. Start
     // it on them now. Its creator is unknown here, so it does not get the operators' reserve.
     const late = answers.filter(({ answer }) => answer.info === null)
@@ -137,9 +156,14 @@ export class Traces {
 
   async end(tenant: TenantId, id: string): Promise<TraceEnd> {
     this.#watched.get(tenant)?.get(id)?.()
-    const { answers, silent } = await this.#options.nodes.all((stub) => stub.endTrace({ tenant, id }))
-    if (answers.some(({ answer }) => answer.ended)) return { id, silent }
-    throw noTrace(id, silent)
+    const { nodes, clock } = this.#options
+    return await untilKnown(clock, `delete trace "${id}"`, async (_, deadlineMs) => {
+      const options = { deadlineMs, conclusive: true }
+      const { answers, silent } = await nodes.all((stub) => stub.endTrace({ tenant, id }), options)
+      if (answers.some(({ answer }) => answer.ended)) return { id, silent }
+      if (silent.length > 0) return new NoResponse(silent)
+      throw noTrace(id)
+    })
   }
 }
 
@@ -161,7 +185,6 @@ export function readCursor(text: string): Cursor {
   throw new BrokerError('INVALID_ARGUMENT', '"after" must be the `next` cursor of a previous response')
 }
 
-function noTrace(id: string, silent: readonly UnreachableNode[]): BrokerError {
-  const text = `There is no trace "${id}"${noResponseSuffix(silent)}: it was deleted or has expired`
-  return new BrokerError('NOT_FOUND', text)
+function noTrace(id: string): BrokerError {
+  return new BrokerError('NOT_FOUND', `There is no trace "${id}": it was deleted or has expired`)
 }

@@ -5,7 +5,7 @@ import type { TopClients } from '../../admin/sessions/top.ts'
 import type { TraceFilter } from '../../admin/sessions/trace.ts'
 import type { Traces } from '../../admin/sessions/traces.ts'
 import type { Clock } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, isTemporary } from '../../base/errors.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { isValidTopicFilter, isValidTopicName } from '../../base/topic.ts'
 import { PAGE_MAX } from '../../mqtt/paging.ts'
@@ -131,7 +131,9 @@ async function streamTrace(
       else if (!stopped) cancel = clock.after(events.length === PAGE_MAX ? 0 : POLL_MS, () => void poll(next))
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
-      sink.end()
+      // The end of the stream means that the trace is over, which a temporary error does not show.
+      if (!isTemporary(error)) sink.end()
+      else if (!stopped) cancel = clock.after(POLL_MS, () => void poll(after))
     }
   }
   // Read the trace once before streaming, so that an unknown trace gets a 404 instead of an empty stream.

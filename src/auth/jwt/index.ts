@@ -47,6 +47,7 @@ const FETCH_MS_MAX = 3_000
  */
 export class JwtAuth implements AuthPlugin, MetricSource {
   readonly name = 'jwt'
+  readonly bindsClientIds: boolean
   readonly #options: JwtOptions
   readonly #context: JwtContext
   readonly #signers: SigningKeys
@@ -58,6 +59,7 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   /** `options` must already have been validated by `checkJwtOptions`. */
   constructor(options: JwtOptions, context: JwtContext) {
     const { clock, logger, folder } = context
+    this.bindsClientIds = options.clientIdClaim !== null
     this.#options = options
     this.#context = context
     this.#signers = new SigningKeys(clock, logger)

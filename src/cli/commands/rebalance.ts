@@ -1,7 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../api-client/client.ts'
+import { systemClock } from '../../base/clock.ts'
+import { NoResponse, untilKnown } from '../../base/no-response.ts'
 import { apiRequest } from '../api-client.ts'
-import { EXIT } from '../exit.ts'
+import { CommandError, EXIT } from '../exit.ts'
 import type { ConfigFlags } from '../load-config.ts'
 import { formatTable } from '../table.ts'
 
@@ -23,10 +25,22 @@ export async function rebalance(flags: Flags): Promise<number> {
   print(flags, begun)
   for (let info = begun; info.nodes.some(({ moving }) => moving.left > 0); ) {
     await delay(POLL_MS)
-    info = await apiRequest(flags, 'GET /rebalance', { to: TO })
+    info = await nextProgress(flags, info)
     process.stdout.write(flags.json ? `${JSON.stringify(info)}\n` : `${progress(info)}\n`)
   }
-  return EXIT.ok
+  const failed = begun.nodes.filter(({ excess, error }) => excess > 0 && error !== null).map(({ name }) => name)
+  if (failed.length === 0) return EXIT.ok
+  throw new CommandError(EXIT.failed, `Cannot ${TO}: ${failed.join(', ')} did not confirm the order; retry later`)
+}
+
+/** A silent node is shown as moving nothing, so this waits for the nodes that were still moving connections `before`. */
+function nextProgress(flags: Flags, before: RebalanceInfo): Promise<RebalanceInfo> {
+  const busy = new Set(before.nodes.filter(({ moving }) => moving.left > 0).map(({ id }) => id))
+  return untilKnown(systemClock, 'follow the rebalance, which may still be running', async () => {
+    const info = await apiRequest(flags, 'GET /rebalance', { to: TO })
+    const silent = info.nodes.filter(({ id, connections }) => busy.has(id) && connections === null)
+    return silent.length === 0 ? info : new NoResponse(silent.map(({ name }) => ({ node: name })))
+  })
 }
 
 function print(flags: Flags, info: RebalanceInfo): number {

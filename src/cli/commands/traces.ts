@@ -38,7 +38,8 @@ export async function trace(client: string | null, flags: TraceFlags): Promise<n
     await printEvents(started.id, flags, signal, apiRequest)
     return started.id
   })
-  return endTrace(id, flags)
+  await endTrace(id, flags)
+  return EXIT.ok
 }
 
 /**
@@ -84,13 +85,14 @@ async function printEvents(id: string, flags: TenantFlags, signal: AbortSignal, 
   }
 }
 
+/** Fails if a node did not respond, because the trace may go on there. */
 export async function endTrace(id: string, flags: TenantFlags): Promise<number> {
   const { silent } = await apiRequest(flags, 'DELETE /tenants/{tenant}/traces/{id}', {
     to: 'end a trace',
     params: { tenant: flags.tenant, id },
   })
   process.stderr.write(formatUnreachableNodes(silent))
-  return EXIT.ok
+  return silent.length === 0 ? EXIT.ok : EXIT.failed
 }
 
 export async function listTraces(flags: TenantFlags): Promise<number> {

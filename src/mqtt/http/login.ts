@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto'
 import { currentLimits, userNameReader, withSparkplugPermissions } from '../../auth/index.ts'
 import { wallClock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { AuthResult, Identity, TenantSettings } from '../../plugin/index.ts'
 import { withUserLimits } from '../../tenant/index.ts'
 import { BUSY, type Ticket } from '../admission/index.ts'
 import { hasControlCharacters, REASON } from '../codec/index.ts'
-import { isRefusal, lookUpAccess } from '../lifecycle/attach.ts'
 import { checkCertificateTenant } from '../lifecycle/auth-request.ts'
-import { SessionAccess } from '../lifecycle/session-access.ts'
+import { isRefusal, SessionAccess, STORE_UNAVAILABLE } from '../lifecycle/session-access.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import { type ClientEvents, withoutToken } from '../metrics/client-events.ts'
 import type { Services } from '../services.ts'
@@ -234,8 +234,13 @@ export class ConnectionLogin {
     const key = { tenant: identity.tenant, inbox: clientId as InboxId }
     const { sessionOwner } = services.settings.of(key.tenant)
     const rights = new SessionAccess(services, { key, identity, cleanStart: true, sessionOwner })
-    const access = rights.withoutSession() ?? (await lookUpAccess(services, key, rights, true))
-    return isRefusal(access) ? access : null
+    try {
+      const access = await rights.decide()
+      return isRefusal(access) ? access : null
+    } catch (error) {
+      if (!(error instanceof BrokerError)) throw error
+      return STORE_UNAVAILABLE
+    }
   }
 
   #refuse(claim: Claim, identity: Identity | null, refusal: Refusal): RequestRefused {

@@ -17,7 +17,7 @@ import { deniedShares, reportDenied } from '../subscriptions/acl-checks.ts'
 import { queueLimitsOf } from '../subscriptions/session-routes.ts'
 import type { DeferredCleanStarts } from './deferred-clean-start.ts'
 import type { LocalClient, LocalClients } from './local-clients.ts'
-import { type Access, SessionAccess } from './session-access.ts'
+import { type Access, isRefusal, SessionAccess, STORE_UNAVAILABLE } from './session-access.ts'
 import type { UserConnections } from './user-connections.ts'
 
 /**
@@ -155,7 +155,8 @@ export async function attach(
       cleanStart,
       sessionOwner: settings!.sessionOwner,
     })
-    const access = rights.withoutSession() ?? (await lookUpAccess(services, key, rights, cleanStart))
+    // No session can reserve an id that the broker has just assigned.
+    const access = agreement.assigned && cleanStart ? 'own' : await rights.decide()
     if (isRefusal(access)) return access
     const connectionsMax = currentLimits(identity!)?.connectionsMax
     if (
@@ -184,25 +185,8 @@ export async function attach(
       { err: error, tenant: client.tenant, clientId: agreement.clientId },
       'Client refused: its session could not be opened',
     )
-    return { reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'The session store is temporarily unavailable' }
+    return STORE_UNAVAILABLE
   }
-}
-
-/** Returns null if the store is unavailable and the client has set Clean Start, because it may need no stored session. */
-export async function lookUpAccess(
-  { inbox }: Services<'inbox'>,
-  key: InboxKey,
-  rights: SessionAccess,
-  cleanStart: boolean,
-): Promise<Access | Refusal | null> {
-  if (!cleanStart) return rights.withSession(await inbox.head(key))
-  // The callback selects the batched lookup. A pending will matters only after the takeover.
-  const head = await inbox.head(key, HEAD_MS, () => {}).catch(() => undefined)
-  return head === undefined ? null : rights.withSession(head)
-}
-
-export function isRefusal(access: Access | Refusal | null): access is Refusal {
-  return access !== null && typeof access === 'object'
 }
 
 /**
@@ -264,8 +248,8 @@ interface Attempt {
   hasPresence: boolean
   startedMs: number
   rights: SessionAccess
-  /** What `rights` allowed before the takeover, or null if that is unknown. */
-  access: Access | null
+  /** What `rights` allowed before the takeover. */
+  access: Access
 }
 
 /**
@@ -286,8 +270,8 @@ async function attachSession(
     await services.deferredCleanStarts.complete(key)
   const needed =
     hasPresence || needsStoredSession(agreement, connect) || (await hasSession(services, key, attempt, willPending))
-  const isDecided = attempt.access === 'own' || attempt.access === 'inherit'
-  const access = isDecided || !needed ? attempt.access : await confirmAccess(services, key, attempt.rights)
+  const discards = needed && attempt.access === 'replace'
+  const access = discards ? await confirmAccess(services, key, attempt.rights) : attempt.access
   if (isRefusal(access)) return access
   const cleanStart = agreement.cleanStart || access === 'replace'
   if (client.session.state === 'closed') return CLIENT_LEFT
@@ -386,7 +370,7 @@ async function keepAllowed(
   services: AttachServices,
   client: AttachingClient,
   { owner, subscriptions, isInherited }: Attached,
-  access: Access | null,
+  access: Access,
 ): Promise<InboxSubscription[]> {
   const isUnchecked = isInherited && access !== 'inherit'
   const denied = isUnchecked ? subscriptions : deniedShares(client.session.identity!.permissions, subscriptions)

@@ -1,4 +1,5 @@
 /** Decides what a user may do with a client id and its stored session. See "Who owns a session" in docs/authentication.md. */
+import { KNOWN_MS_MAX } from '../../base/no-response.ts'
 import { isShared } from '../../base/topic.ts'
 import type { InboxHead, InboxKey } from '../../inbox/index.ts'
 import type { Identity, TenantSettings } from '../../plugin/index.ts'
@@ -14,6 +15,11 @@ const OCCUPIED: Refusal = {
     "Another user's session with this client id holds messages: delete it, or set the tenant's sessionOwner to client-id",
 }
 
+export const STORE_UNAVAILABLE: Refusal = {
+  reasonCode: REASON.SERVER_UNAVAILABLE,
+  reason: 'The session store is temporarily unavailable',
+}
+
 export type Access =
   /** No session of another user is concerned, or Clean Start discards it. */
   | 'own'
@@ -21,6 +27,10 @@ export type Access =
   | 'inherit'
   /** Another user's session is discarded, although the client has not set Clean Start. */
   | 'replace'
+
+export function isRefusal(access: Access | Refusal): access is Refusal {
+  return typeof access === 'object'
+}
 
 export interface Login {
   key: InboxKey
@@ -41,8 +51,21 @@ export class SessionAccess {
     this.#login = login
   }
 
-  /** Decides without the stored session. Returns null if {@link withSession} must decide. */
-  withoutSession(): Access | Refusal | null {
+  /** Rejects if the decision needs the stored session, and that cannot be read. The client must then be refused. */
+  decide(): Access | Refusal | Promise<Access | Refusal> {
+    return this.#withoutSession() ?? this.#lookUp()
+  }
+
+  async #lookUp(): Promise<Access | Refusal> {
+    const { inbox } = this.#services
+    const { key, cleanStart } = this.#login
+    // The store's client retries until the deadline. The callback selects the batched lookup: a pending will matters
+    // only after the takeover.
+    return this.withSession(await (cleanStart ? inbox.head(key, KNOWN_MS_MAX, () => {}) : inbox.head(key)))
+  }
+
+  /** Returns null if {@link withSession} must decide. */
+  #withoutSession(): Access | Refusal | null {
     const { bindings, marksSessions = false } = this.#services.auth
     const { key, identity, cleanStart } = this.#login
     const isOwner = this.#isOwner()

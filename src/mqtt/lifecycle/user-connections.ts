@@ -4,7 +4,9 @@
  * limit of 1. Concurrent CONNECTs are ordered by a Lamport clock, as in Ricart and Agrawala's mutual exclusion, and each
  * counts only the earlier ones. A user without that limit costs nothing.
  */
+import type { Clock } from '../../base/clock.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
+import { NoResponse, untilKnown } from '../../base/no-response.ts'
 import { bytesCodec, CHANNEL, type Peers, type RequestChannel } from '../../rpc/index.ts'
 
 /** The request is a {@link CountRequest} and the response a number, both as JSON. */
@@ -17,9 +19,6 @@ const COUNT: RequestChannel<Uint8Array, Uint8Array> = {
   answer: bytesCodec,
 }
 type CountRequest = [userKey: string, clientId: string, time: number]
-
-/** The connections of a process that takes longer to respond are not counted, so that their clients can move here. */
-const COUNT_MS = 1_000
 
 interface UserClient {
   readonly tenant: TenantId
@@ -42,6 +41,7 @@ export interface OtherServers {
   peers: Pick<Peers, 'node' | 'request' | 'handleRequests' | 'linkState'>
   /** Returns the other live processes that serve clients, and that can respond to a request for their count. */
   nodes(): Iterable<string>
+  clock: Clock
 }
 
 export class UserConnections {
@@ -62,7 +62,10 @@ export class UserConnections {
     })
   }
 
-  /** Counts a connecting client and resolves to true, unless its user has `max` connections with other client ids. */
+  /**
+   * Counts a connecting client and resolves to true, unless its user has `max` connections with other client ids. Rejects
+   * if a process keeps its link open, but does not respond.
+   */
   async admit(client: UserClient, user: string, max: number): Promise<boolean> {
     const own = this.#register(client, user)
     const request: CountRequest = [own.userKey, own.clientId, own.time]
@@ -120,14 +123,19 @@ export class UserConnections {
     return count
   }
 
+  /** The connections of a process whose link has failed are not counted, so that their clients can move here. */
   #request(node: NodeId, request: CountRequest): Promise<number> | number {
-    const { peers } = this.#others!
+    const { peers, clock } = this.#others!
     if (peers.linkState(node, COUNT.kind) === 'waiting') return 0
-    return new Promise((resolve) => {
-      peers.request(node, COUNT, Buffer.from(JSON.stringify(request)), { deadlineMs: COUNT_MS }, (error, response) =>
-        resolve(error === null ? Number(Buffer.from(response!).toString()) || 0 : 0),
-      )
-    })
+    const bytes = Buffer.from(JSON.stringify(request))
+    const attempt = (deadlineMs: number) =>
+      new Promise<number | NoResponse>((resolve) => {
+        peers.request(node, COUNT, bytes, { deadlineMs }, (error, response) => {
+          if (error === null) resolve(Number(Buffer.from(response!).toString()) || 0)
+          else resolve(peers.linkState(node, COUNT.kind) === 'open' ? new NoResponse([{ node }]) : 0)
+        })
+      })
+    return untilKnown(clock, "count the user's connections", attempt)
   }
 }
 

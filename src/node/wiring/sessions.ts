@@ -43,7 +43,7 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   const { control, names } = cluster
   const inbox = startInbox(parts)
 
-  const sessions = new SessionAdmin({ mqtt, names, inbox })
+  const sessions = new SessionAdmin({ mqtt, names, inbox, clock })
   const subscriptions = new SessionSubscriptions({ mqtt, inbox, clock })
   serveMqtt(parts, subscriptions)
   const explain = new Explain({
@@ -77,9 +77,18 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
   ]
 }
 
-function serveMqtt({ cluster, mqtt, mqttClient, publisher }: SessionParts, subscriptions: SessionSubscriptions): void {
+function serveMqtt(
+  { cluster, mqtt, mqttClient, publisher, clock }: SessionParts,
+  subscriptions: SessionSubscriptions,
+): void {
   if (mqtt === null) return
-  const server = new MqttServiceServer({ sessions: mqtt.sessions, cluster: mqttClient, subscriptions, publisher })
+  const server = new MqttServiceServer({
+    sessions: mqtt.sessions,
+    cluster: mqttClient,
+    subscriptions,
+    publisher,
+    clock,
+  })
   cluster.services.serve(MQTT_SERVICE, server)
   serveLegacyMqtt(cluster.control, cluster.services.client(MQTT_SERVICE).on(cluster.underlay.self.id))
 }

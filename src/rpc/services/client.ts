@@ -1,6 +1,7 @@
 import type { Clock, Random } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
+import { LISTING_MS } from '../../base/no-response.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
 import type { ServiceRegistry } from '../registry/contract.ts'
@@ -27,7 +28,6 @@ import {
 /** The service discovery name for services that run on every node. */
 export const EVERY_NODE = 'node'
 
-const BROADCAST_DEADLINE_MS = 1_500
 /** Maximum number of nodes that one service call tries. */
 const ATTEMPTS_MAX = 3
 
@@ -79,12 +79,11 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
 
   async all<Response>(
     call: (stub: Stub<Server>, node: Member) => Promise<Response>,
-    { only = null, withWorkers = false, deadlineMs = BROADCAST_DEADLINE_MS }: BroadcastOptions = {},
+    { only = null, withWorkers = false, deadlineMs = LISTING_MS, conclusive = false }: BroadcastOptions = {},
   ): Promise<BroadcastResult<Response>> {
     const result: BroadcastResult<Response> = { answers: [], silent: [] }
-    const targets = this.#members().filter(
-      ({ id, parent }) => only === null || id === only || (withWorkers && parent === only),
-    )
+    const members = conclusive ? this.#possiblyRunning() : this.#members()
+    const targets = members.filter(({ id, parent }) => only === null || id === only || (withWorkers && parent === only))
     await Promise.all(
       targets.map(async (node) => {
         try {
@@ -116,10 +115,20 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
    * MQTT clients left to report on. Its parent node is still called, and either responds or is reported as unreachable.
    */
   #members(): Member[] {
+    return this.#serving().filter(({ state, parent }) => state !== 'dead' || parent === undefined)
+  }
+
+  /** A node that is down stands for its workers. */
+  #possiblyRunning(): Member[] {
+    const alive = this.alive()
+    const hasLiveParent = ({ parent }: Member) => parent === undefined || alive.includes(parent as NodeId)
+    return this.#serving().filter((member) => !member.stopped && (member.state !== 'dead' || hasLiveParent(member)))
+  }
+
+  #serving(): Member[] {
     const role = this.#role
     return this.#parts
       .members()
-      .filter(({ state, parent }) => state !== 'dead' || parent === undefined)
       .filter(({ state, roles }) => state !== 'left' && (role === null || roles.includes(role)))
   }
 

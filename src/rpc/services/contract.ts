@@ -94,7 +94,12 @@ export interface BroadcastOptions {
    */
   withWorkers?: boolean
   /** How long to wait for each node before reporting it as unreachable, in ms. Default: 1,500. */
-  deadlineMs?: number
+  deadlineMs?: number | undefined
+  /**
+   * If true, `silent` names exactly the processes whose memory is unknown, so that the caller may draw a conclusion if it
+   * is empty. A node that was stopped cleanly is left out. A dead worker is named, because it may only be stalled.
+   */
+  conclusive?: boolean
 }
 
 /** An RPC client for one service, which can call any node that runs it. All errors that it throws are BrokerErrors. */

@@ -7,6 +7,7 @@ import type { NodeId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { RULES } from '../../../src/kv/balance/index.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
+import { World } from '../../sim/world.ts'
 import { clientWithLegacy, legacyHandler, serveNode } from '../node-service-rig.ts'
 
 function member(name: string, given: Partial<Member> = {}): Member {
@@ -30,6 +31,7 @@ const EMPTY: ReplicaReportPage = { ranges: [], more: false }
 
 function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
   const hub = new InProcessServices(() => members).hub('id-n1')
+  const world = new World({ seed: 1 })
   const collector = new RangeCollector({
     nodes: clientWithLegacy(hub, answer),
     members: () => members,
@@ -38,10 +40,10 @@ function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
     gossiped: () => [],
     clusterState: () => ({ self: null, stores: [], ranges: [] }),
     rules: () => RULES,
-    clock: { now: () => 0, monotonic: () => 0, after: () => () => {} },
+    clock: world.clock,
   })
   serveNode(hub, { collector })
-  return { collector, answered: legacyHandler({ collector }) }
+  return { world, collector, answered: legacyHandler({ collector }) }
 }
 
 test('nodes that do not respond are listed by name, and the query still succeeds', async () => {
@@ -49,7 +51,7 @@ test('nodes that do not respond are listed by name, and the query still succeeds
     ...[member('n1'), member('n2'), member('n3'), member('n4', { state: 'dead' }), member('n5', { state: 'left' })],
     member('n6', { state: 'suspect' }),
   ]
-  const { collector } = gatherOf(members, async (to) => {
+  const { world, collector } = gatherOf(members, async (to) => {
     if (to === 'id-n2') throw new BrokerError('TIMEOUT', 'No answer from node "id-n2"')
     return to === 'id-n3' ? EMPTY : { more: 'strange' }
   })
@@ -62,10 +64,19 @@ test('nodes that do not respond are listed by name, and the query still succeeds
     ['n6', 'A node sent an invalid response to a query about its ranges'],
   ])
   expect([ranges, next]).toEqual([[], null])
-  await expect(collector.range('dist-1')).rejects.toMatchObject({
-    code: 'NOT_FOUND',
-    message: 'There is no range "dist-1" (no response from n2, n4, n6)',
+  await expect(world.resolve(collector.range('dist-1'))).rejects.toMatchObject({
+    code: 'UNAVAILABLE',
+    message: 'Cannot find range "dist-1": no response from n2, n4, n6; retry later',
   })
+})
+
+test('a range is not found once a stalled node has responded', async () => {
+  const { world, collector } = gatherOf([member('n1'), member('n2')], async () => {
+    if (world.elapsedMs < 5_000) throw new BrokerError('TIMEOUT', 'No response')
+    return EMPTY
+  })
+  await expect(world.resolve(collector.range('dist-1'))).rejects.toMatchObject({ code: 'NOT_FOUND' })
+  expect(world.elapsedMs).toBeGreaterThanOrEqual(5_000)
 })
 
 test("the page size of another node's query is clamped", () => {

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { Rebalance } from '../../../src/admin/rebalance/rebalance.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
+import type { NodeId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { formatRebalance } from '../../../src/cli/commands/rebalance.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
@@ -114,6 +115,35 @@ test('showing the plan moves nothing, and a cancel stops all nodes', async () =>
   expect(nodes.flatMap(({ orders }) => orders)).toEqual([])
   await nodes[1]!.rebalance.cancel()
   expect(nodes.map(({ orders }) => orders)).toEqual([['stop'], ['stop']])
+})
+
+function stall(node: Node, isStalled: () => boolean): void {
+  const { answer } = node
+  node.answer = (request) => {
+    if (isStalled()) throw new BrokerError('TIMEOUT', 'No response')
+    return answer(request)
+  }
+}
+
+test('a cancel and the targets of a drain wait for a stalled node, and fail if it stays silent', async () => {
+  const { world, nodes } = flock([100, 0])
+  const [{ rebalance }, other] = nodes as [Node, Node]
+  let untilMs = Number.POSITIVE_INFINITY
+  stall(other, () => world.elapsedMs < untilMs)
+  const unavailable = { code: 'UNAVAILABLE', message: expect.stringContaining('no response from n1') }
+  await expect(world.resolve(rebalance.cancel())).rejects.toMatchObject(unavailable)
+  expect(nodes.map(({ orders }) => orders)).toEqual([['stop'], []])
+  await expect(world.resolve(rebalance.redirectTargetsFor('n0' as NodeId))).rejects.toMatchObject(unavailable)
+  untilMs = world.elapsedMs + 5_000
+  const [, targets] = await world.resolve(
+    Promise.all([rebalance.cancel(), rebalance.redirectTargetsFor('n0' as NodeId)]),
+  )
+  expect([other.orders, targets]).toMatchObject([['stop'], [{ reference: 'n1:1883' }]])
+})
+
+test('a cancel is not confirmed by a dead node, which may only be stalled', async () => {
+  const { world, nodes } = flock([100, 0], { states: ['alive', 'dead'] })
+  await expect(world.resolve(nodes[0]!.rebalance.cancel())).rejects.toMatchObject({ code: 'UNAVAILABLE' })
 })
 
 test('a node that is not ready, dead or unresponsive is excluded and reported', async () => {

@@ -36,12 +36,11 @@ async function ask(method: string, path: string, body?: object): Promise<unknown
 
 const sessions = (method: string, path = '', body?: object) => ask(method, `/tenants/default/sessions${path}`, body)
 
-/** Lists sessions. A node that takes more than 1.5 s is left out of a page, which is then requested again. */
+/** Lists sessions. Only a page that names a silent node, and so says that it is incomplete, is requested again. */
 function listed(query: string): Promise<SessionList> {
-  return until(async () => {
+  return until('every node responds', async () => {
     const page = (await sessions('GET', query)) as SessionList
-    expect(page.silent).toEqual([])
-    return page
+    return page.silent.length === 0 && page
   })
 }
 

@@ -1,4 +1,5 @@
 import { NodeNames } from '../../../src/admin/node-names.ts'
+import type { Clock } from '../../../src/base/clock.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
@@ -12,6 +13,8 @@ export interface LocalAdminNode {
   services: ServiceHost
   names: NodeNames
   roles: string[]
+  /** Overrides what gossip reports about the node. */
+  member?: Partial<Member>
   /** While false, requests to the node fail. */
   up: boolean
   /** Response time in ms, by request type or method (default: 0). */
@@ -28,7 +31,14 @@ export function localAdminCluster(...names: string[]): LocalAdminNode[] {
   }
   const members = (own?: string) =>
     names.map((name) => {
-      return { name, id: `id-${name}`, self: name === own, state: 'alive', roles: nodes.get(`id-${name}`)!.node.roles }
+      return {
+        name,
+        id: `id-${name}`,
+        self: name === own,
+        state: 'alive',
+        roles: nodes.get(`id-${name}`)!.node.roles,
+        ...nodes.get(`id-${name}`)!.node.member,
+      }
     }) as unknown as Member[]
   const network = new InProcessServices(members)
   for (const own of names) {
@@ -71,9 +81,10 @@ function withOutages<Server>(node: LocalAdminNode, server: Server): Server {
 }
 
 /** Serves Mqtt on a node whose connected clients are `sessions`, and returns the node's client for it. */
-export function serveMqtt({ services, control }: LocalAdminNode, sessions: object): MqttServiceClient {
-  services.serve(MQTT_SERVICE, new MqttServiceServer({ sessions } as MqttServiceParts))
-  return new MqttServiceClient(services, control)
+export function serveMqtt({ services, control }: LocalAdminNode, sessions: object, clock?: Clock): MqttServiceClient {
+  const cluster = new MqttServiceClient(services, control)
+  services.serve(MQTT_SERVICE, new MqttServiceServer({ sessions, cluster, clock } as MqttServiceParts))
+  return cluster
 }
 
 function asJson(value: object): object {

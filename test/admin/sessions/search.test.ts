@@ -17,12 +17,11 @@ function request(path: string, token = ADMIN, init: RequestInit = {}): Promise<R
 }
 
 const get = async <Result>(path: string, token = ADMIN) => (await (await request(path, token)).json()) as Result
-/** A node that misses its deadline is left out of a page, which is then requested again. */
-const fromAllNodes = <Page extends { silent: unknown }>(path: string): Promise<Page> =>
-  until(async () => {
+/** Only a page that names a silent node, and so says that it is incomplete, is requested again. */
+const fromAllNodes = <Page extends { silent: unknown[] }>(path: string): Promise<Page> =>
+  until('every node responds', async () => {
     const page = await get<Page>(path)
-    expect(page.silent).toEqual([])
-    return page
+    return page.silent.length === 0 && page
   })
 const search = (query: string) => fromAllNodes<SearchResult>(`/tenants/default/clients?${query}`)
 const found = async (query: string) => (await search(query)).sessions.map(({ client }) => client)
@@ -88,7 +87,7 @@ test.each([
   ['sort=backlog&state=online', []],
   ['sort=drops&search=few', []],
 ])('finds the sessions for "%s"', async (query, expected) => {
-  // A node that does not respond within 1.5 s is left out of the result.
+  // The sessions that went offline in the setup are detached in the background.
   await until(async () => expect(await found(query)).toEqual(expected))
 })
 

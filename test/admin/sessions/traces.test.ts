@@ -161,7 +161,30 @@ describe('cluster-wide traces', () => {
     stop()
     nodes[1]!.node.up = false
     expect(await traces.end(acme, id)).toMatchObject({ id, silent: [{ node: 'n2' }] })
-    await expect(traces.end(acme, id)).rejects.toThrow(`There is no trace "${id}" (no response from n2)`)
+    const unavailable = { code: 'UNAVAILABLE', message: expect.stringContaining('no response from n2') }
+    await expect(sim.resolve(traces.end(acme, id))).rejects.toMatchObject(unavailable)
+    await expect(sim.resolve(traces.read(acme, id, { after: '', limit: 9 }))).rejects.toMatchObject(unavailable)
+    sim.clock.after(5_000, () => (nodes[1]!.node.up = true))
+    expect(await sim.resolve(traces.end(acme, id))).toEqual({ id, silent: [] })
+    await expect(traces.end(acme, id)).rejects.toMatchObject({ code: 'NOT_FOUND' })
+  })
+
+  test('a start, the last page and a deletion wait for a slow node', async () => {
+    const { sim, nodes, publish } = world('n1')
+    const { traces, node } = nodes[0]!
+    node.takesMs = { beginTrace: 2_000, readTrace: 2_000, endTrace: 2_000 }
+    const { id } = await sim.resolve(traces.begin(acme, { ...noFilter, client: 'a' }, 60))
+    await publish(0, 'a', 'x')
+    expect((await sim.resolve(traces.read(acme, id, { after: '', limit: 9 }))).events).toHaveLength(1)
+    expect(await traces.end(acme, id)).toEqual({ id, silent: [] })
+
+    const pair = world('n1', 'n2')
+    const begun = await pair.nodes[0]!.traces.begin(acme, { ...noFilter, client: 'a' }, 60)
+    await pair.publish(1, 'a', 'late')
+    pair.nodes[1]!.node.takesMs = { readTrace: 4_000 }
+    await pair.sim.run(60_000)
+    const last = await pair.nodes[0]!.traces.read(acme, begun.id, { after: '', limit: 9 })
+    expect(last).toMatchObject({ events: [{ node: 'n2' }], next: null, silent: [] })
   })
 
   test('a trace expires, stays readable for a few minutes, and is then deleted', async () => {

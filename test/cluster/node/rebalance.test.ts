@@ -136,13 +136,16 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     expect((await n2.run('traffic', 'remove', 'def')).code).toBe(0)
     await until('any node serves any tenant again', async () => (await answerAt(first, 5)).reasonCode === 0)
 
-    // The command fails if a node does not respond within 1.5 s.
-    const levels = await n2.runUntilOk('log-level', 'debug', '--node', 'n1')
+    const levels = await n2.run('log-level', 'debug', '--node', 'n1')
     expect(levels.stdout).toMatch(/^n1 +debug +info/m)
+    // The listing fails, and may be repeated, if a node does not respond within 1.5 s.
     expect((await n1.runUntilOk('log-level')).stdout).toMatch(/^n1 +debug +info.*\n^n2 +info +info/m)
     await (await connect(first, 'shown', 5)).mqtt.endAsync(true)
     await until('events in the log', async () => / DEBUG .* clientId=shown/.test(n1.output))
-    expect((await n2.runUntilOk('log-level', 'configured')).stdout).not.toContain('debug')
+    expect(await n2.run('log-level', 'configured')).toMatchObject({
+      code: 0,
+      stdout: expect.not.stringContaining('debug'),
+    })
     await Promise.all(clients.map(({ mqtt }) => mqtt.endAsync(true)))
   })
 })

@@ -72,14 +72,13 @@ function callOnce(name: string, request: object, token = TOKENS.admin) {
   })
 }
 
-/** Repeats a call until every node has responded, because a stalled node misses the deadline for finding clients. */
+/** Repeats only a listing that names a silent node, which says that it is incomplete. */
 function call(...args: Parameters<typeof callOnce>): Promise<Record<string, unknown>> {
-  const attempt = () =>
-    callOnce(...args).then(
-      (response) => (Array.isArray(response.silent) && response.silent.length > 0 ? null : response),
-      (error: ServiceError) => (/no response from|does not respond/.test(error.details) ? null : Promise.reject(error)),
-    )
-  return until('the client connects', attempt)
+  const attempt = async () => {
+    const response = await callOnce(...args)
+    return Array.isArray(response.silent) && response.silent.length > 0 ? null : response
+  }
+  return until('every node responds', attempt)
 }
 
 /** Returns `OK`, or the status and message of the failure. */
@@ -174,13 +173,7 @@ test('subscribes a client of another node, publishes to it and unsubscribes it',
 
 test("a trace returns another node's events with all their fields", async () => {
   const traces = '/tenants/default/traces'
-  // A request fails if no node responds within 1.5 s.
-  const id = await until(async () => {
-    const response = await http(gateway, 'POST', traces, { client: 'traced' })
-    const text = await response.text()
-    expect(response.ok, text).toBe(true)
-    return (JSON.parse(text) as { id: string }).id
-  })
+  const { id } = (await (await http(gateway, 'POST', traces, { client: 'traced' })).json()) as { id: string }
   const read = (after: string) =>
     until(async () => {
       const page = (await (await http(gateway, 'GET', `${traces}/${id}?after=${after}`)).json()) as TracePage
@@ -196,10 +189,7 @@ test("a trace returns another node's events with all their fields", async () => 
     expect(await delivered()).toMatchObject({ node: 'n2', detail: { topic: 't', qos: 0, retained: false } }),
   )
   expect((await read((await read('')).next!)).events).toEqual([])
-  // A deletion that misses the deadline may still take effect, so it cannot be repeated.
-  const deleted = await http(gateway, 'DELETE', `${traces}/${id}`)
-  const isLate = /no response from (n1, n2|n2, n1)/.test(await deleted.text())
-  expect(deleted.status).toBe(isLate ? 404 : 200)
+  expect(await (await http(gateway, 'DELETE', `${traces}/${id}`)).json()).toEqual({ id, silent: [] })
 })
 
 test('subscribes an offline session', async () => {
@@ -289,7 +279,7 @@ test('when an instance crashes, publishes fail over and listings name it', async
   expect(await publishers()).toEqual(['n1'])
   await until(async () => expect(await callOnce('ListClients', { tenant })).toMatchObject({ silent: [{ node: 'n2' }] }))
   await expect(callOnce('GetClient', { tenant, clientId: 'witness' })).rejects.toMatchObject({
-    code: status.NOT_FOUND,
+    code: status.UNAVAILABLE,
     details: expect.stringContaining('no response from n2'),
   })
 })
