@@ -37,7 +37,6 @@ export type SettingLayers = { readonly [Source in SettingSource]?: Partial<Tenan
 export type SettingsListener = (tenant: TenantId, settings: TenantSettings, before: TenantSettings) => void
 
 const TENANTS_MAX = 100_000
-const DEFAULTS = defaultSettings()
 
 /**
  * Resolves the settings of every tenant, by merging the sources in the order of {@link SETTING_SOURCES}.
@@ -52,6 +51,7 @@ export class SettingsSource {
   readonly #tenantsMax: number
   readonly #byTenant = new Map<TenantId, TenantSettings>()
   readonly #listeners = new Set<SettingsListener>()
+  #defaults = defaultSettings()
   #configured: ConfiguredSettings
   /** Overrides set at run time through the API or CLI, by tenant and for all tenants. */
   readonly #set = new Map<TenantId, Partial<TenantSettings>>()
@@ -111,6 +111,13 @@ export class SettingsSource {
     if (this.#byTenant.has(tenant)) this.#refreshOne(tenant)
   }
 
+  /** Replaces a built-in default. Every other source overrides it. */
+  setDefault<Name extends keyof TenantSettings>(name: Name, value: TenantSettings[Name]): void {
+    if (this.#defaults[name] === value) return
+    this.#defaults = { ...this.#defaults, [name]: value }
+    this.#rebuildBase()
+  }
+
   /** Makes exactly these settings false for all tenants, whatever their sources say. */
   suspend(names: readonly PrefixSetting[]): void {
     if (names.join() === Object.keys(this.#suspended).join()) return
@@ -124,7 +131,7 @@ export class SettingsSource {
    */
   layers(tenant: TenantId | null): SettingLayers {
     const common: SettingLayers = {
-      default: DEFAULTS,
+      default: this.#defaults,
       'configured-for-all': definedOnly(this.#configured.default),
       'set-for-all': this.#setForAll,
     }

@@ -190,6 +190,7 @@ class Converter {
       limits: null,
       receivedPacketIds: [...received],
       ownsClientId: null,
+      predatesOwners: null,
     }
   }
 

@@ -6,6 +6,7 @@ import type { Logger } from '../../base/logging.ts'
 import { RetriedTasks, type WantedTask } from '../../base/retried-tasks.ts'
 import type { DistService } from '../../dist/index.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainExporter } from '../../retain/index.ts'
 import {
   DEFAULT_PREFIXES,
@@ -116,7 +117,7 @@ export class PrefixCheck {
       for (const tenant of tenants) {
         if (!isOpening(this.#meta.state, gate)) return
         const fields = { tenant, setting, prefix: `${level}/` }
-        if (await keepOrdinary(this.#meta, settings, tenant, setting)) {
+        if (await storeUnlessExplicit(this.#meta, settings, tenant, setting, false)) {
           log.warn(
             fields,
             'Turned a feature off for a tenant that has subscriptions or retained messages under its prefix',
@@ -131,34 +132,32 @@ export class PrefixCheck {
 }
 
 /** Returns the value that the configuration, the API or a plugin gives a setting, or undefined if the default applies. */
-export function explicitValue(
+export function explicitValue<Name extends keyof TenantSettings>(
   settings: Pick<SettingsSource, 'layers'>,
   tenant: TenantId,
-  setting: DefaultPrefix,
-): boolean | undefined {
+  setting: Name,
+): TenantSettings[Name] | undefined {
   const layers = settings.layers(tenant)
   const source = SETTING_SOURCES.findLast((each) => each !== 'default' && layers[each]?.[setting] !== undefined)
   return source && layers[source]![setting]
 }
 
-/** Stores a tenant's setting as false, unless it has an explicit value. Returns true if this call stored it. */
-export async function keepOrdinary(
+/** Stores a tenant's setting, unless it has an explicit value. Returns true if this call stored it. */
+export async function storeUnlessExplicit<Name extends keyof TenantSettings>(
   meta: MetaSettings,
   settings: Pick<SettingsSource, 'layers'>,
   tenant: TenantId,
-  setting: DefaultPrefix,
+  setting: Name,
+  given: TenantSettings[Name],
 ): Promise<boolean> {
   const { section, name } = recordOf(tenant)
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     if (explicitValue(settings, tenant, setting) !== undefined) return false
     const record = meta.state.setting(section, name)
-    const value = encodeSettings({ ...decodeSettings(record).settings, [setting]: false })
+    const value = encodeSettings({ ...decodeSettings(record).settings, [setting]: given })
     if (await meta.write('the settings of tenant', [{ section, name, value, expected: record?.version ?? 0 }]))
       return true
     await meta.catchUp()
   }
-  throw new BrokerError(
-    'UNAVAILABLE',
-    `Cannot turn "${setting}" off for tenant "${tenant}": too many concurrent changes`,
-  )
+  throw new BrokerError('UNAVAILABLE', `Cannot set "${setting}" for tenant "${tenant}": too many concurrent changes`)
 }

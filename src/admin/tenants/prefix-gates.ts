@@ -6,16 +6,17 @@
  *
  * The check finds the tenants that already use the prefix. It is recorded as pending before the gate can open, so no node
  * sees the open gate without it. A new cluster, and one whose gate opened under an earlier release, has no such record.
+ *
+ * The gate `session-owners` needs no check. Its record only shows that the cluster is older than that gate.
  */
 import type { Gate } from '../../base/feature-gates.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
-import { GATE_HOLD, type MetaState, type SettingChange } from '../../kv/meta/index.ts'
+import { GATE_CHECKS_SECTION, GATE_HOLD, type MetaState, type SettingChange } from '../../kv/meta/index.ts'
 import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS, type PrefixSetting } from '../../tenant/index.ts'
 
-/** The section of the cluster metadata that has the state of each check, by gate. Backups do not include it. */
-const CHECK_SECTION = 'prefix-checks'
 const PENDING = 0
 const DONE = 1
+const SESSION_OWNERS: Gate = 'session-owners'
 
 /** Returns the settings whose prefix is ordinary for all tenants. */
 export function ordinaryPrefixes(state: MetaState): PrefixSetting[] {
@@ -23,6 +24,11 @@ export function ordinaryPrefixes(state: MetaState): PrefixSetting[] {
     const gate = gateOfSetting(name)!
     return isCheckPending(state, gate) || isKeptClosed(state, gate)
   })
+}
+
+/** True if the cluster has run a release in which sessions belonged to client ids, and not to users. */
+export function predatesSessionOwners(state: MetaState): boolean {
+  return state.setting(GATE_CHECKS_SECTION, SESSION_OWNERS) !== null || isKeptClosed(state, SESSION_OWNERS)
 }
 
 /**
@@ -43,8 +49,8 @@ export function isOpening(state: MetaState, gate: string): boolean {
 
 /** Returns the closed gates whose check is not yet recorded as pending. */
 export function unrecordedChecks(state: MetaState): Gate[] {
-  const gates = DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!)
-  return gates.filter((gate) => isKeptClosed(state, gate) && state.setting(CHECK_SECTION, gate) === null)
+  const gates = [...DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!), SESSION_OWNERS]
+  return gates.filter((gate) => isKeptClosed(state, gate) && state.setting(GATE_CHECKS_SECTION, gate) === null)
 }
 
 /** Records the checks of the closed gates as pending. A node does so before it registers, because that may open them. */
@@ -53,7 +59,9 @@ export async function recordChecks(meta: MetaSettings): Promise<void> {
   // The copy of a node that was down may show a gate as closed that has opened since. If it still lags, a node
   // with a current copy, such as the leader, records the checks.
   if (!(await meta.catchUp())) return
-  for (const gate of unrecordedChecks(meta.state)) await meta.write('the check of gate', [changeOf(gate, PENDING, 0)])
+  for (const gate of unrecordedChecks(meta.state)) {
+    await meta.write('the check of gate', [changeOf(gate, gate === SESSION_OWNERS ? DONE : PENDING, 0)])
+  }
 }
 
 export async function finishCheck(meta: MetaSettings, gate: Gate): Promise<void> {
@@ -61,9 +69,9 @@ export async function finishCheck(meta: MetaSettings, gate: Gate): Promise<void>
 }
 
 function isCheckPending(state: MetaState, gate: string): boolean {
-  return state.setting(CHECK_SECTION, gate)?.value[0] === PENDING
+  return state.setting(GATE_CHECKS_SECTION, gate)?.value[0] === PENDING
 }
 
 function changeOf(gate: Gate, value: number, expected: number | null): SettingChange {
-  return { section: CHECK_SECTION, name: gate, value: Uint8Array.of(value), expected }
+  return { section: GATE_CHECKS_SECTION, name: gate, value: Uint8Array.of(value), expected }
 }

@@ -4,7 +4,7 @@ import { isMapping } from '../../base/mapping.ts'
 import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { parseSettings, SETTINGS, type SettingsSource } from '../../tenant/index.ts'
-import { ordinaryPrefixes } from './prefix-gates.ts'
+import { ordinaryPrefixes, predatesSessionOwners } from './prefix-gates.ts'
 
 /**
  * Tenant settings are stored in two sections of the cluster metadata. `TENANT_SECTION` has one record per tenant.
@@ -56,15 +56,17 @@ export function decodeSettings(record: Pick<Setting, 'value'> | null): {
 
 /**
  * Applies stored tenant settings as soon as they reach this node's copy of the cluster metadata, and suspends those
- * whose topic prefix is still an ordinary one. Returns a function that stops watching.
+ * whose topic prefix is still an ordinary one. A cluster from before 0.4.0 gets its own default of `sessionOwner`.
+ * Returns a function that stops watching.
  */
 export function followRecords(
   meta: Pick<MetaObserver, 'watch'>,
-  settings: Pick<SettingsSource, 'set' | 'suspend'>,
+  settings: Pick<SettingsSource, 'set' | 'suspend' | 'setDefault'>,
   log: Logger,
 ): () => void {
   return meta.watch((change, state) => {
     settings.suspend(ordinaryPrefixes(state))
+    settings.setDefault('sessionOwner', predatesSessionOwners(state) ? 'client-id' : SETTINGS.sessionOwner.default)
     const name = change.type === 'setting' ? change.setting : change.type === 'setting-removed' ? change : null
     if (name === null || (name.section !== TENANT_SECTION && name.section !== COMMON_SECTION)) return
     const tenant = name.section === COMMON_SECTION ? null : (name.name as TenantId)

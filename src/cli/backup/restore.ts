@@ -3,6 +3,7 @@ import { RestoreBatcher } from '../../admin/backup/restore/batches.ts'
 import { OUTCOMES, type RestoreReport } from '../../admin/backup/restore/report.ts'
 import { type BackupContents, ContentsCollector, checkScope } from '../../admin/backup/scope.ts'
 import type { BackupFormat } from '../../admin/backup/stage.ts'
+import { withEarlyOwnership } from '../../admin/backup/stages/session-owners.ts'
 import { isTenantName } from '../../auth/identity.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
@@ -206,7 +207,9 @@ async function send(run: Run, pass: Pass): Promise<RestoreReport> {
     for await (const part of readBackup(format, backup.read())) {
       if (left === 0) break
       if (part.type !== 'records') continue
-      const records = part.records.filter(({ type }) => types.includes(type))
+      const records = part.records
+        .filter(({ type }) => types.includes(type))
+        .map((record) => withEarlyOwnership(record, header))
       left -= records.length
       for (const record of records) {
         // The outcome of a connector must be known before its queues are sent.

@@ -58,8 +58,10 @@ export const GATE_HOLD = { section: 'gate', name: 'hold' } as const
 export const TIMELINE_SETTING = { section: 'clock', name: 'timeline' } as const
 /** The key of the cluster setting that lists the nodes with permission to stop. */
 export const STOP_RESERVATIONS = { section: 'stop', name: 'reservations' } as const
-/** Sections that hold a single small setting, which may be created on a full disk. */
-const ALWAYS_WRITABLE: readonly string[] = [TIMELINE_SETTING.section, STOP_RESERVATIONS.section]
+/** The section that has the state of each check that an upgrade needs, by gate. Backups do not include it. */
+export const GATE_CHECKS_SECTION = 'prefix-checks'
+/** Sections that hold a few small settings, which may be created on a full disk. */
+const ALWAYS_WRITABLE: readonly string[] = [TIMELINE_SETTING.section, STOP_RESERVATIONS.section, GATE_CHECKS_SECTION]
 
 /** Maximum bytes in one page of a query that reads all cluster metadata, even if the query requests more. */
 const PAGE_BYTES_MAX = 1 << 20
@@ -95,7 +97,8 @@ export const metaCoprocessor: MetaCoprocessor = {
 /**
  * Replacing a setting, or exchanging it for a tombstone, is allowed on a full disk. That is how an operator shortens or
  * deletes a stream to free space. The first timeline is allowed too, because purges and connectors wait for it.
- * So is the first permission to stop, because a node may have to restart to get a larger disk.
+ * So is the first permission to stop, because a node may have to restart to get a larger disk. An upgraded node
+ * cannot register until it has recorded its checks.
  */
 function grows(command: MetaCommand): boolean {
   if (command.type === 'write-records') return command.writes.some(({ value }) => value !== null)

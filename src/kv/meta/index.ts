@@ -1,5 +1,12 @@
 export type * from './contract.ts'
-export { GATE_HOLD, type MetaCoprocessor, metaCoprocessor, STOP_RESERVATIONS, TIMELINE_SETTING } from './coprocessor.ts'
+export {
+  GATE_CHECKS_SECTION,
+  GATE_HOLD,
+  type MetaCoprocessor,
+  metaCoprocessor,
+  STOP_RESERVATIONS,
+  TIMELINE_SETTING,
+} from './coprocessor.ts'
 export { checkCommand, META_LIMITS, metaCommandBytes } from './limits.ts'
 export { type MetaListener, MetaObserver } from './observer.ts'
 export { exceededLimit } from './setting-limits.ts'

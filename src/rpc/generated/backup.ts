@@ -112,6 +112,8 @@ export interface Session {
   receivedPacketIds: readonly number[]
   /** True if a token, webhook, database or plugin has bound the user to this client id. */
   ownsClientId: boolean | null
+  /** True if the session's cluster is from before release 0.4.0, so that its tenant's "sessionOwner" defaulted to client-id. */
+  predatesOwners: boolean | null
 }
 
 /** The limits of a session or of a shared subscription's queue. */

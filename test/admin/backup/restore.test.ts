@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import type { BackupRecord, QueuedRecord, SessionRecord } from '../../../src/admin/backup/format/index.ts'
 import { type RestoreBatch, RestoreBatcher } from '../../../src/admin/backup/restore/batches.ts'
 import type { RestoreReport } from '../../../src/admin/backup/restore/report.ts'
+import type { SettingList } from '../../../src/admin/tenants/settings-admin.ts'
 import { encodeToken } from '../../../src/auth/builtin/records.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { type RestoreFlags, restore } from '../../../src/cli/backup/restore.ts'
@@ -72,10 +73,16 @@ describe.each(['memory', 'rocksdb'] as const)('with the engine %s', (engine) => 
     return JSON.parse(output)
   }
 
-  async function fileOf(id: string, records: BackupRecord[]): Promise<string> {
+  async function fileOf(id: string, records: BackupRecord[], source = 'flockmq 0.4.0'): Promise<string> {
     const file = join(directory, `${id}.backup`)
-    writeFileSync(file, await bytesOf(records, { ...HEADER, id }))
+    writeFileSync(file, await bytesOf(records, { ...HEADER, id, source }))
     return file
+  }
+
+  async function sessionOwnerOf(name: string): Promise<unknown> {
+    const response = await fetch(`${broker.addresses.api}/api/v1/tenants/${name}/settings`)
+    const { settings } = (await response.json()) as SettingList
+    return settings.find((each) => each.name === 'sessionOwner')!.value
   }
 
   async function send(id: string, { block, continued, unfinished }: RestoreBatch): Promise<void> {
@@ -93,10 +100,33 @@ describe.each(['memory', 'rocksdb'] as const)('with the engine %s', (engine) => 
     const after = await stored()
     const typesOf = (records: readonly BackupRecord[]) => records.map(({ type }) => type).sort()
     expect(typesOf(after)).toEqual(typesOf(RECORDS.slice(0, -1)))
-    for (const at of [0, 1, 3, 4, 5, 6, 7, 11]) expect(after).toContainEqual(RECORDS[at])
+    // The fixture is from 0.2.0, so its tenant's settings have gained one.
+    expect(await sessionOwnerOf('acme')).toBe('client-id')
+    for (const at of [1, 3, 4, 5, 6, 7, 11]) expect(after).toContainEqual(RECORDS[at])
     const again = await run(FIXTURE, { onConflict: 'replace' })
     expect(again.counts.present).toEqual(counts.restored)
     expect(await stored()).toEqual(after)
+  })
+
+  test('a tenant from before 0.4.0 keeps ownership by client id, unless it is in use or has chosen', async () => {
+    const of = (name: string, clientId = 'c', fields = {}) =>
+      session(clientId, [], { tenant: name as TenantId, ...fields })
+    const choice = {
+      type: 'setting',
+      section: 'tenants',
+      name: 'chose',
+      value: Buffer.from('{"sessionOwner":"user"}'),
+    } as const
+    await run(await fileOf('late', [...of('late'), ...of('upgraded', 'c', { predatesOwners: true })]))
+    const early = await fileOf('early', [choice, ...of('early'), ...of('chose'), ...of('late', 'd')], 'flockmq 0.3.0')
+    await run(early, { dryRun: true })
+    expect(await sessionOwnerOf('early')).toBe('user')
+    expect((await run(early)).warnings).toEqual([
+      expect.stringMatching(/^Tenant early .* was set to client-id$/),
+      expect.stringMatching(/^Tenant late .* stays user/),
+    ])
+    const owners = await Promise.all(['early', 'upgraded', 'chose', 'late', 'other'].map(sessionOwnerOf))
+    expect(owners).toEqual(['client-id', 'client-id', 'user', 'user', 'user'])
   })
 
   test('a session resumes every QoS 2 state, its queue in order and its routes', async () => {

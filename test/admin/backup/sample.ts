@@ -54,6 +54,7 @@ export const SESSION: SessionRecord = {
   clientId: 'worker-1',
   user: 'alice',
   ownsClientId: null,
+  predatesOwners: null,
   address: '192.0.2.1',
   protocol: 5,
   expirySeconds: 0xffff_ffff,

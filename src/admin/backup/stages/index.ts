@@ -4,16 +4,19 @@ import { ROW_STAGES, SETTINGS_STAGE } from './metadata.ts'
 import { PREFIX_STAGE } from './prefixes.ts'
 import { SESSION_STAGE, SHARED_STAGE } from './queues.ts'
 import { RETAINED_STAGE } from './retained.ts'
+import { SESSION_OWNERS_STAGE } from './session-owners.ts'
 
 /**
  * Returns the format that has the core stages and the given ones. The core stages have the cursor codes 0 to 8, the field
- * numbers 1 to 9, and this order: settings 10, rows 20, prefixes 30, connectors 40, sessions 70, shared 71, retained 80.
+ * numbers 1 to 9, and this order: settings 10, rows 20, prefixes 30, session owners 31, connectors 40,
+ * sessions 70, shared 71, retained 80.
  */
 export function formatWith(stages: readonly BackupStage[]): BackupFormat {
   const core = [
     SETTINGS_STAGE,
     ...ROW_STAGES,
     PREFIX_STAGE,
+    SESSION_OWNERS_STAGE,
     CONNECTOR_STAGE,
     SESSION_STAGE,
     SHARED_STAGE,

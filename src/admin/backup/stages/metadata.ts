@@ -156,7 +156,7 @@ export async function restoreSettings({ parts, records, options, report }: Resto
     const storable = section === 'traffic' ? checkedRule(record) : storableSettings(record, meta.state, report)
     if (storable === null) return report.leaveOut(record, 'this cluster can store none of them')
     const stored = await metaSettingsOf(parts).read(section, name)
-    const value = section === 'tenants' ? withOrdinaryPrefixes(storable, stored) : storable
+    const value = section === 'tenants' ? withKeptSettings(storable, stored) : storable
     const outcome = outcomeOf(stored, value, options)
     if (isWritten(outcome, options)) {
       const changes = [{ section, name, value, expected: stored?.version ?? 0 }]
@@ -235,13 +235,15 @@ function storableSettings(record: SettingRecord, state: MetaState, report: Resto
 }
 
 /**
- * Adds the prefix settings that are stored as false and that the backup does not have. A restore stores them itself, so they
- * must be no conflict when it is repeated.
+ * Adds the stored settings that keep an earlier release's behaviour, if the backup does not have them. A restore stores them
+ * itself, so they must be no conflict when it is repeated.
  */
-function withOrdinaryPrefixes(value: Uint8Array, stored: Setting | null): Uint8Array {
+function withKeptSettings(value: Uint8Array, stored: Setting | null): Uint8Array {
   const { settings } = decodeSettings({ value })
   const kept = Object.entries(decodeSettings(stored).settings).filter(
-    ([name, isOn]) => isOn === false && !(name in settings) && DEFAULT_PREFIXES.some((each) => each === name),
+    ([name, own]) =>
+      !(name in settings) &&
+      (name === 'sessionOwner' ? own === 'client-id' : own === false && DEFAULT_PREFIXES.some((each) => each === name)),
   )
   return kept.length === 0 ? value : encodeSettings({ ...settings, ...Object.fromEntries(kept) })!
 }

@@ -6,7 +6,7 @@ import type { TenantId } from '../../../base/ids.ts'
 import { isMapping } from '../../../base/mapping.ts'
 import { parseSharedFilter } from '../../../base/topic.ts'
 import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS } from '../../../tenant/index.ts'
-import { explicitValue, keepOrdinary } from '../../tenants/prefix-check.ts'
+import { explicitValue, storeUnlessExplicit } from '../../tenants/prefix-check.ts'
 import type { BackupRecord } from '../format/index.ts'
 import { type BackupStage, metaSettingsOf, type RestoreStep } from '../stage.ts'
 
@@ -33,7 +33,7 @@ async function keepPrefixesOrdinary({ parts, records, options, report }: Restore
         report.warn(`${found}. Its setting "${setting}" stays on, because it uses that feature`)
       } else if (options.dryRun) {
         report.warn(`${found}. A restore turns its setting "${setting}" off, unless the backup sets it`)
-      } else if (await keepOrdinary(meta, parts.settings, tenant, setting)) {
+      } else if (await storeUnlessExplicit(meta, parts.settings, tenant, setting, false)) {
         report.warn(`${found}, so its setting "${setting}" was turned off`)
       }
     }

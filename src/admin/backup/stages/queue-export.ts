@@ -1,8 +1,10 @@
 /** Exports sessions, and the queues of shared groups and connectors. */
 import { connectorInboxPrefix, parseConnectorInbox } from '../../../base/connector-inbox.ts'
+import type { TenantId } from '../../../base/ids.ts'
 import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../../connectors/manager/records.ts'
 import { type ExportedInbox, type ExportPosition, ownerNameOf } from '../../../inbox/index.ts'
 import type { MetaState } from '../../../kv/meta/index.ts'
+import { predatesSessionOwners } from '../../tenants/prefix-gates.ts'
 import type { BackupRecord, QueueOwner } from '../format/index.ts'
 import { hasAny } from '../restore/times.ts'
 import type { ExportParts, ExportStep } from '../stage.ts'
@@ -14,16 +16,21 @@ export async function exportQueues(
   kind: InboxKind,
 ): Promise<ExportPosition | null> {
   const { inboxes, next } = await parts.exporters.inbox.page(kind, scope.tenant, position)
+  const predatesOwners = predatesSessionOwners(parts.meta.state) || null
   for (const each of inboxes) {
-    if (!isOrphan(parts.meta.state, each)) for (const record of recordsOfInbox(each)) add(record)
+    if (!isOrphan(parts.meta.state, each)) for (const record of recordsOfInbox(each, predatesOwners)) add(record)
   }
   return next
 }
 
-/** Whether the cluster stores a session or a queued message. */
-export function hasQueues({ exporters }: ExportParts, kind: InboxKind): Promise<boolean> {
+/** Whether the cluster, or one tenant, stores a session or a queued message. */
+export function hasQueues(
+  { exporters }: ExportParts,
+  kind: InboxKind,
+  tenant: TenantId | null = null,
+): Promise<boolean> {
   return hasAny(async (position: ExportPosition | null) => {
-    const { inboxes, next } = await exporters.inbox.page(kind, null, position)
+    const { inboxes, next } = await exporters.inbox.page(kind, tenant, position)
     return { messages: inboxes.filter(({ owner, entries }) => owner === 'session' || entries.length > 0), next }
   })
 }
@@ -40,9 +47,9 @@ function isOrphan(state: MetaState, { owner, tenant, inbox }: ExportedInbox): bo
  * Converts an exported session, shared subscription queue or connector queue to backup records. The input may be only
  * the portion that fitted on one page of the export.
  */
-function* recordsOfInbox(exported: ExportedInbox): Generator<BackupRecord> {
+function* recordsOfInbox(exported: ExportedInbox, predatesOwners: true | null): Generator<BackupRecord> {
   const { tenant, inbox: clientId, start, subscriptions, entries } = exported
-  if (start !== null) yield ownerOf(exported, start)
+  if (start !== null) yield ownerOf(exported, start, predatesOwners)
   for (const { filter, options, position } of subscriptions) {
     yield { type: 'subscription', tenant, clientId, filter, ...options, ...(position && { position }) }
   }
@@ -55,6 +62,7 @@ function* recordsOfInbox(exported: ExportedInbox): Generator<BackupRecord> {
 function ownerOf(
   { tenant, inbox, owner }: ExportedInbox,
   { session, limits, receivedPacketIds }: NonNullable<ExportedInbox['start']>,
+  predatesOwners: true | null,
 ): QueueOwner {
   if (owner === 'connector') return { type: 'connectorQueue', tenant, ...parseConnectorInbox(inbox) }
   if (session === null)
@@ -72,5 +80,6 @@ function ownerOf(
     limits: { refuses: null, ...limits, filtersMax },
     receivedPacketIds,
     ownsClientId: session.ownsClientId ?? null,
+    predatesOwners,
   }
 }
