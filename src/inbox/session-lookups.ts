@@ -13,7 +13,7 @@ interface Lookup {
   reject(error: unknown): void
 }
 
-/** The lookups of one range. The entry exists while a query is in flight. */
+/** The lookups of one range and lane. The entry exists while a query is in flight. */
 interface RangeLookups {
   inFlight: number
   waiting: Lookup[]
@@ -38,11 +38,14 @@ export class SessionLookups {
   /**
    * Resolves with false if the client has neither a session nor a will that is being published. True means that the caller
    * must read the session itself. Rejects if the query fails, at the latest at the monotonic time `untilMs`.
+   * @param lane separates lookups with different timeouts. A long one would start again after a short one's query has
+   * failed, and a node that is cut off would then refuse its client late.
    */
-  mayExist(key: Uint8Array, untilMs: number): Promise<boolean> {
+  mayExist(key: Uint8Array, untilMs: number, lane = 0): Promise<boolean> {
     return new Promise((resolve, reject) => {
-      const range = this.#rangeOf(key)
-      if (range === null) return resolve(true)
+      const id = this.#rangeOf(key)
+      if (id === null) return resolve(true)
+      const range = `${id} ${lane}`
       let lookups = this.#byRange.get(range)
       if (lookups === undefined) this.#byRange.set(range, (lookups = { inFlight: 0, waiting: [], cancelHold: null }))
       const waiting = lookups.waiting.push({ key, untilMs, resolve, reject })

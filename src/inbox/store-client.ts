@@ -261,7 +261,7 @@ export class InboxStoreClient implements Inbox {
     if (willPending !== undefined) {
       if (msMax !== undefined && this.#isOpen(SESSION_LOOKUPS)) {
         const untilMs = this.#clock.monotonic() + msMax
-        if (!(await this.#lookups.mayExist(start, untilMs))) return null
+        if (!(await this.#lookups.mayExist(start, untilMs, msMax))) return null
         options.deadlineMs = Math.max(1, untilMs - this.#clock.monotonic())
       }
       const response = await this.#ranges.query(start, { type: 'head', key: start, wills: true }, options)
