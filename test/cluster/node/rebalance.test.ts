@@ -165,7 +165,7 @@ test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rej
     for (const wrong of [{ perSecond: 0 }, { spreadPercent: 'much' }]) {
       expect((await post(wrong)).status).toBe(400)
     }
-    // A rebalance and its cancellation both skip a node whose load is reported late.
+    // A rebalance skips a node whose load is reported late, and names it.
     const { begun, beganMs } = await until(async () => {
       const beganMs = performance.now()
       const begun = (await (await post({ perSecond: 1 })).json()) as RebalanceInfo
@@ -175,12 +175,12 @@ test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rej
     const { name, excess, moving } = begun.nodes[0]!
     expect([name, excess, moving.left + moving.moved]).toEqual(['n1', 30, 30])
     await until('a second one', async () => gone() >= 2)
-    const left = await until(async () => {
-      expect(await n2.run('rebalance', '--cancel')).toMatchObject({ code: 0, stderr: '' })
+    expect(await n2.run('rebalance', '--cancel')).toMatchObject({ code: 0, stderr: '' })
+    const left = await until('n1 reports its load', async () => {
       const entry = ((await n1.get('/api/v1/rebalance')) as RebalanceInfo).nodes[0]!
-      expect(entry).toMatchObject({ connections: expect.any(Number), moving: { left: 0 } })
-      return entry
+      return entry.connections !== null && entry
     })
+    expect(left.moving.left).toBe(0)
     expect(left.moving.moved).toBeLessThan(30)
     // The first client moves immediately, and at most one more in each second.
     expect(left.moving.moved).toBeLessThanOrEqual(1 + Math.ceil((performance.now() - beganMs) / 1_000))
