@@ -26,6 +26,9 @@ export interface HealthReason {
 /** The `part` of a problem with `rpc.tls`. A node that has one could not rejoin its cluster after a restart. */
 export const CERTIFICATE_PART = 'certificate'
 
+/** The `part` of the reason why a node runs without its store. Such a node is never ready. */
+export const STANDBY_PART = 'standby'
+
 export function healthFrom(ready: boolean, reasons: HealthReason[]): Health {
   return { ready, degraded: ready && reasons.length > 0, reasons }
 }

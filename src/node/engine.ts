@@ -45,6 +45,13 @@ export function hasDatabase(path: string): boolean {
   }
 }
 
+/** Returns the storage engine that wrote a store directory, if any. */
+export function engineIn(path: string): DiskEngine | undefined {
+  const written = (['rocksdb', 'lmdb'] as const).filter((kind) => existsSync(join(path, MARKER_FILES[kind])))
+  if (written.length > 1) throw refusal(path, 'it contains both a RocksDB and an LMDB database; move one of them away')
+  return written[0]
+}
+
 /**
  * Opens the configured storage engine. Rejects with a one-line error if its data is not safe to use. With `shrink`, LMDB
  * may first replace its file by a compact copy.
@@ -52,10 +59,9 @@ export function hasDatabase(path: string): boolean {
 export async function openEngine(
   options: StoreOptions,
   context: NodeContext,
-  { shrink = false, tolerant = false } = {},
+  { shrink = false, tolerant = false, path = storePath(context.dataPath) } = {},
 ): Promise<Engine> {
   if (options.engine === 'memory') return new MemoryEngine()
-  const path = storePath(context.dataPath)
   const { acceptLoss, hangMs } = options
   const shared = { path, acceptLoss, tolerant, hangMs, fatal: (error: Error) => exitOnDiskFailure(error, context) }
   if (!acceptLoss) refuseIfLossy(path)
@@ -93,9 +99,7 @@ async function openLmdb<Shared extends { path: string }>(shared: Shared) {
  * on this platform, and otherwise LMDB.
  */
 async function chooseEngine(wanted: 'auto' | DiskEngine, path: string, context: NodeContext): Promise<DiskEngine> {
-  const written = (['rocksdb', 'lmdb'] as const).filter((kind) => existsSync(join(path, MARKER_FILES[kind])))
-  const [found] = written
-  if (written.length > 1) throw refusal(path, 'it contains both a RocksDB and an LMDB database; move one of them away')
+  const found = engineIn(path)
   if (found !== undefined && wanted !== 'auto' && wanted !== found) {
     const name = NAMES[found]
     throw refusal(

@@ -6,6 +6,7 @@ import type { NodeRun, RunningNode, ServingContext } from './contract.ts'
 import { httpEnvironment } from './http-environment.ts'
 import { startPlugins } from './plugins.ts'
 import { openStore } from './repair/open-store.ts'
+import { claimStore } from './repair/store-identity.ts'
 import { NodeSupervisor } from './repair/supervisor.ts'
 import { shutdownBudget } from './shutdown-budget.ts'
 
@@ -18,6 +19,7 @@ export async function startNode(
   context: ServingContext,
   objects?: ReadonlyMap<string, unknown>,
 ): Promise<RunningNode> {
+  await claimStore(config.store, context)
   const sources = { objects, kept: new Map() }
   const node = new NodeSupervisor(config, context, (...run) => startModules(...run, sources))
   await node.start()

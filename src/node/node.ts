@@ -13,7 +13,7 @@ import type { AuditSink } from '../base/audit.ts'
 import { civilClock } from '../base/civil-time.ts'
 import { systemClock, systemRandom, within } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
-import { type Health, type HealthReason, healthFrom } from '../base/health.ts'
+import { type Health, type HealthReason, healthFrom, STANDBY_PART } from '../base/health.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { hasMatchingRole } from '../cluster/roles.ts'
@@ -54,7 +54,7 @@ import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { backupFreshness } from './wiring/backup.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
 import { evictWhenSlow } from './wiring/maintenance.ts'
-import { followRegistry, openReplacement } from './wiring/members.ts'
+import { explainRemoval, followRegistry, openReplacement } from './wiring/members.ts'
 import { startMonitor } from './wiring/monitor.ts'
 import { serveNodeService } from './wiring/node-service.ts'
 import { connectionsOf, hasOverload, memoryRefusalOf, type NodeParts } from './wiring/parts.ts'
@@ -322,7 +322,9 @@ async function serve(
   })
   const messagePath = { ...services.parts, settings: plugins.settings, clock }
   const admitted = async () => {
-    await waitForAdmission(cluster.underlay, ranges, clock)
+    // A node in standby restarts as soon as the cluster has accepted it.
+    const progress = repair.isStandby ? { registered: false, metadata: ranges.metadata } : ranges
+    await waitForAdmission(cluster.underlay, progress, clock)
     if (cluster.underlay.cluster !== null) await workers?.started
   }
   const worker = isWorker
@@ -342,9 +344,9 @@ async function withMending(assembly: Assembly): Promise<{ assembly: Assembly; la
   return { assembly: { ...assembly, served: { ...served, engine: lastCopy.engine } }, lastCopy }
 }
 
-function watchDamage({ served: { engine }, restarts, stops }: Assembly, core: NodeCore): void {
-  if (!engine.persistent) return
-  const watch = new DamageWatch({ ...core, engine, restarts })
+function watchDamage({ served: { engine, files }, restarts, stops }: Assembly, core: NodeCore): void {
+  if (files === null) return
+  const watch = new DamageWatch({ ...core, engine, restarts }, files)
   stops.push(async () => watch.stop())
 }
 
@@ -390,7 +392,7 @@ async function createFirstUser({ config, context, ranges, clock }: NodeCore, sto
 
 /** Opens this node's store of range replicas and connects it to the cluster. */
 function openRanges(
-  { config, context, served: { engine, lossy }, repair }: Assembly,
+  { config, context, served: { engine, lossy, files }, repair }: Assembly,
   cluster: ClusterNode,
   { clock, filesMax, usage, capacity }: Required<Pick<RangeNodeOptions, 'clock' | 'filesMax' | 'usage' | 'capacity'>>,
 ): RangeNode {
@@ -400,7 +402,7 @@ function openRanges(
     cluster,
     engine,
     lossy,
-    repair: engine.persistent ? repair : undefined,
+    repair: files === null ? undefined : repair,
     clock,
     random: systemRandom,
     log: cluster.withNodeNames(log),
@@ -413,7 +415,7 @@ function openRanges(
     capacity,
     demoteWhenSlow: config.node.demoteWhenSlow,
     clusterName: config.cluster.name,
-    banned: (error) => exitOnClusterRejection(error, context),
+    banned: (error) => exitOnClusterRejection(explainRemoval(error, cluster, context.dataPath), context),
     replication: replicationOf(config),
   })
   return ranges
@@ -516,8 +518,14 @@ function apiOptions(config: Config): Pick<ApiOptions, 'host' | 'port' | 'tls' | 
 
 function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repairs: HealthReason[]): Health {
   const { ready, reasons } = services.health()
-  const waiting = cluster.health()
-  const all = [...repairs, ...cluster.clocks(), ...waiting, ...reasons, ...(workers?.health() ?? [])]
+  const waiting = [...repairs.filter(({ part }) => part === STANDBY_PART), ...cluster.health()]
+  const all = [
+    ...repairs.filter(({ part }) => part !== STANDBY_PART),
+    ...cluster.clocks(),
+    ...waiting,
+    ...reasons,
+    ...(workers?.health() ?? []),
+  ]
   all.push(...services.parts.barriers.health())
   all.push(...cluster.rpcAccess.health(), ...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
   if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0 && !workers?.starting, all)

@@ -65,8 +65,9 @@ const FIXTURES = RELEASES.toReversed().flatMap((release) => [
   ...(isFirst(release) ? [] : [['backup', release, BACKUP_ENGINE] as const]),
 ])
 const SALVAGED = ['salvaged data directory', '68417114', 'lmdb'] as const
+const OVERWRITING = ENGINES.map((engine) => [`copied-over ${engine} data directory`, '68417114', engine] as const)
 
-describe.each(fewerInCi([...FIXTURES, SALVAGED], ENGINES.length + 1))(
+describe.each(fewerInCi([...FIXTURES, SALVAGED, ...OVERWRITING], ENGINES.length + 1))(
   'the %s of release %s',
   (kind, release, engine) => {
     const isSalvaged = kind === SALVAGED[0]
@@ -79,7 +80,12 @@ describe.each(fewerInCi([...FIXTURES, SALVAGED], ENGINES.length + 1))(
     beforeAll(async () => {
       await builtMain()
       data = mkdtempSync(join(tmpdir(), 'flockmq-compat-'))
-      if (!isBackup) {
+      if (kind.startsWith('copied-over')) {
+        const trial = await current.start(data, [`store.engine=${engine}`])
+        await trial.ready()
+        await trial.stop()
+        execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '--overwrite', '-C', data])
+      } else if (!isBackup) {
         execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', data])
         await current.output(['check', data])
       }

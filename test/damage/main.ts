@@ -1,6 +1,8 @@
 /** The damage sweep (`npm run damage`). */
 import { availableParallelism } from 'node:os'
 import { Command, InvalidArgumentError, Option } from 'commander'
+import { describeHarmless, tryHarmless } from './harmless.ts'
+import { EVENT_NAMES, type EventName, SCOPES, type Scope } from './harmless-events.ts'
 import { LEADER_WINS } from './leader-wins.ts'
 import { describePlan, ENGINES, FAULTS, KIND_NAMES, type Plan, planOf, ROLES, STATES } from './plan.ts'
 import { formatCounts, formatResult } from './report.ts'
@@ -13,6 +15,10 @@ interface Given extends Partial<Omit<Plan, 'seed'>> {
   jobs: number
   list?: true
   leaderWins?: true
+  harmless?: true
+  event?: EventName[]
+  scope?: Scope
+  workers: number
 }
 
 /** The number of seeds that are searched for plans that match the filters. */
@@ -32,6 +38,10 @@ const command = new Command('damage')
   .option('--jobs <count>', 'clusters that run at the same time', integer, Math.min(8, 3 * availableParallelism()))
   .option('--list', 'list the plans without running them')
   .option('--leader-wins', 'plant the rule "the leader wins", which fails with --kind record --state outage')
+  .option('--harmless', 'run the harmless events instead, on each engine, on one node and on all')
+  .addOption(new Option('--event <names...>', 'with --harmless, only these events').choices(EVENT_NAMES))
+  .addOption(new Option('--scope <name>', 'with --harmless, only this scope').choices(SCOPES))
+  .option('--workers <count>', 'with --harmless, the workers of each node', integer, 1)
 for (const [name, values] of Object.entries({
   engine: ENGINES,
   kind: KIND_NAMES,
@@ -41,7 +51,9 @@ for (const [name, values] of Object.entries({
 })) {
   command.addOption(new Option(`--${name} <name>`, `skip seeds with another ${name}`).choices(values).conflicts('seed'))
 }
-const { seeds, from, seed, jobs, list, leaderWins, ...filters } = command.parse().opts<Given>()
+const { seeds, from, seed, jobs, list, leaderWins, harmless, event, scope, workers, ...filters } = command
+  .parse()
+  .opts<Given>()
 
 function selectPlans(): Plan[] {
   const selected: Plan[] = []
@@ -53,15 +65,39 @@ function selectPlans(): Plan[] {
 }
 
 const print = (text: string) => new Promise((resolve) => process.stdout.write(`${text}\n`, resolve))
+
+// An exit, unlike a signal's default action, lets the sweep end its nodes.
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
+
+async function sweepHarmless(): Promise<never> {
+  const pending = (filters.engine ? [filters.engine] : ENGINES).flatMap((engine) =>
+    (event ?? EVENT_NAMES).flatMap((name) =>
+      (scope ? [scope] : SCOPES).map((each) => ({ engine, event: name, scope: each, workers })),
+    ),
+  )
+  const count = pending.length
+  let failures = 0
+  const job = async () => {
+    for (let plan = pending.shift(); plan !== undefined; plan = pending.shift()) {
+      const beganMs = performance.now()
+      const failure = list ? null : await tryHarmless(plan)
+      if (failure !== null) failures++
+      const seconds = ((performance.now() - beganMs) / 1_000).toFixed(0)
+      await print(describeHarmless(plan) + (list ? '' : `: ${failure ?? 'passed'} in ${seconds} s`))
+    }
+  }
+  await Promise.all(Array.from({ length: jobs }, job))
+  if (!list) await print(`\n${count} events, ${failures} failed, ${process.uptime().toFixed(0)} s`)
+  process.exit(failures > 0 ? 1 : 0)
+}
+
+if (harmless) await sweepHarmless()
 const plans = seed?.map(planOf) ?? selectPlans()
 if (plans.length === 0) command.error('error: no seed matches all filters')
 if (list) {
   await print(plans.map(describePlan).join('\n'))
   process.exit(0)
 }
-
-// An exit, unlike a signal's default action, lets the sweep end its nodes.
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
 
 const results: Result[] = []
 await sweep(plans, {

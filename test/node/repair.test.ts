@@ -13,8 +13,9 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { SavedState } from '../../src/cluster/underlay/shell/state-file.ts'
 import { emptyRecord, readRecord, writeRecord } from '../../src/node/data-dir/node-record.ts'
-import { type DamageReport, hasTurn, type RepairView, storeObstacle } from '../../src/node/repair/plan.ts'
-import { deleteReplaced, setAside, storesAside } from '../../src/node/repair/set-aside.ts'
+import { confirm, type DamageReport, decided, hasTurn, type RepairView } from '../../src/node/repair/plan.ts'
+import { mayResume } from '../../src/node/repair/rollback.ts'
+import { deleteReplaced, replacedStores, setAside, witnessStores } from '../../src/node/repair/set-aside.ts'
 import { membershipFile, restoreSmallFiles } from '../../src/node/repair/small-files.ts'
 
 let data: string
@@ -25,7 +26,13 @@ afterEach(() => rmSync(data, { recursive: true }))
 
 function viewOf(voters: string, peers: Record<string, DamageReport | null>): RepairView {
   const replicas = [...voters].map((store, i) => ({ store, replica: i + 1, role: 'voter' as const }))
-  return { self: 'b', ranges: [{ id: 'r', replicas }], leaderless: [], peers: new Map(Object.entries(peers)) }
+  return {
+    self: 'b',
+    isRegistered: true,
+    ranges: [{ id: 'r', replicas }],
+    leaderless: [],
+    peers: new Map(Object.entries(peers)),
+  }
 }
 
 const DAMAGED: DamageReport = { step: 'ready', ranges: ['r'] }
@@ -38,7 +45,30 @@ test.each([
   ['ab', { a: null }, 'r has no quorum without this node'],
   ['b', { a: null }, 'r has no quorum without this node'],
 ])('with the voters %s and the peers %j, the obstacle is %s', (voters, peers, obstacle) => {
-  expect(storeObstacle(viewOf(voters, peers))).toBe(obstacle)
+  expect(confirm(viewOf(voters, peers))).toEqual(obstacle ?? { node: 'b' })
+})
+
+test('nothing is confirmed for a node that the cluster has not registered, or while a range has no leader', () => {
+  const view = viewOf('abc', { a: null, c: null })
+  expect(confirm({ ...view, isRegistered: false })).toBe('this node has not rejoined yet')
+  expect(confirm({ ...view, leaderless: ['other'] })).toBe('other has no leader')
+})
+
+const WAITS = { forgotten: 3, consents: [], hasResumed: false }
+const RESUMED = { consents: ['b/1'], hasResumed: true }
+const UNAWARE = { consents: ['b/1'], hasResumed: false }
+
+test.each([
+  ['it is the only storage node', [], true],
+  ['all wait', [WAITS, WAITS], true],
+  ['one has already resumed', [RESUMED, WAITS], true],
+  ['the third has no newer data', [WAITS, UNAWARE], true],
+  ['the third is down, or has newer data', [WAITS, null], false],
+  ['the others resumed with an earlier process', [RESUMED, { ...RESUMED, consents: ['b/0'] }], false],
+  ['it alone was rolled back', [UNAWARE, UNAWARE], false],
+  ['it is one of two', [UNAWARE], false],
+])('whether an old copy may be used if %s', (_name, others, expected) => {
+  expect(mayResume('b/1', others)).toBe(expected)
 })
 
 test('damaged nodes take turns, and a blocked one delays no other', () => {
@@ -52,14 +82,18 @@ test.each([false, true])('the first, the last and a witness store are kept (link
   if (isLink) symlinkSync(join(data, 'elsewhere'), join(data, 'store'))
   for (const text of ['first', 'witness', 'third', 'last']) {
     writeFileSync(join(data, 'store/file'), text)
-    setAside(data, '{}', text === 'witness')
+    await setAside(data, { identity: '{"hostId":"b"}', isWitness: text === 'witness' }, decided('b'))
   }
   const kept = (kind: 'replaced' | 'witness') =>
-    storesAside(data, kind).map((path) => readFileSync(join(path, 'store/file'), 'utf8'))
+    (kind === 'witness' ? witnessStores(data) : replacedStores(data, 'b')).map((path) =>
+      readFileSync(join(path, 'store/file'), 'utf8'),
+    )
   expect(kept('replaced')).toEqual(['first', 'last'])
   expect(readdirSync(join(data, 'store'))).toEqual(isLink ? ['damaged'] : [])
   expect(existsSync(join(data, 'damaged'))).toBe(!isLink)
-  await deleteReplaced(data)
+  await deleteReplaced(data, decided('another node'))
+  expect(kept('replaced')).toEqual(['first', 'last'])
+  await deleteReplaced(data, decided('b'))
   expect([kept('replaced'), kept('witness')]).toEqual([[], ['witness']])
 })
 

@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import { STANDBY_PART } from '../../base/health.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
 import type { ConfigSource, RunningNode } from '../../node/contract.ts'
@@ -194,11 +195,11 @@ function consoleUrl(apiAddress: string): string {
 }
 
 /**
- * Returns the reasons why the node has not joined a cluster yet. It omits the other reasons for not being ready,
+ * Returns the reasons why the node has not joined a cluster or has no store yet. It omits the other reasons for not being ready,
  * because those clear quickly on their own.
  */
 function waitsFor(node: RunningNode): { message: string }[] {
-  return node.health().reasons.filter(({ part }) => part === 'cluster')
+  return node.health().reasons.filter(({ part }) => part === 'cluster' || part === STANDBY_PART)
 }
 
 /** Prints the log line that announces the node as ready, once the node has joined a cluster. */

@@ -29,7 +29,7 @@ export function findStore(directory: string): string {
 
 /** Lists the stores that a node has set aside in its data directory. */
 export function setAsideIn(directory: string): string[] {
-  return [...storesAside(directory, 'witness'), ...storesAside(directory, 'replaced')]
+  return storesAside(directory)
 }
 
 /** Throws unless salvage can create `files`, and a directory in `scratch`, without replacing anything or changing `sources`. */

@@ -120,7 +120,7 @@ export class Store implements MetricSource {
 
   /** See {@link ReplicaSet.joinFirstRange}. Does nothing unless the store and the service are open. */
   joinFirstRange(service: ServiceName, stores: readonly string[], isNew: boolean): void {
-    if (this.#context.state.phase !== 'open') return
+    if (this.#context.state.phase !== 'open' || this.#context.repair?.isStandby) return
     const { meta, raft } = this.#context.batches.writeBatch
     this.#registry.services.get(service)?.joinFirstRange(stores, isNew, meta, raft)
     this.#context.runQueue.schedule()
@@ -273,7 +273,7 @@ export class Store implements MetricSource {
 
   /** Handles packets from another store. A closing store drops them, or a busy peer would keep its disk writing. */
   receive(from: string, packets: readonly Packet[]): void {
-    if (this.#context.state.phase !== 'open') return
+    if (this.#context.state.phase !== 'open' || this.#context.repair?.isStandby) return
     for (const packet of packets) this.#router.receive(from, packet)
     this.#context.runQueue.schedule()
   }

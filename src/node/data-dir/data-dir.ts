@@ -17,7 +17,7 @@ import { makePrivate } from '../../base/io/private-files.ts'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
 import { dataDirectoryError } from './errors.ts'
 import { acquireLock, type DirectoryLock, KERNEL_LOCK_FILE, LOCK_FILE } from './lock.ts'
-import { readRecord } from './node-record.ts'
+import { readRecord, readSmallFile } from './node-record.ts'
 
 /** A data directory that this process has locked until `lock.release()`. */
 export interface DataDirectory {
@@ -29,6 +29,7 @@ export interface DataDirectory {
 export const FORMAT = 1
 export const LOG_FILE = 'flockmq.log'
 export const FORMAT_FILE = 'flockmq.json'
+const DAMAGED_CHARACTERS_MAX = 8
 /**
  * Entries that a data directory may contain before `flockmq.json` exists: files that are created earlier, and the
  * `lost+found` of a mount point.
@@ -127,15 +128,36 @@ function makeDirectory(path: string): void {
   }
 }
 
-/** Reads the node id from the checksummed copy of `flockmq.json`, or else from that file. Returns null without both. */
+/** Returns the node id in the text of a `flockmq.json`, or null. */
+export function idIn(text: string): string | null {
+  try {
+    const { hostId } = JSON.parse(text)
+    return typeof hostId === 'string' && hostId !== '' ? hostId : null
+  } catch {
+    return null
+  }
+}
+
+/** Whether `id` is a valid id of its own, and not a damaged copy of `known`. Two random ids differ almost everywhere. */
+export function isOtherId(known: string, id: string): boolean {
+  if (!/^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/.test(id)) return false
+  return [...id].filter((character, at) => character !== known[at]).length > DAMAGED_CHARACTERS_MAX
+}
+
+/**
+ * Reads the node id from `flockmq.json`, or from its checksummed copy if the file is damaged. A copy that is another
+ * node's is ignored. Returns null without both.
+ */
 export function readFormat(path: string): NodeId | null {
   const file = join(path, FORMAT_FILE)
   let text: string
   try {
-    text = readRecord(path)?.identity || readFileSync(file, 'utf8')
+    const copy = readRecord(path)?.identity ?? ''
+    const isCopy = copy !== '' && !isOtherId(idIn(copy) ?? '', idIn(readSmallFile(file)) ?? '')
+    text = isCopy ? copy : readFileSync(file, 'utf8')
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
-    throw dataDirectoryError(path, error)
+    throw error instanceof BrokerError ? error : dataDirectoryError(path, error)
   }
   let content: { format?: unknown; hostId?: unknown } | null = null
   try {

@@ -16,6 +16,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { dataDirectoryError } from './errors.ts'
 import { isLocked, tryLock } from './file-lock.ts'
 import { readRecord } from './node-record.ts'
+import { identityAt, identityOf } from './pinned-directory.ts'
 import { pidNamespace, processStartTime } from './process-start-time.ts'
 
 /** The process that holds a data directory, as recorded in the pid file. */
@@ -74,7 +75,9 @@ export function acquireLock(directory: string): DirectoryLock {
   if (fd !== null) own.namespace = pidNamespace()
   const unlock = () => {
     if (fd === null) return
-    rmSync(join(directory, KERNEL_LOCK_FILE), { force: true })
+    // Another directory may have taken the place of the locked one.
+    const path = join(directory, KERNEL_LOCK_FILE)
+    if (identityAt(path) === identityOf(fstatSync(fd))) rmSync(path, { force: true })
     closeSync(fd)
     fd = null
   }

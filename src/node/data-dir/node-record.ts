@@ -23,6 +23,10 @@ export interface NodeRecord {
   generations: number[]
   /** The latest known start of each other node that is a voter of a local range. */
   peerStarts: Record<string, { generation: number; incarnation: number }>
+  /** The other nodes that are voters of a local range. */
+  voters?: string[]
+  /** Set while the store is an old copy: the incarnation of a start that it has forgotten, or 0 if none is known. */
+  forgottenStart?: number | undefined
   /** A write batch that was durable in the store. */
   batch: number
   /** The services with a range whose only voter is on this node, and that no learner can take over. Null if unknown. */
@@ -35,7 +39,7 @@ export interface NodeRecord {
   uncleanStarts: number
   /**
    * - `damaged`: the store is damaged, and still in use.
-   * - `condemned`: it is to be set aside before it is opened again.
+   * - `condemned`: the other nodes have confirmed that they have its data, and it is being set aside.
    * - `rebuilding`: it has been set aside, and the new one is not verified yet.
    * - `kept`: it was damaged as a last copy, and stays in use.
    */

@@ -4,8 +4,11 @@ import type { Engine } from '../../kv/engine/engine.ts'
 import { compareEpochs } from '../../kv/range/boundary.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { NodeContext } from '../contract.ts'
+import { ordinaryPaths } from '../data-dir/pinned-directory.ts'
 import type { RangeNode } from '../range-node.ts'
 import {
+  type Confirmation,
+  confirm,
   type DamageReport,
   decodeDamageReport,
   encodeDamageReport,
@@ -13,18 +16,22 @@ import {
   type RepairView,
   rangeObstacle,
   soundVoters,
-  storeObstacle,
   votersOf,
 } from './plan.ts'
 import type { Repair } from './repair.ts'
-import { deleteReplaced, storesAside } from './set-aside.ts'
+import { RollbackVote } from './rollback.ts'
+import { deleteReplaced, replacedStores } from './set-aside.ts'
 
-/** How a running node has its supervisor restart it. */
+/** How a running node has its supervisor restart or end it. */
 export interface Restarts {
   /** Restarts the node with a new store. */
-  replaceStore(): void
+  replaceStore(confirmation: Confirmation): void
   /** Reports that other nodes know a later start of this node, with this incarnation, than its data directory does. */
   rolledBack(incarnation: number): void
+  /** Restarts a node in standby with its old copy, which the given processes of other nodes will do too. */
+  resumeStore(resumedWith: readonly string[]): void
+  /** Ends the node without another write, because the files at this path are no longer those that it has opened. */
+  exchanged(path: string): void
 }
 
 export interface RepairParts {
@@ -47,6 +54,7 @@ const RETIRING_TICKS_MAX = 80
 
 /** Takes a running node through a repair: removes its voters, has its store replaced, and verifies the new one. */
 export class RepairDriver {
+  readonly rollbackVote: RollbackVote
   readonly #parts: RepairParts
   /** The replicas that were compared with the other nodes', as `RANGE/REPLICA`. */
   readonly #verified = new Set<string>()
@@ -55,6 +63,7 @@ export class RepairDriver {
   #step: DamageReport['step'] = 'blocked'
   #stepTicks = 0
   #rebuiltTicks = 0
+  #resumableTicks = 0
   #published = ''
   #isBusy = false
   #isStopped = false
@@ -62,15 +71,17 @@ export class RepairDriver {
 
   constructor(parts: RepairParts) {
     this.#parts = parts
+    this.rollbackVote = new RollbackVote(parts)
   }
 
   /** Starts the ticks if there is anything to repair. */
   wake(): void {
     const { repair, clock } = this.#parts
-    if (this.#isStopped || !['damaged', 'rebuilding'].includes(repair.record.phase)) return
+    if (this.#isStopped || !(repair.isStandby || ['damaged', 'rebuilding'].includes(repair.record.phase))) return
     this.#cancelTimer ??= clock.after(TICK_MS, () => {
       this.#cancelTimer = null
-      if (repair.record.phase === 'damaged') this.#retire(this.#view())
+      if (repair.isStandby) this.#awaitPeers(this.#view())
+      else if (repair.record.phase === 'damaged') this.#retire(this.#view())
       else if (repair.record.phase === 'rebuilding' && !this.#isBusy) void this.#checkRebuilt(this.#view())
       this.wake()
     })
@@ -81,14 +92,28 @@ export class RepairDriver {
     this.#cancelTimer?.()
   }
 
+  /** A node without a store has no voters to remove, and needs no turn. */
+  #awaitPeers(view: RepairView): void {
+    const { repair, restarts } = this.#parts
+    this.#publish()
+    this.rollbackVote.publish()
+    const resumedWith = repair.standby?.kind === 'rollback' ? this.rollbackVote.decide() : null
+    const verdict = confirm(view)
+    repair.obstacle = typeof verdict === 'string' ? verdict : null
+    this.#resumableTicks = resumedWith === null ? 0 : this.#resumableTicks + 1
+    this.#stepTicks = typeof verdict === 'string' ? 0 : this.#stepTicks + 1
+    if (resumedWith !== null && this.#resumableTicks >= SETTLE_TICKS) restarts.resumeStore(resumedWith)
+    else if (typeof verdict !== 'string' && this.#stepTicks >= SETTLE_TICKS) restarts.replaceStore(verdict)
+  }
+
   #retire(view: RepairView): void {
     const { repair, ranges, restarts } = this.#parts
-    const obstacle = repair.hasLastCopy ? 'it holds a last copy' : storeObstacle(view)
+    const verdict = repair.hasLastCopy ? 'it holds a last copy' : confirm(view)
+    const obstacle = typeof verdict === 'string' ? verdict : null
     repair.obstacle = obstacle ?? (hasTurn(view) ? null : 'another node is repaired first')
     this.#advance(obstacle === null, hasTurn(view))
     this.#publish()
-    // A range without a leader may have no better copy than the one that was kept.
-    if (!repair.keepsData && view.leaderless.length === 0) ranges.store.eraseRemoved()
+    if (!repair.keepsData && this.#hasRemovedElsewhere(view)) ranges.store.eraseRemoved()
     if (this.#step !== 'retiring') return
     // A working learner of a range with one voter goes too, because a balancer could make it that voter.
     const working = new Set(ranges.store.ranges().flatMap(({ descriptor, halted }) => (halted ? [] : [descriptor.id])))
@@ -96,13 +121,19 @@ export class RepairDriver {
       const voters = votersOf(range)
       return voters.includes(view.self) || (voters.length === 1 && working.has(range.id))
     })
-    if (voting.length === 0 && obstacle === null) return restarts.replaceStore()
+    if (voting.length === 0 && typeof verdict !== 'string') return restarts.replaceStore(verdict)
     ranges.store.retireVoters((id) => {
       const range = voting.find((each) => each.id === id)
       if (range === undefined || rangeObstacle(view, range) !== null) return null
       const voters = soundVoters(view, range)
       return voters[this.#stepTicks % voters.length]!
     })
+  }
+
+  /** Whether the other nodes have the data of the replicas that this store has closed. */
+  #hasRemovedElsewhere(view: RepairView): boolean {
+    const open = new Set(this.#parts.ranges.store.descriptors().map(({ id }) => id))
+    return typeof confirm({ ...view, ranges: view.ranges.filter(({ id }) => !open.has(id)) }) !== 'string'
   }
 
   #advance(isPossible: boolean, isTurn: boolean): void {
@@ -118,7 +149,7 @@ export class RepairDriver {
   }
 
   #publish(): void {
-    const { ranges, engine, cluster } = this.#parts
+    const { repair, ranges, engine, cluster } = this.#parts
     const found = engine.damage?.found ?? []
     // A last copy is served around its damage, and is the source for any other replica.
     const damaged = ranges.store.ranges().filter(({ descriptor, halted }) => {
@@ -126,7 +157,8 @@ export class RepairDriver {
       if (votersOf(descriptor).length === 1) return false
       return found.some((damage) => damage.family === descriptor.service && overlaps(damage, descriptor))
     })
-    const report = encodeDamageReport({ step: this.#step, ranges: damaged.map(({ descriptor }) => descriptor.id) })
+    const ids = damaged.map(({ descriptor }) => descriptor.id)
+    const report = encodeDamageReport({ step: this.#step, ranges: ids, isStandby: repair.isStandby })
     if (report !== this.#published) cluster.overlay.keys.set(REPORT, Buffer.from(report))
     this.#published = report
   }
@@ -150,7 +182,7 @@ export class RepairDriver {
   #missing({ self, leaderless, ranges: led }: RepairView): string | null {
     const { ranges, context } = this.#parts
     if (leaderless.length > 0) {
-      const [path] = storesAside(context.dataPath, 'replaced')
+      const [path] = replacedStores(context.dataPath, self).map(ordinaryPaths)
       const remedy = path === undefined ? '' : `; if no other node has its data, run \`flockmq salvage ${path} FILE\``
       return `${leaderless[0]} has no leader${remedy}`
     }
@@ -174,8 +206,12 @@ export class RepairDriver {
       await ranges.store.verify(descriptor.id)
       this.#verified.add(name)
     }
-    if (isCurrent()) await deleteReplaced(context.dataPath)
-    if (!isCurrent()) return
+    // The new replicas are the verified copy, so this node's own voters count.
+    const view = this.#view()
+    const verdict = confirm({ ...view, peers: new Map([...view.peers, [view.self, null]]) })
+    if (typeof verdict === 'string') repair.obstacle = verdict
+    else if (isCurrent()) await deleteReplaced(context.dataPath, verdict)
+    if (typeof verdict === 'string' || !isCurrent()) return
     repair.record.phase = 'sound'
     repair.obstacle = null
     context.log.info({ replicas: this.#verified.size }, 'Repair finished: the store is rebuilt and verified')
@@ -185,10 +221,11 @@ export class RepairDriver {
   /** Deletes the old store early if the disk cannot hold both, and every range has two undamaged voters elsewhere. */
   async #freeSpace(view: RepairView): Promise<void> {
     const { ranges, context } = this.#parts
-    if (!ranges.store.isFull || view.leaderless.length > 0) return
+    const verdict = confirm(view)
+    if (!ranges.store.isFull || typeof verdict === 'string') return
     if (view.ranges.some((range) => soundVoters(view, range).length < 2)) return
-    if (storesAside(context.dataPath, 'replaced').length === 0) return
-    await deleteReplaced(context.dataPath)
+    if (replacedStores(context.dataPath, view.self).length === 0) return
+    await deleteReplaced(context.dataPath, verdict)
     context.log.warn({}, 'Disk almost full: deleted the damaged store before its replacement is verified')
   }
 
@@ -197,15 +234,17 @@ export class RepairDriver {
     const { ranges: unled, gaps } = ranges.catalog.leaderless()
     const local = new Map(ranges.store.ranges().map(({ descriptor }) => [descriptor.id, descriptor]))
     const alive = cluster.underlay.members().filter(({ state }) => state === 'alive')
+    const reports = alive.map(({ id }) => [id, decodeDamageReport(cluster.overlay.keys.get(id, REPORT))] as const)
     return {
       self: context.hostId,
+      isRegistered: ranges.registered,
       heirs: repair.record.phase === 'damaged' ? Object.assign(this.#heirs, repair.record.heirs) : {},
       ranges: ranges.storeReports.ranges().map(({ descriptor }) => {
         const own = local.get(descriptor.id)
         return own !== undefined && compareEpochs(own, descriptor) > 0 ? own : descriptor
       }),
       leaderless: [...unled.map(({ id }) => id), ...gaps],
-      peers: new Map(alive.map(({ id }) => [id, decodeDamageReport(cluster.overlay.keys.get(id, REPORT))])),
+      peers: new Map(reports.filter(([, report]) => !report?.isStandby)),
     }
   }
 }

@@ -3,9 +3,9 @@
  * acknowledged batch after `store/` was replaced by an older copy.
  */
 import { existsSync, linkSync, rmSync } from 'node:fs'
-import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { DurableMarker } from '../../kv/engine/disk/durable-marker.ts'
+import { identityAt } from '../data-dir/pinned-directory.ts'
 import { storePath } from '../engine.ts'
 
 const NAME = 'durable'
@@ -18,7 +18,7 @@ export function linkedBatch(dataPath: string): number {
 }
 
 export function linkMarker(dataPath: string): void {
-  rmSync(join(dataPath, NAME), { force: true })
+  unlinkMarker(dataPath)
   try {
     linkSync(join(storePath(dataPath), NAME), join(dataPath, NAME))
   } catch {
@@ -26,10 +26,11 @@ export function linkMarker(dataPath: string): void {
   }
 }
 
-/** Returns the inode of the store's marker, -1 if the marker is missing, and null after any other error. */
-export function markerInode(dataPath: string): Promise<number | null> {
-  return stat(join(storePath(dataPath), NAME)).then(
-    ({ ino }) => ino,
-    ({ code }: NodeJS.ErrnoException) => (code === 'ENOENT' ? -1 : null),
-  )
+export function unlinkMarker(dataPath: string): void {
+  rmSync(join(dataPath, NAME), { force: true })
+}
+
+/** Identifies the store's marker file: see {@link identityAt}. An open engine keeps its inode from being reused. */
+export function markerIdentity(dataPath: string): string | null {
+  return identityAt(join(storePath(dataPath), NAME))
 }

@@ -3,16 +3,23 @@ import { join } from 'node:path'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
 import { DamagedStoreError } from '../../kv/engine/damage.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
-import { unreplicatedRanges } from '../../kv/store/lifecycle/bootstrap.ts'
+import { MemoryEngine } from '../../kv/engine/memory/engine.ts'
+import { hasOtherVoters, storedDescriptors } from '../../kv/store/lifecycle/bootstrap.ts'
 import type { NodeContext } from '../contract.ts'
+import { ordinaryPaths, withOrdinaryPaths } from '../data-dir/pinned-directory.ts'
 import { hasDatabase, LOSSY_FILE, openEngine, type StoreOptions, storePath } from '../engine.ts'
 import { linkedBatch, linkMarker } from './marker-link.ts'
+import type { Confirmation } from './plan.ts'
 import type { Finding, Repair } from './repair.ts'
 import { setAside } from './set-aside.ts'
+import { StoreFiles } from './store-files.ts'
+import { requireOwnRecords } from './store-identity.ts'
 
 /** An open engine, and whether its disk has lost writes. */
 export interface OpenedEngine {
   engine: Engine
+  /** Null with the memory engine. */
+  files: StoreFiles | null
   /** True if the disk has lost acknowledged writes. */
   lossy: boolean
   /** Deletes the file that marks the store as lossy. Call it once the removal of the affected replicas is durable. */
@@ -34,17 +41,49 @@ export class UnusableStoreError extends DamagedStoreError {
   }
 }
 
-/** Opens the store of a starting node, or a new one if it is condemned. Rejects with `DamagedStoreError` at damage. */
+/**
+ * Opens the store of a starting node: a new one if it is condemned, and a stand-in in memory if the node is in standby.
+ * Rejects with `DamagedStoreError` at damage.
+ */
 export async function openStore(options: StoreOptions, context: NodeContext, repair: Repair): Promise<OpenedEngine> {
   const { record } = repair
-  const { dataPath } = context
+  if (options.engine === 'memory') return inMemory(null)
+  if (repair.confirmation !== null) await replaceStore(context, repair, repair.confirmation)
+  const files = new StoreFiles(context)
+  try {
+    if (!repair.isStandby) return await openDisk(options, context, repair, files)
+    record.generations = [0, ...record.generations.slice(0, 3)]
+    await repair.save()
+    return inMemory(files)
+  } catch (error) {
+    withOrdinaryPaths(error)
+    files.close()
+    throw error
+  }
+}
+
+/** @param files those of the store that the engine stands in for */
+function inMemory(files: StoreFiles | null): OpenedEngine {
+  const engine = new MemoryEngine()
+  return {
+    engine,
+    files,
+    lossy: files !== null,
+    settled() {},
+    close: () => engine.close().finally(() => files?.close()),
+  }
+}
+
+async function openDisk(
+  options: StoreOptions,
+  context: NodeContext,
+  repair: Repair,
+  files: StoreFiles,
+): Promise<OpenedEngine> {
+  const { record } = repair
+  const { dataPath, hostId } = context
   const path = storePath(dataPath)
   const mark = join(path, LOSSY_FILE)
-  if (options.engine === 'memory') {
-    const engine = await openEngine(options, context)
-    return { engine, lossy: false, settled() {}, close: () => engine.close() }
-  }
-  if (record.phase === 'condemned') await replaceStore(context, repair)
   const wasLossy = existsSync(mark)
   if (!wasLossy && repair.hadPeers && !hasDatabase(path)) throw new UnusableStoreError('store', path, 'it is missing')
   if (record.uncleanStarts >= UNCLEAN_STARTS_MAX && context.worker === undefined) {
@@ -63,38 +102,44 @@ export async function openStore(options: StoreOptions, context: NodeContext, rep
   const engine = await openEngine({ ...options, acceptLoss }, context, {
     shrink: !wasLossy,
     tolerant: repair.hasOnlyLastCopies,
+    path: files.pin(),
   })
   try {
+    requireOwnRecords(engine, context)
     const isOlder = engine.durable() < known
-    const reason = `it ends at batch ${engine.durable()}, but batch ${known} was durable`
+    const reason = `it is an old copy, which ends at batch ${engine.durable()}, but batch ${known} was durable`
     const remedy = 'use --accept-loss to start without the lost writes'
     if (isOlder && repair.hadPeers && !acceptLoss)
       throw new UnusableStoreError('rollback', path, `${reason}; ${remedy}`)
-    if (wasLossy && !options.acceptLoss && unreplicatedRanges(engine, context.hostId).length > 0) {
+    if (wasLossy && !options.acceptLoss && storedDescriptors(engine).some((range) => !hasOtherVoters(range, hostId))) {
       throw new UnusableStoreError('store', path, `it has lost acknowledged writes; ${remedy}`)
     }
     if (isOlder) repair.report({ kind: 'lost', detail: `The store has lost its latest writes: ${reason}` })
     const lossy = wasLossy || (isOlder && repair.hadPeers) || ('lost' in engine && (engine.lost as number) > 0)
     if (lossy) markLossy(path)
     record.batch = engine.durable()
+    record.forgottenStart = undefined
     if (lossy || isOlder) await repair.save()
     linkMarker(dataPath)
+    files.claim()
     const close = async () => {
       record.batch = engine.durable()
       record.uncleanStarts = 0
-      await Promise.all([repair.save(), engine.close()])
+      // The engine uses its pinned path until it has closed.
+      await Promise.all([repair.save(), engine.close().then(() => files.close())])
     }
-    return { engine, lossy, settled: () => rmSync(mark, { force: true }), close }
+    return { engine, files, lossy, settled: () => rmSync(mark, { force: true }), close }
   } catch (error) {
     await engine.close()
     throw error
   }
 }
 
-async function replaceStore({ dataPath, log }: NodeContext, repair: Repair): Promise<void> {
+async function replaceStore({ dataPath, log }: NodeContext, repair: Repair, confirmation: Confirmation): Promise<void> {
   markLossy(storePath(dataPath))
-  const path = setAside(dataPath, repair.record.identity, repair.record.isWitness)
+  const aside = await setAside(dataPath, repair.record, confirmation)
   syncDirectory(storePath(dataPath))
+  const path = aside === null ? null : ordinaryPaths(aside)
   log.warn({ path }, 'Damaged store set aside: this node does not vote until the other nodes have rebuilt its replicas')
   await repair.replaced()
 }

@@ -6,17 +6,29 @@ export interface DamageReport {
   /** `ready`: only the turn of another node can delay it. `retiring`: its voters are being removed. */
   step: 'blocked' | 'ready' | 'retiring'
   ranges: readonly string[]
+  /** True if the node runs without its store. */
+  isStandby?: boolean
+}
+
+declare const CONFIRMED: unique symbol
+
+/** The evidence that a node's stores may be set aside or deleted. Only this file creates it. */
+export interface Confirmation {
+  readonly node: string
+  readonly [CONFIRMED]: true
 }
 
 type Range = Pick<RangeDescriptor, 'id' | 'replicas'>
 
 export interface RepairView {
   self: string
+  /** True if the cluster has committed this start of the node, which proves that it is the node's own and has a quorum. */
+  isRegistered: boolean
   /** The ranges that have a leader. */
   ranges: readonly Range[]
   /** The ranges without a leader, and the services that have keys in no known range. */
   leaderless: readonly string[]
-  /** The other live nodes, each with its report if it has damage. */
+  /** The other live nodes that have a store, each with its report if it has damage. */
   peers: ReadonlyMap<string, DamageReport | null>
   /** For the ranges whose only voter is or was on this node, the node that takes each over. */
   heirs?: Readonly<Record<string, string>>
@@ -48,10 +60,24 @@ export function rangeObstacle(view: RepairView, range: Range): string | null {
 }
 
 /** Returns why the other nodes cannot rebuild this node's store now, or null. */
-export function storeObstacle(view: RepairView): string | null {
+function storeObstacle(view: RepairView): string | null {
   if (view.leaderless.length > 0) return `${view.leaderless[0]} has no leader`
   const own = view.ranges.filter(({ replicas }) => replicas.some(({ store }) => store === view.self))
   return own.map((range) => rangeObstacle(view, range)).find((obstacle) => obstacle !== null) ?? null
+}
+
+/**
+ * The one check before a node moves or deletes a store on its own: the other nodes have a quorum and an undamaged voter
+ * of every range without it. Returns the confirmation, or why there is none.
+ */
+export function confirm(view: RepairView): Confirmation | string {
+  const obstacle = storeObstacle(view) ?? (view.isRegistered ? null : 'this node has not rejoined yet')
+  return obstacle ?? ({ node: view.self } as Confirmation)
+}
+
+/** Stands for a confirmation that was recorded before a crash, or for an operator's `--accept-loss`. */
+export function decided(node: string): Confirmation {
+  return { node } as Confirmation
 }
 
 /** Damaged nodes take turns, in the order of their ids. */
@@ -62,16 +88,16 @@ export function hasTurn({ self, peers }: RepairView): boolean {
 /** Keeps a report below the 16 KiB maximum of a gossiped value. */
 const RANGES_MAX = 512
 
-export function encodeDamageReport({ step, ranges }: DamageReport): string {
-  return JSON.stringify({ step, ranges: ranges.slice(0, RANGES_MAX) })
+export function encodeDamageReport({ step, ranges, isStandby }: DamageReport): string {
+  return JSON.stringify({ step, ranges: ranges.slice(0, RANGES_MAX), isStandby })
 }
 
 /** Returns null for a missing or malformed report. */
 export function decodeDamageReport(bytes: Uint8Array | null): DamageReport | null {
   if (bytes === null) return null
   try {
-    const { step, ranges } = JSON.parse(Buffer.from(bytes).toString())
-    return Array.isArray(ranges) ? { step, ranges } : null
+    const { step, ranges, isStandby } = JSON.parse(Buffer.from(bytes).toString())
+    return Array.isArray(ranges) ? { step, ranges, isStandby } : null
   } catch {
     return null
   }

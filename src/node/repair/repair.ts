@@ -2,12 +2,13 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { DamageStatus } from '../../admin/node-service/status.ts'
 import type { Clock } from '../../base/clock.ts'
-import type { HealthReason } from '../../base/health.ts'
+import { type HealthReason, STANDBY_PART } from '../../base/health.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { Damage } from '../../kv/engine/damage.ts'
 import type { RepairPort } from '../../kv/store/lifecycle/repair-port.ts'
 import type { NodeContext } from '../contract.ts'
 import { readAddresses } from '../data-dir/address-book.ts'
+import { idIn } from '../data-dir/data-dir.ts'
 import {
   emptyRecord,
   type NodeRecord,
@@ -16,7 +17,10 @@ import {
   readSmallFile,
   writeRecord,
 } from '../data-dir/node-record.ts'
-import { storesAside } from './set-aside.ts'
+import { ordinaryPaths } from '../data-dir/pinned-directory.ts'
+import type { Confirmation } from './plan.ts'
+import { decided } from './plan.ts'
+import { replacedStores, witnessStores } from './set-aside.ts'
 import { membershipFile, restoreSmallFiles } from './small-files.ts'
 
 /** The kinds of finding, as docs/damage.md describes them, and whether each calls for a new store. */
@@ -52,6 +56,15 @@ const KEEP_MS = 30_000
  */
 export class Repair implements RepairPort, MetricSource {
   readonly record: NodeRecord
+  /**
+   * Why the node runs without its store, or null. The finding is only a suspicion: it is not recorded, and the store
+   * stays as it is, until the other nodes have confirmed that they have its data.
+   */
+  standby: Finding | null = null
+  /** Set if the next start is to set the store aside. */
+  confirmation: Confirmation | null = null
+  /** The processes of other nodes that were still waiting when this one continued with an old copy: see `RollbackVote`. */
+  resumedWith: readonly string[] = []
   /** What the repair is waiting for, or null. */
   obstacle: string | null = null
   /** The name of a node that was rolled back unnoticed. A replica that differs from the majority may then be right. */
@@ -70,18 +83,20 @@ export class Repair implements RepairPort, MetricSource {
   #hasLoss = false
   #saved: Promise<void> = Promise.resolve()
   #isSaveQueued = false
+  #isClosed = false
 
   constructor(context: NodeContext, clock: Clock) {
-    const { dataPath } = context
+    const { dataPath, hostId } = context
     this.#context = context
     this.#clock = clock
     const stored = readRecord(dataPath)
-    const record = stored ?? emptyRecord()
+    const record = stored !== null && (idIn(stored.identity) ?? hostId) === hostId ? stored : emptyRecord()
     this.record = record
-    this.#hasWitness = storesAside(dataPath, 'witness').length > 0
+    this.#hasWitness = witnessStores(dataPath).length > 0
     if (record.phase === 'damaged' && record.lastCopies?.length) record.phase = 'kept'
     const isIdle = record.phase === 'sound' || record.phase === 'kept'
-    if (isIdle && storesAside(dataPath, 'replaced').length > 0) record.phase = 'rebuilding'
+    if (isIdle && replacedStores(dataPath, hostId).length > 0) record.phase = 'rebuilding'
+    if (record.phase === 'condemned') this.confirmation = decided(hostId)
     if (record.phase === 'damaged') this.keepData()
     if (stored === null && existsSync(join(dataPath, RECORD_FILE))) {
       // This throws if the cause is not damage, such as a missing permission.
@@ -104,7 +119,7 @@ export class Repair implements RepairPort, MetricSource {
   report({ kind, detail: text, range }: Finding): void {
     const { record } = this
     const { log, worker } = this.#context
-    const detail = (range === undefined ? text : `Replica of ${range}: ${text}`).slice(0, DETAIL_LENGTH_MAX)
+    const detail = shorten(range === undefined ? text : `Replica of ${range}: ${text}`)
     if (worker !== undefined) return worker.damaged(detail)
     if (this.#seen.has(detail)) return
     if (kind === 'file' || kind === 'worker') {
@@ -133,6 +148,25 @@ export class Repair implements RepairPort, MetricSource {
 
   reportFile(name: string): void {
     this.report({ kind: 'file', detail: `The file ${name} was damaged, missing or outdated, and has been rewritten` })
+  }
+
+  /** Decides that the next start runs without the store. */
+  suspend({ kind, detail }: Finding): void {
+    this.standby = { kind, detail: shorten(detail) }
+    const message = 'Store not in use: waiting for the other nodes to confirm that they have its data'
+    this.#context.log.warn({ ...this.standby }, message)
+  }
+
+  /** Decides that the next start uses the store, although it is an old copy. */
+  resume(resumedWith: readonly string[]): Promise<void> {
+    this.standby = this.obstacle = null
+    this.resumedWith = resumedWith
+    Object.assign(this.record, { forgottenStart: undefined, batch: 0 })
+    return this.save()
+  }
+
+  get isStandby(): boolean {
+    return this.standby !== null
   }
 
   replicasChanged(): void {
@@ -178,7 +212,9 @@ export class Repair implements RepairPort, MetricSource {
   }
 
   /** Decides that the next start sets the store aside. */
-  condemn(): Promise<void> {
+  condemn(confirmation: Confirmation): Promise<void> {
+    if (this.standby !== null) this.report(this.standby)
+    this.confirmation = confirmation
     this.record.phase = 'condemned'
     return this.save()
   }
@@ -188,6 +224,7 @@ export class Repair implements RepairPort, MetricSource {
     const fresh: Partial<NodeRecord> = {
       phase: 'rebuilding',
       batch: 0,
+      forgottenStart: undefined,
       lastCopies: [],
       heirs: {},
       uncleanStarts: 0,
@@ -195,14 +232,13 @@ export class Repair implements RepairPort, MetricSource {
     }
     Object.assign(this.record, fresh)
     this.#seen.clear()
-    this.rolledBackPeer = null
-    this.obstacle = null
+    this.standby = this.confirmation = this.rolledBackPeer = this.obstacle = null
     return this.save()
   }
 
   /** Resolves when the record is written. A failure is only logged, because a node must also run on a full disk. */
   save(): Promise<void> {
-    if (this.#isSaveQueued) return this.#saved
+    if (this.#isSaveQueued || this.#isClosed) return this.#saved
     this.#isSaveQueued = true
     const { dataPath, log } = this.#context
     this.#saved = this.#saved
@@ -214,14 +250,22 @@ export class Repair implements RepairPort, MetricSource {
     return this.#saved
   }
 
+  /** Resolves after the last write. */
+  close(): Promise<void> {
+    this.#isClosed = true
+    return this.#saved
+  }
+
   /** Returns undefined if no damage was ever found. */
   status(): DamageStatus | undefined {
-    const { findings, phase } = this.record
-    return findings.length === 0 && phase === 'sound' ? undefined : { ...this.#describe(), findings }
+    const { findings } = this.record
+    return findings.length === 0 && !this.#isUnrepaired() ? undefined : { ...this.#describe(), findings }
   }
 
   health(): HealthReason[] {
-    return this.#isUnrepaired() ? [{ part: 'damage', message: this.#describe().summary }] : []
+    return this.#isUnrepaired()
+      ? [{ part: this.isStandby ? STANDBY_PART : 'damage', message: this.#describe().summary }]
+      : []
   }
 
   collect(sink: MetricSink): void {
@@ -237,16 +281,25 @@ export class Repair implements RepairPort, MetricSource {
 
   #isUnrepaired(): boolean {
     const { phase } = this.record
-    return (phase === 'kept' ? this.#hasLoss : phase !== 'sound') || this.#witness() !== undefined
+    return (phase === 'kept' ? this.#hasLoss : phase !== 'sound') || this.isStandby || this.#witness() !== undefined
   }
 
   #witness(): string | undefined {
-    return this.#hasWitness ? storesAside(this.#context.dataPath, 'witness')[0] : undefined
+    return this.#hasWitness ? witnessStores(this.#context.dataPath).map(ordinaryPaths)[0] : undefined
   }
 
   #describe(): Omit<DamageStatus, 'findings'> {
     const { phase } = this.record
     const obstacle = this.obstacle === null ? '' : `: ${this.obstacle}`
+    if (this.standby !== null) {
+      const { kind, detail } = this.standby
+      const remedy =
+        kind === 'rollback'
+          ? 'If all storage nodes were rolled back, start them all. Otherwise run `flockmq recover` on a node with the newer data, or continue with this copy by a restart with --accept-loss'
+          : `If most nodes report this, check their volumes. If no other node has the data, run \`flockmq salvage ${ordinaryPaths(this.#context.dataPath)} FILE\``
+      const summary = `${detail}. The store stays unchanged until the other nodes confirm that they have its data${obstacle}. ${remedy}`
+      return { state: 'waiting', summary }
+    }
     if (phase === 'rebuilding') {
       return { state: 'rebuilding', summary: `The damaged store is being rebuilt from the other nodes${obstacle}` }
     }
@@ -262,4 +315,8 @@ export class Repair implements RepairPort, MetricSource {
     const summary = `The cluster has lost acknowledged writes: recover them with \`flockmq salvage ${witness} FILE\`, then delete that directory`
     return { state: 'last-copy', summary }
   }
+}
+
+function shorten(detail: string): string {
+  return ordinaryPaths(detail).slice(0, DETAIL_LENGTH_MAX)
 }

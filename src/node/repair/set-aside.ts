@@ -1,21 +1,34 @@
-/** Damaged stores that are kept until their replacement is verified. Each `damaged/N` is a data directory of its own. */
-import { existsSync, lstatSync, mkdirSync, readdirSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { rm } from 'node:fs/promises'
+/**
+ * The only functions that move or delete a store. Each needs a {@link Confirmation}. A store that was set aside is a data
+ * directory of its own, `damaged/N`.
+ */
+import { existsSync, lstatSync, mkdirSync, readdirSync, renameSync, statSync, writeFileSync } from 'node:fs'
+import { rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
-import { FORMAT_FILE } from '../data-dir/data-dir.ts'
+import { FORMAT_FILE, idIn } from '../data-dir/data-dir.ts'
+import { readSmallFile } from '../data-dir/node-record.ts'
 import { LOSSY_FILE, storePath } from '../engine.ts'
+import type { Confirmation } from './plan.ts'
 
 const DIRECTORY = 'damaged'
+/** The store that is being set aside. After a crash, the next start continues to fill it. */
+const STAGING = 'new'
 /** Marks a store with writes that the cluster has lost. Only an operator deletes it. */
 const WITNESS_FILE = 'witness'
 
-/** Empties the store directory. Returns the data directory that now has its files, or null if it had none. */
-export function setAside(dataPath: string, identity: string, isWitness: boolean): string | null {
+/**
+ * Empties the store directory. Resolves to the data directory that now has its files, or to null if it had none.
+ * @param identity the text of `flockmq.json`
+ */
+export async function setAside(
+  dataPath: string,
+  { identity, isWitness }: { identity: string; isWitness: boolean },
+  confirmation: Confirmation,
+): Promise<string | null> {
   const store = storePath(dataPath)
   const root = rootOf(dataPath)
-  // After a crash, the next start continues to fill this directory.
-  const staging = join(root, 'new')
+  const staging = join(root, STAGING)
   const names = namesIn(store).filter((name) => ![DIRECTORY, LOSSY_FILE, 'lost+found'].includes(name))
   if (names.length === 0 && !existsSync(staging)) return null
   mkdirSync(storePath(staging), { recursive: true, mode: 0o700 })
@@ -24,26 +37,42 @@ export function setAside(dataPath: string, identity: string, isWitness: boolean)
   for (const name of names) renameSync(join(store, name), join(storePath(staging), name))
   syncDirectory(storePath(staging))
   // If rebuilding fails repeatedly, the first store has the most data and the last one the newest.
-  const superseded = storesAside(dataPath, 'replaced').slice(1)
+  const superseded = replacedStores(dataPath, confirmation.node).slice(1)
   const path = join(root, String(Math.max(0, ...numbersIn(root)) + 1))
   renameSync(staging, path)
   syncDirectory(root)
-  for (const each of superseded) rmSync(each, { recursive: true, force: true })
+  await deleteReplaced(dataPath, confirmation, superseded)
   return path
 }
 
-/** Lists the stores that are set aside, oldest first. */
-export function storesAside(dataPath: string, kind: 'replaced' | 'witness'): string[] {
-  const root = rootOf(dataPath)
-  const paths = numbersIn(root).map((number) => join(root, String(number)))
-  return paths.filter((path) => existsSync(join(path, WITNESS_FILE)) === (kind === 'witness'))
+/** Deletes stores that this node has set aside. By default, those are all but the witnesses. */
+export async function deleteReplaced(
+  dataPath: string,
+  { node }: Confirmation,
+  paths = replacedStores(dataPath, node),
+): Promise<void> {
+  for (const path of paths) {
+    // `flockmq.json` goes last, so that an interrupted deletion is continued.
+    await rm(storePath(path), { recursive: true, force: true })
+    await rm(path, { recursive: true, force: true })
+  }
+  // This fails if anything else is there.
+  await rmdir(rootOf(dataPath)).catch(() => {})
 }
 
-export async function deleteReplaced(dataPath: string): Promise<void> {
-  const hasWitness = storesAside(dataPath, 'witness').length > 0
-  for (const path of hasWitness ? storesAside(dataPath, 'replaced') : [rootOf(dataPath)]) {
-    if (existsSync(path)) await rm(path, { recursive: true, force: true })
-  }
+/** Lists the stores that a node has set aside and may delete, oldest first. */
+export function replacedStores(dataPath: string, node: string): string[] {
+  const isOwn = (path: string) => idIn(readSmallFile(join(path, FORMAT_FILE))) === node
+  return storesAside(dataPath).filter((path) => !existsSync(join(path, WITNESS_FILE)) && isOwn(path))
+}
+
+export function witnessStores(dataPath: string): string[] {
+  return storesAside(dataPath).filter((path) => existsSync(join(path, WITNESS_FILE)))
+}
+
+export function storesAside(dataPath: string): string[] {
+  const root = rootOf(dataPath)
+  return numbersIn(root).map((number) => join(root, String(number)))
 }
 
 /** A rename cannot leave a file system, so a store that is a link or a mount point keeps its predecessors inside. */

@@ -3,12 +3,18 @@ import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Config } from '../../config/index.ts'
 import { SupersededError } from '../../kv/controller/bootstrap.ts'
 import { DamagedStoreError, DamageError } from '../../kv/engine/damage.ts'
+import { isBadSector } from '../../kv/engine/disk/errors.ts'
 import { CLUSTER_FILE, type ListenerInfo, type NodeRun, type RunningNode, type ServingContext } from '../contract.ts'
+import { isExchanged, ordinaryPaths, PinnedDirectory, withOrdinaryPaths } from '../data-dir/pinned-directory.ts'
 import { exitOnDiskFailure } from '../engine.ts'
+import { retireWorkers } from '../workers/directories.ts'
 import type { Restarts } from './driver.ts'
+import { unlinkMarker } from './marker-link.ts'
 import { UnusableStoreError } from './open-store.ts'
-import { Repair } from './repair.ts'
+import { type Confirmation, decided } from './plan.ts'
+import { type Finding, Repair } from './repair.ts'
 import { skipIncarnations } from './small-files.ts'
+import { claimStore } from './store-identity.ts'
 
 /** A restart waits this many times `node.stopSecondsMax` for the modules to stop, since exiting needs an operator. */
 const STOP_TIMEOUTS = 6
@@ -21,6 +27,7 @@ export class NodeSupervisor implements RunningNode, Restarts {
   readonly repair: Repair
   readonly left: Promise<void>
   readonly #startRun: StartRun
+  readonly #directory: PinnedDirectory
   #config: Config
   #context: ServingContext
   #run!: NodeRun
@@ -31,21 +38,28 @@ export class NodeSupervisor implements RunningNode, Restarts {
   #isStopped = false
   /** Whether damage has already stopped the current store once. */
   #hasFailed = false
+  #acceptsOldCopy = false
   #onLeft = () => {}
 
   constructor(config: Config, context: ServingContext, startRun: StartRun) {
     this.#config = config
-    this.#context = context
+    this.#directory = new PinnedDirectory(context.dataPath)
+    this.#context = { ...context, dataPath: this.#directory.path }
     this.#startRun = startRun
-    this.repair = new Repair(context, context.clock ?? systemClock)
+    this.repair = new Repair(this.#context, context.clock ?? systemClock)
     this.left = new Promise((resolve) => {
       this.#onLeft = resolve
     })
   }
 
   start(): Promise<void> {
+    // A restart with --accept-loss ends the wait of an old copy. If the flag was always set, it decides nothing.
+    this.#acceptsOldCopy = this.#config.store.acceptLoss && this.repair.record.forgottenStart !== undefined
     this.#context.catchDamage?.((error) => this.#survives(error))
-    const starting = this.#start()
+    const starting = this.#start().catch(async (error: unknown) => {
+      await this.#release()
+      throw error
+    })
     this.#transition = starting.catch(() => {
       this.#isStopped = true
     })
@@ -90,29 +104,53 @@ export class NodeSupervisor implements RunningNode, Restarts {
     this.#isStopped = true
     await this.#transition
     await this.#run.stop()
+    await this.#release()
+  }
+
+  /** The pinned path may lead elsewhere afterwards, so it is kept if a module has failed to stop. */
+  async #release(): Promise<void> {
+    await this.repair.close()
+    this.#directory.close()
   }
 
   /** Whether the modules that are stopping will be started again. `error` is what made their start fail, if anything. */
   continuesAfter(error: unknown): boolean {
     if (error === undefined) return this.#isRestarting
-    return isDamage(error) && this.#mayReplace
+    return this.#needsRepair(error) && this.#continuesWithoutStore
   }
 
-  replaceStore(): void {
-    void this.repair.condemn()
+  replaceStore(confirmation: Confirmation): void {
+    if (this.#isRestarting || this.#isStopped) return
+    void this.repair.condemn(confirmation)
     this.#restart()
   }
 
   rolledBack(incarnation: number): void {
     if (this.#isRestarting || this.#isStopped) return
     const { repair } = this
-    const detail = `The data directory is an old copy: other nodes know a later start of this node (incarnation ${incarnation})`
-    repair.report({ kind: 'rollback', detail })
-    if (this.#context.worker !== undefined) return
-    // A copy from before the cluster grew is wrong about being the last one.
-    if (!this.#mayReplace && repair.hadPeers) return this.#refuse(this.#lastCopyError(new Error(detail)))
-    void repair.condemn()
-    this.#restart(() => skipIncarnations(this.#context.dataPath, repair.record, incarnation))
+    if (this.#context.worker !== undefined) return repair.report(rollbackFinding(incarnation))
+    this.#restart(async () => {
+      repair.record.forgottenStart = incarnation
+      await repair.save()
+      skipIncarnations(this.#context.dataPath, repair.record, incarnation)
+    })
+  }
+
+  resumeStore(resumedWith: readonly string[]): void {
+    this.#restart(() => this.#resume(resumedWith, 'Most storage nodes were rolled back: continuing with the old copy'))
+  }
+
+  exchanged(path: string): void {
+    this.#isStopped = true
+    this.#refuse(exchangedError(path))
+  }
+
+  async #resume(resumedWith: readonly string[], message: string): Promise<void> {
+    this.#context.log.warn({}, message)
+    // The workers' replicas may be newer than the store.
+    retireWorkers(this.#context.dataPath, 0)
+    unlinkMarker(this.#context.dataPath)
+    await this.repair.resume(resumedWith)
   }
 
   /** If a node has always been alone, its own store knows the later start. Only its small files are old then. */
@@ -123,38 +161,56 @@ export class NodeSupervisor implements RunningNode, Restarts {
     this.#restart(() => skipIncarnations(this.#context.dataPath, repair.record, incarnation, true))
   }
 
+  async #start(): Promise<void> {
+    const { repair } = this
+    const { hostId, worker } = this.#context
+    const isNewStore = repair.confirmation !== null
+    if (isNewStore) this.#hasFailed = false
+    if (this.#acceptsOldCopy) await this.#resume([], 'Continuing with an old copy, as --accept-loss allows')
+    this.#acceptsOldCopy = false
+    const { forgottenStart } = repair.record
+    if (forgottenStart && !isNewStore && !repair.isStandby) repair.suspend(rollbackFinding(forgottenStart))
+    try {
+      repair.restoreFiles()
+      this.#run = await this.#startRun(this.#config, this.#runContext(), this)
+      void this.#run.left.then(this.#onLeft)
+    } catch (error) {
+      withOrdinaryPaths(error)
+      if (!this.#needsRepair(error) || isNewStore || repair.isStandby) throw error
+      // The option that an engine's message recommends is only for a last copy.
+      const detail = error.message.replace(/; use --accept-loss.*/, '')
+      const finding: Finding = { kind: error instanceof UnusableStoreError ? error.finding : 'store', detail }
+      if (worker !== undefined) {
+        repair.report(finding)
+        throw error
+      }
+      if (!this.#continuesWithoutStore) throw this.#lastCopyError(error)
+      if (finding.kind === 'rollback') repair.record.forgottenStart = 0
+      repair.suspend(finding)
+      if (repair.isSoleVoter) await repair.condemn(decided(hostId))
+      await this.#start()
+    }
+  }
+
+  /** The bytes behind a failed read may be intact, so it counts only where other nodes can confirm a copy. */
+  #needsRepair(error: unknown): error is Error {
+    return isDamage(error) || (isBadSector(error) && !this.repair.isSoleVoter)
+  }
+
   /** An operator can give up a last copy, so that the node rejoins for the other ranges. */
-  get #mayReplace(): boolean {
+  get #continuesWithoutStore(): boolean {
     const { isSoleVoter, record } = this.repair
     return (
       this.#context.worker === undefined && (!isSoleVoter || (this.#config.store.acceptLoss && record.hasReplicated))
     )
   }
 
-  async #start(): Promise<void> {
-    const { repair } = this
-    const isNewStore = repair.record.phase === 'condemned'
-    if (isNewStore) this.#hasFailed = false
-    try {
-      repair.restoreFiles()
-      this.#run = await this.#startRun(this.#config, this.#runContext(), this)
-      void this.#run.left.then(this.#onLeft)
-    } catch (error) {
-      if (!isDamage(error) || isNewStore) throw error
-      if (!this.#mayReplace && repair.isSoleVoter) throw this.#lastCopyError(error)
-      // The option that an engine's message recommends is only for a last copy.
-      const detail = error.message.replace(/; use --accept-loss.*/, '')
-      repair.report({ kind: error instanceof UnusableStoreError ? error.finding : 'store', detail })
-      if (!this.#mayReplace) throw error
-      await repair.condemn()
-      await this.#start()
-    }
-  }
-
   #runContext(): ServingContext {
     return {
       ...this.#context,
       onDiskFailure: (error) => {
+        withOrdinaryPaths(error)
+        if (isExchanged(this.#context.dataPath)) return this.exchanged(ordinaryPaths(this.#context.dataPath))
         if (this.#survives(error)) return
         const isLost = isDamage(error) && this.repair.isSoleVoter
         exitOnDiskFailure(isLost ? this.#lastCopyError(error) : error, this.#context)
@@ -172,17 +228,17 @@ export class NodeSupervisor implements RunningNode, Restarts {
    */
   #survives(error: unknown): boolean {
     if (this.#isRestarting) return isDamage(error) || (error instanceof BrokerError && error.code === 'STORAGE_FAILED')
-    if (!isDamage(error) || this.#isStopped) return false
+    if (!this.#needsRepair(error) || this.#isStopped) return false
     this.repair.report({ kind: 'store', detail: error.message })
     const isNeeded = this.#hasFailed ? this.repair.isSoleVoter : this.repair.hasLastCopy
     if (isNeeded || this.#context.worker !== undefined) return false
-    if (this.#hasFailed) void this.repair.condemn()
+    if (this.#hasFailed) this.repair.suspend({ kind: 'store', detail: error.message })
     this.#hasFailed = true
     this.#restart()
     return true
   }
 
-  #restart(whileStopped?: () => void): void {
+  #restart(whileStopped?: () => void | Promise<void>): void {
     if (this.#isRestarting || this.#isStopped) return
     this.#isRestarting = true
     this.#transition = this.#transition
@@ -195,8 +251,8 @@ export class NodeSupervisor implements RunningNode, Restarts {
       })
   }
 
-  async #stopAndStart(whileStopped?: () => void): Promise<void> {
-    const { log, configSource, restarted } = this.#context
+  async #stopAndStart(whileStopped?: () => void | Promise<void>): Promise<void> {
+    const { log, configSource, restarted, dataPath } = this.#context
     const run = this.#run
     log.warn({}, 'Restarting the node to repair its store: its clients must reconnect')
     let timer: NodeJS.Timeout | undefined
@@ -210,7 +266,9 @@ export class NodeSupervisor implements RunningNode, Restarts {
         .stop()
         .catch((error: unknown) => log.debug({ err: error }, 'The damaged store did not close cleanly'))
       await Promise.race([stopping, overdue])
-      whileStopped?.()
+      if (isExchanged(dataPath)) throw exchangedError(ordinaryPaths(dataPath))
+      await claimStore(this.#config.store, this.#context)
+      await whileStopped?.()
       const initial = run.configuration()
       this.#config = restartConfig(initial.config, run.listeners)
       this.#context = { ...this.#context, configSource: { initial, load: configSource?.load ?? (() => initial) } }
@@ -224,6 +282,7 @@ export class NodeSupervisor implements RunningNode, Restarts {
 
   #refuse(error: Error): void {
     const { refuse, log } = this.#context
+    withOrdinaryPaths(error)
     if (refuse !== undefined) return refuse(error)
     log.error({ err: error }, 'The node cannot continue: exiting')
     process.exit(1)
@@ -233,9 +292,22 @@ export class NodeSupervisor implements RunningNode, Restarts {
     const { hasReplicated, lastCopies, heirs } = this.repair.record
     const data = hasReplicated && lastCopies?.length ? `its ${lastCopies.join(', ')} data` : 'its data'
     const other = Object.keys(heirs).length > 0 ? 'run `flockmq recover` on the other node' : 'restore a backup'
-    const remedy = `run \`flockmq salvage ${this.#context.dataPath} FILE\` to save what is readable, or ${other}`
+    const remedy = `run \`flockmq salvage ${ordinaryPaths(this.#context.dataPath)} FILE\` to save what is readable, or ${other}`
     return new BrokerError('STORAGE_FAILED', `${errorMessage(cause)}. No other node can rebuild ${data}: ${remedy}`)
   }
+}
+
+function rollbackFinding(incarnation: number): Finding {
+  const detail = `The data directory is an old copy: other nodes know a later start of this node (incarnation ${incarnation})`
+  return { kind: 'rollback', detail }
+}
+
+function exchangedError(path: string): BrokerError {
+  return new BrokerError(
+    'CONFLICT',
+    `The directory "${path}" was replaced, moved or mounted over while the node was running. ` +
+      'Its files were not changed: start the node again to use them',
+  )
 }
 
 function isDamage(error: unknown): error is Error {

@@ -5,8 +5,8 @@ import { describeDamage } from '../../kv/engine/damage.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import { RepairDriver, type RepairParts } from './driver.ts'
 import { heirOf } from './heirs.ts'
-import { markerInode } from './marker-link.ts'
 import { votersOf } from './plan.ts'
+import type { StoreFiles } from './store-files.ts'
 
 const CHECK_MS = 2_000
 /** A learner still counts as an heir for this long after it has stopped responding, or after this node's start. */
@@ -22,16 +22,16 @@ export class DamageWatch {
   readonly #startedMs: number
   /** When each heir last responded. */
   readonly #heirSeenMs = new Map<string, number>()
-  #inode: number | null = null
+  readonly #store: StoreFiles
   #recorded = ''
   #checkpointMs: number
-  #isStopped = false
   #cancelCheck = () => {}
   #cancelUpdate: (() => void) | null = null
 
-  constructor(parts: RepairParts) {
+  constructor(parts: RepairParts, store: StoreFiles) {
     const { repair, cluster, engine, clock } = parts
     this.#parts = parts
+    this.#store = store
     this.#driver = new RepairDriver(parts)
     this.#startedMs = this.#checkpointMs = clock.monotonic()
     const changed = () => {
@@ -50,11 +50,10 @@ export class DamageWatch {
     })
     if (unsubscribe !== undefined) this.#unwatch.push(unsubscribe)
     this.#update()
-    void this.#check()
+    this.#check()
   }
 
   stop(): void {
-    this.#isStopped = true
     this.#parts.repair.onChange = () => {}
     for (const unwatch of this.#unwatch) unwatch()
     this.#cancelCheck()
@@ -74,7 +73,9 @@ export class DamageWatch {
 
   #recordReplicas(): void {
     const { repair, ranges, engine, context } = this.#parts
+    if (repair.isStandby) return
     const local = ranges.store.descriptors()
+    repair.record.voters = [...new Set(local.flatMap(votersOf))].filter((id) => id !== context.hostId).sort()
     const sole = local.filter((range) => votersOf(range).every((store) => store === context.hostId))
     repair.record.heirs = this.#heirsOf(sole.filter(({ replicas }) => replicas.length > 1))
     const last = sole.filter(({ id }) => repair.record.heirs[id] === undefined)
@@ -101,13 +102,14 @@ export class DamageWatch {
 
   /** A node whose new start repeats an incarnation has been rolled back, and has not noticed. */
   #recordPeers(): void {
-    const { repair, cluster, ranges, context } = this.#parts
+    const { repair, cluster, context } = this.#parts
+    if (repair.isStandby) return
     const before = repair.record.peerStarts
     repair.record.peerStarts = {}
-    for (const id of new Set(ranges.store.descriptors().flatMap(votersOf))) {
+    for (const id of repair.record.voters ?? []) {
       const known = before[id]
       if (known !== undefined) repair.record.peerStarts[id] = known
-      const member = id === context.hostId ? null : cluster.underlay.member(id as NodeId)
+      const member = cluster.underlay.member(id as NodeId)
       if (member === null || member.generation <= (known?.generation ?? 0)) continue
       const { generation, incarnation } = member
       repair.record.peerStarts[id] = { generation, incarnation }
@@ -123,6 +125,7 @@ export class DamageWatch {
     const { record } = repair
     // Later incarnations reach `cluster.json` in the background, so the copy could be ahead of that file.
     record.membership = { ...cluster.underlay.saved, incarnation: cluster.incarnation }
+    this.#store.recordCluster(cluster.underlay.cluster?.id ?? null)
     const text = JSON.stringify(record)
     if (text !== this.#recorded) void repair.save()
     this.#recorded = text
@@ -139,16 +142,15 @@ export class DamageWatch {
       restarts.rolledBack(predecessor.incarnation)
   }
 
-  /** An engine does not notice that its directory is gone, because it keeps its files open. */
-  async #check(): Promise<void> {
-    const { repair, context, engine, clock } = this.#parts
-    const inode = await markerInode(context.dataPath)
-    if (this.#isStopped) return
-    this.#inode ??= inode
-    if (inode !== null && inode !== this.#inode) {
-      repair.report({ kind: 'store', detail: 'Files of the store were deleted or replaced while the node was running' })
+  /** An engine does not notice that its directory is gone or exchanged, because it keeps its files open. */
+  #check(): void {
+    const { repair, restarts, engine, clock } = this.#parts
+    const change = this.#store.change()
+    if (change?.type === 'exchanged') return restarts.exchanged(change.path)
+    if (change?.type === 'deleted') {
+      repair.report({ kind: 'store', detail: 'Files of the store were deleted while the node was running' })
     }
-    if (clock.monotonic() - this.#checkpointMs >= CHECKPOINT_MS) {
+    if (!repair.isStandby && clock.monotonic() - this.#checkpointMs >= CHECKPOINT_MS) {
       this.#checkpointMs = clock.monotonic()
       repair.record.uncleanStarts = 0
       repair.record.batch = engine.durable()
@@ -156,6 +158,7 @@ export class DamageWatch {
     if (repair.isSoleVoter) this.#recordReplicas()
     this.#recordMembership()
     this.#checkPredecessor()
-    this.#cancelCheck = atNextPeriod(clock, CHECK_MS, () => void this.#check())
+    this.#driver.rollbackVote.publish()
+    this.#cancelCheck = atNextPeriod(clock, CHECK_MS, () => this.#check())
   }
 }

@@ -1,6 +1,7 @@
 import { ProfileWriter, storedProfile } from '../../admin/members/profiles.ts'
 import { Replacement, type SuccessionStore } from '../../admin/members/replacement.ts'
 import type { Decommissioner } from '../../admin/ranges/decommission.ts'
+import { BrokerError } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { MemberProfile, MemberRegistry } from '../../cluster/member-list.ts'
 import { type KnownNode, readAddresses } from '../data-dir/address-book.ts'
@@ -61,6 +62,20 @@ export function openReplacement(parts: NodeParts, store: SuccessionStore, decomm
   })
   cluster.underlay.on(({ type }) => type === 'adopted' && replacement.start())
   return replacement
+}
+
+/** Adds the likely cause and the remedy to the cluster's refusal of a decommissioned node. Returns any other error as it is. */
+export function explainRemoval(error: Error, { members }: NodeParts['cluster'], dataPath: string): Error {
+  if (!(error instanceof BrokerError) || error.code !== 'NOT_AUTHORIZED') return error
+  const self = members().find((member) => member.self)
+  const seed = members().find((member) => !member.self && member.state === 'alive')
+  const isReplaced = members().some(({ id, name, state }) => id !== self?.id && name === self?.name && state !== 'left')
+  if (!isReplaced || seed === undefined) return error
+  return new BrokerError(
+    error.code,
+    `Cannot join the cluster: this node was decommissioned when "${self?.name}" started with an empty data directory, as it does without its volume. ` +
+      `The cluster has rebuilt its data elsewhere. Empty "${dataPath}", and start the node again with --seed ${seed.address}`,
+  )
 }
 
 /** Returns null for a worker, which the address book lists as NODE/INDEX. */

@@ -10,6 +10,7 @@ import type { Config } from '../../config/index.ts'
 import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { ServingContext, WorkerControl } from '../contract.ts'
+import { ordinaryPaths } from '../data-dir/pinned-directory.ts'
 import { connectionsWithin, openFilesMax } from '../fd-limit.ts'
 import { mqttOptions, workerProgram } from '../options.ts'
 import { followDefinitions } from '../pending-definitions.ts'
@@ -40,13 +41,13 @@ export function openWorkers(
   parts: Omit<NodeParts, 'mqtt' | 'workers'>,
   context: ServingContext,
   lossy: boolean,
-  repair: Pick<Repair, 'report'>,
+  repair: Pick<Repair, 'report' | 'isStandby'>,
 ): NodeWorkers {
   const { config, cluster, ranges, clock, log } = parts
   const { dataPath, worker, hostId, version } = context
   if (worker !== undefined) return { pool: null, handoff: worker.handoff, retired: () => [] }
-  const count = config.node.workers > 1 ? config.node.workers : 0
-  retireWorkers(dataPath, lossy ? 0 : count)
+  const count = config.node.workers > 1 && !repair.isStandby ? config.node.workers : 0
+  retireWorkers(dataPath, lossy ? 0 : count, cluster.underlay.cluster?.id)
   let own = retiredWorkers(dataPath)
   const retired = () => {
     const { members, gone } = ranges.meta.state
@@ -67,7 +68,7 @@ export function openWorkers(
     program: workerProgram,
     node: hostId,
     version,
-    dataPath,
+    dataPath: ordinaryPaths(dataPath),
     connectionsPerProcessMax: connectionsWithin(openFilesMax(), Number.POSITIVE_INFINITY),
     seed: () => (cluster.underlay.cluster?.founding === false ? cluster.addresses.gossip : null),
     damaged: (detail) => repair.report({ kind: 'worker', detail }),

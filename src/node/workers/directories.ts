@@ -9,15 +9,18 @@ import type { NodeId } from '../../base/ids.ts'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
 import { readFormat } from '../data-dir/data-dir.ts'
 import { dataDirectoryError } from '../data-dir/errors.ts'
+import { readRecord } from '../data-dir/node-record.ts'
 
 export function workerPath(dataPath: string, index: number): string {
   return join(dataPath, 'workers', String(index))
 }
 
-/** Retires the workers whose number is above `kept`. */
-export function retireWorkers(dataPath: string, kept: number): void {
-  for (const name of namesIn(join(dataPath, 'workers'))) {
-    if (/^[1-9]\d*$/.test(name) && Number(name) > kept) retireWorker(dataPath, Number(name))
+/** Retires the workers whose number is above `kept`, and those that belong to another cluster than `cluster`. */
+export function retireWorkers(dataPath: string, kept: number, cluster?: string): void {
+  for (const name of namesIn(join(dataPath, 'workers')).filter((each) => /^[1-9]\d*$/.test(each))) {
+    const own = readRecord(workerPath(dataPath, Number(name)))?.membership?.cluster?.id
+    if (Number(name) > kept || (cluster !== undefined && own !== undefined && own !== cluster))
+      retireWorker(dataPath, Number(name))
   }
 }
 

@@ -256,8 +256,16 @@ test('after repeated unclean exits, a store is replaced only if it crashes a pro
     await fleet.replicated(3)
     await killTwice()
     expect(node.allOutput).not.toContain('Damage found')
-    writeFileSync(preload, "if (process.argv[1]?.includes('probe-main')) process.kill(process.pid, 'SIGBUS')")
-    await killTwice()
+    const crashIf = (condition: string) =>
+      `process.argv[1]?.includes('probe-main') && process.on('message', ({ context }) => ${condition} && process.kill(process.pid, 'SIGBUS'))`
+    await node.kill()
+    await node.start()
+    await node.kill()
+    writeFileSync(preload, crashIf('true'))
+    expect((await node.ends()).stderr).toContain('crashes with SIGBUS even on an empty one')
+    expect(readdirSync(node.data)).not.toContain('damaged')
+    writeFileSync(preload, crashIf(`context.dataPath === '${node.data}'`))
+    await node.start()
     expect(await reaches(node, 'repaired')).toEqual(['crash'])
   })
 })

@@ -5,7 +5,7 @@ import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { VERIFY } from '../../../src/kv/engine/damage.ts'
-import { damageKindOf } from '../../../src/kv/engine/disk/errors.ts'
+import { damageKindOf, isBadSector, openFailed } from '../../../src/kv/engine/disk/errors.ts'
 import { corruptionOf } from '../../../src/kv/engine/rocksdb/corruption.ts'
 import { loadBinding } from '../../../src/kv/engine/rocksdb/platform.ts'
 import { batchOf, damageIn, erasureOf, type Kind, keyOf, openEngine } from './damage-rig.ts'
@@ -118,4 +118,13 @@ test('RocksDB does not take a second unreadable part of a table for absent recor
   await engine.write(batchOf('retain', [erasureOf(damageIn(() => isRight(98))!)]))
   fs.truncateSync(table, 100_000)
   expect(damageIn(() => isRight(25))).toMatchObject({ family: 'retain' })
+})
+
+test.each([
+  [EIO.message, true],
+  ['IO error: While pread offset 0 len 53: store/rocksdb/000012.sst: Input/output error', true],
+  ['IO error: While fdatasync: store/rocksdb/000004.log: Input/output error', false],
+  ['ENOMEM: not enough memory, read', false],
+])('whether "%s" is a bad sector', (message, expected) => {
+  expect(isBadSector(openFailed('store', new Error(message)))).toBe(expected)
 })

@@ -16,6 +16,10 @@ import { DamagedEngine } from './damaged-engine.ts'
 const NO_DIRECTORY = join(tmpdir(), `flockmq-absent-${randomUUID()}`)
 export const SCRUB_INTERVAL_MS = 5_000
 
+function unexpected(): never {
+  throw new Error('A simulated node has no files to roll back or exchange')
+}
+
 /** Keeps its record in memory. Every damaged range has other voters here. */
 class UnsavedRepair extends Repair {
   override get hasLastCopy(): boolean {
@@ -48,7 +52,7 @@ export class Supervisor {
     const replaceStore = () => this.#it.world.defer(() => this.#restartEmpty())
     const driver = new RepairDriver({
       repair,
-      restarts: { replaceStore, rolledBack: replaceStore },
+      restarts: { replaceStore, rolledBack: replaceStore, resumeStore: unexpected, exchanged: unexpected },
       context: this.#context,
       cluster: { underlay: gossip, overlay } as unknown as ClusterNode,
       ranges,

@@ -38,6 +38,13 @@ export function isEnvironmentError(error: unknown): boolean {
   return syscall === undefined ? /IO error: (?!.*No such file)/.test(message) : !isAbsent(error)
 }
 
+/** Whether the disk has failed a read. The message decides, because it survives other threads and wrapping errors. */
+export function isBadSector(error: unknown): boolean {
+  return (
+    error instanceof Error && /EIO: i\/o error, read|While (p?read|reading).*Input\/output error/i.test(error.message)
+  )
+}
+
 const readFailures = new WeakSet<object>()
 
 /** Returns the error for a failed read. Corrupt data is detected by its checksum and is never returned. */

@@ -24,6 +24,7 @@ import {
   type Family,
 } from '../engine.ts'
 import { erasedBy } from '../erasure.ts'
+import { requireAddressSpace } from './address-space.ts'
 import { delayExit } from './exit-barrier.ts'
 import { FreeSpace } from './free-space.ts'
 import { type Pages, pagesOf } from './pages.ts'
@@ -119,6 +120,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
     try {
       await mkdir(path, { recursive: true, mode: 0o700 })
       const mapBytes = options.mapBytes ?? (await defaultMapBytes(path))
+      requireAddressSpace(path, mapBytes)
       let engine: LmdbEngine | null = null
       const setup = {
         worker: new URL('./worker.js', import.meta.url),

@@ -1,5 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 import { compareBytes } from '../../engine/bytes.ts'
+import type { ReadOptions } from '../../engine/damage.ts'
 import type { Engine, Write } from '../../engine/engine.ts'
 import { rowsOf } from '../../engine/scan.ts'
 import type { ConfState } from '../../raft/index.ts'
@@ -96,16 +97,15 @@ export function loadRanges(
   return { ranges, uninitialized, damaged }
 }
 
-/** Returns the stored ranges that have no voter on another store, and so could not be rebuilt. */
-export function unreplicatedRanges(engine: Engine, storeId: string): string[] {
-  const alone: string[] = []
+/** Returns the descriptors of all initialized replicas on disk. */
+export function storedDescriptors(engine: Engine, options?: ReadOptions): RangeDescriptor[] {
+  const descriptors: RangeDescriptor[] = []
   for (const service of SERVICE_NAMES) {
-    for (const row of recordsUnder(engine, servicePrefix(service))) {
-      const { kind, range } = recordOf(row.key, service)
-      if (kind === 'd' && !hasOtherVoters(decodeDescriptor(new Uint8Array(row.value)), storeId)) alone.push(range)
+    for (const { key, value } of recordsUnder(engine, servicePrefix(service), options)) {
+      if (recordOf(key, service).kind === 'd') descriptors.push(decodeDescriptor(new Uint8Array(value)))
     }
   }
-  return alone
+  return descriptors
 }
 
 /** Whether the range has a voter on another store. If so, the local replica can be dropped and rebuilt from there. */
@@ -169,8 +169,8 @@ export function loadStreams(engine: Engine, range: { descriptor: RangeDescriptor
   }
 }
 
-function recordsUnder(engine: Engine, prefix: Uint8Array): ReturnType<typeof rowsOf> {
-  return rowsOf(engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) }))
+function recordsUnder(engine: Engine, prefix: Uint8Array, options?: ReadOptions): ReturnType<typeof rowsOf> {
+  return rowsOf(engine.cursor('meta', { start: prefix, end: afterPrefix(prefix) }, options))
 }
 
 /**

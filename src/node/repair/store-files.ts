@@ -1,0 +1,77 @@
+import { mkdirSync } from 'node:fs'
+import { join } from 'node:path'
+import type { NodeContext } from '../contract.ts'
+import { FORMAT_FILE, idIn, isOtherId } from '../data-dir/data-dir.ts'
+import { dataDirectoryError } from '../data-dir/errors.ts'
+import { readSmallFile } from '../data-dir/node-record.ts'
+import { isExchanged, MISSING, ordinaryPaths, PinnedDirectory } from '../data-dir/pinned-directory.ts'
+import { storePath } from '../engine.ts'
+import { markerIdentity } from './marker-link.ts'
+import { readStoreIdentity, type StoreIdentity, writeStoreIdentity } from './store-identity.ts'
+
+/** `exchanged`: other files have taken the place of those at `path`, which says nothing about the health of either. */
+export type StoreChange = { type: 'deleted' } | { type: 'exchanged'; path: string }
+
+/** The directory of a node's store during one run, and whether it is still the one that the node started with. */
+export class StoreFiles {
+  readonly #context: NodeContext
+  #directory: PinnedDirectory | null = null
+  #marker: string | null
+  /** Null until the store has been opened. */
+  #identity: StoreIdentity | null = null
+
+  constructor(context: NodeContext) {
+    this.#context = context
+    this.#marker = markerIdentity(context.dataPath)
+  }
+
+  /** Creates the directory if needed, and returns the path for the engine. It is valid until {@link close}. */
+  pin(): string {
+    const path = storePath(this.#context.dataPath)
+    try {
+      if (this.#directory === null) mkdirSync(path, { recursive: true, mode: 0o700 })
+      this.#directory ??= new PinnedDirectory(path)
+    } catch (error) {
+      throw dataDirectoryError(path, error)
+    }
+    return this.#directory.path
+  }
+
+  /** Marks the store as this node's. Call it when the engine has opened it. */
+  claim(): void {
+    const { dataPath, hostId } = this.#context
+    this.#marker = markerIdentity(dataPath)
+    const stored = readStoreIdentity(dataPath)
+    this.#identity = stored ?? { node: hostId, cluster: null }
+    if (stored === null) writeStoreIdentity(this.pin(), this.#identity, this.#context)
+  }
+
+  recordCluster(cluster: string | null): void {
+    if (this.#identity === null || cluster === null || cluster === this.#identity.cluster) return
+    this.#identity = { node: this.#identity.node, cluster }
+    writeStoreIdentity(this.pin(), this.#identity, this.#context)
+  }
+
+  change(): StoreChange | null {
+    const { dataPath: pinned, hostId } = this.#context
+    const dataPath = ordinaryPaths(pinned)
+    if (isExchanged(pinned) || isOtherId(hostId, this.#namedNode())) return { type: 'exchanged', path: dataPath }
+    const marker = markerIdentity(dataPath)
+    if (marker === null || marker === this.#marker) return null
+    if (marker !== MISSING) return { type: 'exchanged', path: storePath(dataPath) }
+    return this.#identity === null ? null : { type: 'deleted' }
+  }
+
+  close(): void {
+    this.#directory?.close()
+  }
+
+  /** A copy over the directory's files changes no inode. */
+  #namedNode(): string {
+    try {
+      return idIn(readSmallFile(join(this.#context.dataPath, FORMAT_FILE))) ?? ''
+    } catch {
+      return ''
+    }
+  }
+}
