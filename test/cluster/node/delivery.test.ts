@@ -1,7 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { connect as dial, type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { DEADLINE_STEP_MS } from '../../../src/rpc/peers/deadlines.ts'
 import { Fleet } from '../../support/fleet.ts'
+import { HeldTimers } from '../../support/held-timers.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
 import { until } from '../../support/wait.ts'
 
@@ -12,10 +14,10 @@ interface Client {
 
 const PERSISTENT: IClientOptions = { clean: false, properties: { sessionExpiryInterval: 600 } }
 const START_MS_MAX = 180_000
-/** docs/guarantees.md: a node that takes this long to confirm a forwarded message is no longer awaited. */
-const RECEIPT_MS_MAX = 500
 
-const fleet = new Fleet()
+/** The timer that ends RPC calls, including the wait of 500 ms for a node to confirm a forwarded message. */
+const callDeadlines = new HeldTimers('#tick', DEADLINE_STEP_MS)
+const fleet = new Fleet({ env: callDeadlines.env })
 const clients: MqttClient[] = []
 let a: NodeProcess
 let b: NodeProcess
@@ -31,6 +33,7 @@ beforeAll(async () => {
 afterAll(async () => {
   for (const client of clients) client.end(true)
   await fleet.end()
+  callDeadlines.remove()
 })
 
 async function connect(node: NodeProcess, clientId: string, options: IClientOptions = {}): Promise<Client> {
@@ -71,20 +74,22 @@ test('QoS 0 never overtakes an acknowledged message, for persistent and clean su
   }
   for (const { mqtt } of subscribers) await mqtt.subscribeAsync('order', { qos: 1 })
   const publishers = [await connect(a, 'order-a'), await connect(b, 'order-b')]
-  // Clients cannot tell when a stalled node is awaited again, so order is guaranteed only until the first stall.
-  let orderedRounds = 60
-  for (let round = 0; round < 60; round++) {
-    const sentMs = performance.now()
-    await publishers[round % 2]!.mqtt.publishAsync('order', `first ${round}`, { qos: 1 })
-    if (performance.now() - sentMs >= RECEIPT_MS_MAX) orderedRounds = Math.min(orderedRounds, round)
-    await publishers[(round >> 1) % 2]!.mqtt.publishAsync('order', `second ${round}`, { qos: 0 })
-  }
-  await until('all messages', async () => subscribers.every(({ got }) => got.length === 120))
+  const arrived = (count: number) => until(() => subscribers.every(({ got }) => got.length === count))
+  await callDeadlines.during(async () => {
+    // A node that has missed that deadline earlier is awaited again once it has confirmed a message.
+    for (const [i, { mqtt }] of [...publishers, ...publishers].entries()) {
+      await mqtt.publishAsync('order', 'probe', { qos: 1 })
+      await arrived(i + 1)
+    }
+    for (let round = 0; round < 60; round++) {
+      await publishers[round % 2]!.mqtt.publishAsync('order', `first ${round}`, { qos: 1 })
+      await publishers[(round >> 1) % 2]!.mqtt.publishAsync('order', `second ${round}`, { qos: 0 })
+    }
+  })
+  await arrived(4 + 120)
   for (const { got } of subscribers) {
     const isOvertaken = (round: string) => got.indexOf(`second ${round}`) < got.indexOf(`first ${round}`)
-    expect(numbers(orderedRounds).filter(isOvertaken)).toEqual([])
-    const excused = numbers(60).filter(isOvertaken).length
-    if (excused > 0) console.warn(`${excused} messages were overtaken after a stall in round ${orderedRounds}`)
+    expect(numbers(60).filter(isOvertaken)).toEqual([])
   }
 })
 

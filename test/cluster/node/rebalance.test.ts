@@ -2,6 +2,7 @@ import { connect as begin, type IConnackPacket, type IDisconnectPacket, type Mqt
 import { expect, test } from 'vitest'
 import type { RebalanceInfo } from '../../../src/admin/rebalance/rebalance.ts'
 import type { ServiceInstance } from '../../../src/rpc/index.ts'
+import type { Finished } from '../../cli/run-cli.ts'
 import { accepted } from '../../support/accepted.ts'
 import { using } from '../../support/fleet.ts'
 import { freePorts } from '../../support/free-ports.ts'
@@ -50,6 +51,14 @@ async function ready(node: NodeProcess): Promise<void> {
   })
 }
 
+/** Runs `flockmq rebalance`, and again if it has moved nothing and notes that a node was silent or not ready. */
+function rebalance(node: NodeProcess, ...flags: string[]): Promise<Finished> {
+  return until('a plan includes both nodes', async () => {
+    const finished = await node.run('rebalance', ...flags)
+    return !/^n\d +\S+ +- +- +\S.*No node is more than/ms.test(finished.stdout) && finished
+  })
+}
+
 test('rebalancing moves clients and their sessions to a new node', async () => {
   await using(async (fleet) => {
     const [first, second] = (await freePorts(2)) as [number, number]
@@ -66,23 +75,14 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     await n2.start()
     await ready(n2)
 
-    // A node that does not report its load within 3 s is listed with an error.
-    await until(async () => {
-      const dryRun = await n2.run('rebalance', '--dry-run')
-      expect(dryRun).toMatchObject({ code: 0, stderr: '' })
-      expect(dryRun.stdout).toMatch(/^n1 +12 +6 +-$/m)
-      expect(dryRun.stdout).toMatch(/^n2 +0 +- +-$/m)
-    })
+    const dryRun = await rebalance(n2, '--dry-run')
+    expect(dryRun).toMatchObject({ code: 0, stderr: '' })
+    expect(dryRun.stdout).toMatch(/^n1 +12 +6 +-$/m)
+    expect(dryRun.stdout).toMatch(/^n2 +0 +- +-$/m)
     expect(clients.every(({ mqtt }) => mqtt.connected)).toBe(true)
 
     // Send the command to a different node than the one that sheds clients.
-    const done = await until(async () => {
-      const finished = await n2.run('rebalance', '--rate', '40')
-      // Nothing moves if a node's load is reported late.
-      expect(finished.stdout).not.toContain('No node is more than')
-      return finished
-    })
-    expect(done).toMatchObject({ code: 0, stderr: '' })
+    expect(await rebalance(n2, '--rate', '40')).toMatchObject({ code: 0, stderr: '' })
     const moved = () => clients.filter(({ mqtt }) => !mqtt.connected)
     await until('six are redirected', async () => moved().length === 6)
     for (const { disconnect } of moved()) {
@@ -105,7 +105,7 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
       expect(even.nodes.every(({ excess, error }) => excess === 0 && error === null)).toBe(true)
     })
 
-    expect((await n1.run('rebalance')).stdout).toContain('No node is more than 20 % above the mean.')
+    expect((await rebalance(n1)).stdout).toContain('No node is more than 20 % above the mean.')
     expect(moved()).toEqual([])
 
     // A drained node has no clients or leaders, and accepts no new ones.
@@ -165,12 +165,11 @@ test('rebalancing moves 3.x clients at the given rate, can be cancelled, and rej
     for (const wrong of [{ perSecond: 0 }, { spreadPercent: 'much' }]) {
       expect((await post(wrong)).status).toBe(400)
     }
-    // A rebalance skips a node whose load is reported late, and names it.
-    const { begun, beganMs } = await until(async () => {
-      const beganMs = performance.now()
-      const begun = (await (await post({ perSecond: 1 })).json()) as RebalanceInfo
-      expect(begun.nodes[0]!.excess).toBeGreaterThan(0)
-      return { begun, beganMs }
+    const beganMs = performance.now()
+    // A plan that lists one of the two nodes with an error moves nothing.
+    const begun = await until('a plan includes both nodes', async () => {
+      const info = (await (await post({ perSecond: 1 })).json()) as RebalanceInfo
+      return info.nodes.every(({ error }) => error === null) && info
     })
     const { name, excess, moving } = begun.nodes[0]!
     expect([name, excess, moving.left + moving.moved]).toEqual(['n1', 30, 30])

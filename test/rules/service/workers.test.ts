@@ -4,30 +4,35 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { runCli } from '../../cli/run-cli.ts'
+import { HeldTimers } from '../../support/held-timers.ts'
 import { NodeProcess } from '../../support/node-process.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 import { apiOf, connect, dropRule, EXAMPLE, EXAMPLE_NAMES, namesOf } from './helpers.ts'
 
 const RULES = '/tenants/default/rules'
 
-test('workers follow the file and the API, and their counters are added up', { timeout: 180_000 }, async () => {
+test('workers follow the file and the API, and their counters are added up', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'flockmq-rules-'))
   const [file, data] = [join(folder, 'flockmq.yml'), join(folder, 'data')]
   const write = (rules: string) => writeFileSync(file, `node: { data: ${data}, workers: 2 }\n${rules}`)
   write(EXAMPLE)
-  const node = new NodeProcess(data, { args: ['--config', file] })
+  // A rule that has waited 3 s for its memory also publishes an unchanged value.
+  const memoryDeadline = new HeldTimers('#open', 3_000)
+  const node = new NodeProcess(data, { args: ['--config', file], env: memoryDeadline.env })
   onTestFinished(async () => {
     await node.kill()
+    memoryDeadline.remove()
     rmSync(folder, { recursive: true })
   })
   await node.start()
   const call = apiOf(node.api)
   /** Repeats a request until every worker has responded within the second for which the node waits. */
   const callAll = (...request: Parameters<typeof call>) =>
-    until(async () => {
-      const { body } = await call(...request)
-      expect(body).toMatchObject({ unreachable: [] })
-      return body
+    until('every worker responds', async () => {
+      const { body } = await repeatIfAllowed(() => call(...request))
+      expect(body).toHaveProperty('unreachable')
+      return body.unreachable.length === 0 && body
     })
   const clients = await Promise.all(
     Array.from({ length: 6 }, () => connect(Number(node.listener('tcp').split(':').at(-1)))),
@@ -41,14 +46,11 @@ test('workers follow the file and the API, and their counters are added up', { t
   })
   const changes = async () => (await callAll('GET', `${RULES}/changes`)).counters.outputs
   const before = await changes()
-  const startedMs = performance.now()
-  for (const [i, client] of [...clients, ...clients].entries())
-    await client.publishAsync('site/a/b/state', `{"temp":${(i >> 1) % 2}}`, { qos: 1 })
-  // A rule that has waited 3 s for its memory also publishes an unchanged value.
-  const outputsMax = performance.now() - startedMs < 3_000 ? 6 : 12
-  const outputs = (await changes()) - before
-  expect(outputs).toBeGreaterThanOrEqual(6)
-  expect(outputs).toBeLessThanOrEqual(outputsMax)
+  await memoryDeadline.during(async () => {
+    for (const [i, client] of [...clients, ...clients].entries())
+      await client.publishAsync('site/a/b/state', `{"temp":${(i >> 1) % 2}}`, { qos: 1 })
+  })
+  expect((await changes()) - before).toBe(6)
   const saved = await callAll('PUT', `${RULES}/never`, { filter: 'x', require: 'false' })
   expect(saved.names).toEqual([...EXAMPLE_NAMES, 'never'])
   expect(await publish('x')).toMatchObject(clients.map(() => ({ reason: { code: 0x99 } })))
