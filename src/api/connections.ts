@@ -1,17 +1,18 @@
-import type { IncomingMessage, Server, ServerResponse } from 'node:http'
+import type { Server } from 'node:http'
 import type { Socket } from 'node:net'
+import { Server as TlsServer } from 'node:tls'
 import { FairPool, type Holder, type Share } from '../base/fair-pool.ts'
+import { pipelineOf, RequestPipeline } from '../base/io/http-pipelining.ts'
 import { UnauthenticatedConnections } from '../rpc/grpc/unauthenticated-connections.ts'
 
 /** Maximum authenticated connections. Half as many again may be unauthenticated. */
 const CONNECTIONS_MAX = 8_192
-/** Maximum pipelined requests that wait on one connection. One more closes the connection. */
-const PIPELINED_MAX = 128
+/** Maximum consecutive pipelined requests of a connection that has not authenticated. */
+const ANONYMOUS_PIPELINED_MAX = 128
 
 interface Connection {
   key: string | null
   share: Share | null
-  pipelined: number
 }
 
 /** Limits the HTTP server's connections. Each is charged to the holder of its latest authenticated request. */
@@ -35,21 +36,12 @@ export class Connections {
       socket.once('close', () => this.#unauthenticated.remove(peer))
       this.#unauthenticated.add(peer, socket)
     })
+    server.on(server instanceof TlsServer ? 'secureConnection' : 'connection', (socket) => new RequestPipeline(socket))
   }
 
-  /**
-   * Resolves when the requests before this one on its connection have ended. A pipelined request must take nothing
-   * until then: if the connection closes first, Node emits no `close` event on which to release it.
-   */
-  waitForEarlier({ socket }: IncomingMessage, response: ServerResponse): Promise<void> {
-    const connection = this.#connectionOf(socket)
-    if (++connection.pipelined > PIPELINED_MAX) socket.destroy()
-    return new Promise((resolve) => {
-      response.once('socket', () => {
-        connection.pipelined--
-        resolve()
-      })
-    })
+  /** True if a connection without a token has pipelined so many requests that it is closed after this one. */
+  isFlooding(socket: Socket): boolean {
+    return (pipelineOf(socket)?.pipelined ?? 0) >= ANONYMOUS_PIPELINED_MAX && this.#connectionOf(socket).key === null
   }
 
   /** Charges the connection to `holder`, or throws OVERLOADED. */
@@ -66,7 +58,7 @@ export class Connections {
   #connectionOf(socket: Socket): Connection {
     const known = this.#open.get(socket)
     if (known !== undefined) return known
-    const connection: Connection = { key: null, share: null, pipelined: 0 }
+    const connection: Connection = { key: null, share: null }
     this.#open.set(socket, connection)
     socket.once('close', () => connection.share?.release())
     return connection

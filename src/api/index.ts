@@ -182,7 +182,12 @@ function addDocs(server: FastifyInstance, routes: readonly ApiRoute[]): void {
       .type('text/html; charset=utf-8')
       .send(docsPage(routes, `${protocol}://${host}`))
   })
-  server.get('/api/docs/openapi.json', guarded('anybody'), () => openApi(routes))
+  // All responses share one buffer, so clients that do not read theirs hold no memory.
+  let document: Buffer | undefined
+  server.get('/api/docs/openapi.json', guarded('anybody'), (_request, reply) => {
+    document ??= Buffer.from(JSON.stringify(openApi(routes)))
+    return reply.type('application/json; charset=utf-8').send(document)
+  })
 }
 
 function listenFailure({ host, port }: ApiOptions, error: unknown): BrokerError {

@@ -6,6 +6,7 @@ import type { AuditSink } from '../base/audit.ts'
 import type { Clock } from '../base/clock.ts'
 import { BrokerError } from '../base/errors.ts'
 import { holderOf } from '../base/fair-pool.ts'
+import { PIPELINE_OPTIONS } from '../base/io/http-pipelining.ts'
 import type { Logger } from '../base/logging.ts'
 import type { Scheduler } from '../base/scheduler.ts'
 import { Admission, type AdmittedRequest } from './admission.ts'
@@ -56,7 +57,12 @@ export function createServer(
     filesMax = Infinity,
   }: { clock: Clock; scheduler: Scheduler; log: Logger; filesMax?: number },
 ): FastifyInstance {
-  const http = { maxHeaderSize: HEADER_BYTES_MAX, headersTimeout: HEADERS_MS_MAX, connectionsCheckingInterval: 1_000 }
+  const http = {
+    maxHeaderSize: HEADER_BYTES_MAX,
+    headersTimeout: HEADERS_MS_MAX,
+    connectionsCheckingInterval: 1_000,
+    ...PIPELINE_OPTIONS,
+  }
   const server = Fastify({
     ...(tls === null ? { http } : { https: { ...http, ...tls } }),
     logger: false,
@@ -74,7 +80,7 @@ export function createServer(
   const connections = new Connections(server.server, filesMax)
   const admission = new Admission(clock, scheduler)
   server.addHook('onRequest', async (request, reply) => {
-    if (reply.raw.socket === null) await connections.waitForEarlier(request.raw, reply.raw)
+    if (connections.isFlooding(request.socket)) reply.header('connection', 'close')
     if (request.socket.destroyed) throw new BrokerError('CANCELLED', 'Request cancelled: the client disconnected')
     const { guard } = request.routeOptions.config as { guard?: Guard }
     if (guard === 'anybody') return

@@ -177,8 +177,9 @@ test('pipelined requests run in order, and hold nothing while they wait', async 
   expect(streams).toBe(1)
   client.socket.destroy()
   await until(() => expect(streams).toBe(0))
-  const flood = await open(head(acme, 'GET').repeat(200))
+  const flood = await open('GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n'.repeat(200))
   await until(() => expect(flood.socket.destroyed).toBe(true))
+  expect(flood.received.match(/ 200 /g)).toHaveLength(1 + 128)
 })
 
 test.each([

@@ -1,5 +1,6 @@
 import { STATUS_CODES } from 'node:http'
 import type { Clock } from '../../base/clock.ts'
+import { RequestPipeline } from '../../base/io/http-pipelining.ts'
 import type { Transport } from '../listener/index.ts'
 import type { Exchange } from './exchange.ts'
 import { problemResponse, RequestRefused, type Response, SAFETY_HEADERS } from './responses.ts'
@@ -12,8 +13,6 @@ import { TransportStream } from './transport-stream.ts'
 export const IDLE_MS = 75_000
 /** Time from a request's headers until the client has taken its response. */
 const REQUEST_MS = 60_000
-/** Maximum pipelined requests. The connection closes after them, and the client repeats the rest (RFC 9112 9.3.2). */
-const PIPELINED_MAX = 16
 /** Maximum consecutive requests of a connection that has never logged in, or whose credentials are refused. */
 const ANONYMOUS_REQUESTS_MAX = 4
 /** The unread body of a refused request is skipped up to this size. A larger one closes the connection. */
@@ -36,8 +35,8 @@ export class HttpConnection {
   readonly #handler: RequestHandler
   readonly #clock: Clock
   readonly #connectTimeoutMs: number
-  /** The request that is being served, followed by the pipelined ones. */
-  readonly #pending: Exchange[] = []
+  readonly #pipeline: RequestPipeline
+  #current: Exchange | null = null
   #anonymousRequests = 0
   #acceptsRequests = true
   #cancelDeadline: () => void = () => {}
@@ -57,6 +56,7 @@ export class HttpConnection {
     const flow = () => queueMicrotask(() => this.#flow())
     this.stream = new TransportStream(transport, flow)
     parse(this.stream)
+    this.#pipeline = new RequestPipeline(this.stream)
     this.stream.on('data', flow)
     this.stream.once('close', () => {
       this.#cancelDeadline()
@@ -66,22 +66,19 @@ export class HttpConnection {
     this.#awaitRequest()
   }
 
-  enqueue(exchange: Exchange): void {
-    if (!this.#acceptsRequests) return
-    if (this.#pending.push(exchange) === PIPELINED_MAX) this.#acceptsRequests = false
-    if (this.#pending.length === 1) void this.#serve()
+  serve(exchange: Exchange): void {
+    if (this.#acceptsRequests) void this.#serve(exchange)
   }
 
-  /** Accepts no further request. Resolves when those that have begun are answered. */
+  /** Accepts no further request. Resolves when the one that has begun is answered. */
   async stop(): Promise<void> {
     this.#finish()
-    if (this.#pending.length > 0) await new Promise((resolve) => this.stream.once('close', resolve))
+    if (this.#current !== null) await new Promise((resolve) => this.stream.once('close', resolve))
   }
 
-  /** Closes the connection because of input that cannot be parsed, or that is late. Complete requests are still served. */
+  /** Closes the connection because of input that cannot be parsed, or that is late. A complete request is still served. */
   refuse(refusal: RequestRefused): void {
-    if (this.#pending.at(-1)?.request.complete === false && this.#pending.length > 1) this.#pending.pop()
-    const [current] = this.#pending
+    const current = this.#current
     if (current?.request.complete || current?.response.headersSent) return this.#finish()
     if (!this.stream.writable) return
     this.#acceptsRequests = false
@@ -94,20 +91,16 @@ export class HttpConnection {
 
   #finish(): void {
     this.#acceptsRequests = false
-    if (this.#pending.length === 0) this.stream.end()
+    if (this.#current === null) this.stream.end()
   }
 
-  async #serve(): Promise<void> {
-    while (this.#pending.length > 0 && this.stream.writable) {
-      const exchange = this.#pending[0]!
-      this.#setDeadline(REQUEST_MS, () => this.#onLate(exchange))
-      this.#flow()
-      const response = await this.#handler.respond(exchange)
-      if (this.stream.writable) await this.#send(exchange, response)
-      exchange.release()
-      this.#pending.shift()
-    }
-    this.#pending.length = 0
+  async #serve(exchange: Exchange): Promise<void> {
+    this.#current = exchange
+    this.#setDeadline(REQUEST_MS, () => this.#onLate(exchange))
+    const response = await this.#handler.respond(exchange)
+    if (this.stream.writable) await this.#send(exchange, response)
+    exchange.release()
+    this.#current = null
     if (this.stream.destroyed) return
     if (!this.#acceptsRequests) this.stream.end()
     this.#awaitRequest()
@@ -121,7 +114,7 @@ export class HttpConnection {
     this.#anonymousRequests = this.#handler.hasLoggedIn && status !== 401 ? 0 : this.#anonymousRequests + 1
     const isAnonymous = this.#anonymousRequests >= ANONYMOUS_REQUESTS_MAX
     // After a 503, a new connection may reach a node that works.
-    const isLast = isUnread || isAnonymous || status === 503 || (!this.#acceptsRequests && this.#pending.length === 1)
+    const isLast = isUnread || isAnonymous || status === 503 || !this.#acceptsRequests
     if (isLast) response.setHeader('Connection', 'close')
     response.writeHead(status, { 'Content-Length': body.length, ...SAFETY_HEADERS, ...headers })
     this.#handler.responded(status)
@@ -132,14 +125,14 @@ export class HttpConnection {
   }
 
   /**
-   * Pauses reads while a complete request is served. That bounds pipelined input, and a client that has closed only its
-   * sending side still gets its response. A request whose client has disconnected is served if all of it has arrived.
+   * Pauses reads while a complete request is served. A client that has closed only its sending side then still gets
+   * its response. A request whose client has disconnected is served if all of it has arrived.
    */
   #flow(): void {
     const { stream } = this
-    const isServing = this.#pending[0]?.request.complete === true
+    const isServing = this.#current?.request.complete === true
     if (!stream.isDisconnected) stream.hold(isServing)
-    else if (!isServing && (stream.readableLength === 0 || stream.writableEnded)) stream.destroy()
+    else if (!isServing && (!this.#pipeline.hasInput || stream.writableEnded)) stream.destroy()
   }
 
   #awaitRequest(): void {

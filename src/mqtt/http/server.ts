@@ -11,6 +11,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { Duplex } from 'node:stream'
 import { wallClock } from '../../base/clock.ts'
 import { FairPool } from '../../base/fair-pool.ts'
+import { PIPELINE_OPTIONS } from '../../base/io/http-pipelining.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { Ticket } from '../admission/index.ts'
 import type { ConnectionInfo, ListenerOptions, Transport } from '../listener/index.ts'
@@ -63,11 +64,12 @@ export class HttpDeviceServer implements MetricSource {
       maxHeaderSize: HEADER_BYTES_MAX,
       requireHostHeader: false,
       keepAliveTimeout: IDLE_MS,
+      ...PIPELINE_OPTIONS,
     })
-    this.#parser.on('request', (request, response) => this.#enqueue(request, response, false))
-    this.#parser.on('checkContinue', (request, response) => this.#enqueue(request, response, true))
+    this.#parser.on('request', (request, response) => this.#serve(request, response, false))
+    this.#parser.on('checkContinue', (request, response) => this.#serve(request, response, true))
     // Node.js would answer an unknown expectation itself, outside the connection's limits. RFC 9110 allows ignoring it.
-    this.#parser.on('checkExpectation', (request, response) => this.#enqueue(request, response, false))
+    this.#parser.on('checkExpectation', (request, response) => this.#serve(request, response, false))
     this.#parser.on('clientError', (error, stream) => this.#connections.get(stream)?.refuse(refusalOfInput(error)))
   }
 
@@ -109,8 +111,8 @@ export class HttpDeviceServer implements MetricSource {
     }
   }
 
-  #enqueue(request: IncomingMessage, response: ServerResponse, expectsContinue: boolean): void {
-    this.#connections.get(request.socket)?.enqueue(new Exchange(request, response, expectsContinue, this.#memory))
+  #serve(request: IncomingMessage, response: ServerResponse, expectsContinue: boolean): void {
+    this.#connections.get(request.socket)?.serve(new Exchange(request, response, expectsContinue, this.#memory))
   }
 }
 

@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { ServerOptions, WebSocket, WebSocketServer } from 'ws'
 import { errorMessage } from '../../base/errors.ts'
+import { PIPELINE_OPTIONS, pipelineOf, RequestPipeline } from '../../base/io/http-pipelining.ts'
 import { ws } from '../../base/io/libraries.ts'
 import type { ListenerOptions } from './contract.ts'
 import { type Handshake, quoted, recordFailure } from './handshake.ts'
@@ -48,13 +49,15 @@ export class WsStage {
     this.#origins = options.origins ?? []
     this.#proxies = new TrustedProxies(options.name, options.trustedProxies ?? [])
     this.#next = next
-    this.#server = createServer({ maxHeaderSize: HEADER_BYTES_MAX })
+    this.#server = createServer({ maxHeaderSize: HEADER_BYTES_MAX, ...PIPELINE_OPTIONS })
     this.#server.on('request', (request, response) => {
       this.#readForwardedFor(request)
       this.#recordFailure(request.socket, 'the HTTP request is not a WebSocket upgrade')
       response.writeHead(426, { Connection: 'close', Upgrade: 'websocket' }).end()
     })
-    this.#server.on('upgrade', (request, socket, head) => this.#onUpgrade(request, socket, head))
+    this.#server.on('upgrade', (request, socket, head) =>
+      this.#onUpgrade(request, socket, Buffer.concat([head, pipelineOf(socket)!.detach()])),
+    )
     this.#server.on('clientError', (error, socket) => this.#onClientError(error, socket))
   }
 
@@ -62,6 +65,7 @@ export class WsStage {
     handshake.stage = 'WebSocket'
     this.#handshakes.set(socket, handshake)
     this.#server.emit('connection', socket)
+    new RequestPipeline(socket)
     socket.resume()
   }
 

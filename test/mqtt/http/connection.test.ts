@@ -4,10 +4,12 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import type { Clock } from '../../../src/base/clock.ts'
 import { FairPool } from '../../../src/base/fair-pool.ts'
+import { PIPELINE_OPTIONS } from '../../../src/base/io/http-pipelining.ts'
 import { HttpConnection } from '../../../src/mqtt/http/connection.ts'
 import { Exchange } from '../../../src/mqtt/http/exchange.ts'
 import { jsonResponse, problemResponse, refusalOf } from '../../../src/mqtt/http/responses.ts'
 import type { Transport } from '../../../src/mqtt/listener/index.ts'
+import { until } from '../../support/wait.ts'
 
 const post = (body: string, length = body.length) =>
   `POST /a HTTP/1.1\r\nHost: a\r\nContent-Length: ${length}\r\n\r\n${body}`
@@ -51,7 +53,9 @@ function open({ hasLoggedIn = true, capacity = 1_000_000, login = Promise.resolv
       return problemResponse(refusalOf(error)!)
     }
   }
-  const parser = createServer((request, response) => connection.enqueue(new Exchange(request, response, false, memory)))
+  const parser = createServer(PIPELINE_OPTIONS, (request, response) =>
+    connection.serve(new Exchange(request, response, false, memory)),
+  )
   const connection: HttpConnection = new HttpConnection(
     transport,
     { hasLoggedIn, respond, responded: () => {}, closed: () => void (seen.isClosed = true) },
@@ -108,17 +112,18 @@ test('a client that does not read its response is not read either, and is then d
   expect([seen.isClosed, memory.used]).toEqual([true, 0])
 })
 
-test('pipelined requests are served in order, up to a limit', async () => {
-  const { send, seen, statuses } = open()
-  const bodies = Array.from({ length: 20 }, (_, i) => String(i))
+test.each(['stays', 'leaves'])('pipelined requests are served in order if their client %s', async (client) => {
+  const { send, disconnect, seen } = open()
+  const bodies = Array.from({ length: 1_000 }, (_, i) => String(i))
   await send(bodies.map((body) => post(body)).join(''))
-  expect([seen.bodies, statuses().length, seen.isEnded]).toEqual([bodies.slice(0, 16), 16, true])
+  if (client === 'leaves') await disconnect()
+  await until(() => expect([seen.bodies, seen.isClosed]).toEqual([bodies, client === 'leaves']))
 })
 
 test('a connection without a login ends after a few requests', async () => {
   const { send, seen, statuses } = open({ hasLoggedIn: false })
   await send(post('x').repeat(6))
-  expect([statuses().length, seen.isEnded]).toEqual([4, true])
+  await until(() => expect([statuses().length, seen.isEnded]).toEqual([4, true]))
 })
 
 test.each([
