@@ -17,7 +17,10 @@ interface Rate {
   reportedAtMs: number
 }
 
-/** Enforces the per-client rates by user and client id, because a device may open a new connection for each request. */
+/**
+ * Enforces the per-client rates by user, because each request can have a new connection and client id. Anonymous devices
+ * have no user, and are told apart by client id, or else by address.
+ */
 export class DeviceRates {
   readonly #services: Services<'clock' | 'events'>
   readonly #rates = new Map<string, Rate>()
@@ -32,11 +35,10 @@ export class DeviceRates {
     const limit = device.settings[setting]
     if (limit === 0) return
     const nowMs = this.#services.clock.monotonic()
-    const key = [setting, tenant, identity.user, device.isAssigned ? socket.remoteAddress : clientId].join('\0')
-    let rate = this.#rates.get(key)
-    if (rate?.bucket.perSecond !== limit) {
-      rate = { bucket: new TokenBucket(limit, nowMs), reportedAtMs: Number.NEGATIVE_INFINITY }
-    }
+    const anonymous = device.isAssigned ? socket.remoteAddress : clientId
+    // The limit is part of the key, so that logins with different limits do not refill each other's bucket.
+    const key = [setting, limit, tenant, identity.user, identity.user === '' ? anonymous : ''].join('\0')
+    const rate = this.#rates.get(key) ?? { bucket: new TokenBucket(limit, nowMs), reportedAtMs: -Infinity }
     setBounded(this.#rates, key, rate, RATES_MAX)
     const waitMs = rate.bucket.waitMs(nowMs)
     if (waitMs === 0) return rate.bucket.spend(amount)

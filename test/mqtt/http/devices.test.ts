@@ -312,13 +312,14 @@ describe('access', () => {
     expect(headers['access-control-allow-origin']).toBe('https://app.test')
   })
 
-  test("a client's rate holds across connections", async () => {
+  test("a client's rate holds across connections and client ids", async () => {
     await addUser('limited', {}, 'slow')
     await api('PUT', '/tenants/slow/settings', { settings: { readBytesPerSecondMax: 100 } })
     // Each accepted message uses up more than half an hour of the rate.
     const options = { user: 'slow/limited', body: 'x'.repeat(190_000) }
     await until(async () => expect(await statusOf('POST /a', options)).toBe(429))
     expect(Number((await send('POST /a', options)).headers['retry-after'])).toBeGreaterThan(1)
+    expect(await statusOf('POST /a?clientId=another', options)).toBe(429)
   })
 })
 
