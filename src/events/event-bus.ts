@@ -4,6 +4,7 @@ import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { QoS } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import { maskTokens, maskTokensIn } from '../base/token-masking.ts'
 import type { BrokerEvent, EventPlugin } from '../plugin/contract.ts'
 import { type DropReason, EVENTS, type EventDetail, type EventType, isEventType } from './catalogue.ts'
 import { DropCounters } from './drop-counters.ts'
@@ -94,11 +95,11 @@ export class EventBus implements MetricSource {
     if (plugins.length === 0) return
     const event: BrokerEvent = {
       type,
-      tenant,
-      clientId,
+      tenant: maskTokens(tenant) as TenantId,
+      clientId: maskTokens(clientId),
       timeMs: this.#clock.now(),
       reasonCode,
-      detail: detail as BrokerEvent['detail'],
+      detail: maskTokensIn(detail as BrokerEvent['detail']),
     }
     for (const plugin of plugins) this.#dispatch(plugin, event)
   }
@@ -112,7 +113,7 @@ export class EventBus implements MetricSource {
     this.drops.add(tenant, reason, count)
     if (reason === 'queue-full') {
       this.queueDrops.add(tenant, clientId, count)
-      this.drops.overflows.add(tenant, clientId, count)
+      this.drops.overflows.add(tenant, maskTokens(clientId), count)
     }
     if (this.#byType.get('message.dropped')!.length === 0) return
     this.report('message.dropped', tenant, clientId, DROP_REASON_CODES[reason] ?? 0, { reason, topic, qos, count })

@@ -4,6 +4,7 @@ import type { Config } from '../config/index.ts'
 import { eventLevel } from '../telemetry/logging.ts'
 import type { NodeRun, RunningNode, ServingContext } from './contract.ts'
 import { httpEnvironment } from './http-environment.ts'
+import { maskConfiguredSecrets } from './options.ts'
 import { startPlugins } from './plugins.ts'
 import { openStore } from './repair/open-store.ts'
 import { claimStore } from './repair/store-identity.ts'
@@ -20,6 +21,7 @@ export async function startNode(
   objects?: ReadonlyMap<string, unknown>,
 ): Promise<RunningNode> {
   await claimStore(config.store, context)
+  maskConfiguredSecrets(config)
   const sources = { objects, kept: new Map() }
   const node = new NodeSupervisor(config, context, (...run) => startModules(...run, sources))
   await node.start()

@@ -1,6 +1,7 @@
 import { fileURLToPath } from 'node:url'
 import type { ApiToken } from '../api/index.ts'
 import type { TenantId } from '../base/ids.ts'
+import { maskSecrets } from '../base/token-masking.ts'
 import type { Config } from '../config/index.ts'
 import { splitSecrets } from '../config/secret-list.ts'
 import type { MqttOptions } from '../mqtt/index.ts'
@@ -51,4 +52,9 @@ export function apiTokens({ api }: Pick<Config, 'api'>): ApiToken[] {
   return tokens.flatMap((each) =>
     [...new Set([...splitSecrets(each.token), each.token])].map((token) => ({ ...each, token })),
   )
+}
+
+/** Keeps the configured API tokens and cluster secrets out of this process's log and events. */
+export function maskConfiguredSecrets(config: Pick<Config, 'api' | 'cluster'>): void {
+  maskSecrets([...apiTokens(config).map(({ token }) => token), ...config.cluster.secret])
 }

@@ -1,6 +1,7 @@
 import { destination, pino } from 'pino'
 import { escapeJson, escapeLines, escapeText } from '../base/escape.ts'
 import type { Logger, LogLevel } from '../base/logging.ts'
+import { maskTokens } from '../base/token-masking.ts'
 
 /** A logger whose level can be changed at run time. */
 export interface LeveledLogger extends Logger {
@@ -24,7 +25,7 @@ export function createLogger(options: LogOptions, fields: object | null = null):
   const lines = destination({ fd: 1, sync: true, maxLength: WAITING_MAX, retryEAGAIN: () => false })
   lines.on('error', () => {})
   const format = options.format === 'json' ? escapeJson : (line: string) => formatPretty(JSON.parse(line))
-  const output = { write: (line: string) => lines.write(format(line)) }
+  const output = { write: (line: string) => lines.write(maskTokens(format(line))) }
   return pino({ level: options.level, base: fields, formatters: { level: (level) => ({ level }) } }, output)
 }
 

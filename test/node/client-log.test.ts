@@ -12,6 +12,7 @@ import { ANY_PORTS, type CliProcess, endAll, runCli, spawnCli } from '../cli/run
 import { TEST_AUTH } from '../support/broker.ts'
 
 const UNSAFE = /[\u0080-\u009f\u202e\u2066\u2028\u2029]/
+const SECRET = '0123456789abcdef0123456789abcdef'
 const HOSTILE_ID = 'a\u009b31m\u202eb\u2066c\u2028d'
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-client-log-'))
@@ -20,7 +21,7 @@ const clients: MqttClient[] = []
 let node: CliProcess
 
 async function start(directory: string, setting: string): Promise<CliProcess> {
-  const settings = ['--set', 'log.format=json', '--set', setting]
+  const settings = ['--set', 'log.format=json', '--set', `cluster.secret=${SECRET}`, '--set', setting]
   const started = await spawnCli(['start', '--data', directory, ...ANY_PORTS, ...settings])
   await started.waitFor(/"Ready"/)
   return started
@@ -84,6 +85,15 @@ test('a failed login is logged with the user name, and never with a password or 
   await expect(connect('jwt', { username: `${token}/bad`, password: 'hunter2' })).rejects.toThrow()
   expect(await logged(/"clientId":"jwt"/)).toMatchObject({ user: '[token]' })
   expect(node.stdout).not.toMatch(/hunter2|eyJ/)
+})
+
+test('an API token is masked as a user name and as a client id', async () => {
+  const token = `fmq_${'Ab-_'.repeat(13)}`
+  await expect(connect(`id-${token}`, { username: `${token}/bad`, password: 'x' })).rejects.toThrow()
+  expect(await logged(/"clientId":"id-\[token\]"/)).toMatchObject({ user: '[token]' })
+  await expect(connect(`secret-${SECRET}`, { username: `${SECRET}/bad`, password: 'x' })).rejects.toThrow()
+  expect(await logged(/"clientId":"secret-\[token\]"/)).toMatchObject({ user: '[token]' })
+  expect(node.stdout).not.toMatch(/fmq_|0123456789abcdef/)
 })
 
 test('a missing CONNECT is logged', async () => {

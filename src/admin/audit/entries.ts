@@ -10,6 +10,7 @@
  */
 import { isTenantName } from '../../auth/identity.ts'
 import type { AuditedCall } from '../../base/audit.ts'
+import { maskTokens } from '../../base/token-masking.ts'
 
 export const OPERATORS_LOG = ''
 export const OTHERS_LOG = '*'
@@ -57,6 +58,7 @@ export function logsOf({ caller, tenant, outcome }: AuditedCall): string[] {
   return tenant !== null && isTenantName(tenant) ? [OPERATORS_LOG, tenant] : [OPERATORS_LOG]
 }
 
-function cut(text: string): string {
+function cut(given: string): string {
+  const text = maskTokens(given)
   return text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX)}...` : text
 }

@@ -3,6 +3,7 @@ import { currentLimits, userNameReader, withSparkplugPermissions } from '../../a
 import { wallClock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
+import { withoutToken } from '../../base/token-masking.ts'
 import type { AuthResult, Identity, TenantSettings } from '../../plugin/index.ts'
 import { withUserLimits } from '../../tenant/index.ts'
 import { BUSY, type Ticket } from '../admission/index.ts'
@@ -10,7 +11,7 @@ import { hasControlCharacters, REASON } from '../codec/index.ts'
 import { checkCertificateTenant } from '../lifecycle/auth-request.ts'
 import { isRefusal, SessionAccess, STORE_UNAVAILABLE } from '../lifecycle/session-access.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
-import { type ClientEvents, withoutToken } from '../metrics/client-events.ts'
+import type { ClientEvents } from '../metrics/client-events.ts'
 import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'
 import { type Credentials, isClientId, readCredentials } from './request.ts'
@@ -134,7 +135,7 @@ export class ConnectionLogin {
     this.#ticket = null
   }
 
-  /** The default client id is the user name, or else the certificate's. A token must not become one, because ids are logged. */
+  /** The default client id is the user name, or else the certificate's. A token must not become one, because rules and ACLs pass ids on. */
   #claimOf(socket: ConnectionInfo, { username, password }: Credentials, given: string | null): Claim {
     const { auth, assignClientId } = this.#services
     const user =

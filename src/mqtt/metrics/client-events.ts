@@ -1,5 +1,6 @@
 import { type UserNameReader, userNameReader } from '../../auth/index.ts'
 import { BrokerError, MessageRefused } from '../../base/errors.ts'
+import { withoutToken } from '../../base/token-masking.ts'
 import { type EventDetail, eventFailureReason } from '../../events/index.ts'
 import { type Connect, REASON, reasonName } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
@@ -203,14 +204,6 @@ const REASON_BY_INITIATOR = { client: 'by-client', network: 'connection-lost' } 
  */
 function brokerReason<Reason extends string>(reason: Reason): Reason | 'internal' {
   return reason === 'connection-lost' ? 'internal' : reason
-}
-
-/**
- * Hides a user name that looks like a JWT, which clients send if `tokenFrom: username` is configured. The token is a
- * credential, so it must not appear in logs or events.
- */
-export function withoutToken(username: string): string {
-  return /(?<![\w-])e[wy][\w-]{14,}\.[\w-]+\./.test(username) ? '[token]' : username
 }
 
 /** Appends the name of an MQTT reason code to the text that explains it, unless the two are the same. */

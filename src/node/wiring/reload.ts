@@ -8,7 +8,7 @@ import type { ServiceConfiguration } from '../../services/descriptor.ts'
 import { checkReloadedFiles } from '../check-files.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { ConfigSource, ServingContext } from '../contract.ts'
-import { apiTokens, mqttOptions } from '../options.ts'
+import { apiTokens, maskConfiguredSecrets, mqttOptions } from '../options.ts'
 import { PendingDefinitions } from '../pending-definitions.ts'
 import type { Plugins } from '../plugins.ts'
 import { ConfigReloader } from '../reloader.ts'
@@ -93,6 +93,7 @@ async function apply(
   const { cluster, plugins, configured, logLevels, mqtt, listening } = parts
   const api = await parts.api()
   if (config.log.level !== previous.log.level) logLevels.configure(config.log.level)
+  maskConfiguredSecrets(config)
   const tokens = apiTokens(config)
   if (!isDeepStrictEqual(tokens, apiTokens(previous))) {
     api?.setTokens(tokens)
