@@ -31,7 +31,8 @@ interface Parts {
 /**
  * Refuses the publishes that a definition in this node's configuration file should handle, while it is not in effect. A
  * definition first gets {@link CONFIGURED_MS_MAX}, for which its start or reload waits, so an ordinary change refuses
- * nothing. No timer runs while nothing is pending.
+ * nothing. One that the cluster has refused is only reported: retrying publishers would wait until an operator acts.
+ * No timer runs while nothing is pending.
  */
 export class PendingDefinitions {
   readonly #parts: Parts
@@ -48,7 +49,7 @@ export class PendingDefinitions {
     this.#unwatch = parts.local.watch(() => this.#timer.at(parts.clock.monotonic() + CHECK_MS))
   }
 
-  /** What is refused, and why. */
+  /** What is not in effect, and why. */
   get notices(): string[] {
     return this.#barriers.map(({ notice }) => notice)
   }
@@ -81,17 +82,15 @@ export class PendingDefinitions {
       dueMs.set(key, this.#dueMs.get(key) ?? nowMs + graceMs)
       return dueMs.get(key)! <= nowMs
     }
-    const due = configurations
+    const pending = configurations
       .flatMap((each) => each.pending())
       // A definition that waits for the end of an upgrade is in effect on no node, and must not stop the old traffic.
       .filter(({ gates }) => !gates.some((gate) => isKeptClosed(local.state, gate)))
-      .map((each) =>
-        barrierOf(
-          each,
-          [...new Set(each.filters)].filter((filter) => isDue(each, filter)),
-        ),
-      )
-      .filter(({ filters }) => filters!.length > 0)
+    const due = pending.flatMap((each) => {
+      if (each.problem !== undefined) return barrierOf(each, [])
+      const filters = [...new Set(each.filters)].filter((filter) => isDue(each, filter))
+      return filters.length === 0 ? [] : barrierOf(each, filters)
+    })
     this.#dueMs = dueMs
     if (JSON.stringify(due) !== JSON.stringify(this.#barriers)) {
       this.#barriers = due
@@ -100,7 +99,7 @@ export class PendingDefinitions {
     }
     const isSettled = [...dueMs.values()].every((ms) => ms <= nowMs)
     if (isSettled) for (const resolve of this.#waiting.splice(0)) resolve()
-    if (dueMs.size > 0) this.#timer.at(nowMs + (isSettled ? RECHECK_MS : CHECK_MS))
+    if (dueMs.size + due.length > 0) this.#timer.at(nowMs + (isSettled ? RECHECK_MS : CHECK_MS))
   }
 }
 
@@ -131,7 +130,10 @@ export function followDefinitions(
 
 function barrierOf({ subject, tenant, problem }: PendingDefinition, filters: readonly string[]): Barrier {
   const cause = `${subject} is not in effect yet`
-  const why = problem ?? 'it cannot be stored without a quorum'
-  const notice = `The configured ${subject} of tenant "${tenant}" is not in effect, so matching publishes are refused: ${why}`
+  const why =
+    problem === undefined
+      ? 'so matching publishes are refused: it cannot be stored without a quorum'
+      : `and publishes are served without it, because the cluster refuses it: ${problem}`
+  const notice = `The configured ${subject} of tenant "${tenant}" is not in effect, ${why}`
   return { kind: 'configuration', tenants: [tenant], filters, refusesClients: false, cause, notice }
 }

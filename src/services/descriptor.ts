@@ -145,7 +145,7 @@ export interface ServiceConfiguration {
   apply(config: Config, ambiguous?: LoadedConfig['ambiguous']): void
   /** Resolves when the file is in effect, or after `msMax`. At start-up, the listeners open only afterwards. */
   applied(msMax: number): Promise<void>
-  /** Returns the file's definitions that are not in effect. The node refuses matching publishes, in workers too. */
+  /** Returns the file's definitions that are not in effect. The node refuses publishes that match one without a `problem`. */
   pending(): PendingDefinition[]
   /** Returns one line for each reason to refuse a reload. It changes nothing. */
   conflicts(config: Config): string[]

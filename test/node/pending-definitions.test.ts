@@ -67,7 +67,7 @@ test('without a quorum, a reload refuses only what its new definitions match, un
     expect((await first.run('streams', 'read', 'log')).stdout).toContain('late')
   }))
 
-test('workers acknowledge no publish for a filter that the cluster has refused', () =>
+test('a definition that the cluster refuses is reported, and stops no publish', () =>
   using(async (fleet) => {
     const file = join(temporaryDirectory(), 'flockmq.yml')
     const configure = (log: object) => writeFileSync(file, stringify({ node: { workers: 2 }, streams: { log } }))
@@ -75,7 +75,7 @@ test('workers acknowledge no publish for a filter that the cluster has refused',
     const [node] = (await fleet.star(1, [...DISK, '-c', file])) as [NodeProcess]
     await until(async () => expect((await node.run('streams', 'show', 'log')).stdout).toContain('recording'))
     await node.kill('SIGTERM')
-    configure({ filters: ['a', 'b'], partitions: 2 })
+    configure({ filters: ['#'], partitions: 2 })
     await node.start()
 
     const client = await connect(node)
@@ -83,13 +83,15 @@ test('workers acknowledge no publish for a filter that the cluster has refused',
       const publishes = ['a', 'b', 'c'].map((topic) => client.publishAsync(topic, '', { qos: 1 }))
       return (await Promise.allSettled(publishes)).map(({ status }) => status === 'fulfilled')
     }
-    expect((await acknowledged())[1]).toBe(false)
-    await until(() => client.publishAsync('c', '', { qos: 1 }))
+    await until(async () => expect(await acknowledged()).toEqual([true, true, true]))
     await until(async () =>
-      expect((await node.run('status')).stdout).toMatch(/stream "log" .* is not in effect.*partitions/),
+      expect((await node.run('status')).stdout).toMatch(
+        /stream "log" .* is not in effect.*cluster refuses it.*partitions/,
+      ),
     )
 
     configure({ filters: ['a', 'b'] })
     expect(await node.run('config', 'reload')).toMatchObject({ code: 0 })
+    await until(async () => expect(await node.metric('flockmq_barriers')).toBe(0))
     await until(async () => expect(await acknowledged()).toEqual([true, true, true]))
   }))

@@ -1,8 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
-import { errorMessage, isTemporary } from '../../base/errors.ts'
+import { errorMessage } from '../../base/errors.ts'
 import type { Gate } from '../../base/feature-gates.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import { StoreOutcomes } from '../../base/store-outcomes.ts'
 import type { ConnectorDefinition } from '../contract.ts'
 import { kindOf } from '../kinds.ts'
 import { localFilter } from '../options.ts'
@@ -31,7 +32,7 @@ export class ConfiguredConnectors {
   readonly #self: NodeId
   readonly #log: Logger
   #declarations = new Map<string, Declaration>()
-  readonly #outcomes = new WeakMap<Declaration, 'stored' | { refusal: string }>()
+  readonly #outcomes = new StoreOutcomes<Declaration>(() => this.#catalog.records)
 
   constructor(
     definitions: Readonly<Record<string, ConnectorDefinition>>,
@@ -55,7 +56,7 @@ export class ConfiguredConnectors {
     for (const [name, definition] of Object.entries(definitions)) {
       const key = keyOf({ name, definition })
       const known = before.get(key)
-      const isSame = isDeepStrictEqual(known?.definition, definition) && typeof this.#outcomes.get(known!) !== 'object'
+      const isSame = isDeepStrictEqual(known?.definition, definition) && this.#outcomes.refusalOf(known!) === undefined
       this.#declarations.set(key, isSame ? known! : { name, definition })
     }
   }
@@ -67,14 +68,9 @@ export class ConfiguredConnectors {
   conflicts(definitions: Readonly<Record<string, ConnectorDefinition>>): string[] {
     return Object.entries(definitions).flatMap(([name, definition]) => {
       const key = keyOf({ name, definition })
-      const stored = this.#catalog.records.get(key)
-      if (stored === undefined || isDeepStrictEqual(this.#declarations.get(key)?.definition, definition)) return []
-      try {
-        this.#catalog.redefined(stored, definition)
-        return []
-      } catch (error) {
-        return [`connectors.${name}: ${errorMessage(error)}`]
-      }
+      if (isDeepStrictEqual(this.#declarations.get(key)?.definition, definition)) return []
+      const conflict = this.#conflictOf(key, definition)
+      return conflict === undefined ? [] : [`connectors.${name}: ${conflict}`]
     })
   }
 
@@ -84,12 +80,7 @@ export class ConfiguredConnectors {
    */
   pending(): string[] {
     const { records } = this.#catalog
-    // Store each connector from the configuration file that is not stored in the cluster yet, or has disappeared from
-    // it. That happens when this node abandons a cluster that it founded and joins an older one.
-    const unstored = [...this.#declarations].filter(([key, declaration]) => {
-      const outcome = this.#outcomes.get(declaration)
-      return outcome === undefined || (outcome === 'stored' && !records.has(key))
-    })
+    const unstored = [...this.#declarations].filter(([key, declaration]) => this.#outcomes.isDue(key, declaration))
     const removed = [...records].filter(
       ([key, record]) => !this.#declarations.has(key) && record.declaredBy.includes(this.#self),
     )
@@ -100,8 +91,8 @@ export class ConfiguredConnectors {
   notInEffect() {
     return [...this.#declarations].flatMap(([key, declaration]) => {
       const { name, definition } = declaration
-      const [stored, outcome] = [this.#catalog.records.get(key), this.#outcomes.get(declaration)]
-      if (outcome === 'stored' && stored !== undefined) return []
+      if (this.#outcomes.isStored(key, declaration)) return []
+      const stored = this.#catalog.records.get(key)
       const queued = stored?.applied ? stored.definition.out.map(localFilter) : []
       const { gate } = kindOf(definition.type)
       const gates: Gate[] = gate === undefined ? [CONNECTORS_GATE] : [CONNECTORS_GATE, gate]
@@ -111,7 +102,7 @@ export class ConfiguredConnectors {
         tenant: definition.tenant,
         filters: definition.out.map(localFilter).filter((filter) => !queued.includes(filter)),
         gates,
-        problem: typeof outcome === 'object' ? outcome.refusal : undefined,
+        problem: this.#outcomes.refusalOf(declaration) ?? this.#conflictOf(key, definition),
       }
     })
   }
@@ -124,17 +115,21 @@ export class ConfiguredConnectors {
   async store(key: string): Promise<void> {
     const declaration = this.#declarations.get(key)
     if (declaration === undefined) return this.#withdraw(key)
+    const reason = await this.#outcomes.attempt(key, declaration, () => this.#declare(key, declaration))
+    if (reason === null) return
+    const fields = { ...logFields(declaration), reason }
+    this.#log.error(fields, 'Cannot apply a connector definition from the configuration file')
+  }
+
+  /** Returns why a definition cannot replace the stored connector. That is known even without a quorum. */
+  #conflictOf(key: string, definition: ConnectorDefinition): string | undefined {
+    const stored = this.#catalog.records.get(key)
     try {
-      await this.#declare(key, declaration)
-      this.#outcomes.set(declaration, 'stored')
+      if (stored !== undefined) this.#catalog.redefined(stored, definition)
     } catch (error) {
-      if (isTemporary(error)) throw error
-      this.#outcomes.set(declaration, { refusal: errorMessage(error) })
-      this.#log.error(
-        { ...logFields(declaration), reason: errorMessage(error) },
-        'Cannot apply a connector definition from the configuration file',
-      )
+      return errorMessage(error)
     }
+    return undefined
   }
 
   async #declare(key: string, { name, definition }: Declaration): Promise<void> {

@@ -1,6 +1,6 @@
 import { type Clock, within } from '../../base/clock.ts'
 import { DeadlineTimer } from '../../base/deadline-timer.ts'
-import { errorMessage } from '../../base/errors.ts'
+import { errorMessage, isTemporary } from '../../base/errors.ts'
 import type { Gate } from '../../base/feature-gates.ts'
 import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
@@ -56,6 +56,8 @@ export class ConfiguredRules implements ServiceConfiguration {
   #files = new Map<TenantId, RuleDefinition[]>()
   /** For each tenant, what its rules use that needs {@link FUNCTIONS_GATE}. */
   #gated = new Map<TenantId, string | null>()
+  /** Why the cluster has refused a tenant's rules. The attempts go on, because a change elsewhere may make room. */
+  readonly #refusals = new Map<TenantId, string>()
   /** Null until the configuration is known, after the stop, and always in a worker process. */
   #unwatch: (() => void) | null = null
 
@@ -73,7 +75,11 @@ export class ConfiguredRules implements ServiceConfiguration {
   }
 
   apply(config: Config): void {
+    const before = this.#files
     this.#files = definitionsOf(config)
+    for (const tenant of this.#refusals.keys()) {
+      if (digestOf(before.get(tenant) ?? []) !== digestOf(this.#files.get(tenant) ?? [])) this.#refusals.delete(tenant)
+    }
     this.#gated = new Map([...this.#files].map(([tenant, rules]) => [tenant, gatedIn(rules)]))
     this.#unwatch ??= this.#parts.local.watch((change) => {
       const section = change.type === 'setting' ? change.setting.section : 'section' in change ? change.section : null
@@ -87,7 +93,8 @@ export class ConfiguredRules implements ServiceConfiguration {
     if (this.#unstored().length > 0)
       await within(clock, msMax, new Promise<void>((resolve) => this.#onApplied.push(resolve)))
     if (this.#unstored().length > 0) {
-      const reason = this.#heldBack() ?? 'they could not be stored in the cluster so far'
+      const reason =
+        this.#heldBack() ?? [...this.#refusals.values()][0] ?? 'they could not be stored in the cluster so far'
       log.warn({ reason }, 'The rules of the configuration file are not in effect yet')
     }
     for (const warning of this.#differences()) log.warn({}, `Configuration: ${warning}`)
@@ -99,7 +106,7 @@ export class ConfiguredRules implements ServiceConfiguration {
       if (this.#next(rules, stored) === undefined) return []
       const gates: Gate[] = this.#gated.get(tenant) ? [RULES_GATE, FUNCTIONS_GATE] : [RULES_GATE]
       return changedRules(rules, listIn(stored).rules).map(({ name, filter }) => {
-        return { subject: `rule "${name}"`, tenant, filters: [filter], gates }
+        return { subject: `rule "${name}"`, tenant, filters: [filter], gates, problem: this.#refusals.get(tenant) }
       })
     })
   }
@@ -168,7 +175,7 @@ export class ConfiguredRules implements ServiceConfiguration {
     const nameOf = (tenant: TenantId) => `${tenant} (${digestOf(this.#files.get(tenant) ?? [])})`
     const storable = pending.filter((tenant) => !this.#awaitsFunctions(tenant))
     this.#tasks.reconcile(
-      new Map(storable.map((tenant) => [nameOf(tenant), { delayMs: 0, run: () => this.#store(tenant) }])),
+      new Map(storable.map((tenant) => [nameOf(tenant), { delayMs: 0, run: () => this.#attempt(tenant) }])),
     )
     if (pending.length > 0) this.#schedule(CHECK_MS)
     else for (const resolve of this.#onApplied.splice(0)) resolve()
@@ -199,6 +206,16 @@ export class ConfiguredRules implements ServiceConfiguration {
     declared.set(node, own)
     if ([...declared.values()].every((digest) => digest === none)) return null
     return { ...listOf(rules), declaredBy: Object.fromEntries(declared) }
+  }
+
+  async #attempt(tenant: TenantId): Promise<void> {
+    try {
+      await this.#store(tenant)
+      this.#refusals.delete(tenant)
+    } catch (error) {
+      if (!isTemporary(error)) this.#refusals.set(tenant, errorMessage(error))
+      throw error
+    }
   }
 
   async #store(tenant: TenantId): Promise<void> {

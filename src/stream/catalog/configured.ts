@@ -1,7 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
-import { errorMessage, isTemporary } from '../../base/errors.ts'
+import { errorMessage } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
+import { StoreOutcomes } from '../../base/store-outcomes.ts'
 import type { StreamDefinition } from '../contract.ts'
 import { type StreamOptions, streamDefinition } from '../definition.ts'
 import { redefined, type StreamChanges } from './changes.ts'
@@ -27,7 +28,7 @@ export class ConfiguredStreams {
   readonly #log: Logger
   /** Null until the configuration is known, and always in a worker process. */
   #definitions: Map<string, StreamDefinition> | null = null
-  readonly #outcomes = new WeakMap<StreamDefinition, 'stored' | { refusal: string }>()
+  readonly #outcomes = new StoreOutcomes<StreamDefinition>(() => this.#copy.records)
   /** The retentions of a definition that are empty or guessed. They never shorten a stored retention. */
   readonly #guesses = new WeakMap<StreamDefinition, (typeof RETENTIONS)[number][]>()
 
@@ -44,7 +45,7 @@ export class ConfiguredStreams {
       const guesses = RETENTIONS.filter((field) => ambiguous?.has(`streams.${definition.name}.${field}`))
       this.#guesses.set(definition, guesses)
       const isSame = isDeepStrictEqual(known, definition) && isDeepStrictEqual(this.#guesses.get(known!), guesses)
-      const wasRefused = isSame && typeof this.#outcomes.get(known!) === 'object'
+      const wasRefused = isSame && this.#outcomes.refusalOf(known!) !== undefined
       return [keyOf(definition), isSame && !wasRefused ? known! : definition] as const
     })
     this.#definitions = new Map(entries)
@@ -53,15 +54,9 @@ export class ConfiguredStreams {
   /** Returns one line for each new or changed definition that cannot replace the stored stream with its name. */
   conflicts(configured: ConfiguredOptions): string[] {
     return definitionsOf(configured).flatMap((definition) => {
-      const key = keyOf(definition)
-      const stored = this.#copy.records.get(key)
-      if (stored === undefined || isDeepStrictEqual(this.#definitions?.get(key), definition)) return []
-      try {
-        redefined(stored, definition)
-        return []
-      } catch (error) {
-        return [`streams.${definition.name}: ${errorMessage(error)}`]
-      }
+      if (isDeepStrictEqual(this.#definitions?.get(keyOf(definition)), definition)) return []
+      const conflict = this.#conflictOf(definition)
+      return conflict === undefined ? [] : [`streams.${definition.name}: ${conflict}`]
     })
   }
 
@@ -70,11 +65,7 @@ export class ConfiguredStreams {
     const definitions = this.#definitions
     if (definitions === null) return []
     const { records } = this.#copy
-    // A stored stream disappears when this node abandons a cluster that it founded, and joins an older one.
-    const unstored = [...definitions].filter(([key, definition]) => {
-      const outcome = this.#outcomes.get(definition)
-      return outcome === undefined || (outcome === 'stored' && !records.has(key))
-    })
+    const unstored = [...definitions].filter(([key, definition]) => this.#outcomes.isDue(key, definition))
     const removed = [...records].filter(
       ([key, record]) => !definitions.has(key) && record.declaredBy.includes(this.#self),
     )
@@ -84,15 +75,15 @@ export class ConfiguredStreams {
   /** Returns the file's streams that are not stored yet, with the filters for which they record nothing so far. */
   notInEffect() {
     return [...(this.#definitions ?? [])].flatMap(([key, definition]) => {
-      const [stored, outcome] = [this.#copy.records.get(key), this.#outcomes.get(definition)]
-      if (outcome === 'stored' && stored !== undefined) return []
+      if (this.#outcomes.isStored(key, definition)) return []
+      const stored = this.#copy.records.get(key)
       const recorded = stored?.state === 'recording' ? stored.filters : []
       return {
         subject: `stream "${definition.name}"`,
         tenant: definition.tenant,
         filters: definition.filters.filter((filter) => !recorded.includes(filter)),
         gates: [STREAMS_GATE] as const,
-        problem: typeof outcome === 'object' ? outcome.refusal : undefined,
+        problem: this.#outcomes.refusalOf(definition) ?? this.#conflictOf(definition),
       }
     })
   }
@@ -101,17 +92,21 @@ export class ConfiguredStreams {
   async store(key: string): Promise<void> {
     const definition = this.#definitions?.get(key)
     if (definition === undefined) return this.#withdraw(key)
+    const reason = await this.#outcomes.attempt(key, definition, () => this.#declare(key, definition))
+    if (reason === null) return
+    const { name: stream, tenant } = definition
+    this.#log.error({ stream, tenant, reason }, 'Cannot apply a stream definition from the configuration file')
+  }
+
+  /** Returns why a definition cannot replace the stored stream with its name. That is known even without a quorum. */
+  #conflictOf(definition: StreamDefinition): string | undefined {
+    const stored = this.#copy.records.get(keyOf(definition))
     try {
-      await this.#declare(key, definition)
-      this.#outcomes.set(definition, 'stored')
+      if (stored !== undefined) redefined(stored, definition)
     } catch (error) {
-      if (isTemporary(error)) throw error
-      this.#outcomes.set(definition, { refusal: errorMessage(error) })
-      this.#log.error(
-        { stream: definition.name, tenant: definition.tenant, reason: errorMessage(error) },
-        'Cannot apply a stream definition from the configuration file',
-      )
+      return errorMessage(error)
     }
+    return undefined
   }
 
   async #declare(key: string, definition: StreamDefinition): Promise<void> {

@@ -69,6 +69,7 @@ function cluster(sparkplugAware = false) {
   return {
     state,
     apply,
+    range,
     meta,
     catalog,
     statistics,
@@ -229,4 +230,16 @@ test('a newer function waits for its gate, in a file and in a restore', async ()
     rulesService.backup.requiredGates!([{ type: 'rules', value: encodeList(listOf(list)) }] as never),
   )
   expect(gates).toEqual([['rules'], ['rules', 'rule-functions']])
+})
+
+test('rules that the cluster refuses name the cause, and are stored once there is room', async () => {
+  const { apply, range, start, names } = cluster()
+  apply(GATE)
+  const refuse = vi
+    .spyOn(range, 'mutate')
+    .mockResolvedValue({ type: 'refused', reason: 'full', detail: 'no room' } as never)
+  const configured = await start('n1', ['a'], 0)
+  await until(() => expect(configured.pending()).toMatchObject([{ problem: expect.stringContaining('no room') }]))
+  refuse.mockRestore()
+  await until(() => expect([names(), configured.pending()]).toEqual([['a'], []]))
 })
