@@ -62,6 +62,8 @@ export const FEATURE_GATES = {
   'member-profiles': '0.4.0',
 
   'changed-inputs': '0.5.0',
+  'capped-limits': '0.5.0',
+  'restore-lease': '0.5.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

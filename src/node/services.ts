@@ -236,7 +236,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   const { settings, events, reservedTopics } = plugins
   const table = new LocalTable(dist, node, firstRouteOf(nodeIncarnation), plugins)
   const barriers = new Barriers()
-  followRestores(ranges.meta, barriers, options.awaitsRestore === true)
+  followRestores(ranges.meta, barriers, options.awaitsRestore === true, clock)
   const context: ServiceContext = {
     node,
     clock,

@@ -33,7 +33,7 @@ function reportOf({ types }: RecordFormat) {
 }
 
 /** A restore bypasses quotas and changes settings, so a tenant's own admin cannot run one. */
-export function restoreRoute(parts: RestoreParts) {
+export function restoreRoute(parts: RestoreParts, control: RestoreControl) {
   return route('POST /restore/{backup}', {
     tag: 'backup',
     summary: `Restore up to ${BATCH_RECORDS_MAX} records of a backup, sent as a protobuf message flockmq.backup.v1.RecordBlock.`,
@@ -57,8 +57,9 @@ export function restoreRoute(parts: RestoreParts) {
     body: 'bytes',
     bodyBytesMax: BLOCK_BYTES_MAX,
     result: reportOf(parts.format),
-    handle: ({ params, query, body }) =>
-      restoreBatch(parts, body, {
+    handle: async ({ params, query, body }) => {
+      await control.beforeBatch(params.backup, query.dryRun !== 'true' && body.length > 0)
+      return await restoreBatch(parts, body, {
         backup: params.backup,
         replace: query.replace === 'true',
         dryRun: query.dryRun === 'true',
@@ -69,7 +70,8 @@ export function restoreRoute(parts: RestoreParts) {
         redirectBacklog: query.redirectBacklog?.split(','),
         publishOverdue: query.publishOverdue === 'true',
         replaceFirstUser: query.replaceFirstUser === 'true',
-      }),
+      })
+    },
   })
 }
 
@@ -93,7 +95,7 @@ export function restorePhaseRoutes(control: RestoreControl) {
           phase: choice(RESTORE_PHASES, {
             type: 'string',
             description:
-              '`checking` refuses new clients, and `writing` also publishes. `abandoned` ends a restore that has not been `writing`. `finished` ends any, and the wait of `node.awaitRestore`.',
+              '`checking` refuses new clients, and `writing` also publishes. `abandoned` ends a restore that has not been `writing`. `finished` ends any, and the wait of `node.awaitRestore`. Until a batch is written, a phase lapses 15 s after the last request for the backup.',
           }),
           tenants: nullable(
             refine(list(field('string')), { maxItems: RESTORE_TENANTS_MAX }),

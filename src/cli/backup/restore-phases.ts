@@ -1,4 +1,5 @@
 import type { RestorePhase, RestoreState } from '../../admin/backup/restore/control.ts'
+import { RESTORE_LEASE_MS } from '../../admin/backup/restore/state.ts'
 import type { Problem } from '../../api/problems.ts'
 import { apiRequestTo } from '../api-client.ts'
 import { EXIT } from '../exit.ts'
@@ -17,7 +18,7 @@ export interface PhaseOptions {
   retryMsMax: number
 }
 
-const SIGNALS = { SIGINT: 130, SIGTERM: 143 } as const
+const SIGNALS = { SIGHUP: 129, SIGINT: 130, SIGTERM: 143 } as const
 /** How long a failed or interrupted check tries to lift its barrier. */
 const ABANDON_MS_MAX = 5_000
 const UNPROTECTED =
@@ -49,10 +50,12 @@ export class RestorePhases {
       process.exit(SIGNALS[signal])
     }
     for (const signal of Object.keys(SIGNALS)) process.once(signal, interrupted)
+    const renewals = setInterval(() => this.#renew(), RESTORE_LEASE_MS / 4)
     try {
       await this.enter('checking')
       return await restore()
     } finally {
+      clearInterval(renewals)
       await this.#abandon()
       for (const signal of Object.keys(SIGNALS)) process.off(signal, interrupted)
     }
@@ -74,6 +77,15 @@ export class RestorePhases {
     if (phase === 'writing' && state !== null && state.unreachable.length > 0)
       printFailure(`These nodes have not confirmed that they refuse clients: ${state.unreachable.join(', ')}`)
     if (phase === 'finished') this.refusals = state?.refusals ?? []
+  }
+
+  /** Keeps the lease while the check reads a part of the file that it does not send. Any batch renews it. */
+  #renew(): void {
+    if (this.#phase !== 'checking' || !this.#isSupported) return
+    const { target, backup } = this.#options
+    const request = { to: 'restore', params: { backup }, body: new Uint8Array(0), msMax: RESTORE_LEASE_MS }
+    // The check's own requests report a node that has failed.
+    apiRequestTo(target, 'POST /restore/{backup}', { ...request, query: { dryRun: 'true' } }).catch(() => {})
   }
 
   async #abandon(): Promise<void> {
@@ -100,7 +112,7 @@ export class RestorePhases {
 }
 
 export const BARRIER_ADVICE =
-  'Clients are refused until you run the restore again, or give it up with `flockmq restore --cancel`'
+  'Clients are refused until you run the restore again, or give it up with `flockmq restore --cancel`. If nothing was written, an upgraded cluster admits them by itself'
 
 /** Runs `flockmq restore --cancel`. */
 export async function cancelRestores(flags: ShowFlags): Promise<number> {

@@ -43,15 +43,18 @@ export function wireRestore(node: BackupWiring, connectors: ConnectorControl): A
     clock: node.clock,
     log: node.log,
   })
-  const batches = restoreRoute({
-    ...parts,
-    inbox: inbox.restorer,
-    retain: retain.restorer,
-    settings: node.plugins.settings,
-    timeline: node.ranges.timeline,
-    routes,
-    connectors,
-  })
+  const batches = restoreRoute(
+    {
+      ...parts,
+      inbox: inbox.restorer,
+      retain: retain.restorer,
+      settings: node.plugins.settings,
+      timeline: node.ranges.timeline,
+      routes,
+      connectors,
+    },
+    control,
+  )
   return [batches, ...restorePhaseRoutes(control)]
 }
 

@@ -91,12 +91,13 @@ async function startProxy(node: NodeProcess, intercept: (method: string, url: st
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
-/** Starts a restore, and returns once it is stuck at the first batch of its check, or at the first that writes. */
+/** Starts a restore, and returns once it is stuck at the first batch of its check, or at the second that writes. */
 async function stuckRestore(node: NodeProcess, file: string, at: 'checking' | 'writing') {
-  let [phases, isStuck] = [0, false]
-  const api = await startProxy(node, (method) => {
+  let [phases, writes, isStuck] = [0, 0, false]
+  const api = await startProxy(node, (method, url) => {
     if (method === 'PUT') phases++
     if (method !== 'POST' || phases < (at === 'checking' ? 1 : 2)) return null
+    if (at === 'writing' && (url.includes('dryRun') || ++writes === 1)) return null
     isStuck = true
     return 'hang'
   })
@@ -198,9 +199,13 @@ test('a check disturbs no connected client, and its barrier ends with it; --canc
     const checking = await stuckRestore(node, tenantFile, 'checking')
     expect(await connack(node, 'acme/u')).toBe(0x88)
     expect(await publish(node, 'cmd', 'x')).toBe(200)
-    checking.kill('SIGTERM')
-    await checking.finished
+    checking.kill('SIGHUP')
+    expect((await checking.finished).code).toBe(129)
     expect(await connack(node, 'acme/u')).toBe(0)
+
+    const killed = await stuckRestore(node, tenantFile, 'checking')
+    killed.kill('SIGKILL')
+    await until(async () => expect(await connack(node, 'acme/u')).toBe(0))
 
     const writing = await stuckRestore(node, tenantFile, 'writing')
     writing.kill('SIGINT')

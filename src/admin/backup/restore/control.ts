@@ -13,7 +13,10 @@ import {
   DONE_SECTION,
   decodeRestore,
   encodeRestore,
+  hasLapsed,
   RESTORE_GATE,
+  RESTORE_LEASE_GATE,
+  RESTORE_LEASE_MS,
   RESTORES_SECTION,
   type RestoreRecord,
   TENANT_DONE,
@@ -41,6 +44,8 @@ export interface RestoreState {
 
 export const RESTORE_TENANTS_MAX = 1_000
 const RESTORES_MAX = 32
+/** Maximum attempts to change a record that the concurrent batches of its restore change too. */
+const ATTEMPTS_MAX = 8
 const DONE_TENANTS_MAX = 10_000
 const LIMITS: readonly CountLimit[] = [
   {
@@ -62,27 +67,46 @@ export class RestoreControl {
   /** @param tenants null for all. With `finished`, these no longer wait for `node.awaitRestore`. */
   async advance(id: string, phase: RestorePhase, tenants: readonly string[] | null): Promise<RestoreState> {
     const { meta, clock } = this.#parts
-    // The id comes from a file. It names a setting and is shown to operators, so an unusual one is replaced.
-    const backup = /^[\w-]{1,64}$/.test(id) ? id : createHash('sha256').update(id).digest('hex')
+    const backup = nameOf(id)
     const invalid = tenants?.find((each) => !isTenantName(each))
     if (invalid !== undefined)
       throw new BrokerError('INVALID_ARGUMENT', `"${invalid.slice(0, 80)}" is not a tenant name`)
     return await this.#change({ backup, phase }, async () => {
-      const stored = await meta.read(RESTORES_SECTION, backup)
-      const before = stored && decodeRestore(stored.value)
-      const set = (record: RestoreRecord | null): SettingChange => ({
-        section: RESTORES_SECTION,
-        name: backup,
-        value: record && encodeRestore(record),
-        expected: stored?.version ?? 0,
-      })
-      const removal = stored === null ? [] : [set(null)]
+      const { record, set } = await this.#read(backup)
+      const removal = record === null ? [] : [set(null)]
       if (phase === 'finished') return [...removal, ...this.#done(tenants)]
+      const before = record !== null && !hasLapsed(record, meta.state, clock.now()) ? record : null
       // An earlier run has written a part of this backup, so only its end or a cancellation lifts the barrier.
-      if (before?.phase === 'writing' && phase !== 'writing') return []
+      const hasWritten = before?.phase === 'writing' && before.untilMs === undefined
+      if (before?.phase === 'writing' && phase !== 'writing')
+        return hasWritten || phase === 'abandoned' ? [] : [set({ ...before, untilMs: this.#leaseEnd() })]
       if (phase === 'abandoned') return removal
-      return [set({ phase, tenants, sinceMs: before?.sinceMs ?? Math.floor(civilNow(clock)) })]
+      // A node of an earlier release would write batches without ending the lease.
+      const isLease = !hasWritten && !isKeptClosed(meta.state, RESTORE_LEASE_GATE)
+      if (isLease) await meta.requireGate(RESTORE_LEASE_GATE, 'Cannot restore yet')
+      const sinceMs = before?.sinceMs ?? Math.floor(civilNow(clock))
+      const change = set({ phase, tenants, sinceMs, untilMs: isLease ? this.#leaseEnd() : undefined })
+      return record === null ? [...this.#makeRoom(), change] : [change]
     })
+  }
+
+  /**
+   * Must precede each batch. One that writes makes the restore's barrier permanent, even if its lease has just lapsed.
+   * Any other renews the lease.
+   */
+  async beforeBatch(id: string, writes: boolean): Promise<void> {
+    const { meta, clock } = this.#parts
+    const backup = nameOf(id)
+    if (!meta.state.isOpen(RESTORE_LEASE_GATE)) return
+    const changesOf = async () => {
+      const { record, set } = await this.#read(backup)
+      if (record?.untilMs === undefined) return []
+      if (writes && record.phase === 'writing') return [set({ ...record, untilMs: undefined })]
+      const leftMs = record.untilMs - clock.now()
+      return leftMs > 0 && leftMs < 0.8 * RESTORE_LEASE_MS ? [set({ ...record, untilMs: this.#leaseEnd() })] : []
+    }
+    const revision = await this.#commit(changesOf)
+    if (writes && revision !== null) await this.#parts.awaitRevision(revision)
   }
 
   /** Gives up every unfinished restore, and the wait for one. What has been restored stays. */
@@ -95,6 +119,31 @@ export class RestoreControl {
       const removals = names.map((name) => ({ section: RESTORES_SECTION, name, value: null, expected: null }))
       return [...removals, ...this.#done(null)]
     })
+  }
+
+  async #read(name: string) {
+    const stored = await this.#parts.meta.read(RESTORES_SECTION, name)
+    const set = (record: RestoreRecord | null): SettingChange => ({
+      section: RESTORES_SECTION,
+      name,
+      value: record && encodeRestore(record),
+      expected: stored?.version ?? 0,
+    })
+    return { record: stored && decodeRestore(stored.value), set }
+  }
+
+  #leaseEnd(): number {
+    return Math.floor(this.#parts.clock.now()) + RESTORE_LEASE_MS
+  }
+
+  /** Lapsed records stay until their room is needed, because their command may only be stalled. */
+  #makeRoom(): SettingChange[] {
+    const { meta, clock } = this.#parts
+    const stored = [...(meta.state.settings.get(RESTORES_SECTION)?.values() ?? [])]
+    if (stored.length < RESTORES_MAX) return []
+    return stored
+      .filter(({ value }) => hasLapsed(decodeRestore(value), meta.state, clock.now()))
+      .map(({ name, version }) => ({ section: RESTORES_SECTION, name, value: null, expected: version }))
   }
 
   #done(tenants: readonly string[] | null): SettingChange[] {
@@ -111,10 +160,24 @@ export class RestoreControl {
     const refusals = () => barriers.health().flatMap(({ part, message }) => (part === 'restore' ? message : []))
     if (isKeptClosed(meta.state, RESTORE_GATE)) return { isEnabled: false, unreachable: [], refusals: refusals() }
     await meta.requireGate(RESTORE_GATE, 'Cannot restore yet')
-    const changes = await changesOf()
-    const revision = changes.length === 0 ? meta.state.revision : await meta.commit('restore', changes, LIMITS)
-    if (revision === null) throw new BrokerError('UNAVAILABLE', 'Another request is changing this restore: retry')
-    if (changes.length > 0) log.info(fields, 'Restore changed its phase')
-    return { isEnabled: true, unreachable: await awaitRevision(revision), refusals: refusals() }
+    const revision = await this.#commit(changesOf)
+    if (revision !== null) log.info(fields, 'Restore changed its phase')
+    return { isEnabled: true, unreachable: await awaitRevision(revision ?? meta.state.revision), refusals: refusals() }
   }
+
+  /** Returns the new revision of the metadata, or null if there is nothing to change. */
+  async #commit(changesOf: () => Promise<SettingChange[]>): Promise<number | null> {
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const changes = await changesOf()
+      if (changes.length === 0) return null
+      const revision = await this.#parts.meta.commit('restore', changes, LIMITS)
+      if (revision !== null) return revision
+    }
+    throw new BrokerError('UNAVAILABLE', 'Another request is changing this restore: retry')
+  }
+}
+
+/** The id comes from a file. It names a setting and is shown to operators, so an unusual one is replaced. */
+function nameOf(id: string): string {
+  return /^[\w-]{1,64}$/.test(id) ? id : createHash('sha256').update(id).digest('hex')
 }

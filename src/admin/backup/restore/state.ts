@@ -5,9 +5,12 @@
  *     restores-done   all           empty: a cluster's backup has been restored, or the wait for one was cancelled
  *     restores-done   tenant/NAME   empty: that tenant's backup has been restored
  *
- * A record never expires, because admitting devices to half restored data loses messages without anyone noticing.
+ * Until the restore writes its first batch, its record is a lease with the field `untilMs`, which each request renews.
+ * Afterwards it never expires, because admitting devices to half restored data loses messages without anyone noticing.
  */
 import { asBuffer } from '../../../base/binary.ts'
+import type { Clock } from '../../../base/clock.ts'
+import { DeadlineTimer } from '../../../base/deadline-timer.ts'
 import { isMapping } from '../../../base/mapping.ts'
 import type { MetaAccess } from '../../../kv/controller/meta-settings.ts'
 import { GATE_HOLD, type MetaState } from '../../../kv/meta/index.ts'
@@ -15,6 +18,9 @@ import type { Barrier, Barriers } from '../../../mqtt/index.ts'
 import { isKeptClosed } from '../../tenants/prefix-gates.ts'
 
 export const RESTORE_GATE = 'restore-barrier'
+export const RESTORE_LEASE_GATE = 'restore-lease'
+/** How long a restore that has written nothing keeps its barrier after its last request. */
+export const RESTORE_LEASE_MS = 15_000
 export const RESTORES_SECTION = 'restores'
 export const DONE_SECTION = 'restores-done'
 export const ALL_DONE = 'all'
@@ -26,13 +32,16 @@ export interface RestoreRecord {
   tenants: readonly string[] | null
   /** In civil time. */
   sinceMs: number
+  /** The end of the lease, in cluster time (feature gate `restore-lease`). Absent once the restore has written. */
+  untilMs?: number | undefined
 }
 
 const CAUSE = 'a backup is being restored'
 const TENANTS_NAMED_MAX = 3
+const LEASE_CHECK_MS = 500
 
-export function encodeRestore({ phase, tenants, sinceMs }: RestoreRecord): Uint8Array {
-  return Buffer.from(JSON.stringify({ phase, tenants, sinceMs }))
+export function encodeRestore({ phase, tenants, sinceMs, untilMs }: RestoreRecord): Uint8Array {
+  return Buffer.from(JSON.stringify({ phase, tenants, sinceMs, untilMs }))
 }
 
 /** An unreadable record counts as a restore of all tenants, which an operator can cancel. */
@@ -43,33 +52,51 @@ export function decodeRestore(value: Uint8Array): RestoreRecord {
   } catch {
     fields = null
   }
-  const { phase, tenants, sinceMs } = isMapping(fields) ? fields : ({} as Record<string, unknown>)
+  const { phase, tenants, sinceMs, untilMs } = isMapping(fields) ? fields : ({} as Record<string, unknown>)
   return {
     phase: phase === 'checking' ? phase : 'writing',
     tenants: Array.isArray(tenants) ? tenants.map(String) : null,
     sinceMs: Number.isNaN(new Date(sinceMs as number).getTime()) ? 0 : (sinceMs as number),
+    untilMs: typeof untilMs === 'number' ? untilMs : undefined,
   }
 }
 
+/** True if a restore has ended without writing. A check that an earlier release has left behind has no lease. */
+export function hasLapsed({ phase, untilMs }: RestoreRecord, state: MetaState, nowMs: number): boolean {
+  return untilMs === undefined ? phase === 'checking' && state.isOpen(RESTORE_LEASE_GATE) : untilMs <= nowMs
+}
+
+/** Returns the restores that refuse clients, by the id of their backup. */
+function activeRestores(state: MetaState, nowMs: number): [string, RestoreRecord][] {
+  return [...(state.settings.get(RESTORES_SECTION)?.values() ?? [])]
+    .map(({ name, value }): [string, RestoreRecord] => [name, decodeRestore(value)])
+    .filter(([, record]) => !hasLapsed(record, state, nowMs))
+}
+
 /** @param awaitsRestore the configuration key `node.awaitRestore` */
-export function restoreBarriers(state: MetaState, awaitsRestore: boolean): Barrier[] {
-  const records = [...(state.settings.get(RESTORES_SECTION)?.values() ?? [])]
-  const barriers = records.map(({ name, value }) => barrierOf(name, decodeRestore(value)))
+function waitBarriers(state: MetaState, awaitsRestore: boolean): Barrier[] {
   // While an upgrade keeps the gate closed, nothing could end the wait.
-  if (!awaitsRestore || state.setting(DONE_SECTION, ALL_DONE) !== null || isKeptClosed(state, RESTORE_GATE))
-    return barriers
+  if (!awaitsRestore || state.setting(DONE_SECTION, ALL_DONE) !== null || isKeptClosed(state, RESTORE_GATE)) return []
   const except = [...(state.settings.get(DONE_SECTION)?.keys() ?? [])].map((name) => name.slice(TENANT_DONE.length))
   const whose = except.length === 0 ? '' : ` of all but ${nameTenants(except)}`
   const notice = `Waiting for a restore (node.awaitRestore): clients and publishes${whose} are refused. Run \`flockmq restore FILE\`, or \`flockmq restore --cancel\` to serve without one`
-  return [
-    ...barriers,
-    { kind: 'restore', tenants: { except }, filters: null, refusesClients: true, cause: CAUSE, notice },
-  ]
+  return [{ kind: 'restore', tenants: { except }, filters: null, refusesClients: true, cause: CAUSE, notice }]
 }
 
 /** Keeps a process's barriers in step with its copy of the metadata. */
-export function followRestores(local: MetaAccess['local'], barriers: Barriers, awaitsRestore: boolean): void {
-  const update = () => barriers.set('restores', restoreBarriers(local.state, awaitsRestore))
+export function followRestores(
+  local: MetaAccess['local'],
+  barriers: Barriers,
+  awaitsRestore: boolean,
+  clock: Clock,
+): void {
+  const update = () => {
+    const active = activeRestores(local.state, clock.now())
+    const ofRestores = active.map(([backup, record]) => barrierOf(backup, record))
+    barriers.set('restores', [...ofRestores, ...waitBarriers(local.state, awaitsRestore)])
+    if (active.some(([, { untilMs }]) => untilMs !== undefined)) timer.at(clock.monotonic() + LEASE_CHECK_MS)
+  }
+  const timer = new DeadlineTimer(clock, update)
   update()
   local.watch((change) => {
     const section = change.type === 'setting' ? change.setting.section : 'section' in change ? change.section : null
@@ -78,15 +105,19 @@ export function followRestores(local: MetaAccess['local'], barriers: Barriers, a
   })
 }
 
-function barrierOf(backup: string, { phase, tenants, sinceMs }: RestoreRecord): Barrier {
+function barrierOf(backup: string, { phase, tenants, sinceMs, untilMs }: RestoreRecord): Barrier {
   const what = phase === 'checking' ? 'new clients' : 'new clients and publishes'
+  const advice =
+    untilMs === undefined
+      ? 'run it again, or give up with `flockmq restore --cancel`'
+      : `this ends within ${RESTORE_LEASE_MS / 1000} s, because it has written nothing`
   return {
     kind: 'restore',
     tenants: tenants ?? { except: [] },
     filters: phase === 'checking' ? [] : null,
     refusesClients: true,
     cause: CAUSE,
-    notice: `Restoring backup ${backup} since ${new Date(sinceMs).toISOString()}: ${what} of ${nameTenants(tenants)} are refused. If \`flockmq restore\` is no longer running, run it again, or give up with \`flockmq restore --cancel\``,
+    notice: `Restoring backup ${backup} since ${new Date(sinceMs).toISOString()}: ${what} of ${nameTenants(tenants)} are refused. If \`flockmq restore\` is no longer running, ${advice}`,
   }
 }
 
