@@ -1,5 +1,5 @@
 import type { Permissions } from '../plugin/contract.ts'
-import type { UserLimits } from '../tenant/user-limits.ts'
+import type { ClientLimits } from '../tenant/user-limits.ts'
 import type { ClientAcl } from './acl.ts'
 import type { AclSubject } from './acl-template.ts'
 
@@ -10,7 +10,7 @@ export interface FileRules {
   /** True if no rule can deny this user anything. */
   permitsAll(subject: FileSubject): boolean
   compile(subject: FileSubject): ClientAcl
-  limitsOf(subject: FileSubject): UserLimits | undefined
+  limitsOf(subject: FileSubject): ClientLimits | undefined
 }
 
 export interface FileSubject extends AclSubject {
@@ -44,7 +44,7 @@ export class FilePermissions implements Permissions {
     return rules.admits(this.#subject) && rules.permitsAll(this.#subject)
   }
 
-  get limits(): UserLimits | undefined {
+  get limits(): ClientLimits | undefined {
     return this.#current.rules.limitsOf(this.#subject)
   }
 

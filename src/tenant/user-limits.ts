@@ -27,6 +27,18 @@ export type UserLimitsInput = { readonly [Key in Name]?: string | number | null 
   readonly networks?: string | readonly string[] | null
 }
 
+export const CAPPED_LIMITS_GATE = 'capped-limits'
+/** The limits that replace a tenant setting, and so could exceed it. */
+export const CAPPED_LIMITS = ['queueMessagesMax', 'queueBytesMax', 'publishesPerSecondMax'] as const
+export type CappedLimit = (typeof CAPPED_LIMITS)[number]
+/** A client's limits. Those in `capped` were set by a tenant's token, and cannot exceed the tenant's settings. */
+export type ClientLimits = UserLimits & { capped?: readonly CappedLimit[] }
+
+/** Returns the stricter of two limits, where 0 is no limit. */
+export function capLimit(value: number, ceiling: number): number {
+  return ceiling === 0 ? value : Math.min(value || ceiling, ceiling)
+}
+
 export const USER_LIMIT_NAMES: readonly (keyof UserLimits)[] = [
   ...(Object.keys(USER_LIMIT_OPTIONS) as Name[]),
   'networks',
@@ -75,18 +87,15 @@ const cache = new WeakMap<TenantSettings, Map<string, TenantSettings>>()
  * Returns the settings of a client that has these limits. Clients with equal limits share the object. It keeps all of
  * the tenant's quotas, including `connectionsMax`.
  */
-export function withUserLimits(tenant: TenantSettings, limits: UserLimits | undefined): TenantSettings {
+export function withUserLimits(tenant: TenantSettings, limits: ClientLimits | undefined): TenantSettings {
   if (limits === undefined) return tenant
-  const { connectionsMax: _, networks: _networks, ...own } = limits
-  const key = JSON.stringify(own)
+  const { connectionsMax: _, networks: _networks, capped = [], ...own } = limits
+  const key = JSON.stringify([own, capped])
   const known = cache.get(tenant) ?? new Map<string, TenantSettings>()
   if (known.has(key)) return known.get(key)!
   const settings = { ...tenant, ...own }
-  if (tenant.userLimitsCapped) {
-    for (const name of ['queueMessagesMax', 'queueBytesMax', 'publishesPerSecondMax'] as const) {
-      // A rate of 0 is no limit.
-      if (tenant[name] > 0) settings[name] = Math.min(settings[name] || tenant[name], tenant[name])
-    }
+  for (const name of tenant.userLimitsCapped ? CAPPED_LIMITS : capped) {
+    settings[name] = capLimit(settings[name], tenant[name])
   }
   if (known.size >= CACHED_MAX) known.clear()
   cache.set(tenant, known.set(key, settings))

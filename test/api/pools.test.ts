@@ -89,7 +89,11 @@ test("over gRPC, the caller's token decides whether a publish may use the reserv
 test("a tenant's imports leave room for another tenant, and a reserve for the operator", async () => {
   const writes = barrier()
   const write = vi.fn(() => writes.passed.then(() => ({})))
-  const routes = userRoutes({ users: { import: write } } as never)
+  const routes = userRoutes({
+    users: { import: write },
+    settings: { of: () => ({}) },
+    storesCappedLimits: () => true,
+  } as never)
   const body = Buffer.alloc(4 * MIB, `${' '.repeat(4_000)}\n`)
   body.write('{"name":"anna","password":"secret"}\n')
   const rest = { body, checkpoint: async () => {} }

@@ -1,7 +1,17 @@
-import { DEFAULT_ROLE, decodeRole, encodeRole, type Role, validateName } from '../../auth/builtin/records.ts'
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises'
+import {
+  DEFAULT_ROLE,
+  decodeRole,
+  decodeUser,
+  encodeRole,
+  type Role,
+  validateName,
+} from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
+import { parseUserLimits } from '../../tenant/user-limits.ts'
 import { roleWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
+import { type Ceiling, withinCeiling } from './ceiling.ts'
 import { type NameQuery, scanOf } from './paging.ts'
 import { hasLimits, hasNetworks, type LimitsGate, type UserInput } from './user-input.ts'
 
@@ -23,6 +33,7 @@ type RoleChange = Pick<Role, 'tenant' | 'name'> & Partial<Pick<Role, 'rules'>> &
 const ROLES_PER_TENANT_MAX = 10_000
 /** Maximum attempts to write a role that other requests change at the same time. */
 const ATTEMPTS_MAX = 20
+const USERS_PAGE = 500
 
 /** Manages the roles of `plugins.auth: builtin`. */
 export class RoleAdmin {
@@ -61,8 +72,11 @@ export class RoleAdmin {
     throw new BrokerError('NOT_FOUND', `There is no role "${name}" in tenant "${tenant}"`)
   }
 
-  /** Creates a role, or replaces its rules, its limits or both. */
-  async set(change: RoleChange): Promise<RoleInfo> {
+  /**
+   * Creates a role, or replaces its rules, its limits or both.
+   * @param ceiling set if a tenant's own token makes the change
+   */
+  async set(change: RoleChange, ceiling?: Ceiling): Promise<RoleInfo> {
     const { tenant, name } = change
     if (change.rules === undefined && change.limits === undefined) {
       throw new BrokerError('INVALID_ARGUMENT', 'A role needs "rules", "limits" or both')
@@ -74,7 +88,10 @@ export class RoleAdmin {
       const expected = this.#records.get({ table: 'roles', tenant, name })?.version ?? 0
       const before = this.find(tenant, name)
       const initial = before?.initial === true && change.rules === undefined
-      const write = { ...encodeRole({ rules: [], ...before, ...change, initial }), expected }
+      const { rules = before?.rules ?? [], limits: given = before?.limits } = change
+      const limits = parseUserLimits(given, (problem) => new BrokerError('INVALID_ARGUMENT', problem))
+      const limited = withinCeiling(`role "${name}"`, limits, before, ceiling)
+      const write = { ...encodeRole({ tenant, name, rules, initial, ...limited }), expected }
       const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: ROLES_PER_TENANT_MAX })
       if (isOverLimit) {
         throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${tenant}" already has ${ROLES_PER_TENANT_MAX} roles`)
@@ -84,10 +101,33 @@ export class RoleAdmin {
     throw new BrokerError('CONFLICT', `The role "${name}" is being changed by other requests: retry`)
   }
 
-  async delete(tenant: string, name: string): Promise<void> {
+  /** Deletes a role, unless that would change the networks from which a user may connect. */
+  async delete(tenant: string, name: string, checkpoint: () => Promise<void> = yieldToEventLoop): Promise<void> {
     await this.#records.sync()
-    this.show(tenant, name)
+    const user = hasNetworks(this.show(tenant, name)) ? await this.#userLimitedBy(tenant, name, checkpoint) : null
+    if (user !== null) {
+      throw new BrokerError(
+        'CONFLICT',
+        `Cannot delete role "${name}": that would lift the network limit of its users, such as "${user}". Give them another role, or first remove the limit with \`flockmq roles set ${name} --limits networks=\``,
+      )
+    }
     await this.#records.write([{ table: 'roles', tenant, name, value: null }])
+  }
+
+  /** Returns a user whose limit `networks` comes from this role, or null. */
+  async #userLimitedBy(tenant: string, role: string, checkpoint: () => Promise<void>): Promise<string | null> {
+    const limitsNetworks = (name: string) => name === role || hasNetworks(this.find(tenant, name) ?? {})
+    let after: string | undefined
+    do {
+      const { records, next } = this.#records.scan(scanOf('users', tenant, { after, limit: USERS_PAGE }))
+      for (const user of records.map(decodeUser)) {
+        const roles = user.roles.length === 0 ? [DEFAULT_ROLE] : user.roles
+        if (roles.includes(role) && !hasNetworks(user) && roles.find(limitsNetworks) === role) return user.name
+      }
+      after = next?.name
+      await checkpoint()
+    } while (after !== undefined)
+    return null
   }
 }
 

@@ -1,14 +1,29 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises'
 import { TenantPolicies } from '../../auth/builtin/policy.ts'
-import { DEFAULT_ROLE, decodeUser, encodeUser, type User, validateName } from '../../auth/builtin/records.ts'
+import {
+  DEFAULT_ROLE,
+  decodeUser,
+  encodeUser,
+  type Limited,
+  type User,
+  validateName,
+} from '../../auth/builtin/records.ts'
 import { hashPassword } from '../../auth/password.ts'
 import { WorkPool } from '../../auth/work-pool.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite, recordBytes } from '../../kv/records/index.ts'
-import { parseUserLimits, type UserLimits } from '../../tenant/user-limits.ts'
+import type { TenantSettings } from '../../tenant/settings.ts'
+import {
+  CAPPED_LIMITS,
+  type ClientLimits,
+  parseUserLimits,
+  type UserLimits,
+  withUserLimits,
+} from '../../tenant/user-limits.ts'
 import { userWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
+import { type Ceiling, withinCeiling } from './ceiling.ts'
 import type { ConflictPolicy } from './files/formats.ts'
 import { type NameQuery, scanOf } from './paging.ts'
 import { hasLimits, hasNetworks, type LimitsGate, type UserInput, validateUserInput } from './user-input.ts'
@@ -31,10 +46,15 @@ export interface UserList {
   tenantFromUser: boolean
 }
 
-export interface ImportOptions {
+export interface ChangeOptions {
+  checkpoint?: Checkpoint
+  /** Set if a tenant's own token makes the change. */
+  ceiling?: Ceiling | undefined
+}
+
+export interface ImportOptions extends ChangeOptions {
   onConflict: ConflictPolicy
   dryRun: boolean
-  checkpoint?: Checkpoint
 }
 
 /** Awaited between the steps of a change, so that other work can run. It throws to stop the change. */
@@ -115,15 +135,20 @@ export class UserAdmin {
     }
   }
 
-  show(tenant: string, name: string): UserInfo & { effectiveLimits?: UserLimits } {
+  /** @param settings the tenant's, to which capped limits are reduced */
+  show(tenant: string, name: string, settings?: TenantSettings): UserInfo & { effectiveLimits?: UserLimits } {
     const { user } = this.#require(tenant, name)
-    const effectiveLimits = new TenantPolicies(this.#records, tenant).limitsOf(user)
-    return { ...infoOf(user), ...(effectiveLimits && { effectiveLimits }) }
+    const limits = new TenantPolicies(this.#records, tenant).limitsOf(user)
+    return { ...infoOf(user), ...(limits && { effectiveLimits: effectiveLimitsOf(limits, settings) }) }
   }
 
-  async create(tenant: string, input: UserInput, checkpoint?: Checkpoint): Promise<UserInfo & { active: boolean }> {
-    await this.#validate(tenant, [input])
-    const user = this.#merge(tenant, await this.#hashed(tenant, input, checkpoint), null)
+  async create(
+    tenant: string,
+    input: UserInput,
+    { checkpoint, ceiling }: ChangeOptions = {},
+  ): Promise<UserInfo & { active: boolean }> {
+    await this.#validate(tenant, [input], true, { ceiling })
+    const user = this.#merge(tenant, await this.#hashed(tenant, input, checkpoint), null, ceiling)
     const write = { ...encodeUser(user), expected: 0 }
     const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: this.#usersMax })
     if (isOverLimit) throw this.#overLimit(tenant, 1)
@@ -135,12 +160,12 @@ export class UserAdmin {
   }
 
   /** Sets the given fields of a user, and keeps the others. */
-  async update(tenant: string, input: UserInput, checkpoint?: Checkpoint): Promise<UserInfo> {
-    await this.#validate(tenant, [input], false)
+  async update(tenant: string, input: UserInput, { checkpoint, ceiling }: ChangeOptions = {}): Promise<UserInfo> {
+    await this.#validate(tenant, [input], false, { ceiling })
     const hashed = await this.#hashed(tenant, input, checkpoint)
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const stored = this.#require(tenant, input.name)
-      const user = this.#merge(tenant, hashed, stored.user)
+      const user = this.#merge(tenant, hashed, stored.user, ceiling)
       const { conflicts } = await this.#records.write([{ ...encodeUser(user), expected: stored.version }])
       if (conflicts.length === 0) return infoOf(user)
     }
@@ -162,8 +187,8 @@ export class UserAdmin {
         `A request may contain at most ${PASSWORDS_MAX} plaintext passwords, not ${passwords}: send hashes, or use \`flockmq users import\``,
       )
     }
-    const { checkpoint = yieldToEventLoop } = options
-    await this.#validate(tenant, inputs, true, checkpoint)
+    const { checkpoint = yieldToEventLoop, ceiling } = options
+    await this.#validate(tenant, inputs, true, { checkpoint, ceiling })
     const counts = { created: 0, updated: 0, skipped: 0 }
     for (const batch of batchesOf(inputs)) {
       await checkpoint()
@@ -176,7 +201,7 @@ export class UserAdmin {
       }
       for (let attempt = 0; pending.length > 0; attempt++) {
         if (attempt === ATTEMPTS_MAX) throw contended(pending[0]!.name)
-        pending = await this.#writeSome(tenant, pending, options.onConflict, counts)
+        pending = await this.#writeSome(tenant, pending, options, counts)
       }
     }
     return counts
@@ -197,18 +222,18 @@ export class UserAdmin {
    * Writes users and counts the results in `counts`. Returns the users that were not written because another request
    * changed them at the same time.
    */
-  async #writeSome(tenant: string, inputs: UserInput[], policy: ConflictPolicy, counts: ImportCounts) {
+  async #writeSome(tenant: string, inputs: UserInput[], { onConflict, ceiling }: ImportOptions, counts: ImportCounts) {
     const conflicting: UserInput[] = []
     for (let next = 0; next < inputs.length; ) {
       const writes: (RecordWrite & { input: UserInput })[] = []
       for (let bytes = 0; next < inputs.length && bytes < BATCH_BYTES; next++) {
         const input = inputs[next]!
         const stored = this.#find(tenant, input.name)
-        if (stored !== null && policy === 'skip') {
+        if (stored !== null && onConflict === 'skip') {
           counts.skipped++
           continue
         }
-        const write = encodeUser(this.#merge(tenant, input, stored?.user ?? null))
+        const write = encodeUser(this.#merge(tenant, input, stored?.user ?? null, ceiling))
         bytes += recordBytes(write)
         writes.push({ ...write, expected: stored?.version ?? 0, input })
       }
@@ -234,8 +259,8 @@ export class UserAdmin {
   async #validate(
     tenant: string,
     inputs: readonly UserInput[],
-    mayCreate = true,
-    checkpoint?: Checkpoint,
+    mayCreate: boolean,
+    { checkpoint, ceiling }: ChangeOptions,
   ): Promise<void> {
     const names = new Set<string>()
     const roles = new Set([DEFAULT_ROLE])
@@ -247,6 +272,7 @@ export class UserAdmin {
       if (names.size > 0) await checkpoint?.()
       for (const input of batch) {
         validateUserInput(input)
+        if (ceiling && hasLimits(input)) limitedOf(input, this.#find(tenant, input.name)?.user ?? null, ceiling)
         if (names.has(input.name)) throw new BrokerError('INVALID_ARGUMENT', `The user "${input.name}" is listed twice`)
         names.add(input.name)
         if (mayNotFit && this.#records.get({ table: 'users', tenant, name: input.name }) === null) added++
@@ -279,18 +305,16 @@ export class UserAdmin {
     return { ...input, passwordHash }
   }
 
-  #merge(tenant: string, input: UserInput, stored: User | null): User {
+  #merge(tenant: string, input: UserInput, stored: User | null, ceiling: Ceiling | undefined): User {
     const {
       name,
       passwordHash = stored?.passwordHash ?? null,
       roles = stored?.roles ?? [],
       disabled = stored?.disabled ?? false,
       clientId = stored?.clientId ?? null,
-      limits: given = stored?.limits,
     } = input
-    const limits = parseUserLimits(given, (problem) => new BrokerError('INVALID_ARGUMENT', problem))
     const createdMs = stored?.createdMs ?? Math.floor(this.#clock.now())
-    return { tenant, name, passwordHash, roles, disabled, clientId, createdMs, ...(limits && { limits }) }
+    return { tenant, name, passwordHash, roles, disabled, clientId, createdMs, ...limitedOf(input, stored, ceiling) }
   }
 
   #find(tenant: string, name: string): { user: User; version: number } | null {
@@ -309,6 +333,19 @@ export class UserAdmin {
 function* batchesOf(inputs: readonly UserInput[]): Generator<readonly UserInput[]> {
   const { batchMax } = RECORD_LIMITS
   for (let start = 0; start < inputs.length; start += batchMax) yield inputs.slice(start, start + batchMax)
+}
+
+function limitedOf(input: UserInput, stored: User | null, ceiling: Ceiling | undefined): Limited {
+  const { name, limits: given = stored?.limits } = input
+  const limits = parseUserLimits(given, (problem) => new BrokerError('INVALID_ARGUMENT', problem))
+  return withinCeiling(`user "${name}"`, limits, stored, ceiling)
+}
+
+function effectiveLimitsOf(limits: ClientLimits, settings: TenantSettings | undefined): UserLimits {
+  const { capped: _, ...effective } = limits
+  if (settings === undefined) return effective
+  for (const name of CAPPED_LIMITS) if (name in effective) effective[name] = withUserLimits(settings, limits)[name]
+  return effective
 }
 
 function infoOf({ passwordHash, ...user }: User): UserInfo {

@@ -5,7 +5,7 @@ import { PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import { PASSWORD_CHARS_MAX } from '../../admin/users/user-input.ts'
 import { USER_LIMITS } from '../../auth/builtin/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
-import { USER_LIMIT_OPTIONS, type UserLimits, type UserLimitsInput } from '../../tenant/user-limits.ts'
+import { CAPPED_LIMITS, USER_LIMIT_OPTIONS, type UserLimits, type UserLimitsInput } from '../../tenant/user-limits.ts'
 import { API_ROLES } from '../routes.ts'
 import { choice, field, list, object, optional, orNull, refine, TEXT } from '../schema.ts'
 import { NEXT } from './session-schemas.ts'
@@ -54,6 +54,13 @@ const LIMITS = Type.Unsafe<UserLimits>({
   },
   description: "Limits in place of the tenant's. Absent if there are none.",
 })
+const LIMITED = optional({
+  limits: LIMITS,
+  cappedLimits: list(
+    choice(CAPPED_LIMITS, { type: 'string' }),
+    "The limits that a tenant's token has set. They apply only up to the tenant's settings. Absent if there are none.",
+  ),
+})
 export const NEW_LIMITS = Type.Unsafe<UserLimitsInput | null>({
   type: ['object', 'null'],
   properties: {
@@ -86,7 +93,7 @@ const USER_FIELDS = {
   ...SETTABLE,
   hasPassword: field('boolean'),
   createdMs: CREATED,
-  limits: Type.Optional(LIMITS),
+  ...LIMITED,
 }
 export const USER = warned(USER_FIELDS)
 export const SHOWN_USER = warned({
@@ -130,7 +137,7 @@ export const ROLE = warned({
   tenant: TEXT,
   name: TEXT,
   rules: RULES,
-  limits: Type.Optional(LIMITS),
+  ...LIMITED,
   initial: field('boolean', 'True for a default role that has not been defined, and so grants full access.'),
 })
 export const ROLES = object({ roles: list(ROLE), next: NEXT })

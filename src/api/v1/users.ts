@@ -1,6 +1,7 @@
 import { Type } from '@sinclair/typebox'
 import { withWarnings } from '../../admin/typing-warnings.ts'
 import { ACCESS_ACTIONS, testAccess } from '../../admin/users/access.ts'
+import type { Ceiling } from '../../admin/users/ceiling.ts'
 import {
   CONFLICT_POLICIES,
   PBKDF2_FORM,
@@ -12,14 +13,14 @@ import {
 import { type NameQuery, PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import type { RoleAdmin } from '../../admin/users/role-admin.ts'
 import type { Tokens } from '../../admin/users/tokens.ts'
-import type { ImportOptions, UserAdmin } from '../../admin/users/user-admin.ts'
+import type { ChangeOptions, ImportOptions, UserAdmin } from '../../admin/users/user-admin.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { FairPool } from '../../base/fair-pool.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { RECORD_LIMITS, type RecordReader } from '../../kv/records/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { downloadRoute, type QueryOf, route, type Scope } from '../define-route.ts'
-import type { ApiRequest } from '../routes.ts'
+import type { ApiCaller, ApiRequest } from '../routes.ts'
 import { choice, field, list, object, optional, refine } from '../schema.ts'
 import * as schemas from './user-schemas.ts'
 
@@ -29,6 +30,8 @@ export interface UserServices {
   roles: RoleAdmin
   tokens: Tokens
   settings: SettingsSource
+  /** Whether the feature gate `capped-limits` is open. */
+  storesCappedLimits(): boolean
 }
 
 const UPLOAD_BYTES_MAX = 4 * 1024 * 1024
@@ -51,11 +54,11 @@ const FILE_TYPES: Readonly<Record<UserFormat, { type: string; extension: string 
 
 /** The HTTP API routes for users, roles and stored API tokens. */
 export function userRoutes(services: UserServices) {
-  const { users, roles, tokens } = services
-  return [...accountRoutes(services), ...bulkRoutes(users), ...roleRoutes(roles), ...tokenRoutes(tokens)]
+  return [...accountRoutes(services), ...bulkRoutes(services), ...roleRoutes(services), ...tokenRoutes(services.tokens)]
 }
 
-function accountRoutes({ records, users, roles, settings }: UserServices) {
+function accountRoutes(services: UserServices) {
+  const { records, users, roles, settings } = services
   return [
     route('GET /tenants/{tenant}/users', {
       tag: 'users',
@@ -69,20 +72,21 @@ function accountRoutes({ records, users, roles, settings }: UserServices) {
       summary: 'Create a user.',
       body: schemas.NEW_USER,
       result: schemas.CREATED_USER,
-      handle: ({ params, body, checkpoint }) => users.create(params.tenant, body, checkpoint),
+      handle: ({ params, body, ...request }) => users.create(params.tenant, body, changeOf(services, request)),
     }),
     route('GET /tenants/{tenant}/users/{name}', {
       tag: 'users',
       summary: 'Show a user.',
       result: schemas.SHOWN_USER,
-      handle: ({ params }) => users.show(params.tenant, params.name),
+      handle: ({ params }) => users.show(params.tenant, params.name, settings.of(params.tenant as TenantId)),
     }),
     route('PUT /tenants/{tenant}/users/{name}', {
       tag: 'users',
       summary: 'Change the given fields of a user, and keep the others.',
       body: schemas.USER_CHANGE,
       result: schemas.USER,
-      handle: ({ params, body, checkpoint }) => users.update(params.tenant, { ...body, name: params.name }, checkpoint),
+      handle: ({ params, body, ...request }) =>
+        users.update(params.tenant, { ...body, name: params.name }, changeOf(services, request)),
     }),
     route('DELETE /tenants/{tenant}/users/{name}', {
       tag: 'users',
@@ -119,7 +123,8 @@ function accountRoutes({ records, users, roles, settings }: UserServices) {
  * The routes for operations on many users. Their paths are not under `/users`, where they could collide with the path
  * of a user of the same name.
  */
-function bulkRoutes(users: UserAdmin) {
+function bulkRoutes(services: UserServices) {
+  const { users } = services
   const imports = new FairPool({
     capacity: IMPORTS_BYTES_MAX,
     reserve: UPLOAD_BYTES_MAX,
@@ -134,7 +139,7 @@ function bulkRoutes(users: UserAdmin) {
       bodyBytesMax: 2 * RECORD_LIMITS.batchBytesMax,
       result: schemas.IMPORTED,
       handle: (request) => {
-        return users.import(request.params.tenant, request.body.users, importOf(request))
+        return users.import(request.params.tenant, request.body.users, importOf(services, request))
       },
     }),
     route('POST /tenants/{tenant}/user-import', {
@@ -177,7 +182,7 @@ function bulkRoutes(users: UserAdmin) {
           const inputs = await readUpload(file, params.tenant, options, checkpoint)
           // An import that has begun to write is not evicted, because it would be left half done.
           share.pin()
-          return withWarnings(await users.import(params.tenant, inputs, importOf(request)), warnings)
+          return withWarnings(await users.import(params.tenant, inputs, importOf(services, request)), warnings)
         } finally {
           share.release()
         }
@@ -199,7 +204,8 @@ function bulkRoutes(users: UserAdmin) {
   ]
 }
 
-function roleRoutes(roles: RoleAdmin) {
+function roleRoutes(services: UserServices) {
+  const { roles } = services
   return [
     route('GET /tenants/{tenant}/roles', {
       tag: 'roles',
@@ -219,13 +225,16 @@ function roleRoutes(roles: RoleAdmin) {
       summary: 'Create a role, or replace its rules, its limits or both. This also affects connected clients.',
       body: object(optional({ rules: schemas.RULES, limits: schemas.NEW_LIMITS })),
       result: schemas.ROLE,
-      handle: ({ params, body }) => roles.set({ ...body, tenant: params.tenant, name: params.name }),
+      handle: ({ params, body, caller }) =>
+        roles.set({ ...body, tenant: params.tenant, name: params.name }, ceilingOf(services, caller)),
     }),
     route('DELETE /tenants/{tenant}/roles/{name}', {
       tag: 'roles',
-      summary: 'Delete a role. Its users lose its rules. Deleting the default role resets it to full access.',
+      summary:
+        'Delete a role, unless it limits the networks of a user. Its users lose its rules. Deleting the default role resets it to full access.',
       result: schemas.DELETED,
-      handle: ({ params }) => roles.delete(params.tenant, params.name).then(() => ({ deleted: params.name })),
+      handle: ({ params, checkpoint }) =>
+        roles.delete(params.tenant, params.name, checkpoint).then(() => ({ deleted: params.name })),
     }),
   ]
 }
@@ -275,6 +284,20 @@ function pageOf({ prefix, after, limit = PAGE_DEFAULT }: QueryOf<typeof schemas.
   return { prefix, after, limit }
 }
 
-function importOf({ query, checkpoint }: ApiRequest<unknown, QueryOf<typeof IMPORT_QUERY>>): ImportOptions {
-  return { onConflict: query.onConflict ?? 'skip', dryRun: query.dryRun ?? false, checkpoint }
+function ceilingOf({ settings, storesCappedLimits }: UserServices, { tenant }: ApiCaller): Ceiling | undefined {
+  return tenant === null ? undefined : { settings: settings.of(tenant), isStorable: storesCappedLimits() }
+}
+
+function changeOf(
+  services: UserServices,
+  { caller, checkpoint }: Pick<ApiRequest, 'caller' | 'checkpoint'>,
+): ChangeOptions {
+  return { checkpoint, ceiling: ceilingOf(services, caller) }
+}
+
+function importOf(
+  services: UserServices,
+  { query, ...request }: ApiRequest<unknown, QueryOf<typeof IMPORT_QUERY>>,
+): ImportOptions {
+  return { onConflict: query.onConflict ?? 'skip', dryRun: query.dryRun ?? false, ...changeOf(services, request) }
 }

@@ -1,5 +1,5 @@
 import type { RecordKey, RecordReader } from '../../kv/records/index.ts'
-import type { UserLimits } from '../../tenant/user-limits.ts'
+import type { ClientLimits } from '../../tenant/user-limits.ts'
 import type { ClientAcl } from '../acl.ts'
 import type { FileRules, FileSubject } from '../file-permissions.ts'
 import { userKey } from '../users-file.ts'
@@ -10,12 +10,12 @@ import { decodeUser, type User } from './records.ts'
 export class UserRules implements FileRules {
   readonly #user: Pick<User, 'disabled' | 'clientId'> | null
   readonly #policy: Policy
-  readonly #limits: UserLimits | undefined
+  readonly #limits: ClientLimits | undefined
   /** The compiled ACL, if it is the same for all clients of the user. */
   #shared: ClientAcl | null = null
 
   /** @param user null if the user does not exist */
-  constructor(user: User | null, policy: Policy, limits?: UserLimits) {
+  constructor(user: User | null, policy: Policy, limits?: ClientLimits) {
     this.#user = user && { disabled: user.disabled, clientId: user.clientId }
     this.#policy = policy
     this.#limits = limits
@@ -26,7 +26,7 @@ export class UserRules implements FileRules {
     return user !== null && !user.disabled && (user.clientId === null || user.clientId === clientId)
   }
 
-  limitsOf(): UserLimits | undefined {
+  limitsOf(): ClientLimits | undefined {
     return this.#limits
   }
 

@@ -1,8 +1,8 @@
 import type { RecordReader } from '../../kv/records/index.ts'
-import type { UserLimits } from '../../tenant/user-limits.ts'
+import type { ClientLimits } from '../../tenant/user-limits.ts'
 import { AclIndex, type AclRule } from '../acl.ts'
 import { TopicTemplate } from '../acl-template.ts'
-import { DEFAULT_ROLE, decodeRole, type Role, type RoleRule, type User } from './records.ts'
+import { DEFAULT_ROLE, decodeRole, type Limited, type Role, type RoleRule, type User } from './records.ts'
 
 /** Maximum number of compiled ACLs cached per tenant. There is one ACL for each combination of roles. */
 const POLICIES_MAX = 1_000
@@ -23,7 +23,7 @@ export class TenantPolicies {
   readonly #records: RecordReader
   readonly #tenant: string
   readonly #policies = new Map<string, Policy>()
-  readonly #roleLimits = new Map<string, UserLimits | undefined>()
+  readonly #roleLimits = new Map<string, ClientLimits | undefined>()
 
   constructor(records: RecordReader, tenant: string) {
     this.#records = records
@@ -46,12 +46,12 @@ export class TenantPolicies {
   }
 
   /** Returns each limit from the user itself, or else from the first of its roles that has it. */
-  limitsOf({ roles, limits: own }: Pick<User, 'roles' | 'limits'>): UserLimits | undefined {
-    let limits = own
+  limitsOf({ roles, ...own }: Pick<User, 'roles'> & Limited): ClientLimits | undefined {
+    let limits = clientLimitsOf(own)
     for (const name of roles.length === 0 ? [DEFAULT_ROLE] : roles) {
-      if (!this.#roleLimits.has(name)) this.#roleLimits.set(name, this.#role(name)?.limits)
+      if (!this.#roleLimits.has(name)) this.#roleLimits.set(name, clientLimitsOf(this.#role(name) ?? {}))
       const ofRole = this.#roleLimits.get(name)
-      limits = limits && ofRole ? { ...ofRole, ...limits } : (limits ?? ofRole)
+      limits = limits && ofRole ? overriding(limits, ofRole) : (limits ?? ofRole)
     }
     return limits
   }
@@ -72,6 +72,15 @@ export class TenantPolicies {
     }
     return indexOf(rules, 'deny')
   }
+}
+
+function clientLimitsOf({ limits, cappedLimits }: Limited): ClientLimits | undefined {
+  return cappedLimits === undefined ? limits : { capped: cappedLimits, ...limits }
+}
+
+function overriding(first: ClientLimits, second: ClientLimits): ClientLimits {
+  const capped = [...(first.capped ?? []), ...(second.capped ?? []).filter((name) => !(name in first))]
+  return { ...second, ...first, capped }
 }
 
 function indexOf(rules: readonly AclRule[], byDefault: 'allow' | 'deny'): AclIndex {

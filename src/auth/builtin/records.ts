@@ -1,7 +1,13 @@
 import { API_ROLES, type ApiRole } from '../../base/api-access.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { RECORD_LIMITS, type RecordWrite, type StoredRecord } from '../../kv/records/index.ts'
-import { parseUserLimits, type UserLimits, type UserLimitsInput } from '../../tenant/user-limits.ts'
+import {
+  CAPPED_LIMITS,
+  type CappedLimit,
+  parseUserLimits,
+  type UserLimits,
+  type UserLimitsInput,
+} from '../../tenant/user-limits.ts'
 import { TopicTemplate } from '../acl-template.ts'
 import { validateTenant } from '../identity.ts'
 import { parseStoredPassword } from '../password.ts'
@@ -28,7 +34,15 @@ export const USER_LIMITS = {
   topicsMax: 1_000,
 } as const
 
-export interface User {
+/** What users and roles store about their limits. */
+export interface Limited {
+  /** Each limit comes from the user, or else from the first of its roles that has it (feature gate `queue-limits`). */
+  limits?: UserLimits
+  /** The limits that a tenant's token has set, which cannot exceed its settings (feature gate `capped-limits`). */
+  cappedLimits?: CappedLimit[]
+}
+
+export interface User extends Limited {
   tenant: string
   name: string
   /** A hash that `parseStoredPassword` accepts, or null if the user can log in only with a certificate. */
@@ -43,8 +57,6 @@ export interface User {
   clientId: string | null
   /** When the user was created, as Unix time in ms. */
   createdMs: number
-  /** They take precedence over the limits of its roles (feature gate `queue-limits`). */
-  limits?: UserLimits
 }
 
 export interface RoleRule {
@@ -54,12 +66,10 @@ export interface RoleRule {
   topics: string[]
 }
 
-export interface Role {
+export interface Role extends Limited {
   tenant: string
   name: string
   rules: RoleRule[]
-  /** For each limit, the first of a user's roles that has it decides (feature gate `queue-limits`). */
-  limits?: UserLimits
   /** True for a default role that has only been given limits, and so still grants full access. */
   initial?: boolean
 }
@@ -90,7 +100,7 @@ export function encodeUser({
   disabled,
   clientId,
   createdMs,
-  limits: given,
+  ...limited
 }: Unchecked<User>): RecordPut {
   validateTenant(tenant)
   validateName('user name', name)
@@ -106,17 +116,16 @@ export function encodeUser({
   if (typeof disabled !== 'boolean') throw invalid(subject, '"disabled" must be true or false')
   if (clientId !== null) validateName('client id', clientId)
   validateTime(subject, createdMs)
-  const limits = parseUserLimits(given, (problem) => invalid(subject, problem))
   return {
     table: 'users',
     tenant,
     name,
-    value: toJson(subject, { passwordHash, roles, disabled, clientId, createdMs, limits }),
+    value: toJson(subject, { passwordHash, roles, disabled, clientId, createdMs, ...validateLimits(subject, limited) }),
   }
 }
 
 export function decodeUser(record: RecordContent): User {
-  const { passwordHash, roles, disabled, clientId, createdMs, limits } = fromJson<User>(record)
+  const { passwordHash, roles, disabled, clientId, createdMs, limits, cappedLimits } = fromJson<User>(record)
   return {
     tenant: record.tenant,
     name: record.name,
@@ -126,10 +135,11 @@ export function decodeUser(record: RecordContent): User {
     clientId,
     createdMs,
     ...(limits && { limits }),
+    ...(cappedLimits && { cappedLimits }),
   }
 }
 
-export function encodeRole({ tenant, name, rules, limits: given, initial }: Unchecked<Role>): RecordPut {
+export function encodeRole({ tenant, name, rules, initial, ...limited }: Unchecked<Role>): RecordPut {
   validateTenant(tenant)
   validateName('role name', name)
   const subject = `role ${JSON.stringify(name)}`
@@ -139,18 +149,24 @@ export function encodeRole({ tenant, name, rules, limits: given, initial }: Unch
   if (topics > USER_LIMITS.topicsMax) {
     throw invalid(subject, `it has ${topics} topic patterns, more than ${USER_LIMITS.topicsMax}`)
   }
-  const limits = parseUserLimits(given, (problem) => invalid(subject, problem))
   const value = toJson(subject, {
     rules: checked,
-    limits,
+    ...validateLimits(subject, limited),
     initial: (initial === true && name === DEFAULT_ROLE) || undefined,
   })
   return { table: 'roles', tenant, name, value }
 }
 
 export function decodeRole(record: RecordContent): Role {
-  const { rules, limits, initial } = fromJson<Role>(record)
-  return { tenant: record.tenant, name: record.name, rules, ...(limits && { limits }), ...(initial && { initial }) }
+  const { rules, limits, cappedLimits, initial } = fromJson<Role>(record)
+  return {
+    tenant: record.tenant,
+    name: record.name,
+    rules,
+    ...(limits && { limits }),
+    ...(cappedLimits && { cappedLimits }),
+    ...(initial && { initial }),
+  }
 }
 
 export function encodeToken({ tenant, name, role, secretHash, createdMs, expiresMs }: Token): RecordPut {
@@ -179,6 +195,14 @@ export function validateName(what: string, name: string): void {
   if (isText && Buffer.byteLength(name) <= nameBytesMax) return
   const quoted = typeof name === 'string' ? ` ${JSON.stringify(name.slice(0, 100))}` : ''
   throw invalid(`${what}${quoted}`, `expected 1 to ${nameBytesMax} bytes of text without control characters`)
+}
+
+function validateLimits(subject: string, { limits: given, cappedLimits = [] }: Unchecked<Limited>): Limited {
+  const limits = parseUserLimits(given, (problem) => invalid(subject, problem))
+  if (limits === undefined) return {}
+  if (!Array.isArray(cappedLimits)) throw invalid(subject, '"cappedLimits" must be a list')
+  const capped = CAPPED_LIMITS.filter((name) => name in limits && cappedLimits.includes(name))
+  return capped.length === 0 ? { limits } : { limits, cappedLimits: capped }
 }
 
 function validateRule(subject: string, rule: RoleRule): RoleRule {

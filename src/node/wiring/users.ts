@@ -8,6 +8,7 @@ import { civilClock } from '../../base/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { QUEUE_LIMITS_GATE, USER_NETWORKS_GATE } from '../../tenant/index.ts'
+import { CAPPED_LIMITS_GATE } from '../../tenant/user-limits.ts'
 import type { NodeParts } from './parts.ts'
 
 /** Returns the routes for users, roles and tokens, and makes the gRPC services accept stored tokens. */
@@ -31,6 +32,7 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
     roles: new RoleAdmin(records, requireLimitsGate),
     tokens,
     settings: plugins.settings,
+    storesCappedLimits: () => parts.ranges.meta.state.isOpen(CAPPED_LIMITS_GATE),
   })
 }
 
