@@ -80,7 +80,7 @@ export class Barriers implements MetricSource {
 
   collect(sink: MetricSink): void {
     const help =
-      'Unfinished restores, and configured definitions that are not in effect, for which this node refuses work'
+      'Unfinished restores for which this node refuses work, and configured definitions that are not in effect'
     for (const kind of KINDS)
       sink.gauge('flockmq_barriers', help, this.#all.filter((each) => each.kind === kind).length, { kind })
   }
