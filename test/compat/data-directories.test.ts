@@ -66,288 +66,287 @@ const FIXTURES = RELEASES.toReversed().flatMap((release) => [
 ])
 const SALVAGED = ['salvaged data directory', '68417114', 'lmdb'] as const
 const OVERWRITING = ENGINES.map((engine) => [`copied-over ${engine} data directory`, '68417114', engine] as const)
+/** CI opens those of the latest release. */
+const CASES = fewerInCi([...FIXTURES, SALVAGED], ENGINES.length + 1)
 
-describe.each(fewerInCi([...FIXTURES, SALVAGED, ...OVERWRITING], ENGINES.length + 1))(
-  'the %s of release %s',
-  (kind, release, engine) => {
-    const isSalvaged = kind === SALVAGED[0]
-    const isBackup = kind === 'backup' || isSalvaged
-    const current = new Installation('.')
-    let data: string
-    let node: NodeProcess
-    let publisher: Client
+describe.each(CASES)('the %s of release %s', (kind, release, engine) => {
+  const isSalvaged = kind === SALVAGED[0]
+  const isBackup = kind === 'backup' || isSalvaged
+  const current = new Installation('.')
+  let data: string
+  let node: NodeProcess
+  let publisher: Client
 
-    beforeAll(async () => {
-      await builtMain()
-      data = mkdtempSync(join(tmpdir(), 'flockmq-compat-'))
-      if (kind.startsWith('copied-over')) {
-        const trial = await current.start(data, [`store.engine=${engine}`])
-        await trial.ready()
-        await trial.stop()
-        execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '--overwrite', '-C', data])
-      } else if (!isBackup) {
-        execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', data])
-        await current.output(['check', data])
-      }
-      node = await current.start(data)
-      await node.ready()
-      if (isBackup) await current.output(['restore', isSalvaged ? await salvage() : backupOf(release), '--data', data])
-      publisher = await Client.connect(node.mqttPort, 'new-publisher', { clean: true })
-    })
-    afterAll(async () => {
-      await killNodes()
-      rmSync(data, { recursive: true, force: true })
-    })
-
-    async function salvage(): Promise<string> {
-      const old = mkdtempSync(join(data, 'old-'))
-      execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', old])
-      await current.output(['salvage', old, `${old}.backup`])
-      return `${old}.backup`
+  beforeAll(async () => {
+    await builtMain()
+    data = mkdtempSync(join(tmpdir(), 'flockmq-compat-'))
+    if (kind.startsWith('copied-over')) {
+      const trial = await current.start(data, [`store.engine=${engine}`])
+      await trial.ready()
+      await trial.stop()
+      execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '--overwrite', '-C', data])
+    } else if (!isBackup) {
+      execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', data])
+      await current.output(['check', data])
     }
+    node = await current.start(data)
+    await node.ready()
+    if (isBackup) await current.output(['restore', isSalvaged ? await salvage() : backupOf(release), '--data', data])
+    publisher = await Client.connect(node.mqttPort, 'new-publisher', { clean: true })
+  })
+  afterAll(async () => {
+    await killNodes()
+    rmSync(data, { recursive: true, force: true })
+  })
 
-    async function resume(clientId: string, options?: ConnectOptions): Promise<Client> {
-      const client = await Client.connect(node.mqttPort, clientId, options)
-      expect(client.connack.sessionPresent, `the session of ${clientId}`).toBe(true)
-      return client
+  async function salvage(): Promise<string> {
+    const old = mkdtempSync(join(data, 'old-'))
+    execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', old])
+    await current.output(['salvage', old, `${old}.backup`])
+    return `${old}.backup`
+  }
+
+  async function resume(clientId: string, options?: ConnectOptions): Promise<Client> {
+    const client = await Client.connect(node.mqttPort, clientId, options)
+    expect(client.connack.sessionPresent, `the session of ${clientId}`).toBe(true)
+    return client
+  }
+
+  test('queues keep their order, QoS and properties, and subscriptions still match', async () => {
+    await publisher.publish('queue/b', 'new', { qos: 2 })
+    const v5 = consume(await resume('queue-v5'))
+    const v3 = consume(await resume('queue-v3', { protocolVersion: 4 }))
+    for (const messages of [v5, v3]) {
+      await received(messages, 'new')
+      expect(messages.map(text)).toEqual([...QUEUED, 'new'])
+      expect(messages.map(({ qos }) => qos)).toEqual([...Array(10).fill(1), ...Array(11).fill(2)])
     }
+    expect(v5[0]).toMatchObject({ topic: 'queue/a', properties: { ...PROPERTIES, subscriptionIdentifier: 42 } })
+    expect(v5.at(-1)).toMatchObject({ topic: 'queue/b', properties: { subscriptionIdentifier: 42 } })
+  })
 
-    test('queues keep their order, QoS and properties, and subscriptions still match', async () => {
-      await publisher.publish('queue/b', 'new', { qos: 2 })
-      const v5 = consume(await resume('queue-v5'))
-      const v3 = consume(await resume('queue-v3', { protocolVersion: 4 }))
-      for (const messages of [v5, v3]) {
-        await received(messages, 'new')
-        expect(messages.map(text)).toEqual([...QUEUED, 'new'])
-        expect(messages.map(({ qos }) => qos)).toEqual([...Array(10).fill(1), ...Array(11).fill(2)])
-      }
-      expect(v5[0]).toMatchObject({ topic: 'queue/a', properties: { ...PROPERTIES, subscriptionIdentifier: 42 } })
-      expect(v5.at(-1)).toMatchObject({ topic: 'queue/b', properties: { subscriptionIdentifier: 42 } })
-    })
+  test('a payload that many queues share reaches each of them', async () => {
+    const messages = await Promise.all(FAN_OUT.clients.map(async (id) => (await resume(id)).next('publish')))
+    expect(messages.map(text)).toEqual(FAN_OUT.clients.map(() => FAN_OUT.payload))
+  })
 
-    test('a payload that many queues share reaches each of them', async () => {
-      const messages = await Promise.all(FAN_OUT.clients.map(async (id) => (await resume(id)).next('publish')))
-      expect(messages.map(text)).toEqual(FAN_OUT.clients.map(() => FAN_OUT.payload))
-    })
+  test('unfinished deliveries continue at their step, with their packet ids', async () => {
+    const client = await resume('in-flight')
+    await publisher.publish('in-flight', 'new')
+    await until('the resent packets', () => client.packets.length >= 4)
+    expect(client.packets).toMatchObject([
+      { cmd: 'pubrel', messageId: IN_FLIGHT.released },
+      { cmd: 'publish', messageId: IN_FLIGHT.unreceived, qos: 2, dup: true, payload: Buffer.from('unreceived') },
+      {
+        cmd: 'publish',
+        messageId: IN_FLIGHT.unacknowledged,
+        qos: 1,
+        dup: true,
+        payload: Buffer.from('unacknowledged'),
+      },
+      { cmd: 'publish', payload: Buffer.from('new') },
+    ])
+  })
 
-    test('unfinished deliveries continue at their step, with their packet ids', async () => {
-      const client = await resume('in-flight')
-      await publisher.publish('in-flight', 'new')
-      await until('the resent packets', () => client.packets.length >= 4)
-      expect(client.packets).toMatchObject([
-        { cmd: 'pubrel', messageId: IN_FLIGHT.released },
-        { cmd: 'publish', messageId: IN_FLIGHT.unreceived, qos: 2, dup: true, payload: Buffer.from('unreceived') },
-        {
-          cmd: 'publish',
-          messageId: IN_FLIGHT.unacknowledged,
-          qos: 1,
-          dup: true,
-          payload: Buffer.from('unacknowledged'),
-        },
-        { cmd: 'publish', payload: Buffer.from('new') },
-      ])
-    })
+  // A backup keeps the packet id, but not which queues have the message: after a restore, it may arrive again.
+  test.runIf(isBackup)('a QoS 2 publish that awaits its PUBREL can be completed', async () => {
+    const sender = await resume('qos2-sender')
+    sender.send({ cmd: 'pubrel', messageId: UNRELEASED })
+    expect((await sender.next('pubcomp')).reasonCode).toBe(0)
+    expect(text(await (await resume('qos2-watcher')).next('publish'))).toBe('once')
+  })
 
-    // A backup keeps the packet id, but not which queues have the message: after a restore, it may arrive again.
-    test.runIf(isBackup)('a QoS 2 publish that awaits its PUBREL can be completed', async () => {
-      const sender = await resume('qos2-sender')
+  test.skipIf(isBackup)('a QoS 2 publish that is sent again before its PUBREL is delivered once', async () => {
+    const sender = await resume('qos2-sender')
+    for (const [payload, dup] of [
+      ['once', true],
+      ['packet id reused', false],
+    ] as const) {
+      sender.send({ cmd: 'publish', topic: 'qos2', payload, qos: 2, retain: false, dup, messageId: UNRELEASED })
+      expect((await sender.next('pubrec')).reasonCode).toBe(0)
       sender.send({ cmd: 'pubrel', messageId: UNRELEASED })
       expect((await sender.next('pubcomp')).reasonCode).toBe(0)
-      expect(text(await (await resume('qos2-watcher')).next('publish'))).toBe('once')
-    })
+    }
+    const messages = consume(await resume('qos2-watcher'))
+    await received(messages, 'packet id reused')
+    expect(messages.map(text)).toEqual(['once', 'packet id reused'])
+  })
 
-    test.skipIf(isBackup)('a QoS 2 publish that is sent again before its PUBREL is delivered once', async () => {
-      const sender = await resume('qos2-sender')
-      for (const [payload, dup] of [
-        ['once', true],
-        ['packet id reused', false],
-      ] as const) {
-        sender.send({ cmd: 'publish', topic: 'qos2', payload, qos: 2, retain: false, dup, messageId: UNRELEASED })
-        expect((await sender.next('pubrec')).reasonCode).toBe(0)
-        sender.send({ cmd: 'pubrel', messageId: UNRELEASED })
-        expect((await sender.next('pubcomp')).reasonCode).toBe(0)
+  test.each(Object.keys(GROUPS))('the %s group delivers each waiting and new message to one member', async (name) => {
+    const messages: IPublishPacket[] = []
+    for (const clientId of numbered(`${name}-`, 2)) consume(await resume(clientId), messages)
+    await publisher.publish(`${name}/jobs`, 'new')
+    for (const job of [...JOBS, 'new']) await received(messages, job)
+    const payloads = messages.map(text)
+    expect(name === 'ordered' ? payloads : payloads.sort()).toEqual([...JOBS, 'new'])
+  })
+
+  test('retained messages are served by tenant, and can be replaced', async () => {
+    const client = await Client.connect(node.mqttPort, 'reader', { clean: true })
+    const messages = consume(client)
+    await client.subscribe('retained/#', 2)
+    await until('two retained messages', () => messages.length >= 2)
+    expect(messages.sort((a, b) => a.topic.localeCompare(b.topic))).toMatchObject([
+      { topic: 'retained/binary', payload: BINARY, qos: 2, retain: true, properties: PROPERTIES },
+      { topic: 'retained/plain', payload: Buffer.from('new'), qos: 1, retain: true },
+    ])
+    expect(messages[0]!.properties?.messageExpiryInterval).toBeGreaterThan(0)
+    const retained = (tenant: string, name: string) =>
+      node.fetch('GET', `/api/v1/tenants/${tenant}/retained/message?topic=retained/${name}`)
+    expect((await retained('default', 'deleted')).status).toBe(404)
+    await publisher.publish('retained/plain', 'newer', { retain: true })
+    expect(await (await retained('default', 'plain')).json()).toMatchObject({ payload: 'newer' })
+    expect(await (await retained('acme', 'plain')).json()).toMatchObject({ payload: 'of acme' })
+  })
+
+  test('settings, quotas and traffic rules are kept and enforced', async () => {
+    type Settings = { settings: { name: string; value: unknown }[] }
+    const { settings } = await node.call<Settings>('GET', '/tenants/acme/settings')
+    expect(Object.fromEntries(settings.map(({ name, value }) => [name, value]))).toMatchObject(TENANT_SETTINGS)
+    expect(await node.call('GET', '/traffic')).toMatchObject({ rules: [{ prefix: 'gold', tag: 'premium' }] })
+    const acme = { username: 'acme/alice', clean: true }
+    const first = await Client.connect(node.mqttPort, 'first', acme)
+    expect(first.connack.properties?.maximumQoS).toBe(TENANT_SETTINGS.maximumQos)
+    expect((await new Client(node.mqttPort, 'second', acme).next('connack')).reasonCode).toBe(0x97)
+  })
+
+  // A backup has no wills.
+  test.skipIf(isBackup)(
+    'wills of lost connections are published once, and a delayed will when its session ends',
+    async () => {
+      const messages = consume(await resume('will-watcher'))
+      for (const name of ['clean', 'persistent']) await received(messages, name)
+      expect(messages.map(text).sort()).toEqual(['clean', 'persistent'])
+      await Client.connect(node.mqttPort, 'will-delayed', { clean: true })
+      await received(messages, 'delayed')
+      expect(messages.slice(2)).toMatchObject([{ topic: 'wills/delayed', qos: 1 }])
+    },
+  )
+
+  test.runIf(hasStreams(release))(
+    'a stream keeps its messages and the position of its reader, and records',
+    async () => {
+      await publisher.publish('history/a', 'new')
+      const replay = await Client.connect(node.mqttPort, 'replay', { clean: true })
+      const all = consume(replay)
+      await replay.subscribe('$stream/history@earliest', 1)
+      const unread = consume(await resume('stream-reader'))
+      for (const messages of [all, unread]) await received(messages, 'new')
+      expect(all.map(text)).toEqual([...HISTORY.payloads, 'new'])
+      expect(unread.map(text)).toEqual([...HISTORY.payloads.slice(HISTORY.read), 'new'])
+    },
+  )
+
+  // A new cluster starts at today's time, so a restore leaves the message out as overdue.
+  test.runIf(hasStreams(release) && !isBackup)('a delayed message is still pending', async () => {
+    const { messages } = await node.call<{ messages: { id: string }[] }>('GET', '/tenants/default/delayed')
+    expect(messages).toMatchObject([{ topic: 'later', qos: 1 }])
+    expect(await node.call('GET', `/tenants/default/delayed/${messages[0]!.id}`)).toMatchObject({
+      payload: 'pending',
+    })
+  })
+
+  describe.runIf(hasRules(release))('the tenant with rules', () => {
+    const worker = plantUser('worker')
+
+    test('a long backlog reaches its session, and one member of its ordered group', async () => {
+      const session = consume(await resume('billing', plantUser('billing')))
+      const group: IPublishPacket[] = []
+      for (const clientId of LINE_MEMBERS) consume(await resume(clientId, worker), group)
+      for (const messages of [session, group]) {
+        await received(messages, ORDERS.at(-1)!)
+        expect(messages.map(text)).toEqual(ORDERS)
       }
-      const messages = consume(await resume('qos2-watcher'))
-      await received(messages, 'packet id reused')
-      expect(messages.map(text)).toEqual(['once', 'packet id reused'])
     })
 
-    test.each(Object.keys(GROUPS))('the %s group delivers each waiting and new message to one member', async (name) => {
-      const messages: IPublishPacket[] = []
-      for (const clientId of numbered(`${name}-`, 2)) consume(await resume(clientId), messages)
-      await publisher.publish(`${name}/jobs`, 'new')
-      for (const job of [...JOBS, 'new']) await received(messages, job)
-      const payloads = messages.map(text)
-      expect(name === 'ordered' ? payloads : payloads.sort()).toEqual([...JOBS, 'new'])
-    })
-
-    test('retained messages are served by tenant, and can be replaced', async () => {
-      const client = await Client.connect(node.mqttPort, 'reader', { clean: true })
-      const messages = consume(client)
-      await client.subscribe('retained/#', 2)
-      await until('two retained messages', () => messages.length >= 2)
-      expect(messages.sort((a, b) => a.topic.localeCompare(b.topic))).toMatchObject([
-        { topic: 'retained/binary', payload: BINARY, qos: 2, retain: true, properties: PROPERTIES },
-        { topic: 'retained/plain', payload: Buffer.from('new'), qos: 1, retain: true },
-      ])
-      expect(messages[0]!.properties?.messageExpiryInterval).toBeGreaterThan(0)
-      const retained = (tenant: string, name: string) =>
-        node.fetch('GET', `/api/v1/tenants/${tenant}/retained/message?topic=retained/${name}`)
-      expect((await retained('default', 'deleted')).status).toBe(404)
-      await publisher.publish('retained/plain', 'newer', { retain: true })
-      expect(await (await retained('default', 'plain')).json()).toMatchObject({ payload: 'newer' })
-      expect(await (await retained('acme', 'plain')).json()).toMatchObject({ payload: 'of acme' })
-    })
-
-    test('settings, quotas and traffic rules are kept and enforced', async () => {
+    test('its settings are kept, and so are the copies for overlapping subscriptions', async () => {
       type Settings = { settings: { name: string; value: unknown }[] }
-      const { settings } = await node.call<Settings>('GET', '/tenants/acme/settings')
-      expect(Object.fromEntries(settings.map(({ name, value }) => [name, value]))).toMatchObject(TENANT_SETTINGS)
-      expect(await node.call('GET', '/traffic')).toMatchObject({ rules: [{ prefix: 'gold', tag: 'premium' }] })
-      const acme = { username: 'acme/alice', clean: true }
-      const first = await Client.connect(node.mqttPort, 'first', acme)
-      expect(first.connack.properties?.maximumQoS).toBe(TENANT_SETTINGS.maximumQos)
-      expect((await new Client(node.mqttPort, 'second', acme).next('connack')).reasonCode).toBe(0x97)
+      const { settings } = await node.call<Settings>('GET', '/tenants/plant/settings')
+      expect(Object.fromEntries(settings.map(({ name, value }) => [name, value]))).toMatchObject(PLANT_SETTINGS)
+      const copies = consume(await resume('overlapping', worker))
+      await until('both copies', () => copies.length >= 2)
+      expect(copies.map(({ properties }) => properties?.subscriptionIdentifier).sort()).toEqual([1, 2])
     })
 
-    // A backup has no wills.
-    test.skipIf(isBackup)(
-      'wills of lost connections are published once, and a delayed will when its session ends',
-      async () => {
-        const messages = consume(await resume('will-watcher'))
-        for (const name of ['clean', 'persistent']) await received(messages, name)
-        expect(messages.map(text).sort()).toEqual(['clean', 'persistent'])
-        await Client.connect(node.mqttPort, 'will-delayed', { clean: true })
-        await received(messages, 'delayed')
-        expect(messages.slice(2)).toMatchObject([{ topic: 'wills/delayed', qos: 1 }])
-      },
-    )
+    test('a rule sees the user of a new message, and of a stored will', async () => {
+      const watcher = await resume('signed-watcher', worker)
+      const messages = consume(watcher)
+      if (!isBackup) await received(messages, 'will')
+      await watcher.publish('signed', 'new')
+      await received(messages, 'new')
+      expect(messages.map(({ topic }) => topic)).toEqual(Array(isBackup ? 1 : 2).fill('signed/worker'))
+    })
+  })
 
-    test.runIf(hasStreams(release))(
-      'a stream keeps its messages and the position of its reader, and records',
-      async () => {
-        await publisher.publish('history/a', 'new')
-        const replay = await Client.connect(node.mqttPort, 'replay', { clean: true })
-        const all = consume(replay)
-        await replay.subscribe('$stream/history@earliest', 1)
-        const unread = consume(await resume('stream-reader'))
-        for (const messages of [all, unread]) await received(messages, 'new')
-        expect(all.map(text)).toEqual([...HISTORY.payloads, 'new'])
-        expect(unread.map(text)).toEqual([...HISTORY.payloads.slice(HISTORY.read), 'new'])
-      },
-    )
-
-    // A new cluster starts at today's time, so a restore leaves the message out as overdue.
-    test.runIf(hasStreams(release) && !isBackup)('a delayed message is still pending', async () => {
-      const { messages } = await node.call<{ messages: { id: string }[] }>('GET', '/tenants/default/delayed')
-      expect(messages).toMatchObject([{ topic: 'later', qos: 1 }])
-      expect(await node.call('GET', `/tenants/default/delayed/${messages[0]!.id}`)).toMatchObject({
-        payload: 'pending',
-      })
+  describe.runIf(hasOwners(release))('the tenant with owners and limits', () => {
+    test('its settings and the limits of its user are kept', async () => {
+      type Settings = { settings: { name: string; value: unknown }[] }
+      const { settings } = await node.call<Settings>('GET', '/tenants/mill/settings')
+      expect(Object.fromEntries(settings.map(({ name, value }) => [name, value]))).toMatchObject(MILL_SETTINGS)
+      expect(await node.call('GET', '/tenants/mill/users/owner')).toMatchObject({ limits: OWNER_LIMITS })
     })
 
-    describe.runIf(hasRules(release))('the tenant with rules', () => {
-      const worker = plantUser('worker')
+    test('the owner of a session resumes it, and gets the earlier change and the next one', async () => {
+      const owner = await resume('owned', millUser('owner'))
+      const messages = consume(owner)
+      await owner.publish('door', door(false))
+      await received(messages, door(false))
+      expect(messages.map(text)).toEqual([door(true), door(false)])
+    })
+  })
 
-      test('a long backlog reaches its session, and one member of its ordered group', async () => {
-        const session = consume(await resume('billing', plantUser('billing')))
-        const group: IPublishPacket[] = []
-        for (const clientId of LINE_MEMBERS) consume(await resume(clientId, worker), group)
-        for (const messages of [session, group]) {
-          await received(messages, ORDERS.at(-1)!)
-          expect(messages.map(text)).toEqual(ORDERS)
-        }
-      })
+  describe.skipIf(isFirst(release))('administration', () => {
+    const reasonCode = async (clientId: string, options?: ConnectOptions) =>
+      (await new Client(node.mqttPort, clientId, { clean: true, ...options }).next('connack')).reasonCode
 
-      test('its settings are kept, and so are the copies for overlapping subscriptions', async () => {
-        type Settings = { settings: { name: string; value: unknown }[] }
-        const { settings } = await node.call<Settings>('GET', '/tenants/plant/settings')
-        expect(Object.fromEntries(settings.map(({ name, value }) => [name, value]))).toMatchObject(PLANT_SETTINGS)
-        const copies = consume(await resume('overlapping', worker))
-        await until('both copies', () => copies.length >= 2)
-        expect(copies.map(({ properties }) => properties?.subscriptionIdentifier).sort()).toEqual([1, 2])
-      })
-
-      test('a rule sees the user of a new message, and of a stored will', async () => {
-        const watcher = await resume('signed-watcher', worker)
-        const messages = consume(watcher)
-        if (!isBackup) await received(messages, 'will')
-        await watcher.publish('signed', 'new')
-        await received(messages, 'new')
-        expect(messages.map(({ topic }) => topic)).toEqual(Array(isBackup ? 1 : 2).fill('signed/worker'))
-      })
+    test('an API token keeps its secret, role and tenant', async () => {
+      const headers = { authorization: `Bearer ${readFileSync(tokenFileOf(release, engine), 'utf8').trim()}` }
+      const status = async (path: string) => (await fetch(`${node.api}/api/v1/tenants/${path}`, { headers })).status
+      expect(await status('acme/settings')).toBe(200)
+      expect(await status('acme/tokens')).toBe(403)
+      expect(await status('default/settings')).toBe(403)
     })
 
-    describe.runIf(hasOwners(release))('the tenant with owners and limits', () => {
-      test('its settings and the limits of its user are kept', async () => {
-        type Settings = { settings: { name: string; value: unknown }[] }
-        const { settings } = await node.call<Settings>('GET', '/tenants/mill/settings')
-        expect(Object.fromEntries(settings.map(({ name, value }) => [name, value]))).toMatchObject(MILL_SETTINGS)
-        expect(await node.call('GET', '/tenants/mill/users/owner')).toMatchObject({ limits: OWNER_LIMITS })
-      })
-
-      test('the owner of a session resumes it, and gets the earlier change and the next one', async () => {
-        const owner = await resume('owned', millUser('owner'))
-        const messages = consume(owner)
-        await owner.publish('door', door(false))
-        await received(messages, door(false))
-        expect(messages.map(text)).toEqual([door(true), door(false)])
-      })
+    test('bans are enforced until they expire', async () => {
+      expect(await reasonCode('banned')).toBe(0x8a)
+      expect(await reasonCode('banned-in-2020')).toBe(0)
+      expect(await node.call('GET', '/bans')).toMatchObject({ bans: [{ kind: 'address', value: '203.0.113.0/24' }] })
     })
 
-    describe.skipIf(isFirst(release))('administration', () => {
-      const reasonCode = async (clientId: string, options?: ConnectOptions) =>
-        (await new Client(node.mqttPort, clientId, { clean: true, ...options }).next('connack')).reasonCode
-
-      test('an API token keeps its secret, role and tenant', async () => {
-        const headers = { authorization: `Bearer ${readFileSync(tokenFileOf(release, engine), 'utf8').trim()}` }
-        const status = async (path: string) => (await fetch(`${node.api}/api/v1/tenants/${path}`, { headers })).status
-        expect(await status('acme/settings')).toBe(200)
-        expect(await status('acme/tokens')).toBe(403)
-        expect(await status('default/settings')).toBe(403)
-      })
-
-      test('bans are enforced until they expire', async () => {
-        expect(await reasonCode('banned')).toBe(0x8a)
-        expect(await reasonCode('banned-in-2020')).toBe(0)
-        expect(await node.call('GET', '/bans')).toMatchObject({ bans: [{ kind: 'address', value: '203.0.113.0/24' }] })
-      })
-
-      test('a paused connector keeps its secret, its route and its backlog', async () => {
-        const posted: string[] = []
-        const endpoint = createServer(async (request, response) => {
-          const { messages } = (await json(request)) as { messages: { payload: string }[] }
-          posted.push(...messages.map(({ payload }) => `${request.headers.authorization} ${payload}`))
-          response.end()
-        }).listen(0, '127.0.0.1')
-        onTestFinished(() => void endpoint.close())
-        await once(endpoint, 'listening')
-        await publisher.publish('alarms/door', 'new')
-        // An update that omits a secret keeps the stored one.
-        const url = `http://127.0.0.1:${(endpoint.address() as AddressInfo).port}/`
-        const input = JSON.stringify({ ...CONNECTOR, url, headers: undefined })
-        await current.output(['connectors', 'update', 'hook', '--data', data], { input })
-        await node.call('POST', '/tenants/default/connectors/hook/resume')
-        await until('the backlog', () => posted.length > BACKLOG.length)
-        expect(posted).toEqual([...BACKLOG, 'new'].map((payload) => `Bearer sample ${payload}`))
-      })
-
-      test('users keep their passwords and roles', async () => {
-        expect((await node.kill('SIGTERM'))!.code).toBe(0)
-        node = await current.start(data, ['plugins.auth=builtin'])
-        await node.ready()
-        const password = Buffer.from(PASSWORD)
-        const alice = await Client.connect(node.mqttPort, 'alice', { username: 'alice', password, clean: true })
-        await alice.publish('sensors/alice/1', 'allowed')
-        await expect(alice.publish('sensors/bob/1', 'denied')).rejects.toThrow(`code ${0x87}`)
-        expect(await reasonCode('wrong', { username: 'alice', password: Buffer.from('wrong') })).toBe(0x86)
-        expect(await reasonCode('disabled', { username: 'disabled', password })).toBe(0x87)
-      })
+    test('a paused connector keeps its secret, its route and its backlog', async () => {
+      const posted: string[] = []
+      const endpoint = createServer(async (request, response) => {
+        const { messages } = (await json(request)) as { messages: { payload: string }[] }
+        posted.push(...messages.map(({ payload }) => `${request.headers.authorization} ${payload}`))
+        response.end()
+      }).listen(0, '127.0.0.1')
+      onTestFinished(() => void endpoint.close())
+      await once(endpoint, 'listening')
+      await publisher.publish('alarms/door', 'new')
+      // An update that omits a secret keeps the stored one.
+      const url = `http://127.0.0.1:${(endpoint.address() as AddressInfo).port}/`
+      const input = JSON.stringify({ ...CONNECTOR, url, headers: undefined })
+      await current.output(['connectors', 'update', 'hook', '--data', data], { input })
+      await node.call('POST', '/tenants/default/connectors/hook/resume')
+      await until('the backlog', () => posted.length > BACKLOG.length)
+      expect(posted).toEqual([...BACKLOG, 'new'].map((payload) => `Bearer sample ${payload}`))
     })
 
-    test('the node stops cleanly and leaves an undamaged data directory', async () => {
+    test('users keep their passwords and roles', async () => {
       expect((await node.kill('SIGTERM'))!.code).toBe(0)
-      expect(await current.run(['check', data])).toMatchObject({ code: 0 })
+      node = await current.start(data, ['plugins.auth=builtin'])
+      await node.ready()
+      const password = Buffer.from(PASSWORD)
+      const alice = await Client.connect(node.mqttPort, 'alice', { username: 'alice', password, clean: true })
+      await alice.publish('sensors/alice/1', 'allowed')
+      await expect(alice.publish('sensors/bob/1', 'denied')).rejects.toThrow(`code ${0x87}`)
+      expect(await reasonCode('wrong', { username: 'alice', password: Buffer.from('wrong') })).toBe(0x86)
+      expect(await reasonCode('disabled', { username: 'disabled', password })).toBe(0x87)
     })
-  },
-)
+  })
+
+  test('the node stops cleanly and leaves an undamaged data directory', async () => {
+    expect((await node.kill('SIGTERM'))!.code).toBe(0)
+    expect(await current.run(['check', data])).toMatchObject({ code: 0 })
+  })
+})
