@@ -67,7 +67,7 @@ const FIXTURES = RELEASES.toReversed().flatMap((release) => [
 const SALVAGED = ['salvaged data directory', '68417114', 'lmdb'] as const
 const OVERWRITING = ENGINES.map((engine) => [`copied-over ${engine} data directory`, '68417114', engine] as const)
 /** CI opens those of the latest release. */
-const CASES = fewerInCi([...FIXTURES, SALVAGED], ENGINES.length + 1)
+const CASES = fewerInCi([...FIXTURES, SALVAGED, ...OVERWRITING], ENGINES.length + 1)
 
 describe.each(CASES)('the %s of release %s', (kind, release, engine) => {
   const isSalvaged = kind === SALVAGED[0]

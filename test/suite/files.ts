@@ -23,6 +23,7 @@ export const QUICK: readonly string[] = [
   'auth/mosquitto-passwd',
   'auth/partial-subscriptions',
   'base/http-client',
+  'base/http-pipelining',
   'bench/baseline',
   'bench/disk-cost',
   'bench/event-loop',
