@@ -3,7 +3,8 @@
  * an operator can list, change and delete them. A lost user or token needs none: it cannot log in.
  */
 import { DEFAULT_TENANT } from '../base/ids.ts'
-import { type Mend, under } from '../kv/mend/mend.ts'
+import type { Mend } from '../kv/mend/mend.ts'
+import { under } from '../kv/range/reconcile.ts'
 import type { RecordKey, RecordTable } from '../kv/records/contract.ts'
 import {
   countKey,

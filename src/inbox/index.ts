@@ -42,8 +42,8 @@ export type { InboxRanges } from './feed/types.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'
 export { SLEPT_MS } from './leases/lease-holder.ts'
 export { legacyInbox, serveLegacyInbox } from './legacy.ts'
-export { deleteSubscription } from './mend/routes.ts'
 export type { GroupDivider } from './partitions/divider.ts'
+export { deleteSubscription } from './reconcile/routes.ts'
 export type { InboxRestorer, RestorePart } from './restore.ts'
 export { InboxServer } from './server.ts'
 export { FREE_MS } from './session-ownership.ts'
@@ -56,7 +56,6 @@ export { encodeEntry, RELEASED_VALUE } from './store/queue-entry-codec.ts'
 export { NO_CONNECTION } from './store/records.ts'
 export { hasExpired } from './store/restore.ts'
 export { groupInbox, inboxStart, isSessionName, ownerNameOf } from './store/schema.ts'
-export { type SubscriptionCheck, verifyInbox } from './store/verify.ts'
 
 const NO_DIVISION: DivisionPolicy = { copysets: () => 1, busyLoad: () => 0, partitionsMax: () => 1 }
 

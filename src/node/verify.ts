@@ -1,12 +1,13 @@
 import type { Damage } from '../kv/engine/damage.ts'
 import type { Engine } from '../kv/engine/engine.ts'
-import { type Setting, verifyMeta } from '../kv/meta/index.ts'
-import { type ServiceVerifier, type StoreReport, type VerifiedRange, verifyStore } from '../kv/store/offline/verify.ts'
+import { type StoreReport, type VerifiedRange, verifyStore } from '../kv/store/offline/verify.ts'
 import { SERVICES } from '../services/index.ts'
-import { nameDamage } from './mend/records.ts'
+import { nameDamage, RECONCILERS } from './mend/records.ts'
+
+const DEFERRING = SERVICES.flatMap(({ keySpace }) => keySpace?.deferring ?? [])
 
 /**
- * Verifies all stored records, each with the verifier of the service that owns it. It names the records that the engine
+ * Verifies all stored records, by a dry run of each service's reconciler. It names the records that the engine
  * cannot read, and makes the engine continue after them.
  */
 export function verifyNode(engine: Engine, report: StoreReport): VerifiedRange[] {
@@ -25,18 +26,8 @@ export function verifyNode(engine: Engine, report: StoreReport): VerifiedRange[]
     return { ...own, damage: (key, reason) => void (unreadable.has(name) || own.damage(key, reason)) }
   }
   try {
-    return verifyRecords(engine, { family })
+    return verifyStore(engine, RECONCILERS, { family }, DEFERRING)
   } finally {
     unsubscribe?.()
   }
-}
-
-function verifyRecords(engine: Engine, report: StoreReport): VerifiedRange[] {
-  const keySpaces = SERVICES.flatMap(({ keySpace }) => keySpace ?? [])
-  const sections = SERVICES.flatMap(({ sections = [] }) => sections)
-  const verifySetting = (setting: Setting) => sections.find(({ name }) => name === setting.section)?.verify?.(setting)
-  const cluster: ServiceVerifier = (reader, _boundary, own) => verifyMeta(reader, own, verifySetting)
-  const verifiers = Object.fromEntries(keySpaces.map(({ name, verifier }) => [name, verifier(engine)]))
-  const deferring = keySpaces.flatMap(({ deferring }) => deferring ?? [])
-  return verifyStore(engine, { ...verifiers, cluster }, report, deferring)
 }

@@ -23,7 +23,6 @@ export { PAGE_MESSAGES_MAX, RetainServer } from './server.ts'
 export { type RetainCoprocessor, retainCoprocessor } from './store/coprocessor.ts'
 export { covers, type KnownValue, type LastValueResult, type LastValueStep, NO_VALUE } from './store/last-value.ts'
 export { topicKey } from './store/schema.ts'
-export { verifyRetain } from './store/verify.ts'
 export type { RetainedCount, RetainedLevels, RetainedTree } from './tree.ts'
 
 export interface RetainOptions {

@@ -19,12 +19,11 @@ import type { createInbox } from '../inbox/index.ts'
 import type { RangeClient } from '../kv/client/client.ts'
 import type { KeySpace } from '../kv/client/key-space.ts'
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
-import type { Engine } from '../kv/engine/engine.ts'
-import type { Mender } from '../kv/mend/mend.ts'
+import type { Mend } from '../kv/mend/mend.ts'
 import type { Setting } from '../kv/meta/index.ts'
 import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
+import type { Reconciler } from '../kv/range/reconcile.ts'
 import type { ErasedCoprocessor } from '../kv/store/erased-types.ts'
-import type { ServiceVerifier } from '../kv/store/offline/verify.ts'
 import type { ServeOptions } from '../kv/store/store.ts'
 import type { Barriers, Receiver, Router, RulesRow, TopicPrefix } from '../mqtt/index.ts'
 import type { createRetain } from '../retain/index.ts'
@@ -48,12 +47,15 @@ export interface StoredKeySpace {
   name: Exclude<ServiceName, 'cluster'>
   /** How its data is read from a damaged store. Absent if a backup does not hold it. */
   salvage?: KeySpaceSalvage
-  /** Returns the verifier of one range. It can read other key spaces through `engine`. */
-  verifier(engine: Engine): ServiceVerifier
+  /** Its invariants, for `check`, for the mend of a last copy and for `salvage`. */
+  reconcile: Reconciler
   /** Names a record for operators, by its tenant and its topic or client id. It may throw if the key is malformed. */
   nameRecord(key: Uint8Array): string
-  /** Needed if the service's records depend on each other: see `kv/mend`. */
-  mend?: Mender
+  /**
+   * Stores lost records again that another key space implies. A mend calls it before `reconcile`, whichever key space is
+   * damaged. It must be cheap if none of its records is affected.
+   */
+  restore?(mend: Mend): void
   /** With `deferring`: rewrites an encoded batch of commands, so that it is safe to apply after a lost log entry. */
   afterLostEntry?(batch: Uint8Array): Uint8Array
   /** The lowest key that holds user data. By default, all keys do. */

@@ -10,12 +10,13 @@ import {
   type InboxKey,
   inboxStart,
   type QueueSelection,
-  verifyInbox,
 } from '../../src/inbox/index.ts'
+import { reconcileInboxes } from '../../src/inbox/reconcile/inbox.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
 import { STEP_ENTRIES_MAX } from '../../src/inbox/store/discard.ts'
 import { nameOf } from '../../src/inbox/store/schema.ts'
-import { engineReader } from '../../src/kv/range/boundary.ts'
+import { BoundedReader, engineReader } from '../../src/kv/range/boundary.ts'
+import { dryRun } from '../../src/kv/range/reconcile.ts'
 import { Client, code, LIMITS, lastingEngine, message, TENANT, World } from './harness.ts'
 
 type Queue = InboxKey & { incarnation: number }
@@ -57,8 +58,8 @@ function setUp(world = new World(lastingEngine())) {
     const found: string[] = []
     const all = engineReader(world.engine, 'inbox')
     for (const { start, end } of ranges) {
-      const reader = { get: (key: Uint8Array) => all.get(key), cursor: () => all.cursor({ start, end }) }
-      verifyInbox(reader, { start, end }, { damage: (_, reason) => void found.push(reason), count() {}, step() {} })
+      const scope = { reader: new BoundedReader(all, { start, end }), range: { start, end } }
+      dryRun(reconcileInboxes, scope, { damage: (_, reason) => void found.push(reason), count() {}, step() {} })
     }
     return found
   }

@@ -1,7 +1,6 @@
 import type { RunningService, ServiceDescriptor } from '../../services/descriptor.ts'
 import { DelayedService } from '../node.ts'
-import { mendDelayed, nameDelayed } from '../store/mend.ts'
-import { verifyDelayed } from '../store/verify.ts'
+import { nameDelayed, reconcileDelayed } from '../store/reconcile.ts'
 import { DelayedAdmin } from './admin.ts'
 import { DELAYED_BACKUP } from './backup.ts'
 import { delayedOutlet } from './outlet.ts'
@@ -13,9 +12,8 @@ export const delayedService = {
   keySpace: {
     name: 'delayed',
     nameRecord: nameDelayed,
-    mend: mendDelayed,
     salvage: DELAYED_SALVAGE,
-    verifier: () => (reader, _boundary, report) => verifyDelayed(reader, report),
+    reconcile: reconcileDelayed,
   },
   backup: DELAYED_BACKUP,
   open(context) {

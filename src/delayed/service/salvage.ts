@@ -11,8 +11,8 @@ export const DELAYED_SALVAGE: KeySpaceSalvage = {
     const { part, suffix } = parseKey(key)
     return part === PART.message && suffix.length === ID_BYTES && isValidTopicName(decodeRecord(value).message.topic)
   },
-  open({ ranges, verify }) {
-    verify()
+  async open({ ranges, reconcile }) {
+    await reconcile()
     return { delayed: { exportPage: exportPage.bind(null, ranges) } }
   },
 }

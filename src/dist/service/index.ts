@@ -1,11 +1,10 @@
 import type { MetricSink } from '../../base/metrics.ts'
 import type { ServiceDescriptor } from '../../services/descriptor.ts'
 import type { DistService } from '../index.ts'
-import { nameRoute } from '../store/mend.ts'
-import { verifyDist } from '../store/verify.ts'
+import { nameRoute, reconcileRoutes } from '../store/reconcile.ts'
 
 export const distService = {
-  keySpace: { name: 'dist', nameRecord: nameRoute, verifier: () => verifyDist },
+  keySpace: { name: 'dist', nameRecord: nameRoute, reconcile: reconcileRoutes },
   open: ({ dist }) => ({ collect: (sink) => collect(sink, dist) }),
 } satisfies ServiceDescriptor
 

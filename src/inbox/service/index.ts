@@ -1,23 +1,20 @@
 import type { MetricSink } from '../../base/metrics.ts'
-import { engineReader } from '../../kv/range/boundary.ts'
 import type { ServiceDescriptor } from '../../services/descriptor.ts'
 import type { InboxStats } from '../contract.ts'
-import { mendInboxes, withoutAcknowledgements } from '../mend/index.ts'
-import { nameInboxRecord } from '../mend/names.ts'
+import { reconcileInboxes } from '../reconcile/inbox.ts'
+import { nameInboxRecord } from '../reconcile/names.ts'
+import { restoreInboxes, withoutAcknowledgements } from '../reconcile/restore.ts'
 import { inboxCoprocessor } from '../store/coprocessor.ts'
-import { verifyInbox } from '../store/verify.ts'
-import { routeCheck } from './route-check.ts'
 import { INBOX_SALVAGE } from './salvage.ts'
 
 export const inboxService = {
   keySpace: {
     name: 'inbox',
     nameRecord: nameInboxRecord,
-    mend: mendInboxes,
     salvage: INBOX_SALVAGE,
     afterLostEntry: withoutAcknowledgements,
-    verifier: (engine) => (reader, boundary, report) =>
-      verifyInbox(reader, boundary, report, routeCheck(engineReader(engine, 'dist'))),
+    reconcile: reconcileInboxes,
+    restore: restoreInboxes,
     // Lower keys hold node records and session deadlines.
     userDataStart: Uint8Array.of(1),
     deferring: inboxCoprocessor,

@@ -148,7 +148,7 @@ export class MendingEngine implements Engine, DamageReplacer {
     this.#transact([damage], []).catch(() => {})
   }
 
-  /** Runs the menders, and again with any further damage that their reads meet. */
+  /** Runs the policy's mend, and again with any further damage that its reads meet. */
   #transact(lost: readonly RecordDamage[], earlier: readonly RecordDamage[]): Promise<void> {
     const all = new Map(lost.map((damage) => [idOf(damage), damage]))
     const onSkip = (damage: Damage): void => {

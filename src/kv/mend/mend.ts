@@ -4,7 +4,7 @@ import type { Batch, Bounds, Family, Write } from '../engine/engine.ts'
 import { rowsOf } from '../engine/scan.ts'
 import type { RangeDescriptor, Reader, ServiceName } from '../range/coprocessor.ts'
 import { PendingWritesReader } from '../range/pending-writes-reader.ts'
-import { afterPrefix } from '../range/schema.ts'
+import { Pass, type PassScope, type Reconciler } from '../range/reconcile.ts'
 import { LATE_KEY } from '../snapshot/index.ts'
 
 /** Damage that affects records, as opposed to a whole file. */
@@ -15,18 +15,12 @@ export interface Row {
   value: Uint8Array
 }
 
-/**
- * Makes a service's records consistent again after some were lost: it rebuilds what other records imply, and corrects
- * the counters. It must be idempotent, and cheap if none of its records is affected.
- */
-export type Mender = (mend: Mend) => void
-
 /** One transaction that replaces damaged records. Its reads skip the damage and see its own writes. */
 export class Mend {
   readonly writes: Batch['writes'] = []
-  /** The ranges of this store. The first mender fills it. */
+  /** The ranges of this store. `mendRanges` fills it. */
   readonly ranges: RangeDescriptor[] = []
-  /** The cluster time of the latest stored write. The first mender sets it. */
+  /** The cluster time of the latest stored write. `mendRanges` sets it. */
   nowMs = 0
   readonly #lost: readonly RecordDamage[]
   readonly #affected: RecordDamage[]
@@ -51,7 +45,7 @@ export class Mend {
     return this.#affected.some((each) => each.family === family && overlaps(each, bounds))
   }
 
-  /** Has the later menders check the records within `bounds`, although they are not damaged. */
+  /** Has the reconcilers check the records within `bounds`, although they are not damaged. */
   recheck(family: Family, { start, end }: Bounds): void {
     this.#affected.push({ family, start, end, reason: '' })
   }
@@ -67,22 +61,32 @@ export class Mend {
     return isCovered && this.reader(family).get(key) === undefined
   }
 
-  /** Returns the distinct results of `ownerOf` for the readable keys in and next to the damage, except null. */
-  owners<Owner extends string>(family: Family, ownerOf: (key: Uint8Array) => Owner | null): Owner[] {
-    const owners = new Set<Owner | null>()
-    const cursor = this.reader(family).cursor()
-    try {
-      for (const damage of this.#affected.filter((each) => each.family === family)) {
-        if (damage.start !== undefined && cursor.seekBefore(damage.start)) owners.add(ownerOf(cursor.key))
-        for (let found = cursor.seek(damage.start ?? FIRST_KEY); found; ) {
-          owners.add(ownerOf(cursor.key))
-          found = within(cursor.key, damage) && cursor.next()
-        }
-      }
-    } finally {
-      cursor.close()
+  /** Corrects the records of a key space that depend on the damaged ones. */
+  reconcile(family: ServiceName, reconcile: Reconciler): void {
+    const damage = this.#affected.filter((each) => each.family === family)
+    if (damage.length === 0) return
+    const corrections: (readonly Write[])[] = []
+    const scope: PassScope = {
+      mode: 'mend',
+      reader: this.reader(family),
+      ranges: this.rangesOf(family),
+      nowMs: this.nowMs,
+      damage,
+      mayHaveLost: (key) => this.mayHaveLost(family, key),
+      readerOf: (other) => this.reader(other),
     }
-    return [...owners].filter((owner) => owner !== null)
+    const failures: unknown[] = []
+    reconcile(
+      new Pass(scope, {
+        damage: (_key, _reason, writes = []) => corrections.push(writes),
+        readFailed: (error) => failures.push(error),
+        count() {},
+        step() {},
+      }),
+    )
+    // A record that could not be read is not known to be lost.
+    if (failures.length > 0) throw failures[0]
+    for (const write of corrections.flat()) this.write(family, write)
   }
 
   rangesOf(service: ServiceName): RangeDescriptor[] {
@@ -128,9 +132,4 @@ export class Mend {
     this.writes.push({ family, write })
     this.reader(family).add(0, [write])
   }
-}
-
-/** Returns the bounds of the keys that start with `prefix`. */
-export function under(prefix: Uint8Array): Bounds {
-  return { start: prefix, end: afterPrefix(new Uint8Array(prefix)) }
 }

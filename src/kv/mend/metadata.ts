@@ -1,4 +1,4 @@
-/** Rebuilds the bookkeeping of the meta range: the cluster's identity, its key spaces, revisions and counts. */
+/** Rebuilds the bookkeeping of the meta range: the cluster's identity, its key spaces and its revisions. */
 import { unreachable } from '../../base/assert.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { isKeySpace } from '../../base/key-spaces.ts'
@@ -18,9 +18,6 @@ import {
   originKey,
   originValue,
   readRecord,
-  readTotals,
-  recordsEnd,
-  recordsStart,
   settingBounds,
   settingKey,
   settingValue,
@@ -29,17 +26,8 @@ import {
 } from '../meta/schema.ts'
 import type { MetaState } from '../meta/state.ts'
 import { appliedKey, decodeApplied } from '../range/schema.ts'
-import { RECORD_TABLES } from '../records/contract.ts'
-import {
-  countKey,
-  decodeRecord,
-  decodeRecordKey,
-  kindOfKey,
-  numberValue,
-  recordBounds,
-  revisionKey,
-} from '../records/schema.ts'
-import { type Mend, under } from './mend.ts'
+import { decodeRecordKey, kindOfKey, numberValue, revisionKey } from '../records/schema.ts'
+import type { Mend } from './mend.ts'
 
 export interface MetadataSources {
   storeId: NodeId
@@ -107,38 +95,13 @@ function restoreChange(mend: Mend, change: MetaChange): void {
   }
 }
 
-/** Must run after the menders that restore settings and records. */
-export function recountMetadata(mend: Mend, { remembered }: MetadataSources): void {
-  if (!mend.affects('cluster')) return
+/** Replaces lost revisions by numbers that are not below them. The reconciler then corrects the totals. */
+export function restoreRevisions(mend: Mend, { remembered }: MetadataSources): void {
   const [range] = mend.rangesOf('cluster')
-  // An entry raises the revision by at most one, so the applied index is not below a lost revision.
+  // An entry raises a revision by at most one, so the applied index is not below a lost revision.
   const index = (range && mend.read('meta', appliedKey('cluster', range.id), decodeApplied)?.index) ?? 1
-  const stored = mend.read('cluster', totalsKey, readTotals)
-  const totals = { revision: stored?.revision ?? (remembered.revision || index), settings: 0, bytes: 0 }
-  for (const { key, value } of mend.rows('cluster', { start: recordsStart, end: recordsEnd })) {
-    const change = readRecord(key, value)
-    if (change.type !== 'setting') continue
-    totals.revision = Math.max(totals.revision, change.setting.version)
-    totals.settings++
-    totals.bytes += key.length + change.setting.value.length
-  }
-  mend.set('cluster', totalsKey, totalsValue(totals))
-  if (mend.affects('cluster', { start: revisionKey })) recountRecords(mend, index)
-}
-
-function recountRecords(mend: Mend, revisionMin: number): void {
-  let revision = revisionMin
-  for (const table of RECORD_TABLES) {
-    const counts = new Map<string | undefined, number>()
-    for (const { key, value } of mend.rows('cluster', recordBounds(table))) {
-      const { tenant, version } = decodeRecord(decodeRecordKey(key), value)
-      revision = Math.max(revision, version)
-      for (const scope of [undefined, tenant]) counts.set(scope, (counts.get(scope) ?? 0) + 1)
-    }
-    mend.clear('cluster', under(countKey(table)))
-    for (const [tenant, count] of counts) mend.set('cluster', countKey(table, tenant), numberValue(count))
-  }
-  if (mend.reader('cluster').get(revisionKey) === undefined) mend.set('cluster', revisionKey, numberValue(revision))
+  mend.restore('cluster', totalsKey, totalsValue({ revision: remembered.revision || index, settings: 0, bytes: 0 }))
+  mend.restore('cluster', revisionKey, numberValue(index))
 }
 
 /** The kinds of metadata, by the first byte of their keys. */

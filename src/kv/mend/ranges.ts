@@ -7,6 +7,7 @@ import type { Entry as LogEntry } from '../raft/index.ts'
 import { type RangeDescriptor, SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry } from '../range/entry.ts'
 import { FIRST_INDEX } from '../range/range.ts'
+import { under } from '../range/reconcile.ts'
 import {
   answersOf,
   appliedKey,
@@ -39,7 +40,7 @@ import {
   tombstoneKey,
 } from '../store/replica/raft-schema.ts'
 import { configOf } from '../store/replica/range-log.ts'
-import { type Mend, under } from './mend.ts'
+import type { Mend } from './mend.ts'
 
 export interface RangeMendOptions {
   storeId: string
@@ -53,7 +54,7 @@ export interface RangeMendOptions {
 
 type RangeName = Pick<RangeDescriptor, 'service' | 'id'>
 
-/** Mends the column families `meta` and `raft`, and tells the later menders the ranges and the time. */
+/** Mends the column families `meta` and `raft`, and sets the ranges and the time of `mend`. */
 export function mendRanges(mend: Mend, options: RangeMendOptions): void {
   for (const service of SERVICE_NAMES) {
     for (const range of options.running?.(service) ?? []) {

@@ -3,8 +3,11 @@ import { mendConnectors } from '../../connectors/manager/mend.ts'
 import type { Damage } from '../../kv/engine/damage.ts'
 import type { Family } from '../../kv/engine/engine.ts'
 import type { Mend } from '../../kv/mend/mend.ts'
-import { type MetadataSources, nameMetadata, recountMetadata, restoreMetadata } from '../../kv/mend/metadata.ts'
+import { type MetadataSources, nameMetadata, restoreMetadata, restoreRevisions } from '../../kv/mend/metadata.ts'
 import { mendRanges, nameLogRecord, nameRangeRecord, type RangeMendOptions } from '../../kv/mend/ranges.ts'
+import { reconcileMeta } from '../../kv/meta/index.ts'
+import type { ServiceName } from '../../kv/range/coprocessor.ts'
+import type { Reconciler } from '../../kv/range/reconcile.ts'
 import type { RecordTable } from '../../kv/records/contract.ts'
 import { SERVICES } from '../../services/index.ts'
 import { denyLostRestrictions } from './restrictions.ts'
@@ -16,6 +19,12 @@ export interface MendSources extends MetadataSources, Pick<RangeMendOptions, 'no
 }
 
 const KEY_SPACES = SERVICES.flatMap(({ keySpace }) => keySpace ?? [])
+const SECTIONS = SERVICES.flatMap(({ sections = [] }) => sections)
+export const RECONCILERS: Partial<Record<ServiceName, Reconciler>> = {
+  ...Object.fromEntries(KEY_SPACES.map(({ name, reconcile }) => [name, reconcile])),
+  cluster: (pass) =>
+    reconcileMeta(pass, (setting) => SECTIONS.find(({ name }) => name === setting.section)?.verify?.(setting)),
+}
 const NAMERS: Partial<Record<Family, (key: Uint8Array) => string>> = {
   raft: nameLogRecord,
   meta: nameRangeRecord,
@@ -24,17 +33,18 @@ const NAMERS: Partial<Record<Family, (key: Uint8Array) => string>> = {
 }
 const NAME_LENGTH_MAX = 220
 
-/** Runs the menders of all stored data. */
+/** Stores again what the damage has taken and other sources imply, and then reconciles the records around it. */
 export function mendNode(mend: Mend, sources: MendSources): void {
   const afterLostEntry = Object.fromEntries(KEY_SPACES.map((each) => [each.name, each.afterLostEntry]))
   mendRanges(mend, { ...sources, afterLostEntry })
   restoreMetadata(mend, sources)
   denyLostPermissions(mend, sources.emptyTables)
   mendConnectors(mend)
-  for (const keySpace of KEY_SPACES) keySpace.mend?.(mend)
+  for (const keySpace of KEY_SPACES) keySpace.restore?.(mend)
   // A node that has its settings in memory has restored them all.
   if (sources.remembered.revision === 0) denyLostRestrictions(mend, sources.emptySections ?? [])
-  recountMetadata(mend, sources)
+  restoreRevisions(mend, sources)
+  for (const [name, reconcile] of Object.entries(RECONCILERS)) mend.reconcile(name as ServiceName, reconcile)
 }
 
 /** Names the damaged record, or the ends of the damaged span, by tenant, topic or client id. */
@@ -45,7 +55,7 @@ export function nameDamage({ family, key, start, end }: Omit<Damage, 'reason'>):
   return `records of "${family}" between the ${from} and the ${end === undefined ? 'end' : nameBound(family, end)}`
 }
 
-export /** The bound of a span is often the successor of a key, which is that key with a zero byte. */
+/** The bound of a span is often the successor of a key, which is that key with a zero byte. */
 function nameBound(family: Family, bound: Uint8Array): string {
   return nameRecord(family, bound.at(-1) === 0 ? bound.subarray(0, -1) : bound)
 }

@@ -1,7 +1,8 @@
-import { keyAfter, overlaps } from '../../kv/engine/bytes.ts'
+import { equalKeys, keyAfter, overlaps } from '../../kv/engine/bytes.ts'
 import type { Bounds, Family } from '../../kv/engine/engine.ts'
 import type { CopyFindings, Loss } from '../../kv/engine/salvage/contract.ts'
-import { describeLoss, isOneKey } from './names.ts'
+import { nameRecord } from '../mend/records.ts'
+import { META_RANGE, SALVAGED } from './key-spaces.ts'
 
 /** docs/salvage.md explains the kinds. All but `damage` make the result incomplete. */
 export const FINDING_KINDS = ['access', 'missing', 'uncertain', 'rebuilt', 'damage'] as const
@@ -73,4 +74,16 @@ export class Findings implements CopyFindings {
     else spans[0] = {}
     return family !== 'raft' && family !== 'meta'
   }
+}
+
+function isOneKey({ first, last }: Loss): boolean {
+  return first !== undefined && last !== undefined && equalKeys(first, last)
+}
+
+/** Names a record, or the records of a span, by tenant, topic or client id. */
+export function describeLoss(loss: Loss): string {
+  const [first, last] = [loss.first, loss.last].map((key) => key && nameRecord(loss.family, key))
+  if (isOneKey(loss)) return first!
+  const { label } = SALVAGED.find(({ name }) => name === loss.family) ?? META_RANGE
+  return `${label}${first ? `, from the ${first}` : ''}${last ? `, up to the ${last}` : ''}`
 }

@@ -1,41 +1,32 @@
 import { named } from '../../admin/backup/format/index.ts'
-import { keyAfter } from '../../kv/engine/bytes.ts'
-import type { Scratch } from '../../kv/engine/salvage/scratch.ts'
-import { readRecord, readTotals, recordsEnd, recordsStart, totalsKey } from '../../kv/meta/schema.ts'
+import { equalKeys, keyAfter } from '../../kv/engine/bytes.ts'
+import { readRecord, recordsEnd, recordsStart, totalsKey } from '../../kv/meta/schema.ts'
 import { MetaState } from '../../kv/meta/state.ts'
-import { engineReader } from '../../kv/range/boundary.ts'
-import { countKey, decodeRecordKey, readNumber, recordBounds } from '../../kv/records/schema.ts'
-import type { Findings } from './findings.ts'
+import { countKey, decodeRecordKey, recordBounds } from '../../kv/records/schema.ts'
+import { type Copy, reconcileCopy } from './ranges.ts'
 
-const ACCESS_TABLES = { users: 'user', roles: 'role', tokens: 'API token', bans: 'ban' } as const
+const ACCESS_TABLES = [
+  ['users', 'user'],
+  ['roles', 'role'],
+  ['tokens', 'API token'],
+  ['bans', 'ban'],
+] as const
 
-/** Reads the cluster metadata, and reports how many settings are missing. */
-export async function readMetadata(scratch: Scratch, findings: Findings): Promise<MetaState> {
-  const state = new MetaState()
-  let found = 0
-  for await (const { key, value } of scratch.rows('cluster', { start: recordsStart, end: recordsEnd })) {
-    const change = readRecord(key, value)
-    state.apply(change)
-    if (change.type === 'setting') found++
+/** Reconciles and reads the cluster metadata. It names each user, role, token and ban that may be outdated. */
+export async function readMetadata(copy: Copy): Promise<MetaState> {
+  const { scratch, findings } = copy
+  const countedBy = (key: Uint8Array): string | null => {
+    if (equalKeys(key, totalsKey)) return 'settings and definitions of rules, connectors and streams'
+    const table = ACCESS_TABLES.find(([name]) => equalKeys(key, countKey(name)))
+    return table === undefined ? null : `${table[1]}s`
   }
-  const { settings } = readTotals(scratch.engine.get('cluster', totalsKey))
-  if (found < settings) {
-    findings.add(
-      'missing',
-      `${settings - found} of the ${settings} settings and definitions of rules, connectors and streams`,
-    )
-  }
-  return state
-}
-
-/** Counts the users, roles, tokens and bans that are missing, and names each that may be outdated. */
-export async function reviewAccess(scratch: Scratch, findings: Findings): Promise<void> {
-  for (const table of Object.keys(ACCESS_TABLES) as (keyof typeof ACCESS_TABLES)[]) {
-    const noun = ACCESS_TABLES[table]
-    if (findings.affects('cluster', recordBounds(table))) findings.warnOfAccess()
-    let found = 0
+  await reconcileCopy(copy, 'cluster', countedBy, (key) => {
+    if (ACCESS_TABLES.some(([name]) => equalKeys(key, countKey(name)))) findings.warnOfAccess()
+  })
+  for (const [table, noun] of ACCESS_TABLES) {
+    if (!findings.affects('cluster', recordBounds(table))) continue
+    findings.warnOfAccess()
     for await (const { key } of scratch.rows('cluster', recordBounds(table))) {
-      found++
       if (!findings.affects('cluster', { start: key, end: keyAfter(key) })) continue
       const { tenant, name } = decodeRecordKey(key)
       findings.add(
@@ -43,8 +34,9 @@ export async function reviewAccess(scratch: Scratch, findings: Findings): Promis
         `${named(noun, name, tenant)} is in the backup, but may have been changed or deleted since`,
       )
     }
-    const counted = readNumber(engineReader(scratch.engine, 'cluster'), countKey(table))
-    if (found !== counted) findings.warnOfAccess()
-    if (found < counted) findings.add('missing', `${counted - found} of the ${counted} ${noun}s`)
   }
+  const state = new MetaState()
+  for await (const { key, value } of scratch.rows('cluster', { start: recordsStart, end: recordsEnd }))
+    state.apply(readRecord(key, value))
+  return state
 }

@@ -1,12 +1,22 @@
 import { subtract } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Scratch } from '../../kv/engine/salvage/scratch.ts'
+import { engineReader } from '../../kv/range/boundary.ts'
+import type { ServiceName } from '../../kv/range/coprocessor.ts'
+import { Pass, type PassReport } from '../../kv/range/reconcile.ts'
 import { afterPrefix, servicePrefix } from '../../kv/range/schema.ts'
 import { applyLogs, storedRanges, unappliedSpan } from '../../kv/store/offline/apply-logs.ts'
 import type { VerifiedRange } from '../../kv/store/offline/verify.ts'
 import type { KeySpaceSalvage } from '../../services/salvage.ts'
-import type { Findings } from './findings.ts'
-import { describeLoss } from './names.ts'
+import { RECONCILERS } from '../mend/records.ts'
+import { describeLoss, type Findings } from './findings.ts'
+
+/** The readable records of a store, and the ranges whose logs have been applied to them. */
+export interface Copy {
+  scratch: Scratch
+  findings: Findings
+  ranges: readonly VerifiedRange[]
+}
 
 /**
  * Applies the Raft logs of a key space, and reports the keys that they cannot bring up to date.
@@ -36,12 +46,8 @@ export async function updateRanges(
       report(range.descriptor, `the latest changes may be missing or repeated (the state of range ${id} is damaged)`)
     }
   }
-  for (const gap of exists || ranges.length > 0
-    ? subtract(
-        {},
-        ranges.map(({ descriptor }) => descriptor),
-      )
-    : []) {
+  const covered = ranges.map(({ descriptor }) => descriptor)
+  for (const gap of exists || ranges.length > 0 ? subtract({}, covered) : []) {
     report(gap, 'some or all may be missing, because their range is on other nodes or its state is lost')
   }
   return ranges
@@ -51,4 +57,44 @@ export async function updateRanges(
 export function isShared({ descriptor: { replicas, service } }: VerifiedRange, self: string | null): boolean {
   const stores = replicas.filter(({ role }) => role === 'voter' || service !== 'cluster')
   return stores.length > 1 || (self !== null && stores[0]?.store !== self)
+}
+
+/** Runs the reconciler of a key space over all its keys, and applies the corrections. `SalvageContext` describes `ownerOf`. */
+export async function reconcileCopy(
+  { scratch, findings, ranges }: Copy,
+  family: ServiceName,
+  ownerOf?: (key: Uint8Array) => string | null,
+  onViolation?: (key: Uint8Array) => void,
+): Promise<void> {
+  const known = ranges.map(({ descriptor }) => descriptor).filter(({ service }) => service === family)
+  const reader = engineReader(scratch.engine, family)
+  const scope = {
+    mode: 'salvage',
+    reader,
+    ranges: [...known, ...subtract({}, known)],
+    nowMs: lastWriteMs(ranges),
+  } as const
+  const report: PassReport = {
+    damage(key, reason, writes) {
+      for (const write of writes ?? []) scratch.add(family, write)
+      if (key !== null) onViolation?.(key)
+      if (ownerOf !== undefined && writes !== undefined) return
+      findings.add(
+        'uncertain',
+        `${describeLoss({ family, first: key ?? undefined, last: key ?? undefined })}: ${reason}`,
+      )
+    },
+    loss(kind, key, describe) {
+      const owner = ownerOf?.(key)
+      if (owner) findings.add(kind, describe(owner))
+    },
+    count() {},
+    step() {},
+  }
+  RECONCILERS[family]!(new Pass(scope, report))
+  await scratch.flush()
+}
+
+export function lastWriteMs(ranges: readonly VerifiedRange[]): number {
+  return ranges.reduce((latest, { applied }) => Math.max(latest, applied.nowMs), 0)
 }

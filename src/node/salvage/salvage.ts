@@ -1,7 +1,7 @@
 /**
  * Turns a damaged store into the records of a backup. It only reads the store.
  *
- *     files -> kv/engine/salvage -> scratch database -> Raft logs applied -> each key space's salvage -> backup stages
+ *     files -> kv/engine/salvage -> scratch database -> Raft logs applied -> reconcilers -> backup stages
  */
 import type { BackupHeader, BackupRecord } from '../../admin/backup/format/index.ts'
 import type { ExportParts } from '../../admin/backup/stage.ts'
@@ -12,9 +12,8 @@ import { KEY_SPACES_SECTION } from '../../kv/controller/key-space-record.ts'
 import { copyStore } from '../../kv/engine/salvage/copy.ts'
 import type { Scratch } from '../../kv/engine/salvage/scratch.ts'
 import { type MetaState, TIMELINE_SETTING } from '../../kv/meta/index.ts'
-import { BoundedReader, engineReader } from '../../kv/range/boundary.ts'
+import { engineReader } from '../../kv/range/boundary.ts'
 import { scanRecords } from '../../kv/records/scan.ts'
-import type { VerifiedRange } from '../../kv/store/offline/verify.ts'
 import { backupFormat } from '../../services/backup.ts'
 import type { SalvageContext } from '../../services/salvage.ts'
 import { decodeTimelineRecord } from '../timeline-keeper.ts'
@@ -22,9 +21,8 @@ import { exportRecords } from './export.ts'
 import type { Findings } from './findings.ts'
 import { nodeIdOf, reportEarlierLosses } from './history.ts'
 import { familyOf, META_RANGE, SALVAGED } from './key-spaces.ts'
-import { readMetadata, reviewAccess } from './metadata.ts'
-import { describeLoss } from './names.ts'
-import { isShared, updateRanges } from './ranges.ts'
+import { readMetadata } from './metadata.ts'
+import { isShared, lastWriteMs, reconcileCopy, updateRanges } from './ranges.ts'
 
 export interface Salvaged {
   /** The time of the last write that was found, in ISO 8601. */
@@ -36,8 +34,8 @@ export interface Salvaged {
 export async function salvageStore(store: string, scratch: Scratch, findings: Findings): Promise<Salvaged> {
   reportEarlierLosses(store, await copyStore(store, scratch, findings, familyOf), findings)
   const ranges = await updateRanges(scratch, META_RANGE, findings, true)
-  const meta = await readMetadata(scratch, findings)
-  await reviewAccess(scratch, findings)
+  const copy = { scratch, findings, ranges }
+  const meta = await readMetadata(copy)
   for (const space of SALVAGED) {
     const exists = !isKeySpace(space.name) || meta.setting(KEY_SPACES_SECTION, space.name) !== null
     ranges.push(...(await updateRanges(scratch, space, findings, exists)))
@@ -47,12 +45,22 @@ export async function salvageStore(store: string, scratch: Scratch, findings: Fi
     findings.unknown('this is one member of a cluster, whose other members may have later writes')
   }
   // The export drops only what had expired at the last write. A restore drops what has expired since.
-  const nowMs = ranges.reduce((latest, { applied }) => Math.max(latest, applied.nowMs), 0)
+  const nowMs = lastWriteMs(ranges)
   const clock = clockAt(nowMs, meta)
   const services = {}
-  for (const space of SALVAGED) {
-    Object.assign(services, await space.open(contextOf(space, { scratch, meta, findings, ranges, nowMs })))
-    await scratch.flush()
+  for (const { name, coprocessor, open } of SALVAGED) {
+    const reader = engineReader(scratch.engine, name)
+    const context: SalvageContext = {
+      reader,
+      meta,
+      ranges: {
+        query: async <Result>(_: Uint8Array, query: unknown) =>
+          coprocessor.query(query, reader, { nowMs, boundary: {} }) as Result,
+      },
+      report: (kind, text) => findings.add(kind, text),
+      reconcile: (ownerOf) => reconcileCopy(copy, name, ownerOf),
+    }
+    Object.assign(services, await open(context))
   }
   const records = { scan: scanRecords.bind(null, engineReader(scratch.engine, 'cluster')) }
   // The stages use the other members only to restore.
@@ -67,36 +75,6 @@ export async function salvageStore(store: string, scratch: Scratch, findings: Fi
   return {
     lastWrite: nowMs === 0 ? null : formatEventTime(clock, nowMs),
     records: (header) => exportRecords(parts, header, findings),
-  }
-}
-
-function contextOf(
-  { name: family, coprocessor, verifier }: (typeof SALVAGED)[number],
-  {
-    scratch,
-    meta,
-    findings,
-    ranges,
-    nowMs,
-  }: Pick<SalvageContext, 'scratch' | 'meta'> & { findings: Findings; ranges: VerifiedRange[]; nowMs: number },
-): SalvageContext {
-  const reader = engineReader(scratch.engine, family)
-  const damage = (key: Uint8Array | null, reason: string): void =>
-    findings.add('uncertain', `${describeLoss({ family, first: key ?? undefined, last: key ?? undefined })}: ${reason}`)
-  return {
-    scratch,
-    reader,
-    meta,
-    ranges: {
-      query: async <Result>(_: Uint8Array, query: unknown) =>
-        coprocessor.query(query, reader, { nowMs, boundary: {} }) as Result,
-    },
-    report: (kind, text) => findings.add(kind, text),
-    verify() {
-      for (const { descriptor } of ranges.filter((each) => each.descriptor.service === family)) {
-        verifier(scratch.engine)(new BoundedReader(reader, descriptor), descriptor, { damage, count() {}, step() {} })
-      }
-    },
   }
 }
 

@@ -1,15 +1,13 @@
 import type { ServiceDescriptor } from '../../services/descriptor.ts'
-import { mendRetained, nameRetained } from '../store/mend.ts'
-import { verifyRetain } from '../store/verify.ts'
+import { nameRetained, reconcileRetained } from '../store/reconcile.ts'
 import { RETAIN_SALVAGE } from './salvage.ts'
 
 export const retainService = {
   keySpace: {
     name: 'retain',
     nameRecord: nameRetained,
-    mend: mendRetained,
     salvage: RETAIN_SALVAGE,
-    verifier: () => verifyRetain,
+    reconcile: reconcileRetained,
   },
   open: ({ retain, ledIds }) => ({
     collect: (sink) => {

@@ -15,8 +15,8 @@ export const RETAIN_SALVAGE: KeySpaceSalvage = {
     if (!isTenantName(tenantOf(key)) || !Number.isSafeInteger(timestamp) || timestamp <= 0) return false
     return !message || readSlotMessage(key, value).payload.length > 0
   },
-  open({ ranges, verify }) {
-    verify()
+  async open({ ranges, reconcile }) {
+    await reconcile()
     return { retain: new RetainExporter(ranges) }
   },
 }

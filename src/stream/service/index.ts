@@ -1,13 +1,12 @@
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../../services/descriptor.ts'
 import { STREAMS_SECTION } from '../catalog/records.ts'
 import { StreamService } from '../node.ts'
-import { nameStreamRecord } from '../store/mend.ts'
-import { verifyStreams } from '../store/verify.ts'
+import { nameStreamRecord, reconcileStreams } from '../store/reconcile.ts'
 import { StreamAdmin } from './admin.ts'
 import { STREAM_BACKUP } from './backup.ts'
 import { FieldQueries } from './field-queries.ts'
 import { StreamHistory } from './history.ts'
-import { mendStreams } from './mend.ts'
+import { restoreStreams } from './mend.ts'
 import { ReaderSearch } from './reader-search.ts'
 import { STREAM_READERS_SERVICE, streamReadersServer } from './readers-rpc.ts'
 import { StreamReceiver } from './receiver.ts'
@@ -19,9 +18,9 @@ export const streamService = {
   keySpace: {
     name: 'stream',
     nameRecord: nameStreamRecord,
-    mend: mendStreams,
     salvage: STREAM_SALVAGE,
-    verifier: () => verifyStreams,
+    reconcile: reconcileStreams,
+    restore: restoreStreams,
   },
   sections: [{ name: STREAMS_SECTION }],
   backup: STREAM_BACKUP,

@@ -5,12 +5,11 @@ import { restoreSetting, settingsOf } from '../../kv/mend/metadata.ts'
 import { settingBounds } from '../../kv/meta/schema.ts'
 import { ROUTE_OPTIONS } from '../catalog/changes.ts'
 import { type CatalogRecord, decodeRecord, encodeRecord, keyOf, STREAMS_SECTION } from '../catalog/records.ts'
-import { KEEP_ALL, mendPartitions } from '../store/mend.ts'
+import { KEEP_ALL } from '../store/reconcile.ts'
 import { decodeHead, headKey, partitionName } from '../store/schema.ts'
 
 /** A stream's definition and its routes imply each other, so either is rebuilt from the other. */
-export function mendStreams(mend: Mend): void {
-  mendPartitions(mend)
+export function restoreStreams(mend: Mend): void {
   if (mend.lost('cluster', settingBounds(STREAMS_SECTION, '')).length > 0) restoreDefinitions(mend)
   if (mend.lost('dist').length === 0) return
   for (const { value } of settingsOf(mend, STREAMS_SECTION)) {

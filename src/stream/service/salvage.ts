@@ -1,13 +1,13 @@
-/** Exports streams from their blocks alone, because the heads, directories and definitions may be lost. */
 import { named } from '../../admin/backup/format/index.ts'
-import { readMessage } from '../../base/message.ts'
-import { rowsOf } from '../../kv/engine/scan.ts'
+import { BrokerError } from '../../base/errors.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { KeySpaceSalvage, SalvageContext } from '../../services/salvage.ts'
 import { decodeRecord, STREAMS_SECTION, TOMBSTONES_SECTION } from '../catalog/records.ts'
-import type { PartitionPage, PartitionRead, PartitionStatus, Stream, StreamRecord } from '../contract.ts'
-import { decodeBlock } from '../store/block.ts'
+import type { Stream, StreamRef } from '../contract.ts'
+import { decodeBlock, decodePage } from '../store/block.ts'
 import { streamCoprocessor } from '../store/coprocessor.ts'
+import { query, type Results } from '../store/queries.ts'
+import { KEEP_ALL } from '../store/reconcile.ts'
 import {
   AREA,
   createHead,
@@ -18,22 +18,13 @@ import {
   NUMBER_BYTES,
   numberOf,
   parseKey,
-  partitionEnd,
   partitionName,
   partitionsIn,
   SEGMENT_PART,
-  segmentKey,
-  segmentPartKey,
   statusOf,
   streamOf,
-  withNumber,
 } from '../store/schema.ts'
 import type { StreamExportParts } from './backup-export.ts'
-
-/** The retention of a stream whose definition is lost, so that a restore drops nothing. */
-const LONGEST_RETENTION = { retentionMs: 36_500 * 86_400_000, retentionBytes: 1024 ** 5 }
-/** Maximum number of spans of offsets that are listed for a partition. */
-const GAPS_MAX = 20
 
 export const STREAM_SALVAGE: KeySpaceSalvage = {
   label: 'stream messages',
@@ -45,18 +36,28 @@ export const STREAM_SALVAGE: KeySpaceSalvage = {
   },
   async open(context): Promise<{ streams: StreamExportParts }> {
     const streams = streamsIn(context)
-    const partitions = new Map<string, Partition[]>()
+    const { reader, reconcile, report } = context
+    const namesOf = (stream: StreamRef) =>
+      Array.from({ length: stream.partitions }, (_, at) => partitionName(stream, at))
+    const labels = new Map<string, string>()
     for (const stream of streams) {
-      const own = Array.from(
-        { length: stream.partitions },
-        (_, number) => new Partition(context.reader, stream, number),
-      )
-      for (const partition of own) await partition.survey(context)
-      partitions.set(stream.id, own)
+      for (const [at, name] of namesOf(stream).entries())
+        labels.set(name, `partition ${at} of ${named('stream', stream.name, stream.tenant)}`)
+    }
+    await reconcile((key) => labels.get(parseKey(key).name) ?? null)
+    for (const name of streams.filter(({ state }) => state === 'recording').flatMap(namesOf)) {
+      if (headOf(reader, name) === null)
+        report('uncertain', `${labels.get(name)} may have had messages from offset 0 on`)
     }
     const store: StreamExportParts['store'] = {
-      status: async ({ id }) => partitions.get(id)!.map(({ status }) => status),
-      read: async ({ id }, number, read) => partitions.get(id)![number]!.read(read),
+      status: async (stream) => namesOf(stream).map((name) => statusOf(headOf(reader, name) ?? createHead())),
+      async read(stream, number, read) {
+        // At time 0, no message is hidden for its age: the head's retention may be outdated.
+        const request = { type: 'read', name: partitionName(stream, number), read, prefetch: null } as const
+        const page = query(request, reader, { nowMs: 0, boundary: {} }) as Results['read']
+        if (page === null) throw new BrokerError('NOT_FOUND', 'The partition is lost or deleted')
+        return { ...page, records: decodePage(page.records, number), done: page.next >= page.nextOffset }
+      },
     }
     return { streams: { catalog: { list: () => streams }, store } }
   },
@@ -98,83 +99,9 @@ function streamsIn({ meta, reader, report }: SalvageContext): Stream[] {
       name,
       filters: [name],
       partitions: partition.at(-1)!.charCodeAt(0) + 1,
-      ...LONGEST_RETENTION,
+      ...KEEP_ALL,
     }
     standIns.set(id, { id, version: 1, createdMs: 0, state: 'recording', declaredBy: [], ...definition })
   }
   return [...defined, ...standIns.values()]
-}
-
-class Partition {
-  readonly status: PartitionStatus
-  readonly #reader: Reader
-  readonly #number: number
-  readonly #name: string
-  readonly #label: string
-  readonly #isHeadLost: boolean
-  /** The segment in which the last read ended. An export reads in ascending order. */
-  #segment = 0
-
-  constructor(reader: Reader, stream: Stream, number: number) {
-    this.#reader = reader
-    this.#number = number
-    this.#name = partitionName(stream, number)
-    this.#label = `partition ${number} of ${named('stream', stream.name, stream.tenant)}`
-    const head = headOf(reader, this.#name)
-    this.#isHeadLost = head === null && stream.state === 'recording'
-    this.status = statusOf(head ?? createHead())
-  }
-
-  /** Finds the end of the partition, and reports the missing offsets. */
-  async survey({ scratch, report }: SalvageContext): Promise<void> {
-    const { status } = this
-    const gaps: string[] = []
-    let [found, next] = [0, status.firstOffset]
-    const reach = (offset: number): void => {
-      if (offset > next && gaps.length <= GAPS_MAX)
-        gaps.push(gaps.length === GAPS_MAX ? 'others' : `${next} to ${offset - 1}`)
-    }
-    for await (const { key, value } of scratch.rows('stream', {
-      start: segmentKey(this.#name, 0),
-      end: headKey(this.#name),
-    })) {
-      if (!isBlock(parseKey(key).rest)) continue
-      for (const offset of decodeBlock(value).offsets.filter((each) => each >= next)) {
-        reach(offset)
-        next = offset + 1
-        if (offset < status.nextOffset) found++
-      }
-    }
-    reach(status.nextOffset)
-    const absent = gaps.length === 0 ? '' : ` (absent offsets: ${gaps.join(', ')})`
-    if (found < status.messages)
-      report('missing', `${status.messages - found} of the ${status.messages} messages in ${this.#label}${absent}`)
-    else if (this.#isHeadLost || next > status.nextOffset)
-      report('uncertain', `${this.#label} may have had messages from offset ${next} on${absent}`)
-    else if (found > status.messages)
-      report('uncertain', `${found - status.messages} purged messages have returned to ${this.#label}`)
-    status.nextOffset = Math.max(status.nextOffset, next)
-  }
-
-  read({ start, messagesMax, bytesMax }: PartitionRead): PartitionPage {
-    const { firstOffset, nextOffset } = this.status
-    const records: StreamRecord[] = []
-    const page = { records, next: Math.max(start, firstOffset), done: false, examinedMs: null, firstOffset, nextOffset }
-    const from = withNumber(segmentPartKey(this.#name, this.#segment, SEGMENT_PART.block), page.next + 1)
-    let bytes = 0
-    for (const { key, value } of rowsOf(this.#reader.cursor({ start: from, end: partitionEnd(this.#name) }))) {
-      const { rest } = parseKey(key)
-      if (!isBlock(rest) || numberOf(key) <= page.next) continue
-      this.#segment = rest.readUIntBE(1, NUMBER_BYTES)
-      const { timeMs, offsets, messages } = decodeBlock(Buffer.from(value))
-      for (const [at, offset] of offsets.entries()) {
-        if (offset < page.next) continue
-        records.push({ partition: this.#number, offset, timeMs, message: readMessage(messages[at]!) })
-        page.next = offset + 1
-      }
-      bytes += value.length
-      if (records.length >= messagesMax || bytes >= bytesMax) return page
-    }
-    return { ...page, done: true }
-  }
 }

@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/clock.ts'
 import { MetaRecordStore } from '../../../src/kv/controller/record-store.ts'
-import { type MetaCommand, metaCoprocessor, verifyMeta } from '../../../src/kv/meta/index.ts'
+import { type MetaCommand, metaCoprocessor, reconcileMeta } from '../../../src/kv/meta/index.ts'
 import { cutFor } from '../../../src/kv/range/boundary.ts'
+import { dryRun } from '../../../src/kv/range/reconcile.ts'
 import {
   RECORD_LIMITS,
   type RecordKey,
@@ -138,7 +139,11 @@ test('the integrity check counts users, and finds wrong counts and versions', as
   const verify = (): string[] => {
     const found: string[] = []
     const count = (tenant: string, what: string) => void found.push(`${tenant} ${what}`)
-    verifyMeta(meta.reader, { damage: (_key, reason) => found.push(reason), count, step: () => {} })
+    dryRun(
+      reconcileMeta,
+      { reader: meta.reader, range: {} },
+      { damage: (_key, reason) => found.push(reason), count, step: () => {} },
+    )
     return found
   }
   expect(verify()).toEqual(['a users', 'a users'])

@@ -2,20 +2,23 @@
  * Damages each stored record of a single node in turn. `DAMAGE_ALL=1` also starts a node for each of them, instead of
  * for a sample.
  */
+import { hash } from 'node:crypto'
 import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
 import { keyAfter, within } from '../../../src/kv/engine/bytes.ts'
 import { type Damage, DamageLog, damagedRecord } from '../../../src/kv/engine/damage.ts'
-import { type Engine, FAMILIES, type Family } from '../../../src/kv/engine/engine.ts'
+import { type Batch, type Engine, FAMILIES, type Family } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { rowsOf } from '../../../src/kv/engine/scan.ts'
 import { MendingEngine } from '../../../src/kv/mend/engine.ts'
 import type { Row } from '../../../src/kv/mend/mend.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
+import { engineReader } from '../../../src/kv/range/boundary.ts'
+import { Pass, type PassReport, type Reconciler } from '../../../src/kv/range/reconcile.ts'
 import { openDataDirectory } from '../../../src/node/data-dir/data-dir.ts'
-import { mendNode, nameDamage } from '../../../src/node/mend/records.ts'
+import { mendNode, nameDamage, RECONCILERS } from '../../../src/node/mend/records.ts'
 import { until } from '../../support/wait.ts'
 import { DamagedEngine } from './damaged-engine.ts'
 import {
@@ -133,6 +136,46 @@ test.for([0, 1, 4, 1_000])(
     }
   },
 )
+
+/** Runs all reconcilers over all records, applies their corrections, and returns them. */
+async function reconcileAll(mode: 'mend' | 'salvage'): Promise<Batch['writes']> {
+  const writes: Batch['writes'] = []
+  for (const [family, reconcile] of Object.entries(RECONCILERS) as [Family, Reconciler][]) {
+    const scope = { mode, reader: engineReader(engine, family), ranges: [{}], nowMs: Date.now() }
+    const damage: PassReport['damage'] = (_key, _reason, own = []) =>
+      writes.push(...own.map((write) => ({ family, write })))
+    reconcile(new Pass(scope, { damage, count() {}, step() {} }))
+  }
+  await engine.write({ writes, sync: true })
+  return writes
+}
+
+test.for(['mend', 'salvage'] as const)('a %s of an undamaged store writes nothing', async (mode) => {
+  await load(stopped)
+  expect(await reconcileAll(mode)).toEqual([])
+})
+
+test('after reconciling, the dry run finds nothing, whichever records have vanished without a trace', async () => {
+  const candidates = stopped.filter(({ family }) => !['meta', 'raft', 'dist'].includes(family))
+  const samples = [
+    ...candidates.map((record) => [record]),
+    ...Array.from({ length: 200 }, (_, seed) => candidates.filter((_, at) => hash('md5', `${seed} ${at}`) < '4')),
+  ]
+  let corrected = 0
+  for (const lost of samples) {
+    const kept = stopped.filter((record) => !lost.includes(record))
+    await load(kept)
+    if ((await reconcileAll('salvage')).length > 0) corrected++
+    const names = lost.map(({ name }) => name).join(', ')
+    expect(verify(engine).problems, names).toEqual([])
+    expect(await reconcileAll('salvage'), names).toEqual([])
+    const deleted = kept.filter(
+      ({ family, key, name }) => USER_DATA.test(name) && engine.get(family, key) === undefined,
+    )
+    expect(deleted, names).toEqual([])
+  }
+  expect(corrected).toBeGreaterThan(200)
+})
 
 const SAMPLE = [
   /^ban "client:mallory"/,

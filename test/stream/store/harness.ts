@@ -8,6 +8,7 @@ import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { rowsOf } from '../../../src/kv/engine/scan.ts'
 import { BoundedReader, cutFor, engineReader, writeWithin } from '../../../src/kv/range/boundary.ts'
 import type { Reader } from '../../../src/kv/range/coprocessor.ts'
+import { dryRun } from '../../../src/kv/range/reconcile.ts'
 import { RESPONSE_CODEC } from '../../../src/kv/store/transport/response-codec.ts'
 import type { AppendOutcome, PartitionRead, Stream, StreamRecord } from '../../../src/stream/contract.ts'
 import { StreamObserver } from '../../../src/stream/observer.ts'
@@ -15,9 +16,9 @@ import { mutate, type StreamRanges } from '../../../src/stream/ranges.ts'
 import type { AppendCommand, StreamCommand, StreamResponse } from '../../../src/stream/store/codec.ts'
 import { streamCoprocessor } from '../../../src/stream/store/coprocessor.ts'
 import type { StreamQuery } from '../../../src/stream/store/queries.ts'
+import { reconcileStreams } from '../../../src/stream/store/reconcile.ts'
 import { isOverRetention } from '../../../src/stream/store/retention.ts'
 import { decodeHead, type Head, headKey, partitionName } from '../../../src/stream/store/schema.ts'
-import { verifyStreams } from '../../../src/stream/store/verify.ts'
 import { StreamStoreClient } from '../../../src/stream/store-client.ts'
 import { EXISTING_KEY_SPACE } from '../../support/cluster-of-one.ts'
 
@@ -125,7 +126,7 @@ export class StoreHarness {
   damage(): string[] {
     const reasons: string[] = []
     const report = { damage: (_: unknown, reason: string) => void reasons.push(reason), count() {}, step() {} }
-    for (const bounds of this.#bounds()) verifyStreams(this.#reader(bounds), bounds, report)
+    for (const range of this.#bounds()) dryRun(reconcileStreams, { reader: this.#reader(range), range }, report)
     return reasons
   }
 

@@ -5,6 +5,7 @@ import type { Engine, Span } from '../../engine/engine.ts'
 import type { Scratch } from '../../engine/salvage/scratch.ts'
 import { readFirst, rowsOf } from '../../engine/scan.ts'
 import { decodeEntry } from '../../range/entry.ts'
+import { demand } from '../../range/reconcile.ts'
 import {
   afterPrefix,
   appliedKey,
@@ -14,7 +15,6 @@ import {
   recordOf,
   servicePrefix,
 } from '../../range/schema.ts'
-import { demand } from '../../range/verify.ts'
 import type { ErasedCoprocessor } from '../erased-types.ts'
 import { decodeLogEntry, decodeState, entryKey, stateKey } from '../replica/raft-schema.ts'
 import { openRange } from './replay.ts'

@@ -1,6 +1,4 @@
-import type { Engine } from '../../engine/engine.ts'
-import { engineReader } from '../../range/boundary.ts'
-import { attempt, demand, type VerifyReport, visitRecords } from '../../range/verify.ts'
+import { demand, type Pass } from '../../range/reconcile.ts'
 import {
   decodeConfig,
   decodeLogEntry,
@@ -32,14 +30,9 @@ interface LogRecords {
  * @param applied the applied index of each initialized range
  * @param uninitialized the ranges whose replicas have no state yet
  */
-export function verifyLogs(
-  engine: Engine,
-  applied: ReadonlyMap<string, number>,
-  uninitialized: ReadonlySet<string>,
-  report: VerifyReport,
-): void {
+export function verifyLogs(pass: Pass, applied: ReadonlyMap<string, number>, uninitialized: ReadonlySet<string>): void {
   const logs = new Map<string, LogRecords>()
-  visitRecords(engineReader(engine, 'raft'), report, (key, value) => {
+  pass.visit({}, (key, value) => {
     const range = rangeOfKey(key)
     let log = logs.get(range)
     if (log === undefined) {
@@ -57,7 +50,7 @@ export function verifyLogs(
     } else readEntry(log, index, value)
   })
   for (const [range, log] of logs) {
-    attempt(stateKey(range), report, () => {
+    pass.check(stateKey(range), () => {
       if (uninitialized.has(range) || (log.gone !== null && log.state === null && log.last === null)) return
       const index = applied.get(range)
       demand(index !== undefined, `Found a log for range "${range}", which does not exist`)
@@ -68,7 +61,7 @@ export function verifyLogs(
     if (logs.has(range)) continue
     // This range has no Raft log. Report that as damage only if other ranges have one, because early FlockMQ versions
     // wrote no Raft logs at all.
-    if (logs.size > 0) report.damage(stateKey(range), `Range "${range}" has no log`)
+    if (logs.size > 0) pass.report.damage(stateKey(range), `Range "${range}" has no log`)
   }
 }
 

@@ -1,9 +1,10 @@
 import { compareBytes, compareStarts } from '../../engine/bytes.ts'
-import type { Bounds, Engine } from '../../engine/engine.ts'
+import type { Engine, Family } from '../../engine/engine.ts'
 import { readFirst } from '../../engine/scan.ts'
 import { BoundedReader, engineReader } from '../../range/boundary.ts'
 import type { RangeDescriptor, Reader, ServiceName } from '../../range/coprocessor.ts'
 import { decodeMergeState } from '../../range/merge.ts'
+import { demand, dryRun, type Pass, type PassReport, type Reconciler } from '../../range/reconcile.ts'
 import {
   type AppliedState,
   answersOf,
@@ -15,22 +16,18 @@ import {
   recordOf,
   streamOf,
 } from '../../range/schema.ts'
-import { attempt, demand, type VerifyReport, visitRecords } from '../../range/verify.ts'
 import type { ErasedCoprocessor } from '../erased-types.ts'
 import { decodeUninitialized } from '../replica/raft-schema.ts'
 import { RESPONSE_CODEC } from '../transport/response-codec.ts'
 import { readerWithLog } from './replay.ts'
 import { verifyConfig, verifyLogs } from './verify-log.ts'
 
-/** Verifies all of a service's records in one range. */
-export type ServiceVerifier = (reader: Reader, boundary: Bounds, report: VerifyReport) => void
-
 /**
  * Collects the problems that an offline check of the database finds. `family` returns the collector for one range
  * within a column family, or for the whole column family if `range` is empty.
  */
 export interface StoreReport {
-  family(family: ServiceName | 'meta' | 'raft', range: string): VerifyReport
+  family(family: ServiceName | 'meta' | 'raft', range: string): PassReport
 }
 
 export interface VerifiedRange {
@@ -61,17 +58,21 @@ interface RangeRecords {
  */
 export function verifyStore(
   engine: Engine,
-  verifiers: Readonly<Partial<Record<ServiceName, ServiceVerifier>>>,
+  reconcilers: Readonly<Partial<Record<ServiceName, Reconciler>>>,
   report: StoreReport,
   deferring: readonly ErasedCoprocessor[] = [],
 ): VerifiedRange[] {
-  const records = readMeta(engine, verifiers, report.family('meta', ''))
+  const run = (family: 'meta' | 'raft', range: string, check: Reconciler) =>
+    dryRun(check, { reader: engineReader(engine, family), range: {} }, report.family(family, range))
+  const records = new Map<string, RangeRecords>()
+  run('meta', '', (pass) => readMeta(pass, reconcilers, records))
+  const readerOf = (family: Family) => engineReader(engine, family)
   const verified: VerifiedRange[] = []
-  for (const [service, verify] of Object.entries(verifiers) as [ServiceName, ServiceVerifier][]) {
+  for (const [service, reconcile] of Object.entries(reconcilers) as [ServiceName, Reconciler][]) {
     const own = [...records.values()].filter((record) => record.service === service && !record.isUninitialized)
-    for (const record of own) checkRecords(record, report.family('meta', record.id))
+    for (const record of own) run('meta', record.id, (pass) => checkRecords(pass, record))
     const ranges = own.filter(isWhole).sort((a, b) => compareStarts(a.descriptor, b.descriptor))
-    const reader = engineReader(engine, service)
+    const reader = readerOf(service)
     // Decide whether this node's ranges must cover the whole key space. They must if no range is replicated. Otherwise
     // other nodes may hold some of the ranges, so gaps are allowed.
     const holdsAll = own.every(({ descriptor }) => descriptor === null || descriptor.replicas.length === 1)
@@ -79,19 +80,19 @@ export function verifyStore(
     const coprocessor = deferring.find((each) => each.service === service)
     for (const { id, descriptor, applied } of ranges) {
       const current = coprocessor === undefined ? reader : readerWithLog(engine, { descriptor, applied }, coprocessor)
-      verify(new BoundedReader(current, descriptor), descriptor, report.family(service, id))
+      const scope = { reader: new BoundedReader(current, descriptor), range: descriptor, readerOf }
+      dryRun(reconcile, scope, report.family(service, id))
       verified.push({ descriptor, applied })
     }
   }
   const applied = new Map(verified.map((each) => [each.descriptor.id, each.applied.index]))
   const uninitialized = [...records.values()].filter(({ isUninitialized }) => isUninitialized).map(({ id }) => id)
-  verifyLogs(engine, applied, new Set(uninitialized), report.family('raft', ''))
+  run('raft', '', (pass) => verifyLogs(pass, applied, new Set(uninitialized)))
   return verified
 }
 
-function readMeta(engine: Engine, known: object, report: VerifyReport): Map<string, RangeRecords> {
-  const records = new Map<string, RangeRecords>()
-  visitRecords(engineReader(engine, 'meta'), report, (key, value) => {
+function readMeta(pass: Pass, known: object, records: Map<string, RangeRecords>): void {
+  pass.visit({}, (key, value) => {
     const cut = key.indexOf(0)
     const service = Buffer.from(key.subarray(0, Math.max(0, cut))).toString() as ServiceName
     demand(Object.hasOwn(known, service), 'The key of a range metadata record names no known service')
@@ -112,7 +113,6 @@ function readMeta(engine: Engine, known: object, report: VerifyReport): Map<stri
     }
     readRecord(record, key, value, kind, rest)
   })
-  return records
 }
 
 function readRecord(record: RangeRecords, key: Uint8Array, value: Uint8Array, kind: string, rest: Uint8Array): void {
@@ -149,9 +149,10 @@ function readRecord(record: RangeRecords, key: Uint8Array, value: Uint8Array, ki
 }
 
 /** Checks that one range's metadata records are consistent with each other. */
-function checkRecords({ service, id, descriptor, applied, marks, answers }: RangeRecords, report: VerifyReport): void {
+function checkRecords(pass: Pass, { service, id, descriptor, applied, marks, answers }: RangeRecords): void {
+  const { report } = pass
   const key = descriptorKey(service, id)
-  attempt(key, report, () => {
+  pass.check(key, () => {
     demand(descriptor !== null, 'The range has records but no descriptor')
     demand(applied !== null, 'The range has no applied state (the record of its last applied log entry)')
     demand(
@@ -196,7 +197,7 @@ function countUninitialized(records: ReadonlyMap<string, RangeRecords>, service:
 }
 
 /** Checks that a service's ranges do not overlap and, if `all` is set, that they cover the whole key space. */
-function checkCoverage(ranges: readonly VerifiedRange[], reader: Reader, all: boolean, report: VerifyReport): void {
+function checkCoverage(ranges: readonly VerifiedRange[], reader: Reader, all: boolean, report: PassReport): void {
   const first = ranges[0]
   const last = ranges.at(-1)
   if (first === undefined || last === undefined) {

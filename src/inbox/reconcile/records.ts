@@ -1,0 +1,190 @@
+import { isValidTopicFilter, isValidTopicName } from '../../base/topic.ts'
+import { FIRST_KEY } from '../../kv/engine/bytes.ts'
+import type { Bounds } from '../../kv/engine/engine.ts'
+import { demand, type Pass } from '../../kv/range/reconcile.ts'
+import type { InboxKey, InboxSubscription } from '../contract.ts'
+import { assignedIn } from '../store/assignments.ts'
+import { decodeGroup, encodeGroup } from '../store/group-record.ts'
+import { decodePresenceRecord, encodePresenceRecord } from '../store/presence-record.ts'
+import { decodeEntry, isReleased } from '../store/queue-entry-codec.ts'
+import {
+  decodeConnector,
+  decodeMarks,
+  decodeNumbers,
+  decodeQueueState,
+  decodeRestoreMark,
+  decodeSession,
+  decodeSubscription,
+  decodeWill,
+  encodeConnector,
+  encodeNumbers,
+  encodeQueueState,
+  encodeSession,
+  type QueueState,
+} from '../store/records.ts'
+import {
+  KIND_CONNECTOR,
+  KIND_FIRING,
+  KIND_GROUP,
+  KIND_NUMBERS,
+  KIND_PARTS,
+  KIND_PRESENCE,
+  KIND_QUEUE_STATE,
+  KIND_RESTORE,
+  KIND_SESSION,
+  KIND_WILL,
+  PART_ASSIGNED,
+  PART_ENTRY,
+  PART_FILTER,
+  PART_MARKS,
+  PART_RETURNED,
+  parseStart,
+  partStart,
+  readU64,
+  sequenceKey,
+  sequenceOf,
+  type TimerKind,
+  timerKey,
+  withKind,
+} from '../store/schema.ts'
+
+/** The records of one incarnation: the keys that end in `0x10 | incarnation u64 | part | name`. */
+class Parts {
+  /** The counts of a queue state. They leave out the entries before its head, which were delivered or dropped. */
+  readonly counts = { messages: 0, bytes: 0, publishers: 0 }
+  /** The lowest and highest sequence number of an entry, or 0. */
+  lowest = 0
+  highest = 0
+  /** The number of entries after the tail of the queue state. */
+  later = 0
+  readonly subscriptions: InboxSubscription[] = []
+  /** The rows that assign entries to a member, or return them. `member` is empty if any member can take the entry. */
+  readonly placements: { key: Buffer; member: string; isReturned: boolean; sequences: number[] }[] = []
+}
+
+/** The records that an inbox has at most one of. */
+const SINGLES = {
+  session: { kind: KIND_SESSION, decode: decodeSession, encode: encodeSession },
+  queue: { kind: KIND_QUEUE_STATE, decode: decodeQueueState, encode: encodeQueueState },
+  will: { kind: KIND_WILL, decode: decodeWill, encode: null },
+  numbers: { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers },
+  group: { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup },
+  connector: { kind: KIND_CONNECTOR, decode: decodeConnector, encode: encodeConnector },
+  restoreMark: { kind: KIND_RESTORE, decode: decodeRestoreMark, encode: null },
+  presence: { kind: KIND_PRESENCE, decode: decodePresenceRecord, encode: encodePresenceRecord },
+}
+type Single = keyof typeof SINGLES
+type Records = { [Name in Single]: ReturnType<(typeof SINGLES)[Name]['decode']> | null }
+const NAMES = Object.keys(SINGLES) as Single[]
+const NO_RECORDS = Object.fromEntries(NAMES.map((name) => [name, null])) as Records
+
+/** A persistent session, shared subscription or connector queue while it is reconciled. */
+export class Inbox {
+  readonly pass: Pass
+  readonly range: Bounds
+  readonly start: Buffer
+  readonly owner: InboxKey
+  /** The stored records. Missing ones are null. */
+  readonly records = { ...NO_RECORDS }
+  readonly firing: { number: number; dueMs: number }[] = []
+  /** A session that is created again under the same name gets a higher incarnation. */
+  readonly incarnations = new Map<number, Parts>()
+  /** The records of the latest incarnation, and their corrected state. That is null if no record of a queue remains. */
+  parts = new Parts()
+  queue: QueueState | null = null
+  readonly #isIndexed: boolean
+
+  /** @param isIndexed false if the range's timer index is being rebuilt, and has not reached this inbox */
+  constructor(pass: Pass, range: Bounds, start: Buffer, isIndexed: boolean) {
+    this.pass = pass
+    this.range = range
+    this.start = start
+    this.owner = parseStart(start)
+    this.#isIndexed = isIndexed
+  }
+
+  keyOf(name: Single): Buffer {
+    return withKind(this.start, SINGLES[name].kind)
+  }
+
+  /** Corrects a record if the running check has found a violation. Null deletes it. */
+  correct<Name extends Single>(name: Name, value: Records[Name]): void {
+    if (this.pass.isViolated) this.pass.set(this.keyOf(name), value && SINGLES[name].encode!(value as never))
+  }
+
+  expectTimer(kind: TimerKind, dueMs: number, number = 0): void {
+    if (dueMs === Number.POSITIVE_INFINITY || !this.#isIndexed) return
+    const key = timerKey(this.range.start, { dueMs, kind, number, start: this.start })
+    const reason = `The "${kind}" timer of the session or shared subscription is missing from the timer index`
+    if (!this.pass.expect(this.pass.has(key), reason)) this.pass.set(key, FIRST_KEY)
+  }
+
+  /** Reads a record, and checks it on its own. */
+  add(key: Buffer, value: Uint8Array): void {
+    const rest = key.subarray(this.start.length)
+    if (rest[0] === KIND_PARTS) return this.#addPart(key, rest, value)
+    if (rest[0] === KIND_FIRING) {
+      demand(rest.length === 9, 'The key of a pending will is malformed')
+      this.firing.push({ number: readU64(rest, 1), dueMs: decodeWill(value).dueMs })
+    } else {
+      const name = NAMES.find((each) => SINGLES[each].kind === rest[0])
+      demand(name !== undefined, `Unknown record kind ${rest[0]}`)
+      this.records[name] = SINGLES[name].decode(value) as never
+    }
+    if (rest[0] !== KIND_FIRING && rest[0] !== KIND_WILL) return
+    demand(isValidTopicName(decodeWill(value).message.topic), 'The topic of the will is not valid')
+  }
+
+  #addPart(key: Buffer, rest: Buffer, value: Uint8Array): void {
+    const { pass, incarnations } = this
+    demand(rest.length > 10, 'A storage key in the session store is truncated')
+    const [incarnation, name] = [readU64(rest, 1), rest.subarray(10)]
+    if (!incarnations.has(incarnation)) incarnations.set(incarnation, new Parts())
+    const parts = incarnations.get(incarnation)!
+    switch (rest[9]) {
+      case PART_ENTRY: {
+        demand(name.length === 8, 'The key of a queue entry is malformed')
+        const sequence = readU64(name, 0)
+        const queue = this.records.queue?.incarnation === incarnation ? this.records.queue : null
+        parts.lowest ||= sequence
+        parts.highest = sequence
+        if (sequence > (queue?.tail ?? 0)) parts.later++
+        if (sequence >= (queue?.head ?? 0)) {
+          parts.counts.messages++
+          parts.counts.bytes += value.length
+        }
+        return checkEntry(sequence, value)
+      }
+      case PART_FILTER: {
+        const filter = name.toString()
+        parts.subscriptions.push(decodeSubscription(filter, value))
+        return demand(isValidTopicFilter(filter), `"${filter}" is not a valid topic filter`)
+      }
+      case PART_MARKS:
+        parts.counts.publishers++
+        return void decodeMarks(value)
+      case PART_RETURNED: {
+        const member = name.subarray(0, -9).toString()
+        return void parts.placements.push({ key, member, isReturned: true, sequences: [sequenceOf(key)] })
+      }
+      case PART_ASSIGNED: {
+        const member = name.subarray(0, -9).toString()
+        const sequences = assignedIn(sequenceOf(key), value).map(({ sequence }) => sequence)
+        const entries = partStart(this.start, incarnation, PART_ENTRY)
+        const isQueued = sequences.every((sequence) => pass.has(sequenceKey(entries, sequence)))
+        if (isQueued) parts.placements.push({ key, member, isReturned: false, sequences })
+        pass.expect(isQueued, `Shared subscription member "${member}" is assigned a message that is not in the queue`)
+        return pass.set(key, null)
+      }
+      default:
+        demand(false, `Unknown key part ${rest[9]}`)
+    }
+  }
+}
+
+function checkEntry(sequence: number, value: Uint8Array): void {
+  const flags = value[0] ?? 0xff
+  demand((flags & 3) < 3 && flags < 0x40, `A queue entry has invalid flags ${flags}`)
+  const { message } = decodeEntry(sequence, 1, false, value)
+  demand(isReleased(value) || isValidTopicName(message!.topic), 'The topic of a queued message is not valid')
+}
