@@ -29,6 +29,15 @@ export interface Credentials {
   key: string
 }
 
+/** The fleets whose data is deleted if this process exits before they end. */
+const unfinished = new Set<Fleet>()
+process.once('exit', () => {
+  for (const fleet of unfinished) {
+    void fleet.kill()
+    fleet.remove()
+  }
+})
+
 /** The nodes n1, n2 and so on, with their data directories in one temporary directory. */
 export class Fleet {
   readonly nodes: NodeProcess[] = []
@@ -37,6 +46,7 @@ export class Fleet {
 
   constructor(options: FleetOptions = {}) {
     this.#options = options
+    unfinished.add(this)
   }
 
   /** Adds a node without starting it. Its `args`, `set` and `prefix` follow the fleet's, and other options replace them. */
@@ -156,6 +166,7 @@ export class Fleet {
 
   /** Kills the nodes, and keeps their data directories with a log next to each. */
   async endAndKeep(): Promise<void> {
+    unfinished.delete(this)
     await this.kill()
     for (const { data, allOutput } of this.nodes) writeFileSync(`${data}.log`, allOutput)
   }
@@ -167,6 +178,7 @@ export class Fleet {
   }
 
   remove(): void {
+    unfinished.delete(this)
     rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 })
   }
 

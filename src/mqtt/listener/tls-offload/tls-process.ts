@@ -1,6 +1,7 @@
 import { type ChildProcess, fork, type SendHandle } from 'node:child_process'
 import type { Socket } from 'node:net'
 import type { Clock } from '../../../base/clock.ts'
+import { FIFO_MS_MAX } from '../../admission/index.ts'
 import { type HandshakeFailure, type Outcome, plainAddress } from '../handshake.ts'
 import { type Handle, peerOf } from '../node-internals.ts'
 import { LINGER_MS, SocketTransport } from '../socket-transport.ts'
@@ -64,11 +65,8 @@ export class TlsProcess {
   /** The listener configurations that were last sent to the TLS child process. */
   readonly #ports = new Map<string, Port>()
   #lastId = 0
-  /**
-   * Sockets are sent to the TLS child process in order of their ids. This is the id of the last one that was sent,
-   * successfully or not.
-   */
-  #sentId = 0
+  /** The ids of the sockets that wait to be sent to the TLS child process, oldest first. Some may have timed out. */
+  readonly #unsent: number[] = []
   #sends = false
   #missedPings = 0
   #idleChecks = 0
@@ -118,6 +116,7 @@ export class TlsProcess {
     this.#idleChecks = 0
     const address = plainAddress(peerOf(handover.handle).address)
     this.#pending.set(id, { address, acceptedAtMs: this.#clock.monotonic(), ...handover })
+    this.#unsent.push(id)
     if (!this.#sends) this.#sendNext()
   }
 
@@ -140,10 +139,10 @@ export class TlsProcess {
    * reports.
    */
   #sendNext(): void {
-    let pending: Pending | undefined
-    while (pending === undefined && this.#sentId < this.#lastId) pending = this.#pending.get(++this.#sentId)
-    this.#sends = pending !== undefined
-    if (pending === undefined) return
+    const id = this.#nextUnsent()
+    this.#sends = id !== undefined
+    if (id === undefined) return
+    const pending = this.#pending.get(id)!
     const { port, handle, acceptedAtMs } = pending
     const listener = port.options.name
     if (this.#ports.get(listener) !== port) {
@@ -152,11 +151,26 @@ export class TlsProcess {
     }
     const acceptedAt = machineMs() - (this.#clock.monotonic() - acceptedAtMs)
     const received = pending.received?.toString('base64') ?? ''
-    const order: TlsProcessCommand = { type: 'client', id: this.#sentId, listener, acceptedAt, received }
+    const order: TlsProcessCommand = { type: 'client', id, listener, acceptedAt, received }
     this.#child.send(order, handle as unknown as SendHandle, () => {
       closeHandle(pending)
       this.#sendNext()
     })
+  }
+
+  /**
+   * Removes and returns the id of the socket to send next. Each send takes a turn of the event loop, so a busy node can
+   * fall behind. It then sends the newest first: in order, it would reach every client only after that had given up.
+   */
+  #nextUnsent(): number | undefined {
+    const unsent = this.#unsent
+    while (unsent.length > 0) {
+      const oldest = this.#pending.get(unsent[0]!)
+      const isBehind = oldest !== undefined && this.#clock.monotonic() - oldest.acceptedAtMs > FIFO_MS_MAX
+      const id = (isBehind ? unsent.pop() : unsent.shift())!
+      if (this.#pending.has(id)) return id
+    }
+    return undefined
   }
 
   #onControlMessage(id: number, note: TlsControlMessage): void {

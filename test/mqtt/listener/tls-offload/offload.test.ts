@@ -296,6 +296,29 @@ describe('the processes', () => {
     expect([errors(), listener.counters.open]).toEqual([['The TLS offload process does not respond to pings'], 0])
   })
 
+  test.each([
+    [500, [4, 5, 6, 7]],
+    [501, [7, 6, 5, 4]],
+  ])('clients that have waited %i ms for a process are handed over in the order %j', async (waitedMs, order) => {
+    const program = join(temporaryDirectory(), 'recorder.cjs')
+    const record = `require('node:fs').appendFileSync(__filename + '.ids', id + ',')`
+    writeFileSync(program, `process.on('message', ({ type, id }) => type === 'client' && ${record})`)
+    const { fillUp, manual, offload, listener } = await start({ program })
+    await fillUp()
+    dial(listener)
+    await until(() => listener.counters.handshaking === 1)
+    const { pid } = offload.processes[0]!
+    process.kill(pid, 'SIGSTOP')
+    for (let i = 0; i < 6; i++) dial(listener)
+    await until(() => listener.counters.handshaking === 7)
+    manual.advance(waitedMs)
+    process.kill(pid, 'SIGCONT')
+    const ids = () => readFileSync(`${program}.ids`, 'utf8').split(',').slice(0, -1).map(Number)
+    await until(() => ids().length === 7)
+    // Up to three were sent before the pause took effect.
+    expect(ids().filter((id) => id > 3)).toEqual(order)
+  })
+
   test('a process reports its memory, and exits a minute after its last client', async () => {
     const { fillUp, join, pass, manual, offload, errors, listener } = await start()
     await fillUp()
