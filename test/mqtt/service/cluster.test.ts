@@ -5,6 +5,7 @@ import mqtt, { type IClientOptions, type IPublishPacket, type MqttClient } from 
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { TracePage } from '../../../src/admin/sessions/traces.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 
 const TOKENS = {
@@ -261,10 +262,10 @@ test.each<[keyof typeof TOKENS | 'no', string, string, string]>([
 
 test('a node without the mqtt role skips a draining instance until the drain ends', async () => {
   // A stalled n2 misses the deadline of 3 s. Both requests are safe to repeat.
-  const drain = async (method: string) => (await http(n1, method, '/drain/n2')).status
-  await until(async () => expect(await drain('POST')).toBe(200))
+  const drain = async (method: string) => (await repeatIfAllowed(() => http(n1, method, '/drain/n2'))).status
+  expect(await drain('POST')).toBe(200)
   await until(async () => expect(await publishers()).toEqual(['n1']))
-  await until(async () => expect(await drain('DELETE')).toBe(200))
+  expect(await drain('DELETE')).toBe(200)
   await until(async () => expect(await publishers()).toEqual(['n1', 'n2']))
 })
 
