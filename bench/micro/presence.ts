@@ -50,7 +50,14 @@ function liveHeapMiB(): number {
 const count = Number(process.argv[2] ?? 200_000)
 const path = mkdtempSync(join(tmpdir(), 'flockmq-bench-'))
 const engine = await RocksEngine.open({ path })
-const store = new Store({ engine, clock: systemClock, random: systemRandom, storeId: 'bench', log: silentLogger })
+const store = new Store({
+  isOpen: () => true,
+  engine,
+  clock: systemClock,
+  random: systemRandom,
+  storeId: 'bench',
+  log: silentLogger,
+})
 const retain = createRetain({
   others: new ClusterOfOne('bench', systemClock),
   clock: systemClock,

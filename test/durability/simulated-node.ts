@@ -86,7 +86,13 @@ export class SimulatedNode {
     const log = { ...silentLogger, error: (fields: object, message: string) => world.fail(failure(fields, message)) }
     const common = { clock, log, random: world.random, defer: this.#process.defer() }
     const engine = wrap(this.#process.disk('store'))
-    const store = new Store({ ...common, engine, storeId: 'node', fatal: (error) => world.fail(error) })
+    const store = new Store({
+      isOpen: () => true,
+      ...common,
+      engine,
+      storeId: 'node',
+      fatal: (error) => world.fail(error),
+    })
     const incarnations = { next: () => ++this.#starts }
     const others = new ClusterOfOne('node', clock, common.defer)
     const cluster = { others, ranges: others.ranges(store), leases: LEASE_PORTS, hlc: new HybridClock() }

@@ -181,6 +181,7 @@ export class World implements WillPublisher {
     const random = seededRandom(1)
     const { clock } = this
     this.store = new Store({
+      isOpen: (gate) => this.openGates.has(gate),
       engine,
       clock,
       random,

@@ -1,5 +1,6 @@
 import { type Clock, seededRandom } from '../../../src/base/clock.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
+import { ALL_GATES, type Gate } from '../../../src/base/feature-gates.ts'
 import type { NodeId } from '../../../src/base/ids.ts'
 import type { Connector, ConnectorControl, PartitionStatus } from '../../../src/connectors/contract.ts'
 import { parseDefinition } from '../../../src/connectors/definition.ts'
@@ -10,6 +11,7 @@ import {
 } from '../../../src/connectors/manager/index.ts'
 import type { MetaChange, MetaListener } from '../../../src/kv/meta/index.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
+import { limitRefusal } from '../../kv/meta/limit-refusal.ts'
 
 /** Real managers around one in-memory copy of the cluster metadata, with fake queues, runners and time. */
 export class FakeCluster {
@@ -57,6 +59,8 @@ export class FakeCluster {
       ) {
         return { type: 'refused', reason: 'conflict', detail: '', revision: state.revision }
       }
+      const refusal = limitRefusal(state, command)
+      if (refusal !== null) return refusal
       const version = ++state.revision
       for (const { section, name, value } of command.changes) {
         this.apply(
@@ -67,6 +71,11 @@ export class FakeCluster {
       }
       return { type: 'done', revision: version }
     },
+  }
+
+  /** Opens all feature gates but `closed`. */
+  constructor(closed: readonly Gate[] = []) {
+    for (const gate of ALL_GATES) if (!closed.includes(gate)) this.state.gates.add(gate)
   }
 
   apply(change: MetaChange): void {

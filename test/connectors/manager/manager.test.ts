@@ -11,7 +11,6 @@ const failure = (code: string, text = '') => ({ code, message: expect.stringCont
 let cluster: FakeCluster
 beforeEach(() => {
   cluster = new FakeCluster()
-  cluster.apply({ type: 'gate', gate: 'connectors' })
 })
 
 describe('assignment', () => {
@@ -148,7 +147,7 @@ describe('connectors from the configuration', () => {
   }
 
   test('nothing is stored before the gate opens and a quorum exists', async () => {
-    cluster = new FakeCluster()
+    cluster = new FakeCluster(['connectors'])
     const control = cluster.start('n1', { hook: HOOK })
     const refused = expect(control.create(TENANT, 'b', HOOK)).rejects.toMatchObject(
       failure('UNAVAILABLE', 'feature gate'),
@@ -166,6 +165,7 @@ describe('connectors from the configuration', () => {
   })
 
   test('a PostgreSQL connector waits for its own gate, and does not hold up the others', async () => {
+    cluster = new FakeCluster(['postgres-connector'])
     const db = { type: 'postgres', url: 'postgres://user@127.0.0.1:1/main', out: [{ filter: '#', table: 't' }] }
     const control = cluster.start('n1', { db, hook: HOOK })
     const refused = expect(control.create(TENANT, 'b', db)).rejects.toMatchObject(

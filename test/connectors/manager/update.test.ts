@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import type { Gate } from '../../../src/base/feature-gates.ts'
 import { DEFAULT_TENANT as TENANT } from '../../../src/base/ids.ts'
 import { MASK } from '../../../src/base/redaction.ts'
 import { parseDefinition } from '../../../src/connectors/definition.ts'
@@ -10,9 +11,8 @@ const BRIDGE = { type: 'mqtt', url: 'mqtt://127.0.0.1:1', out: [{ filter: 'a/#' 
 const LAKE = { type: 'kafka', brokers: ['127.0.0.1:1'], out: [{ filter: 'a/#', topic: 'a', headers: ['k: hush'] }] }
 const EVENTS = { types: ['client.*'], topic: 'events' }
 
-async function created(definition: object, queued: number, gates = ['connectors', 'bridge-state']) {
-  const cluster = new FakeCluster()
-  for (const gate of gates) cluster.apply({ type: 'gate', gate })
+async function created(definition: object, queued: number, closed: readonly Gate[] = []) {
+  const cluster = new FakeCluster(closed)
   const control = cluster.start('n1')
   await control.create(TENANT, 'c', definition)
   await cluster.run()
@@ -57,7 +57,7 @@ test('the runner gets the removed rules and events, newest first, and the API do
 })
 
 test('before the feature gate is open, an update says that messages become dead letters', async () => {
-  const { update } = await created(BRIDGE, 20, ['connectors'])
+  const { update } = await created(BRIDGE, 20, ['bridge-state'])
   expect((await update({ out: [{ filter: 'b/#' }] })).warnings.at(-1)).toContain('becomes a dead letter')
 })
 

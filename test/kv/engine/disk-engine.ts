@@ -28,7 +28,10 @@ export class OpeningEngine implements Engine {
     const path = newDirectory(MEMORY)
     this.#opening =
       kind === 'lmdb' ? LmdbEngine.open({ path, ...options }) : RocksEngine.open({ path, tuning: SMALL, ...options })
-    void this.#opening.then((engine) => (this.#engine = engine))
+    void this.#opening.then((engine) => {
+      engine.useGates(() => true)
+      this.#engine = engine
+    })
   }
 
   get(family: Family, key: Uint8Array): Uint8Array | undefined {

@@ -58,6 +58,7 @@ async function start(name: string, founders: readonly string[], electionTicks = 
   })
   const links = new StoreLinks(rpc.peers, { ...common, isOpen: () => true })
   const store = new Store({
+    isOpen: () => true,
     engine: new MemoryEngine(),
     storeId: name,
     send: links.send,

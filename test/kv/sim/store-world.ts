@@ -1,12 +1,11 @@
+import { gatesOfRelease } from '../../../src/base/feature-gates.ts'
 import type { Batch } from '../../../src/kv/engine/engine.ts'
 import type { HardState } from '../../../src/kv/raft/index.ts'
 import type { RangeDescriptor, Reader } from '../../../src/kv/range/coprocessor.ts'
 import { decodeEntry } from '../../../src/kv/range/entry.ts'
 import { FIRST_INDEX } from '../../../src/kv/range/range.ts'
 import { appliedKey, decodeApplied, mergeKey, recordOf } from '../../../src/kv/range/schema.ts'
-import { CHECKSUM_MAJORITY } from '../../../src/kv/store/health/checksum-vote.ts'
 import { decodeState, rangeOfKey } from '../../../src/kv/store/replica/raft-schema.ts'
-import { SCRUB } from '../../../src/kv/store/scrub/contract.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { RESPONSE_CODEC } from '../../../src/kv/store/transport/response-codec.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
@@ -82,6 +81,7 @@ export class StoreWorld {
       },
     })
     for (let i = 1; i <= plan.stores; i++) this.stores.push(`s${i}`)
+    const gates = new Set(gatesOfRelease(plan.release))
     this.cluster = new SimulatedCluster({
       world: this.world,
       stores: [...this.stores],
@@ -98,10 +98,8 @@ export class StoreWorld {
           ...(electionTicks === null ? {} : { electionTicks, quiesceTicks: electionTicks * 1.5 }),
         },
         decodeAlways: seed % 2 === 0,
-        ...(seed % 100 >= 50 && {
-          scrubIntervalMs: 1_000,
-          isOpen: (gate: string) => gate === SCRUB || gate === CHECKSUM_MAJORITY,
-        }),
+        ...(seed % 100 >= 50 && { scrubIntervalMs: 1_000 }),
+        isOpen: (gate) => gates.has(gate),
       },
       codec: plan.codec,
       clientDatagrams: plan.clientDatagrams,

@@ -1,7 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { afterPrefix, appliedKey } from '../../../src/kv/range/schema.ts'
 import { recordsPrefix } from '../../../src/kv/snapshot/index.ts'
-import { CHECKSUM_MAJORITY } from '../../../src/kv/store/health/checksum-vote.ts'
 import { entryKey, logPrefix } from '../../../src/kv/store/replica/raft-schema.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { World } from '../../sim/world.ts'
@@ -18,7 +17,7 @@ function setup(options: { lossy?: boolean; isOpen?: () => boolean } = {}) {
     codec: true,
     coprocessor: () => new Toy(),
     makeObserver: () => new ToyObserver(),
-    store: { isOpen: (gate) => gate === CHECKSUM_MAJORITY, ...options },
+    store: options,
   })
   const client = cluster.client()
   const append = (word: string) => {

@@ -2,9 +2,7 @@ import { describe, expect, test } from 'vitest'
 import type { MetricSink } from '../../../src/base/metrics.ts'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { appliedKey, markKey } from '../../../src/kv/range/schema.ts'
-import { CHECKSUM_MAJORITY } from '../../../src/kv/store/health/checksum-vote.ts'
 import { entryKey } from '../../../src/kv/store/replica/raft-schema.ts'
-import { SCRUB } from '../../../src/kv/store/scrub/contract.ts'
 import type { StoreOptions } from '../../../src/kv/store/store.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
@@ -34,7 +32,6 @@ async function setup({
     coprocessor: () => Object.assign(new Toy(), { isExport: ({ key }: ToyQuery) => key === 'z' }),
     makeObserver: () => new ToyObserver(),
     store: {
-      isOpen: (gate) => gate === SCRUB || gate === CHECKSUM_MAJORITY,
       scrubIntervalMs: 60_000,
       limits: { logBytesGroup: 50_000, logBytesMax: 100_000 },
       ...store,

@@ -25,6 +25,7 @@ function setup({
   const simulated = process.disk('db')
   const engine = options.engine ?? (disk === 'memory' ? new MemoryEngine() : simulated)
   const store = new Store({
+    isOpen: () => true,
     engine,
     clock: world.clock,
     random: world.random,
@@ -256,6 +257,7 @@ describe('store', () => {
     const world = new World({ seed: 1 })
     const disk = world.process('s1').disk('db')
     const store = new Store({
+      isOpen: () => true,
       engine: disk,
       clock: world.clock,
       random: world.random,

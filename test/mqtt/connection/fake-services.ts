@@ -68,10 +68,12 @@ export class Gate {
 
 /** An in-memory inbox service with sessions but no queues. Its responses can be delayed or made to fail. */
 export class FakeInbox implements Inbox {
-  readonly acceptsQueueLimits = false
+  acceptsQueueLimits = true
+  acceptsSubscriptionSettings = true
+  acceptsTransientMembers = true
   readonly fullQueues = new Set<InboxKey>()
   async setLimits(): Promise<void> {}
-  readonly recordsPresence = false
+  recordsPresence = true
   get connectors(): never {
     throw new Error('The fake inbox has no connector queues')
   }

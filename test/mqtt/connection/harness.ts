@@ -101,7 +101,15 @@ export class Harness {
     this.settings = new SettingsSource({ configured: { default: settings }, plugin: null, logger: log })
     this.quotas = new Quotas({ clock, settings: this.settings, events: bus, ...(throttle && { throttle }) })
     const defer = (callback: () => void) => void setImmediate(callback)
-    const store = new Store({ engine: new MemoryEngine(), clock, random: seededRandom(1), storeId: 'n1', log, defer })
+    const store = new Store({
+      isOpen: () => true,
+      engine: new MemoryEngine(),
+      clock,
+      random: seededRandom(1),
+      storeId: 'n1',
+      log,
+      defer,
+    })
     const cluster = new ClusterOfOne('n1', clock)
     const scheduler = given.router?.scheduler ?? realScheduler(clock)
     this.dist = createDist({

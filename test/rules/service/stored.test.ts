@@ -1,7 +1,9 @@
 /** The stored format, broken rules, and nodes with different files, on an in-memory copy of the cluster metadata. */
+
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { asCivil } from '../../../src/base/civil-time.ts'
 import { systemClock } from '../../../src/base/clock.ts'
+import { ALL_GATES } from '../../../src/base/feature-gates.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Config } from '../../../src/config/index.ts'
@@ -17,6 +19,7 @@ import { writeList } from '../../../src/rules/service/lists.ts'
 import { decodeList, digestOf, encodeList, listOf } from '../../../src/rules/service/records.ts'
 import { RuleStatistics } from '../../../src/rules/service/statistics.ts'
 import { expectFrozen } from '../../formats.ts'
+import { limitRefusal } from '../../kv/meta/limit-refusal.ts'
 import { until } from '../../support/wait.ts'
 import { dropRule } from './helpers.ts'
 
@@ -25,6 +28,7 @@ const TENANT = 'default' as TenantId
 function cluster(sparkplugAware = false) {
   const settings = { sparkplugAware }
   const state = new MetaState()
+  for (const gate of ALL_GATES) state.gates.add(gate)
   const listeners = new Set<(change: MetaChange) => void>()
   const apply = (change: MetaChange) => {
     state.apply(change)
@@ -47,9 +51,12 @@ function cluster(sparkplugAware = false) {
       type: 'setting',
       setting: state.setting(section, name),
     }),
-    mutate: async (_: unknown, { changes: [change] }: { changes: [SettingChange] }) => {
+    mutate: async (_: unknown, command: Parameters<typeof limitRefusal>[1]) => {
+      const change = command.changes[0]!
       if ((state.setting(change.section, change.name)?.version ?? 0) !== change.expected)
         return { type: 'refused', reason: 'conflict' }
+      const refusal = limitRefusal(state, command)
+      if (refusal !== null) return refusal
       set(change)
       return { type: 'done', revision: state.revision }
     },
@@ -178,7 +185,6 @@ test('the rules of all tenants together cannot fill the metadata', async () => {
 
 test('the file that changed last wins, and an outdated file does not come back', async () => {
   const { apply, start, names, state } = cluster()
-  apply(GATE)
   ;(await start('n1', ['old'])).stop()
   const second = await start('n2', ['new'])
   const { revision } = state
@@ -199,6 +205,7 @@ test('the file that changed last wins, and an outdated file does not come back',
 
 test('a file waits for the gate with a warning, and its rule hides an API rule of the same name', async () => {
   const { apply, start, store, catalog, log, state } = cluster()
+  state.gates.delete('rules')
   const node = await start('n1', ['a'], 1)
   expect(log.warn).toHaveBeenCalledWith(
     { reason: expect.stringContaining('gate "rules"') },
@@ -216,8 +223,8 @@ test('a file waits for the gate with a warning, and its rule hides an API rule o
 })
 
 test('a newer function waits for its gate, in a file and in a restore', async () => {
-  const { apply, start, names } = cluster()
-  apply(GATE)
+  const { apply, start, names, state } = cluster()
+  state.gates.delete('rule-functions')
   const node = await start('n1', ['old'])
   const rules = [{ name: 'new', filter: '#', set: { payload: 'text.fromHex()' } }]
   node.apply({ rules } as unknown as Config)
