@@ -447,10 +447,11 @@ test('hidden tabs leave connections for further tabs, and continue when they are
 test('shows live values, switches to a new stream, and stays exact through a hidden tab, an outage and a restart', {
   tags: 'long',
 }, async () => {
-  const startedAt = Date.now()
   const [tenant, topic] = ['live', 'plant/line1/level']
   const chart = await open({ tenant, topic })
   const { page } = chart
+  // The chart reloads the whole range once a minute, which never becomes due on this clock.
+  await page.clock.setFixedTime(Date.now())
   await page.locator('.badge').getByText('Live').waitFor()
   await publish(tenant, topic, '{"level":41.5}')
   await page.locator('.history-last').getByText('41.5').waitFor()
@@ -500,7 +501,6 @@ test('shows live values, switches to a new stream, and stays exact through a hid
   await send()
   await chart.loaded(9)
   expect(await chart.legend()).toEqual(['level | 9 | 1 | 5 | 9 | 9 | 0 | 0'])
-  // Only the reload that is due once a minute reads the whole range. It is repeated if the node is down then.
-  if (Date.now() - startedAt < MINUTE_MS) expect(froms.filter((from) => from.startsWith('-'))).toEqual([])
+  expect(froms.filter((from) => from.startsWith('-'))).toEqual([])
   expect(froms[0]).not.toMatch(/^-/)
 })
