@@ -5,7 +5,6 @@ import { ConfiguredConnectors } from './configured.ts'
 import { ConnectorOperations, type ControlOptions } from './control.ts'
 import { ConnectorManager, type ManagerOptions } from './manager.ts'
 
-export { BRIDGE_STATE_GATE, CONNECTORS_GATE } from './records.ts'
 export type { ConnectorManager }
 
 export interface ConnectorsOptions
