@@ -1,6 +1,7 @@
 import type { Damage } from '../kv/engine/damage.ts'
 import type { Engine } from '../kv/engine/engine.ts'
-import { type StoreReport, type VerifiedRange, verifyStore } from '../kv/store/offline/verify.ts'
+import type { VerifiedRange } from '../kv/store/offline/replay.ts'
+import { type StoreReport, verifyStore } from '../kv/store/offline/verify.ts'
 import { SERVICES } from '../services/index.ts'
 import { nameDamage, RECONCILERS } from './mend/records.ts'
 

@@ -17,7 +17,7 @@ export function findStore(directory: string): string {
   if (engines.length > 1) throw refuse('it contains both a RocksDB and an LMDB database; move one of them away')
   if (engines.length === 0) {
     const advice =
-      setAsideIn(path).map((each) => `try the store that was set aside in "${each}"`)[0] ?? 'restore a backup instead'
+      storesAside(path).map((each) => `try the store that was set aside in "${each}"`)[0] ?? 'restore a backup instead'
     throw refuse(`it has no store/lmdb/data.mdb and no table or log file in store/rocksdb; ${advice}`)
   }
   const data = dirname(store)
@@ -25,11 +25,6 @@ export function findStore(directory: string): string {
     throw refuse('a node is using it; stop the node, or use `flockmq backup`')
   }
   return store
-}
-
-/** Lists the stores that a node has set aside in its data directory. */
-export function setAsideIn(directory: string): string[] {
-  return storesAside(directory)
 }
 
 /** Throws unless salvage can create `files`, and a directory in `scratch`, without replacing anything or changing `sources`. */

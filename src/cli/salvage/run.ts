@@ -12,8 +12,9 @@ import {
 import { escapeLines } from '../../base/escape.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
 import { Scratch } from '../../kv/engine/salvage/scratch.ts'
+import { storesAside } from '../../node/repair/set-aside.ts'
 import { Findings } from '../../node/salvage/findings.ts'
-import { salvageStore } from '../../node/salvage/salvage.ts'
+import { type Salvaged, salvageStore } from '../../node/salvage/salvage.ts'
 import { openScratchEngine } from '../../node/salvage/scratch-engine.ts'
 import { version } from '../../node/version.ts'
 import { formatSummary, SALVAGE_SOURCE, SECRETS_NOTICE } from '../backup/summary.ts'
@@ -21,7 +22,7 @@ import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { Progress } from '../progress.ts'
 import { formatBytes } from '../table.ts'
-import { checkOutputs, findStore, setAsideIn } from './paths.ts'
+import { checkOutputs, findStore } from './paths.ts'
 import { Report } from './report.ts'
 
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
@@ -32,14 +33,8 @@ interface SalvageFlags {
   json?: boolean
 }
 
-interface Job {
-  store: string
-  file: string
-  format: RecordFormat
-  findings: Findings
-  /** Shows the progress, and throws if the command was interrupted. */
-  step(verb: string, bytes: number): void
-}
+/** Shows the progress, and throws if the command was interrupted. */
+type Step = (verb: string, bytes: number) => void
 
 export async function salvage(directory: string, file: string, flags: SalvageFlags): Promise<number> {
   try {
@@ -59,7 +54,7 @@ async function run(directory: string, file: string, flags: SalvageFlags): Promis
   const progress = new Progress(flags.quiet)
   const stopped = new AbortController()
   const stop = (): void => stopped.abort(new CommandError(EXIT.failed, 'Interrupted: no backup was written'))
-  const step = (verb: string, bytes: number): void => {
+  const step: Step = (verb, bytes) => {
     stopped.signal.throwIfAborted()
     progress.update(() => `${verb} ${formatBytes(bytes)}`)
   }
@@ -67,10 +62,11 @@ async function run(directory: string, file: string, flags: SalvageFlags): Promis
   const report = new Report(reportPath)
   try {
     const findings = new Findings((finding) => report.add(finding))
-    for (const each of setAsideIn(directory)) {
+    for (const each of storesAside(directory)) {
       findings.add('uncertain', `the store that was set aside in "${each}" may have more: salvage it separately`)
     }
-    const result = await write({ store, file, format, findings, step }, scratchParent).finally(() => progress.end())
+    const write = async (scratch: Scratch) => save(await salvageStore(store, scratch, findings), file, format, step)
+    const result = await withScratch(scratchParent, step, write).finally(() => progress.end())
     // A supervisor may have started the node meanwhile.
     findStore(directory)
     const { isComplete: complete } = findings
@@ -103,35 +99,26 @@ function verdictOf(isComplete: boolean, { lastWrite, counts }: Result): string {
   return `The backup has what could be read, and may be INCOMPLETE.${time}`
 }
 
-/** Writes the backup, and reads it back, because the output may be on the failing disk. */
-async function write({ store, file, format, findings, step }: Job, scratchParent: string): Promise<Result> {
-  const path = mkdtempSync(join(scratchParent, 'flockmq-salvage-'))
+/** Calls `use` with an empty database in a temporary directory below `parent`. */
+async function withScratch(parent: string, step: Step, use: (scratch: Scratch) => Promise<Result>): Promise<Result> {
+  const path = mkdtempSync(join(parent, 'flockmq-salvage-'))
   try {
     const engine = await openScratchEngine(path)
-    try {
-      const { lastWrite, records } = await salvageStore(
-        store,
-        new Scratch(engine, (bytes) => step('Copied', bytes)),
-        findings,
-      )
-      const header = {
-        id: randomUUID(),
-        createdAtMs: Date.now(),
-        source: `${SALVAGE_SOURCE} ${version()}`,
-        tenant: null,
-      }
-      await writeBackupFile(file, withSteps(writeBackup(format, header, records(header)), step))
-      const source = createReadStream(file, { highWaterMark: BLOCK_BYTES })
-      return { lastWrite, ...(await verifyBackup(format, source, ({ bytes }) => step('Verified', bytes))) }
-    } finally {
-      await engine.close()
-    }
+    return await use(new Scratch(engine, (bytes) => step('Copied', bytes))).finally(() => engine.close())
   } finally {
     rmSync(path, { recursive: true, force: true })
   }
 }
 
-async function* withSteps(chunks: AsyncIterable<Buffer>, step: Job['step']): AsyncGenerator<Buffer> {
+/** Writes the backup, and reads it back, because the output may be on the failing disk. */
+async function save({ lastWrite, records }: Salvaged, file: string, format: RecordFormat, step: Step): Promise<Result> {
+  const header = { id: randomUUID(), createdAtMs: Date.now(), source: `${SALVAGE_SOURCE} ${version()}`, tenant: null }
+  await writeBackupFile(file, withSteps(writeBackup(format, header, records(header)), step))
+  const source = createReadStream(file, { highWaterMark: BLOCK_BYTES })
+  return { lastWrite, ...(await verifyBackup(format, source, ({ bytes }) => step('Verified', bytes))) }
+}
+
+async function* withSteps(chunks: AsyncIterable<Buffer>, step: Step): AsyncGenerator<Buffer> {
   let bytes = 0
   for await (const chunk of chunks) {
     step('Written', (bytes += chunk.length))

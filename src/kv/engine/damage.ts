@@ -54,6 +54,11 @@ export function damagedRecord(family: Family | null, key: Uint8Array, reason: st
   return { family, key: copy, start: copy, end: keyAfter(copy), reason }
 }
 
+/** Returns a text that is equal for two findings of the same damage. */
+export function idOf({ family, start, end, reason }: Damage): string {
+  return family === null ? reason : `${family} ${hexOf(start)} ${hexOf(end)}`
+}
+
 /** A longer key is shortened in messages. */
 const SHOWN_KEY_BYTES_MAX = 64
 
@@ -93,7 +98,7 @@ export class DamageLog {
   }
 
   report(damage: Damage): void {
-    const id = damage.family === null ? damage.reason : `${damage.family} ${hexOf(damage.start)} ${hexOf(damage.end)}`
+    const id = idOf(damage)
     if (this.#found.has(id) || this.#found.size >= FINDINGS_MAX) return
     this.#found.set(id, damage)
     for (const listener of this.#listeners) listener(damage)

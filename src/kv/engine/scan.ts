@@ -1,5 +1,10 @@
 import type { Cursor } from './engine.ts'
 
+export interface Row<Bytes = Uint8Array> {
+  key: Bytes
+  value: Bytes
+}
+
 /**
  * Iterates over the rows of a new cursor, and closes the cursor when the loop ends, breaks or throws. A row is valid only
  * until the next one is read.
@@ -10,6 +15,11 @@ export function* rowsOf(cursor: Cursor): Generator<Pick<Cursor, 'key' | 'value'>
   } finally {
     cursor.close()
   }
+}
+
+/** Like {@link rowsOf}, but each row is a copy that stays valid. */
+export function* copiedRows(cursor: Cursor): Generator<Row, void> {
+  for (const { key, value } of rowsOf(cursor)) yield { key: new Uint8Array(key), value: new Uint8Array(value) }
 }
 
 /** Returns the result of `read` for the first row of a new cursor, or null if it has no rows. Closes the cursor. */

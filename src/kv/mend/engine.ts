@@ -1,11 +1,12 @@
 import type { Gate } from '../../base/feature-gates.ts'
-import { type Damage, DamageError, type DamageLog, type ReadOptions, STRICT, VERIFY } from '../engine/damage.ts'
+import { compareBytes, FIRST_KEY, keyAfter } from '../engine/bytes.ts'
+import { type Damage, DamageError, type DamageLog, idOf, type ReadOptions, STRICT, VERIFY } from '../engine/damage.ts'
 import type { Batch, Bounds, Cursor, Engine, EngineStats, Family, Scan } from '../engine/engine.ts'
-import { rowsOf } from '../engine/scan.ts'
+import { copiedRows, type Row } from '../engine/scan.ts'
 import type { Reader } from '../range/coprocessor.ts'
+import { OverlayCursor } from '../range/overlay-cursor.ts'
 import { PendingWritesReader } from '../range/pending-writes-reader.ts'
-import { type DamageReplacer, idOf, MendingCursor } from './cursor.ts'
-import { Mend, type RecordDamage, type Row } from './mend.ts'
+import { Mend, type RecordDamage } from './mend.ts'
 
 export interface MendPolicy {
   /** Whether no other voter has the damaged records. Other damage is not replaced, and reads throw at it. */
@@ -21,7 +22,7 @@ export interface MendPolicy {
  *
  * This is a hot path (bench: `persistent`).
  */
-export class MendingEngine implements Engine, DamageReplacer {
+export class MendingEngine implements Engine {
   readonly persistent: boolean
   readonly damage: DamageLog | undefined
   readonly #engine: Engine
@@ -71,13 +72,13 @@ export class MendingEngine implements Engine, DamageReplacer {
     return new MendingCursor(open, bounds, this)
   }
 
+  /** Returns the rows that are now stored in place of the damage. Throws if it cannot be replaced. */
   replace(damage: Damage): Row[] {
     if (!this.#canMend(damage)) throw new DamageError(damage)
     // A cursor's snapshot may show damage that has been replaced since, so only a new read counts.
     try {
       const reader = this.#latest(damage.family, { ...this.#unlessReplaced, verify: true })
-      const copy = ({ key, value }: Row): Row => ({ key: new Uint8Array(key), value: new Uint8Array(value) })
-      return Array.from(rowsOf(reader.cursor({ start: damage.start, end: damage.end })), copy)
+      return [...copiedRows(reader.cursor({ start: damage.start, end: damage.end }))]
     } catch (error) {
       if (!(error instanceof DamageError)) throw error
       this.#mend(error.damage)
@@ -188,4 +189,81 @@ export class MendingEngine implements Engine, DamageReplacer {
 
 function strictly(options: ReadOptions | undefined): ReadOptions {
   return options?.verify ? VERIFY : STRICT
+}
+
+/**
+ * A cursor that shows the replacements of the damaged records that it passes. It keeps its snapshot, and lays them over
+ * it. This is a hot path (bench: `persistent`).
+ */
+class MendingCursor implements Cursor {
+  readonly #stored: Cursor
+  readonly #bounds: Bounds
+  readonly #engine: MendingEngine
+  #cursor: Cursor
+  #skipped: Damage[] | null = null
+  #replacements: Map<string, Row[]> | null = null
+  /** A copy of the key that `next` has left, because the move may have to be repeated. */
+  #left = new Uint8Array(64)
+
+  constructor(open: (onSkip: NonNullable<ReadOptions['onSkip']>) => Cursor, bounds: Bounds, engine: MendingEngine) {
+    this.#stored = this.#cursor = open((damage) => void (this.#skipped ??= []).push(damage))
+    this.#bounds = bounds
+    this.#engine = engine
+  }
+
+  get valid(): boolean {
+    return this.#cursor.valid
+  }
+
+  get key(): Uint8Array {
+    return this.#cursor.key
+  }
+
+  get value(): Uint8Array {
+    return this.#cursor.value
+  }
+
+  seek(key: Uint8Array): boolean {
+    const found = this.#cursor.seek(key)
+    return this.#addReplacements() ? this.seek(key) : found
+  }
+
+  seekBefore(key?: Uint8Array): boolean {
+    const found = this.#cursor.seekBefore(key)
+    return this.#addReplacements() ? this.seekBefore(key) : found
+  }
+
+  next(): boolean {
+    let length = -1
+    if (this.#cursor.valid) {
+      const { key } = this.#cursor
+      length = key.length
+      if (length > this.#left.length) this.#left = new Uint8Array(2 * length)
+      this.#left.set(key)
+    }
+    const found = this.#cursor.next()
+    if (!this.#addReplacements()) return found
+    return this.seek(length < 0 ? FIRST_KEY : keyAfter(this.#left.subarray(0, length)))
+  }
+
+  close(): void {
+    this.#cursor.close()
+  }
+
+  /** Returns true if the last move skipped new damage, and must be repeated. */
+  #addReplacements(): boolean {
+    const skipped = this.#skipped
+    if (skipped === null) return false
+    this.#skipped = null
+    const replacements = (this.#replacements ??= new Map<string, Row[]>())
+    const before = replacements.size
+    for (const damage of skipped) {
+      if (!replacements.has(idOf(damage))) replacements.set(idOf(damage), this.#engine.replace(damage))
+    }
+    if (replacements.size === before) return false
+    const sorted = [...replacements.values()].flat().sort((a, b) => compareBytes(a.key, b.key))
+    const distinct = sorted.filter(({ key }, at) => at === 0 || compareBytes(sorted[at - 1]!.key, key) !== 0)
+    this.#cursor = new OverlayCursor(this.#stored, distinct, [], this.#bounds)
+    return true
+  }
 }

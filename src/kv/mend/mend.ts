@@ -1,7 +1,7 @@
 import { equalKeys, FIRST_KEY, overlaps, within } from '../engine/bytes.ts'
 import type { Damage } from '../engine/damage.ts'
 import type { Batch, Bounds, Family, Write } from '../engine/engine.ts'
-import { rowsOf } from '../engine/scan.ts'
+import { copiedRows, type Row } from '../engine/scan.ts'
 import type { RangeDescriptor, Reader, ServiceName } from '../range/coprocessor.ts'
 import { PendingWritesReader } from '../range/pending-writes-reader.ts'
 import { Pass, type PassScope, type Reconciler } from '../range/reconcile.ts'
@@ -9,11 +9,6 @@ import { LATE_KEY } from '../snapshot/index.ts'
 
 /** Damage that affects records, as opposed to a whole file. */
 export type RecordDamage = Damage & { family: Family }
-
-export interface Row {
-  key: Uint8Array
-  value: Uint8Array
-}
 
 /** One transaction that replaces damaged records. Its reads skip the damage and see its own writes. */
 export class Mend {
@@ -105,10 +100,8 @@ export class Mend {
   }
 
   /** Iterates over copies of the rows within `bounds`. It does not see the writes that are made meanwhile. */
-  *rows(family: Family, { start, end }: Bounds = {}): Generator<Row, void> {
-    for (const { key, value } of rowsOf(this.reader(family).cursor({ start, end }))) {
-      yield { key: new Uint8Array(key), value: new Uint8Array(value) }
-    }
+  rows(family: Family, { start, end }: Bounds = {}): Generator<Row, void> {
+    return copiedRows(this.reader(family).cursor({ start, end }))
   }
 
   /** Stores `value`, or deletes the key if it is null. Writes nothing if that would change nothing. */

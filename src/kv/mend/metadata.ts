@@ -1,29 +1,11 @@
 /** Rebuilds the bookkeeping of the meta range: the cluster's identity, its key spaces and its revisions. */
-import { unreachable } from '../../base/assert.ts'
+
 import type { NodeId } from '../../base/ids.ts'
 import { isKeySpace } from '../../base/key-spaces.ts'
 import { encodeFirstVoters, KEY_SPACES_SECTION } from '../controller/key-space-record.ts'
 import type { ClusterRecord, MetaChange, Setting } from '../meta/contract.ts'
 import { GATE_HOLD } from '../meta/coprocessor.ts'
-import {
-  clusterKey,
-  clusterValue,
-  GATES,
-  gateKey,
-  gateValue,
-  goneKey,
-  goneValue,
-  memberKey,
-  memberValue,
-  originKey,
-  originValue,
-  readRecord,
-  settingBounds,
-  settingKey,
-  settingValue,
-  totalsKey,
-  totalsValue,
-} from '../meta/schema.ts'
+import { GATES, gateValue, readRecord, settingBounds, totalsKey, totalsValue, writeRecord } from '../meta/schema.ts'
 import type { MetaState } from '../meta/state.ts'
 import { appliedKey, decodeApplied } from '../range/schema.ts'
 import { decodeRecordKey, kindOfKey, numberValue, revisionKey } from '../records/schema.ts'
@@ -41,15 +23,11 @@ export function restoreMetadata(mend: Mend, { storeId: store, cluster, remembere
   if (mend.lost('cluster').length === 0) return
   for (const change of remembered.changes()) restoreChange(mend, change)
   if (cluster !== null)
-    mend.restore('cluster', clusterKey, clusterValue({ ...cluster, founder: store, foundedMs: mend.nowMs }))
+    restoreChange(mend, { type: 'cluster', cluster: { ...cluster, founder: store, foundedMs: mend.nowMs } })
   for (const { service } of mend.ranges) {
-    if (isKeySpace(service)) {
-      restoreSetting(mend, {
-        section: KEY_SPACES_SECTION,
-        name: service,
-        value: encodeFirstVoters([{ store, incarnation: 0 }]),
-      })
-    } else restoreChange(mend, { type: 'origin', origin: { service, store, created: true } })
+    const value = encodeFirstVoters([{ store, incarnation: 0 }])
+    if (isKeySpace(service)) restoreSetting(mend, { section: KEY_SPACES_SECTION, name: service, value })
+    else restoreChange(mend, { type: 'origin', origin: { service, store, created: true } })
   }
   // Gates whose keys are unknown open again when the node registers.
   for (const { key } of mend.lost('cluster', GATES)) if (key) mend.restore('cluster', key, gateValue())
@@ -71,28 +49,7 @@ export function settingsOf(mend: Mend, section: string): Setting[] {
 }
 
 function restoreChange(mend: Mend, change: MetaChange): void {
-  switch (change.type) {
-    case 'cluster':
-      return mend.restore('cluster', clusterKey, clusterValue(change.cluster))
-    case 'origin':
-      return mend.restore('cluster', originKey(change.origin.service), originValue(change.origin))
-    case 'setting':
-      return mend.restore(
-        'cluster',
-        settingKey(change.setting.section, change.setting.name),
-        settingValue(change.setting),
-      )
-    case 'gate':
-      return mend.restore('cluster', gateKey(change.gate), gateValue())
-    case 'member':
-      return mend.restore('cluster', memberKey(change.member.host), memberValue(change.member))
-    case 'gone':
-      return mend.restore('cluster', goneKey(change.gone.host), goneValue(change.gone))
-    case 'setting-removed':
-      return
-    default:
-      unreachable(change)
-  }
+  if (change.type !== 'setting-removed') mend.restore('cluster', ...writeRecord(change))
 }
 
 /** Replaces lost revisions by numbers that are not below them. The reconciler then corrects the totals. */

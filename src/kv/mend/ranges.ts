@@ -52,8 +52,6 @@ export interface RangeMendOptions {
   afterLostEntry: Partial<Record<ServiceName, (batch: Uint8Array) => Uint8Array>>
 }
 
-type RangeName = Pick<RangeDescriptor, 'service' | 'id'>
-
 /** Mends the column families `meta` and `raft`, and sets the ranges and the time of `mend`. */
 export function mendRanges(mend: Mend, options: RangeMendOptions): void {
   for (const service of SERVICE_NAMES) {
@@ -72,11 +70,8 @@ export function mendRanges(mend: Mend, options: RangeMendOptions): void {
   mend.nowMs ||= Math.floor(options.nowMs)
   for (const range of mend.ranges) {
     const { service, id } = range
-    if (
-      mend.lost('meta', under(recordsPrefix(service, id))).length + mend.lost('raft', under(logPrefix(id))).length ===
-      0
-    )
-      continue
+    const lost = [...mend.lost('meta', under(recordsPrefix(service, id))), ...mend.lost('raft', under(logPrefix(id)))]
+    if (lost.length === 0) continue
     mendApplied(mend, range, options)
     mendLog(mend, range, options)
     if (options.running === null) dropLearners(mend, range, options.storeId)
@@ -125,7 +120,7 @@ function rebuildDescriptors(mend: Mend, service: ServiceName, ids: Set<string>, 
   }
 }
 
-function mendApplied(mend: Mend, { service, id }: RangeName, { afterLostEntry }: RangeMendOptions): void {
+function mendApplied(mend: Mend, { service, id }: RangeDescriptor, { afterLostEntry }: RangeMendOptions): void {
   let { nowMs } = mend
   for (const { key, value } of mend.rows('meta', under(recordsPrefix(service, id)))) {
     const { kind, rest } = recordOf(key, service)
@@ -138,7 +133,7 @@ function mendApplied(mend: Mend, { service, id }: RangeName, { afterLostEntry }:
   // again, and the client sessions recognize those whose results are stored.
   const log = logOf(mend, id)
   let index = lastIndexOf(mend, id, log)
-  if (afterLostEntry[service] !== undefined && !hasLostMarks(mend, { service, id })) {
+  if (afterLostEntry[service] !== undefined && !hasLostMarks(mend, service, id)) {
     for (const entry of log.reverse()) {
       if (entry.index !== index || entry.type !== 'command' || contentOf(entry).type !== 'commands') break
       index--
@@ -148,8 +143,7 @@ function mendApplied(mend: Mend, { service, id }: RangeName, { afterLostEntry }:
 }
 
 /** Replaces each lost entry by an empty one, and rebuilds the hard state. */
-function mendLog(mend: Mend, range: RangeName, { afterLostEntry }: RangeMendOptions): void {
-  const { service, id } = range
+function mendLog(mend: Mend, { service, id }: RangeDescriptor, { afterLostEntry }: RangeMendOptions): void {
   const applied = mend.read('meta', appliedKey(service, id), decodeApplied)!.index
   const log = logOf(mend, id)
   const state = mend.read('raft', stateKey(id), decodeState) ?? {
@@ -162,7 +156,7 @@ function mendLog(mend: Mend, range: RangeName, { afterLostEntry }: RangeMendOpti
   const lostIndexes = mend.lost('raft', entryBounds(id)).map(({ key }) => (key && indexOf(key)) ?? 0)
   let last = Math.max(applied, lastIndexOf(mend, id, log))
   while (lostIndexes.includes(last + 1)) last++
-  const lacksMarks = hasLostMarks(mend, range)
+  const lacksMarks = hasLostMarks(mend, service, id)
   let { term } = state.compacted
   let isAfterLoss = false
   for (let index = state.compacted.index + 1; index <= last; index++) {
@@ -197,7 +191,7 @@ function dropLearners(mend: Mend, range: RangeDescriptor, storeId: string): void
   mend.set('meta', configKey(service, id), encodeConfig(configOf(replicas), next))
 }
 
-function hasLostMarks(mend: Mend, { service, id }: RangeName): boolean {
+function hasLostMarks(mend: Mend, service: ServiceName, id: string): boolean {
   return mend.lost('meta', under(markKey(service, id, ''))).length > 0
 }
 

@@ -16,34 +16,29 @@ import type {
   MetaQueryResult,
   MetaRefusal,
   MetaResponse,
-  Origin,
   RemovedNode,
   Setting,
 } from './contract.ts'
 import { isRecordCommand, META_LIMITS } from './limits.ts'
 import {
   clusterKey,
-  clusterValue,
   GATES,
   gateKey,
-  gateValue,
   goneKey,
-  goneValue,
   MEMBERS,
   type MetaTotals,
   memberKey,
-  memberValue,
   originKey,
-  originValue,
   readRecord,
   readTotals,
   recordsEnd,
   recordsStart,
+  type StoredChange,
   settingBounds,
   settingKey,
-  settingValue,
   totalsKey,
   totalsValue,
+  writeRecord,
 } from './schema.ts'
 import { exceededLimit } from './setting-limits.ts'
 
@@ -190,8 +185,8 @@ class Entry {
       return this.#refuse('founded', `the cluster was already founded as "${cluster.name}" with id "${cluster.id}"`)
     }
     const cluster = { id, name, founder, foundedMs: this.#context.nowMs }
-    this.#put(clusterKey, clusterValue(cluster), { type: 'cluster', cluster })
-    for (const service of services) this.#putOrigin({ service, store: founder, created: false })
+    this.#put({ type: 'cluster', cluster })
+    for (const service of services) this.#put({ type: 'origin', origin: { service, store: founder, created: false } })
     return null
   }
 
@@ -212,7 +207,7 @@ class Entry {
       )
     }
     if (this.#get(goneKey(store)) !== null) return this.#refuse('gone', `"${store}" was decommissioned`)
-    this.#putOrigin({ service, store, created: false })
+    this.#put({ type: 'origin', origin: { service, store, created: false } })
     return null
   }
 
@@ -225,7 +220,7 @@ class Entry {
         `the initial ranges of service "${service}" are to be created by "${origin?.store ?? 'no node'}"`,
       )
     }
-    if (!origin.created) this.#putOrigin({ service, store, created: true })
+    if (!origin.created) this.#put({ type: 'origin', origin: { service, store, created: true } })
     return null
   }
 
@@ -292,7 +287,7 @@ class Entry {
     }
     const member = { host, incarnation, fenced: false, features: own, leaving: known?.leaving ?? false }
     if (known !== null && isSame(known, member)) return null
-    this.#putMember(member)
+    this.#put({ type: 'member', member })
     this.#openGates()
     return null
   }
@@ -303,7 +298,8 @@ class Entry {
     if (incarnation > known.incarnation) {
       return this.#refuse('unknown', `node "${host}" has never registered as incarnation ${incarnation}`)
     }
-    if (incarnation === known.incarnation && !known.fenced) this.#putMember({ ...known, fenced: true })
+    if (incarnation === known.incarnation && !known.fenced)
+      this.#put({ type: 'member', member: { ...known, fenced: true } })
     return null
   }
 
@@ -311,7 +307,7 @@ class Entry {
     if (this.#get(goneKey(host)) !== null) return this.#refuse('gone', `node "${host}" was decommissioned`)
     const known = this.#member(host)
     if (known === null) return this.#refuse('unknown', `node "${host}" is not a member`)
-    if (known.leaving !== leaving) this.#putMember({ ...known, leaving })
+    if (known.leaving !== leaving) this.#put({ type: 'member', member: { ...known, leaving } })
     return null
   }
 
@@ -319,7 +315,7 @@ class Entry {
     if (this.#get(goneKey(host)) !== null) return null
     const gone: RemovedNode = { host, goneMs: this.#context.nowMs }
     this.#pending.push({ type: 'delete', key: memberKey(host) })
-    this.#put(goneKey(host), goneValue(gone), { type: 'gone', gone })
+    this.#put({ type: 'gone', gone })
     this.#openGates()
     return null
   }
@@ -335,7 +331,7 @@ class Entry {
     const open = this.#gates()
     for (const gate of first.features) {
       if (open.includes(gate) || !rest.every(({ features }) => features.includes(gate))) continue
-      this.#put(gateKey(gate), gateValue(), { type: 'gate', gate })
+      this.#put({ type: 'gate', gate })
     }
   }
 
@@ -357,26 +353,16 @@ class Entry {
     return change?.type === 'setting' ? change.setting : null
   }
 
-  #putOrigin(origin: Origin): void {
-    this.#put(originKey(origin.service), originValue(origin), { type: 'origin', origin })
-  }
-
-  #putMember(member: MetaMember): void {
-    this.#put(memberKey(member.host), memberValue(member), { type: 'member', member })
-  }
-
   #putSetting(section: string, name: string, value: Uint8Array | null): void {
-    const key = settingKey(section, name)
-    if (value !== null) {
-      const setting = { section, name, value, version: this.#revision + 1 }
-      this.#put(key, settingValue(setting), { type: 'setting', setting })
-    } else if (this.#setting(section, name) !== null) {
-      this.#pending.push({ type: 'delete', key })
+    if (value !== null) this.#put({ type: 'setting', setting: { section, name, value, version: this.#revision + 1 } })
+    else if (this.#setting(section, name) !== null) {
+      this.#pending.push({ type: 'delete', key: settingKey(section, name) })
       this.#effects.push({ type: 'setting-removed', section, name })
     }
   }
 
-  #put(key: Uint8Array, value: Uint8Array, effect: MetaChange): void {
+  #put(effect: StoredChange): void {
+    const [key, value] = writeRecord(effect)
     this.#pending.push({ type: 'put', key, value })
     this.#effects.push(effect)
   }

@@ -138,6 +138,27 @@ export function readTotals(value: Uint8Array | undefined): MetaTotals {
   return read(value, (reader) => ({ revision: reader.varint(), settings: reader.varint(), bytes: reader.varint() }))
 }
 
+/** A change that stores a record. */
+export type StoredChange = Exclude<MetaChange, { type: 'setting-removed' }>
+
+/** The inverse of {@link readRecord}. */
+export function writeRecord(change: StoredChange): [key: Uint8Array, value: Uint8Array] {
+  switch (change.type) {
+    case 'cluster':
+      return [clusterKey, clusterValue(change.cluster)]
+    case 'origin':
+      return [originKey(change.origin.service), originValue(change.origin)]
+    case 'setting':
+      return [settingKey(change.setting.section, change.setting.name), settingValue(change.setting)]
+    case 'gate':
+      return [gateKey(change.gate), gateValue()]
+    case 'member':
+      return [memberKey(change.member.host), memberValue(change.member)]
+    case 'gone':
+      return [goneKey(change.gone.host), goneValue(change.gone)]
+  }
+}
+
 /**
  * Decodes a stored metadata record into the change that would create it. Throws STORAGE_FAILED if the record is
  * corrupt.

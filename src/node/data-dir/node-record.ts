@@ -73,12 +73,22 @@ export function emptyRecord(): NodeRecord {
 
 /** Returns null if the file is missing or damaged, or has another format. */
 export function readRecord(dataPath: string): NodeRecord | null {
+  const { format, record } = readChecked(join(dataPath, RECORD_FILE), 'record')
+  return format === FORMAT ? { ...emptyRecord(), ...(record as NodeRecord) } : null
+}
+
+/** Returns the fields of a JSON file whose `checksum` covers one of them. Returns none if it is missing or damaged. */
+export function readChecked(file: string, covered: string): Record<string, unknown> {
   try {
-    const { format, checksum, record } = JSON.parse(readFileSync(join(dataPath, RECORD_FILE), 'utf8'))
-    return format === FORMAT && checksum === crc32(JSON.stringify(record)) ? { ...emptyRecord(), ...record } : null
+    const fields = JSON.parse(readFileSync(file, 'utf8'))
+    return fields.checksum === checksumOf(fields[covered]) ? fields : {}
   } catch {
-    return null
+    return {}
   }
+}
+
+export function checksumOf(value: object): number {
+  return crc32(JSON.stringify(value))
 }
 
 /** Returns the text of a small file, or '' if the file is missing or the disk cannot read it. */
@@ -93,7 +103,7 @@ export function readSmallFile(file: string): string {
 
 /** Replaces the file atomically. Calls must not overlap. */
 export async function writeRecord(dataPath: string, record: NodeRecord): Promise<void> {
-  const text = JSON.stringify({ format: FORMAT, checksum: crc32(JSON.stringify(record)), record })
+  const text = JSON.stringify({ format: FORMAT, checksum: checksumOf(record), record })
   const file = join(dataPath, RECORD_FILE)
   await writeFile(`${file}.new`, `${text}\n`, { mode: 0o600, flush: true })
   await rename(`${file}.new`, file)

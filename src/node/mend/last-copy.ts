@@ -1,25 +1,39 @@
+import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { StateFile } from '../../cluster/underlay/shell/state-file.ts'
+import { readBoundedFile } from '../../base/io/bounded-read.ts'
 import type { Damage } from '../../kv/engine/damage.ts'
 import type { Bounds, Engine, Family } from '../../kv/engine/engine.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import { MendingEngine, type MendPolicy } from '../../kv/mend/engine.ts'
 import type { Mend, RecordDamage } from '../../kv/mend/mend.ts'
 import { MetaState } from '../../kv/meta/state.ts'
+import type { RecordTable } from '../../kv/records/contract.ts'
 import { recordBounds } from '../../kv/records/schema.ts'
-import { CLUSTER_FILE, type NodeContext } from '../contract.ts'
+import type { NodeContext } from '../contract.ts'
+import { checksumOf } from '../data-dir/node-record.ts'
 import { storePath } from '../engine.ts'
 import type { RangeNode } from '../range-node.ts'
 import type { Repair } from '../repair/repair.ts'
-import { mendNode, nameDamage } from './records.ts'
-import { RESTRICTING_SECTIONS } from './restrictions.ts'
-import { type MendState, readMendState, writeMendState } from './state-file.ts'
+import { membershipFile } from '../repair/small-files.ts'
+import { mendNode, nameDamage, RESTRICTING_SECTIONS } from './records.ts'
 
 export interface LastCopyOptions extends Pick<NodeContext, 'dataPath' | 'hostId' | 'log'> {
   clusterName: string
   repair: Pick<Repair, 'isLastCopy' | 'report'>
 }
+
+interface MendState {
+  /** The tables of permissions that have no records. Damage to them then need not deny anything. */
+  emptyTables: RecordTable[]
+  /** The same for the sections of settings that restrict clients. */
+  emptySections: string[]
+  /** The spans whose counters must be checked while the store is closed. Their bounds are hexadecimal. */
+  uncounted: { family: Family; start: string | undefined; end: string | undefined }[]
+}
+
+const STATE_FILE = 'mend.json'
+const STATE_BYTES_MAX = 4 * 1024 * 1024
 
 /** The records that the store loads into memory, and that must therefore be mended before it opens. */
 const LOADED: readonly [Family, Bounds][] = [
@@ -97,7 +111,7 @@ export class LastCopy implements MendPolicy {
   mend(mend: Mend): void {
     const { dataPath, hostId, clusterName } = this.#options
     const ranges = this.#ranges
-    const cluster = new StateFile(join(dataPath, CLUSTER_FILE)).read()?.cluster
+    const cluster = membershipFile(dataPath).read()?.cluster
     mendNode(mend, {
       storeId: hostId,
       nowMs: Date.now(),
@@ -127,9 +141,21 @@ export class LastCopy implements MendPolicy {
     if (isDeepStrictEqual(state, this.#state)) return
     this.#state = state
     try {
-      writeMendState(storePath(this.#options.dataPath), state)
+      // The file is overwritten in place, so that a failed write leaves no outdated state behind.
+      const text = JSON.stringify({ state, checksum: checksumOf(state) })
+      writeFileSync(join(storePath(this.#options.dataPath), STATE_FILE), text, { mode: 0o600, flush: true })
     } catch (err) {
       this.#options.log.warn({ err }, 'Cannot write the file mend.json in the store')
     }
   }
+}
+
+/** Returns the stored state. If the file is missing or damaged, nothing is known to be empty. */
+async function readMendState(store: string): Promise<MendState> {
+  try {
+    const bytes = await readBoundedFile(join(store, STATE_FILE), STATE_BYTES_MAX)
+    const { state, checksum } = JSON.parse(bytes.toString()) as { state: MendState; checksum: number }
+    if (checksum === checksumOf(state)) return state
+  } catch {}
+  return { emptyTables: [], emptySections: [], uncounted: [] }
 }

@@ -1,4 +1,5 @@
-import { denyLostPermissions } from '../../auth/mend.ts'
+import { COMMON_SECTION, TENANT_SECTION } from '../../admin/tenants/records.ts'
+import { banEveryone, denyLostPermissions } from '../../auth/mend.ts'
 import { mendConnectors } from '../../connectors/manager/mend.ts'
 import type { Damage } from '../../kv/engine/damage.ts'
 import type { Family } from '../../kv/engine/engine.ts'
@@ -6,11 +7,11 @@ import type { Mend } from '../../kv/mend/mend.ts'
 import { type MetadataSources, nameMetadata, restoreMetadata, restoreRevisions } from '../../kv/mend/metadata.ts'
 import { mendRanges, nameLogRecord, nameRangeRecord, type RangeMendOptions } from '../../kv/mend/ranges.ts'
 import { reconcileMeta } from '../../kv/meta/index.ts'
+import { readTotals, SETTINGS, settingBounds, totalsKey } from '../../kv/meta/schema.ts'
 import type { ServiceName } from '../../kv/range/coprocessor.ts'
 import type { Reconciler } from '../../kv/range/reconcile.ts'
 import type { RecordTable } from '../../kv/records/contract.ts'
 import { SERVICES } from '../../services/index.ts'
-import { denyLostRestrictions } from './restrictions.ts'
 
 /** What a node knows without its database. */
 export interface MendSources extends MetadataSources, Pick<RangeMendOptions, 'nowMs' | 'running'> {
@@ -65,5 +66,30 @@ export function nameRecord(family: Family, key: Uint8Array): string {
     return NAMERS[family]!(key).slice(0, NAME_LENGTH_MAX)
   } catch {
     return `key ${JSON.stringify(Buffer.from(key).toString('utf8', 0, NAME_LENGTH_MAX))}`
+  }
+}
+
+/** The sections whose settings can restrict clients. Their names begin with the tenant, except in the common one. */
+export const RESTRICTING_SECTIONS = [
+  TENANT_SECTION,
+  COMMON_SECTION,
+  ...SECTIONS.flatMap(({ name, restricts }) => (restricts ? name : [])),
+]
+const LOST_RESTRICTIONS = 'Settings or rules were lost to disk damage: set them again, then delete this ban'
+
+/**
+ * Bans the clients of a tenant whose settings or rules are lost, because the defaults may allow more. Must run after
+ * other settings are restored, and before they are counted again.
+ * @param intactSections the sections that are known to have lost nothing
+ */
+function denyLostRestrictions(mend: Mend, intactSections: readonly string[]): void {
+  if (mend.lost('cluster', SETTINGS).length === 0) return
+  if (mend.read('cluster', totalsKey, readTotals)?.settings === [...mend.rows('cluster', SETTINGS)].length) return
+  for (const section of RESTRICTING_SECTIONS.filter((each) => !intactSections.includes(each))) {
+    const bounds = settingBounds(section, '')
+    for (const { key } of mend.lost('cluster', bounds)) {
+      const name = key && section !== COMMON_SECTION ? Buffer.from(key).toString('utf8', bounds.start.length) : ''
+      banEveryone(mend, name.split('/')[0]!, LOST_RESTRICTIONS)
+    }
   }
 }

@@ -1,4 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
+import type { NodeId } from '../../base/ids.ts'
 import { overlaps } from '../../kv/engine/bytes.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
 import { compareEpochs } from '../../kv/range/boundary.ts'
@@ -10,8 +11,7 @@ import {
   type Confirmation,
   confirm,
   type DamageReport,
-  decodeDamageReport,
-  encodeDamageReport,
+  decodeReport,
   hasTurn,
   type RepairView,
   rangeObstacle,
@@ -46,6 +46,8 @@ export interface RepairParts {
 
 /** The gossip key of a node's {@link DamageReport}. Older releases ignore it. */
 const REPORT = 'damage'
+/** Keeps a report below the 16 KiB maximum of a gossiped value. */
+const RANGES_MAX = 512
 const TICK_MS = 250
 /** A condition must hold for this many ticks, so that gossip can show what happened elsewhere at the same time. */
 const SETTLE_TICKS = 4
@@ -157,8 +159,8 @@ export class RepairDriver {
       if (votersOf(descriptor).length === 1) return false
       return found.some((damage) => damage.family === descriptor.service && overlaps(damage, descriptor))
     })
-    const ids = damaged.map(({ descriptor }) => descriptor.id)
-    const report = encodeDamageReport({ step: this.#step, ranges: ids, isStandby: repair.isStandby })
+    const ids = damaged.slice(0, RANGES_MAX).map(({ descriptor }) => descriptor.id)
+    const report = JSON.stringify({ step: this.#step, ranges: ids, isStandby: repair.isStandby } satisfies DamageReport)
     if (report !== this.#published) cluster.overlay.keys.set(REPORT, Buffer.from(report))
     this.#published = report
   }
@@ -234,7 +236,8 @@ export class RepairDriver {
     const { ranges: unled, gaps } = ranges.catalog.leaderless()
     const local = new Map(ranges.store.ranges().map(({ descriptor }) => [descriptor.id, descriptor]))
     const alive = cluster.underlay.members().filter(({ state }) => state === 'alive')
-    const reports = alive.map(({ id }) => [id, decodeDamageReport(cluster.overlay.keys.get(id, REPORT))] as const)
+    const reportOf = (id: NodeId) => decodeReport<DamageReport>(cluster.overlay.keys.get(id, REPORT), 'ranges')
+    const reports = alive.map(({ id }) => [id, reportOf(id)] as const)
     return {
       self: context.hostId,
       isRegistered: ranges.registered,

@@ -8,11 +8,10 @@ import { hasOtherVoters, storedDescriptors } from '../../kv/store/lifecycle/boot
 import type { NodeContext } from '../contract.ts'
 import { ordinaryPaths, withOrdinaryPaths } from '../data-dir/pinned-directory.ts'
 import { hasDatabase, LOSSY_FILE, openEngine, type StoreOptions, storePath } from '../engine.ts'
-import { linkedBatch, linkMarker } from './marker-link.ts'
 import type { Confirmation } from './plan.ts'
 import type { Finding, Repair } from './repair.ts'
 import { setAside } from './set-aside.ts'
-import { StoreFiles } from './store-files.ts'
+import { linkedBatch, linkMarker, StoreFiles } from './store-files.ts'
 import { requireOwnRecords } from './store-identity.ts'
 
 /** An open engine, and whether its disk has lost writes. */

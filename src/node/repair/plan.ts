@@ -59,20 +59,15 @@ export function rangeObstacle(view: RepairView, range: Range): string | null {
   return soundVoters(view, range).length === 0 ? `${range.id} has no undamaged voter on another node` : null
 }
 
-/** Returns why the other nodes cannot rebuild this node's store now, or null. */
-function storeObstacle(view: RepairView): string | null {
-  if (view.leaderless.length > 0) return `${view.leaderless[0]} has no leader`
-  const own = view.ranges.filter(({ replicas }) => replicas.some(({ store }) => store === view.self))
-  return own.map((range) => rangeObstacle(view, range)).find((obstacle) => obstacle !== null) ?? null
-}
-
 /**
  * The one check before a node moves or deletes a store on its own: the other nodes have a quorum and an undamaged voter
  * of every range without it. Returns the confirmation, or why there is none.
  */
 export function confirm(view: RepairView): Confirmation | string {
-  const obstacle = storeObstacle(view) ?? (view.isRegistered ? null : 'this node has not rejoined yet')
-  return obstacle ?? ({ node: view.self } as Confirmation)
+  if (view.leaderless.length > 0) return `${view.leaderless[0]} has no leader`
+  const own = view.ranges.filter(({ replicas }) => replicas.some(({ store }) => store === view.self))
+  const obstacle = own.map((range) => rangeObstacle(view, range)).find((each) => each !== null)
+  return obstacle ?? (view.isRegistered ? ({ node: view.self } as Confirmation) : 'this node has not rejoined yet')
 }
 
 /** Stands for a confirmation that was recorded before a crash, or for an operator's `--accept-loss`. */
@@ -85,19 +80,11 @@ export function hasTurn({ self, peers }: RepairView): boolean {
   return ![...peers].some(([id, report]) => report?.step === 'retiring' || (report?.step === 'ready' && id < self))
 }
 
-/** Keeps a report below the 16 KiB maximum of a gossiped value. */
-const RANGES_MAX = 512
-
-export function encodeDamageReport({ step, ranges, isStandby }: DamageReport): string {
-  return JSON.stringify({ step, ranges: ranges.slice(0, RANGES_MAX), isStandby })
-}
-
-/** Returns null for a missing or malformed report. */
-export function decodeDamageReport(bytes: Uint8Array | null): DamageReport | null {
-  if (bytes === null) return null
+/** Returns null for a missing or malformed report. @param list a field that must be an array */
+export function decodeReport<Report>(bytes: Uint8Array | null, list: keyof Report): Report | null {
   try {
-    const { step, ranges, isStandby } = JSON.parse(Buffer.from(bytes).toString())
-    return Array.isArray(ranges) ? { step, ranges, isStandby } : null
+    const report = bytes === null ? null : JSON.parse(Buffer.from(bytes).toString())
+    return Array.isArray(report?.[list]) ? report : null
   } catch {
     return null
   }

@@ -18,8 +18,7 @@ import {
   writeRecord,
 } from '../data-dir/node-record.ts'
 import { ordinaryPaths } from '../data-dir/pinned-directory.ts'
-import type { Confirmation } from './plan.ts'
-import { decided } from './plan.ts'
+import { type Confirmation, decided } from './plan.ts'
 import { replacedStores, witnessStores } from './set-aside.ts'
 import { membershipFile, restoreSmallFiles } from './small-files.ts'
 

@@ -2,12 +2,14 @@
  * Decides whether nodes that run on old copies of their files may continue with them. One such node has forgotten votes
  * and writes, and must be rebuilt. If most storage nodes have one, an operator has reverted the cluster.
  */
+
 import type { NodeId } from '../../base/ids.ts'
 import { identityOf, parentOf } from '../../cluster/member-metadata.ts'
 import { isStateful } from '../../cluster/roles.ts'
 import type { MemberRecord } from '../../cluster/underlay/index.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { RangeNode } from '../range-node.ts'
+import { decodeReport } from './plan.ts'
 import type { Repair } from './repair.ts'
 
 interface VoteParts {
@@ -83,7 +85,7 @@ export class RollbackVote {
       ...members.filter(storesData).map(({ id }) => id),
     ])
     const others = [...known].filter((id) => id !== self.id && !left.has(id))
-    const reports = others.map((id) => decode(cluster.overlay.keys.get(id, KEY)))
+    const reports = others.map((id) => decodeReport<RollbackReport>(cluster.overlay.keys.get(id, KEY), 'consents'))
     return mayResume(processOf(self), reports) ? this.#waiting().map(({ process }) => process) : null
   }
 
@@ -91,7 +93,7 @@ export class RollbackVote {
     const { underlay, overlay } = this.#parts.cluster
     return overlay.keys.entries(KEY).flatMap(({ host: id, value }) => {
       const member = id === underlay.self.id ? null : underlay.member(id)
-      const forgotten = decode(value)?.forgotten
+      const forgotten = decodeReport<RollbackReport>(value, 'consents')?.forgotten
       return member === null || forgotten === undefined ? [] : [{ id, process: processOf(member), forgotten }]
     })
   }
@@ -105,13 +107,4 @@ function processOf({ id, generation }: MemberRecord): string {
 function storesData(member: MemberRecord): boolean {
   const { roles } = identityOf(member)
   return parentOf(member) === undefined && (roles.length === 0 || isStateful(roles))
-}
-
-function decode(bytes: Uint8Array | null): RollbackReport | null {
-  try {
-    const report = bytes === null ? null : JSON.parse(Buffer.from(bytes).toString())
-    return Array.isArray(report?.consents) ? report : null
-  } catch {
-    return null
-  }
 }

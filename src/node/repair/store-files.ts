@@ -1,12 +1,12 @@
-import { mkdirSync } from 'node:fs'
+import { existsSync, linkSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { DurableMarker } from '../../kv/engine/disk/durable-marker.ts'
 import type { NodeContext } from '../contract.ts'
 import { FORMAT_FILE, idIn, isOtherId } from '../data-dir/data-dir.ts'
 import { dataDirectoryError } from '../data-dir/errors.ts'
 import { readSmallFile } from '../data-dir/node-record.ts'
-import { isExchanged, MISSING, ordinaryPaths, PinnedDirectory } from '../data-dir/pinned-directory.ts'
+import { identityAt, isExchanged, MISSING, ordinaryPaths, PinnedDirectory } from '../data-dir/pinned-directory.ts'
 import { storePath } from '../engine.ts'
-import { markerIdentity } from './marker-link.ts'
 import { readStoreIdentity, type StoreIdentity, writeStoreIdentity } from './store-identity.ts'
 
 /** `exchanged`: other files have taken the place of those at `path`, which says nothing about the health of either. */
@@ -74,4 +74,35 @@ export class StoreFiles {
       return ''
     }
   }
+}
+
+/**
+ * A hard link to the store's durable marker, outside the store. It costs no write, and still has the number of the last
+ * acknowledged batch after `store/` was replaced by an older copy.
+ */
+const MARKER = 'durable'
+
+export function linkedBatch(dataPath: string): number {
+  if (!existsSync(join(dataPath, MARKER))) return 0
+  const marker = new DurableMarker(join(dataPath, MARKER))
+  marker.close()
+  return marker.number ?? 0
+}
+
+export function linkMarker(dataPath: string): void {
+  unlinkMarker(dataPath)
+  try {
+    linkSync(join(storePath(dataPath), MARKER), join(dataPath, MARKER))
+  } catch {
+    // The store is on another file system, or on one without links. The node record has an older number.
+  }
+}
+
+export function unlinkMarker(dataPath: string): void {
+  rmSync(join(dataPath, MARKER), { force: true })
+}
+
+/** Identifies the store's marker file: see {@link identityAt}. An open engine keeps its inode from being reused. */
+function markerIdentity(dataPath: string): string | null {
+  return identityAt(join(storePath(dataPath), MARKER))
 }

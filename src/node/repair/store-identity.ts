@@ -1,7 +1,7 @@
 /** Decides whether a store belongs to the data directory in which it lies. A store of another identity is never touched. */
+
 import { renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { crc32 } from 'node:zlib'
 import { BrokerError } from '../../base/errors.ts'
 import { silentLogger } from '../../base/logging.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
@@ -10,7 +10,7 @@ import { clusterKey, MEMBERS, readRecord as readMetadata } from '../../kv/meta/s
 import { storedDescriptors } from '../../kv/store/lifecycle/bootstrap.ts'
 import { CLUSTER_FILE, type NodeContext } from '../contract.ts'
 import { FORMAT_FILE, idIn, isOtherId } from '../data-dir/data-dir.ts'
-import { RECORD_FILE, readRecord, readSmallFile } from '../data-dir/node-record.ts'
+import { checksumOf, RECORD_FILE, readChecked, readRecord } from '../data-dir/node-record.ts'
 import { hasDatabase, openEngine, type StoreOptions, storePath } from '../engine.ts'
 import { membershipFile } from './small-files.ts'
 
@@ -92,19 +92,14 @@ export function requireOwnRecords(engine: Engine, { dataPath, hostId }: NodeCont
 
 /** Returns null if the file is missing or damaged. */
 export function readStoreIdentity(dataPath: string): StoreIdentity | null {
-  try {
-    const { identity, checksum } = JSON.parse(readSmallFile(join(storePath(dataPath), FILE)))
-    return checksum === crc32(JSON.stringify(identity)) ? identity : null
-  } catch {
-    return null
-  }
+  return (readChecked(join(storePath(dataPath), FILE), 'identity').identity as StoreIdentity | undefined) ?? null
 }
 
 /** A failure is only logged, because the database names its owner too. */
 export function writeStoreIdentity(store: string, identity: StoreIdentity, { log }: Pick<NodeContext, 'log'>): void {
   const file = join(store, FILE)
   try {
-    const text = JSON.stringify({ identity, checksum: crc32(JSON.stringify(identity)) })
+    const text = JSON.stringify({ identity, checksum: checksumOf(identity) })
     writeFileSync(`${file}.new`, `${text}\n`, { mode: 0o600, flush: true })
     renameSync(`${file}.new`, file)
   } catch (error) {
@@ -147,11 +142,7 @@ async function inspectIds(options: StoreOptions, context: NodeContext): Promise<
 /** Returns null if a record cannot be read, because the missing one could name this node. */
 function idsIn(engine: Engine): StoredIds | null {
   let isComplete = true
-  const options = {
-    onSkip: () => {
-      isComplete = false
-    },
-  }
+  const options = { onSkip: () => void (isComplete = false) }
   try {
     const nodes = new Set(storedDescriptors(engine, options).flatMap(({ replicas }) => replicas.map((r) => r.store)))
     let cluster: string | null = null

@@ -9,11 +9,11 @@ import { isExchanged, ordinaryPaths, PinnedDirectory, withOrdinaryPaths } from '
 import { exitOnDiskFailure } from '../engine.ts'
 import { retireWorkers } from '../workers/directories.ts'
 import type { Restarts } from './driver.ts'
-import { unlinkMarker } from './marker-link.ts'
 import { UnusableStoreError } from './open-store.ts'
 import { type Confirmation, decided } from './plan.ts'
 import { type Finding, Repair } from './repair.ts'
 import { skipIncarnations } from './small-files.ts'
+import { unlinkMarker } from './store-files.ts'
 import { claimStore } from './store-identity.ts'
 
 /** A restart waits this many times `node.stopSecondsMax` for the modules to stop, since exiting needs an operator. */

@@ -1,10 +1,12 @@
 import { atNextPeriod } from '../../base/aligned-timer.ts'
 import type { NodeId } from '../../base/ids.ts'
 import { identityOf } from '../../cluster/member-metadata.ts'
+import { isStateful } from '../../cluster/roles.ts'
+import type { UnderlayPort } from '../../cluster/underlay/index.ts'
 import { describeDamage } from '../../kv/engine/damage.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
+import type { RangeStats } from '../../kv/store/health/metrics.ts'
 import { RepairDriver, type RepairParts } from './driver.ts'
-import { heirOf } from './heirs.ts'
 import { votersOf } from './plan.ts'
 import type { StoreFiles } from './store-files.ts'
 
@@ -161,4 +163,22 @@ export class DamageWatch {
     this.#driver.rollbackVote.publish()
     this.#cancelCheck = atNextPeriod(clock, CHECK_MS, () => this.#check())
   }
+}
+
+/**
+ * Returns the node that can take over a range whose only voter is the local replica, as in a cluster of two: one with a
+ * current learner and the range's role, or one that already leads. Returns null if there is none.
+ */
+function heirOf(stats: RangeStats, underlay: Pick<UnderlayPort, 'self' | 'member'>): string | null {
+  const { descriptor, leads, leaderStore, lag } = stats
+  if (!leads) return leaderStore
+  const heir = descriptor.replicas.find(({ store }) => {
+    const member = store === underlay.self.id ? null : underlay.member(store as NodeId)
+    if (member === null || member.state === 'dead' || typeof lag[store] !== 'number') return false
+    const { roles } = identityOf(member)
+    if (descriptor.service === 'cluster') return isStateful(roles)
+    // Only `cluster` and `dist` have learners on nodes that may not vote.
+    return descriptor.service !== 'dist' || roles.includes('dist')
+  })
+  return heir?.store ?? null
 }

@@ -1,18 +1,21 @@
-import { subtract } from '../../kv/engine/bytes.ts'
+import { named } from '../../admin/backup/format/index.ts'
+import { equalKeys, keyAfter, subtract } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import type { Scratch } from '../../kv/engine/salvage/scratch.ts'
+import { readRecord, recordsEnd, recordsStart, totalsKey } from '../../kv/meta/schema.ts'
+import { MetaState } from '../../kv/meta/state.ts'
 import { engineReader } from '../../kv/range/boundary.ts'
 import type { ServiceName } from '../../kv/range/coprocessor.ts'
-import { Pass, type PassReport } from '../../kv/range/reconcile.ts'
-import { afterPrefix, servicePrefix } from '../../kv/range/schema.ts'
-import { applyLogs, storedRanges, unappliedSpan } from '../../kv/store/offline/apply-logs.ts'
-import type { VerifiedRange } from '../../kv/store/offline/verify.ts'
+import { Pass, type PassReport, under } from '../../kv/range/reconcile.ts'
+import { servicePrefix } from '../../kv/range/schema.ts'
+import { countKey, decodeRecordKey, recordBounds } from '../../kv/records/schema.ts'
+import { applyLogs, storedRanges, unappliedSpan, type VerifiedRange } from '../../kv/store/offline/replay.ts'
 import type { KeySpaceSalvage } from '../../services/salvage.ts'
 import { RECONCILERS } from '../mend/records.ts'
 import { describeLoss, type Findings } from './findings.ts'
 
 /** The readable records of a store, and the ranges whose logs have been applied to them. */
-export interface Copy {
+interface Copy {
   scratch: Scratch
   findings: Findings
   ranges: readonly VerifiedRange[]
@@ -38,11 +41,10 @@ export async function updateRanges(
   const ranges = storedRanges(scratch.engine, family)
   for (const range of ranges) {
     const { id } = range.descriptor
-    const start = servicePrefix(`${family}\0${id}`)
     const failure =
       failures.get(id) ?? (findings.affects('raft', unappliedSpan(range)) ? 'its end is unreadable' : null)
     if (failure !== null) report(range.descriptor, `the latest changes may be missing (Raft log of ${id}: ${failure})`)
-    else if (findings.affects('meta', { start, end: afterPrefix(start) })) {
+    else if (findings.affects('meta', under(servicePrefix(`${family}\0${id}`)))) {
       report(range.descriptor, `the latest changes may be missing or repeated (the state of range ${id} is damaged)`)
     }
   }
@@ -68,21 +70,14 @@ export async function reconcileCopy(
 ): Promise<void> {
   const known = ranges.map(({ descriptor }) => descriptor).filter(({ service }) => service === family)
   const reader = engineReader(scratch.engine, family)
-  const scope = {
-    mode: 'salvage',
-    reader,
-    ranges: [...known, ...subtract({}, known)],
-    nowMs: lastWriteMs(ranges),
-  } as const
+  const all = [...known, ...subtract({}, known)]
   const report: PassReport = {
     damage(key, reason, writes) {
       for (const write of writes ?? []) scratch.add(family, write)
       if (key !== null) onViolation?.(key)
       if (ownerOf !== undefined && writes !== undefined) return
-      findings.add(
-        'uncertain',
-        `${describeLoss({ family, first: key ?? undefined, last: key ?? undefined })}: ${reason}`,
-      )
+      const at = key ?? undefined
+      findings.add('uncertain', `${describeLoss({ family, first: at, last: at })}: ${reason}`)
     },
     loss(kind, key, describe) {
       const owner = ownerOf?.(key)
@@ -91,10 +86,46 @@ export async function reconcileCopy(
     count() {},
     step() {},
   }
-  RECONCILERS[family]!(new Pass(scope, report))
+  RECONCILERS[family]!(new Pass({ mode: 'salvage', reader, ranges: all, nowMs: lastWriteMs(ranges) }, report))
   await scratch.flush()
 }
 
 export function lastWriteMs(ranges: readonly VerifiedRange[]): number {
   return ranges.reduce((latest, { applied }) => Math.max(latest, applied.nowMs), 0)
+}
+
+const ACCESS_TABLES = [
+  ['users', 'user'],
+  ['roles', 'role'],
+  ['tokens', 'API token'],
+  ['bans', 'ban'],
+] as const
+
+/** Reconciles and reads the cluster metadata. It names each user, role, token and ban that may be outdated. */
+export async function readMetadata(copy: Copy): Promise<MetaState> {
+  const { scratch, findings } = copy
+  const countedBy = (key: Uint8Array): string | null => {
+    if (equalKeys(key, totalsKey)) return 'settings and definitions of rules, connectors and streams'
+    const table = ACCESS_TABLES.find(([name]) => equalKeys(key, countKey(name)))
+    return table === undefined ? null : `${table[1]}s`
+  }
+  await reconcileCopy(copy, 'cluster', countedBy, (key) => {
+    if (ACCESS_TABLES.some(([name]) => equalKeys(key, countKey(name)))) findings.warnOfAccess()
+  })
+  for (const [table, noun] of ACCESS_TABLES) {
+    if (!findings.affects('cluster', recordBounds(table))) continue
+    findings.warnOfAccess()
+    for await (const { key } of scratch.rows('cluster', recordBounds(table))) {
+      if (!findings.affects('cluster', { start: key, end: keyAfter(key) })) continue
+      const { tenant, name } = decodeRecordKey(key)
+      findings.add(
+        'access',
+        `${named(noun, name, tenant)} is in the backup, but may have been changed or deleted since`,
+      )
+    }
+  }
+  const state = new MetaState()
+  for await (const { key, value } of scratch.rows('cluster', { start: recordsStart, end: recordsEnd }))
+    state.apply(readRecord(key, value))
+  return state
 }

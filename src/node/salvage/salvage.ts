@@ -3,26 +3,30 @@
  *
  *     files -> kv/engine/salvage -> scratch database -> Raft logs applied -> reconcilers -> backup stages
  */
+
+import { existsSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import type { BackupHeader, BackupRecord } from '../../admin/backup/format/index.ts'
 import type { ExportParts } from '../../admin/backup/stage.ts'
 import { formatEventTime } from '../../base/civil-time.ts'
 import { type Clock, systemClock } from '../../base/clock.ts'
 import { isKeySpace } from '../../base/key-spaces.ts'
 import { KEY_SPACES_SECTION } from '../../kv/controller/key-space-record.ts'
-import { copyStore } from '../../kv/engine/salvage/copy.ts'
+import { copyStore, markerOf } from '../../kv/engine/salvage/copy.ts'
 import type { Scratch } from '../../kv/engine/salvage/scratch.ts'
 import { type MetaState, TIMELINE_SETTING } from '../../kv/meta/index.ts'
 import { engineReader } from '../../kv/range/boundary.ts'
 import { scanRecords } from '../../kv/records/scan.ts'
 import { backupFormat } from '../../services/backup.ts'
 import type { SalvageContext } from '../../services/salvage.ts'
+import { readFormat } from '../data-dir/data-dir.ts'
+import { readRecord } from '../data-dir/node-record.ts'
+import { LOSSY_FILE } from '../engine.ts'
 import { decodeTimelineRecord } from '../timeline-keeper.ts'
 import { exportRecords } from './export.ts'
 import type { Findings } from './findings.ts'
-import { nodeIdOf, reportEarlierLosses } from './history.ts'
 import { familyOf, META_RANGE, SALVAGED } from './key-spaces.ts'
-import { readMetadata } from './metadata.ts'
-import { isShared, lastWriteMs, reconcileCopy, updateRanges } from './ranges.ts'
+import { isShared, lastWriteMs, readMetadata, reconcileCopy, updateRanges } from './ranges.ts'
 
 export interface Salvaged {
   /** The time of the last write that was found, in ISO 8601. */
@@ -82,4 +86,26 @@ function clockAt(nowMs: number, meta: MetaState): Clock {
   const setting = meta.setting(TIMELINE_SETTING.section, TIMELINE_SETTING.name)
   const timeline = setting && decodeTimelineRecord(setting.value)?.timeline
   return { ...systemClock, now: () => nowMs, ...(timeline && { civil: { timeline, settling: null } }) }
+}
+
+/** Reports the losses that left no trace in the database, from the files around it. Any of them may be missing. */
+function reportEarlierLosses(store: string, lastBatch: number | null, findings: Findings): void {
+  if (existsSync(join(store, LOSSY_FILE))) findings.unknown('an earlier start found that this store has lost writes')
+  const record = readRecord(dirname(store))
+  const known = Math.max(record?.batch ?? 0, markerOf(dirname(store)) ?? 0)
+  if (lastBatch !== null && lastBatch < known) {
+    findings.unknown(`the store is an older copy, which lacks the last ${known - lastBatch} batches of writes`)
+  }
+  const lost = record?.findings.filter(({ kind }) => kind === 'lost') ?? []
+  for (const { at, detail } of lost) findings.add('uncertain', `the node reported damage at ${at}: ${detail}`)
+  const more = (record?.counts.lost ?? 0) - lost.length
+  if (more > 0) findings.add('uncertain', `the node reported ${more} more damaged records, which its log names`)
+}
+
+function nodeIdOf(store: string): string | null {
+  try {
+    return readFormat(dirname(store))
+  } catch {
+    return null
+  }
 }

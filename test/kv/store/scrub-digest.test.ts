@@ -6,7 +6,7 @@ import { engineReader } from '../../../src/kv/range/boundary.ts'
 import type { Reader } from '../../../src/kv/range/coprocessor.ts'
 import type { KeySpan } from '../../../src/kv/store/scrub/contract.ts'
 import { hashSegment } from '../../../src/kv/store/scrub/digest.ts'
-import { RecordingReader } from '../../../src/kv/store/scrub/recording-reader.ts'
+import { RecordingReader } from '../../../src/kv/store/scrub/verified-query.ts'
 
 function readerOf(keys: readonly number[]): Reader {
   const engine = new MemoryEngine()

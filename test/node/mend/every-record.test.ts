@@ -2,6 +2,7 @@
  * Damages each stored record of a single node in turn. `DAMAGE_ALL=1` also starts a node for each of them, instead of
  * for a sample.
  */
+
 import { hash } from 'node:crypto'
 import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -11,9 +12,8 @@ import { keyAfter, within } from '../../../src/kv/engine/bytes.ts'
 import { type Damage, DamageLog, damagedRecord } from '../../../src/kv/engine/damage.ts'
 import { type Batch, type Engine, FAMILIES, type Family } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
-import { rowsOf } from '../../../src/kv/engine/scan.ts'
+import { type Row, rowsOf } from '../../../src/kv/engine/scan.ts'
 import { MendingEngine } from '../../../src/kv/mend/engine.ts'
-import type { Row } from '../../../src/kv/mend/mend.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
 import { engineReader } from '../../../src/kv/range/boundary.ts'
 import { Pass, type PassReport, type Reconciler } from '../../../src/kv/range/reconcile.ts'

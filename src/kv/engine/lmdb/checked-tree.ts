@@ -4,16 +4,13 @@
  *
  * An absence, or the end of a scan, is believed only between two adjacent records whose checksums match.
  */
+
 import { compareBytes, keyAfter, overlaps } from '../bytes.ts'
+import type { Row } from '../scan.ts'
 import { type Leaf, type Loss, loadPage } from './leaf.ts'
 import type { PageSource, Slot } from './page-source.ts'
 import { leafOf, type Place } from './survey.ts'
 import { SoundPage } from './walk.ts'
-
-export interface Row {
-  key: Uint8Array
-  value: Uint8Array
-}
 
 /** A tree forgets its pages after it has read this many bytes of them. */
 const CACHED_BYTES_MAX = 4 * 1024 * 1024

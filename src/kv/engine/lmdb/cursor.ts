@@ -2,7 +2,7 @@ import { assert } from '../../../base/assert.ts'
 import { earlierEnd, FIRST_KEY, keyAfter, laterStart } from '../bytes.ts'
 import type { Damage } from '../damage.ts'
 import type { Bounds, Cursor } from '../engine.ts'
-import type { Row } from './checked-tree.ts'
+import type { Row } from '../scan.ts'
 
 export interface CursorSource {
   scan(bounds: Bounds, step: 1 | -1): Iterator<Row | Damage>

@@ -27,10 +27,10 @@ import { erasedBy } from '../erasure.ts'
 import { requireAddressSpace } from './address-space.ts'
 import { delayExit } from './exit-barrier.ts'
 import { FreeSpace } from './free-space.ts'
-import { type Pages, pagesOf } from './pages.ts'
 import { loadEnvironment } from './platform.ts'
 import { newSignals, SIGNAL } from './signals.ts'
 import { Snapshots } from './snapshots.ts'
+import { type Pages, pagesOf } from './state.ts'
 import type { Notice } from './store-file.ts'
 
 export interface LmdbOptions extends DiskEngineOptions {

@@ -1,4 +1,4 @@
-import type { Pages } from './pages.ts'
+import type { Pages } from './state.ts'
 
 const MIB = 1024 * 1024
 /** The file system counts as exhausted below the smaller of this many bytes and this share of its size. */

@@ -25,6 +25,15 @@ export const NODE_HEADER_BYTES = 8
 /** The file does not have the layout that is drawn above. */
 export class LayoutError extends Error {}
 
+export function unlessDamaged<Result>(read: () => Result): Result | null {
+  try {
+    return read()
+  } catch (error) {
+    if (error instanceof LayoutError) return null
+    throw error
+  }
+}
+
 export function headerBytesOf(wordBytes: number): number {
   return 2 * wordBytes + 8
 }

@@ -12,10 +12,9 @@ import { openEnvironment } from './environment.ts'
 import { withoutExit } from './exit-barrier.ts'
 import { InternalKeys } from './internal-keys.ts'
 import { NODE_KEY, SCRUBBED_KEY } from './layout.ts'
-import { pagesOf } from './pages.ts'
 import { SIGNAL } from './signals.ts'
 import type { Snapshot } from './snapshot.ts'
-import type { State } from './state.ts'
+import { pagesOf, type State } from './state.ts'
 import { Tree } from './tree.ts'
 
 const MIB = 1024 * 1024

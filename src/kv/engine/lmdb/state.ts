@@ -2,6 +2,7 @@
  * Reads and checks the pages that describe a committed state of LMDB's file: the meta pages, the tree of trees, the
  * engine's internal keys and the lists of free pages. `page.ts` draws their layout.
  */
+
 import { fstatSync } from 'node:fs'
 import { asBuffer } from '../../../base/binary.ts'
 import { FIRST_KEY } from '../bytes.ts'
@@ -19,6 +20,7 @@ import {
   PAGE_SIZES,
   Page,
   PageSet,
+  unlessDamaged,
   wordAt,
 } from './page.ts'
 import type { PageFile } from './page-file.ts'
@@ -252,7 +254,7 @@ export function readFreePages(file: PageReader, meta: Meta): { pages: PageSet; c
     free.count++
     return free.pages.add(page)
   }
-  try {
+  return unlessDamaged(() => {
     let previous = -1
     for (const [key, list] of readRows(file, meta, meta.free).rows) {
       const freedBy = freedByOf(key, file.wordBytes)
@@ -260,11 +262,8 @@ export function readFreePages(file: PageReader, meta: Meta): { pages: PageSet; c
       previous = freedBy
       if (!everyFreePage(list, file.wordBytes, meta, add)) return null
     }
-  } catch (error) {
-    if (error instanceof LayoutError) return null
-    throw error
-  }
-  return free
+    return free
+  })
 }
 
 /** Returns the transaction that freed the pages under a key of the tree of free pages. */
@@ -310,4 +309,23 @@ export function isRolledBack(file: PageFile, state: State): boolean {
   return (
     previous !== undefined && latest!.transaction < state.transaction && latest!.transaction - previous.transaction <= 1
   )
+}
+
+/** The page usage of the LMDB database file. */
+export interface Pages {
+  /** The bytes of the LMDB file that each column family occupies, in the order of the list `FAMILIES`. */
+  familyBytes: number[]
+  /** The size in bytes of the free pages that LMDB can reuse. */
+  freeBytes: number
+  /** The size in bytes of all pages. */
+  fileBytes: number
+}
+
+export function pagesOf({ pageBytes, lastPage, main, free, trees }: State): Pages {
+  const used = [main, free, ...trees].reduce((sum, { pages }) => sum + pages, META_PAGES)
+  return {
+    familyBytes: trees.map(({ pages }) => pages * pageBytes),
+    freeBytes: Math.max(0, lastPage + 1 - used) * pageBytes,
+    fileBytes: (lastPage + 1) * pageBytes,
+  }
 }

@@ -77,7 +77,7 @@ export class Survey {
 
   /** Claims a page. Returns null if it is damaged, or was claimed before. */
   #visit(slot: Slot): SoundPage | Leaf | null {
-    const found = this.#load(slot)
+    const found = loadPage(this.#source, slot)
     const hasLoss = found instanceof Leaf && found.items.some((item) => typeof item !== 'number')
     if (this.problem === null) this.isLeftToScans = hasLoss || (found === null && slot.depth === 1)
     if (found === null || (found instanceof Leaf && !found.isSound)) this.problem ??= `page ${slot.number} is damaged`
@@ -110,14 +110,10 @@ export class Survey {
     return isFirst
   }
 
-  #load(slot: Slot): SoundPage | Leaf | null {
-    return loadPage(this.#source, slot)
-  }
-
   #placeOrBranch(pointer: Slot): Place | SoundPage {
     const slot = this.#contested.has(pointer.number) ? this.#settle(pointer) : pointer
     if (slot === null) return { ...pointer, isLost: true }
-    const found = this.#load(slot)
+    const found = loadPage(this.#source, slot)
     if (found instanceof SoundPage) return found
     // If nothing else claims a page whose records belong here, then only its header is damaged.
     const isFound = found !== null || (slot.depth === 1 && this.#isOrphan(slot.number) && this.#leafAt(slot).fits)
@@ -130,14 +126,14 @@ export class Survey {
    * slot. Of two versions of one page, the later is right. Returns null if the case is undecidable.
    */
   #settle(slot: Slot): Slot | null {
-    const current = this.#load(slot)
+    const current = loadPage(this.#source, slot)
     if (current === null) return null
     const keysOf = ({ page }: Leaf | SoundPage) =>
       page.listedNodes().map((node) => (page.endOf(node) === 0 ? '' : page.keyOf(node).toString('latin1')))
     const keys = new Set(keysOf(current))
     let settled: Slot | null = slot
     for (const number of this.#orphans()) {
-      const rival = this.#load({ ...slot, number })
+      const rival = loadPage(this.#source, { ...slot, number })
       if (rival === null) continue
       if (!keysOf(rival).some((key) => key !== '' && keys.has(key))) settled = null
       else if (rival.page.transaction > current.page.transaction) return { ...slot, number }
@@ -150,7 +146,8 @@ export class Survey {
     const { transaction, trees } = this.#state
     const anywhere = { depth: 1, transaction, low: FIRST_KEY, high: undefined }
     const numbers = places.filter(({ isLost }) => !isLost).map(({ number }) => number)
-    for (const number of this.#orphans()) if (this.#load({ ...anywhere, number }) !== null) numbers.push(number)
+    for (const number of this.#orphans())
+      if (loadPage(this.#source, { ...anywhere, number }) !== null) numbers.push(number)
     if (numbers.length !== trees[index]!.leaves) return null
     let entries = 0
     const spans = numbers.map((number) => {

@@ -1,5 +1,6 @@
 import { asBuffer, BinaryReader } from '../../../base/binary.ts'
 import { SourceFile } from '../disk/source-file.ts'
+import type { Row } from '../scan.ts'
 import type { Codecs } from './codecs.ts'
 import { KEY_TRAILER_BYTES, ROCKSDB_FORMAT } from './layout.ts'
 import { afterBlock, type Block, BlockScanner } from './table-blocks.ts'
@@ -10,13 +11,8 @@ const FAILED_CORRECTIONS_MAX = 4
 const ENTRY_TYPES: readonly number[] = Object.values(ENTRY)
 const NOTHING: Buffer = Buffer.alloc(0)
 
-interface Row {
-  key: Buffer
-  value: Buffer
-}
-
 /** For a range deletion, the value is the end key. */
-export interface TableEntry extends Row {
+export interface TableEntry extends Row<Buffer> {
   type: number
   sequence: number
 }
@@ -163,7 +159,7 @@ function bodyOf(file: SourceFile, block: Block | null): Buffer {
   return block === null ? NOTHING : file.read(block.at, block.end - block.at)
 }
 
-function* rowsIn(body: Buffer): Generator<Row> {
+function* rowsIn(body: Buffer): Generator<Row<Buffer>> {
   const restarts = body.readUInt32LE(body.length - 4)
   const reader = new BinaryReader(body.subarray(0, -4 * (restarts + 1)), ROCKSDB_FORMAT)
   for (let key = NOTHING; !reader.done; ) {
@@ -173,13 +169,13 @@ function* rowsIn(body: Buffer): Generator<Row> {
   }
 }
 
-function toEntry({ key, value }: Row): TableEntry {
+function toEntry({ key, value }: Row<Buffer>): TableEntry {
   const end = key.length - KEY_TRAILER_BYTES
   return { key: key.subarray(0, end), value, type: key[end]!, sequence: key.readUIntLE(end + 1, 6) }
 }
 
 /** Yields the latest version of each key that is not deleted. A table is opened only when the merge reaches its keys. */
-export function* mergeTables(sources: readonly { table: Table; listener: TableListener }[]): Generator<Row> {
+export function* mergeTables(sources: readonly { table: Table; listener: TableListener }[]): Generator<Row<Buffer>> {
   const waiting = sources.toSorted((a, b) => b.table.lowerBound.compare(a.table.lowerBound))
   const deletions = sources.flatMap(({ table }) => table.rangeDeletions).sort((a, b) => b.key.compare(a.key))
   let covering: TableEntry[] = []

@@ -6,7 +6,7 @@ import { HOLES_KEY, Holes } from '../disk/holes.ts'
 import { decodeNumber, FORMAT, FORMAT_KEY, LAST_BATCH_KEY } from '../disk/layout.ts'
 import type { Classifier, CopyFindings } from './contract.ts'
 import { copyLmdb } from './lmdb-copy.ts'
-import { copyRocksDb } from './rocksdb-copy.ts'
+import { RocksCopy } from './rocksdb-copy.ts'
 import { type Scratch, STAGING } from './scratch.ts'
 
 /** Returns the engines of which a store directory has files with records. */
@@ -32,7 +32,7 @@ export async function copyStore(
   const durable = markerOf(store)
   const isLmdb = enginesIn(store).includes('lmdb')
   if (isLmdb) await copyLmdb(join(store, 'lmdb'), { scratch, findings, classify, durable })
-  else await copyRocksDb(rocksDbIn(store), scratch, findings)
+  else await new RocksCopy(rocksDbIn(store), scratch, findings).run()
   await scratch.flush()
   reportHoles(scratch.engine.get(STAGING, HOLES_KEY), findings)
   const [format, number] = [FORMAT_KEY, LAST_BATCH_KEY].map((key) => scratch.engine.get(STAGING, key))

@@ -2,6 +2,7 @@
  * Copies an LMDB database. Its trees are walked first. Where they have holes, the whole file is searched for leaves: a lost
  * branch leaves its leaves intact, and free pages hold older copies of a lost leaf.
  */
+
 import { join } from 'node:path'
 import { keyAfter, spanAt, within } from '../bytes.ts'
 import { SourceFile } from '../disk/source-file.ts'
@@ -10,10 +11,11 @@ import { DELETIONS_KEY, decodeDeletions } from '../lmdb/deletions.ts'
 import { CHUNK_BYTES, decodeNode, endOf, lmdbKeyOf, prefixBytes, ROOT } from '../lmdb/layout.ts'
 import { PAGE_KIND, type Page } from '../lmdb/page.ts'
 import type { PageSource } from '../lmdb/page-source.ts'
+import type { Row } from '../scan.ts'
 import type { Classifier, CopyFindings } from './contract.ts'
 import { corrected, pagesIn, rowOf, searchNodes, verified } from './lmdb-file.ts'
 import { LmdbTrees, type WalkedPage } from './lmdb-trees.ts'
-import { type Row, type Scratch, STAGING } from './scratch.ts'
+import { type Scratch, STAGING } from './scratch.ts'
 
 const FILE = 'data.mdb'
 const NOTHING = Buffer.alloc(0)
@@ -159,7 +161,7 @@ class LmdbCopy {
     return null
   }
 
-  *#recordsOf(page: Page): Generator<Row> {
+  *#recordsOf(page: Page): Generator<Row<Buffer>> {
     for (const node of page.listedNodes()) {
       const record = verified(rowOf(this.#source, page, node))
       if (record !== null) yield record
@@ -212,7 +214,7 @@ class LmdbCopy {
     else this.#findings.lost({ family, first: start?.subarray(1, -1), last: end?.subarray(1) })
   }
 
-  #put(tree: TreeState, { key, value }: Row): void {
+  #put(tree: TreeState, { key, value }: Row<Buffer>): void {
     if (tree.family === STAGING) return
     if (isShort(key)) this.#scratch.put(tree.family, key.subarray(1), value)
     else this.#scratch.put(STAGING, stagedKey(tree.family, key), value)

@@ -1,10 +1,11 @@
 /** Reads the records of LMDB's file without trusting any part of it. The file may come from another platform. */
+
 import { correctBit, POLYNOMIALS } from '../disk/flipped-bit.ts'
 import type { SourceFile } from '../disk/source-file.ts'
 import { CRC_BYTES, mismatchOf } from '../lmdb/layout.ts'
 import { headerBytesOf, NODE_FLAG, NODE_HEADER_BYTES, PAGE_KIND, PAGE_SIZES, type Page } from '../lmdb/page.ts'
 import { PageSource } from '../lmdb/page-source.ts'
-import type { Row } from './scratch.ts'
+import type { Row } from '../scan.ts'
 
 const VALUE_BYTES_MAX = 256 * 2 ** 20
 const SAMPLED_PAGES = 1_024
@@ -38,7 +39,7 @@ function scoreOf(source: PageSource): number {
 }
 
 /** Returns the unverified key and value of a leaf's node, or null if they cannot exist. An overflow needs no header. */
-export function rowOf(source: PageSource, page: Page, node: number): Row | null {
+export function rowOf(source: PageSource, page: Page, node: number): Row<Buffer> | null {
   if (page.endOf(node) === 0) return null
   const key = page.keyOf(node)
   if (!page.hasOverflow(node)) return { key, value: source.stored(page, node)! }
@@ -48,7 +49,7 @@ export function rowOf(source: PageSource, page: Page, node: number): Row | null 
 }
 
 /** Finds the records of a leaf whose header or node offsets are damaged. Its unused space may hold deleted ones. */
-export function* searchNodes(source: PageSource, page: Page): Generator<Row> {
+export function* searchNodes(source: PageSource, page: Page): Generator<Row<Buffer>> {
   for (let node = page.headerBytes; node + NODE_HEADER_BYTES < page.bytes.length; ) {
     const record = page.flagsOf(node) <= NODE_FLAG.overflow ? verified(rowOf(source, page, node)) : null
     if (record !== null) yield record
@@ -57,13 +58,13 @@ export function* searchNodes(source: PageSource, page: Page): Generator<Row> {
 }
 
 /** Returns a stored row without its checksum, or null if that does not match. */
-export function verified(row: Row | null): Row | null {
+export function verified(row: Row<Buffer> | null): Row<Buffer> | null {
   if (row === null || row.key.length === 0 || row.value.length < CRC_BYTES) return null
   return mismatchOf(row.key, row.value) === 0 ? { key: row.key, value: row.value.subarray(CRC_BYTES) } : null
 }
 
 /** Like {@link verified}, for a row that has one flipped bit. */
-export function corrected(row: Row | null): Row | null {
+export function corrected(row: Row<Buffer> | null): Row<Buffer> | null {
   if (row === null || row.value.length < CRC_BYTES) return null
   const bytes = Buffer.concat([row.key, row.value.subarray(CRC_BYTES)])
   if (!correctBit(bytes, mismatchOf(row.key, row.value), POLYNOMIALS.crc32)) return null

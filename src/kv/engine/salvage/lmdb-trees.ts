@@ -3,7 +3,7 @@ import { FIRST_KEY } from '../bytes.ts'
 import { decodeNumber, LAST_BATCH_KEY } from '../disk/layout.ts'
 import { FAMILIES } from '../engine.ts'
 import { INTERNAL_FAMILY } from '../lmdb/layout.ts'
-import { LayoutError, NODE_FLAG, PAGE_KIND, type Page, type PageSet } from '../lmdb/page.ts'
+import { NODE_FLAG, PAGE_KIND, type Page, type PageSet, unlessDamaged } from '../lmdb/page.ts'
 import type { PageSource, Slot } from '../lmdb/page-source.ts'
 import {
   DEPTH_MAX,
@@ -107,14 +107,5 @@ export class LmdbTrees {
     const tree = list.roots.get(INTERNAL_FAMILY)!
     const isLeaf = source.exists(tree.root) && source.read(tree.root).hasHeader(tree.root, PAGE_KIND.leaf)
     return unlessDamaged(() => readRows(source.file, list.meta, isLeaf ? { ...tree, depth: 1 } : tree).rows)
-  }
-}
-
-function unlessDamaged<Result>(read: () => Result): Result | null {
-  try {
-    return read()
-  } catch (error) {
-    if (error instanceof LayoutError) return null
-    throw error
   }
 }

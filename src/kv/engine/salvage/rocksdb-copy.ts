@@ -9,14 +9,8 @@ import { INTERNAL_FAMILY, PENDING_KEY } from '../rocksdb/layout.ts'
 import { mergeTables, Table, type TableListener } from '../rocksdb/table.ts'
 import { COLUMN_NAMES } from '../rocksdb/tuning.ts'
 import type { CopyFindings, Loss } from './contract.ts'
-import { Inventory } from './rocksdb-inventory.ts'
-import { readWal } from './rocksdb-wal.ts'
+import { Inventory, readWal } from './rocksdb-inventory.ts'
 import { type Scratch, STAGING } from './scratch.ts'
-
-/** Copies a RocksDB database: its table files merged by sequence number, and then its write-ahead log. */
-export async function copyRocksDb(directory: string, scratch: Scratch, findings: CopyFindings): Promise<void> {
-  await new RocksCopy(directory, scratch, findings, await loadCodecs()).run()
-}
 
 interface Source {
   family: string
@@ -24,22 +18,19 @@ interface Source {
   listener: TableListener
 }
 
-class RocksCopy {
-  readonly #directory: string
+/** Copies a RocksDB database: its table files merged by sequence number, and then its write-ahead log. */
+export class RocksCopy {
   readonly #scratch: Scratch
   readonly #findings: CopyFindings
-  readonly #codecs: Codecs
   readonly #files: Inventory
   readonly #withLosses = new Set<string>()
   readonly #withReferences = new Set<Family>()
   /** The number of batches that ended since a pending batch was stored, including that one. */
   #sincePending = 0
 
-  constructor(directory: string, scratch: Scratch, findings: CopyFindings, codecs: Codecs) {
-    this.#directory = directory
+  constructor(directory: string, scratch: Scratch, findings: CopyFindings) {
     this.#scratch = scratch
     this.#findings = findings
-    this.#codecs = codecs
     this.#files = new Inventory(directory, findings)
   }
 
@@ -57,9 +48,10 @@ class RocksCopy {
 
   async #copyTables(): Promise<void> {
     const { tables, listed, obsolete } = this.#files
+    const codecs = await loadCodecs()
     const sources: Source[] = []
     for (const number of tables.filter((each) => !obsolete.has(each))) {
-      sources.push(...this.#survey(number))
+      sources.push(...this.#survey(number, codecs))
       await this.#scratch.flush()
     }
     for (const [number, { family, firstKey, lastKey }] of listed) {
@@ -76,11 +68,11 @@ class RocksCopy {
   }
 
   /** A file that the MANIFEST does not list is used too: it repeats other files, or the MANIFEST has lost its end. */
-  #survey(number: number): Source[] {
+  #survey(number: number, codecs: Codecs): Source[] {
     const name = fileName(number, 'sst')
     const damaged = (problem: string): void => this.#findings.damaged(name, problem)
     const listed = this.#files.listed.get(number)
-    const table = new Table(join(this.#directory, name), this.#codecs)
+    const table = new Table(join(this.#files.directory, name), codecs)
     if (table.family !== null) this.#files.familyNames.set(table.family.id, table.family.name)
     const family = table.family?.name ?? (listed && this.#nameOf(listed.family))
     if (family === undefined) {
@@ -110,7 +102,7 @@ class RocksCopy {
   }
 
   async #copyLog(): Promise<void> {
-    for (const { log, family: id, write, isLost } of readWal(this.#directory, this.#files, this.#findings)) {
+    for (const { log, family: id, write, isLost } of readWal(this.#files, this.#findings)) {
       const family = this.#nameOf(id)
       if (log < (this.#files.firstLogs.get(id) ?? 0) && !this.#withLosses.has(family)) continue
       if (!isLost) this.#add(family, write)

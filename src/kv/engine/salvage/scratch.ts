@@ -2,18 +2,13 @@ import { setImmediate } from 'node:timers/promises'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import { keyAfter } from '../bytes.ts'
 import type { Batch, Bounds, Engine, Family, Write } from '../engine.ts'
-import { rowsOf } from '../scan.ts'
+import { type Row, rowsOf } from '../scan.ts'
 
 /** A backup needs no routes, so their family is not copied. It holds the engine's internal keys instead. */
 export const STAGING = 'dist' satisfies Family
 
 const BATCH_WRITES_MAX = 2_000
 const BATCH_BYTES_MAX = 2 * 2 ** 20
-
-export interface Row {
-  key: Buffer
-  value: Buffer
-}
 
 /** The healthy database that receives the copy. A write is readable after the next flush. */
 export class Scratch {
@@ -59,10 +54,10 @@ export class Scratch {
   }
 
   /** Yields copies of the rows, and flushes as needed, so the caller can write meanwhile. */
-  async *rows(family: Family, { start, end }: Bounds = {}): AsyncGenerator<Row> {
+  async *rows(family: Family, { start, end }: Bounds = {}): AsyncGenerator<Row<Buffer>> {
     for (let from = start; ; ) {
       await this.flush()
-      const page: Row[] = []
+      const page: Row<Buffer>[] = []
       let bytes = 0
       for (const { key, value } of rowsOf(this.engine.cursor(family, { start: from, end }))) {
         page.push({ key: Buffer.from(key), value: Buffer.from(value) })

@@ -1,7 +1,6 @@
-import type { Gate } from '../../../base/feature-gates.ts'
 import type { ErasedRange } from '../erased-types.ts'
 import type { RaftGroup } from '../replica/raft-group.ts'
-import type { PacketOutbox } from '../transport/outbox.ts'
+import type { ScrubContext } from '../scrub/scrub-context.ts'
 import { type Electorate, electorateOf, Majority } from './majority.ts'
 
 /**
@@ -13,13 +12,6 @@ export const CHECKSUM_MAJORITY = 'checksum-majority'
 /** A replica can still compare its checksum after this many further entries. */
 const RECENT_MAX = 16
 
-export interface VoteContext {
-  readonly storeId: string
-  readonly outbox: Pick<PacketOutbox, 'send'>
-  isOpen(gate: Gate): boolean
-  isCache(store: string): boolean
-}
-
 /**
  * Compares a replica's checksum with those of the range's voters. The leader chooses the log index, and each voter sends
  * its checksum to all replicas once it has applied that index.
@@ -29,9 +21,8 @@ export interface VoteContext {
  */
 export class ChecksumVote {
   readonly #range: ErasedRange
-  readonly #group: Pick<RaftGroup, 'leaderStore'>
-  readonly #context: VoteContext
-  readonly #outvoted: () => void
+  readonly #group: RaftGroup
+  readonly #context: ScrubContext
   /** The checksums after the latest entries, by index modulo the length. */
   readonly #recent = new Uint32Array(RECENT_MAX)
   readonly #firstIndex: number
@@ -41,11 +32,10 @@ export class ChecksumVote {
   #hasSent = false
   #disputedRounds = 0
 
-  constructor(range: ErasedRange, group: Pick<RaftGroup, 'leaderStore'>, context: VoteContext, outvoted: () => void) {
+  constructor(range: ErasedRange, group: RaftGroup, context: ScrubContext) {
     this.#range = range
     this.#group = group
     this.#context = context
-    this.#outvoted = outvoted
     this.#firstIndex = range.applied.index
     this.applied()
   }
@@ -129,6 +119,6 @@ export class ChecksumVote {
     this.#disputedRounds = 0
     if (majority === own) return
     this.#range.haltDamaged(`its checksum differs from the majority's after entry ${this.#index}`)
-    this.#outvoted()
+    this.#context.outvoted(this.#range.latest.id)
   }
 }

@@ -1,6 +1,5 @@
 import { demand, type Pass } from '../../range/reconcile.ts'
 import {
-  decodeConfig,
   decodeLogEntry,
   decodeState,
   decodeTombstone,
@@ -34,20 +33,15 @@ export function verifyLogs(pass: Pass, applied: ReadonlyMap<string, number>, uni
   const logs = new Map<string, LogRecords>()
   pass.visit({}, (key, value) => {
     const range = rangeOfKey(key)
-    let log = logs.get(range)
-    if (log === undefined) {
-      log = { state: null, last: null, first: null, gone: null }
-      logs.set(range, log)
-    }
+    const log = logs.get(range) ?? { state: null, last: null, first: null, gone: null }
+    logs.set(range, log)
     const index = indexOf(key)
-    if (index === null) {
-      if (Buffer.compare(key, tombstoneKey(range)) === 0) {
-        log.gone = decodeTombstone(value).replica
-        return
-      }
-      demand(Buffer.compare(key, stateKey(range)) === 0, 'Unknown kind of Raft log record')
+    if (index !== null) readEntry(log, index, value)
+    else if (key.equals(tombstoneKey(range))) log.gone = decodeTombstone(value).replica
+    else {
+      demand(key.equals(stateKey(range)), 'Unknown kind of Raft log record')
       log.state = decodeState(value)
-    } else readEntry(log, index, value)
+    }
   })
   for (const [range, log] of logs) {
     pass.check(stateKey(range), () => {
@@ -63,12 +57,6 @@ export function verifyLogs(pass: Pass, applied: ReadonlyMap<string, number>, uni
     // wrote no Raft logs at all.
     if (logs.size > 0) pass.report.damage(stateKey(range), `Range "${range}" has no log`)
   }
-}
-
-/** Checks that a stored Raft configuration can be decoded and has a voter. */
-export function verifyConfig(value: Uint8Array): void {
-  const { voters } = decodeConfig(value).config
-  demand(voters.length > 0, 'The stored Raft configuration has no voter')
 }
 
 function readEntry(log: LogRecords, index: number, value: Uint8Array): void {

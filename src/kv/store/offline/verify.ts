@@ -17,10 +17,10 @@ import {
   streamOf,
 } from '../../range/schema.ts'
 import type { ErasedCoprocessor } from '../erased-types.ts'
-import { decodeUninitialized } from '../replica/raft-schema.ts'
+import { decodeConfig, decodeUninitialized } from '../replica/raft-schema.ts'
 import { RESPONSE_CODEC } from '../transport/response-codec.ts'
-import { readerWithLog } from './replay.ts'
-import { verifyConfig, verifyLogs } from './verify-log.ts'
+import { readerWithLog, type VerifiedRange } from './replay.ts'
+import { verifyLogs } from './verify-log.ts'
 
 /**
  * Collects the problems that an offline check of the database finds. `family` returns the collector for one range
@@ -28,11 +28,6 @@ import { verifyConfig, verifyLogs } from './verify-log.ts'
  */
 export interface StoreReport {
   family(family: ServiceName | 'meta' | 'raft', range: string): PassReport
-}
-
-export interface VerifiedRange {
-  descriptor: RangeDescriptor
-  applied: AppliedState
 }
 
 /** The metadata records that were found on disk for one range. A field is null if its record is missing. */
@@ -69,14 +64,15 @@ export function verifyStore(
   const readerOf = (family: Family) => engineReader(engine, family)
   const verified: VerifiedRange[] = []
   for (const [service, reconcile] of Object.entries(reconcilers) as [ServiceName, Reconciler][]) {
-    const own = [...records.values()].filter((record) => record.service === service && !record.isUninitialized)
+    const all = [...records.values()].filter((record) => record.service === service)
+    const own = all.filter(({ isUninitialized }) => !isUninitialized)
     for (const record of own) run('meta', record.id, (pass) => checkRecords(pass, record))
     const ranges = own.filter(isWhole).sort((a, b) => compareStarts(a.descriptor, b.descriptor))
     const reader = readerOf(service)
     // Decide whether this node's ranges must cover the whole key space. They must if no range is replicated. Otherwise
     // other nodes may hold some of the ranges, so gaps are allowed.
     const holdsAll = own.every(({ descriptor }) => descriptor === null || descriptor.replicas.length === 1)
-    checkCoverage(ranges, reader, holdsAll && countUninitialized(records, service) === 0, report.family(service, ''))
+    checkCoverage(ranges, reader, holdsAll && own.length === all.length, report.family(service, ''))
     const coprocessor = deferring.find((each) => each.service === service)
     for (const { id, descriptor, applied } of ranges) {
       const current = coprocessor === undefined ? reader : readerWithLog(engine, { descriptor, applied }, coprocessor)
@@ -93,59 +89,27 @@ export function verifyStore(
 
 function readMeta(pass: Pass, known: object, records: Map<string, RangeRecords>): void {
   pass.visit({}, (key, value) => {
-    const cut = key.indexOf(0)
-    const service = Buffer.from(key.subarray(0, Math.max(0, cut))).toString() as ServiceName
+    const service = key.toString('utf8', 0, Math.max(0, key.indexOf(0))) as ServiceName
     demand(Object.hasOwn(known, service), 'The key of a range metadata record names no known service')
-    const { range, kind, rest } = recordOf(key, service)
-    const name = `${service}\0${range}`
-    let record = records.get(name)
-    if (record === undefined) {
-      record = {
-        service,
-        id: range,
-        descriptor: null,
-        applied: null,
-        isUninitialized: false,
-        marks: new Map(),
-        answers: [],
-      }
-      records.set(name, record)
-    }
-    readRecord(record, key, value, kind, rest)
-  })
-}
-
-function readRecord(record: RangeRecords, key: Uint8Array, value: Uint8Array, kind: string, rest: Uint8Array): void {
-  switch (kind) {
-    case 'd':
-      record.descriptor = decodeDescriptor(value)
-      return
-    case 'a':
-      record.applied = decodeApplied(value)
-      return
-    case 'c':
-      verifyConfig(value)
-      return
-    case 'm':
-      decodeMergeState(value)
-      return
-    case 'n':
+    const { range: id, kind, rest } = recordOf(key, service)
+    const name = `${service}\0${id}`
+    const empty = { service, id, descriptor: null, applied: null, isUninitialized: false }
+    const record: RangeRecords = records.get(name) ?? { ...empty, marks: new Map(), answers: [] }
+    records.set(name, record)
+    if (kind === 'd') record.descriptor = decodeDescriptor(value)
+    else if (kind === 'a') record.applied = decodeApplied(value)
+    else if (kind === 'c')
+      demand(decodeConfig(value).config.voters.length > 0, 'The stored Raft configuration has no voter')
+    else if (kind === 'm') decodeMergeState(value)
+    else if (kind === 's') record.marks.set(streamOf(rest), decodeMark(value))
+    else if (kind === 'n') {
       decodeUninitialized(value)
       record.isUninitialized = true
-      return
-    case 'i':
-      return
-    case 's':
-      record.marks.set(streamOf(rest), decodeMark(value))
-      return
-    case 'w': {
+    } else if (kind === 'w') {
       const { stream, first } = answersOf(rest)
       record.answers.push({ key, stream, last: first + RESPONSE_CODEC.decode(value).length - 1 })
-      return
-    }
-    default:
-      throw new Error(`Unknown record kind "${kind}"`)
-  }
+    } else demand(kind === 'i', `Unknown record kind "${kind}"`)
+  })
 }
 
 /** Checks that one range's metadata records are consistent with each other. */
@@ -169,31 +133,18 @@ function checkRecords(pass: Pass, { service, id, descriptor, applied, marks, ans
     demand(!isEmpty, "The range's end key is not after its start key")
   })
   for (const [stream, { number, nowMs }] of marks) {
-    if (stream === '' || number < 1)
-      report.damage(
-        key,
-        `The record of client command stream "${stream}" has an empty id or an invalid sequence number (${number})`,
-      )
-    if (applied !== null && nowMs > applied.nowMs) {
-      report.damage(
-        key,
-        `Client command stream "${stream}" has a timestamp later than the range's last applied log entry`,
-      )
-    }
+    const invalid = `The record of client command stream "${stream}" has an empty id or an invalid sequence number (${number})`
+    if (stream === '' || number < 1) report.damage(key, invalid)
+    const late = `Client command stream "${stream}" has a timestamp later than the range's last applied log entry`
+    if (applied !== null && nowMs > applied.nowMs) report.damage(key, late)
   }
-  for (const { key: answersKey, stream, last } of answers) {
-    const mark = marks.get(stream)
-    if (mark === undefined) report.damage(answersKey, 'Responses are cached for an unknown stream of client commands')
-    else if (last > mark.number)
-      report.damage(
-        answersKey,
-        `Responses are cached up to command ${last}, but the last applied command is ${mark.number}`,
-      )
+  for (const { key, stream, last } of answers) {
+    pass.check(key, () => {
+      const number = marks.get(stream)?.number
+      demand(number !== undefined, 'Responses are cached for an unknown stream of client commands')
+      demand(last <= number, `Responses are cached up to command ${last}, but the last applied command is ${number}`)
+    })
   }
-}
-
-function countUninitialized(records: ReadonlyMap<string, RangeRecords>, service: ServiceName): number {
-  return [...records.values()].filter((record) => record.service === service && record.isUninitialized).length
 }
 
 /** Checks that a service's ranges do not overlap and, if `all` is set, that they cover the whole key space. */

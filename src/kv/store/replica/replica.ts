@@ -82,7 +82,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     this.#scheduled = new ScheduledCommands(range, group)
     this.queries = new Queries(range, group, this.#proposals, this.loadStats, context.log)
     this.checkpointer = new Checkpointer(this, range.deferred, range.applied.index, context)
-    this.checksums = new ChecksumVote(range, group, context, () => context.outvoted(this.id))
+    this.checksums = new ChecksumVote(range, group, context)
     this.scrub = new ReplicaScrub(this, context)
     this.#applyCost = new ApplyCost(context.clock)
     this.applier = new Applier(this, owner, this.#proposals, this.#scheduled, context.merges, this.#applyCost)

@@ -201,12 +201,8 @@ export class Comparison implements Verification {
   #lacksWitness(round: Round): boolean {
     const { pending, missed, descriptor } = round
     if (this.#hasWitness(round)) return false
-    return this.#parts.peers
-      .list()
-      .some(
-        ({ store, isRunning }) =>
-          this.#counts(descriptor, store) && (missed.has(store) || (isRunning && pending.has(store))),
-      )
+    const electors = this.#parts.peers.list().filter(({ store }) => this.#counts(descriptor, store))
+    return electors.some(({ store, isRunning }) => missed.has(store) || (isRunning && pending.has(store)))
   }
 
   #conclude(round: Round, timedOut: boolean): void {
@@ -220,11 +216,8 @@ export class Comparison implements Verification {
     // This precedes the verdicts, because a disputed follower would refuse the leadership of an outvoted leader.
     if (replica.range.dataDispute !== null) peers.announce({ type: 'settled' })
     if (winner !== undefined) {
-      peers.decide(
-        request.round,
-        { term: this.#term, index: request.index, winner, replicas: descriptor.replicas },
-        votes,
-      )
+      const decided = { term: this.#term, index: request.index, winner, replicas: descriptor.replicas }
+      peers.decide(request.round, decided, votes)
       if (winner !== textOf(own)) return this.#end('failed')
     }
     const isIncomplete = missed.size > 0 || (timedOut && pending.size > 0)

@@ -62,11 +62,8 @@ export class ScrubPeers {
   }
 
   #judge({ winner, index, replicas }: Decided, from: string, vote: string): void {
-    if (vote !== winner)
-      this.announce(
-        { type: 'outvoted', index },
-        replicas.filter(({ store }) => store === from),
-      )
+    const voter = replicas.filter(({ store }) => store === from)
+    if (vote !== winner) this.announce({ type: 'outvoted', index }, voter)
   }
 }
 

@@ -77,14 +77,9 @@ export class ReplicaScrub {
       let cancelTimer = () => {}
       const end = (failure: string | null) => {
         this.#waiters.delete(check)
-        if (failure === null) resolve()
-        else
-          reject(
-            new BrokerError(
-              'UNAVAILABLE',
-              `Cannot verify this node's replica of range "${replica.range.latest.id}": ${failure}`,
-            ),
-          )
+        if (failure === null) return resolve()
+        const { id } = replica.range.latest
+        reject(new BrokerError('UNAVAILABLE', `Cannot verify this node's replica of range "${id}": ${failure}`))
       }
       const check = () => {
         cancelTimer()

@@ -8,7 +8,7 @@ import type { RaftGroup } from '../replica/raft-group.ts'
 import type { PacketOutbox } from '../transport/outbox.ts'
 import type { ScrubBudget } from './budget.ts'
 
-/** The parts of a store that the scrub uses. */
+/** The parts of a store that the scrub and the checksum vote use. */
 export interface ScrubContext {
   readonly storeId: string
   readonly engine: Engine

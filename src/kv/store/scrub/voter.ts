@@ -107,12 +107,8 @@ export class ScrubVoter {
     const seed = from.length === 0 ? murmurStep(range.applied.hash, range.streams.hash()) : 0
     try {
       const stored = this.#context.engine.cursor(service, bounds, options)
-      return hashSegment(
-        range.deferred.over(stored, bounds),
-        segment,
-        seed,
-        () => this.#context.clock.monotonic() >= untilMs,
-      )
+      const isLate = () => this.#context.clock.monotonic() >= untilMs
+      return hashSegment(range.deferred.over(stored, bounds), segment, seed, isLate)
     } catch (error) {
       if (!isReadFailure(error)) throw error
       if (!group.singleVoter) this.#halt(`its data cannot be read: ${error.message}`)
