@@ -26,11 +26,7 @@ export async function inspectStore(
       const cause = errorMessage(error).replaceAll(scratch, dataPath)
       throw new BrokerError('STORAGE_FAILED', error instanceof DamagedStoreError ? cause + remedy : cause)
     })
-    try {
-      await read(engine)
-    } finally {
-      await engine.close()
-    }
+    await read(engine).finally(() => engine.close())
   } finally {
     rmSync(scratch, { recursive: true, force: true })
   }

@@ -17,9 +17,8 @@ export function verifyNode(engine: Engine, report: StoreReport): VerifiedRange[]
   const unsubscribe = engine.damage?.subscribe((damage) => {
     const { family, start = null, reason } = damage
     unreadable.add(family)
-    report
-      .family(family ?? 'meta', '')
-      .damage(start, `Cannot read ${family === null ? '' : 'the '}${nameDamage(damage)}: ${reason}`)
+    const text = `Cannot read ${family === null ? '' : 'the '}${nameDamage(damage)}: ${reason}`
+    report.family(family ?? 'meta', '').damage(start, text)
   })
   // The counters around an unreadable record are bound to be wrong, and would only hide it.
   const family: StoreReport['family'] = (name, range) => {

@@ -1,7 +1,6 @@
 import { isValidTopicName } from '../../base/topic.ts'
 import { compareBytes } from '../../kv/engine/bytes.ts'
-import { demand, type GroupCheck, type Pass } from '../../kv/range/reconcile.ts'
-import type { DelayedUsage } from '../contract.ts'
+import { demand, type GroupCheck, type Pass, describeTotals as text } from '../../kv/range/reconcile.ts'
 import {
   CIVIL_DUE,
   decodeBatch,
@@ -43,8 +42,8 @@ function checkTenant(pass: Pass, prefix: Buffer): GroupCheck {
       if (dueMsOf(id) >= CIVIL_DUE) found.civilFrom ??= id
       const { topic } = decodeRecord(value).message
       demand(isValidTopicName(topic), `"${topic}" is not a valid topic name`)
-      pass.report.count(tenant, 'delayed')
-      pass.report.count(tenant, 'delayedBytes', value.length)
+      pass.report.count?.(tenant, 'delayed')
+      pass.report.count?.(tenant, 'delayedBytes', value.length)
     }
   }
   const headKey = partKey(tenant, PART.head)
@@ -64,10 +63,6 @@ function checkTenant(pass: Pass, prefix: Buffer): GroupCheck {
     pass.set(headKey, encodeHead({ ...found, lastNumber }))
   }
   return { visit, finish: () => pass.check(headKey, checkHead) }
-}
-
-function text({ messages, bytes }: DelayedUsage): string {
-  return `${messages} messages of ${bytes} bytes`
 }
 
 function isBound(bound: Uint8Array | null | undefined, id: Uint8Array | null | undefined): boolean {

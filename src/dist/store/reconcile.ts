@@ -20,7 +20,7 @@ export function reconcileRoutes(pass: Pass): void {
       'The stored value of this subscription route is corrupt: it changes when decoded and encoded again',
     )
     demand(isValidTopicFilter(route.filter), `"${route.filter}" is not a valid topic filter`)
-    pass.report.count(route.tenant, 'routes')
+    pass.report.count?.(route.tenant, 'routes')
   })
 }
 

@@ -143,17 +143,17 @@ function rebuildQueue({ pass, records, parts: { counts, lowest, highest } }: Inb
 
 function count({ pass: { report }, start, owner: { tenant }, records, parts }: Inbox): void {
   if (records.connector !== null) {
-    if (records.queue !== null) report.count(tenant, 'connectorQueues')
-    return report.count(tenant, 'connectorQueued', parts.counts.messages)
+    if (records.queue !== null) report.count?.(tenant, 'connectorQueues')
+    return report.count?.(tenant, 'connectorQueued', parts.counts.messages)
   }
-  if (records.group !== null && partitionIn(nameOf(start)) === 0) report.count(tenant, 'groups')
+  if (records.group !== null && partitionIn(nameOf(start)) === 0) report.count?.(tenant, 'groups')
   // A session that ends with its connection is stored only for its will, and is not a persistent session.
   if (records.session !== null && records.session.expirySeconds > 0) {
-    report.count(tenant, 'sessions')
-    if (records.session.attached) report.count(tenant, 'attached')
+    report.count?.(tenant, 'sessions')
+    if (records.session.attached) report.count?.(tenant, 'attached')
   }
-  if (records.will !== null) report.count(tenant, 'wills')
-  report.count(tenant, 'subscriptions', parts.subscriptions.length)
-  report.count(tenant, 'queued', parts.counts.messages)
-  report.count(tenant, 'queuedBytes', parts.counts.bytes)
+  if (records.will !== null) report.count?.(tenant, 'wills')
+  report.count?.(tenant, 'subscriptions', parts.subscriptions.length)
+  report.count?.(tenant, 'queued', parts.counts.messages)
+  report.count?.(tenant, 'queuedBytes', parts.counts.bytes)
 }

@@ -4,7 +4,7 @@ import type { Batch, Bounds, Family, Write } from '../engine/engine.ts'
 import { copiedRows, type Row } from '../engine/scan.ts'
 import type { RangeDescriptor, Reader, ServiceName } from '../range/coprocessor.ts'
 import { PendingWritesReader } from '../range/pending-writes-reader.ts'
-import { Pass, type PassScope, type Reconciler } from '../range/reconcile.ts'
+import { Pass, type PassReport, type PassScope, type Reconciler } from '../range/reconcile.ts'
 import { LATE_KEY } from '../snapshot/index.ts'
 
 /** Damage that affects records, as opposed to a whole file. */
@@ -71,14 +71,11 @@ export class Mend {
       readerOf: (other) => this.reader(other),
     }
     const failures: unknown[] = []
-    reconcile(
-      new Pass(scope, {
-        damage: (_key, _reason, writes = []) => corrections.push(writes),
-        readFailed: (error) => failures.push(error),
-        count() {},
-        step() {},
-      }),
-    )
+    const report: PassReport = {
+      damage: (_key, _reason, writes = []) => corrections.push(writes),
+      readFailed: (error) => failures.push(error),
+    }
+    reconcile(new Pass(scope, report))
     // A record that could not be read is not known to be lost.
     if (failures.length > 0) throw failures[0]
     for (const write of corrections.flat()) this.write(family, write)

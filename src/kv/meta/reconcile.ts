@@ -70,7 +70,7 @@ function reconcileTables(pass: Pass): void {
     latest = Math.max(latest, revision, version)
     const reason = `${CORRUPT} a record in the table "${table}" is newer than the latest revision`
     if (!pass.expect(version >= 1 && version <= revision, reason)) pass.set(revisionKey, numberValue(latest))
-    else if (table === 'users') pass.report.count(tenant, table)
+    else if (table === 'users') pass.report.count?.(tenant, table)
   })
   for (const [text, found] of counts) {
     const key = Buffer.from(text, 'latin1')

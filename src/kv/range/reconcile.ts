@@ -23,9 +23,9 @@ export interface PassReport {
   /** Called before `damage` if the engine failed to read. The later findings may then be wrong. */
   readFailed?(error: unknown): void
   /** Adds `by` to the tenant's count of stored records of the kind `what`. */
-  count(tenant: string, what: string, by?: number): void
+  count?(tenant: string, what: string, by?: number): void
   /** Reports that one more stored record was read. */
-  step(): void
+  step?(): void
   /** Reports user data that is lost or in doubt. `describe` gets the name of the owner of the record at `key`. */
   loss?(kind: 'missing' | 'uncertain' | 'rebuilt', key: Uint8Array, describe: (owner: string) => string): void
 }
@@ -122,7 +122,7 @@ export class Pass {
     try {
       for (const row of rowsOf(this.scope.reader.cursor(bounds))) {
         const key = (last = Buffer.from(row.key))
-        this.report.step()
+        this.report.step?.()
         this.check(key, () => visit(key, row.value))
       }
     } catch (error) {
@@ -186,6 +186,10 @@ export function dryRun(
 /** Throws unless `condition` holds. Inside a check, this reports a malformed record. */
 export function demand(condition: unknown, reason: string): asserts condition {
   if (!condition) throw new BrokerError('STORAGE_FAILED', reason)
+}
+
+export function describeTotals({ messages, bytes }: { messages: number; bytes: number }): string {
+  return `${messages} messages of ${bytes} bytes`
 }
 
 /** Returns the bounds of the keys that start with `prefix`. */

@@ -68,12 +68,13 @@ export class Repair implements RepairPort, MetricSource {
   obstacle: string | null = null
   /** The name of a node that was rolled back unnoticed. A replica that differs from the majority may then be right. */
   rolledBackPeer: string | null = null
+  /** Whether the cluster had ever had another member when this node started. */
+  hadPeers = false
   /** Called after each finding and each change of the local replicas, possibly in the middle of a read. */
   onChange: () => void = () => {}
   readonly #context: NodeContext
   readonly #clock: Clock
   readonly #seen = new Set<string>()
-  #hadPeers = false
   /** Stands in for `record.lastCopies` in a data directory of an earlier release. */
   #seemsReplicated = false
   #keepsUntilMs = 0
@@ -108,11 +109,11 @@ export class Repair implements RepairPort, MetricSource {
   restoreFiles(): void {
     const { dataPath } = this.#context
     for (const name of restoreSmallFiles(dataPath, this.record)) this.reportFile(name)
-    this.#hadPeers = membershipFile(dataPath).read()?.cluster?.lonely === false
+    this.hadPeers = membershipFile(dataPath).read()?.cluster?.lonely === false
     const members = readAddresses(dataPath)
     // Workers, whose names end in their number, have no voters. Two nodes have one voter per range.
     const nodes = members.filter(({ name }) => !/\/\d+$/.test(name))
-    this.#seemsReplicated = this.#hadPeers && (members.length === 0 || nodes.length >= 2)
+    this.#seemsReplicated = this.hadPeers && (members.length === 0 || nodes.length >= 2)
   }
 
   report({ kind, detail: text, range }: Finding): void {
@@ -172,16 +173,11 @@ export class Repair implements RepairPort, MetricSource {
     this.onChange()
   }
 
-  /** Whether the cluster had ever had another member when this node started. */
-  get hadPeers(): boolean {
-    return this.#hadPeers
-  }
-
   /** Whether this node has a range that no other node can take over. It is known without the store. */
   get hasLastCopy(): boolean {
     const { lastCopies, membership } = this.record
     if (this.#context.worker !== undefined) return false
-    if (!this.#hadPeers && membership?.cluster?.lonely !== false) return true
+    if (!this.hadPeers && membership?.cluster?.lonely !== false) return true
     return lastCopies === null ? !this.#seemsReplicated : lastCopies.length > 0
   }
 

@@ -83,8 +83,6 @@ export async function reconcileCopy(
       const owner = ownerOf?.(key)
       if (owner) findings.add(kind, describe(owner))
     },
-    count() {},
-    step() {},
   }
   RECONCILERS[family]!(new Pass({ mode: 'salvage', reader, ranges: all, nowMs: lastWriteMs(ranges) }, report))
   await scratch.flush()

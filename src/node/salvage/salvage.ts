@@ -12,6 +12,8 @@ import { formatEventTime } from '../../base/civil-time.ts'
 import { type Clock, systemClock } from '../../base/clock.ts'
 import { isKeySpace } from '../../base/key-spaces.ts'
 import { KEY_SPACES_SECTION } from '../../kv/controller/key-space-record.ts'
+import type { Engine } from '../../kv/engine/engine.ts'
+import { whyUnsupported } from '../../kv/engine/rocksdb/platform.ts'
 import { copyStore, markerOf } from '../../kv/engine/salvage/copy.ts'
 import type { Scratch } from '../../kv/engine/salvage/scratch.ts'
 import { type MetaState, TIMELINE_SETTING } from '../../kv/meta/index.ts'
@@ -108,4 +110,17 @@ function nodeIdOf(store: string): string | null {
   } catch {
     return null
   }
+}
+
+const MEBIBYTE = 2 ** 20
+/** These sizes also turn off the large memtables and the compression of streams. */
+const TUNING = { memtableBytes: 31 * MEBIBYTE, cacheBytes: 16 * MEBIBYTE, readCacheBytes: 4 * MEBIBYTE, threads: 3 }
+
+/** Creates a database in `path` with the engine that runs on this platform, whichever engine wrote the damaged one. */
+export async function openScratchEngine(path: string): Promise<Engine> {
+  // A failed write also rejects, which ends the command.
+  const options = { path, hangMs: 3_600_000, fatal: () => {} }
+  if ((await whyUnsupported()) !== null)
+    return await (await import('../../kv/engine/lmdb/engine.ts')).LmdbEngine.open(options)
+  return await (await import('../../kv/engine/rocksdb/engine.ts')).RocksEngine.open({ ...options, tuning: TUNING })
 }

@@ -71,8 +71,8 @@ function reconcileRange(pass: Pass, range: Bounds): void {
     }
     if (!message) return void readLastValue(value)
     readSlotMessage(key, value)
-    pass.report.count(tenant, 'retained')
-    pass.report.count(tenant, 'retainedBytes', slotBytes(key, value))
+    pass.report.count?.(tenant, 'retained')
+    pass.report.count?.(tenant, 'retainedBytes', slotBytes(key, value))
   })
   if (index === null) return
   for (const [name, found] of usages) {

@@ -3,7 +3,7 @@ import { isValidTopicName } from '../../base/topic.ts'
 import { subtract, within } from '../../kv/engine/bytes.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
-import { demand, type Pass, under } from '../../kv/range/reconcile.ts'
+import { demand, type Pass, describeTotals as text, under } from '../../kv/range/reconcile.ts'
 import { decodeBlock, indexKeysOf } from './block.ts'
 import { Partition } from './partition.ts'
 import {
@@ -30,7 +30,6 @@ import {
   segmentKey,
   segmentPartKey,
   streamOf,
-  type Totals,
   withNumber,
 } from './schema.ts'
 import { Transaction } from './transaction.ts'
@@ -160,8 +159,8 @@ class PartitionCheck {
       found.unindexedBytes += key.length
     }
     const { tenant } = streamOf(this.#name)
-    pass.report.count(tenant, 'streamMessages', messages.length)
-    pass.report.count(tenant, 'streamBytes', value.length)
+    pass.report.count?.(tenant, 'streamMessages', messages.length)
+    pass.report.count?.(tenant, 'streamBytes', value.length)
   }
 
   /** Counts a stored offset, or only notes the gap before it. */
@@ -286,10 +285,6 @@ class PartitionCheck {
 function emptySegment(number: number): FoundSegment {
   const totals = { messages: 0, bytes: 0, purgedMessages: 0, purgedBytes: 0, unindexedBytes: 0 }
   return { number, start: OFFSET_MAX, end: 0, oldestMs: 0, newestMs: 0, ...totals }
-}
-
-function text({ messages, bytes }: Totals): string {
-  return `${messages} messages of ${bytes} bytes`
 }
 
 export function nameStreamRecord(key: Uint8Array): string {

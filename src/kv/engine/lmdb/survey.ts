@@ -116,7 +116,8 @@ export class Survey {
     const found = loadPage(this.#source, slot)
     if (found instanceof SoundPage) return found
     // If nothing else claims a page whose records belong here, then only its header is damaged.
-    const isFound = found !== null || (slot.depth === 1 && this.#isOrphan(slot.number) && this.#leafAt(slot).fits)
+    const isFound =
+      found !== null || (slot.depth === 1 && this.#isOrphan(slot.number) && leafOf(this.#source, slot).fits)
     if (isFound) this.#used.add(slot.number)
     return { ...slot, isLost: !isFound }
   }
@@ -151,7 +152,7 @@ export class Survey {
     if (numbers.length !== trees[index]!.leaves) return null
     let entries = 0
     const spans = numbers.map((number) => {
-      const leaf = this.#leafAt({ ...anywhere, number })
+      const leaf = leafOf(this.#source, { ...anywhere, number })
       entries += leaf.items.length
       return {
         number,
@@ -180,14 +181,10 @@ export class Survey {
   #isOrphan(number: number): boolean {
     return this.#source.exists(number) && this.#free?.has(number) === false && !this.#used.has(number)
   }
-
-  #leafAt(slot: Slot): Leaf {
-    return leafOf(this.#source, { ...slot, isLost: false })
-  }
 }
 
 /** Reads the leaf of a place, regardless of its header. */
-export function leafOf(source: PageSource, place: Place): Leaf {
+export function leafOf(source: PageSource, place: Slot & Partial<Place>): Leaf {
   const page = place.isLost ? new Page(Buffer.alloc(0), source.file.wordBytes) : source.read(place.number)
   return new Leaf(source, page, place, place.isLost)
 }
