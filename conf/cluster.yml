@@ -750,8 +750,8 @@ tenants:
     # 1 to 32)
     #groupPartitionsMax: 32
     # Who may resume a stored session: only its 'user', or with 'client-id' any user who may use its client id
-    # and its subscriptions. Use 'client-id' if a client's user name changes between logins. (one of user,
-    # client-id)
+    # and its subscriptions. Use 'client-id' if a client's user name changes between logins. It is the default
+    # in a cluster from before 0.4.0. (one of user, client-id)
     #sessionOwner: user
     # What a client receives if several of its subscriptions match a message: 'single' sends one copy with all
     # subscription identifiers, and 'copy-each' one copy per identifier, up to 32. Node-RED with MQTT 5 needs

@@ -142,8 +142,15 @@ test('a node whose members have left is skipped', () => {
   expect([left.delivered, a.metricValues().asks, a.drops]).toEqual([[], 0, []])
 })
 
-test('the group inbox takes QoS 1 and 2 that no local member has capacity for, and QoS 0 goes by credit', () => {
-  const { nodes, a, b } = three()
+/** Three nodes before the gate that lets a group's queue serve its clean members too. */
+function threeBeforeGate() {
+  const cluster = three()
+  for (const { inbox } of cluster.nodes.all) inbox.acceptsTransientMembers = false
+  return cluster
+}
+
+test('with the gate closed, the group inbox takes QoS 1 and 2 that no local member has capacity for, and QoS 0 goes by credit', () => {
+  const { nodes, a, b } = threeBeforeGate()
   const there = b.join('g', 't/1', 'b')
   const key = { group: 'g', ordered: false } as const
   const inbox = { kind: 'inbox', inbox: 'g-inbox' as never, incarnation: 4 } as const
@@ -188,8 +195,8 @@ test('an ordered group gives one publisher to one member, whichever node it publ
   expect(new Set(memberOf.values()).size).toBeGreaterThan(3)
 })
 
-test('an ordered group also assigns publishers to persistent members, identically on every node', () => {
-  const { nodes, a, b } = three()
+test('with the gate closed, an ordered group also assigns publishers to persistent members, identically on every node', () => {
+  const { nodes, a, b } = threeBeforeGate()
   const here = a.join('g', 't/1', 'a', true)
   const member = { kind: 'inbox', inbox: 'g-inbox' as never, incarnation: 4 } as const
   const receiver = { kind: 'group', group: 'g', ordered: true, member } as const

@@ -361,8 +361,18 @@ describe('a shared group', () => {
   const node = { kind: 'node', node: 'n1', count: 1 } as const
   const groups = [{ group: 'g', filter: 'x', ordered: false, members: [member, node] }]
 
-  test('gives a message to a clean member with capacity, or else to its inbox', () => {
+  test('gives every message to its inbox, which also serves the clean members', () => {
     const parts = setup()
+    const subscriber = new FakeSubscriber('s')
+    parts.table.join({ tenant: TENANT, group: 'g', filter: 'x', ordered: false }, subscriber, OPTIONS, () => {})
+    publish(parts, entryOf({ groups }), messageOf({ qos: 1 }))
+    expect(subscriber.delivered).toEqual([])
+    expect(parts.inbox.inserted).toMatchObject([{ targets: [{ inbox: 'g-inbox', incarnation: 9, qos: 1 }] }])
+  })
+
+  test('with the gate closed, gives a message to a clean member with capacity, or else to its inbox', () => {
+    const parts = setup()
+    parts.inbox.acceptsTransientMembers = false
     const subscriber = new FakeSubscriber('s')
     parts.table.join({ tenant: TENANT, group: 'g', filter: 'x', ordered: false }, subscriber, OPTIONS, () => {})
     expect(publish(parts, entryOf({ groups }), messageOf({ qos: 1 }))).toEqual(['ok 1'])
