@@ -76,7 +76,9 @@ test.each(['rocksdb', 'lmdb'])('a node without its %s store does not vote', { ti
     await b.start()
     for (const node of [a, c]) node.args = ['--seed', b.address, '--set', `store.engine=${engine}`]
     await c.start()
-    await until('the node refuses to vote', async () => c.allOutput.includes('Replica dropped'))
+    await c.logged(/Connected to node n2 .*kind=raft/)
+    expect(c.output).toContain('Store not in use')
+    expect(await b.metric('flockmq_range_leader')).toBe(0)
     await a.start()
     expect(await recordsOn(c)).toBe(100)
     await fleet.replicated(3)
