@@ -161,15 +161,15 @@ test('[MQTT-3.3.2-5] [MQTT-3.3.2-6] [paho5:test_publication_expiry] an expired m
     const publisher = await h.connect()
     for (const qos of [1, 2]) {
       await publisher.publish(topic, 'short', { qos, properties: { messageExpiry: 1 } })
+      await publisher.publish(topic, 'last second', { qos, properties: { messageExpiry: 2 } })
       await publisher.publish(topic, 'long', { qos, properties: { messageExpiry: 100 } })
       await publisher.publish(topic, 'for ever', { qos })
     }
     await elapse(1600)
     const again = await h.connect(fields)
     for (const qos of [1, 2]) {
-      const { properties } = await again.receive({ payload: 'long', qos })
-      expect(properties.messageExpiry).toBeGreaterThanOrEqual(98)
-      expect(properties.messageExpiry).toBeLessThan(100)
+      await again.receive({ payload: 'last second', qos, properties: { messageExpiry: 1 } })
+      await again.receive({ payload: 'long', qos, properties: { messageExpiry: 99 } })
       await again.receive({ payload: 'for ever', qos, properties: {} })
     }
     await again.expectSilence()

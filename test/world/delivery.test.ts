@@ -82,6 +82,7 @@ test('a stalled node with clean subscribers delays one PUBACK, not all', async (
   const first = await it.world.resolve(publisher.publish('a', '0'))
   const second = await it.world.resolve(publisher.publish('a', '1'))
   expect([first.code, second.code]).toEqual([0, 0])
+  expect(first.tookMs).toBeGreaterThan(400)
   expect(first.tookMs).toBeLessThan(700)
   expect(second.tookMs).toBeLessThan(20)
   b.process.resume()
