@@ -3,13 +3,14 @@ import { execFile } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
+import { setTimeout as delay } from 'node:timers/promises'
 import { promisify } from 'node:util'
 import { connectAsync, type IClientOptions, MqttClient } from 'mqtt'
 import { afterAll, expect, onTestFinished, test } from 'vitest'
 import type { RebalanceInfo } from '../../src/admin/rebalance/rebalance.ts'
 import { encodeConnect } from '../../src/loadgen/codec.ts'
 import { childrenOf, rssMib } from '../../src/loadgen/proc.ts'
-import { WINDOW_MIN } from '../../src/node/workers/accept-credit.ts'
+import { BURST_MIN, WINDOW_MIN } from '../../src/node/workers/accept-credit.ts'
 import { builtMain } from '../build.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { HeldTimers } from '../support/held-timers.ts'
@@ -388,4 +389,15 @@ test('in a burst the workers accept evenly and within the limit, and the main pr
   for (const pid of childrenOf(node.pid)) process.kill(pid, 'SIGKILL')
   await until(async () => expect(await node.metric('worker_restarts_total')).toEqual([2, 2]))
   await workerPolls.during(() => burst(950, 900))
+})
+
+test('the credit of a stalled worker causes no refusal below the limit', { tags: 'long' }, async () => {
+  // This is the least capacity with which three workers get credit. Two of them can then come close to the limit.
+  const capacity = 3 * WINDOW_MIN
+  const node = await startNode('stalled', 3, [`mqtt.limits.connectionsMax=${BURST_MIN + capacity}`])
+  const burst = burstsTo(node)
+  await whileResponsive(node, async () => {
+    await burst(BURST_MIN, BURST_MIN)
+    await Promise.all([freeze(childrenOf(node.pid).slice(0, 1), 1_000), burst(capacity + 10, capacity)])
+  })
 })
