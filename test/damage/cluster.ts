@@ -39,9 +39,9 @@ export class Cluster extends Fleet {
       await node.spawn()
     }
     await this.ready()
-    await retry('leaders stay in place', () =>
-      first.call('PUT', '/balancers/rules/enabled.leader-spread', { value: false }),
-    )
+    const pinLeaders = () => first.call('PUT', '/balancers/rules/enabled.leader-spread', { value: false })
+    // The request conflicts with an earlier attempt that timed out but was applied.
+    await retry('leaders stay in place', pinLeaders, ['CONFLICT'])
     await this.workload.create(first)
     await this.workload.publishNew(first, INITIAL_MESSAGES)
   }
@@ -69,7 +69,9 @@ export async function requestLead(node: NodeProcess): Promise<boolean> {
 }
 
 export async function lead(node: NodeProcess): Promise<void> {
-  await retry(`${node.name} leads every range`, async () => {
+  const leads = async () => {
     if (await requestLead(node)) throw new Error('Another node leads')
-  })
+  }
+  // A transfer is refused while its target lags, or is not a voter yet.
+  await retry(`${node.name} leads every range`, leads, ['CONFLICT', 'INVALID_ARGUMENT'])
 }

@@ -1,9 +1,17 @@
 import { Violation } from '../kv/sim/violation.ts'
 import { NodeExited } from '../support/node-process.ts'
+import { isPermanentRefusal, type Refusal } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 
-/** Repeats `attempt` until it succeeds, as a client would. A {@link Violation} or a crash loop is never retried. */
-export async function retry<Result>(what: string, attempt: () => Promise<Result>): Promise<Result> {
+/**
+ * Repeats `attempt` until it succeeds, as a client would. A {@link Violation} or a crash loop is never retried, and a
+ * permanent refusal only if it is one of `expected`.
+ */
+export async function retry<Result>(
+  what: string,
+  attempt: () => Promise<Result>,
+  expected: readonly Refusal[] = [],
+): Promise<Result> {
   const isFinal = (error: unknown) => error instanceof Violation || error instanceof NodeExited
   let failure = ''
   const succeeds = async () => {
@@ -12,6 +20,7 @@ export async function retry<Result>(what: string, attempt: () => Promise<Result>
     } catch (error) {
       if (isFinal(error)) throw error
       failure = (error as Error).message
+      if (isPermanentRefusal(error, expected)) throw new Violation(`Refused while waiting until ${what}: ${failure}`)
       return null
     }
   }

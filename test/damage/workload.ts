@@ -16,6 +16,8 @@ const LISTS = {
   queued: `${TENANT}/sessions/offline/messages?payload=true&limit=1000`,
   recorded: `${TENANT}/streams/history/messages?limit=1000`,
 }
+/** A node whose copy of the cluster metadata is behind may not know the stream, or that a feature gate is open. */
+const STALE_METADATA = ['NOT_FOUND', 'CONFLICT'] as const
 const REASON_BANNED = 0x8a
 /** Stays below the broker's Receive Maximum. */
 const IN_FLIGHT_MAX = 50
@@ -44,9 +46,10 @@ export class Workload {
 
   async create(node: NodeProcess): Promise<void> {
     const stream = { name: 'history', filters: [FILTER], partitions: 1 }
-    await retry('the stream exists', () =>
-      node.call('GET', `${TENANT}/streams/history`).catch(() => node.call('POST', `${TENANT}/streams`, stream)),
-    )
+    const createStream = () =>
+      node.call('GET', `${TENANT}/streams/history`).catch(() => node.call('POST', `${TENANT}/streams`, stream))
+    // The request conflicts with an earlier attempt that timed out but was applied.
+    await retry('the stream exists', createStream, ['CONFLICT'])
     await retry('the ban is stored', () => node.call('PUT', `/bans/client/${BANNED}`, {}))
     for (const clientId of ['offline', 'consumer']) {
       await retry('a session is stored', async () => {
@@ -93,7 +96,7 @@ export class Workload {
   /** Reads everything through the node. A read may fail for a while, but one that succeeds must be right. */
   async checkReads(node: NodeProcess): Promise<void> {
     const lists = Object.entries(LISTS).map(async ([name, path]) => {
-      const found = await retry(`${node.name} lists the ${name} messages`, () => list(node, path))
+      const found = await retry(`${node.name} lists the ${name} messages`, () => list(node, path), STALE_METADATA)
       const expected = name === 'retained' ? [...this.#retained.values()] : this.#acknowledged
       compare(`${name} messages through ${node.name}`, found, new Set(expected.map(textOf)))
     })

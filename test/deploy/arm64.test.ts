@@ -15,6 +15,7 @@ import type { RangeList } from '../../src/admin/ranges/views.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { Fleet } from '../support/fleet.ts'
 import type { NodeProcess } from '../support/node-process.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { INSTALL_MS_MAX, PackedRelease } from './packed-release.ts'
 
@@ -64,16 +65,17 @@ function batchOf(name: string): Map<string, Buffer> {
   return new Map(topics.map((topic) => [topic, Buffer.concat([noise(topic), Buffer.alloc(2_048, topic)])]))
 }
 
-function subscribe(client: MqttClient, filter: string): Promise<void> {
+function subscribe(client: MqttClient, filter: string): Promise<unknown> {
   // Without `resubscribe`, mqtt.js would answer a retry itself and send nothing.
-  return until(() => client.subscribeAsync(Object.assign({ [filter]: { qos: 1 as const } }, { resubscribe: true })))
+  const filters = Object.assign({ [filter]: { qos: 1 as const } }, { resubscribe: true })
+  return repeatIfAllowed(() => client.subscribeAsync(filters), ['DISCONNECTED'])
 }
 
 async function publish(node: NodeProcess, name: string): Promise<void> {
   const client = clientOf(node)
   await Promise.all(
     [...batchOf(name)].map(([topic, payload]) =>
-      until(() => client.publishAsync(topic, payload, { qos: 1, retain: true })),
+      repeatIfAllowed(() => client.publishAsync(topic, payload, { qos: 1, retain: true }), ['DISCONNECTED']),
     ),
   )
   await client.endAsync(true)

@@ -10,6 +10,7 @@ import { runCli } from '../cli/run-cli.ts'
 import { Fleet } from '../support/fleet.ts'
 import { freePorts } from '../support/free-ports.ts'
 import type { NodeProcess } from '../support/node-process.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { SECRETS, textOf } from './examples.ts'
 
@@ -104,7 +105,8 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     await until(async () => (await stateOf(behind.socket, victim.name)) === 'DOWN')
     await until(() => clients.every((each) => each.connected))
     // A node may refuse publishes until the victim's ranges have new leaders.
-    await Promise.all(clients.map((each) => until(() => each.publishAsync('a/b', 'still', { qos: 1 }))))
+    for (const each of clients)
+      await repeatIfAllowed(() => each.publishAsync('a/b', 'still', { qos: 1 }), ['DISCONNECTED'])
     const more = await Promise.all([1, 2, 3, 4].map((i) => client(behind.port, `127.0.3.${i}`)))
     const survivor = behind.nodes.find((node) => node !== victim)!
     const online = await untilOnline(survivor, [...clients, ...more])

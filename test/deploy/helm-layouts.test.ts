@@ -9,6 +9,7 @@ import { type CliProcess, endAll } from '../cli/run-cli.ts'
 import { flockmqOnPath } from '../cli/shell.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { Network } from '../support/network.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
@@ -79,17 +80,17 @@ async function install(values: Document, place?: (name: string, index: number) =
     },
     /** Checks that a session subscribes, and later gets a retained message from its queue. */
     async servesClients(pod: Pod): Promise<void> {
-      await until(async () => {
+      await repeatIfAllowed(async () => {
         const device = await connect(pod, PERSISTENT)
         await device.subscribeAsync('orders/#', { qos: 1 })
         await device.endAsync()
-      })
-      await until(async () => {
+      }, ['DISCONNECTED'])
+      await repeatIfAllowed(async () => {
         const client = await connect(pod)
         await unlessClosed(client, client.publishAsync('orders/1', 'go', { qos: 1, retain: true }))
-      })
+      }, ['DISCONNECTED'])
       const queued = new Set<string>()
-      await until(async () => {
+      await repeatIfAllowed(async () => {
         await connect(pod, {
           ...PERSISTENT,
           customHandleAcks: (_topic, payload, _packet, done) => {
@@ -97,7 +98,7 @@ async function install(values: Document, place?: (name: string, index: number) =
             done(0)
           },
         })
-      })
+      }, ['DISCONNECTED'])
       await until(() => expect([...queued]).toEqual(['go']))
     },
   }

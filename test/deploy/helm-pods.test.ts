@@ -10,6 +10,7 @@ import { hashPassword } from '../../src/auth/password.ts'
 import { type CliProcess, endAll } from '../cli/run-cli.ts'
 import { flockmqOnPath } from '../cli/shell.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
@@ -160,7 +161,7 @@ describe.skipIf(!canRun && !process.env.CI)(
         done(0)
       }
       const resume = () => connect(pods.behind('flockmq')[0]!, { ...PERSISTENT, customHandleAcks })
-      const device = await until(resume)
+      const device = await repeatIfAllowed(resume, ['DISCONNECTED'])
       await until(() => expect([...queued]).toEqual(['first', 'second', 'third']))
       await device.endAsync()
     })

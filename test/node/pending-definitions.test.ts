@@ -8,6 +8,7 @@ import { temporaryDirectory } from '../mqtt/listener/harness.ts'
 import { using } from '../support/fleet.ts'
 import { freePorts } from '../support/free-ports.ts'
 import type { NodeProcess } from '../support/node-process.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 
 const DISK = ['--set', 'store.engine=auto']
@@ -28,9 +29,11 @@ test('without a quorum, a reload refuses only what its new definitions match, un
     await Promise.all(others.map((node) => node.start()))
     await fleet.replicated(3)
     // Wait for the feature gates, which need a quorum too.
-    await until(async () => {
-      expect(await first.run('streams', 'create', 'earlier', '--filter', 'earlier')).toMatchObject({ code: 0 })
-    })
+    await fleet.gatesOpen()
+    // A repeat conflicts with an attempt that timed out but was applied.
+    const path = '/tenants/default/streams'
+    const create = () => first.call('POST', path, { name: 'earlier', filters: ['earlier'] })
+    await repeatIfAllowed(() => first.call('GET', `${path}/earlier`).catch(create), ['CONFLICT'])
     const client = await connect(first)
     const received: string[] = []
     await client.on('message', (topic, payload) => received.push(`${topic} ${payload}`)).subscribeAsync('t/#')
@@ -54,7 +57,7 @@ test('without a quorum, a reload refuses only what its new definitions match, un
 
     await others[0]!.start()
     await until(async () => expect(await first.metric('flockmq_barriers')).toBe(0))
-    for (const topic of topics) await until(() => client.publishAsync(topic, 'late', { qos: 1 }))
+    for (const topic of topics) await repeatIfAllowed(() => client.publishAsync(topic, 'late', { qos: 1 }))
     await until(() =>
       expect([...new Set(received)]).toEqual([
         't/other early',

@@ -8,6 +8,7 @@ import { builtMain } from '../build.ts'
 import { type CliProcess, type Finished, type RunOptions, runCli, spawnProgram } from '../cli/run-cli.ts'
 import { freePort, freePorts } from './free-ports.ts'
 import { fetchTrusting } from './https.ts'
+import { failedTemporarily } from './repeat.ts'
 import { until, WAIT_MS_MAX } from './wait.ts'
 
 /** Only ends a hang. It is shorter than a wait, so that a wait can repeat the request. */
@@ -286,15 +287,22 @@ export class NodeProcess {
     return runCli([...args, '--data', this.data], { prefix, ...(program && { program }) })
   }
 
-  /** Repeats an idempotent CLI command until it succeeds. It can fail during an election or a stall. */
-  runUntilOk(...args: string[]): Promise<Finished> {
+  /**
+   * Repeats an idempotent CLI command while it fails temporarily, as during an election or a stall. A pattern among
+   * the arguments matches a further error to wait out. Any other failure is thrown.
+   */
+  runUntilOk(...words: (string | RegExp)[]): Promise<Finished> {
+    const args = words.filter((word) => typeof word === 'string')
+    const expected = words.filter((word) => word instanceof RegExp)
     let last: Finished | undefined
     return until(
       () => `"${args.join(' ')}" succeeds on ${this.name}:\n${last?.stdout}${last?.stderr}`,
       async () => {
         await this.assertAlive()
         last = await this.run(...args)
-        return last.code === 0 && last
+        if (last.code === 0) return last
+        if (failedTemporarily(last, expected)) return false
+        throw new Error(`"${args.join(' ')}" exited with code ${last.code} on ${this.name}: ${last.stderr}`)
       },
     )
   }

@@ -1,17 +1,34 @@
 import { ERRORS, type ErrorCode } from '../../src/base/errors.ts'
+import { EXIT } from '../../src/cli/exit.ts'
 import { until } from './wait.ts'
 
-/** The MQTT reason codes of a temporary refusal: implementation specific error, server unavailable and server busy. */
-const TEMPORARY_REASONS: readonly unknown[] = [0x83, 0x88, 0x89]
+/** The code of a refusal: one from the error table, an MQTT reason code, or a closed or refused connection. */
+export type Refusal = ErrorCode | number | 'DISCONNECTED'
+
+/** The MQTT reason codes of a temporary refusal: implementation specific error, and server unavailable, busy or shutting down. */
+const TEMPORARY_REASONS: readonly unknown[] = [0x83, 0x88, 0x89, 0x8b]
+/** How Node.js, mqtt.js and `unlessClosed` report a closed or refused connection. */
+const DISCONNECTED = /ECONNREFUSED|ECONNRESET|EPIPE|Connection closed|Couldn't connect to server|connack timeout/
+/** The CLI prints no error code. These are its words for a temporary failure. */
+const TEMPORARY_WORDS = [
+  /retry|try again|try another node|\byet\b|feature gate/i,
+  /timed out|no response|no leader|no quorum|knows no range|overloaded|shutting down|no longer cached/i,
+  /connection|not a known peer|request to .* failed: (?!an API token|HTTP 4)/i,
+]
 
 /**
- * Sends an idempotent request again while the broker refuses it with a code that allows a repeat. Any other result is
- * returned, and any other error is thrown.
+ * Sends an idempotent request again while the broker refuses it with a code that allows a repeat, or with one of
+ * `expected`. Any other result is returned, and any other error is thrown.
  *
  * The code is that of a `BrokerError` or an mqtt.js error, or of an HTTP problem. The problem can be in a
  * `Response`, in another result with a `status`, or in the message of an error.
  */
-export async function repeatIfAllowed<Result>(request: () => Promise<Result>): Promise<Result> {
+export async function repeatIfAllowed<Result>(
+  request: () => Promise<Result>,
+  expected: readonly Refusal[] = [],
+): Promise<Result> {
+  const allowsRepeat = (code: unknown) =>
+    [...TEMPORARY_REASONS, ...expected].includes(code) || (ERRORS[code as ErrorCode]?.retry ?? 'never') !== 'never'
   let refusal = ''
   const attempt = async () => {
     try {
@@ -21,17 +38,39 @@ export async function repeatIfAllowed<Result>(request: () => Promise<Result>): P
       return allowsRepeat(codeIn(refusal)) ? null : { result }
     } catch (error) {
       refusal = String(error)
-      if (allowsRepeat((error as { code?: unknown }).code ?? codeIn(refusal))) return null
+      if (allowsRepeat(codeOf(error))) return null
       throw error
     }
   }
   return (await until(() => `the request is no longer refused: ${refusal}`, attempt)).result
 }
 
-function codeIn(text: string): string | undefined {
-  return /"code":"(\w+)"/.exec(text)?.[1]
+/** Whether the error has an MQTT reason code or a code from the error table that is neither temporary nor expected. */
+export function isPermanentRefusal(error: unknown, expected: readonly Refusal[] = []): boolean {
+  const code = codeOf(error)
+  // These MQTT codes also report an unexpected error, an overload, a drain and too many new connections.
+  if ([...TEMPORARY_REASONS, 0x80, 0x97, 0x9c, 0x9f, ...expected].includes(code)) return false
+  return typeof code === 'number' ? code >= 0x80 : ERRORS[code as ErrorCode]?.temporary === false
 }
 
-function allowsRepeat(code: unknown): boolean {
-  return TEMPORARY_REASONS.includes(code) || (ERRORS[code as ErrorCode]?.retry ?? 'never') !== 'never'
+/** Whether a failed CLI command may be repeated: its error is temporary, or matches one of `expected`. */
+export function failedTemporarily(
+  { code, stderr }: { code: number | null; stderr: string },
+  expected: readonly RegExp[] = [],
+): boolean {
+  if (code !== EXIT.failed) return code === EXIT.notRunning || code === EXIT.notReady
+  // A listing fails without an error message if a node has not responded.
+  return stderr === '' || [...TEMPORARY_WORDS, ...expected].some((words) => words.test(stderr))
+}
+
+function codeOf(error: unknown): unknown {
+  const { code, packet } = error as { code?: unknown; packet?: { granted?: number[] } }
+  const known = code ?? packet?.granted?.[0] ?? codeIn(String(error))
+  return DISCONNECTED.test(String(known ?? error)) ? 'DISCONNECTED' : known
+}
+
+/** Finds the code of an HTTP problem, or the reason code in an error of the client in test/compat. */
+function codeIn(text: string): string | number | undefined {
+  const reasonCode = /was (?:refused|answered) with code (\d+)$/.exec(text)?.[1]
+  return reasonCode === undefined ? /"code": ?"(\w+)"/.exec(text)?.[1] : Number(reasonCode)
 }

@@ -10,6 +10,7 @@ import { discoverApis, PageClient, reachableUrl } from '../../../src/cli/backup/
 import type { Target } from '../../../src/cli/target.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
 import { runCli } from '../../cli/run-cli.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 import { FORMAT, recordsOf } from './sample.ts'
 
@@ -168,13 +169,13 @@ test('a backup continues across a split, a leader transfer and the loss of its n
   let page = await client.read(null)
   const records = decodeRecords(FORMAT, page.block)
   const { id } = (await listRanges()).find(({ service }) => service === 'inbox')!
-  // Both are refused while the balancer moves the leader, and the transfer also while its target lags.
+  // Both are refused while the balancer moves the leader, and the transfer also while its target lags or already leads.
   const at = Buffer.from('default\0c\0').toString('hex')
-  await until(() => change('POST', `/ranges/${id}/split`, { at }))
-  await until(async () => {
+  await repeatIfAllowed(() => change('POST', `/ranges/${id}/split`, { at }), ['CONFLICT'])
+  await repeatIfAllowed(async () => {
     const { leader } = (await listRanges()).find((range) => range.id === id)!
     await change('POST', `/ranges/${id}/transfer`, { to: leader?.node === 'n2' ? 'n1' : 'n2' })
-  })
+  }, ['CONFLICT', 'INVALID_ARGUMENT'])
   await nodes[2]!.stop()
   while (page.next !== null) {
     page = await client.read(page.next)

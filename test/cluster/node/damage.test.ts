@@ -40,7 +40,7 @@ async function lead(node: NodeProcess): Promise<void> {
 /** Waits until the node has a healthy voter, and counts the different messages in it. A QoS 1 publish may be repeated. */
 async function recordsOn(node: NodeProcess): Promise<number> {
   await lead(node)
-  const { stdout } = await node.runUntilOk('streams', 'read', 's', '--from', '-1h')
+  const { stdout } = await node.runUntilOk('streams', 'read', 's', '--from', '-1h', /no stream/)
   return new Set(stdout.match(/reading-\d+-\d+/g)).size
 }
 

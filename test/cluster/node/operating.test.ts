@@ -62,7 +62,7 @@ test('ranges can be inspected and changed from any node, and a decommissioned no
     const leads = async () => (await third!.run('ranges', 'explain', 'retain-1')).stdout.includes(`Leader: ${heir}`)
     await until('another leader', leads)
 
-    const ended = await second!.runUntilOk('decommission', 'n1')
+    const ended = await second!.runUntilOk('decommission', 'n1', /Cannot decommission|requires --yes/)
     expect(ended).toMatchObject({ code: 0, stdout: expect.stringContaining('n1 is decommissioned') })
     // The node exits by itself. A signal could reach it after it has removed its handlers.
     expect(await first!.ended).toMatchObject({ code: 0 })

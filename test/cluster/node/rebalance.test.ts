@@ -109,7 +109,7 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
     expect(moved()).toEqual([])
 
     // A drained node has no clients or leaders, and accepts no new ones.
-    const drained = await n2.runUntilOk('drain', 'n1', '--rate', '40')
+    const drained = await n2.runUntilOk('drain', 'n1', '--rate', '40', /no other node is ready/)
     expect(drained).toMatchObject({ code: 0, stderr: '' })
     // With two nodes, n1 is the only voter.
     expect(drained.stdout, n1.output).toContain(

@@ -40,7 +40,7 @@ test('a copy of a running node and a decommissioned node refuse to start', async
 
     await third.kill('SIGTERM')
     await until('it is down', async () => (await first.sees(third))!.state === 'dead')
-    expect((await first.runUntilOk('decommission', 'n3', '--yes')).stderr).toBe('')
+    expect((await first.runUntilOk('decommission', 'n3', '--yes', /Cannot decommission/)).stderr).toBe('')
     // A starting node that has no contact with its cluster announces itself after a second, and exits later.
     const contactDeadline = new HeldTimers('waitForAdmission', 10)
     onTestFinished(() => contactDeadline.remove())

@@ -19,6 +19,7 @@ import { engineReader } from '../../../src/kv/range/boundary.ts'
 import { Pass, type PassReport, type Reconciler } from '../../../src/kv/range/reconcile.ts'
 import { openDataDirectory } from '../../../src/node/data-dir/data-dir.ts'
 import { mendNode, nameDamage, RECONCILERS } from '../../../src/node/mend/records.ts'
+import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 import { DamagedEngine } from './damaged-engine.ts'
 import {
@@ -275,7 +276,7 @@ test.for(process.env.DAMAGE_ALL ? FAMILIES : (['meta', 'cluster'] as const))(
     const node = await startCopy()
     onTestFinished(node.stop)
     await expect(node.connect('mallory')).rejects.toMatchObject({ code: 0x8a })
-    if (family === 'cluster') await until(() => call(node, 'DELETE', '/bans/address/0.0.0.0%2F0'))
+    if (family === 'cluster') await repeatIfAllowed(() => call(node, 'DELETE', '/bans/address/0.0.0.0%2F0'))
     await call(node, 'GET', '/backup')
     const publisher = await node.connect('writer')
     await publisher.publishAsync('t/4', 'new', { qos: 2, retain: true })
