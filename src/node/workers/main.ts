@@ -17,6 +17,8 @@ import { SampleRecorder } from './metrics.ts'
 
 type Handle = AcceptedConnection['handle']
 
+const ORPHAN_CHECK_MS = 1_000
+
 /**
  * Kills this worker immediately, for use when its main process is gone. `process.exit` could hang, because it waits for
  * the storage thread, which may be blocked on a stalled disk.
@@ -150,6 +152,8 @@ class WorkerNode {
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => {})
 process.on('disconnect', abort)
 if (!process.connected) abort()
+// Node.js emits no `disconnect` while it waits for the main process to acknowledge a handle.
+setInterval(() => process.connected || abort(), ORPHAN_CHECK_MS).unref()
 let worker: WorkerNode | undefined
 process.on('message', (message: WorkerStart | WorkerCommand, handle) => {
   if (message.type === 'start') worker = new WorkerNode(message)
