@@ -1,6 +1,6 @@
 /** Events that change no stored byte, but can look like damage. Each ends with its cause removed and its nodes started. */
 import { createHash } from 'node:crypto'
-import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { cpSync, existsSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { Client } from '../compat/client.ts'
 import { Violation } from '../kv/sim/violation.ts'
@@ -131,14 +131,14 @@ async function mountVolumes(nodes: readonly NodeProcess[], part: string): Promis
   const before = nodes.map(({ data }) => fingerprint(`${data}.volume`))
   for (const node of nodes) {
     await node.paused(() => {
-      renameSync(join(node.data, part), `${node.data}.hidden`)
+      if (existsSync(join(node.data, part))) renameSync(join(node.data, part), `${node.data}.hidden`)
       renameSync(`${node.data}.volume`, join(node.data, part))
     })
   }
   await expectExits(nodes)
   for (const [i, { name, data }] of nodes.entries()) {
     if (fingerprint(join(data, part)) !== before[i]) throw new Violation(`${name} changed the files of its volume`)
-    rmSync(`${data}.hidden`, { recursive: true })
+    rmSync(`${data}.hidden`, { recursive: true, force: true })
   }
 }
 

@@ -13,7 +13,7 @@ const SUITES = [
 
 /** A revert adds a node to the cluster, so it comes last. */
 const EVENTS: EventName[] = [
-  ...fewerInCi<EventName>(['late-volume', 'late-store', 'wrong-store', 'copied-over', 'moved', 'address-limit'], 2),
+  ...fewerInCi<EventName>(['late-volume', 'late-store', 'wrong-store', 'copied-over', 'moved', 'address-limit']),
   'reverted',
 ]
 

@@ -90,7 +90,7 @@ const promtool = (...args: string[]) => {
 }
 
 describe.skipIf(promtool('--version').status !== 0)("promtool (skipped without Debian's prometheus)", () => {
-  test('accepts the configuration, and every alert fires in its test', () => {
+  test('accepts the configuration, and every alert fires in its test', { tags: 'long' }, () => {
     expect(promtool('check', 'config', '--syntax-only', 'deploy/observability/prometheus.yml')).toMatchObject({
       status: 0,
     })

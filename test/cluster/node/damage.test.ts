@@ -80,6 +80,7 @@ test.each(['rocksdb', 'lmdb'])('a node without its %s store does not vote', { ti
     expect(c.output).toContain('Store not in use')
     expect(await b.metric('flockmq_range_leader')).toBe(0)
     await a.start()
+    await c.logged(/Repair finished/)
     expect(await recordsOn(c)).toBe(100)
     await fleet.replicated(3)
   })

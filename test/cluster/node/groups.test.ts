@@ -132,7 +132,7 @@ describe.each(['$share', '$oshare'])('%s', (prefix) => {
   })
 })
 
-test('operators see one queue, and its backup restores in order', async () => {
+test('operators see one queue, and its backup restores in order', { tags: 'long' }, async () => {
   const name = '$oshare/fleet/meters/#'
   const path = `/tenants/default/queues/${encodeURIComponent(name)}`
   const member = await connect(nodes[1]!, { clientId: 'billing', clean: false })

@@ -19,8 +19,9 @@ const options = new Command('npm run upgrade-test --')
   .addOption(new Option('--engine <name>', 'storage engine').choices(['auto', 'rocksdb', 'lmdb']).default('auto'))
   .option('--kill', 'stop each node with SIGKILL instead of SIGTERM')
   .option('--hold', 'hold the feature gates, and roll a node back after the last one is upgraded')
+  .addOption(new Option('--direct', 'roll no node back').conflicts('hold'))
   .parse()
-  .opts<{ release: Release; from?: string; engine: string; kill?: boolean; hold?: boolean }>()
+  .opts<{ release: Release; from?: string; engine: string; kill?: boolean; hold?: boolean; direct?: boolean }>()
 
 const report = (text: string) => console.log(`${(performance.now() / 1000).toFixed(0).padStart(4)} s  ${text}`)
 
@@ -39,8 +40,12 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
   for (const [node, build] of [
     [0, current],
     [1, current],
-    [1, release],
-    [1, current],
+    ...(options.direct
+      ? []
+      : ([
+          [1, release],
+          [1, current],
+        ] as const)),
     [2, current],
     ...(options.hold
       ? ([

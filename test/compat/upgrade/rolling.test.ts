@@ -7,6 +7,7 @@ import { isInHistory, RELEASES, type Release } from '../release.ts'
 
 const LATEST = RELEASES.at(-1)!
 const UPGRADES: readonly (readonly [Release, string])[] = [
+  [LATEST, '--engine rocksdb --direct'],
   ...RELEASES.toReversed().map((release) => [release, '--engine rocksdb'] as const),
   [LATEST, '--engine lmdb --kill --hold'],
 ]

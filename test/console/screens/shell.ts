@@ -89,7 +89,9 @@ export function shellTests(harness: Harness): void {
     await until(async () => expect(await page.getByLabel('Tenant', { exact: true }).inputValue()).toBe('default'))
   })
 
-  test('opens directly on loopback without a token, and recovers when its node restarts', async () => {
+  test('opens directly on loopback without a token, and recovers when its node restarts', {
+    tags: 'long',
+  }, async () => {
     const set = [`api.port=${(await freePorts(1))[0]}`]
     let broker = await startBroker({ set })
     onTestFinished(() => broker.stop())
