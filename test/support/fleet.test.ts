@@ -12,7 +12,7 @@ test('a supervised node is started again on its ports, until it is in a crash lo
     const { pid, api } = node
     node.signal('SIGKILL')
     await until('the node is started again', () => node.pid !== pid)
-    await node.ready()
+    await node.logged(/^ready .*\n/m)
     expect(node.listener('api')).toBe(api)
 
     node.signal('SIGKILL')
