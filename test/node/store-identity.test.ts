@@ -15,8 +15,8 @@ beforeEach(() => {
 afterEach(() => rmSync(root, { recursive: true }))
 
 const [OWN, OTHER] = ['11111111-1111-4111-8111-111111111111', '22222222-2222-4222-8222-222222222222']
-const AGREED: Claims = { node: 'a', cluster: OWN, recorded: 'a', store: { node: 'a', cluster: OWN } }
-const OF_B = { node: 'b', cluster: OWN }
+const AGREED: Claims = { node: 'a', cluster: OWN, recorded: 'a', store: { node: 'a', cluster: OWN, number: 0 } }
+const OF_B = { node: 'b', cluster: OWN, number: 0 }
 
 /** The nodes that the database names, or null if it cannot be read. */
 type Row = [name: string, claims: Partial<Claims>, nodes: string | null, reason: RegExp | null]

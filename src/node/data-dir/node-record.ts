@@ -27,6 +27,8 @@ export interface NodeRecord {
   voters?: string[]
   /** Set while the store is an old copy: the incarnation of a start that it has forgotten, or 0 if none is known. */
   forgottenStart?: number | undefined
+  /** The number of the current store: see `StoreIdentity`. Batch numbers begin again in each store. */
+  storeNumber?: number
   /** A write batch that was durable in the store. */
   batch: number
   /** The services with a range whose only voter is on this node, and that no learner can take over. Null if unknown. */

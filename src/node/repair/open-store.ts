@@ -12,7 +12,7 @@ import type { Confirmation } from './plan.ts'
 import type { Finding, Repair } from './repair.ts'
 import { setAside } from './set-aside.ts'
 import { linkedBatch, linkMarker, StoreFiles } from './store-files.ts'
-import { requireOwnRecords } from './store-identity.ts'
+import { readStoreIdentity, requireOwnRecords } from './store-identity.ts'
 
 /** An open engine, and whether its disk has lost writes. */
 export interface OpenedEngine {
@@ -85,6 +85,10 @@ async function openDisk(
   const mark = join(path, LOSSY_FILE)
   const wasLossy = existsSync(mark)
   if (!wasLossy && repair.hadPeers && !hasDatabase(path)) throw new UnusableStoreError('store', path, 'it is missing')
+  // A former store lacks the votes of its successor, as when its volume was mounted only after the node was rebuilt.
+  if (!wasLossy && !repair.isSoleVoter && (readStoreIdentity(dataPath)?.number ?? 0) < (record.storeNumber ?? 0)) {
+    throw new UnusableStoreError('rollback', path, 'it is an old copy, which this node has replaced since')
+  }
   if (record.uncleanStarts >= UNCLEAN_STARTS_MAX && context.worker === undefined) {
     const { probeStore } = await import('./probe.ts')
     const signal = await probeStore({ ...options, acceptLoss: false }, context)
@@ -120,7 +124,7 @@ async function openDisk(
     record.forgottenStart = undefined
     if (lossy || isOlder) await repair.save()
     linkMarker(dataPath)
-    files.claim()
+    record.storeNumber = files.claim(record.storeNumber ?? 0)
     const close = async () => {
       record.batch = engine.durable()
       record.uncleanStarts = 0

@@ -161,7 +161,7 @@ export class Repair implements RepairPort, MetricSource {
   resume(resumedWith: readonly string[]): Promise<void> {
     this.standby = this.obstacle = null
     this.resumedWith = resumedWith
-    Object.assign(this.record, { forgottenStart: undefined, batch: 0 })
+    Object.assign(this.record, { forgottenStart: undefined, batch: 0, storeNumber: 0 })
     return this.save()
   }
 
@@ -220,6 +220,7 @@ export class Repair implements RepairPort, MetricSource {
       phase: 'rebuilding',
       batch: 0,
       forgottenStart: undefined,
+      storeNumber: (this.record.storeNumber ?? 0) + 1,
       lastCopies: [],
       heirs: {},
       uncleanStarts: 0,

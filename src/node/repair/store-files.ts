@@ -37,18 +37,19 @@ export class StoreFiles {
     return this.#directory.path
   }
 
-  /** Marks the store as this node's. Call it when the engine has opened it. */
-  claim(): void {
+  /** Marks the store as this node's once the engine has opened it. Returns its number, which is `number` if it had none. */
+  claim(number: number): number {
     const { dataPath, hostId } = this.#context
     this.#marker = markerIdentity(dataPath)
     const stored = readStoreIdentity(dataPath)
-    this.#identity = stored ?? { node: hostId, cluster: null }
+    this.#identity = stored ?? { node: hostId, cluster: null, number }
     if (stored === null) writeStoreIdentity(this.pin(), this.#identity, this.#context)
+    return this.#identity.number
   }
 
   recordCluster(cluster: string | null): void {
     if (this.#identity === null || cluster === null || cluster === this.#identity.cluster) return
-    this.#identity = { node: this.#identity.node, cluster }
+    this.#identity = { ...this.#identity, cluster }
     writeStoreIdentity(this.pin(), this.#identity, this.#context)
   }
 

@@ -18,6 +18,8 @@ import { membershipFile } from './small-files.ts'
 export interface StoreIdentity {
   node: string
   cluster: string | null
+  /** How many stores of the node were replaced before this one. */
+  number: number
 }
 
 /** What the records of a database say about its owner. */
