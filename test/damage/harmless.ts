@@ -26,7 +26,7 @@ export async function startCluster({ engine, workers }: Pick<HarmlessPlan, 'engi
   return cluster
 }
 
-/** Lets the event happen, and throws a {@link Violation} unless everything is served again and no store was given up. */
+/** Lets the event happen, and throws a {@link Violation} unless everything is served again and no store was set aside. */
 export async function runHarmless(
   cluster: Cluster,
   { event, scope }: Pick<HarmlessPlan, 'event' | 'scope'>,

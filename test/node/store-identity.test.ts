@@ -25,7 +25,7 @@ test.each<Row>([
   ['all files agree', {}, 'abc', null],
   ['an earlier release wrote the directory', { recorded: null, store: null }, 'abc', null],
   ['the database is new', { store: null }, '', null],
-  ['the directory was copied over that of a stranger', { recorded: 'b', store: OF_B }, 'a', null],
+  ['the directory was copied over that of a node of another cluster', { recorded: 'b', store: OF_B }, 'a', null],
   ['only node.json is foreign', { recorded: 'b' }, null, null],
   ['the directory was copied over that of a peer', { recorded: 'b', store: OF_B }, 'abc', /belongs to node b/],
   ['the copied database cannot be read', { recorded: 'b', store: OF_B }, null, /belongs to node b/],

@@ -10,7 +10,7 @@ import type { Config } from '../../config/index.ts'
 import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { ServingContext, WorkerControl } from '../contract.ts'
-import { ordinaryPaths } from '../data-dir/pinned-directory.ts'
+import { isExchanged, ordinaryPaths } from '../data-dir/pinned-directory.ts'
 import { connectionsWithin, openFilesMax } from '../fd-limit.ts'
 import { mqttOptions, workerProgram } from '../options.ts'
 import { followDefinitions } from '../pending-definitions.ts'
@@ -70,7 +70,9 @@ export function openWorkers(
     version,
     dataPath: ordinaryPaths(dataPath),
     connectionsPerProcessMax: connectionsWithin(openFilesMax(), Number.POSITIVE_INFINITY),
-    seed: () => (cluster.underlay.cluster?.founding === false ? cluster.addresses.gossip : null),
+    // A worker opens its directory by the ordinary path, so none starts once that leads to other files.
+    seed: () =>
+      cluster.underlay.cluster?.founding === false && !isExchanged(dataPath) ? cluster.addresses.gossip : null,
     damaged: (detail) => repair.report({ kind: 'worker', detail }),
     retire: (index) => {
       retireWorker(dataPath, index)

@@ -47,7 +47,7 @@ export interface WorkerPoolOptions {
   dataPath: string
   /** The connections that the open file limit allows in the main process, and in each worker. */
   connectionsPerProcessMax: number
-  /** Returns the gossip address through which a worker joins, or null while there is no cluster to join. */
+  /** Returns the gossip address through which a worker joins, or null while none may start, as before there is a cluster. */
   seed(): string | null
   /** Deletes a worker's data directory, and has the worker's node id removed from the cluster. */
   retire(index: number): void
