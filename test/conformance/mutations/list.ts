@@ -398,6 +398,18 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
     after: 'const left = message.expirySeconds - Math.min(0, waited)',
     caughtBy: 'an expired message is not delivered, and others carry their remaining expiry interval',
   },
+  {
+    file: 'base/message.ts',
+    before: 'const waited = Math.floor((nowMs - hlcToMs(message.timestamp)) / 1000)',
+    after: 'const waited = Math.floor((nowMs - hlcToMs(message.timestamp)) / 1000) + 1',
+    caughtBy: 'a message that does not wait keeps its expiry interval',
+  },
+  {
+    file: 'mqtt/routing/publication.ts',
+    before: 'this.expirySeconds = this.originalExpirySeconds = view.messageExpirySeconds',
+    after: 'this.expirySeconds = (this.originalExpirySeconds = view.messageExpirySeconds) - 1',
+    caughtBy: 'a message that does not wait keeps its expiry interval',
+  },
 ]
 
 const TAKEOVER_AND_LIMITS: readonly Mutation[] = [
