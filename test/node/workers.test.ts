@@ -295,6 +295,27 @@ test('workers end with a killed node, and a restart with fewer workers keeps the
   expect((await a.api('/stores')).stores).toMatchObject([{ node: 'a' }])
 })
 
+test('workers end with a node that is killed while one of them sends it a handle', async () => {
+  // A starting node requests a duplicate of its listening socket. It dies before Node.js has acknowledged that handle.
+  const preload = `
+    import { ChildProcess } from 'node:child_process'
+    const { emit } = ChildProcess.prototype
+    ChildProcess.prototype.emit = function (event, ...args) {
+      if (event === 'internalMessage' && args[0].msg?.type === 'duplicate') {
+        console.log('handle from', String(this.pid))
+        process.kill(process.pid, 'SIGKILL')
+      }
+      return emit.call(this, event, ...args)
+    }`
+  const node = new NodeProcess(join(directory, 'orphans'), { workers: 2, engine: 'memory', preload })
+  await node.spawn()
+  const sender = Number((await until('a worker sends a handle', () => /^handle from (\d+)$/m.exec(node.output)))[1])
+  onTestFinished(() => void (rssMib(sender) !== null && process.kill(sender, 'SIGKILL')))
+  await until('that worker has exited', () => rssMib(sender) === null)
+  // The workers share the node's output, which closes when the last one has exited.
+  await node.ended
+})
+
 test('rebalance, drain and shutdown reach the clients of all workers', { tags: 'long' }, async () => {
   const b = await startNode('b', 2, [`cluster.seeds=${a.address('cluster')}`, 'node.roles=mqtt,api'])
   expect((await a.api('/members')).members).toMatchObject([{ name: 'a' }, { name: 'b' }])
