@@ -5,6 +5,7 @@ import type { Result } from '../../src/api-client/client.ts'
 import type { QoS } from '../../src/base/message.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 
 const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 600 } }
@@ -33,7 +34,7 @@ function put(settings: object): Promise<Response> {
 
 /** Changes settings, and waits until both nodes have them. */
 async function set(settings: Record<string, unknown>): Promise<void> {
-  await until('the settings are stored', async () => (await put(settings)).ok)
+  expect((await repeatIfAllowed(() => put(settings))).ok).toBe(true)
   for (const node of [n1, n2]) {
     await until(async () => {
       const list = (await (

@@ -9,6 +9,7 @@ import { listConnectorTypes } from '../../src/admin/connectors/types.ts'
 import { CONNECTOR_TYPES, kindOf } from '../../src/connectors/kinds.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { repeatCommand } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { importsOf, stripComments } from '../tidy-rules.ts'
 
@@ -125,9 +126,8 @@ test('a registered kind works in the configuration, the API and the command line
   expect(node.stdout).not.toContain('table driver loaded')
 
   // The connector can be created once the kind's feature gate is open.
-  await until(async () =>
-    expect(await cli('connectors create db', JSON.stringify(definition))).toMatchObject({ code: 0, stderr: '' }),
-  )
+  const create = () => cli('connectors create db', JSON.stringify(definition))
+  expect((await repeatCommand('connectors create', create)).stderr).toBe('')
   expect(JSON.stringify(await api('/gates'))).toContain('table-connector')
   await api('/tenants/default/publish', { topic: 'a/1', payload: 'x', qos: 1 })
   await node.waitFor(/row readings a\/1/)

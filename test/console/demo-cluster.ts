@@ -1,6 +1,7 @@
 import { pbkdf2Sync, randomBytes } from 'node:crypto'
 import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
 import { Fleet } from '../support/fleet.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 
 /** The admin token. The nodes listen only on loopback. */
@@ -74,12 +75,14 @@ export class DemoCluster {
     )
     const login = { clientId, username: `${tenant}/${user}`, password: PASSWORD }
     // The node may not have received the new user yet.
-    const client = await until(() =>
-      connectAsync(
-        this.nodes[node]!.mqttUrl,
-        { protocolVersion: 5, reconnectPeriod: this.#reconnectMs, ...login, ...rest },
-        false,
-      ),
+    const client = await repeatIfAllowed(
+      () =>
+        connectAsync(
+          this.nodes[node]!.mqttUrl,
+          { protocolVersion: 5, reconnectPeriod: this.#reconnectMs, ...login, ...rest },
+          false,
+        ),
+      [0x86, 0x87, 'DISCONNECTED'],
     )
     client.on('error', () => {})
     this.#clients.push(client)

@@ -8,15 +8,11 @@ import { Authority, type Pem, temporaryDirectory } from '../mqtt/listener/harnes
 import { type Fleet, using } from '../support/fleet.ts'
 import { freePorts } from '../support/free-ports.ts'
 import type { NodeProcess } from '../support/node-process.ts'
-import { until } from '../support/wait.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { hasPrometheus, startPrometheus } from './prometheus.ts'
 
 const sets = (...settings: string[]) => settings.flatMap((setting) => ['--set', setting])
 const targetOf = (node: NodeProcess) => new URL(node.api).host
-
-async function succeed(node: NodeProcess, ...args: string[]): Promise<void> {
-  await until(async () => expect(await node.run(...args)).toMatchObject({ code: 0 }))
-}
 
 /** Starts three nodes in three zones, which keep their ports when they restart. Each has its own `rpc.tls` files. */
 async function startCluster(fleet: Fleet, authority: Authority) {
@@ -45,7 +41,7 @@ async function discardByRules(node: NodeProcess): Promise<() => Promise<void>> {
   const examples = blocksOf(readFileSync('docs/rules.md', 'utf8')).find(({ content }) => content.includes('require:'))!
   const file = join(temporaryDirectory(), 'rules.yml')
   writeFileSync(file, `${examples.content}  - { name: noise, filter: "noise/#", drop: true }\n`)
-  await succeed(node, 'rules', 'apply', file)
+  await node.runUntilOk('rules', 'apply', file)
   const client = await connectAsync(`mqtt://${node.listener('tcp')}`)
   const timer = setInterval(() => {
     for (let count = 0; count < 50; count++) client.publish('noise/a', '{}').publish('site/a/b/state', '{}')
@@ -70,14 +66,14 @@ describe.skipIf(!hasPrometheus && !process.env.CI)("alerts (skipped without Debi
       await prometheus.shows(tolerant)
 
       const stopPublishing = await discardByRules(first)
-      await succeed(first, 'streams', 'create', 'meters', '--filter', 'meters/#')
-      await succeed(first, 'backup', temporaryDirectory(), '--keep', '2')
-      await succeed(second, 'drain')
+      await first.runUntilOk('streams', 'create', 'meters', '--filter', 'meters/#')
+      await first.runUntilOk('backup', temporaryDirectory(), '--keep', '2')
+      await second.runUntilOk('drain', /no other node is ready/)
       await prometheus.shows('flockmq_node_draining == 1')
       await prometheus.shows('rate(flockmq_messages_dropped_total{reason="rule-dropped"}[5m]) > 1')
       await prometheus.raisesNothing()
       await stopPublishing()
-      await succeed(second, 'drain', '--cancel')
+      await second.runUntilOk('drain', '--cancel')
 
       install(authority.issue('server', '/CN=node', { days: 90, usage: 'serverAuth' }), files[0]!)
       await prometheus.raises('FlockmqNodeDegraded', 'FlockmqCertificateReloadFailed')
@@ -86,7 +82,7 @@ describe.skipIf(!hasPrometheus && !process.env.CI)("alerts (skipped without Debi
         stdout: expect.stringMatching(/^n1 could not rejoin after a restart\. /),
       })
       install(valid, files[0]!)
-      await succeed(first, 'safe-to-stop')
+      await first.runUntilOk('safe-to-stop')
 
       await third.kill()
       await Promise.all([first, second].map((node) => node.kill().then(() => node.start())))
@@ -107,13 +103,11 @@ describe.skipIf(!hasPrometheus && !process.env.CI)("alerts (skipped without Debi
       ]
       const prometheus = await startPrometheus([targetOf(node)])
       await prometheus.raises('FlockmqNodeDegraded')
-      await succeed(node, 'restore', '--cancel')
+      await node.runUntilOk('restore', '--cancel')
       // A scheduled run records its attempt first. This one ends there.
-      await until(async () => {
-        expect((await fetch(`${node.api}/api/v1/backup/attempt`, { method: 'POST' })).status).toBe(200)
-      })
+      expect((await repeatIfAllowed(() => node.fetch('POST', '/api/v1/backup/attempt'))).status).toBe(200)
       await prometheus.raises('FlockmqBackupMissing')
-      await succeed(node, 'backup', join(temporaryDirectory(), 'by-hand.backup'))
+      await node.runUntilOk('backup', join(temporaryDirectory(), 'by-hand.backup'))
       await prometheus.shows('flockmq_backup_last_success_timestamp_seconds')
       await prometheus.raisesNothing()
     }),

@@ -15,7 +15,7 @@ import type { RangeList } from '../../src/admin/ranges/views.ts'
 import { runCli } from '../cli/run-cli.ts'
 import { Fleet } from '../support/fleet.ts'
 import type { NodeProcess } from '../support/node-process.ts'
-import { repeatIfAllowed } from '../support/repeat.ts'
+import { isPermanentRefusal, repeatCommand, repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { INSTALL_MS_MAX, PackedRelease } from './packed-release.ts'
 
@@ -54,8 +54,12 @@ function clientOf(node: NodeProcess, options: IClientOptions = {}): MqttClient {
   const reconnects = { reconnectPeriod: 250, reconnectOnConnackError: true }
   const client = connect(`mqtt://${node.listener('tcp')}`, { protocolVersion: 5, ...reconnects, ...options })
   clients.push(client)
-  // A refused or lost connection is retried. If that never succeeds, the wait for its result fails.
-  return client.on('error', () => {})
+  // mqtt.js would also reconnect after a permanent refusal.
+  return client.on('error', (error) => {
+    if (!isPermanentRefusal(error)) return
+    client.end(true)
+    throw error
+  })
 }
 
 /** Returns the messages of a batch, as payloads by topic. Each has 4 KiB, of which half can be compressed. */
@@ -174,11 +178,12 @@ describe.skipIf(skipsArm64())('the tarball, installed for linux-arm64', { timeou
 
   test('starts on LMDB, and keeps what it acknowledged through kill -9', async () => {
     firstArm = await startArm()
-    await until(async () => {
-      // QEMU reports a made-up start time to its process, so a command cannot find that node by its data directory.
-      const create = ['streams', 'create', 'history', '--filter', 'data/#']
-      const { code, stderr } = await runCli([...create, '--api', firstArm.api])
-      if (code !== 0) expect(stderr).toMatch(/already/)
+    // QEMU reports a made-up start time to its process, so a command cannot find that node by its data directory.
+    const create = ['streams', 'create', 'history', '--filter', 'data/#', '--api', firstArm.api]
+    await repeatCommand('streams create', async () => {
+      const result = await runCli(create)
+      // An attempt that has timed out may have created the stream.
+      return result.stderr.includes('already exists') ? { ...result, code: 0 } : result
     })
     await store(firstArm, 'before-kill')
     await firstArm.kill('SIGKILL')
@@ -200,11 +205,12 @@ describe.skipIf(skipsArm64())('the tarball, installed for linux-arm64', { timeou
   test('joins x64 nodes, exchanges messages with them, and stores their snapshots', async () => {
     await store(x64[0], 'from-x64')
     const arm = await startArm('--seed', x64[0].address)
-    await until(async () => {
-      const { code, stderr } = await x64[0].run('decommission', firstArm.name, '--yes')
+    const decommission = async () => {
+      const result = await x64[0].run('decommission', firstArm.name, '--yes')
       // A decommission continues after its command has failed, so a retry may find the node removed.
-      if (code !== 0) expect((await x64[0].sees(firstArm))?.state ?? 'left', stderr).toBe('left')
-    })
+      return ((await x64[0].sees(firstArm))?.state ?? 'left') === 'left' ? { ...result, code: 0 } : result
+    }
+    await repeatCommand('decommission', decommission, [/no reachable replica|live node/])
     await untilVoters(...x64, arm)
     await expectSnapshots(arm)
 

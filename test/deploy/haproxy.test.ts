@@ -63,11 +63,8 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
       arrived = String(payload)
     })
     await clients[0]!.subscribeAsync('a/b', { qos: 1 })
-    // Retry, because the route may reach the other node slightly later.
-    await until(async () => {
-      await clients[1]!.publishAsync('a/b', 'hello', { qos: 1 })
-      return arrived === 'hello'
-    })
+    await repeatIfAllowed(() => clients[1]!.publishAsync('a/b', 'hello', { qos: 1 }))
+    await until(() => expect(arrived).toBe('hello'))
     await Promise.all(clients.map((each) => each.endAsync(true)))
   })
 

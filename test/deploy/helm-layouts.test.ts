@@ -9,7 +9,7 @@ import { type CliProcess, endAll } from '../cli/run-cli.ts'
 import { flockmqOnPath } from '../cli/shell.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { Network } from '../support/network.ts'
-import { repeatIfAllowed } from '../support/repeat.ts'
+import { repeatCommand, repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
@@ -127,9 +127,7 @@ describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped witho
       )
     })
     // Moves between equally good nodes would pass through a fourth voter while the zone fails.
-    await until(async () => {
-      expect(await release.command(all[0]!, 'balancers off range-spread')).toMatchObject({ code: 0 })
-    })
+    await repeatCommand('balancers off', () => release.command(all[0]!, 'balancers off range-spread'))
     await until(async () => {
       const zones = Object.values(await release.voters()).map((names) => names.map(zoneOf).join(''))
       // The metadata has five voters, of which no zone may hold three.
@@ -189,12 +187,7 @@ describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped witho
       return { network: { prefix, ips: families.map((family) => (family === 6 ? ipv6 : network.address(i))) } }
     })
     const [first, second] = release.pods.all as [Pod, Pod]
-    const succeeds = (line: string) =>
-      until(async () => {
-        const result = await first.exec(line).finished
-        expect(result).toMatchObject({ code: 0 })
-        return result.stdout
-      })
+    const succeeds = async (line: string) => (await repeatCommand(line, () => first.exec(line).finished)).stdout
     // The kubelet probes the pod's first address, and the preStop hook finds the node through its data directory.
     const host = second.ip.includes(':') ? `[${second.ip}]` : second.ip
     await succeeds(`exec flockmq status --api 'http://${host}:${release.ports.http}'`)

@@ -68,10 +68,10 @@ async function connect({ ip }: Pod, options: IClientOptions = {}) {
 
 /** Publishes a retained message, which the offline persistent session also queues. */
 const store = (text: string) =>
-  until(async () => {
+  repeatIfAllowed(async () => {
     const client = await connect(pods.behind('flockmq')[0]!)
     await unlessClosed(client, client.publishAsync(`orders/${text}`, text, { qos: 1, retain: true }))
-  })
+  }, ['DISCONNECTED'])
 
 const canRun = process.platform === 'linux' && hasHelm
 
@@ -99,11 +99,11 @@ describe.skipIf(!canRun && !process.env.CI)(
       expect(pods.behind('flockmq').map(({ name }) => name)).toEqual(['flockmq-clients-0'])
       await expect(connect(pods.all[0]!)).rejects.toMatchObject({ code: 'ECONNREFUSED' })
 
-      await until(async () => {
+      await repeatIfAllowed(async () => {
         const device = await connect(pods.behind('flockmq')[0]!, PERSISTENT)
         await unlessClosed(device, device.subscribeAsync('orders/#', { qos: 1 }))
         await device.endAsync()
-      })
+      }, ['DISCONNECTED'])
       await store('first')
     })
 

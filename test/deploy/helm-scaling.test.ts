@@ -7,13 +7,17 @@ import { afterAll, beforeEach, describe, expect, test } from 'vitest'
 import { type CliProcess, endAll } from '../cli/run-cli.ts'
 import { flockmqOnPath } from '../cli/shell.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { repeatCommand, repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { type Document, removeWritten } from './examples.ts'
 import { hasHelm, render } from './helm.ts'
 import { type Pod, Pods } from './pods.ts'
+import { unlessClosed } from './unless-closed.ts'
 
 const READ_TOKEN = 'read-9b1deb4d3b7d4bad'
 const MANUAL = /^### Scale down\n[\s\S]*?```sh\n([\s\S]*?)```/m.exec(readFileSync('docs/availability.md', 'utf8'))![1]!
+/** How a decommission is refused while another node does not respond. */
+const NODE_UNREACHABLE = /no reachable replica|live node|requires --yes/
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-scaling-'))
 const running = new Map<string, CliProcess>()
 const published: string[] = []
@@ -75,9 +79,9 @@ async function terminate(pod: Pod, hook = pod.preStop()): Promise<Pod> {
   return pod
 }
 
-async function succeed(words: string): Promise<string> {
-  const { code, stdout, stderr } = await command(pods.all[0]!, words)
-  expect({ code, stderr }).toEqual({ code: 0, stderr: '' })
+async function succeed(words: string, ...expected: RegExp[]): Promise<string> {
+  const { stdout, stderr } = await repeatCommand(words, () => command(pods.all[0]!, words), expected)
+  expect(stderr).toBe('')
   return stdout
 }
 
@@ -111,30 +115,38 @@ const settled = () =>
 async function place(range: string, indexes: number[]): Promise<void> {
   for (const index of indexes) {
     const [to, from] = [`flockmq-${index}`, `flockmq-${(index + 3) % 6}`]
-    await until(async () => {
-      if (!(await votersOf(range)).includes(to)) await succeed(`ranges move ${range} --from ${from} --to ${to}`)
-      expect(await votersOf(range)).toContain(to)
-    })
+    const words = `ranges move ${range} --from ${from} --to ${to}`
+    const votes = async () => (await votersOf(range)).includes(to)
+    // A move that has timed out may still take effect.
+    const move = async () => ((await votes()) ? { code: 0, stdout: '', stderr: '' } : command(pods.all[0]!, words))
+    expect((await repeatCommand(words, move, [/does not respond|in progress|Cannot transfer leadership/])).stderr).toBe(
+      '',
+    )
+    await until(`${to} votes in ${range}`, votes)
   }
 }
 
 /** Writes to every range, and checks that the retained messages of all earlier calls are still there. */
 async function expectService(): Promise<void> {
   const topic = `orders/${published.length}`
-  await until(async () => {
-    const session = { clientId: 'device', clean: false, reconnectPeriod: 0 }
-    const client = await connectAsync(`mqtt://${pods.all[0]!.ip}:${ports.tcp}`, session, false)
-    const closed = new Promise((_, reject) => client.on('error', reject).on('close', () => reject(new Error('closed'))))
+  await repeatIfAllowed(async () => {
+    // Only MQTT 5 has reason codes that say whether a request may be repeated.
+    const session = { clientId: 'device', clean: false, properties: { sessionExpiryInterval: 86_400 } }
+    const url = `mqtt://${pods.all[0]!.ip}:${ports.tcp}`
+    const client = await connectAsync(url, { ...session, protocolVersion: 5, reconnectPeriod: 0 }, false)
+    client.on('error', () => {})
     try {
-      await Promise.race([client.subscribeAsync(topic, { qos: 1 }), closed])
-      await Promise.race([client.publishAsync(topic, 'x', { qos: 1, retain: true }), closed])
+      await unlessClosed(client, client.subscribeAsync(topic, { qos: 1 }))
+      await unlessClosed(client, client.publishAsync(topic, 'x', { qos: 1, retain: true }))
     } finally {
       client.end(true)
     }
-    const { messages } = await api('/tenants/default/retained')
-    expect(messages.map((message: Document) => message.topic).sort()).toEqual([...published, topic].sort())
-  })
+  }, ['DISCONNECTED'])
   published.push(topic)
+  const { messages }: Document = await (
+    await repeatIfAllowed(() => get(pods.all[0]!, '/api/v1/tenants/default/retained'))
+  ).json()
+  expect(messages.map((message: Document) => message.topic).sort()).toEqual([...published].sort())
   await until(async () => expect((await api('/status')).tolerance.rangesWithoutQuorum).toBe(0))
 }
 
@@ -153,7 +165,7 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     path = await flockmqOnPath(directory)
     await scaleTo(6)
     for (const pod of pods.all) start(pod)
-    await until(() => succeed('balancers set coolDownMs 1000'))
+    await succeed('balancers set coolDownMs 1000')
     await settled()
     await until(async () => {
       expect(await succeed('status')).toMatch(/^ +1 zone failure of 3 zones, limited by cluster-1, dist-1/m)
@@ -167,8 +179,8 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
 
     start(pods.all[2]!)
     await scaleTo(5)
-    await until(() => succeed('decommission flockmq-5'))
-    await until(() => succeed('balancers off range-spread'))
+    await succeed('decommission flockmq-5', NODE_UNREACHABLE)
+    await succeed('balancers off range-spread')
     await settled()
   })
 
@@ -178,13 +190,13 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     const url = `--api http://${pod.ip}:${ports.api}`
     const wait = () => pod.exec(`FLOCKMQ_API_TOKEN=${READ_TOKEN} exec flockmq safe-to-stop --wait ${url}`).finished
     // While another voter is briefly behind or silent, the command first prints that the stop is not safe.
-    await until(async () =>
-      expect(await wait()).toEqual({
-        code: 0,
-        stdout: 'flockmq-3 can be stopped\n',
-        stderr: 'The stop is not reserved, because the API token lacks the role operate: stop one node at a time\n',
-      }),
-    )
+    await until('the stop is safe at the first check', async () => {
+      const { stdout, stderr } = await repeatCommand('safe-to-stop --wait', wait)
+      expect(stderr).toBe(
+        'The stop is not reserved, because the API token lacks the role operate: stop one node at a time\n',
+      )
+      return stdout === 'flockmq-3 can be stopped\n'
+    })
   })
 
   test('of two pods that share a quorum, one waits until the other is decommissioned', async () => {
@@ -200,7 +212,7 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     await expectService()
     expect(waiting.stdout).not.toContain('can be stopped')
 
-    await until(() => succeed(`decommission ${first.name}`))
+    await succeed(`decommission ${first.name}`, NODE_UNREACHABLE)
     await Promise.all(terminations)
     expect(waiting.stdout).toContain(`${second.name} can be stopped`)
     await expectService()
@@ -217,9 +229,8 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
   test("the manual's commands remove two pods, and new ones take their names", async () => {
     const lines = [...MANUAL.matchAll(/^kubectl exec flockmq-0 -- (.*)$/gm)].map((match) => match[1]!)
     expect(lines).toHaveLength(2)
-    // A decommission is refused while a range has no leader or a voter does not respond.
     for (const line of lines) {
-      await until(() => expect(pods.all[0]!.exec(line).finished).toMatchObject({ code: 0, stderr: '' }))
+      expect((await repeatCommand(line, () => pods.all[0]!.exec(line).finished, [NODE_UNREACHABLE])).stderr).toBe('')
     }
     const removed = await scaleTo(3)
     for (const { name } of removed) await running.get(name)!.finished

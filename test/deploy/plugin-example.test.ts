@@ -1,4 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test, vi } from 'vitest'
@@ -24,9 +24,9 @@ test('the example plugin stores a message before its publisher is acknowledged',
       .slice(0, -1)
       .map((line) => JSON.parse(line).topic)
   // Retry, because the plugin adds its route shortly after the node starts.
-  await until(async () => {
+  await until('the plugin receives messages', async () => {
     await client.publishAsync('a/first', '', { qos: 1 })
-    expect(topics()).toContain('a/first')
+    return existsSync(file) && topics().includes('a/first')
   })
   await client.publishAsync('b', 'x', { qos: 1 })
   await client.publishAsync('a/b', 'good morning', { qos: 1 })

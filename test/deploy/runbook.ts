@@ -4,6 +4,7 @@ import { connectAsync, type IClientOptions } from 'mqtt'
 import { expect } from 'vitest'
 import { hashPassword } from '../../src/auth/password.ts'
 import { blocksOf } from '../docs/run-page.ts'
+import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { unlessClosed } from './unless-closed.ts'
 
@@ -33,17 +34,17 @@ export async function connect(url: string, options: IClientOptions = DEVICE) {
 
 /** Leaves the device offline with a subscription. */
 export async function subscribeDevice(url: string): Promise<void> {
-  await until(async () => {
+  await repeatIfAllowed(async () => {
     const device = await connect(url)
     await device.subscribeAsync('orders/#', { qos: 1 }).finally(() => device.endAsync())
-  })
+  }, ['DISCONNECTED'])
 }
 
 export async function order(url: string, text: string): Promise<void> {
-  await until(async () => {
+  await repeatIfAllowed(async () => {
     const client = await connect(url, {})
     await unlessClosed(client, client.publishAsync('orders/new', text, { qos: 1 })).finally(() => client.end(true))
-  })
+  }, ['DISCONNECTED'])
 }
 
 /** Connects the device without subscribing, and waits for its queued messages. */
@@ -53,6 +54,6 @@ export async function expectOrders(url: string, orders: readonly string[]): Prom
     received.add(String(payload))
     done(0)
   }
-  const device = await until(() => connect(url, { ...DEVICE, customHandleAcks }))
+  const device = await repeatIfAllowed(() => connect(url, { ...DEVICE, customHandleAcks }), ['DISCONNECTED'])
   await until(() => expect([...received]).toEqual(orders)).finally(() => device.endAsync())
 }

@@ -8,7 +8,7 @@ import { builtMain } from '../build.ts'
 import { type CliProcess, type Finished, type RunOptions, runCli, spawnProgram } from '../cli/run-cli.ts'
 import { freePort, freePorts } from './free-ports.ts'
 import { fetchTrusting } from './https.ts'
-import { failedTemporarily } from './repeat.ts'
+import { repeatCommand } from './repeat.ts'
 import { until, WAIT_MS_MAX } from './wait.ts'
 
 /** Only ends a hang. It is shorter than a wait, so that a wait can repeat the request. */
@@ -294,17 +294,8 @@ export class NodeProcess {
   runUntilOk(...words: (string | RegExp)[]): Promise<Finished> {
     const args = words.filter((word) => typeof word === 'string')
     const expected = words.filter((word) => word instanceof RegExp)
-    let last: Finished | undefined
-    return until(
-      () => `"${args.join(' ')}" succeeds on ${this.name}:\n${last?.stdout}${last?.stderr}`,
-      async () => {
-        await this.assertAlive()
-        last = await this.run(...args)
-        if (last.code === 0) return last
-        if (failedTemporarily(last, expected)) return false
-        throw new Error(`"${args.join(' ')}" exited with code ${last.code} on ${this.name}: ${last.stderr}`)
-      },
-    )
+    const run = () => this.assertAlive().then(() => this.run(...args))
+    return repeatCommand(`${this.name}: ${args.join(' ')}`, run, expected)
   }
 
   /** Sends an HTTP request with the token, and with `body` as JSON. */

@@ -1,6 +1,7 @@
 import { expect, test, vi } from 'vitest'
 import { BrokerError } from '../../src/base/errors.ts'
-import { failedTemporarily, isPermanentRefusal, repeatIfAllowed } from './repeat.ts'
+import { describeReasonCode } from '../../src/mqtt-client/client.ts'
+import { isPermanentRefusal, repeatCommand, repeatIfAllowed } from './repeat.ts'
 
 const problem = (status: number, code: string) => Response.json({ code }, { status })
 const mqttError = (code: number) => Object.assign(new Error('Publish error'), { code })
@@ -51,9 +52,15 @@ test.each([
   [1, 'Cannot list: request to process 7 failed: socket hang up', true],
   [1, 'Cannot drain n1: no other node is ready to serve its clients', true],
   [4, '', true],
+  [1, `The broker refused the connection: ${describeReasonCode(0x88)}`, true],
+  [1, `The broker refused the connection: ${describeReasonCode(0x87)}`, false],
   [1, 'Cannot list: request to process 7 failed: an API token is required', false],
   [1, 'Unknown node "n9"; the nodes are n1', false],
   [2, "unknown option '--retry'", false],
-])('exit code %i with "%s" allows a repeat, if a refused drain is expected: %s', (code, stderr, isAllowed) => {
-  expect(failedTemporarily({ code, stderr }, [/Cannot drain/])).toBe(isAllowed)
+])('exit code %i with "%s" allows a repeat, if a refused drain is expected: %s', async (code, stderr, isAllowed) => {
+  const run = vi
+    .fn(async () => ({ code: 0, stdout: 'done', stderr: '' }))
+    .mockResolvedValueOnce({ code, stdout: '', stderr })
+  const outcome = await repeatCommand('drain', run, [/Cannot drain/]).then(({ stdout }) => stdout, String)
+  expect(outcome).toBe(isAllowed ? 'done' : `Error: "drain" exited with code ${code}: ${stderr}`)
 })

@@ -1,5 +1,6 @@
 import { ERRORS, type ErrorCode } from '../../src/base/errors.ts'
 import { EXIT } from '../../src/cli/exit.ts'
+import type { Finished } from '../cli/run-cli.ts'
 import { until } from './wait.ts'
 
 /** The code of a refusal: one from the error table, an MQTT reason code, or a closed or refused connection. */
@@ -13,7 +14,8 @@ const DISCONNECTED = /ECONNREFUSED|ECONNRESET|EPIPE|Connection closed|Couldn't c
 const TEMPORARY_WORDS = [
   /retry|try again|try another node|\byet\b|feature gate/i,
   /timed out|no response|no leader|no quorum|knows no range|overloaded|shutting down|no longer cached/i,
-  /connection|not a known peer|request to .* failed: (?!an API token|HTTP 4)/i,
+  /server (unavailable|busy)|implementation specific error/i,
+  /(?<!refused the )connection|not a known peer|request to .* failed: (?!an API token|HTTP 4)/i,
 ]
 
 /**
@@ -45,6 +47,27 @@ export async function repeatIfAllowed<Result>(
   return (await until(() => `the request is no longer refused: ${refusal}`, attempt)).result
 }
 
+/**
+ * Runs an idempotent CLI command until it succeeds. It is repeated only after a temporary error, or one that matches
+ * `expected`. Any other failure is thrown.
+ */
+export function repeatCommand(
+  name: string,
+  run: () => Promise<Finished>,
+  expected: readonly RegExp[] = [],
+): Promise<Finished> {
+  let last: Finished | undefined
+  return until(
+    () => `"${name}" succeeds:\n${last?.stdout}${last?.stderr}`,
+    async () => {
+      last = await run()
+      if (last.code === 0) return last
+      if (failedTemporarily(last, expected)) return false
+      throw new Error(`"${name}" exited with code ${last.code}: ${last.stderr}`)
+    },
+  )
+}
+
 /** Whether the error has an MQTT reason code or a code from the error table that is neither temporary nor expected. */
 export function isPermanentRefusal(error: unknown, expected: readonly Refusal[] = []): boolean {
   const code = codeOf(error)
@@ -54,10 +77,7 @@ export function isPermanentRefusal(error: unknown, expected: readonly Refusal[] 
 }
 
 /** Whether a failed CLI command may be repeated: its error is temporary, or matches one of `expected`. */
-export function failedTemporarily(
-  { code, stderr }: { code: number | null; stderr: string },
-  expected: readonly RegExp[] = [],
-): boolean {
+function failedTemporarily({ code, stderr }: Finished, expected: readonly RegExp[]): boolean {
   if (code !== EXIT.failed) return code === EXIT.notRunning || code === EXIT.notReady
   // A listing fails without an error message if a node has not responded.
   return stderr === '' || [...TEMPORARY_WORDS, ...expected].some((words) => words.test(stderr))

@@ -12,7 +12,7 @@ async function start(fleet: Fleet, engine: string): Promise<Nodes> {
   const nodes = (await fleet.star(3, ['--set', `store.engine=${engine}`])) as Nodes
   await fleet.replicated(3)
   const create = ['streams', 'create', 's', '--filter', 'data/#', '--partitions', '1']
-  await until('the stream is created', async () => (await nodes[0].run(...create)).code === 0)
+  await nodes[0].runUntilOk(...create)
   return nodes
 }
 

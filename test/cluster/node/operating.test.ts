@@ -3,6 +3,7 @@ import type { StoreList } from '../../../src/admin/ranges/stores.ts'
 import type { RangeInfo, RangeList } from '../../../src/admin/ranges/views.ts'
 import { builtMain } from '../../build.ts'
 import { using } from '../../support/fleet.ts'
+import { repeatCommand } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 
 const NAMES = ['n1', 'n2', 'n3', 'n4']
@@ -53,12 +54,13 @@ test('ranges can be inspected and changed from any node, and a decommissioned no
     await until(async () => expect(await table('stores')).toMatch(/^n1 +- +ok +[\d.]+ [GT]iB /m))
 
     // A transfer that fails may still take effect, so each attempt chooses its target again.
-    const heir = await until(async () => {
+    let heir = ''
+    const transfer = async () => {
       const { leader, replicas } = ((await third!.get('/api/v1/ranges?service=retain')) as RangeList).ranges[0]!
-      const { node } = replicas.find((replica) => replica.node !== leader!.node)!
-      expect(await second!.run('ranges', 'transfer', 'retain-1', '--to', node)).toMatchObject({ code: 0, stderr: '' })
-      return node
-    })
+      heir = replicas.find((replica) => replica.node !== leader?.node)!.node
+      return await second!.run('ranges', 'transfer', 'retain-1', '--to', heir)
+    }
+    expect((await repeatCommand('ranges transfer', transfer, [/Cannot transfer leadership/])).stderr).toBe('')
     const leads = async () => (await third!.run('ranges', 'explain', 'retain-1')).stdout.includes(`Leader: ${heir}`)
     await until('another leader', leads)
 

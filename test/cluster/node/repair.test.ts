@@ -106,8 +106,7 @@ test.each([2, 3])('the one good copy of a range among %i nodes wins', SLOW, asyn
     await fleet.replicated(count === 3 ? 3 : 1)
     await retain(nodes[0]!, 'a')
     const isBalanced = async () => ((await nodes[0]!.get('/api/v1/status')) as NodeStatus).balancing!.finished
-    const balancers = (...args: string[]) =>
-      until('the rule is changed', async () => (await nodes[0]!.run('balancers', ...args)).code === 0)
+    const balancers = (...args: string[]) => nodes[0]!.runUntilOk('balancers', ...args)
     // By default, leaders are spread only after half a minute.
     await balancers('set', 'coolDownMs', '1000')
     await until('the balancers rest', isBalanced)

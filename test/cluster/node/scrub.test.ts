@@ -32,7 +32,7 @@ test('traffic raises no alarm, and silently lost records are found without a rea
     await Promise.all([b.start(), c.start()])
     await fleet.replicated(3)
     const create = ['streams', 'create', 's', '--filter', 'data/#', '--partitions', '2']
-    await until('the stream is created', async () => (await a.run(...create)).code === 0)
+    await a.runUntilOk(...create)
     const url = `mqtt://${a.listener('tcp')}`
     // RocksDB stores a large value once for eight queues, and the messages of the connected sessions are short-lived.
     const clients = await Promise.all(

@@ -37,7 +37,7 @@ test.skipIf(skipsSlowDisk())(
         })
         expect(await slow.metric('flockmq_node_demotions_total')).toBeGreaterThan(0)
 
-        await until(async () => expect((await first.run('balancers', 'off', 'slow-nodes')).code).toBe(0))
+        await first.runUntilOk('balancers', 'off', 'slow-nodes')
         await until(async () => expect(await first.get('/api/v1/status')).toMatchObject({ slowNodes: [] }))
       } finally {
         clearInterval(writer)
