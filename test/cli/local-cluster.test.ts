@@ -106,7 +106,7 @@ test('when one node cannot start, the others are stopped', async () => {
   expect(await Promise.all(portsOf(basePort, 2).map(isFree))).not.toContain(false)
 })
 
-test('three nodes act as one broker, and stop in reverse order on SIGTERM', { timeout: 120_000 }, async () => {
+test('three nodes act as one broker, and stop in reverse order on SIGTERM', async () => {
   const { cluster, basePort } = await startCluster(3)
   await cluster.waitFor(/^ {3}\| {3}build\/main\.js members/m)
   for (let i = 0; i < 3; i++) expect(cluster.stdout).toContain(`n${i + 1}: MQTT 127.0.0.1:${basePort + i}, `)
@@ -132,7 +132,7 @@ test('three nodes act as one broker, and stop in reverse order on SIGTERM', { ti
   expect(readdirSync(scratch)).toEqual([])
 })
 
-test('when one node dies, the launcher stops the others and exits with code 1', { timeout: 120_000 }, async () => {
+test('when one node dies, the launcher stops the others and exits with code 1', async () => {
   const { cluster } = await startCluster(2)
   const [, pid] = await cluster.waitFor(/^n2 \| (?:ready|started) .* pid (\d+)/m)
   await cluster.waitFor(/\| ready: 2 nodes/)

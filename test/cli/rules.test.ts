@@ -17,14 +17,14 @@ beforeAll(async () => {
   writeFileSync(join(cwd, 'flockmq.yml'), 'rules: [{ name: fixed, filter: b, drop: true }]')
   const started = await runCli(['start', '--daemon', '-c', 'flockmq.yml', ...ANY_PORTS], { cwd })
   expect(started.code, started.stderr).toBe(0)
-}, 120_000)
+})
 
 afterAll(async () => {
   await runCli(['stop'], { cwd })
   rmSync(cwd, { recursive: true, force: true })
-}, 60_000)
+})
 
-test('apply changes only what it shows, and deleting needs a confirmation', { timeout: 120_000 }, async () => {
+test('apply changes only what it shows, and deleting needs a confirmation', async () => {
   expect(await rules('apply -', HOT + VALID)).toMatchObject({ code: 0, stderr: '' })
   const warmer = HOT.replace('30', '35')
   expect((await rules('apply --dry-run', warmer)).stdout.split('\n')).toEqual([
@@ -50,7 +50,7 @@ test('apply changes only what it shows, and deleting needs a confirmation', { ti
   expect((await rules('list')).stdout).toMatch(/\nfixed +enabled +file .*\nhot +enabled +api .* a\/\+\n$/)
 })
 
-test('a mistake that only the node can find has its place in the file', { timeout: 60_000 }, async () => {
+test('a mistake that only the node can find has its place in the file', async () => {
   const reserved = await rules('apply --dry-run --tenant acme', `\n${HOT.replace('hot/{topic[1]}', '$SYS/x')}`)
   expect(reserved).toMatchObject({
     code: 2,
@@ -59,7 +59,7 @@ test('a mistake that only the node can find has its place in the file', { timeou
   expect((await rules('apply', HOT.replace('hot', 'fixed'))).stderr).toContain('belongs to the configuration file')
 })
 
-test('test gives the same steps with and without a node, and escapes the message', { timeout: 60_000 }, async () => {
+test('test gives the same steps with and without a node, and escapes the message', async () => {
   const line = 'test --file - --tenant acme -t a/1 -m \x1b[2J'
   const [online, offline] = [await rules(line, HOT + VALID), await rules(`${line} --data nowhere`, HOT + VALID)]
   expect(offline).toEqual(online)
@@ -69,7 +69,7 @@ test('test gives the same steps with and without a node, and escapes the message
   expect(online.stdout).not.toContain('\x1b')
 })
 
-test("show has the counters and the last error, with a publisher's text escaped", { timeout: 60_000 }, async () => {
+test("show has the counters and the last error, with a publisher's text escaped", async () => {
   await rules('apply --tenant shown', HOT)
   await runCli(['pub', '--api', '--tenant', 'shown', '-t', 'a/\u202e', '-m', '\u009b2J', '-q', '1'], { cwd })
   const { stdout } = await rules('show hot --tenant shown')
@@ -77,7 +77,7 @@ test("show has the counters and the last error, with a publisher's text escaped"
   expect(stdout).not.toMatch(/[\u009b\u202e]/)
 })
 
-test('pub names the rule that refuses its message', { timeout: 60_000 }, async () => {
+test('pub names the rule that refuses its message', async () => {
   await rules('apply', VALID)
   expect(await runCli(['pub', '-t', 'a/1', '-m', '{}', '-q', '1'], { cwd })).toMatchObject({
     code: 1,
@@ -85,7 +85,7 @@ test('pub names the rule that refuses its message', { timeout: 60_000 }, async (
   })
 })
 
-test('apply, test and list show warnings', { timeout: 60_000 }, async () => {
+test('apply, test and list show warnings', async () => {
   const file = HOT.replace('hot/', '$SYS/').replace('> 30', '== 1')
   const reserved = 'publish.topic: the topic is reserved for the broker'
   for (const line of ['apply --dry-run', 'apply'])

@@ -42,7 +42,7 @@ beforeAll(async () => {
   broker = await startBroker()
   const history = { name: 's', filters: ['#'], retentionMs: 36_500 * DAY_MS, messages: () => MESSAGES }
   await loadHistory({ program: await builtMain(), api: broker.api }, history)
-}, 60_000)
+})
 
 afterAll(() => broker.stop())
 

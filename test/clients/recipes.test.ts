@@ -98,7 +98,7 @@ function received({ lines }: Program, handler: string): string[] {
 }
 
 for (const application of APPLICATIONS) {
-  test.skipIf(application.isSkipped)(`the recipe for ${application.name} works`, { timeout: 180_000 }, async () => {
+  test.skipIf(application.isSkipped)(`the recipe for ${application.name} works`, async () => {
     const broker = await preparedBroker()
     const device = await publisher(broker, 'device')
     const get = async (path: string) => (await fetch(`${broker.api}/api/v1/tenants/default/${path}`)).text()

@@ -98,7 +98,7 @@ async function buildWithKind(): Promise<string> {
   return root
 }
 
-test('a registered kind works in the configuration, the API and the command line', { timeout: 180_000 }, async () => {
+test('a registered kind works in the configuration, the API and the command line', async () => {
   const cwd = await buildWithKind()
   const [port] = await freePorts(1)
   const address = `http://127.0.0.1:${port}`

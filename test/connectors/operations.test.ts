@@ -27,7 +27,7 @@ beforeAll(async () => {
   for (const client of [here, there]) client.on('message', (topic, payload) => received.push(`${topic} ${payload}`))
   await here.subscribeAsync(['in/#', '$dead-letter/#'], { qos: 1 })
   await there.subscribeAsync('site/#', { qos: 1 })
-}, 120_000)
+})
 afterAll(async () => {
   await Promise.all([here, there].map((client) => client?.endAsync(true)))
   await Promise.all([local, remote].map((broker) => broker?.stop()))

@@ -55,7 +55,7 @@ async function discardByRules(node: NodeProcess): Promise<() => Promise<void>> {
 }
 
 describe.skipIf(!hasPrometheus && !process.env.CI)("alerts (skipped without Debian's prometheus)", () => {
-  test('of three nodes stay silent through routine work, and report each fault', { timeout: 600_000 }, () =>
+  test('of three nodes stay silent through routine work, and report each fault', () =>
     using(async (fleet) => {
       const authority = new Authority('Cluster', undefined, 90)
       onTestFinished(() => authority.remove())
@@ -96,7 +96,7 @@ describe.skipIf(!hasPrometheus && !process.env.CI)("alerts (skipped without Debi
     }),
   )
 
-  test('of a single node with workers report a pending restore and a failing schedule', { timeout: 400_000 }, () =>
+  test('of a single node with workers report a pending restore and a failing schedule', () =>
     using(async (fleet) => {
       const [node] = (await fleet.star(1, sets('store.engine=auto', 'node.workers=2', 'node.awaitRestore=true'))) as [
         NodeProcess,

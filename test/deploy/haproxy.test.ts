@@ -42,7 +42,7 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
 
   beforeAll(async () => {
     behind = await start(fleet)
-  }, 120_000)
+  })
 
   afterAll(async () => {
     behind?.haproxy.kill('SIGKILL')

@@ -106,7 +106,7 @@ async function install(values: Document, place?: (name: string, index: number) =
 
 const canRun = process.platform === 'linux' && hasHelm
 
-describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped without helm)', { timeout: 600_000 }, () => {
+describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped without helm)', () => {
   test('six pods in three zones learn their zones with the default values, and survive the loss of one', async () => {
     const zoneOf = (name: string) => 'aabbcc'[Number(name.at(-1))]!
     const apiServer = await mockKubernetes((machine, response) => {

@@ -84,7 +84,6 @@ const canRun = process.platform === 'linux' && hasHelm
 
 describe.skipIf(!canRun && !process.env.CI)(
   'the members of a release (skipped without helm)',
-  { timeout: 400_000 },
   () => {
     beforeAll(async () => {
       path = await flockmqOnPath(directory)

@@ -77,7 +77,6 @@ const canRun = process.platform === 'linux' && hasHelm
 
 describe.skipIf(!canRun && !process.env.CI)(
   'the pods of the chart (skipped without helm)',
-  { timeout: 240_000 },
   () => {
     test('form one cluster, in which only the storage nodes vote and only the other accepts clients', async () => {
       const [tcp, ws, http, gossip, rpc] = (await freePorts(5)) as [number, number, number, number, number]

@@ -158,7 +158,7 @@ async function expectRefusedStart(pod: Pod, cause: RegExp): Promise<void> {
 
 const canRun = process.platform === 'linux' && hasHelm
 
-describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without helm)', { timeout: 480_000 }, () => {
+describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without helm)', () => {
   test('six pods in three zones survive the loss of one', async () => {
     const [tcp, ws, http, gossip, rpc] = (await freePorts(5)) as [number, number, number, number, number]
     ports = { tcp, ws, api: http, gossip, rpc }

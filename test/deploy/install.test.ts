@@ -248,6 +248,6 @@ const JEST_ENGINES = `
     const { payload } = await new Promise((resolve) => broker.subscribe('a', resolve))
     expect(payload).toEqual(Buffer.from([1, 2]))
     await broker.stop()
-  }, 60_000)
+  })
   test('errors', () => expect(startBroker({ unknown: 1 })).rejects.toThrow(BrokerError), 60_000)
 `

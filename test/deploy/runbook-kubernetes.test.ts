@@ -43,7 +43,7 @@ const statusOf = (release: Release) => release.api(release.pod('flockmq-0'), '/a
 
 const canRun = process.platform === 'linux' && hasHelm
 
-describe.skipIf(!canRun && !process.env.CI)('the runbook (skipped without helm)', { timeout: 400_000 }, () => {
+describe.skipIf(!canRun && !process.env.CI)('the runbook (skipped without helm)', () => {
   test.each([
     ['default', 0],
     ['split', 1],

@@ -33,7 +33,6 @@ function commandOf(unit: string, setting: string): string {
 
 test.skipIf(process.platform !== 'linux')(
   'the runbook leads from a total loss to served devices',
-  { timeout: 400_000 },
   async () => {
     const path = await flockmqOnPath(root)
     const systemctl = `#!/bin/sh

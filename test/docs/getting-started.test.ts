@@ -21,6 +21,6 @@ test.each(['README.md', 'docs/tutorial.md', 'docs/getting-started.md', 'docs/ins
   },
 )
 
-test('the commands of the getting-started page succeed and print what it shows', { timeout: 180_000 }, async () => {
+test('the commands of the getting-started page succeed and print what it shows', async () => {
   await runPage(read('docs/getting-started.md'))
 })

@@ -27,7 +27,7 @@ function check(fields: object): void {
   parseRules([{ name: 'a', filter: '#', ...fields }])
 }
 
-test('the commands of the page succeed and print what it shows', { timeout: 180_000 }, async () => {
+test('the commands of the page succeed and print what it shows', async () => {
   await runPage(`\`\`\`sh\nflockmq start --daemon\n\`\`\`\n${PAGE}`)
 })
 

@@ -395,7 +395,7 @@ test('a stream that fills the disk of LMDB survives kill -9, and deleting it fre
     expect(await (await node.fetch('GET', `${streams}/second`)).json()).toMatchObject({ messages: 1 }),
   )
   await node.stop()
-}, 300_000)
+})
 
 /** Writes a file until only this many MiB are free. */
 function fillTo(path: string, freeMebibytes: number): void {

@@ -21,7 +21,7 @@ test('the pages of an LMDB file that was read do not count towards the memory li
   const guard = new MemoryGuard(Number.POSITIVE_INFINITY, { monotonic: () => 0 })
   expect(guard.check(process.memoryUsage.rss() - 150 * MIB)).toBeNull()
   expect(guard.check(16 * MIB)).toBe('its memory is above mqtt.limits.processBytesMax')
-}, 60_000)
+})
 
 test('on Linux, anonymous and shared memory count', () => {
   const status = 'VmRSS:\t  900000 kB\nRssAnon:\t  1000 kB\nRssFile:\t  898976 kB\nRssShmem:\t      24 kB\n'

@@ -28,7 +28,7 @@ beforeAll(async () => {
   const api = { token: ADMIN, tokens: TOKENS }
   broker = await startBroker({ node: { data: directory }, log: { level: 'error' }, api })
   port = new URL(broker.url).port
-}, 60_000)
+})
 
 afterAll(async () => {
   await broker.stop()

@@ -42,7 +42,7 @@ function leaderOf(it: BrokerWorld): Machine {
 
 const numbers = (count: number) => Array.from({ length: count }, (_, at) => `${at}`)
 
-describe('under faults', { timeout: 120_000 }, () => {
+describe('under faults', () => {
   test.each(fewerInCi(SEEDS))('seed %i: delayed messages arrive once, in order and not early', async (seed) => {
     expect(await runDelayed(seed)).toBeGreaterThan(5)
   })

@@ -9,7 +9,6 @@ import { run } from './run.ts'
 import { TENANT } from './scripted-client.ts'
 import { spreadCluster, THIRDS, until } from './spread-cluster.ts'
 
-const TEST_MS_MAX = 400_000
 
 afterEach(() => vi.restoreAllMocks())
 
@@ -20,7 +19,6 @@ test.each(seeds(1))(
     await run(seed, LONG)
     expect(fences).toHaveBeenCalled()
   },
-  TEST_MS_MAX,
 )
 
 /**

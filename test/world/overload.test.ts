@@ -5,9 +5,8 @@ import { fewerInCi } from '../suite/long.ts'
 import { withoutAdmissionControl } from './bugs.ts'
 import { OVERLOAD_DEFAULTS, pacedArrivalMs, play, SCENARIOS, type ScenarioName } from './overload.ts'
 
-const TEST_MS_MAX = 300_000
 
-describe.each(seeds(1))('a fleet that overloads three nodes, seed %i', { timeout: TEST_MS_MAX }, (seed) => {
+describe.each(seeds(1))('a fleet that overloads three nodes, seed %i', (seed) => {
   const options = { ...OVERLOAD_DEFAULTS, seed }
   let persistentMs: number | undefined
 

@@ -16,7 +16,7 @@ let it: BrokerWorld
 beforeAll(async () => {
   it = await settledCluster(5, 3)
   for (const { node } of it.up) node!.quotas.start()
-}, 60_000)
+})
 
 const range = (length: number) => Array.from({ length }, (_, i) => i)
 const at = (index: number) => it.machines[index % 3]!
@@ -58,9 +58,9 @@ test('concurrent calls through all nodes create no more streams than a tenant ma
   const codes = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason.code] : []))
   expect(codes).toEqual(Array(20).fill('QUOTA_EXCEEDED'))
   expect(partsOf(0).streams.catalog.list(tenant)).toHaveLength(STREAMS_PER_TENANT_MAX)
-}, 60_000)
+})
 
-describe('stored bytes', { timeout: 60_000 }, () => {
+describe('stored bytes', () => {
   test.each([
     { nodes: 1, bytes: 4 * KIB },
     { nodes: 3, bytes: 4 * KIB },
@@ -166,7 +166,7 @@ describe('stored bytes', { timeout: 60_000 }, () => {
   })
 })
 
-describe('rates', { timeout: 60_000 }, () => {
+describe('rates', () => {
   const COUNT = 60
   const PAYLOADS = range(COUNT).map((i) => String(i).padStart(100, '0'))
   /** Each allows 10 messages per second. */

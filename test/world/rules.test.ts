@@ -8,7 +8,7 @@ import { StreamReceiver } from '../../src/stream/service/receiver.ts'
 import { fewerInCi } from '../suite/long.ts'
 import { type RuleRunOptions, runRules } from './rule-check.ts'
 
-describe('under faults', { timeout: 120_000 }, () => {
+describe('under faults', () => {
   test.each(
     fewerInCi<[string, number, RuleRunOptions['meanMs'] & {}]>([
       ['crashes and power loss', 1, { crash: 2_000, 'power loss': 2_000, 'slow disk': 1_000 }],
@@ -30,7 +30,7 @@ describe('under faults', { timeout: 120_000 }, () => {
   })
 })
 
-describe('a planted bug is caught', { tags: 'long', timeout: 120_000 }, () => {
+describe('a planted bug is caught', { tags: 'long' }, () => {
   /** A missing will or delayed message would prove nothing, because these short runs do not wait for its retry. */
   const LOST_OUTPUT = /lost: rules\/out\/.*rules-(publish|api|connector)-/
   const unawaited = ({ dedup }: PublishCompletion) =>

@@ -20,7 +20,7 @@ let it: BrokerWorld
 
 beforeAll(async () => {
   it = await settledCluster(5, 3)
-}, 60_000)
+})
 afterEach(() => void vi.restoreAllMocks())
 
 const at = (index: number): Machine => it.machines[index]!
@@ -63,7 +63,7 @@ function metric(name: string, labels: Record<string, string>): number {
   return sum
 }
 
-describe('recording', { timeout: 60_000 }, () => {
+describe('recording', () => {
   test('every QoS and source is recorded once, also with overlapping filters', async () => {
     const stream = await create('all', ['all/#', 'all/+', '+/t'], { partitions: 3 })
     const will = { topic: 'all/t', payload: Buffer.from('will'), qos: 1, retain: false } as const
@@ -219,7 +219,7 @@ async function crashAt(step: 'partitions' | 'routes', change: () => Promise<unkn
   it.kill(at(0))
 }
 
-describe('changes', { timeout: 60_000 }, () => {
+describe('changes', () => {
   test.each(['partitions', 'routes'] as const)(
     'another node finishes a change that crashed at the %s',
     async (step) => {
@@ -347,7 +347,7 @@ function isTombstone(change: MetaChange): boolean {
   return change.type === 'setting' && change.setting.section === 'streams-deleted'
 }
 
-test('a definition alone is user data, and a tenant has a limited number of streams', { timeout: 60_000 }, async () => {
+test('a definition alone is user data, and a tenant has a limited number of streams', async () => {
   const single = new BrokerWorld({ seed: 1, nodes: 1 })
   const machine = single.machines[0]!
   single.start(machine)

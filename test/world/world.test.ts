@@ -2,8 +2,6 @@ import { expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import { run } from './run.ts'
 
-/** A run can take many seconds on a busy machine. */
-const TEST_MS_MAX = 180_000
 
 /** The faults of this seed keep the cluster down for most of the run, so it has too little traffic to prove much. */
 const MOSTLY_DOWN = 3
@@ -17,7 +15,6 @@ test.each(seeds(7, 2).filter((seed) => seed !== MOSTLY_DOWN))(
     expect(counts['published 2 accepted'], 'QoS 2').toBeGreaterThan(10)
     expect(counts.received).toBeGreaterThan(100)
   },
-  TEST_MS_MAX,
 )
 
 test(
@@ -27,5 +24,4 @@ test(
     expect(traces[1]).toBe(traces[0])
     expect(traces[2]).not.toBe(traces[0])
   },
-  TEST_MS_MAX,
 )

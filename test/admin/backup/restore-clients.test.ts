@@ -124,7 +124,7 @@ beforeAll(() =>
 )
 afterAll(() => rmSync(directory, { recursive: true }))
 
-test('devices that retry from the start of an empty cluster get all their messages', { timeout: 400_000 }, () =>
+test('devices that retry from the start of an empty cluster get all their messages', () =>
   using(async (fleet) => {
     const first = fleet.add([...AWAIT, ...DISK, '--set', 'node.workers=2'])
     await first.start()

@@ -77,7 +77,7 @@ describe('a connector with secret A in the backup and secret B in the cluster', 
   beforeAll(async () => {
     broker = await startBroker(quiet)
     await new Promise<void>((resolve) => endpoint.listen(0, '127.0.0.1', resolve))
-  }, 60_000)
+  })
   afterAll(async () => {
     await broker.stop()
     endpoint.close()

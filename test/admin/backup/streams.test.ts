@@ -37,7 +37,7 @@ beforeAll(async () => {
     startBroker({ node: { data: join(directory, name) }, log: { level: 'error' }, ...options })
   const streams = { s: { tenant: 'declared', filters: ['t/#', 'more/#'] } }
   ;[source, target] = await Promise.all([start('source'), start('target', { streams })])
-}, 60_000)
+})
 
 afterAll(async () => {
   await Promise.all(clients.map((client) => client.endAsync(true)))

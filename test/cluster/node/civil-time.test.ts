@@ -156,5 +156,4 @@ test.skipIf(skipsPostgres())(
       expect(await payloadsOf('')).toEqual(['after', 'again'])
     })
   },
-  180_000,
 )

@@ -44,7 +44,7 @@ async function recordsOn(node: NodeProcess): Promise<number> {
   return new Set(stdout.match(/reading-\d+-\d+/g)).size
 }
 
-test('a leader whose MANIFEST was cut is rebuilt', { timeout: 400_000 }, async () => {
+test('a leader whose MANIFEST was cut is rebuilt', async () => {
   await using(async (fleet) => {
     const [a, b, c] = await start(fleet, 'rocksdb')
     await a.runUntilOk('balancers', 'off', 'leader-spread')
@@ -65,7 +65,7 @@ test('a leader whose MANIFEST was cut is rebuilt', { timeout: 400_000 }, async (
   })
 })
 
-test.each(['rocksdb', 'lmdb'])('a node without its %s store does not vote', { timeout: 400_000 }, async (engine) => {
+test.each(['rocksdb', 'lmdb'])('a node without its %s store does not vote', async (engine) => {
   await using(async (fleet) => {
     const [a, b, c] = await start(fleet, engine)
     await lead(c)

@@ -68,4 +68,4 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
     await down[0]!.start()
     await until('the range heals', async () => !JSON.stringify(await healthOf(survivor)).includes('retain-1'))
   })
-}, 300_000)
+})

@@ -47,4 +47,4 @@ test('a node without memory is degraded, and is not ready once another node acce
     await expectReadiness(first, 503)
     await expectReadiness(second, 503)
   })
-}, 120_000)
+})

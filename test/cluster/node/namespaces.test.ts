@@ -53,5 +53,4 @@ test.skipIf(reason !== null)(
       expect(members.map(({ state }) => state)).toEqual(['alive', 'alive', 'alive'])
     }
   },
-  300_000,
 )

@@ -79,4 +79,4 @@ test('ranges can be inspected and changed from any node, and a decommissioned no
       }
     })
   })
-}, 400_000)
+})

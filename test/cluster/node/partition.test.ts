@@ -30,7 +30,7 @@ beforeAll(async () => {
   await fleet.star(3)
   await fleet.waitUntilFormed()
   await fleet.replicated(3)
-}, 240_000)
+})
 
 afterAll(async () => {
   await fleet?.end()

@@ -23,7 +23,7 @@ async function loseRetained({ data }: NodeProcess): Promise<void> {
   await engine.close()
 }
 
-test('traffic raises no alarm, and silently lost records are found without a read', { timeout: 400_000 }, async () => {
+test('traffic raises no alarm, and silently lost records are found without a read', async () => {
   await using(async (fleet) => {
     const a = fleet.add(['--set', 'store.engine=rocksdb', ...OFTEN])
     await a.start()

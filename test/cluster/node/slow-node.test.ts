@@ -11,7 +11,6 @@ const MESSAGE =
 
 test.skipIf(skipsSlowDisk())(
   'status, the overview and the metrics name a node with a slow disk, until demotion is turned off',
-  { timeout: 600_000 },
   () =>
     using(async (fleet) => {
       const disk = new SlowDisk()

@@ -20,7 +20,7 @@ let next = ''
 
 beforeAll(async () => {
   next = await buildOfNextVersion()
-}, 120_000)
+})
 afterAll(() => rmSync(directory, { recursive: true, force: true }))
 
 /** Builds a copy of this program with another version and one more feature. */
@@ -127,4 +127,4 @@ test('a rolling upgrade can be rolled back until all nodes are upgraded, and the
     expect([...new Set(got)]).toEqual(sent)
     await again.endAsync()
   })
-}, 400_000)
+})

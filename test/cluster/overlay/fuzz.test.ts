@@ -16,7 +16,7 @@ const PAYLOADS = Number(process.env.FUZZ ?? 3_000)
  * Feeds a node false but well-formed messages, and random bytes, from a cluster member. Nothing may throw, state must
  * stay bounded, the node's own entries must not change, and the views must converge afterwards.
  */
-test(`${PAYLOADS} payloads from a faulty member`, { timeout: 600_000 }, () => {
+test(`${PAYLOADS} payloads from a faulty member`, () => {
   const random = seededRandom(11)
   const wires = new Wires(3)
   const [victim, mad, other] = wires.nodes

@@ -110,7 +110,7 @@ describe('cost', () => {
 })
 
 /** Set SCALE=8,32,128 to run this measurement. */
-test.runIf(process.env.SCALE !== undefined)('scale', { timeout: 600_000 }, () => {
+test.runIf(process.env.SCALE !== undefined)('scale', () => {
   for (const hosts of process.env.SCALE!.split(',').map(Number)) {
     for (const lossPercent of [0, 20]) report(JSON.stringify({ lossPercent, ...measureCost(1, hosts, lossPercent) }))
   }

@@ -14,7 +14,7 @@ const OUTSIDER = '10.9.9.9:1' as Address
  * Feeds a running node datagrams and TCP frames: valid packets with flipped, truncated or added bytes, and random
  * noise. Nothing may throw, state must stay bounded, malformed packets get no reply, and the node must not be silenced.
  */
-test(`${PACKETS} fuzzed packets`, { timeout: 600_000 }, () => {
+test(`${PACKETS} fuzzed packets`, () => {
   const random = seededRandom(7)
   const cluster = new SimCluster({ seed: 7, hosts: 3, start: true, swim: { membersMax: 64 } })
   expect(cluster.until(() => cluster.whole, 10_000)).not.toBeNull()

@@ -207,6 +207,6 @@ describe('ids and addresses', () => {
 })
 
 /** Set SCALE=256 to run this measurement. */
-test.runIf(process.env.SCALE !== undefined)('scale', { timeout: 600_000 }, () => {
+test.runIf(process.env.SCALE !== undefined)('scale', () => {
   for (const hosts of process.env.SCALE!.split(',').map(Number)) report(JSON.stringify(measureScale(1, hosts)))
 })

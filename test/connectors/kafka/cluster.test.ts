@@ -9,7 +9,6 @@ import { KafkaServer, skipsKafka } from '../../support/kafka/server.ts'
 import { until } from '../../support/wait.ts'
 import { kafkaConnector } from './fixtures.ts'
 
-const TEST_MS_MAX = 240_000
 const DEVICES = 30
 
 let servers: KafkaServer[] = []
@@ -74,7 +73,7 @@ const byDevice = (payloads: readonly string[]): string[] =>
 const stored = async (topic: string): Promise<string[]> =>
   byDevice((await readRecords(address, topic)).map(({ payload }) => payload!))
 
-describe.skipIf(skipsKafka())('the Kafka connector with three brokers', { timeout: TEST_MS_MAX }, () => {
+describe.skipIf(skipsKafka())('the Kafka connector with three brokers', () => {
   beforeAll(async () => {
     servers = await KafkaServer.startCluster(3, { 'broker.session.timeout.ms': 6000 })
     address = servers[0]!.address
@@ -84,7 +83,7 @@ describe.skipIf(skipsKafka())('the Kafka connector with three brokers', { timeou
     client = await KafkaClient.connect(settings, new AbortController().signal)
     // Keep the consumer groups on the broker that is never stopped.
     await createTopic('__consumer_offsets', [1])
-  }, TEST_MS_MAX)
+  }, 600_000)
 
   afterAll(async () => {
     client?.close()

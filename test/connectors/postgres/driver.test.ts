@@ -23,7 +23,7 @@ const retry = { delayMsMin: 10, delayMsMax: 50 }
 const numbered = (count: number, from = 0): Message[] =>
   Array.from({ length: count }, (_, index) => messageOf('a', `{"n":${from + index}}`))
 
-describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }, () => {
+describe.skipIf(skipsPostgres())('the PostgreSQL connector', () => {
   let db: PostgresServer
   let authority: Authority
   beforeAll(async () => {
@@ -35,7 +35,7 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', { timeout: 60_000 }
       hba: ['host all plain 127.0.0.1/32 password', 'host all trusted 127.0.0.1/32 trust'],
     })
     await db.query("CREATE ROLE writer LOGIN PASSWORD 'pass/word'")
-  }, 60_000)
+  })
   afterAll(() => db?.close())
 
   const asWriter = () => ({ url: `postgres://writer:pass%2Fword@127.0.0.1:${db.port}/postgres` })

@@ -63,7 +63,7 @@ beforeAll(async () => {
   await harness.start(true)
   await load(sensorWeek(END_MS))
   await load({ tenant: 'odd', name: 'odd', filters: ['odd/#'], retentionMs: 900 * DAY_MS, messages: oddMessages })
-}, 180_000)
+})
 afterEach(() => harness.endTest())
 afterAll(() => harness.stop())
 

@@ -19,7 +19,7 @@ describe.each([
   { nodes: 32, rangesMin: 8, rangesMax: 16, seconds: 150 },
 ])('$nodes saturated nodes', ({ nodes, rangesMin, rangesMax, seconds }) => {
   for (const seed of seeds(4)) {
-    test(`get few ranges and come to rest, seed=${seed}`, { timeout: 30_000 }, () => {
+    test(`get few ranges and come to rest, seed=${seed}`, () => {
       const world = new LoadedWorld(seed, SATURATING, () => 1)
       world.grow(nodes, seed % 2 === 0 ? 3 : 1)
       world.run(seconds, 1)
@@ -52,7 +52,7 @@ describe.each([
 
 describe('balancing terminates under any steady load', () => {
   for (const seed of seeds(20)) {
-    test(`seed=${seed}`, { timeout: 30_000 }, () => {
+    test(`seed=${seed}`, () => {
       const world = new LoadedWorld(seed, 0, (random) => random.float() ** 20, 0)
       const zones = 1 + world.random.below(3)
       for (let nodes = 3; nodes <= 12; nodes += 1 + world.random.below(5)) {

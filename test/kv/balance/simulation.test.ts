@@ -11,7 +11,7 @@ const ROUNDS_MAX = 120
 
 describe('random clusters converge after any disturbance', () => {
   for (const seed of seeds(30)) {
-    test(`seed=${seed}`, { timeout: 30_000 }, () => {
+    test(`seed=${seed}`, () => {
       const world = new BalancedWorld(seed)
       for (let phase = 0; phase < 6; phase++) {
         world.disturb()

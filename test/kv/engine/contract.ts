@@ -183,7 +183,7 @@ export function engineContract(name: string, open: () => Engine): void {
     })
 
     // Each run opens an engine, which for a disk engine starts a thread.
-    test('behaves like a sorted list for random batches', { timeout: 400_000 }, async () => {
+    test('behaves like a sorted list for random batches', async () => {
       const key = fc.array(fc.integer({ min: 0, max: 3 }), { maxLength: 4 }).map((each) => Uint8Array.from(each))
       const value = fc.integer({ min: 0, max: 1_500 }).map((length) => new Uint8Array(length).fill(length))
       const one: fc.Arbitrary<Write> = fc.oneof(

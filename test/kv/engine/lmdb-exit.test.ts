@@ -19,7 +19,7 @@ const SCRIPT = `
   })
 `
 
-test('a process that exits during an LMDB write does not hang', { timeout: 180_000 }, async () => {
+test('a process that exits during an LMDB write does not hang', async () => {
   const url = pathToFileURL(`${dirname(await builtMain())}/kv/engine/lmdb/engine.js`).href
   for (let run = 0; run < 4; run++) {
     const options = { timeout: 30_000, killSignal: 'SIGKILL', encoding: 'utf8' } as const

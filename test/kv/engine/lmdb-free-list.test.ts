@@ -42,7 +42,7 @@ function misfiledPages(file: PageFile): number[] {
   return pages
 }
 
-test.each([1, 2, 3])('every page is either in use or listed as free, seed %i', { timeout: 90_000 }, (seed) => {
+test.each([1, 2, 3])('every page is either in use or listed as free, seed %i', (seed) => {
   const random = seededRandom(seed)
   const path = newDirectory(MEMORY)
   const { environment, internal } = openEnvironment(path, { mapBytes: 256 * 1024 * 1024, families: [] })

@@ -18,7 +18,7 @@ const ROUGH: Omit<GroupOptions, 'seed'> = {
 
 describe('no node matches against a table that lacks an acknowledged route', () => {
   for (const seed of seeds(25)) {
-    test(`seed=${seed}`, { timeout: 30_000 }, () => {
+    test(`seed=${seed}`, () => {
       const world = new MatchWorld({ ...ROUGH, seed })
       world.group.run(60_000)
       world.calm()
@@ -42,7 +42,7 @@ describe('planted bugs are detected', () => {
     'holders-forgotten',
     'sleep-unnoticed',
   ]
-  test.each(mistakes)('%s', { timeout: 60_000 }, (mistake) => {
+  test.each(mistakes)('%s', (mistake) => {
     const found = seeds(40).some((seed) => {
       try {
         new MatchWorld({ ...ROUGH, seed }, mistake).group.run(60_000)

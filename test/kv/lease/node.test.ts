@@ -19,7 +19,7 @@ const totals = { fences: 0, closes: 0, fencedAlive: 0 }
 
 describe('only the node that the log names as its owner serves a session', () => {
   for (const seed of seeds(15)) {
-    test(`seed=${seed}`, { timeout: 30_000 }, () => {
+    test(`seed=${seed}`, () => {
       const world = new NodeWorld({ ...ROUGH, seed }, seed % 2 === 0 ? 0 : 2_000)
       world.group.run(200_000)
       world.group.calm()
@@ -44,7 +44,7 @@ describe('only the node that the log names as its owner serves a session', () =>
 
 describe('planted bugs are detected', () => {
   const mistakes: NodeLeaseBug[] = ['fences-early', 'leader-waits-not', 'acts-unasked', 'sleep-unnoticed']
-  test.each(mistakes)('%s', { timeout: 60_000 }, (mistake) => {
+  test.each(mistakes)('%s', (mistake) => {
     const found = seeds(60).some((seed) => {
       try {
         new NodeWorld({ ...ROUGH, seed }, 0, mistake).group.run(200_000)

@@ -16,7 +16,7 @@ let program = ''
 
 beforeAll(async () => {
   program = await builtFleet()
-}, 120_000)
+})
 
 describe('three stores in separate processes', () => {
   const run = (failure: FailureOptions['failure']) =>
@@ -57,6 +57,5 @@ describe('three stores in separate processes', () => {
       const { percentOfACore } = await idle({ program, stores: 3, ranges: 1_000, settleMs: 30_000, ms: 20_000 }, silent)
       expect(Number(percentOfACore)).toBeLessThan(5)
     },
-    300_000,
   )
 })

@@ -5,7 +5,6 @@ import { type RunOptions, run } from './run.ts'
 
 /** The number of seeds within which each bug must be caught. Most are caught by the first few. */
 const TRIES_MAX = 40
-const TEST_MS_MAX = 180_000
 
 describe('a planted bug is caught, and the same seed passes without it', () => {
   test.each(Object.entries(BUGS))(
@@ -15,7 +14,6 @@ describe('a planted bug is caught, and the same seed passes without it', () => {
       expect(seed).not.toBeNull()
       await run(seed!, bug.where)
     },
-    TEST_MS_MAX,
   )
 
   test(
@@ -29,7 +27,6 @@ describe('a planted bug is caught, and the same seed passes without it', () => {
       expect(seed).not.toBeNull()
       await run(seed!, { voters: 3 })
     },
-    TEST_MS_MAX,
   )
 })
 

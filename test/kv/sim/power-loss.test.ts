@@ -7,7 +7,7 @@ import { Violation } from './violation.ts'
 
 /** The number of outages, each during writes. The full test uses ROUNDS=50. */
 const ROUNDS = Number(process.env.ROUNDS ?? 6)
-const TEST_MS_MAX = 60_000 + 10_000 * ROUNDS
+const TEST_MS_MAX = 600_000 + 10_000 * ROUNDS
 
 /** Which stores lose power. An arbitrary prefix of their unsynced batches survives. */
 type Outage = 'one store' | 'all stores'

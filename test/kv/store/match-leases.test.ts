@@ -345,7 +345,7 @@ describe('under random faults', () => {
   for (const seed of seeds(6, 2)) {
     test(`a replica with a lease never misses an acknowledged route, seed=${seed}`, async () => {
       await matchChaos(seed)
-    }, 120_000)
+    })
   }
 })
 
@@ -371,6 +371,5 @@ describe('a planted bug is caught', () => {
         take()
       }
     },
-    240_000,
   )
 })

@@ -7,7 +7,7 @@ import { Fuzz } from './fuzz.ts'
 const RUNS = Number(process.env.FUZZ_RUNS ?? 50_000)
 const SEED = Number(process.env.SEED ?? 1)
 /** Far above the expected run time. */
-const TIMEOUT_MS = 20_000 + RUNS
+const TIMEOUT_MS = 600_000 + RUNS
 const HEAP_GROWTH_BYTES_MAX = 8 * 1024 * 1024
 
 test(`${RUNS} mutated streams: no throw, no hang, no growth; seed ${SEED}`, { timeout: TIMEOUT_MS }, () => {

@@ -104,7 +104,7 @@ async function flood(harness: Harness, random: Random, count: number, witnesses:
   }
 }
 
-test('twenty thousand bad clients leave nothing behind', { timeout: 400_000 }, async () => {
+test('twenty thousand bad clients leave nothing behind', async () => {
   const flapping = { enabled: true, disconnectsMax: 1000, windowSeconds: 60, banSeconds: 1, clientsMax: 100 }
   const harness = await new Harness({ options: { flapping, connectTimeoutMs: 10_000 } }).start()
   const survivor = await harness.subscriber('alive', 0, { clientId: 'survivor', keepAliveSeconds: 0 })

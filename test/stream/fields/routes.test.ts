@@ -54,7 +54,7 @@ beforeAll(async () => {
     ['a', '{"temp":"hot"}'],
     ['c', '7.5'],
   ])
-}, 60_000)
+})
 
 afterAll(async () => {
   await broker.stop()

@@ -69,9 +69,7 @@ class Node {
   }
 }
 
-test('three nodes on loopback replicate members, keys of every size and hints across a restart', {
-  timeout: 60_000,
-}, async () => {
+test('three nodes on loopback replicate members, keys of every size and hints across a restart', async () => {
   const ports = await freePorts(3)
   const nodes = [0, 1, 2].map((index) => new Node(index, ports))
   await Promise.all(nodes.map((node) => node.start()))

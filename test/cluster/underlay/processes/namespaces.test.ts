@@ -50,7 +50,7 @@ test.runIf(RUN).each([
   ['a quiet network', []],
   ['20 percent loss', ['loss 20']],
   ['100 ms delay', ['delay 100']],
-])('three namespaces heal after a partition, with %s', { timeout: 300_000 }, async (what, lines) => {
+])('three namespaces heal after a partition, with %s', async (what, lines) => {
   const network = await Network.create()
   const cluster = await ProcessCluster.create()
   try {

@@ -2,9 +2,7 @@ import { expect, test } from 'vitest'
 import { until } from '../../../support/wait.ts'
 import { RealCluster, using } from './real-cluster.ts'
 
-test('a node that declines to dissolve keeps its cluster, and others can join it', {
-  timeout: 60_000,
-}, async () => {
+test('a node that declines to dissolve keeps its cluster, and others can join it', async () => {
   await using(RealCluster.of(2), async ({ hosts: [older, kept] }) => {
     await older!.start()
     kept!.options = { ...kept!.options, dissolve: async () => false }

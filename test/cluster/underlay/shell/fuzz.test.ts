@@ -15,7 +15,7 @@ const PACKETS = Number(process.env.FUZZ ?? 10_000)
 test.each([
   ['plain', []],
   ['sealed', ['right']],
-])(`${PACKETS} fuzzed packets, %s`, { timeout: 600_000 }, async (_, secrets) => {
+])(`${PACKETS} fuzzed packets, %s`, async (_, secrets) => {
   const options = (ports: number[], i: number) => ({ seeds: i === 0 ? [] : [at(ports[0]!)], secrets })
   await using(RealCluster.of(3, options), async (cluster) => {
     await cluster.start()
