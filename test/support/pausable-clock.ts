@@ -1,8 +1,9 @@
+import { ROUND_MS_MAX } from '../../src/base/batch-pacer.ts'
 import { type Clock, systemClock } from '../../src/base/clock.ts'
 import { until } from './wait.ts'
 
 /** Timers up to this long batch work instead of ending it, so they fire even while the clock is paused. */
-const BATCHING_MS_MAX = 20
+const BATCHING_MS_MAX = ROUND_MS_MAX
 
 /**
  * The clock of an in-process broker. It follows real time until a test pauses it. From then on, the test decides how

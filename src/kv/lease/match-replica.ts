@@ -187,7 +187,10 @@ export class MatchReplica<Held> {
   applied(index: number, nowMs: number): void {
     this.committed(index)
     const report = this.#holder.applied(index, nowMs)
-    if (report !== null && this.#leaderName !== null) {
+    if (this.#leader !== null) {
+      // A holder stops reporting when its lease expires, which is slightly before the leader stops waiting for it.
+      this.#leader.applied({ holder: this.#options.name, incarnation: this.#options.incarnation, applied: index })
+    } else if (report !== null && this.#leaderName !== null) {
       this.#send(this.#leaderName, { type: 'applied', report }, nowMs)
     }
     this.#release(nowMs)

@@ -43,6 +43,18 @@ test('a single replica acknowledges and matches immediately', () => {
   expect(only.ready()).toEqual({ messages: [], released: ['one'], abandoned: [] })
 })
 
+test('a leader does not wait for its own lease that has just expired', () => {
+  const only = leaderOf('a', -2_000)
+  only.confirmed(0)
+  only.tick(0)
+  const nowMs = only.untilMs + 1
+  expect([only.holds(nowMs), only.leasesOut(nowMs)]).toEqual([false, true])
+  only.hold(1, 'one', nowMs)
+  expect(only.ready().released).toEqual([])
+  only.applied(1, nowMs)
+  expect(only.ready().released).toEqual(['one'])
+})
+
 test('an acknowledgement waits until every holder has applied the mutation', () => {
   const [a, b, c] = [leaderOf('a', -2_000), make('b'), make('c')]
   const all = { a, b, c }
