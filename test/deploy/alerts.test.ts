@@ -93,8 +93,7 @@ describe.skipIf(!hasPrometheus && !process.env.CI)("alerts (skipped without Debi
       await third.start()
       await prometheus.shows(tolerant)
       await prometheus.raisesNothing()
-    }),
-  )
+    }))
 
   test('of a single node with workers report a pending restore and a failing schedule', () =>
     using(async (fleet) => {
@@ -110,6 +109,5 @@ describe.skipIf(!hasPrometheus && !process.env.CI)("alerts (skipped without Debi
       await node.runUntilOk('backup', join(temporaryDirectory(), 'by-hand.backup'))
       await prometheus.shows('flockmq_backup_last_success_timestamp_seconds')
       await prometheus.raisesNothing()
-    }),
-  )
+    }))
 })

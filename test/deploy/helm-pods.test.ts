@@ -75,94 +75,91 @@ const store = (text: string) =>
 
 const canRun = process.platform === 'linux' && hasHelm
 
-describe.skipIf(!canRun && !process.env.CI)(
-  'the pods of the chart (skipped without helm)',
-  () => {
-    test('form one cluster, in which only the storage nodes vote and only the other accepts clients', async () => {
-      const [tcp, ws, http, gossip, rpc] = (await freePorts(5)) as [number, number, number, number, number]
-      ports = { tcp, ws, api: http, gossip, rpc }
-      documents = await render({
-        clientNodes: { replicaCount: 1 },
-        auth: { users: JSON.stringify({ users: [{ name: 'alice', password: await hashPassword('secret') }] }) },
-        config: {
-          node: { workers: 2 },
-          cluster: { port: gossip },
-          rpc: { port: rpc },
-          api: { port: http },
-          mqtt: { listeners: { tcp: { port: tcp }, ws: { port: ws } } },
-        },
-      })
-      pods = new Pods(documents, directory, await flockmqOnPath(directory))
-      for (const pod of pods.all) start(pod)
-      await allReady()
-      expect(pods.behind('flockmq').map(({ name }) => name)).toEqual(['flockmq-clients-0'])
-      await expect(connect(pods.all[0]!)).rejects.toMatchObject({ code: 'ECONNREFUSED' })
-
-      await repeatIfAllowed(async () => {
-        const device = await connect(pods.behind('flockmq')[0]!, PERSISTENT)
-        await unlessClosed(device, device.subscribeAsync('orders/#', { qos: 1 }))
-        await device.endAsync()
-      }, ['DISCONNECTED'])
-      await store('first')
+describe.skipIf(!canRun && !process.env.CI)('the pods of the chart (skipped without helm)', () => {
+  test('form one cluster, in which only the storage nodes vote and only the other accepts clients', async () => {
+    const [tcp, ws, http, gossip, rpc] = (await freePorts(5)) as [number, number, number, number, number]
+    ports = { tcp, ws, api: http, gossip, rpc }
+    documents = await render({
+      clientNodes: { replicaCount: 1 },
+      auth: { users: JSON.stringify({ users: [{ name: 'alice', password: await hashPassword('secret') }] }) },
+      config: {
+        node: { workers: 2 },
+        cluster: { port: gossip },
+        rpc: { port: rpc },
+        api: { port: http },
+        mqtt: { listeners: { tcp: { port: tcp }, ws: { port: ws } } },
+      },
     })
+    pods = new Pods(documents, directory, await flockmqOnPath(directory))
+    for (const pod of pods.all) start(pod)
+    await allReady()
+    expect(pods.behind('flockmq').map(({ name }) => name)).toEqual(['flockmq-clients-0'])
+    await expect(connect(pods.all[0]!)).rejects.toMatchObject({ code: 'ECONNREFUSED' })
 
-    test('the workers listen on ports that the NetworkPolicy opens', async () => {
-      const { port } = documents
-        .get('NetworkPolicy/flockmq')
-        .spec.ingress[0].ports.find(({ endPort }: Document) => endPort)
-      const { ip } = pods.behind('flockmq')[0]!
-      const listens = (offset: number) => {
-        const socket = createConnection({ host: ip, port: port + offset })
-        return once(socket, 'connect')
-          .then(
-            () => true,
-            () => false,
-          )
-          .finally(() => socket.destroy())
-      }
-      expect(await Promise.all([0, 1, 2, 3, 4].map(listens))).toEqual([true, true, true, true, false])
-    })
-
-    test('while pod 0 is down, the hook keeps pod 2 running, and ends when pod 0 is back', async () => {
-      const [lowest, , highest] = pods.all as [Pod, Pod, Pod]
-      await stop(lowest, 'SIGKILL')
-      lowest.isEndpoint = highest.isEndpoint = false
-      pods.updateDns()
-      const hook = highest.preStop()
-      await hook.waitFor(/^Stopping flockmq-2 leaves .* without a quorum/m)
-      await store('second')
-      expect(await command(highest, 'safe-to-stop').finished).toMatchObject({ code: 4 })
-      expect(await command(pods.behind('flockmq')[0]!, 'safe-to-stop').finished).toMatchObject({ code: 0 })
-      expect(hook.stdout).not.toContain('can be stopped')
-
-      start(lowest)
-      expect((await hook.finished).stdout).toMatch(/^flockmq-2 can be stopped\n(.*\n)*flockmq-2 is drain(ing|ed)/m)
-      await stop(highest, 'SIGTERM')
-      await store('third')
-    })
-
-    test('a restart of all pods ends although one is down, and keeps the data', async () => {
-      for (const pod of pods.all) pod.isEndpoint = false
-      pods.updateDns()
-      const up = pods.all.filter(({ name }) => name !== 'flockmq-2')
-      await Promise.all(up.map((pod) => pod.preStop().finished.then(() => stop(pod, 'SIGTERM'))))
-
-      for (const pod of pods.all) {
-        pod.isEndpoint = true
-        start(pod)
-      }
-      await allReady()
-      const { messages } = await api(pods.behind('flockmq-api')[0]!, '/api/v1/tenants/default/retained')
-      expect(messages).toHaveLength(3)
-      const queued = new Set<string>()
-      const customHandleAcks: IClientOptions['customHandleAcks'] = (_topic, payload, _packet, done) => {
-        queued.add(String(payload))
-        done(0)
-      }
-      const resume = () => connect(pods.behind('flockmq')[0]!, { ...PERSISTENT, customHandleAcks })
-      const device = await repeatIfAllowed(resume, ['DISCONNECTED'])
-      await until(() => expect([...queued]).toEqual(['first', 'second', 'third']))
+    await repeatIfAllowed(async () => {
+      const device = await connect(pods.behind('flockmq')[0]!, PERSISTENT)
+      await unlessClosed(device, device.subscribeAsync('orders/#', { qos: 1 }))
       await device.endAsync()
-    })
-  },
-)
+    }, ['DISCONNECTED'])
+    await store('first')
+  })
+
+  test('the workers listen on ports that the NetworkPolicy opens', async () => {
+    const { port } = documents
+      .get('NetworkPolicy/flockmq')
+      .spec.ingress[0].ports.find(({ endPort }: Document) => endPort)
+    const { ip } = pods.behind('flockmq')[0]!
+    const listens = (offset: number) => {
+      const socket = createConnection({ host: ip, port: port + offset })
+      return once(socket, 'connect')
+        .then(
+          () => true,
+          () => false,
+        )
+        .finally(() => socket.destroy())
+    }
+    expect(await Promise.all([0, 1, 2, 3, 4].map(listens))).toEqual([true, true, true, true, false])
+  })
+
+  test('while pod 0 is down, the hook keeps pod 2 running, and ends when pod 0 is back', async () => {
+    const [lowest, , highest] = pods.all as [Pod, Pod, Pod]
+    await stop(lowest, 'SIGKILL')
+    lowest.isEndpoint = highest.isEndpoint = false
+    pods.updateDns()
+    const hook = highest.preStop()
+    await hook.waitFor(/^Stopping flockmq-2 leaves .* without a quorum/m)
+    await store('second')
+    expect(await command(highest, 'safe-to-stop').finished).toMatchObject({ code: 4 })
+    expect(await command(pods.behind('flockmq')[0]!, 'safe-to-stop').finished).toMatchObject({ code: 0 })
+    expect(hook.stdout).not.toContain('can be stopped')
+
+    start(lowest)
+    expect((await hook.finished).stdout).toMatch(/^flockmq-2 can be stopped\n(.*\n)*flockmq-2 is drain(ing|ed)/m)
+    await stop(highest, 'SIGTERM')
+    await store('third')
+  })
+
+  test('a restart of all pods ends although one is down, and keeps the data', async () => {
+    for (const pod of pods.all) pod.isEndpoint = false
+    pods.updateDns()
+    const up = pods.all.filter(({ name }) => name !== 'flockmq-2')
+    await Promise.all(up.map((pod) => pod.preStop().finished.then(() => stop(pod, 'SIGTERM'))))
+
+    for (const pod of pods.all) {
+      pod.isEndpoint = true
+      start(pod)
+    }
+    await allReady()
+    const { messages } = await api(pods.behind('flockmq-api')[0]!, '/api/v1/tenants/default/retained')
+    expect(messages).toHaveLength(3)
+    const queued = new Set<string>()
+    const customHandleAcks: IClientOptions['customHandleAcks'] = (_topic, payload, _packet, done) => {
+      queued.add(String(payload))
+      done(0)
+    }
+    const resume = () => connect(pods.behind('flockmq')[0]!, { ...PERSISTENT, customHandleAcks })
+    const device = await repeatIfAllowed(resume, ['DISCONNECTED'])
+    await until(() => expect([...queued]).toEqual(['first', 'second', 'third']))
+    await device.endAsync()
+  })
+})

@@ -9,17 +9,13 @@ import { run } from './run.ts'
 import { TENANT } from './scripted-client.ts'
 import { spreadCluster, THIRDS, until } from './spread-cluster.ts'
 
-
 afterEach(() => vi.restoreAllMocks())
 
-test.each(seeds(1))(
-  'sessions have one owner and wills fire once during long outages, seed %i',
-  async (seed) => {
-    const fences = vi.spyOn(NodeLeader.prototype, 'fenced')
-    await run(seed, LONG)
-    expect(fences).toHaveBeenCalled()
-  },
-)
+test.each(seeds(1))('sessions have one owner and wills fire once during long outages, seed %i', async (seed) => {
+  const fences = vi.spyOn(NodeLeader.prototype, 'fenced')
+  await run(seed, LONG)
+  expect(fences).toHaveBeenCalled()
+})
 
 /**
  * Isolates a node whose clients have wills and keep receiving their own messages there, until its lease has ended. Rejects

@@ -5,7 +5,6 @@ import { fewerInCi } from '../suite/long.ts'
 import { withoutAdmissionControl } from './bugs.ts'
 import { OVERLOAD_DEFAULTS, pacedArrivalMs, play, SCENARIOS, type ScenarioName } from './overload.ts'
 
-
 describe.each(seeds(1))('a fleet that overloads three nodes, seed %i', (seed) => {
   const options = { ...OVERLOAD_DEFAULTS, seed }
   let persistentMs: number | undefined

@@ -2,7 +2,6 @@ import { expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import { run } from './run.ts'
 
-
 /** The faults of this seed keep the cluster down for most of the run, so it has too little traffic to prove much. */
 const MOSTLY_DOWN = 3
 
@@ -17,11 +16,8 @@ test.each(seeds(7, 2).filter((seed) => seed !== MOSTLY_DOWN))(
   },
 )
 
-test(
-  'the same seed gives the same run',
-  async () => {
-    const traces = [await run(3), await run(3), await run(5)].map(({ trace }) => trace)
-    expect(traces[1]).toBe(traces[0])
-    expect(traces[2]).not.toBe(traces[0])
-  },
-)
+test('the same seed gives the same run', async () => {
+  const traces = [await run(3), await run(3), await run(5)].map(({ trace }) => trace)
+  expect(traces[1]).toBe(traces[0])
+  expect(traces[2]).not.toBe(traces[0])
+})

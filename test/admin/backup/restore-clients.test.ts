@@ -165,8 +165,7 @@ test('devices that retry from the start of an empty cluster get all their messag
       await until(async () => expect(await connack(node, 'other/u')).toBe(0))
       expect(await node.metric('flockmq_barriers')).toBe(0)
     }
-  }),
-)
+  }))
 
 test('a killed restore refuses only its tenant, also after a restart, until it is run again', () =>
   using(async (fleet) => {

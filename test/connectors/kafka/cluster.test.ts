@@ -83,7 +83,7 @@ describe.skipIf(skipsKafka())('the Kafka connector with three brokers', () => {
     client = await KafkaClient.connect(settings, new AbortController().signal)
     // Keep the consumer groups on the broker that is never stopped.
     await createTopic('__consumer_offsets', [1])
-  }, 600_000)
+  })
 
   afterAll(async () => {
     client?.close()

@@ -51,11 +51,8 @@ describe('three stores in separate processes', () => {
     TEST_MS,
   )
 
-  test.runIf(MEASURE)(
-    'a thousand idle ranges use less than 5 percent of a core',
-    async () => {
-      const { percentOfACore } = await idle({ program, stores: 3, ranges: 1_000, settleMs: 30_000, ms: 20_000 }, silent)
-      expect(Number(percentOfACore)).toBeLessThan(5)
-    },
-  )
+  test.runIf(MEASURE)('a thousand idle ranges use less than 5 percent of a core', async () => {
+    const { percentOfACore } = await idle({ program, stores: 3, ranges: 1_000, settleMs: 30_000, ms: 20_000 }, silent)
+    expect(Number(percentOfACore)).toBeLessThan(5)
+  })
 })

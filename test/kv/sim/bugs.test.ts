@@ -7,27 +7,21 @@ import { type RunOptions, run } from './run.ts'
 const TRIES_MAX = 40
 
 describe('a planted bug is caught, and the same seed passes without it', () => {
-  test.each(Object.entries(BUGS))(
-    '%s',
-    async (_, bug) => {
-      const seed = await firstCaught(bug)
-      expect(seed).not.toBeNull()
-      await run(seed!, bug.where)
-    },
-  )
+  test.each(Object.entries(BUGS))('%s', async (_, bug) => {
+    const seed = await firstCaught(bug)
+    expect(seed).not.toBeNull()
+    await run(seed!, bug.where)
+  })
 
-  test(
-    'stale reads from any replica',
-    async () => {
-      const seed = await firstCaught({
-        plant: () => () => {},
-        breaks: /^Violation: Linearizability/,
-        where: { staleReads: true, voters: 3 },
-      })
-      expect(seed).not.toBeNull()
-      await run(seed!, { voters: 3 })
-    },
-  )
+  test('stale reads from any replica', async () => {
+    const seed = await firstCaught({
+      plant: () => () => {},
+      breaks: /^Violation: Linearizability/,
+      where: { staleReads: true, voters: 3 },
+    })
+    expect(seed).not.toBeNull()
+    await run(seed!, { voters: 3 })
+  })
 })
 
 test('an error from a broken plant does not count as catching the bug', async () => {

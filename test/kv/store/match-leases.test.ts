@@ -355,21 +355,18 @@ describe('a planted bug is caught', () => {
       mergeBehind(new MatchRig({ seed, splits: ['km'] })),
     'a new leader does not wait for the leases of the previous leader': (seed) => leaderBehind(new MatchRig({ seed })),
   }
-  test.each(Object.entries(MATCH_BUGS))(
-    '%s',
-    async (name, plant) => {
-      const take = plant()
-      try {
-        let found: Error | null = null
-        for (let seed = 1; seed <= 12 && found === null; seed++) {
-          await (runs[name] ?? matchChaos)(seed).catch((error: Error) => {
-            found = error
-          })
-        }
-        expect(found).toMatchObject({ message: expect.stringMatching(/ matches "\w" without /) })
-      } finally {
-        take()
+  test.each(Object.entries(MATCH_BUGS))('%s', async (name, plant) => {
+    const take = plant()
+    try {
+      let found: Error | null = null
+      for (let seed = 1; seed <= 12 && found === null; seed++) {
+        await (runs[name] ?? matchChaos)(seed).catch((error: Error) => {
+          found = error
+        })
       }
-    },
-  )
+      expect(found).toMatchObject({ message: expect.stringMatching(/ matches "\w" without /) })
+    } finally {
+      take()
+    }
+  })
 })
