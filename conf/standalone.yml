@@ -154,7 +154,8 @@ mqtt:
         # a user name, and unlisted adds every name that is not in the users file. The ACL applies to them.
         # (one of none, anonymous, unlisted)
         #guests: none
-      # Certificates of a tls, wss or https listener. Changed files are reloaded without a restart.
+      # Certificates and protocol settings of a tls, wss or https listener. Changed files are reloaded without
+      # a restart.
       tls:
         # PEM file: certificate chain. If unset: required for tls, wss and https.
         #cert:
@@ -173,6 +174,20 @@ mqtt:
         # Field of the client certificate's subject that names the user. The certificate then authenticates
         # the client, and no password is checked. (one of none, cn, o, ou)
         #userFromCert: none
+        # Oldest TLS version to accept. Below TLSv1.2, `ciphers` must include @SECLEVEL=0. (one of TLSv1,
+        # TLSv1.1, TLSv1.2, TLSv1.3)
+        #minVersion: TLSv1.2
+        # Newest TLS version to use. (one of TLSv1, TLSv1.1, TLSv1.2, TLSv1.3)
+        #maxVersion: TLSv1.3
+        # OpenSSL cipher list in order of preference, such as HIGH:@SECLEVEL=1 for old devices. If unset: the
+        # ciphers and the security level of Node.js.
+        #ciphers:
+        # Maximum data in a TLS record to a client. The default suits devices with a TLS buffer of 2 KiB.
+        # (bytes from 512 to 16KiB)
+        #recordBytesMax: 1920
+        # How long after a full handshake a client can resume its TLS session; 0 disables session tickets. (an
+        # integer from 0 to 604800 seconds)
+        #resumptionSeconds: 604800
     ws:
       #type: ws
       #port: 8083
@@ -181,8 +196,8 @@ mqtt:
     # Maximum size of a packet from a client. Sent to MQTT 5 clients as Maximum Packet Size. (bytes from 1KiB
     # to 16MiB)
     #packetBytesMax: 1MiB
-    # Time allowed from accepting a connection to a complete CONNECT, including the TLS and WebSocket
-    # handshakes. (an integer from 1 to 300 seconds)
+    # Time allowed from accepting a connection to a complete CONNECT. A TLS handshake whose ClientHello has
+    # arrived may take 60 s, and extends this time. (an integer from 1 to 300 seconds)
     #connectTimeoutSeconds: 10
     # Maximum concurrent connections. Also capped by the open file limit, of which 500 are reserved for other
     # uses. (an integer from 1 to 10000000)

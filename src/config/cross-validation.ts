@@ -23,6 +23,7 @@ import {
 import { usesAuth } from './auth-providers.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 import { splitSecrets } from './secret-list.ts'
+import { checkTlsSettings } from './tls-settings.ts'
 
 const TENANT_NAME = '1 to 64 letters, digits and _ . : @ -'
 
@@ -125,6 +126,7 @@ function checkListener(key: string, listener: ListenerConfig): string[] {
       `${key}.tls.tenantFromCert: needs tls.requireClientCert: true, or a client could omit its certificate`,
     )
   }
+  problems.push(...checkTlsSettings(tls).map((problem) => `${key}.tls.${problem}`))
   problems.push(...checkTrustedProxies(listener.trustedProxies).map((problem) => `${key}.${problem}`))
   if (type === 'unix' && path === null)
     problems.push(`${key}.path: is required with type unix: the path of the socket file`)

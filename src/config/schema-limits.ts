@@ -20,7 +20,7 @@ export const LIMIT_OPTIONS = {
     max: 300,
     unit: 'seconds',
     sentence:
-      'Time allowed from accepting a connection to a complete CONNECT, including the TLS and WebSocket handshakes.',
+      'Time allowed from accepting a connection to a complete CONNECT. A TLS handshake whose ClientHello has arrived may take 60 s, and extends this time.',
   },
   connectionsMax: {
     type: 'integer',

@@ -1,5 +1,6 @@
 import { AUTH_FILE_OPTIONS } from '../auth/file-options.ts'
 import type { OptionTable } from '../base/option.ts'
+import { RECORD_BYTES_DEFAULT, RESUMPTION_SECONDS_MAX, TLS_VERSIONS } from '../base/tls-policy.ts'
 import { LISTENER_TYPES } from '../mqtt/listener/types.ts'
 
 /** The options of one listener. */
@@ -82,7 +83,8 @@ export const LISTENER_OPTIONS = {
   },
   tls: {
     type: 'group',
-    sentence: 'Certificates of a tls, wss or https listener. Changed files are reloaded without a restart.',
+    sentence:
+      'Certificates and protocol settings of a tls, wss or https listener. Changed files are reloaded without a restart.',
     options: {
       cert: {
         type: 'string',
@@ -134,6 +136,35 @@ export const LISTENER_OPTIONS = {
         choices: ['none', 'cn', 'o', 'ou'],
         sentence:
           "Field of the client certificate's subject that names the user. The certificate then authenticates the client, and no password is checked.",
+      },
+      minVersion: {
+        type: 'choice',
+        default: 'TLSv1.2',
+        choices: TLS_VERSIONS,
+        sentence: 'Oldest TLS version to accept. Below TLSv1.2, `ciphers` must include @SECLEVEL=0.',
+      },
+      maxVersion: { type: 'choice', default: 'TLSv1.3', choices: TLS_VERSIONS, sentence: 'Newest TLS version to use.' },
+      ciphers: {
+        type: 'string',
+        default: null,
+        absent: 'the ciphers and the security level of Node.js',
+        sentence: 'OpenSSL cipher list in order of preference, such as HIGH:@SECLEVEL=1 for old devices.',
+      },
+      recordBytesMax: {
+        type: 'integer',
+        default: RECORD_BYTES_DEFAULT,
+        min: 512,
+        max: 16_384,
+        unit: 'bytes',
+        sentence: 'Maximum data in a TLS record to a client. The default suits devices with a TLS buffer of 2 KiB.',
+      },
+      resumptionSeconds: {
+        type: 'integer',
+        default: RESUMPTION_SECONDS_MAX,
+        min: 0,
+        max: RESUMPTION_SECONDS_MAX,
+        unit: 'seconds',
+        sentence: 'How long after a full handshake a client can resume its TLS session; 0 disables session tickets.',
       },
     },
   },

@@ -8,6 +8,7 @@ import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
 import { authProviders, usesAuth } from './auth-providers.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 import { resemblesList, SECRET_LENGTH_MIN } from './secret-list.ts'
+import { cipherWarnings } from './tls-settings.ts'
 
 /** Configuration keys (or groups of keys) that have no effect, together with the reason why they have none. */
 type Unused = [keys: readonly string[], reason: string]
@@ -30,6 +31,9 @@ export function findWarnings(config: Config, changed: ReadonlySet<string>): stri
   return [
     ...unused.flatMap(([keys, reason]) => keys.filter(isChanged).map((key) => `${key}: has no effect ${reason}`)),
     ...(servesClients ? checkListeners(listeners) : []),
+    ...listeners.flatMap(([name, { tls }]) =>
+      cipherWarnings(tls.ciphers).map((it) => `mqtt.listeners.${name}.tls.${it}`),
+    ),
     ...checkTenants(config),
     ...checkFilters(config),
     ...checkSecrets(config),
@@ -138,6 +142,10 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     const { type, tls, connectionsMax } = listener
     if (!usesWebSocket(type) && !servesHttp(type))
       unused.push([under(key, 'origins', 'trustedProxies'), `on a listener of type ${type}`])
+    if (!usesTls(type)) {
+      const keys = under(`${key}.tls`, 'minVersion', 'maxVersion', 'ciphers', 'recordBytesMax', 'resumptionSeconds')
+      unused.push([keys, `on a listener of type ${type}`])
+    }
     if (type === 'unix') unused.push([under(key, 'host', 'port'), 'on a listener of type unix'])
     if (connectionsMax !== null && connectionsMax > mqtt.limits.connectionsMax) {
       unused.push([under(key, 'connectionsMax'), `above mqtt.limits.connectionsMax (${mqtt.limits.connectionsMax})`])

@@ -47,6 +47,8 @@ export type MqttParts = Services<
    * Passes connections that the main process accepts to the node's worker processes. Absent if the node has no workers.
    */
   handoff?: Handoff | undefined
+  /** Derives the secrets of TLS session tickets. If absent, a ticket works only in the process that issued it. */
+  ticketSecrets?: () => Promise<Buffer[]>
   /** Runs a callback in the next event loop turn. Default: `setImmediate`. */
   defer?: (callback: () => void) => void
   /**

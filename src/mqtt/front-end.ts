@@ -123,7 +123,7 @@ export class MqttServer implements MetricSource {
 
   /** Opens the listeners and starts accepting clients. */
   async start(): Promise<readonly Listener[]> {
-    const { log } = this.#parts
+    const { log, ticketSecrets } = this.#parts
     const { admission, scheduler } = this.#services
     const clock = wallClock(this.#parts.clock)
     this.#listeners = await openListeners(this.#options.listeners, this.accept.bind(this), {
@@ -135,6 +135,7 @@ export class MqttServer implements MetricSource {
       connectionRatePerSecond: this.#options.connectionRatePerSecond,
       handshakeTimeoutMs: this.#options.connectTimeoutMs,
       handshakesMax: this.#options.handshakesMax,
+      ticketSecrets: ticketSecrets === undefined ? [] : await ticketSecrets(),
       offload: this.#offload,
       handoff: this.#parts.handoff,
       // While connections wait for admission, a new one only joins them, which is cheap.

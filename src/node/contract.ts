@@ -30,7 +30,7 @@ export interface NodeContext {
   /** Stops the node after a failed disk write. If this is absent, the error is logged and the process exits. */
   onDiskFailure?: (error: Error) => void
   /** Set if this process is a worker, which serves client connections for the node `parent`. */
-  worker?: { index: number; parent: NodeId; handoff: Handoff; damaged(detail: string): void }
+  worker?: { index: number; parent: NodeId; ticketSecret: string; handoff: Handoff; damaged(detail: string): void }
 }
 
 /** The context that a running node gives its modules. Its log level can be changed at run time. */

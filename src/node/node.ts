@@ -49,6 +49,7 @@ import { DamageWatch } from './repair/watch.ts'
 import { type Services, startServices } from './services.ts'
 import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
+import { ticketSecrets } from './ticket-secrets.ts'
 import { assertTimeouts } from './timeouts.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { backupFreshness } from './wiring/backup.ts'
@@ -215,6 +216,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
     log: clientsLog,
     node: hostId,
     handoff,
+    ticketSecrets: () => ticketSecrets(config.cluster.secret, context.worker?.ticketSecret),
     connectionsFitting,
   })
   ownConnections = () => mqtt?.connections ?? 0
@@ -357,7 +359,7 @@ function watchDamage({ served: { engine, files }, restarts, stops }: Assembly, c
 function createMqttServer(
   { config, services, ranges, plugins, clock }: Omit<NodeParts, 'mqtt'>,
   current: MetadataCopy,
-  own: Pick<MqttParts, 'bans' | 'balancer' | 'log' | 'node' | 'handoff' | 'connectionsFitting'>,
+  own: Pick<MqttParts, 'bans' | 'balancer' | 'log' | 'node' | 'handoff' | 'ticketSecrets' | 'connectionsFitting'>,
 ): MqttServer | null {
   const { clients } = services.parts
   if (clients === null) return null

@@ -65,6 +65,8 @@ export const QUICK: readonly string[] = [
   'mqtt/listener/crl',
   'mqtt/listener/handshake-log',
   'mqtt/listener/paced-close',
+  'mqtt/listener/session-tickets',
+  'mqtt/listener/slow-handshakes',
   'mqtt/listener/tls',
   'mqtt/listener/trusted-proxies',
   'mqtt/listener/ws',

@@ -88,7 +88,9 @@ export class HttpDeviceServer implements MetricSource {
         this.#connections.delete(connection.stream)
       },
     }
-    const timing = { clock: wallClock(this.#services.clock), connectTimeoutMs: this.#services.limits.connectTimeoutMs }
+    // The request takes the same link as the handshake, however slow that was.
+    const connectTimeoutMs = this.#services.limits.connectTimeoutMs + (socket.handshakeMs ?? 0)
+    const timing = { clock: wallClock(this.#services.clock), connectTimeoutMs }
     const connection = new HttpConnection(transport, handler, timing, (stream) =>
       this.#parser.emit('connection', stream),
     )

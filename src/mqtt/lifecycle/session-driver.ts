@@ -21,7 +21,7 @@ import type { ClientInfo } from '../connection/client-info.ts'
 import { Connection, type ConnectionServices, type SessionHandler } from '../connection/connection.ts'
 import { pauseUntil } from '../connection/read-control.ts'
 import { Inbound, type InboundServices } from '../inbound/inbound.ts'
-import type { ConnectionInfo, Transport } from '../listener/index.ts'
+import { type ConnectionInfo, postponementMs, type Transport } from '../listener/index.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import { ClientSender, type SenderServices } from '../outbound/client-sender.ts'
@@ -120,6 +120,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#services = services
     this.#traffic = services.traffic.unknownTenant
     this.#session = new Session(socket.acceptedAtMs, services.limits)
+    this.#session.postponeDeadline(postponementMs(socket.handshakeMs ?? 0))
     this.#connection = new Connection(transport, this, services)
     this.#arrival = new Arrival(this, this.#connection, services, ticket)
   }

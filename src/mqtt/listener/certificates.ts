@@ -1,19 +1,19 @@
-import { createPrivateKey, type KeyObject, randomBytes } from 'node:crypto'
+import { createPrivateKey, type KeyObject } from 'node:crypto'
 import { createSecureContext, type PeerCertificate } from 'node:tls'
 import { fingerprint } from '../../auth/file-watch.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFile } from '../../base/io/bounded-read.ts'
+import { tlsPolicy } from '../../base/tls-policy.ts'
 import type { CertificateInfo, TlsOptions } from './contract.ts'
 import { parseCrls } from './crl.ts'
 import { earliestExpiryMs, type PemCertificate, parseCertificates, withTrustAnchors } from './pem.ts'
 import { Issuers, Revocations } from './revocations.ts'
 
-const TICKET_KEYS_BYTES = 48
 /** Maximum size of a CRL file. It is parsed on the event loop. */
 const CRL_BYTES_MAX = 8 * 1024 * 1024
 
-/** Paths of an endpoint's PEM files. */
-export type PemFiles = Pick<TlsOptions, 'cert' | 'key' | 'ca' | 'crl'>
+/** Paths of an endpoint's PEM files, and its ciphers, whose security level decides which keys are usable. */
+export type PemFiles = Pick<TlsOptions, 'ciphers' | 'cert' | 'key' | 'ca' | 'crl'>
 
 /** The validated contents of the PEM files. The key is known to match the certificate. */
 export interface Credentials {
@@ -26,11 +26,6 @@ export interface Credentials {
    * handle TLS for a node, because the node's own process checks the CRLs.
    */
   revocations?: Revocations | undefined
-  /**
-   * The keys that encrypt TLS session tickets. Each listener gets new ones whenever its certificates are loaded. All
-   * child processes that handle its TLS share the keys, so a client can resume its TLS session with any of them.
-   */
-  ticketKeys: Buffer
   /** Expiry of the certificate, in milliseconds since the Unix epoch. */
   expiresAtMs: number
   /**
@@ -68,7 +63,7 @@ export async function loadCredentials(endpoint: string, tls: PemFiles): Promise<
   }
   const ca = authorities && withTrustAnchors(authorities)
   try {
-    createSecureContext(ca === null ? { cert, key } : { cert, key, ca })
+    createSecureContext({ cert, key, ...(ca && { ca }), ...tlsPolicy(process.versions.openssl, tls) })
   } catch (error) {
     const { reason, message } = error as Error & { reason?: string }
     throw invalid(endpoint, `tls.cert: OpenSSL cannot use "${tls.cert}": ${reason ?? message}`, error)
@@ -78,7 +73,6 @@ export async function loadCredentials(endpoint: string, tls: PemFiles): Promise<
     key,
     ca,
     revocations: tls.crl ? await loadRevocations(endpoint, tls.crl, authorities ?? []) : undefined,
-    ticketKeys: randomBytes(TICKET_KEYS_BYTES),
     expiresAtMs: Date.parse(leaf.validTo),
     chainExpiresAtMs: earliestExpiryMs(chain),
     caExpiresAtMs: authorities && earliestExpiryMs(authorities),

@@ -1,6 +1,7 @@
 import type { Clock } from '../../base/clock.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
+import type { TlsSettings } from '../../base/tls-policy.ts'
 import type { Ticket } from '../admission/index.ts'
 import type { Handle } from './node-internals.ts'
 import type { ListenerType } from './types.ts'
@@ -66,6 +67,8 @@ export interface ConnectionInfo {
   readonly certificateTenant: string | null
   /** Monotonic time at which the socket was accepted. The CONNECT timeout starts here. */
   readonly acceptedAtMs: number
+  /** How long the handshakes of a TLS connection took, which postpones that timeout. */
+  readonly handshakeMs?: number
 }
 
 export interface CertificateInfo {
@@ -119,12 +122,16 @@ export interface ListenerOptions {
 /**
  * Paths of the PEM files with a listener's TLS certificate, key and CA. Changed files are reloaded without a restart.
  */
-export interface TlsOptions {
+export interface TlsOptions extends TlsSettings {
   cert: string | null
   key: string | null
   ca: string | null
   /** The file with the certificate revocation lists for client certificates. */
   crl?: string | null
+  /** Maximum data in a TLS record that is sent after the handshake. */
+  recordBytesMax?: number
+  /** The lifetime of a session ticket. 0 disables resumption. */
+  resumptionSeconds?: number
   requireClientCert: boolean
   tenantFromCert: 'none' | 'cn' | 'o' | 'ou'
 }
@@ -136,10 +143,12 @@ export interface TlsOptions {
 export interface StageContext {
   clock: Clock
   scheduler: Scheduler
-  /** Total time allowed from accept to the end of the PROXY, TLS and WebSocket handshakes. */
+  /** Total time allowed from accept to the end of the PROXY, TLS and WebSocket handshakes. A slow TLS client gets more. */
   handshakeTimeoutMs: number
   /** Maximum concurrent TLS handshakes per listener. Further connections wait without being read. */
   handshakesMax: number
+  /** The sources of the keys of session tickets. Without any, a ticket works only in the process that issued it. */
+  ticketSecrets: readonly Buffer[]
 }
 
 /** An open listener. */

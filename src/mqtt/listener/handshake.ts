@@ -44,7 +44,20 @@ export interface Handshake extends Origin {
   /** Length in bytes of the PROXY protocol header, set once all of it has been read. */
   proxyBytes: number
   done: boolean
-  readonly cancelTimeout: () => void
+  /** The time from the accept to the end of the TLS handshake, or 0 before that and without TLS. */
+  tlsMs: number
+  cancelTimeout: () => void
+}
+
+/** The time allowed for a TLS handshake whose ClientHello has arrived. Slow processors and radio links need it. */
+export const TLS_MS_MAX = 60_000
+
+/**
+ * Returns by how much a TLS handshake of `tlsMs` postpones a timeout that started at the accept. Its own time does not
+ * count, and the client gets as much again, because its next packet takes the same slow link.
+ */
+export function postponementMs(tlsMs: number): number {
+  return 2 * tlsMs
 }
 
 /** Records why a client's handshake failed, unless an earlier failure is already recorded. */

@@ -12,6 +12,7 @@
  *   which closes after sending nothing or only a PROXY header, is counted as aborted and not logged.
  * - Handshakes are bounded: one timeout from accept to the last stage, 4 KiB of PROXY header, 8 KiB of HTTP header,
  *   and `handshakesMax` concurrent TLS handshakes. A silent client holds a TLS slot for at most one second.
+ *   Only a complete ClientHello extends the timeout.
  * - A TLS handshake starts when its first bytes arrive. One starts per event loop turn, or up to four if turns are long.
  * - WebSocket messages are streamed, not buffered, so they may have any size.
  * - A transport lives at most two seconds after `end` or the peer's close. `onClose` is called once, as the last
@@ -32,6 +33,7 @@ export { Admission } from './admission.ts'
 export type * from './contract.ts'
 export type { AcceptUpdate, CreditedAccept } from './credited-accept.ts'
 export type { AcceptedConnection, Handoff, SharedListener } from './handoff.ts'
+export { postponementMs } from './handshake.ts'
 export type { ListenerContext } from './listener.ts'
 export { ListenerMetrics } from './metrics.ts'
 export type { ServerHandle } from './node-internals.ts'

@@ -215,10 +215,10 @@ export class OpenListener implements Listener {
   }
 
   #use(credentials: Credentials): void {
-    const { handshakeTimeoutMs, handshakesMax } = this.#context
+    const { handshakeTimeoutMs, handshakesMax, ticketSecrets } = this.#context
     this.#stages?.use(credentials)
-    const limits = { handshakeTimeoutMs, handshakesMax }
-    this.#tls = { options: this.#options, limits, credentials: { ...credentials, revocations: undefined } }
+    const context = { handshakeTimeoutMs, handshakesMax, ticketSecrets }
+    this.#tls = { options: this.#options, context, credentials: { ...credentials, revocations: undefined } }
   }
 
   #listen(): Promise<void> {
@@ -389,7 +389,10 @@ export class OpenListener implements Listener {
     ticket.phase = 'handshake'
     this.#beginHandshakes(connection, {
       opened: (transport, origin) => {
-        admissionControl.queuedFor('handshake', origin.queuedMs)
+        const { clock, handshakeTimeoutMs } = this.#context
+        // The wait of a slow client is too long ago to describe the present queue.
+        const isRecent = clock.monotonic() - origin.acceptedAtMs <= handshakeTimeoutMs
+        if (isRecent) admissionControl.queuedFor('handshake', origin.queuedMs)
         if (!this.#opened(transport, origin, ticket)) admissionControl.end(ticket)
       },
       failed: (failure, address, reason) => {
@@ -509,6 +512,7 @@ export class OpenListener implements Listener {
       certificate,
       certificateTenant: tenantOf(certificate, this.#options.tls.tenantFromCert),
       acceptedAtMs,
+      handshakeMs: this.#tls === null ? 0 : Math.round(this.#context.clock.monotonic() - acceptedAtMs),
     }
     this.#handler(transport, info, ticket)
   }

@@ -2,13 +2,25 @@ import type { Socket } from 'node:net'
 import { CLOSED_DURING_TLS } from '../../base/tls-failure.ts'
 import type { Credentials } from './certificates.ts'
 import type { ListenerOptions, StageContext, Transport } from './contract.ts'
-import { fail, type Handshake, type Origin, type Outcome, recordFailure } from './handshake.ts'
+import {
+  fail,
+  type Handshake,
+  type Origin,
+  type Outcome,
+  postponementMs,
+  recordFailure,
+  TLS_MS_MAX,
+} from './handshake.ts'
 import { paceClose } from './paced-close.ts'
 import { readProxyHeader } from './proxy-stage.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { TlsStage } from './tls-stage.ts'
 import { WsStage } from './ws-stage.ts'
 import { WsTransport } from './ws-transport.ts'
+
+/** This many times `handshakesMax` handshakes may outlast the ordinary timeout, which bounds the memory that they hold. */
+const PROLONGED_FACTOR = 16
+const nothing = () => {}
 
 /** Turns an accepted socket into a transport by running the listener's PROXY, TLS and WebSocket stages. */
 export class Stages {
@@ -17,6 +29,8 @@ export class Stages {
   readonly #tls: TlsStage | null
   readonly #ws: WsStage | null
   readonly #handshakes = new Set<Handshake>()
+  /** The handshakes that have outlasted the ordinary timeout. */
+  readonly #prolonged = new Set<Handshake>()
 
   /** @param credentials null if the listener does not use TLS */
   constructor(options: ListenerOptions, context: StageContext, credentials: Credentials | null) {
@@ -39,15 +53,6 @@ export class Stages {
    * calling exactly one method of `outcome`. The handshake timeout counts from when the socket was accepted.
    */
   begin(accepted: Origin & Pick<Handshake, 'socket' | 'transport'>, outcome: Outcome): void {
-    const { clock, handshakeTimeoutMs } = this.#context
-    const leftMs = Math.max(0, Math.ceil(accepted.acceptedAtMs + handshakeTimeoutMs - clock.monotonic()))
-    const cancelTimeout = clock.after(leftMs, () => {
-      fail(
-        handshake,
-        'handshakeTimeouts',
-        `the ${handshake.stage} handshake was not complete after ${handshakeTimeoutMs} ms`,
-      )
-    })
     const handshake: Handshake = {
       outcome,
       ...accepted,
@@ -56,8 +61,10 @@ export class Stages {
       stage: 'PROXY',
       proxyBytes: 0,
       done: false,
-      cancelTimeout,
+      tlsMs: 0,
+      cancelTimeout: nothing,
     }
+    this.#setDeadline(handshake, this.#context.handshakeTimeoutMs)
     this.#handshakes.add(handshake)
     handshake.socket.once('close', () => {
       if (handshake.done) return
@@ -79,6 +86,29 @@ export class Stages {
     for (const handshake of this.#handshakes) fail(handshake, 'handshakeAborted', null)
   }
 
+  #setDeadline(handshake: Handshake, allowedMs: number): void {
+    const { clock } = this.#context
+    const leftMs = Math.max(0, Math.ceil(handshake.acceptedAtMs + allowedMs - clock.monotonic()))
+    handshake.cancelTimeout = clock.after(leftMs, () => this.#onDeadline(handshake, allowedMs))
+  }
+
+  /** Gives a slow TLS client more time, and closes any other. A timely handshake thus needs only one timer. */
+  #onDeadline(handshake: Handshake, allowedMs: number): void {
+    const { handshakeTimeoutMs, handshakesMax } = this.#context
+    const { stage, socket, tlsMs } = handshake
+    // The server writes nothing before it has a complete ClientHello.
+    const hasHello = stage === 'TLS' && socket.bytesWritten > 0
+    const longerMs = hasHello ? TLS_MS_MAX : handshakeTimeoutMs + postponementMs(tlsMs)
+    const reason = `the ${stage} handshake was not complete after ${allowedMs} ms`
+    if (longerMs <= allowedMs) return fail(handshake, 'handshakeTimeouts', reason)
+    if (!this.#prolonged.has(handshake) && this.#prolonged.size >= PROLONGED_FACTOR * handshakesMax) {
+      const limit = `${this.#prolonged.size} others are slow too (${PROLONGED_FACTOR} times mqtt.limits.handshakesMax)`
+      return fail(handshake, 'handshakeTimeouts', `${reason}, and ${limit}`)
+    }
+    this.#prolonged.add(handshake)
+    this.#setDeadline(handshake, longerMs)
+  }
+
   #afterProxy(handshake: Handshake): void {
     if (this.#tls !== null) this.#tls.start(handshake)
     else if (this.#ws !== null) this.#ws.start(handshake, handshake.socket)
@@ -86,6 +116,7 @@ export class Stages {
   }
 
   #afterTls(handshake: Handshake, socket: Socket): void {
+    handshake.tlsMs = Math.round(this.#context.clock.monotonic() - handshake.acceptedAtMs)
     if (this.#ws !== null) return this.#ws.start(handshake, socket)
     paceClose(socket, this.#context.scheduler)
     const transport = new SocketTransport()
@@ -103,6 +134,7 @@ export class Stages {
     handshake.done = true
     handshake.cancelTimeout()
     this.#handshakes.delete(handshake)
+    this.#prolonged.delete(handshake)
   }
 }
 

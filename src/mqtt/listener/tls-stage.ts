@@ -1,23 +1,30 @@
-import { X509Certificate } from 'node:crypto'
+import { constants, X509Certificate } from 'node:crypto'
 import type { Socket } from 'node:net'
-import { createServer, type PeerCertificate, type Server, type TLSSocket } from 'node:tls'
+import { createServer, type PeerCertificate, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls'
 import type { Clock } from '../../base/clock.ts'
 import { Fifo } from '../../base/fifo.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
 import { describeRejectedCertificate, describeTlsError } from '../../base/tls-failure.ts'
-import { tlsPolicy } from '../../base/tls-policy.ts'
+import { RECORD_BYTES_DEFAULT, RESUMPTION_SECONDS_MAX, tlsPolicy } from '../../base/tls-policy.ts'
 import type { Credentials } from './certificates.ts'
 import { describeCertificate } from './certificates.ts'
-import type { CertificateInfo, ListenerOptions, StageContext } from './contract.ts'
-import { fail, type Handshake, quoted } from './handshake.ts'
+import type { CertificateInfo, ListenerOptions, StageContext, TlsOptions } from './contract.ts'
+import { fail, type Handshake, quoted, TLS_MS_MAX } from './handshake.ts'
 import { parseCertificates } from './pem.ts'
 import { Issuers } from './revocations.ts'
+import { TicketKeys } from './session-tickets.ts'
 
 /**
  * A TLS handshake stops counting towards the concurrency limit after this many ms. By then it is only waiting for its
  * client, which costs almost nothing. Without this timeout, `handshakesMax` silent clients could block all others.
  */
 const SLOT_MS = 1_000
+
+/** The listener options that decide a handshake error, for the log. */
+const HINTS: Record<string, string> = {
+  ERR_SSL_NO_SHARED_CIPHER: "; check tls.ciphers, and that the client supports the type of the server's key",
+  ERR_SSL_UNSUPPORTED_PROTOCOL: '; check tls.minVersion and tls.maxVersion',
+}
 
 type Next = (handshake: Handshake, socket: TLSSocket) => void
 
@@ -27,6 +34,8 @@ type Next = (handshake: Handshake, socket: TLSSocket) => void
  */
 export class TlsStage {
   readonly #server: Server
+  readonly #options: ListenerOptions
+  readonly #ticketSecrets: readonly Buffer[]
   readonly #clock: Clock
   readonly #scheduler: Scheduler
   readonly #handshakesMax: number
@@ -50,6 +59,8 @@ export class TlsStage {
   #issuers: Issuers | null
 
   constructor(options: ListenerOptions, context: StageContext, credentials: Credentials, next: Next) {
+    this.#options = options
+    this.#ticketSecrets = context.ticketSecrets
     this.#clock = context.clock
     this.#scheduler = context.scheduler
     this.#handshakesMax = context.handshakesMax
@@ -57,15 +68,17 @@ export class TlsStage {
     this.#next = next
     this.#issuers = options.tls.crl ? issuersOf(credentials) : null
     this.#server = createServer({
-      ...secureOptions(credentials),
-      ALPNProtocols: [options.type === 'tls' ? 'mqtt' : 'http/1.1'],
+      ...secureOptions(credentials, options.tls),
+      ALPNCallback: options.type === 'tls' ? selectMqttProtocol : selectHttpProtocol,
       // Leave `rejectUnauthorized` off, because it would drop a client with a bad certificate without reporting why.
       // Node.js still verifies the certificate, and #onSecure acts on the result.
       requestCert: credentials.ca !== null,
       rejectUnauthorized: false,
-      handshakeTimeout: context.handshakeTimeoutMs,
+      // `Stages` enforces the deadline. This timer cannot be disabled, and must not fire first.
+      handshakeTimeout: context.handshakeTimeoutMs + TLS_MS_MAX,
       pauseOnConnect: true,
     })
+    this.#installTicketKeys(credentials)
     this.#server.on('secureConnection', (socket) => this.#onSecure(socket))
     this.#server.on('tlsClientError', (error, socket) => this.#onError(error, socket))
   }
@@ -78,8 +91,13 @@ export class TlsStage {
 
   /** Uses new credentials for later handshakes. Open connections are not affected. */
   use(credentials: Credentials): void {
-    this.#server.setSecureContext(secureOptions(credentials))
+    this.#server.setSecureContext(secureOptions(credentials, this.#options.tls))
+    this.#installTicketKeys(credentials)
     this.#issuers &&= issuersOf(credentials)
+  }
+
+  #installTicketKeys({ ca }: Credentials): void {
+    new TicketKeys(this.#ticketSecrets, this.#options, ca, this.#clock).install(this.#server)
   }
 
   #pump(): void {
@@ -140,6 +158,8 @@ export class TlsStage {
       return
     }
     socket.on('error', () => {})
+    // The limit applies only from here, because mbedTLS 2 cannot read a handshake message that spans several records.
+    socket.setMaxSendFragment(this.#options.tls.recordBytesMax ?? RECORD_BYTES_DEFAULT)
     this.#release(key, handshake)
     // Treat a client certificate that failed verification as if the client had sent none.
     const peer = socket.authorized ? socket.getPeerCertificate() : null
@@ -158,7 +178,7 @@ export class TlsStage {
   #onError(error: NodeJS.ErrnoException, socket: TLSSocket): void {
     const handshake = this.#running.get(keyOf(socket))
     const failure = error.code === 'ECONNRESET' ? 'handshakeAborted' : 'tlsFailed'
-    if (handshake !== undefined) fail(handshake, failure, describeTlsError(error))
+    if (handshake !== undefined) fail(handshake, failure, describeTlsError(error) + (HINTS[error.code ?? ''] ?? ''))
     socket.destroy()
   }
 }
@@ -183,9 +203,25 @@ function keyOf(socket: Socket): string {
   return `${socket.localAddress} ${socket.localPort} ${socket.remoteAddress} ${socket.remotePort}`
 }
 
-function secureOptions({ cert, key, ca, ticketKeys }: Credentials) {
-  // Set a fixed session id context, so that a TLS session can be resumed in the main process or any TLS child process.
-  // Node.js derives the default from the command line, which differs between them.
-  const sessions = { ticketKeys, sessionIdContext: 'flockmq' }
-  return { cert, key, ...(ca === null ? {} : { ca }), ...sessions, ...tlsPolicy(process.versions.openssl) }
+/** Selects an ALPN name. Any is accepted, because SDKs of cloud services offer their own, such as `x-amzn-mqtt-ca`. */
+function selectMqttProtocol({ protocols }: { protocols: string[] }): string | undefined {
+  return protocols.includes('mqtt') ? 'mqtt' : protocols[0]
+}
+
+/** Selects any ALPN name but that of a later HTTP version, which the client would then speak. */
+function selectHttpProtocol({ protocols }: { protocols: string[] }): string | undefined {
+  return protocols.includes('http/1.1') ? 'http/1.1' : protocols.find((name) => !/^h[23]c?(-|$)/.test(name))
+}
+
+function secureOptions({ cert, key, ca }: Credentials, tls: TlsOptions): SecureContextOptions {
+  const { resumptionSeconds = RESUMPTION_SECONDS_MAX } = tls
+  return {
+    cert,
+    key,
+    // Node.js derives the default from the command line, so a session could not be resumed in another process.
+    sessionIdContext: 'flockmq',
+    ...(resumptionSeconds > 0 ? { sessionTimeout: resumptionSeconds } : { secureOptions: constants.SSL_OP_NO_TICKET }),
+    ...(ca === null ? {} : { ca }),
+    ...tlsPolicy(process.versions.openssl, tls),
+  }
 }

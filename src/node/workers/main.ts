@@ -94,7 +94,14 @@ class WorkerNode {
     }
   }
 
-  async #start({ index, parent, version: expected, config, logLevel }: WorkerStart): Promise<RunningNode> {
+  async #start({
+    index,
+    parent,
+    ticketSecret,
+    version: expected,
+    config,
+    logLevel,
+  }: WorkerStart): Promise<RunningNode> {
     if (version() !== expected) {
       throw new BrokerError(
         'CONFLICT',
@@ -114,6 +121,7 @@ class WorkerNode {
       worker: {
         index,
         parent,
+        ticketSecret,
         damaged: (detail) => send({ type: 'damaged', detail }),
         handoff: {
           role: 'adopts',

@@ -14,6 +14,8 @@ export interface WorkerStart {
   /** The worker's number, from 1. */
   index: number
   parent: NodeId
+  /** Protects TLS session tickets if no cluster secret does. */
+  ticketSecret: string
   version: string
   config: Config
   logLevel: LogLevel

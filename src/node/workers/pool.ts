@@ -8,6 +8,7 @@ import type { Config } from '../../config/index.ts'
 import type { AcceptedConnection, SharedListener } from '../../mqtt/index.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
 import type { DefinitionBarriers } from '../pending-definitions.ts'
+import { LOCAL_TICKET_SECRET } from '../ticket-secrets.ts'
 import { AcceptCredit } from './accept-credit.ts'
 import { workerConfig } from './config.ts'
 import type { WorkerReport } from './messages.ts'
@@ -263,7 +264,15 @@ export class WorkerPool {
         this.#options.retire(index)
       }
       const config = this.#configOf(index, seed)
-      const start = { type: 'start', index, parent: node, version, config, logLevel: log.level as LogLevel } as const
+      const start = {
+        type: 'start',
+        index,
+        parent: node,
+        ticketSecret: LOCAL_TICKET_SECRET,
+        version,
+        config,
+        logLevel: log.level as LogLevel,
+      } as const
       worker.process = new WorkerProcess({
         program,
         start,

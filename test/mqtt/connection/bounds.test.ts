@@ -38,6 +38,15 @@ describe('time', () => {
     expect(slow.ended).toBe(true)
   })
 
+  test('after a slow TLS handshake, a client has the timeout plus the time of that handshake', async () => {
+    const harness = await new Harness({ options: { connectTimeoutMs: 10_000 } }).start()
+    const slow = harness.open({ acceptedAtMs: harness.clock.monotonic() - 55_000, handshakeMs: 55_000 })
+    await harness.run(64_700)
+    expect(slow.ended).toBe(false)
+    await harness.run(600)
+    expect(slow.ended).toBe(true)
+  })
+
   test('an authentication that takes longer than the CONNECT timeout ends too', async () => {
     const auth = { authenticate: () => new Promise<never>(() => {}) }
     const harness = await new Harness({ auth, options: { connectTimeoutMs: 2_000 } }).start()

@@ -44,6 +44,7 @@ export function listenerContext(changes: Partial<ListenerContext> = {}): Listene
     connectionRatePerSecond: 1000,
     handshakeTimeoutMs: 60_000,
     handshakesMax: 100,
+    ticketSecrets: [Buffer.alloc(32, 1)],
     ...changes,
   }
 }

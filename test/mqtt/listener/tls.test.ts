@@ -10,6 +10,7 @@ import { realScheduler } from '../../support/scheduler.ts'
 import { CURVES, groupsServed } from '../../support/tls-groups.ts'
 import { until } from '../../support/wait.ts'
 import { Authority, Client, dial, listenerContext, NO_TLS, open, temporaryDirectory } from './harness.ts'
+import { visit } from './tls-clients.ts'
 
 const authority = new Authority()
 const otherAuthority = new Authority('Somebody Else')
@@ -71,20 +72,53 @@ describe('tls', () => {
     expect(await groupsServed(listener.port)).toEqual(CURVES)
   })
 
-  test('a client without ALPN is accepted, but another ALPN protocol and TLS 1.1 are refused', async () => {
+  test('a client without ALPN is accepted, but TLS 1.1 and plain MQTT are refused', async () => {
     const { listener, seen } = await open({ type: 'tls', tls: SERVER })
     new TlsClient(listener.port, { ALPNProtocols: [] })
     await until(() => seen.length === 1)
-    const http = new TlsClient(listener.port, { ALPNProtocols: ['h2'] })
-    await until(() => http.closed)
     const old = new TlsClient(listener.port, { minVersion: 'TLSv1', maxVersion: 'TLSv1.1', ciphers: 'ALL:@SECLEVEL=0' })
     await until(() => old.closed)
     const plain = dial(listener)
     plain.socket.write(Buffer.from('100c00044d5154540402003c0000', 'hex'))
     await until(() => plain.closed)
-    await until(() => listener.counters.tlsFailed === 3)
+    await until(() => listener.counters.tlsFailed === 2)
     expect(seen.length).toBe(1)
     expect(listener.counters).toMatchObject({ open: 1, handshaking: 0 })
+  })
+
+  test.each([
+    ['tls', ['other', 'mqtt'], 'mqtt'],
+    ['tls', ['x-amzn-mqtt-ca'], 'x-amzn-mqtt-ca'],
+    ['wss', ['h2', 'other', 'http/1.1'], 'http/1.1'],
+    ['wss', ['mqtt'], 'mqtt'],
+    ['https', ['h2', 'x-amzn-http-ca'], 'x-amzn-http-ca'],
+    ['https', ['h2'], null],
+  ] as const)('a %s listener answers the ALPN names %j with %s', async (type, offered, selected) => {
+    const { listener } = await open({ type, tls: SERVER })
+    const client = new TlsClient(listener.port, { ALPNProtocols: [...offered] })
+    await until(() => client.secure || client.closed)
+    expect(client.socket.alpnProtocol).toBe(selected)
+  })
+
+  test.each<[Partial<TlsOptions>, ConnectionOptions, string | null]>([
+    [{ maxVersion: 'TLSv1.2' }, {}, 'TLSv1.2'],
+    [{ minVersion: 'TLSv1.3' }, { maxVersion: 'TLSv1.2' }, null],
+    [
+      { minVersion: 'TLSv1', ciphers: 'HIGH:@SECLEVEL=0' },
+      { minVersion: 'TLSv1', maxVersion: 'TLSv1', ciphers: 'ALL:@SECLEVEL=0' },
+      'TLSv1',
+    ],
+    [{ ciphers: 'AES256' }, { maxVersion: 'TLSv1.2', ciphers: 'AES128' }, null],
+    [{ ciphers: 'AES256' }, {}, 'TLSv1.3'],
+    [{ ciphers: 'TLS_AES_128_GCM_SHA256' }, { ciphers: 'TLS_AES_256_GCM_SHA384' }, null],
+    [{ ciphers: 'ALL:eNULL:@SECLEVEL=0' }, { maxVersion: 'TLSv1.2', ciphers: 'aNULL:eNULL:@SECLEVEL=0' }, null],
+  ])('with %j, a client with %j gets %s, also after a reload', async (settings, client, protocol) => {
+    const { listener } = await open({ type: 'tls', tls: { ...SERVER, ...settings } }, {}, ({ transport }) =>
+      transport.write(Buffer.of(1)),
+    )
+    expect((await visit(listener.port, client)).protocol).toBe(protocol)
+    await listener.reloadCertificates()
+    expect((await visit(listener.port, client)).protocol).toBe(protocol)
   })
 
   test('a large write is drained in order; pause and resume hold', async () => {

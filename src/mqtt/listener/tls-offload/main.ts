@@ -35,10 +35,10 @@ process.on('message', (order: TlsProcessCommand, handle: unknown) => {
 })
 
 function usePort(text: string): void {
-  const { options, limits, credentials } = decodePort(text)
+  const { options, context, credentials } = decodePort(text)
   const stages = stagesByListener.get(options.name)
   if (stages === undefined)
-    stagesByListener.set(options.name, new Stages(options, { ...limits, clock, scheduler }, credentials))
+    stagesByListener.set(options.name, new Stages(options, { ...context, clock, scheduler }, credentials))
   else stages.use(credentials)
 }
 

@@ -15,7 +15,7 @@ export const CHANNEL_FD = 4
 /** The configuration of a TLS listener. A new object is created when its certificates change. */
 export interface Port {
   options: ListenerOptions
-  limits: Omit<StageContext, 'clock' | 'scheduler'>
+  context: Omit<StageContext, 'clock' | 'scheduler'>
   credentials: Credentials
 }
 

@@ -2,7 +2,7 @@ import { type ChildProcess, fork, type SendHandle } from 'node:child_process'
 import type { Socket } from 'node:net'
 import type { Clock } from '../../../base/clock.ts'
 import { FIFO_MS_MAX } from '../../admission/index.ts'
-import { type HandshakeFailure, type Outcome, plainAddress } from '../handshake.ts'
+import { type HandshakeFailure, type Outcome, plainAddress, postponementMs, TLS_MS_MAX } from '../handshake.ts'
 import { type Handle, peerOf } from '../node-internals.ts'
 import { LINGER_MS, SocketTransport } from '../socket-transport.ts'
 import { Channel } from './channel.ts'
@@ -217,12 +217,15 @@ export class TlsProcess {
 
   /**
    * Times out the sockets that are still waiting to be handed to the TLS child process. The child enforces the
-   * handshake timeout for those that it has received.
+   * handshake timeout for those that it has received, so a sent one fails here only after the child's latest deadline.
    */
   #failOverdue(): void {
     const beforeMs = this.#clock.monotonic() - CHECK_MS
-    for (const [id, { acceptedAtMs, port }] of this.#pending) {
-      if (acceptedAtMs + port.limits.handshakeTimeoutMs > beforeMs) return
+    for (const [id, { acceptedAtMs, port, handle }] of this.#pending) {
+      const { handshakeTimeoutMs } = port.context
+      const overdueMs = beforeMs - acceptedAtMs - handshakeTimeoutMs
+      if (overdueMs < 0) return
+      if (handle === null && overdueMs < postponementMs(Math.max(TLS_MS_MAX, handshakeTimeoutMs))) continue
       this.#fail(
         id,
         'handshakeTimeouts',

@@ -11,6 +11,7 @@ import { ManualClock, recordingLogger } from '../../../plugin/helpers.ts'
 import { CURVES, groupsServed } from '../../../support/tls-groups.ts'
 import { until } from '../../../support/wait.ts'
 import { Authority, Client, cleanup, dial, NO_TLS, open, type Seen, temporaryDirectory } from '../harness.ts'
+import { stalledHandshake } from '../tls-clients.ts'
 
 const authority = new Authority()
 const server = authority.issue('server', '/CN=broker')
@@ -281,6 +282,16 @@ describe('the processes', () => {
     expect(offload.processes).toHaveLength(1)
   })
 
+  test('the node waits for a slow handshake in a process', async () => {
+    const { listener, seen, fillUp, pass, offload } = await start({ handshakeTimeoutMs: 30_000 })
+    await fillUp()
+    const { client, proceed } = await stalledHandshake(listener.port)
+    await pass(55)
+    proceed()
+    await until(() => seen.length === 1 || client.closed)
+    expect([seen[0]?.info.handshakeMs, offload.processes[0]!.connections]).toEqual([55_000, 1])
+  })
+
   test('a stuck process is killed, and its waiting clients are closed', async () => {
     const { listener, fillUp, join, manual, offload, errors } = await start({ handshakeTimeoutMs: 15_000 })
     await fillUp()
@@ -290,7 +301,8 @@ describe('the processes', () => {
     const waiting = Array.from({ length: 5 }, () => secure(listener))
     await until(() => listener.counters.handshaking === 5)
     manual.advance(20_000)
-    expect(listener.counters).toMatchObject({ handshakeTimeouts: 5, open: 1 })
+    // The first socket was sent, so its handshake may only be slow.
+    expect(listener.counters).toMatchObject({ handshakeTimeouts: 4, open: 2 })
     manual.advance(5_000)
     await until(() => !isRunning(pid) && [client, ...waiting].every(({ closed }) => closed))
     expect([errors(), listener.counters.open]).toEqual([['The TLS offload process does not respond to pings'], 0])
