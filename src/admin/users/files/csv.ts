@@ -1,6 +1,7 @@
 import { parse } from 'csv-parse/sync'
 import { stringify } from 'csv-stringify/sync'
 import type { User } from '../../../auth/builtin/records.ts'
+import { guardFormulas, unguardFormulas } from '../../../base/secrets-csv.ts'
 import { formatLimitPairs } from '../../../tenant/user-limits.ts'
 import { type Field, type Fields, fieldOf, fieldsOf, formatRoles, refuse } from './fields.ts'
 import type { Line } from './lines.ts'
@@ -8,16 +9,6 @@ import type { Line } from './lines.ts'
 const DELIMITERS = [',', ';', '\t', '|']
 /** Maximum number of columns. Reading a row takes time for each column of the header, however short the row is. */
 const COLUMNS_MAX = 256
-
-/**
- * Guards against CSV formula injection. A spreadsheet may start a formula at the start of a cell, or after a character
- * that it takes for the delimiter. Export inserts an apostrophe before each such formula, and import removes one. A
- * formula that already has an apostrophe gets another, so import restores the exact text. The `escape_formulas` option
- * of csv-stringify is not used, because it cannot be reversed.
- */
-const FORMULA = String.raw`(?='*[\s"]*[=+\-@＝＋－＠])`
-const UNGUARDED = new RegExp(`(?<=^|[,;|])${FORMULA}`, 'g')
-const GUARD = new RegExp(`(?<=^|[,;|])'${FORMULA}`, 'g')
 
 /** The byte order mark makes Excel read the file as UTF-8. */
 export const CSV_HEADER = '\uFEFFname,password_hash,roles,disabled,client_id,limits\r\n'
@@ -32,7 +23,7 @@ export function formatCsv(users: readonly User[]): string {
       clientId ?? '',
       formatLimitPairs(limits).join('|'),
     ]
-    return cells.map((cell) => cell.replaceAll(UNGUARDED, "'"))
+    return cells.map(guardFormulas)
   })
   return stringify(rows, { quoted_match: /^\s|\s$|[;|]/, record_delimiter: '\r\n' })
 }
@@ -98,7 +89,7 @@ export class CsvTable {
       // Reject a row with missing cells. The file may be truncated, and the user would otherwise be imported without
       // its roles.
       const cell = cells[index] ?? refuse(`the row has ${cells.length} cells, but the header has ${columns.length}`)
-      fields[field] = field === 'password' || field === 'salt' ? cell : cell.replaceAll(GUARD, '')
+      fields[field] = field === 'password' || field === 'salt' ? cell : unguardFormulas(cell)
     }
     return fields
   }

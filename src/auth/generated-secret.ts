@@ -1,0 +1,35 @@
+/** Passwords that FlockMQ generates. They cannot be guessed, so one salted SHA-512 protects them in a stolen file. */
+import { createHash, randomBytes, randomInt } from 'node:crypto'
+import type { StoredPassword } from './password-formats.ts'
+
+/** Keeps a spreadsheet or a YAML parser from reading a secret as a number or a date. */
+const SECRET_PREFIX = 'fmq'
+/** These characters need no quoting in a shell, a URL, a CSV file or a modem's AT command. */
+const ALPHABET = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789'
+/** 24 x log2(62) is 142 bits. */
+const RANDOM_CHARS = 24
+
+/**
+ * The hash has mosquitto's `$6$` format, which every release of FlockMQ reads. mosquitto requires a salt of 12 bytes.
+ * The first six, given here in base64, mark the hash as that of a generated secret.
+ */
+const SALT_MARKER = 'FlockMQ0'
+const SALT_RANDOM_BYTES = 6
+
+export interface GeneratedSecret {
+  password: string
+  passwordHash: string
+}
+
+export function generateSecret(): GeneratedSecret {
+  const random = Array.from({ length: RANDOM_CHARS }, () => ALPHABET[randomInt(ALPHABET.length)])
+  const password = SECRET_PREFIX + random.join('')
+  const salt = SALT_MARKER + randomBytes(SALT_RANDOM_BYTES).toString('base64')
+  const hash = createHash('sha512').update(password).update(salt, 'base64').digest('base64')
+  return { password, passwordHash: `$6$${salt}$${hash}` }
+}
+
+/** True for a hash from {@link generateSecret}. Any other fast hash may belong to a guessable password. */
+export function isGeneratedSecret({ text }: StoredPassword): boolean {
+  return text.startsWith(`$6$${SALT_MARKER}`)
+}
