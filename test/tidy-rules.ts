@@ -36,6 +36,7 @@ const SHARED_WITH_CONSOLE = [
   'src/base/held-value.ts',
   'src/base/mean.ts',
   ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/base/payload/${name}.ts`),
+  'src/base/secrets-csv.ts',
   'src/base/stray-characters.ts',
 ]
 /** Folders that others may import only through their index.ts. */

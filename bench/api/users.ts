@@ -1,12 +1,12 @@
-/** The `users` benchmark: imports, lists, logs in and exports many stored users, and watches the nodes meanwhile. */
+/** The `users` benchmark: creates, lists, logs in and exports many devices, and watches the nodes meanwhile. */
 
 import { execFile } from 'node:child_process'
-import { randomBytes } from 'node:crypto'
+import { createReadStream } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
 import type { Command } from 'commander'
-import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { disconnectPacket } from '../../src/loadgen/codec.ts'
 import { Link } from '../../src/loadgen/link.ts'
 import { flockmqProgram } from '../brokers/flockmq.ts'
@@ -20,16 +20,15 @@ interface Load {
   logins: number
 }
 
-const PASSWORD = 'secret'
-/** The default of mosquitto_passwd 2.0. It is cheap, so that logins measure the lookup and not the hash. */
-const ITERATIONS = 101
 const LOGIN_CONCURRENCY = 16
 const SCRAPE_MS = 1_000
 
 export function usersCommand(program: Command): void {
   program
     .command('users')
-    .description("import, list, log in and export stored users, with the nodes' event loop delay and memory")
+    .description(
+      "create devices with generated secrets, then list, log in and export them, with the nodes' event loop delay and memory",
+    )
     .option('--users <n>', 'number of users', Number, 1_000_000)
     .option('--nodes <n>', 'number of nodes', Number, 3)
     .option('--logins <n>', 'number of users that log in', Number, 2_000)
@@ -43,18 +42,28 @@ async function measure({ users, nodes, logins }: Load): Promise<string> {
     const api = `http://${host}:${apiPort}`
     const file = join(directory!, 'users.csv')
     const step = Math.ceil(users / logins)
-    await writeFile(file, csvOf(users, step, await hashPasswordForMosquitto(PASSWORD, ITERATIONS)))
+    const secrets = join(directory!, 'secrets.csv')
+    await writeFile(file, csvOf(users))
     const cli = async (...words: string[]) => {
-      const command = [flockmqProgram(), 'users', ...words, '--api', api, '--json']
+      const command = [flockmqProgram(), ...words, '--api', api, '--json']
       return JSON.parse((await promisify(execFile)(process.execPath, command)).stdout)
     }
+    await cli('roles', 'set', 'device', 'allow both devices/%u/#')
     const rows = [
       await phase(flock, 'idle', 0, () => new Promise((resolve) => setTimeout(resolve, 2 * SCRAPE_MS, 0))),
-      await phase(flock, 'import', users, async () => (await cli('import', file)).created),
+      await phase(
+        flock,
+        'create',
+        users,
+        async () => (await cli('users', 'import', file, '--generate', secrets)).generated,
+      ),
       await phase(flock, 'list', users, () => listAll(api)),
-      await phase(flock, 'log in', Math.ceil(users / step), () => logIn(flock, users, step)),
-      await phase(flock, 'export', users, async () => (await cli('export', file)).exported),
     ]
+    const sample = await sampleOf(secrets, step)
+    rows.push(
+      await phase(flock, 'log in', Math.ceil(users / step), () => logIn(flock, sample)),
+      await phase(flock, 'export', users, async () => (await cli('users', 'export', file)).exported),
+    )
     return table(['phase', 'users', 'seconds', 'users/s', 'loop p99 ms', 'loop max ms', 'heap MiB', 'RSS MiB'], rows)
   } finally {
     await flock.stop()
@@ -87,12 +96,11 @@ async function phase(flock: LocalCluster, name: string, expected: number, run: (
   return [name, ...[count, seconds, count / seconds, ...peaks.map(({ value }) => value)].map((n) => formatNumber(n))]
 }
 
-/** Every `step`-th user has a real hash. The others have random ones, so that storage cannot compress them. */
-function* csvOf(users: number, step: number, hash: string): Generator<string> {
-  const random = (bytes: number) => randomBytes(bytes).toString('base64')
-  let text = 'name,password_hash\n'
+/** Each client id differs from its user's name, so that the nodes have to index it. */
+function* csvOf(users: number): Generator<string> {
+  let text = 'name,roles,client_id\n'
   for (let i = 0; i < users; i++) {
-    text += `user-${i},${i % step === 0 ? hash : `$7$${ITERATIONS}$${random(12)}$${random(64)}`}\n`
+    text += `user-${i},device,client-${i}\n`
     if (text.length < 65_536) continue
     yield text
     text = ''
@@ -111,14 +119,25 @@ async function listAll(api: string): Promise<number> {
   return count
 }
 
-async function logIn(flock: LocalCluster, users: number, step: number): Promise<number> {
+/** Returns every `step`-th line after the header of the file of secrets. */
+async function sampleOf(file: string, step: number): Promise<string[]> {
+  const sample: string[] = []
+  let index = -1
+  for await (const line of createInterface(createReadStream(file))) {
+    if (index >= 0 && index % step === 0) sample.push(line)
+    index++
+  }
+  return sample
+}
+
+async function logIn(flock: LocalCluster, sample: readonly string[]): Promise<number> {
   let count = 0
-  const password = Buffer.from(PASSWORD)
   const worker = async () => {
-    while (count * step < users) {
+    while (count < sample.length) {
       const { host, port } = flock.nodes[count % flock.nodes.length]!.target
-      const username = `user-${count++ * step}`
-      const link = new Link({ host, port, version: 5, clientId: username, clean: true, username, password })
+      const [username, secret, clientId] = sample[count++]!.split(',') as [string, string, string]
+      const password = Buffer.from(secret)
+      const link = new Link({ host, port, version: 5, clientId, clean: true, username, password })
       await link.open({})
       await link.close(disconnectPacket)
     }

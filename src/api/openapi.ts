@@ -92,6 +92,11 @@ const PROBLEM_SCHEMA = {
     status: { type: 'integer' },
     detail: { type: 'string', description: 'What failed and how to fix it' },
     code: { enum: Object.keys(PROBLEMS) },
+    secrets: {
+      type: 'array',
+      description: 'The generated secrets that an import of users may have stored before it failed, as in its result',
+      items: { type: 'object', additionalProperties: true },
+    },
     mistake: {
       type: 'object',
       description: 'Where the mistake is, if the request had an invalid rule',

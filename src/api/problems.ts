@@ -1,4 +1,6 @@
+import { InterruptedImport } from '../admin/users/secrets.ts'
 import { BrokerError, type ErrorCode } from '../base/errors.ts'
+import type { DeviceSecret } from '../base/secrets-csv.ts'
 import { InvalidRule, type RuleProblem } from '../rules/contract.ts'
 
 /** Error codes that only the HTTP layer produces. */
@@ -60,6 +62,8 @@ export interface Problem {
   code: ProblemCode
   /** Where the mistake is, if the request had an invalid rule. */
   mistake?: RuleProblem
+  /** The generated secrets that an import may have stored before it failed. */
+  secrets?: DeviceSecret[]
 }
 
 export function problemOf(code: ProblemCode, detail: string): Problem {
@@ -89,6 +93,7 @@ const HTTP_FAILURES: Readonly<Record<string, ProblemCode>> = {
  */
 export function problemOfError(error: unknown): Problem | null {
   if (error instanceof InvalidRule) return { ...problemOf(error.code, error.message), mistake: error.detail }
+  if (error instanceof InterruptedImport) return { ...problemOf(error.code, error.message), secrets: error.secrets }
   if (error instanceof BrokerError || error instanceof HttpError) return problemOf(error.code, error.message)
   const { code = '', message, statusCode = 500 } = error as Error & { code?: string; statusCode?: number }
   if (statusCode < 400 || statusCode > 499) return null

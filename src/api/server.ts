@@ -145,6 +145,8 @@ function addRoute(server: FastifyInstance, route: ApiRoute, { streams, downloads
     handler: (request, reply) => {
       const admitted = request.getDecorator<AdmittedRequest>('admitted')
       const { holder, checkpoint } = admitted
+      // The response to a change can contain a new secret or token.
+      if (route.method !== 'GET') reply.header('cache-control', 'no-store')
       return admitted.run('handle' in route && !route.concurrent, async () => {
         if (typeof request.body === 'string') request.body = await parseJson(request, request.body)
         const apiRequest = await validation.check(toApiRequest(request, admitted))

@@ -25,11 +25,19 @@ export function generateSecret(): GeneratedSecret {
   const random = Array.from({ length: RANDOM_CHARS }, () => ALPHABET[randomInt(ALPHABET.length)])
   const password = SECRET_PREFIX + random.join('')
   const salt = SALT_MARKER + randomBytes(SALT_RANDOM_BYTES).toString('base64')
-  const hash = createHash('sha512').update(password).update(salt, 'base64').digest('base64')
-  return { password, passwordHash: `$6$${salt}$${hash}` }
+  return { password, passwordHash: hashOf(password, salt) }
+}
+
+/** Whether a secret that was read back from a file still matches its hash. Not for logins: its time is not constant. */
+export function isIntactSecret({ password, passwordHash }: GeneratedSecret): boolean {
+  return passwordHash === hashOf(password, passwordHash.split('$')[2] ?? '')
 }
 
 /** True for a hash from {@link generateSecret}. Any other fast hash may belong to a guessable password. */
 export function isGeneratedSecret({ text }: StoredPassword): boolean {
   return text.startsWith(`$6$${SALT_MARKER}`)
+}
+
+function hashOf(password: string, salt: string): string {
+  return `$6$${salt}$${createHash('sha512').update(password).update(salt, 'base64').digest('base64')}`
 }

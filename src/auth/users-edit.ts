@@ -25,10 +25,11 @@ const NEW_FILE = '# FlockMQ users. Change passwords with "flockmq passwd".\nuser
 /**
  * Sets a user's password, creating the user and the file if needed. Preserves the file's format, comments, order and
  * rules. Throws CONFIG_INVALID if the file is invalid before or after the edit.
+ * @param user its password gets a slow hash, unless `passwordHash` is given
  */
 export async function setPassword(
   file: string,
-  user: UserName & { password: string },
+  user: UserName & { password: string; passwordHash?: string },
   readName: UserNameReader = splitUserName,
 ): Promise<'added' | 'changed'> {
   const tenant = user.tenant ?? DEFAULT_TENANT
@@ -36,8 +37,14 @@ export async function setPassword(
   await edit(file, readName, async (text) => {
     existed = parseUsersFile(text, file, readName).users.has(userKey(tenant, user.user))
     if (!isLineFormat(text, file))
-      return setInYaml(text, tenant, user.user, await hashPassword(user.password), readName)
-    return setInLines(text, tenant, user.user, await hashPasswordForMosquitto(user.password), readName)
+      return setInYaml(text, tenant, user.user, user.passwordHash ?? (await hashPassword(user.password)), readName)
+    return setInLines(
+      text,
+      tenant,
+      user.user,
+      user.passwordHash ?? (await hashPasswordForMosquitto(user.password)),
+      readName,
+    )
   })
   return existed ? 'changed' : 'added'
 }

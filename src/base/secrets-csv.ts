@@ -30,6 +30,13 @@ export function unguardFormulas(cell: string): string {
   return cell.replaceAll(GUARD, '')
 }
 
+export const GUARD_WARNING =
+  'a name or client id that a spreadsheet would run as a formula has an apostrophe before its = + - or @, which the device must not send'
+
+export function isGuarded({ username, clientId }: DeviceSecret): boolean {
+  return [username, clientId ?? ''].some((text) => guardFormulas(text) !== text)
+}
+
 /** Formats the lines that follow {@link SECRETS_HEADER}. */
 export function formatSecrets(secrets: readonly DeviceSecret[]): string {
   const lines = secrets.map(({ username, password, clientId, passwordHash }) => {

@@ -36,6 +36,7 @@ import { addSalvage } from './salvage/command.ts'
 import { addStreams } from './streams/command.ts'
 import { checkTypedNames, EXACT } from './typed-names.ts'
 import { addRoles } from './users/roles.ts'
+import { generateOption } from './users/show-secret.ts'
 import { addTokens } from './users/tokens.ts'
 import { addUsers } from './users/users.ts'
 
@@ -230,6 +231,7 @@ function addPasswd(program: Command, finish: (exitCode: number) => void): void {
     .option('-c, --config <file>', 'configuration file, for plugins.tenantFromUser (also FLOCKMQ_CONFIG)')
     .option(...EXACT)
     .option('--stdin', 'read the password from the first line of standard input')
+    .addOption(generateOption('stdin', 'delete'))
     .addHelpText(
       'after',
       examples('flockmq passwd users.yml alice', 'echo "$PASSWORD" | flockmq passwd users.yml acme/alice --stdin'),

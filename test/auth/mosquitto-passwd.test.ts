@@ -2,6 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { userInfo } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
+import { generateSecret } from '../../src/auth/generated-secret.ts'
 import { hashPasswordForMosquitto, parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 import { setPassword } from '../../src/auth/users-edit.ts'
 import { hasMosquitto, hasMosquittoBroker, Program } from '../clients/programs.ts'
@@ -24,6 +25,8 @@ test.skipIf(!hasMosquittoBroker || !hasMosquitto)(
     writeFileSync(passwords, `alice:${LONG_SALT}\n`, { mode: 0o600 })
     await setPassword(passwords, { user: 'alice', password: 'first' })
     await setPassword(passwords, { user: 'bob', password: 'pä$$:word' })
+    const secret = generateSecret()
+    await setPassword(passwords, { user: 'device', ...secret })
     writeFileSync(config, `user ${userInfo().username}\nlistener 0 ${socket}\npassword_file ${passwords}\n`)
     const broker = new Program('mosquitto', ['-c', config])
     onTestFinished(() => void broker.child.kill())
@@ -32,6 +35,7 @@ test.skipIf(!hasMosquittoBroker || !hasMosquitto)(
       new Program('mosquitto_pub', ['--unix', socket, '-u', user, '-P', password, '-t', 'a', '-n']).end()
     expect(await login('alice', 'first')).toBe(0)
     expect(await login('bob', 'pä$$:word')).toBe(0)
+    expect(await login('device', secret.password)).toBe(0)
     expect(await login('bob', 'first')).not.toBe(0)
   },
 )

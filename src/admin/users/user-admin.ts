@@ -8,10 +8,12 @@ import {
   type User,
   validateName,
 } from '../../auth/builtin/records.ts'
+import { generateSecret } from '../../auth/generated-secret.ts'
 import { hashPassword } from '../../auth/password.ts'
 import { WorkPool } from '../../auth/work-pool.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { DeviceSecret } from '../../base/secrets-csv.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite, recordBytes } from '../../kv/records/index.ts'
 import type { TenantSettings } from '../../tenant/settings.ts'
@@ -26,6 +28,7 @@ import { userWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type Ceiling, withinCeiling } from './ceiling.ts'
 import type { ConflictPolicy } from './files/formats.ts'
 import { type NameQuery, scanOf } from './paging.ts'
+import { getsSecret, InterruptedImport, lacksPassword, loginOf, SECRETS_MAX } from './secrets.ts'
 import { hasLimits, hasNetworks, type LimitsGate, type UserInput, validateUserInput } from './user-input.ts'
 
 /** A user as the API shows it, without the password hash. */
@@ -55,6 +58,8 @@ export interface ChangeOptions {
 export interface ImportOptions extends ChangeOptions {
   onConflict: ConflictPolicy
   dryRun: boolean
+  /** Generates secrets for the users that {@link getsSecret} selects. */
+  generate?: boolean | undefined
 }
 
 /** Awaited between the steps of a change, so that other work can run. It throws to stop the change. */
@@ -64,6 +69,24 @@ export interface ImportCounts {
   created: number
   updated: number
   skipped: number
+}
+
+export interface ImportResult extends ImportCounts {
+  /** Present if the import generates secrets. It is empty in a dry run. */
+  secrets?: DeviceSecret[]
+}
+
+/** What an import has done so far. `secrets` includes those of a write in flight, by user name. */
+interface ImportProgress {
+  counts: ImportCounts
+  secrets: Map<string, DeviceSecret>
+}
+
+/** How a stored user relates to an input of the same name. */
+export interface Comparison {
+  exists: boolean
+  hasSameHash: boolean
+  clientId: string | null
 }
 
 export interface UserAdminOptions {
@@ -179,7 +202,7 @@ export class UserAdmin {
   }
 
   /** Validates all users, and then writes them in batches. Repeating an interrupted import is safe. */
-  async import(tenant: string, inputs: readonly UserInput[], options: ImportOptions): Promise<ImportCounts> {
+  async import(tenant: string, inputs: readonly UserInput[], options: ImportOptions): Promise<ImportResult> {
     const passwords = inputs.filter(({ password }) => password !== undefined).length
     if (passwords > PASSWORDS_MAX) {
       throw new BrokerError(
@@ -187,9 +210,43 @@ export class UserAdmin {
         `A request may contain at most ${PASSWORDS_MAX} plaintext passwords, not ${passwords}: send hashes, or use \`flockmq users import\``,
       )
     }
-    const { checkpoint = yieldToEventLoop, ceiling } = options
+    const { checkpoint = yieldToEventLoop, ceiling, generate } = options
+    if (options.onConflict === 'rotate' && !generate) {
+      throw new BrokerError('INVALID_ARGUMENT', 'onConflict=rotate requires generate=true')
+    }
+    if (generate && inputs.filter(lacksPassword).length > SECRETS_MAX) {
+      throw new BrokerError(
+        'INVALID_ARGUMENT',
+        `A request may generate at most ${SECRETS_MAX} secrets: split the file, or use \`flockmq users import --generate\``,
+      )
+    }
     await this.#validate(tenant, inputs, true, { checkpoint, ceiling })
     const counts = { created: 0, updated: 0, skipped: 0 }
+    const secrets = new Map<string, DeviceSecret>()
+    try {
+      await this.#writeAll(tenant, inputs, options, { counts, secrets })
+    } catch (error) {
+      throw secrets.size > 0 && error instanceof BrokerError
+        ? new InterruptedImport(error, [...secrets.values()])
+        : error
+    }
+    return generate ? { ...counts, secrets: [...secrets.values()] } : counts
+  }
+
+  compare(tenant: string, { name, passwordHash }: UserInput): Comparison {
+    const user = this.#find(tenant, name)?.user
+    if (user === undefined) return { exists: false, hasSameHash: false, clientId: null }
+    return { exists: true, hasSameHash: user.passwordHash === passwordHash, clientId: user.clientId }
+  }
+
+  async #writeAll(
+    tenant: string,
+    inputs: readonly UserInput[],
+    options: ImportOptions,
+    progress: ImportProgress,
+  ): Promise<void> {
+    const { checkpoint = yieldToEventLoop } = options
+    const { counts } = progress
     for (const batch of batchesOf(inputs)) {
       await checkpoint()
       let pending: UserInput[] = []
@@ -201,10 +258,9 @@ export class UserAdmin {
       }
       for (let attempt = 0; pending.length > 0; attempt++) {
         if (attempt === ATTEMPTS_MAX) throw contended(pending[0]!.name)
-        pending = await this.#writeSome(tenant, pending, options, counts)
+        pending = await this.#writeSome(tenant, pending, options, progress)
       }
     }
-    return counts
   }
 
   /** Reads all users of a tenant with their hashes. The caller yields between the pages. */
@@ -222,7 +278,12 @@ export class UserAdmin {
    * Writes users and counts the results in `counts`. Returns the users that were not written because another request
    * changed them at the same time.
    */
-  async #writeSome(tenant: string, inputs: UserInput[], { onConflict, ceiling }: ImportOptions, counts: ImportCounts) {
+  async #writeSome(
+    tenant: string,
+    inputs: UserInput[],
+    { onConflict, ceiling, generate }: ImportOptions,
+    { counts, secrets }: ImportProgress,
+  ): Promise<UserInput[]> {
     const conflicting: UserInput[] = []
     for (let next = 0; next < inputs.length; ) {
       const writes: (RecordWrite & { input: UserInput })[] = []
@@ -233,7 +294,14 @@ export class UserAdmin {
           counts.skipped++
           continue
         }
-        const write = encodeUser(this.#merge(tenant, input, stored?.user ?? null, ceiling))
+        const user = this.#merge(tenant, input, stored?.user ?? null, ceiling)
+        if (generate && getsSecret(input, stored !== null, onConflict)) {
+          const { password, passwordHash } = generateSecret()
+          const username = loginOf(tenant, user.name, this.tenantFromUser)
+          secrets.set(user.name, { username, password, clientId: user.clientId, passwordHash })
+          user.passwordHash = passwordHash
+        }
+        const write = encodeUser(user)
         bytes += recordBytes(write)
         writes.push({ ...write, expected: stored?.version ?? 0, input })
       }
@@ -244,6 +312,7 @@ export class UserAdmin {
       )
       if (result.isOverLimit) throw this.#overLimit(tenant, writes.filter(({ expected }) => expected === 0).length)
       const conflicts = new Set(result.conflicts)
+      for (const index of conflicts) secrets.delete(writes[index]!.input.name)
       for (const [index, { expected, input }] of writes.entries()) {
         if (conflicts.has(index)) conflicting.push(input)
         else counts[expected === 0 ? 'created' : 'updated']++

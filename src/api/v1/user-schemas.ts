@@ -84,8 +84,10 @@ const USER_CHANGE_FIELDS = {
   ...SETTABLE,
   limits: NEW_LIMITS,
 }
-export const USER_CHANGE = object(optional(USER_CHANGE_FIELDS))
-export const NEW_USER = object({ name: NAME, ...optional(USER_CHANGE_FIELDS) })
+const generatePassword = field('boolean', 'Generate a secret as the password. Only the response contains it.')
+export const USER_CHANGE = object(optional({ ...USER_CHANGE_FIELDS, generatePassword }))
+export const NEW_USER = object({ name: NAME, ...optional({ ...USER_CHANGE_FIELDS, generatePassword }) })
+export const BATCH_USER = object({ name: NAME, ...optional(USER_CHANGE_FIELDS) })
 
 const USER_FIELDS = {
   tenant: TEXT,
@@ -95,14 +97,16 @@ const USER_FIELDS = {
   createdMs: CREATED,
   ...LIMITED,
 }
-export const USER = warned(USER_FIELDS)
+const USER = warned(USER_FIELDS)
 export const SHOWN_USER = warned({
   ...USER_FIELDS,
   effectiveLimits: Type.Optional(
     refine(LIMITS, { description: "The user's own limits, together with those from its roles." }),
   ),
 })
-export const CREATED_USER = warned({ ...USER_FIELDS, active: ACTIVE })
+const SECRET = field('string', 'The generated secret. It is shown only once.')
+export const CHANGED_USER = warned({ ...USER_FIELDS, password: Type.Optional(SECRET) })
+export const CREATED_USER = warned({ ...USER_FIELDS, active: ACTIVE, password: Type.Optional(SECRET) })
 export const USERS = object({
   users: list(USER),
   next: NEXT,
@@ -110,10 +114,35 @@ export const USERS = object({
   active: ACTIVE,
   tenantFromUser: field('boolean', 'Whether this node reads the text before a / in a login as the tenant.'),
 })
-export const IMPORTED = warned({
+const IMPORTED_FIELDS = {
   created: field('integer'),
   updated: field('integer'),
   skipped: field('integer', 'Number of users that already existed and were left unchanged.'),
+  secrets: Type.Optional(
+    list(
+      object({
+        username: field('string', 'The MQTT user name.'),
+        password: SECRET,
+        clientId: SETTABLE.clientId,
+        passwordHash: TEXT,
+      }),
+      'With `generate`. It is empty in a dry run.',
+    ),
+  ),
+}
+export const IMPORTED = warned(IMPORTED_FIELDS)
+export const IMPORTED_BATCH = warned({
+  ...IMPORTED_FIELDS,
+  stored: Type.Optional(
+    list(
+      object({
+        exists: field('boolean'),
+        hasSameHash: field('boolean', 'Whether the stored hash is the given `passwordHash`.'),
+        clientId: SETTABLE.clientId,
+      }),
+      'With `compare`: the state of each given user after the request, in the same order.',
+    ),
+  ),
 })
 export const ACCESS = object({
   allowed: field('boolean'),

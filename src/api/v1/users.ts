@@ -12,6 +12,7 @@ import {
 } from '../../admin/users/files/formats.ts'
 import { type NameQuery, PAGE_DEFAULT } from '../../admin/users/paging.ts'
 import type { RoleAdmin } from '../../admin/users/role-admin.ts'
+import { SECRETS_MAX, withSecret } from '../../admin/users/secrets.ts'
 import type { Tokens } from '../../admin/users/tokens.ts'
 import type { ChangeOptions, ImportOptions, UserAdmin } from '../../admin/users/user-admin.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -42,9 +43,14 @@ const IMPORT_QUERY = {
   onConflict: choice(CONFLICT_POLICIES, {
     type: 'string',
     default: 'skip',
-    description: 'Whether an existing user is left unchanged, or gets the fields that are given.',
+    description:
+      'Whether an existing user is left unchanged, or gets the fields that are given. With `generate`, `rotate` also replaces its password.',
   }),
   dryRun: Type.Boolean({ default: false, description: 'Validate and count, but change nothing.' }),
+  generate: Type.Boolean({
+    default: false,
+    description: `Generate a secret for each new user without a password or hash, at most ${SECRETS_MAX}. Only the response contains them, which may be an error response.`,
+  }),
 }
 const FILE_TYPES: Readonly<Record<UserFormat, { type: string; extension: string }>> = {
   csv: { type: 'text/csv; charset=utf-8', extension: 'csv' },
@@ -72,7 +78,8 @@ function accountRoutes(services: UserServices) {
       summary: 'Create a user.',
       body: schemas.NEW_USER,
       result: schemas.CREATED_USER,
-      handle: ({ params, body, ...request }) => users.create(params.tenant, body, changeOf(services, request)),
+      handle: ({ params, body, ...request }) =>
+        withSecret(body, (input) => users.create(params.tenant, input, changeOf(services, request))),
     }),
     route('GET /tenants/{tenant}/users/{name}', {
       tag: 'users',
@@ -84,9 +91,11 @@ function accountRoutes(services: UserServices) {
       tag: 'users',
       summary: 'Change the given fields of a user, and keep the others.',
       body: schemas.USER_CHANGE,
-      result: schemas.USER,
+      result: schemas.CHANGED_USER,
       handle: ({ params, body, ...request }) =>
-        users.update(params.tenant, { ...body, name: params.name }, changeOf(services, request)),
+        withSecret({ ...body, name: params.name }, (input) =>
+          users.update(params.tenant, input, changeOf(services, request)),
+        ),
     }),
     route('DELETE /tenants/{tenant}/users/{name}', {
       tag: 'users',
@@ -134,12 +143,19 @@ function bulkRoutes(services: UserServices) {
     route('POST /tenants/{tenant}/user-batch', {
       tag: 'users',
       summary: `Create or update up to ${RECORD_LIMITS.batchMax} users. If one is invalid, nothing is changed.`,
-      query: IMPORT_QUERY,
-      body: object({ users: refine(list(schemas.NEW_USER), { maxItems: RECORD_LIMITS.batchMax }) }),
+      query: {
+        ...IMPORT_QUERY,
+        compare: Type.Boolean({ default: false, description: 'Add `stored` to the response.' }),
+      },
+      body: object({ users: refine(list(schemas.BATCH_USER), { maxItems: RECORD_LIMITS.batchMax }) }),
       bodyBytesMax: 2 * RECORD_LIMITS.batchBytesMax,
-      result: schemas.IMPORTED,
-      handle: (request) => {
-        return users.import(request.params.tenant, request.body.users, importOf(services, request))
+      result: schemas.IMPORTED_BATCH,
+      handle: async (request) => {
+        const { params, query, body } = request
+        const result = await users.import(params.tenant, body.users, importOf(services, request))
+        return query.compare
+          ? { ...result, stored: body.users.map((user) => users.compare(params.tenant, user)) }
+          : result
       },
     }),
     route('POST /tenants/{tenant}/user-import', {
@@ -299,5 +315,11 @@ function importOf(
   services: UserServices,
   { query, ...request }: ApiRequest<unknown, QueryOf<typeof IMPORT_QUERY>>,
 ): ImportOptions {
-  return { onConflict: query.onConflict ?? 'skip', dryRun: query.dryRun ?? false, ...changeOf(services, request) }
+  const { onConflict = 'skip', dryRun = false, generate } = query
+  const checkpoint = async (): Promise<void> => {
+    await request.checkpoint()
+    // A client that has left cannot receive secrets, so no more are stored.
+    if (generate) request.signal().throwIfAborted()
+  }
+  return { onConflict, dryRun, generate, checkpoint, ceiling: ceilingOf(services, request.caller) }
 }

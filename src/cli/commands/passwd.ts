@@ -1,7 +1,9 @@
+import { generateSecret } from '../../auth/generated-secret.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
 import { readNewPassword } from '../prompt.ts'
 import { printFailure } from '../report-error.ts'
+import { showSecret } from '../users/show-secret.ts'
 
 export interface PasswdFlags extends Pick<ConfigFlags, 'config'> {
   file: string
@@ -9,6 +11,7 @@ export interface PasswdFlags extends Pick<ConfigFlags, 'config'> {
   tenant?: string
   delete?: boolean
   stdin?: boolean
+  generate?: boolean
 }
 
 /** Adds, updates or deletes a user in the users file of `plugins.auth: file`. */
@@ -29,8 +32,9 @@ export async function passwd(flags: PasswdFlags): Promise<number> {
     process.stdout.write(`deleted ${shown}\n`)
     return EXIT.ok
   }
-  const password = await readNewPassword(flags.stdin === true)
-  const done = await withFileErrors(flags.file, setPassword(flags.file, { ...name, password }, readName))
+  const secret = flags.generate ? generateSecret() : { password: await readNewPassword(flags.stdin === true) }
+  const done = await withFileErrors(flags.file, setPassword(flags.file, { ...name, ...secret }, readName))
+  if (flags.generate) return showSecret(`${secret.password}\n`, `${done} ${shown}`)
   process.stdout.write(`${done} ${shown}\n`)
   return EXIT.ok
 }

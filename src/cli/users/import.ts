@@ -1,5 +1,3 @@
-import { createReadStream } from 'node:fs'
-import { stat } from 'node:fs/promises'
 import { withWarnings } from '../../admin/typing-warnings.ts'
 import type { Chunks } from '../../admin/users/files/lines.ts'
 import { readUsers } from '../../admin/users/files/read.ts'
@@ -8,24 +6,25 @@ import type { ImportCounts, ImportOptions } from '../../admin/users/user-admin.t
 import type { UserInput } from '../../admin/users/user-input.ts'
 import { hashPassword } from '../../auth/password.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { describeFileError } from '../../base/io/text-file.ts'
 import { RECORD_LIMITS } from '../../kv/records/limits.ts'
 import { apiRequestTo } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { Progress } from '../progress.ts'
+import { printFailure } from '../report-error.ts'
 import { type Target, targetOf } from '../target.ts'
 import { formatWarnings } from '../typed-names.ts'
 import { warnOfFullAccess } from './default-role.ts'
+import { openTwice, readFailure } from './list-file.ts'
 import { readsTenantFromUser } from './logins.ts'
+import { SecretIssuer } from './secret-issuer.ts'
+import { SecretsFile } from './secrets-file.ts'
 
 interface ImportFlags extends TenantFlags, ReviewOptions, Pick<ImportOptions, 'onConflict'> {
   dryRun?: boolean
 }
 
-/** Maximum size of piped input, which is held in memory because it is read twice. */
-const PIPE_BYTES_MAX = 256 * 1024 * 1024
 /** A batch is sent once it has this many plaintext passwords, so that progress stays visible while they are hashed. */
 const BATCH_PASSWORDS = 32
 
@@ -33,41 +32,74 @@ const BATCH_PASSWORDS = 32
  * Imports users from a file. The whole file is validated first. It is then read again and sent to the broker in
  * batches. Passwords are hashed here in the CLI, before they are sent.
  */
-export async function importUsers(file: string, given: ImportFlags): Promise<number> {
+export async function importUsers(
+  file: string,
+  given: Omit<ImportFlags, 'generate'> & { generate?: string },
+): Promise<number> {
+  if (given.onConflict === 'rotate' && given.generate === undefined) {
+    throw new CommandError(EXIT.usage, '--on-conflict rotate requires --generate')
+  }
+  const secrets = given.generate === undefined ? null : new SecretsFile(given.generate)
   const target = targetOf(given)
-  const flags = { ...given, tenantFromUser: await readsTenantFromUser(given) }
+  const flags = { ...given, generate: secrets !== null, tenantFromUser: await readsTenantFromUser(given) }
   const review = new ImportReview(flags.tenant, flags)
-  let warnings: string[]
   const progress = new Progress()
   const counts: ImportCounts = { created: 0, updated: 0, skipped: 0 }
   const warnedTenants = new Set<string>()
+  const advice = (): string | null => (flags.dryRun ? null : adviceOnStop(sumOf(counts), secrets))
+  const onInterrupt = (): void => {
+    progress.end()
+    const text = advice()
+    if (text !== null) printFailure(text)
+    secrets?.close()
+    process.kill(process.pid, 'SIGINT')
+  }
+  process.once('SIGINT', onInterrupt)
   try {
     const open = await openTwice(file)
     const total = await validate(open(), target, flags, review, progress)
-    warnings = review.finish()
+    const warnings = review.finish()
+    if (!flags.dryRun) secrets?.open()
+    if (secrets?.count) warnings.push(`${secrets.count} of the secrets are from an interrupted import`)
+    const issuer = secrets && new SecretIssuer(target, secrets, flags)
     for await (const { tenant, users } of batchesOf(open(), flags)) {
-      const body = { users: await Promise.all(users.map((user) => withHash(user, flags))) }
-      const done = await apiRequestTo(target, 'POST /tenants/{tenant}/user-batch', {
-        to: 'import users',
-        params: { tenant },
-        query: { onConflict: flags.onConflict, dryRun: flags.dryRun },
-        body,
-      })
-      for (const key of ['created', 'updated', 'skipped'] as const) counts[key] += done[key]
-      if (done.created > 0 && !warnedTenants.has(tenant) && users.some(({ roles }) => !roles?.length)) {
+      const hashed = await Promise.all(users.map((user) => withHash(user, flags)))
+      const createdBefore = counts.created
+      for (const done of issuer ? await issuer.import(tenant, hashed) : [await send(target, tenant, hashed, flags)]) {
+        for (const key of ['created', 'updated', 'skipped'] as const) counts[key] += done[key]
+      }
+      if (counts.created > createdBefore && !warnedTenants.has(tenant) && users.some(({ roles }) => !roles?.length)) {
         warnedTenants.add(tenant)
         await warnOfFullAccess(target, tenant)
       }
       progress.update(() => `Sent ${sumOf(counts)} of ${total} users`)
     }
-  } catch (error) {
-    throw failure(file, error, flags.dryRun ? 0 : sumOf(counts))
-  } finally {
+    warnings.push(...(secrets?.complete() ?? []))
     progress.end()
+    const result = withWarnings({ ...counts, ...issuer?.result() }, warnings)
+    show(flags, result, () => formatCounts(counts, flags) + (issuer?.summary() ?? '') + formatWarnings(warnings))
+    return result.unconfirmed === undefined ? EXIT.ok : EXIT.failed
+  } catch (cause) {
+    if (advice() === null) throw readFailure('import', file, cause)
+    throw new CommandError(EXIT.failed, `${(cause as Error).message}\n${advice()}`, { cause })
+  } finally {
+    process.off('SIGINT', onInterrupt)
+    progress.end()
+    secrets?.close()
   }
-  return show(flags, withWarnings(counts, warnings), ({ created, updated, skipped }) => {
-    const hint = skipped === 0 ? '' : ' that already exist (change them with --on-conflict update)'
-    return `${flags.dryRun ? 'dry run, nothing was changed: ' : ''}${created} created, ${updated} updated, ${skipped} skipped${hint}\n${formatWarnings(warnings)}`
+}
+
+async function send(
+  target: Target,
+  tenant: string,
+  users: UserInput[],
+  { onConflict, dryRun }: ImportFlags,
+): Promise<ImportCounts> {
+  return await apiRequestTo(target, 'POST /tenants/{tenant}/user-batch', {
+    to: 'import users',
+    params: { tenant },
+    query: { onConflict, dryRun },
+    body: { users },
   })
 }
 
@@ -87,6 +119,13 @@ async function validate(
   for await (const rows of readUsers(chunks, flags)) {
     for (const row of rows) {
       const { tenant } = review.add(row)
+      if (flags.generate && !flags.tenantFromUser && tenant !== flags.tenant) {
+        const problem = 'with plugins.tenantFromUser: false, the file of secrets cannot name a tenant'
+        throw new BrokerError(
+          'INVALID_ARGUMENT',
+          `${row.place}: ${problem}: import each tenant separately, with --tenant`,
+        )
+      }
       for (const role of row.user.roles ?? []) {
         const key = JSON.stringify([tenant, role])
         if (roles.has(key)) continue
@@ -130,31 +169,22 @@ async function* batchesOf(chunks: Chunks, flags: ImportFlags): AsyncGenerator<{ 
 }
 
 async function withHash({ password, ...user }: UserInput, { dryRun }: ImportFlags): Promise<UserInput> {
-  return password === undefined || dryRun ? user : { ...user, passwordHash: await hashPassword(password) }
+  if (password === undefined) return user
+  // A dry run skips the slow hash. Null still shows that the user needs no generated secret.
+  return { ...user, passwordHash: dryRun ? null : await hashPassword(password) }
 }
 
-/** Returns a function that reads the input from its start. */
-async function openTwice(file: string): Promise<() => Chunks> {
-  if (file !== '-' && (await stat(file)).isFile()) return () => createReadStream(file)
-  const chunks: Buffer[] = []
-  let bytes = 0
-  for await (const chunk of file === '-' ? process.stdin : createReadStream(file)) {
-    bytes += chunk.length
-    if (bytes > PIPE_BYTES_MAX)
-      throw new BrokerError('INVALID_ARGUMENT', 'Piped input is limited to 256 MiB: pass a file name instead')
-    chunks.push(chunk)
-  }
-  return () => chunks
+/** Returns how to continue an import that has stopped, or null if it had not begun. */
+function adviceOnStop(sent: number, secrets: SecretsFile | null): string | null {
+  if (sent === 0 && !secrets?.count) return null
+  const keep = secrets?.count ? ` Keep "${secrets.partialPath}": it has the only copy of the secrets so far.` : ''
+  return `The import stopped after ${sent} users. Run the same command again to finish it.${keep}`
 }
 
-function failure(file: string, error: unknown, sent: number): unknown {
-  if (sent > 0 && error instanceof Error) {
-    const message = `${error.message}\nThe import stopped after ${sent} users. Run the same command again to finish it.`
-    return new CommandError(EXIT.failed, message, { cause: error })
-  }
-  if (error instanceof BrokerError) return new CommandError(EXIT.usage, `Cannot import "${file}": ${error.message}`)
-  if ((error as NodeJS.ErrnoException).syscall === undefined) return error
-  return new CommandError(EXIT.usage, `Cannot read "${file}": ${describeFileError(error)}`)
+function formatCounts({ created, updated, skipped }: ImportCounts, { dryRun, generate }: ImportFlags): string {
+  const advice = generate ? 'and keep their passwords' : '(change them with --on-conflict update)'
+  const hint = skipped === 0 ? '' : ` that already exist ${advice}`
+  return `${dryRun ? 'dry run, nothing was changed: ' : ''}${created} created, ${updated} updated, ${skipped} skipped${hint}\n`
 }
 
 function sumOf({ created, updated, skipped }: ImportCounts): number {

@@ -2,6 +2,7 @@ import { Argument, type Command, Option } from 'commander'
 import { userWarnings } from '../../admin/typing-warnings.ts'
 import { CONFLICT_POLICIES, PBKDF2_FORM, SALT_POSITIONS, USER_FORMATS } from '../../admin/users/files/formats.ts'
 import type { Body, Result } from '../../api-client/client.ts'
+import { type GeneratedSecret, generateSecret } from '../../auth/generated-secret.ts'
 import { splitUserName } from '../../auth/identity.ts'
 import { DEFAULT_TENANT } from '../../base/ids.ts'
 import { markStray } from '../../base/stray-characters.ts'
@@ -11,13 +12,15 @@ import { collect, examples, type TenantFlags, withTenant, withTenantTitle } from
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { readNewPassword } from '../prompt.ts'
-import { formatTable } from '../table.ts'
+import { printFailure } from '../report-error.ts'
+import { formatJson, formatTable } from '../table.ts'
 import { targetOf } from '../target.ts'
 import { EXACT, formatWarnings } from '../typed-names.ts'
 import { warnOfFullAccess } from './default-role.ts'
 import { changedLimits, LIMIT, type LimitFlags } from './limits.ts'
 import { readsTenantFromUser } from './logins.ts'
 import { formatNext, type PageFlags, withPaging } from './pages.ts'
+import { generateOption, showSecret } from './show-secret.ts'
 
 type UserList = Result<'GET /tenants/{tenant}/users'>
 type UserInfo = UserList['users'][number]
@@ -25,6 +28,7 @@ type UserChange = Body<'PUT /tenants/{tenant}/users/{name}'>
 
 interface UserFlags extends TenantFlags, LimitFlags {
   stdin?: boolean
+  generate?: boolean
   /** False if the `--no-password` flag was given. */
   password?: boolean
   role?: string[]
@@ -33,6 +37,8 @@ interface UserFlags extends TenantFlags, LimitFlags {
 
 const USER = ['<user>', 'login name: NAME or TENANT/NAME'] as const
 const STDIN = ['--stdin', 'read the password from the first line of standard input'] as const
+const EXACT_NAMES = [EXACT[0], 'accept names that look like a typing error, a comment, a total or a login'] as const
+const IGNORE_UNKNOWN = ['--ignore-unknown', 'skip unknown columns and fields instead of refusing the file'] as const
 const INACTIVE = 'This node does not use these users for logins: set plugins.auth to builtin and restart it.\n'
 
 /** Adds the commands for the users of `plugins.auth: builtin`. */
@@ -55,20 +61,20 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
       .option(...LIMIT)
       .option(...EXACT)
   }
-  withAccess(add('add', 'echo "$PASSWORD" | flockmq users add alice --stdin --role sensor', addUser))
-    .description('Create a user. Prompts for the password.')
+  withAccess(add('add', 'flockmq users add sensor-1 --generate --role sensor --client-id sensor-1', addUser))
+    .description('Create a user. Prompts for the password, or generates one.')
     .argument(...USER)
     .option(...STDIN)
     .addOption(new Option('--no-password', 'create a user who logs in with a certificate').conflicts('stdin'))
+    .addOption(generateOption('stdin', 'password'))
   add('show', 'flockmq users show acme/alice', showUser)
     .description('Show a user.')
     .argument(...USER)
-  add('passwd', 'flockmq users passwd alice', async (flags: UserFlags, login) => {
-    return await changeUser(flags, login, { password: await passwordOf(flags) })
-  })
+  add('passwd', 'flockmq users passwd alice', changePassword)
     .description("Change a user's password. Connected clients stay connected.")
     .argument(...USER)
     .option(...STDIN)
+    .addOption(generateOption('stdin'))
   withAccess(add('set', 'flockmq users set alice --role sensor --role dashboard', setUser))
     .description("Replace a user's roles or client id, or change its limits.")
     .argument(...USER)
@@ -97,9 +103,16 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
   })
     .description('Import users from CSV, JSON Lines or a mosquitto password file. The whole file is validated first.')
     .argument('<file>', 'file to read, or - for standard input')
+    .option(
+      '--generate <file>',
+      'generate a secret for each new user without a password, and write them to this new CSV file',
+    )
     .addOption(format('detected from the content').choices(USER_FORMATS))
     .addOption(
-      new Option('--on-conflict <policy>', 'leave an existing user unchanged, or set the fields that the file has')
+      new Option(
+        '--on-conflict <policy>',
+        'leave an existing user unchanged, set the fields that the file has, or also give it a new secret',
+      )
         .choices(CONFLICT_POLICIES)
         .default('skip'),
     )
@@ -111,8 +124,8 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
     .addOption(
       new Option('--pbkdf2 <parameters>', `if the algorithm is pbkdf2: ${PBKDF2_FORM}`).conflicts('saltPosition'),
     )
-    .option(EXACT[0], 'accept names that look like a typing error, a comment, a total or a login')
-    .option('--ignore-unknown', 'skip unknown columns and fields instead of refusing the file')
+    .option(...EXACT_NAMES)
+    .option(...IGNORE_UNKNOWN)
     .option('--dry-run', 'validate and count, but change nothing')
   add('export', 'flockmq users export users.csv --tenant acme', async (flags: never, file) => {
     return await (await import('./export.ts')).exportUsers(file, flags)
@@ -120,6 +133,24 @@ export function addUsers(program: Command, finish: (exitCode: number) => void): 
     .description("Export a tenant's users with their password hashes.")
     .argument('<file>', 'file to write, or - for standard output')
     .addOption(format('jsonl for a .jsonl file, otherwise csv').choices(USER_FORMATS))
+  addGenerate(users, finish)
+}
+
+function addGenerate(users: Command, finish: (exitCode: number) => void): void {
+  users
+    .command('generate')
+    .description(
+      'Generate secrets with their hashes, for users in PostgreSQL or a file. Needs no node, and creates no user.',
+    )
+    .argument('[file]', 'file of users, as for import (default: print one secret)')
+    .option('--out <file>', 'new CSV file for their secrets')
+    .option(...EXACT_NAMES)
+    .option(...IGNORE_UNKNOWN)
+    .option('--json', 'print JSON')
+    .addHelpText('after', examples('flockmq users generate', 'flockmq users generate devices.csv --out secrets.csv'))
+    .action(async (file, _flags, command: Command) => {
+      finish(await (await import('./generate.ts')).generateSecrets(file, command.optsWithGlobals()))
+    })
 }
 
 async function listUsers(flags: TenantFlags & PageFlags): Promise<number> {
@@ -139,15 +170,39 @@ async function listUsers(flags: TenantFlags & PageFlags): Promise<number> {
 async function addUser(flags: UserFlags, login: string): Promise<number> {
   const { tenant, name } = await nameOf(login, flags)
   const limits = await changedLimits(flags)
-  const password = flags.password === false ? {} : { password: await passwordOf(flags) }
+  const secret = flags.generate ? generateSecret() : null
+  const password = await passwordOf(flags, secret)
   const target = targetOf(flags)
   const user = await apiRequestTo(target, 'POST /tenants/{tenant}/users', {
     to: 'create the user',
     params: { tenant },
     body: { name, ...password, ...accessOf(flags), ...limits },
-  })
+  }).catch((error: Error) => failWithAdvice(error, secret))
   if (user.roles.length === 0) await warnOfFullAccess(target, tenant)
-  return show(flags, user, () => `created ${tenant}/${name}\n${user.active ? '' : INACTIVE}`)
+  if (secret === null) return show(flags, user, () => `created ${tenant}/${name}\n${user.active ? '' : INACTIVE}`)
+  if (!user.active) printFailure(`warning: ${INACTIVE.trimEnd()}`)
+  return showSecret(formatSecret(flags, user, secret), `created ${tenant}/${name}`)
+}
+
+async function changePassword(flags: UserFlags, login: string): Promise<number> {
+  const secret = flags.generate ? generateSecret() : null
+  const body = await passwordOf(flags, secret)
+  if (secret === null) return await changeUser(flags, login, body)
+  const user = await putUser(flags, login, body).catch((error: Error) => failWithAdvice(error, secret))
+  return showSecret(formatSecret(flags, user, secret), `changed ${user.tenant}/${user.name}`)
+}
+
+function formatSecret({ json }: UserFlags, user: UserInfo, { password }: GeneratedSecret): string {
+  return json ? formatJson({ ...user, password }, 2) : `${password}\n`
+}
+
+/** Rethrows an error. Unless the request was refused, the node may have stored a secret that is never printed. */
+function failWithAdvice(error: Error, secret: GeneratedSecret | null): never {
+  const { status = 500, code } = (error.cause ?? { status: 0 }) as { status?: number; code?: string }
+  if (secret === null || status < 500 || code === 'ECONNREFUSED') throw error
+  const advice =
+    'If the change was applied, its secret is lost: generate another with `flockmq users passwd --generate`.'
+  throw new CommandError(EXIT.failed, `${error.message}\n${advice}`, { cause: error })
 }
 
 async function readUser(flags: TenantFlags, login: string): Promise<Result<'GET /tenants/{tenant}/users/{name}'>> {
@@ -170,12 +225,15 @@ async function setUser(flags: UserFlags, login: string): Promise<number> {
 }
 
 async function changeUser(flags: TenantFlags, login: string, body: UserChange): Promise<number> {
-  const user = await apiRequest(flags, 'PUT /tenants/{tenant}/users/{name}', {
+  return show(flags, await putUser(flags, login, body), (user) => formatUsers([user]))
+}
+
+async function putUser(flags: TenantFlags, login: string, body: UserChange): Promise<UserInfo> {
+  return await apiRequest(flags, 'PUT /tenants/{tenant}/users/{name}', {
     to: 'change the user',
     params: await nameOf(login, flags),
     body,
   })
-  return show(flags, user, () => formatUsers([user]))
 }
 
 async function deleteUser(flags: TenantFlags, login: string): Promise<number> {
@@ -200,9 +258,12 @@ async function testUser(flags: UserFlags, login: string, action: string, topic: 
   return result.allowed ? EXIT.ok : EXIT.failed
 }
 
-async function passwordOf({ stdin = false }: UserFlags): Promise<string> {
-  if (stdin || process.stdin.isTTY) return await readNewPassword(stdin)
-  throw new CommandError(EXIT.usage, 'Cannot prompt for a password without a terminal: use --stdin')
+/** Returns the fields that set a user's password. Of a generated secret, only the hash is sent. */
+async function passwordOf({ stdin = false, password }: UserFlags, secret: GeneratedSecret | null): Promise<UserChange> {
+  if (secret !== null) return { passwordHash: secret.passwordHash }
+  if (password === false) return {}
+  if (stdin || process.stdin.isTTY) return { password: await readNewPassword(stdin) }
+  throw new CommandError(EXIT.usage, 'Cannot prompt for a password without a terminal: use --stdin or --generate')
 }
 
 function accessOf({ role, clientId }: UserFlags): UserChange {

@@ -37,9 +37,12 @@ export function setToken(value: string | null): void {
 export class ApiError extends Error {
   readonly code: string
   readonly status: number
+  /** The whole problem response, for its additional fields. */
+  readonly problem: object
 
-  constructor(code: string, status: number, message: string) {
+  constructor(code: string, status: number, message: string, problem: object = {}) {
     super(message)
+    this.problem = problem
     this.code = code
     this.status = status
   }
@@ -83,7 +86,7 @@ export async function send(name: Operation, input: object = {}, signal?: AbortSi
 async function errorOf(response: Response): Promise<ApiError> {
   const { status } = response
   const problem = (await response.json().catch(() => null)) as { code?: unknown; detail?: unknown } | null
-  if (typeof problem?.code === 'string') return new ApiError(problem.code, status, String(problem.detail))
+  if (typeof problem?.code === 'string') return new ApiError(problem.code, status, String(problem.detail), problem)
   // The node sends every error as a JSON problem document. This response is not one, so it must come from a proxy.
   if (status >= 502 && status <= 504) return unreachable()
   return new ApiError(
@@ -157,9 +160,13 @@ export async function download<Name extends Operation>(
   const blob = await new Response(body).blob().catch(fail)
   const filename =
     chosenName ?? /filename="([^"]+)"/.exec(response.headers.get('content-disposition') ?? '')?.[1] ?? 'flockmq'
+  saveFile(blob, filename)
+  return { filename, bytes, tail: await blob.slice(-TAIL_BYTES).text() }
+}
+
+export function saveFile(blob: Blob, filename: string): void {
   const url = URL.createObjectURL(blob)
   Object.assign(document.createElement('a'), { href: url, download: filename }).click()
   // Revoke the URL only after a delay, because the browser starts the download asynchronously after the click.
   setTimeout(() => URL.revokeObjectURL(url), 60_000)
-  return { filename, bytes, tail: await blob.slice(-TAIL_BYTES).text() }
 }

@@ -1,5 +1,5 @@
 export type { Input, Operation, Result, StreamEvent } from '../../api-client/client.ts'
-export { ApiError, call, download } from './client.ts'
+export { ApiError, call, download, saveFile } from './client.ts'
 export { type Resource, refreshAll, useLoad, usePoll } from './poll.ts'
 export { caller, can, useTenant } from './session.ts'
 export { readStream, type StreamStatus, useStream } from './stream.ts'

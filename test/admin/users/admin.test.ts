@@ -1,7 +1,10 @@
+import { inspect } from 'node:util'
 import { expect, test, vi } from 'vitest'
 import { Tokens } from '../../../src/admin/users/tokens.ts'
 import { UserAdmin } from '../../../src/admin/users/user-admin.ts'
+import { problemOfError } from '../../../src/api/problems.ts'
 import { ANONYMOUS } from '../../../src/base/api-access.ts'
+import { BrokerError } from '../../../src/base/errors.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { MemoryRecords } from '../../support/memory-records.ts'
 
@@ -34,6 +37,34 @@ test('an import spans batches, is repeatable, and updates only the fields that i
   let exported = 0
   for await (const page of users.export('t')) exported += page.length
   expect(exported).toBe(1_100)
+})
+
+test('concurrent imports each return only the secrets that they stored', async () => {
+  const { users } = setUp()
+  const run = () => users.import('t', [{ name: 'a' }], { ...SKIP, generate: true })
+  const secrets = (await Promise.all([run(), run()])).flatMap((result) => result.secrets!)
+  expect(secrets.map(({ passwordHash }) => users.compare('t', { name: 'a', passwordHash }).hasSameHash)).toEqual([true])
+})
+
+test('a failed import returns its secrets, including those of a write with an unknown outcome', async () => {
+  const { users, records } = setUp()
+  const inputs = Array.from({ length: 10_001 }, (_, index) => ({ name: `u${index}` }))
+  const options = { ...SKIP, generate: true }
+  await expect(users.import('default', inputs, options)).rejects.toThrow('at most 10000 secrets')
+  const write = records.write.bind(records)
+  vi.spyOn(records, 'write')
+    .mockImplementationOnce(write)
+    .mockImplementationOnce(async (...input) => {
+      await write(...input)
+      throw new BrokerError('TIMEOUT', 'No response')
+    })
+  const error = await users.import('default', inputs.slice(0, 1_100), options).catch((cause) => cause)
+  const { status, secrets = [] } = problemOfError(error)!
+  const stored = secrets.filter(
+    ({ username: name, passwordHash }) => users.compare('default', { name, passwordHash }).hasSameHash,
+  )
+  expect([status, stored.length, records.count('users', 'default')]).toEqual([504, 1_000, 1_000])
+  expect(inspect(error) + JSON.stringify(error)).not.toContain(secrets[0]!.password)
 })
 
 test('a token works only with its exact secret, and until it expires', async () => {

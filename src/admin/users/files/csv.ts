@@ -104,7 +104,7 @@ function splitHeader(text: string): { delimiter: string; titles: string[] } | nu
 }
 
 /** Returns null for malformed CSV. The parser's message is dropped, because it quotes cells, which may be passwords. */
-function parseRows(text: string, delimiter: string): string[][] | null {
+export function parseRows(text: string, delimiter: string): string[][] | null {
   try {
     return parse(text, { delimiter, record_delimiter: '\n', trim: true, relax_column_count: true, relax_quotes: true })
   } catch {

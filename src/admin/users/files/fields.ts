@@ -136,7 +136,7 @@ function parseRoles(text: string): string[] {
 }
 
 /** Returns what the author of a valid row may not expect. */
-export function warningsOf(fields: Fields, { password, passwordHash }: FileUser): string[] {
+export function warningsOf(fields: Fields, { password, passwordHash }: FileUser, generate = false): string[] {
   if (passwordHash?.startsWith('$salted-') && passwordHash !== fields.passwordHash) {
     if (OTHER_ALGORITHM.test(describeHash(fields).name)) return []
     const algorithm = passwordHash.startsWith('$salted-sha256') ? 'SHA-256' : 'SHA-512'
@@ -153,7 +153,7 @@ export function warningsOf(fields: Fields, { password, passwordHash }: FileUser)
       : []
   }
   const isBlank = passwordHash === undefined && (fields.password === '' || fields.passwordHash === '')
-  return isBlank ? ['the password is empty, so a new user can log in only with a certificate'] : []
+  return isBlank && !generate ? ['the password is empty, so a new user can log in only with a certificate'] : []
 }
 
 /**

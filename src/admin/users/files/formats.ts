@@ -6,8 +6,11 @@
 export const USER_FORMATS = ['csv', 'jsonl', 'mosquitto'] as const
 export type UserFormat = (typeof USER_FORMATS)[number]
 
-/** What an import does with a user that exists: leave it unchanged, or set the fields that the file has. */
-export const CONFLICT_POLICIES = ['skip', 'update'] as const
+/**
+ * What an import does with a user that exists: leave it unchanged, set the fields that the file has, or also replace its
+ * password with a generated secret.
+ */
+export const CONFLICT_POLICIES = ['skip', 'update', 'rotate'] as const
 export type ConflictPolicy = (typeof CONFLICT_POLICIES)[number]
 
 export const SALT_POSITIONS = ['prefix', 'suffix'] as const

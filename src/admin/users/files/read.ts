@@ -25,6 +25,8 @@ export interface ReadOptions extends HashOptions {
   tenantFromUser?: boolean | undefined
   /** Skips unknown columns and fields instead of refusing the file. */
   ignoreUnknown?: boolean | undefined
+  /** Whether users without a password get a generated secret. */
+  generate?: boolean | undefined
 }
 
 /** A valid user, with its place in the file for messages, such as `Line 7`. */
@@ -153,7 +155,7 @@ function rowOf(place: string, read: () => Fields | null, options: ReadOptions): 
     const user = toUser(fields, options)
     if (user.tenant !== undefined) validateTenant(user.tenant)
     validateUserInput(user)
-    return { place, user, warnings: warningsOf(fields, user) }
+    return { place, user, warnings: warningsOf(fields, user, options.generate) }
   })
 }
 

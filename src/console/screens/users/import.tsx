@@ -1,22 +1,26 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { call, useLoad } from '../../api/index.ts'
+import type { DeviceSecret } from '../../../base/secrets-csv.ts'
+import { ApiError, call, useLoad } from '../../api/index.ts'
 import { formatBytes, formatCount } from '../../format.ts'
 import { Checkbox, FieldError, FormDialog, Loading, Notice, Select, Text, TextField, toast } from '../../ui/index.ts'
+import { showGenerated } from './secrets.tsx'
 
 /** Maximum size of a file of users that the HTTP API accepts for import. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024
+const LOST_SECRETS = 'Users may have been stored whose secrets are lost. Import those again with “Replace secrets”.'
 
 /** Imports a file of users. A dry run shows the outcome first. */
 export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): void }): VNode {
   const [chosen, setChosen] = useState<{ file: File; at: number } | null>(null)
-  const [onConflict, setOnConflict] = useState<'skip' | 'update'>('skip')
+  const [onConflict, setOnConflict] = useState<'skip' | 'update' | 'rotate'>('skip')
+  const [generate, setGenerate] = useState(false)
   const [salt, setSalt] = useState<'' | 'prefix' | 'suffix' | 'pbkdf2'>('')
   const [ignoreUnknown, setIgnoreUnknown] = useState(false)
   const [pbkdf2, setPbkdf2] = useState('sha256:4096')
   const [exact, setExact] = useState(false)
   const hashes = salt === 'pbkdf2' ? { pbkdf2 } : { saltPosition: salt || undefined }
-  const query = { onConflict, ignoreUnknown, exact, ...hashes }
+  const query = { onConflict, generate: generate || undefined, ignoreUnknown, exact, ...hashes }
   const run = async (dryRun: boolean, signal?: AbortSignal) => {
     const { file } = chosen!
     if (file.size > FILE_BYTES_MAX) {
@@ -33,9 +37,22 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
   const preview = useLoad(chosen && JSON.stringify([chosen.at, query]), (signal) => run(true, signal), {
     everyMs: null,
   })
-  const submit = async () => {
-    const { created, updated } = await run(false)
-    toast(`Users imported: ${formatCount(created)} created, ${formatCount(updated)} updated`)
+  const submit = () =>
+    showGenerated(async () => {
+      try {
+        const { created, updated, secrets = [] } = await run(false)
+        toast(`Users imported: ${formatCount(created)} created, ${formatCount(updated)} updated`)
+        return secrets.length === 0 ? null : { tenant, secrets }
+      } catch (error) {
+        if (!(generate && error instanceof ApiError)) throw error
+        const { secrets } = error.problem as { secrets?: DeviceSecret[] }
+        if (secrets !== undefined) return { tenant, secrets, failure: error.message }
+        throw error.code === 'UNREACHABLE' ? new Error(`${error.message} ${LOST_SECRETS}`) : error
+      }
+    })
+  const toggleGenerate = (isOn: boolean) => {
+    setGenerate(isOn)
+    if (onConflict === 'rotate') setOnConflict('skip')
   }
   const pbkdf2Error = preview.error?.message.includes('"pbkdf2"') && salt === 'pbkdf2' ? preview.error.message : null
   const fileError = pbkdf2Error === null ? (preview.error?.message ?? null) : null
@@ -43,7 +60,8 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
   return (
     <FormDialog
       title="Import users"
-      action="Import"
+      action={onConflict === 'rotate' ? 'Import and replace secrets' : 'Import'}
+      danger={onConflict === 'rotate'}
       disabled={preview.data === undefined}
       onSubmit={submit}
       onClose={onClose}
@@ -61,6 +79,12 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
           CSV, JSON Lines, a Mosquitto password file or an EMQX export, up to {formatBytes(FILE_BYTES_MAX)}.
         </small>
       </div>
+      <Checkbox
+        label="Generate secrets"
+        hint="For new users without a password. A list of devices needs only the columns name, roles and client_id."
+        value={generate}
+        onChange={toggleGenerate}
+      />
       <div class="fields">
         <Select
           label="Existing users"
@@ -69,6 +93,7 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
           options={[
             ['skip', 'Keep unchanged'],
             ['update', 'Update'],
+            ...(generate ? [['rotate', 'Replace secrets'] as const] : []),
           ]}
         />
         <Select

@@ -28,6 +28,7 @@ import {
 import { PAGE_SIZE, Warnings } from './common.tsx'
 import { ImportDialog } from './import.tsx'
 import { LimitFields, LimitList, limitTexts } from './limits.tsx'
+import { showGenerated, UnsavedSecrets } from './secrets.tsx'
 
 type User = Result<'GET /tenants/{tenant}/users/{name}'>
 
@@ -118,6 +119,7 @@ export function Users(): VNode {
   }
   return (
     <>
+      <UnsavedSecrets />
       {page.data?.active === false && (
         <Notice tone="warn" title="This node does not use these users for logins.">
           They apply once the nodes run with <code>plugins.auth: builtin</code>. Bans and API tokens apply in any case.
@@ -200,18 +202,26 @@ interface UserDialogProps {
 function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps): VNode {
   const [name, setName] = useState(user?.name ?? '')
   const [password, setPassword] = useState('')
+  const [generate, setGenerate] = useState(false)
   const [isCertificateOnly, setCertificateOnly] = useState(user?.hasPassword === false)
   const [roles, setRoles] = useState<string[]>(user?.roles ?? [])
   const [clientId, setClientId] = useState(user?.clientId ?? '')
   const [disabled, setDisabled] = useState(user?.disabled ?? false)
   const [limits, setLimits] = useState(limitTexts(user?.limits))
-  const save = async () => {
-    const login = isCertificateOnly ? { passwordHash: null } : password === '' ? {} : { password }
-    const body = { ...login, roles, disabled, limits, clientId: clientId === '' ? null : clientId }
-    if (user === null) await call('POST /tenants/{tenant}/users', { params: { tenant }, body: { name, ...body } })
-    else await call('PUT /tenants/{tenant}/users/{name}', { params: { tenant, name }, body })
-    toast(user === null ? 'User created' : 'User saved')
-  }
+  const save = () =>
+    showGenerated(async () => {
+      const given = generate ? { generatePassword: true } : password === '' ? {} : { password }
+      const login = isCertificateOnly ? { passwordHash: null } : given
+      const body = { ...login, roles, disabled, limits, clientId: clientId === '' ? null : clientId }
+      const saved = await (user === null
+        ? call('POST /tenants/{tenant}/users', { params: { tenant }, body: { name, ...body } })
+        : call('PUT /tenants/{tenant}/users/{name}', { params: { tenant, name }, body }))
+      toast(user === null ? 'User created' : 'User saved')
+      const isQualified = tenantFromUser && (tenant !== 'default' || name.includes('/'))
+      return saved.password === undefined
+        ? null
+        : { username: isQualified ? `${tenant}/${name}` : name, password: saved.password }
+    })
   const isDisabling = disabled && user?.disabled === false
   return (
     <FormDialog
@@ -257,10 +267,21 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
         errors={/: (a|the) password|^"password"/}
         type="password"
         required={!user?.hasPassword}
-        disabled={isCertificateOnly}
+        disabled={isCertificateOnly || generate}
         value={password}
         onChange={setPassword}
-        hint={user?.hasPassword && 'Leave it empty to keep the current password.'}
+        hint={user?.hasPassword && !generate && 'Leave it empty to keep the current password.'}
+      />
+      <Checkbox
+        label={user?.hasPassword ? 'Generate a new secret' : 'Generate a secret'}
+        hint={
+          user?.hasPassword
+            ? 'It is shown once. The current one stops working.'
+            : 'Recommended for devices. It is shown once.'
+        }
+        disabled={isCertificateOnly}
+        value={generate && !isCertificateOnly}
+        onChange={setGenerate}
       />
       <Checkbox label="Log in only with a client certificate" value={isCertificateOnly} onChange={setCertificateOnly} />
       <RolePicker tenant={tenant} roles={roles} onChange={setRoles} />
