@@ -169,9 +169,20 @@ export class AdmissionControl implements MetricSource {
     this.#recordLocal('login', ms * LOGIN_WEIGHT)
   }
 
-  /** Reports how long an admitted connection waited for its TLS handshake to begin, or for a worker to take it. */
-  queuedFor(stage: 'handshake' | 'handoff', ms: number): void {
-    this.#recordLocal(stage, ms)
+  /** Reports how long an admitted connection waited for a worker to take it. */
+  handoffTook(ms: number): void {
+    this.#recordLocal('handoff', ms)
+  }
+
+  /**
+   * Reports that the TLS handshake of an admitted connection now waits for its client. Until then it has waited for the
+   * broker. If that time counted as the client's, a node that is behind would admit more, and fall further behind.
+   */
+  handshakeStarted(ticket: Ticket): void {
+    const nowMs = this.#options.clock.monotonic()
+    this.#recordLocal('handshake', nowMs - ticket.sinceMs)
+    ticket.phase = 'handshake'
+    ticket.sinceMs = nowMs
   }
 
   health(): HealthReason[] {

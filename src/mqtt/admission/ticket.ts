@@ -37,7 +37,7 @@ export type Progress =
   | 'arrived'
   /** The client is slow to complete its handshake. */
   | 'slow-client'
-  /** The broker is slow to accept the CONNECT. */
+  /** The broker is slow to start the TLS handshake, or to accept the CONNECT. */
   | 'stalled'
 
 /** One connection's way through admission control: its wait, and then its arrival. */

@@ -11,12 +11,12 @@ export interface Origin {
   remoteAddress: string
   remotePort: number
   certificate: CertificateInfo | null
-  /** How long the broker took to begin the TLS handshake, not counting the wait for the client's first bytes. */
-  queuedMs: number
 }
 
 /** Receives the result of a new connection's PROXY, TLS and WebSocket handshakes. */
 export interface Outcome {
+  /** Called at most once, when the handshakes no longer wait in the broker's queues, but for the client. */
+  started?(): void
   /** Called when a connection's handshakes have succeeded. The transport's handlers must be set within this call. */
   opened(transport: Transport, origin: Origin): void
   /**
@@ -43,6 +43,7 @@ export interface Handshake extends Origin {
   stage: 'PROXY' | 'TLS' | 'WebSocket'
   /** Length in bytes of the PROXY protocol header, set once all of it has been read. */
   proxyBytes: number
+  hasStarted: boolean
   done: boolean
   /** The time from the accept to the end of the TLS handshake, or 0 before that and without TLS. */
   tlsMs: number
@@ -58,6 +59,13 @@ export const TLS_MS_MAX = 60_000
  */
 export function postponementMs(tlsMs: number): number {
   return 2 * tlsMs
+}
+
+/** Reports that the handshake waits for its client, unless it has done so before. */
+export function reportStart(handshake: Handshake): void {
+  if (handshake.hasStarted) return
+  handshake.hasStarted = true
+  handshake.outcome.started?.()
 }
 
 /** Records why a client's handshake failed, unless an earlier failure is already recorded. */

@@ -345,7 +345,7 @@ export class OpenListener implements Listener {
     const sinceMs = clock.monotonic()
     const sent = () => {
       if (ticket === null) return
-      admissionControl!.queuedFor('handoff', clock.monotonic() - sinceMs)
+      admissionControl!.handoffTook(clock.monotonic() - sinceMs)
       admissionControl!.end(ticket)
     }
     const serve = () => {
@@ -386,13 +386,9 @@ export class OpenListener implements Listener {
   /** Starts the TLS handshake of an admitted connection. Its ticket goes to the handler if the handshake succeeds. */
   #handshake(connection: BareConnection, ticket: Ticket): void {
     const admissionControl = this.#context.admissionControl!
-    ticket.phase = 'handshake'
     this.#beginHandshakes(connection, {
+      started: () => admissionControl.handshakeStarted(ticket),
       opened: (transport, origin) => {
-        const { clock, handshakeTimeoutMs } = this.#context
-        // The wait of a slow client is too long ago to describe the present queue.
-        const isRecent = clock.monotonic() - origin.acceptedAtMs <= handshakeTimeoutMs
-        if (isRecent) admissionControl.queuedFor('handshake', origin.queuedMs)
         if (!this.#opened(transport, origin, ticket)) admissionControl.end(ticket)
       },
       failed: (failure, address, reason) => {
@@ -465,7 +461,7 @@ export class OpenListener implements Listener {
 
   #originOf(address: string | undefined, remotePort = 0): Origin {
     const acceptedAtMs = this.#context.clock.monotonic()
-    return { acceptedAtMs, remoteAddress: plainAddress(address), remotePort, certificate: null, queuedMs: 0 }
+    return { acceptedAtMs, remoteAddress: plainAddress(address), remotePort, certificate: null }
   }
 
   #serve(origin: Origin, transport: SocketTransport): void {

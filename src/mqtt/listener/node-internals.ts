@@ -5,6 +5,7 @@
  * These internals are the same in Node 20 to 26. The handle's write methods differ and are not used. If an internal is
  * missing or forbidden (`--permission`), the listener falls back to the 'connection' event, with the same behaviour.
  */
+import type { ChildProcess } from 'node:child_process'
 import { type OnReadOpts, type Server, Socket } from 'node:net'
 import { getSystemErrorName } from 'node:util'
 
@@ -62,6 +63,9 @@ export interface AcceptHooks {
   admit(handle: Handle): boolean
   accepted(handle: Handle): void
 }
+
+/** Sends a message to a child process. The handle must stay open until `sent` is called, or the child has closed. */
+export type SendToChild = (message: object, handle: Handle | undefined, sent: () => void) => void
 
 const streams = findStreams()
 const nothing = () => {}
@@ -147,6 +151,25 @@ export function shutDown(handle: Handle): void {
   const request = new streams!.ShutdownWrap()
   request.oncomplete = nothing
   handle.shutdown(request)
+}
+
+/**
+ * Returns a `send` for a child that does not wait until the child has acknowledged the previous handle. That wait allows
+ * one handle per event loop turn, which on a busy node is a few dozen per second. On Linux it is needless, because
+ * each read returns at most one handle. Elsewhere, or without these internals, the wait remains.
+ */
+export function pipelinedSender(child: ChildProcess): SendToChild {
+  const send = child.send.bind(child) as unknown as SendToChild
+  if (process.platform !== 'linux') return send
+  // Node.js waits while it has this queue, and asserts that it has one when an acknowledgement arrives.
+  const internals = child as unknown as { _handleQueue?: unknown[] | null }
+  child.prependListener('internalMessage', () => {
+    internals._handleQueue ??= []
+  })
+  return (message, handle, sent) => {
+    if (internals._handleQueue?.length === 0) internals._handleQueue = null
+    send(message, handle, sent)
+  }
 }
 
 function findStreams(): Streams | null {

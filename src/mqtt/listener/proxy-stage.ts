@@ -1,4 +1,4 @@
-import { fail, type Handshake, plainAddress } from './handshake.ts'
+import { fail, type Handshake, plainAddress, reportStart } from './handshake.ts'
 import { parseProxyHeader } from './proxy-protocol.ts'
 
 /**
@@ -16,7 +16,7 @@ export function readProxyHeader(handshake: Handshake, next: (handshake: Handshak
     if (header.state === 'incomplete') {
       // Copy the received bytes, because they may be in the read buffer that all connections reuse.
       received = received === null ? Buffer.from(chunk) : input
-      return
+      return reportStart(handshake)
     }
     if (header.source !== null) {
       const { family, address, port } = header.source
@@ -43,6 +43,7 @@ export function readProxyHeader(handshake: Handshake, next: (handshake: Handshak
     transport.start()
     return
   }
+  if (socket.readableLength === 0) reportStart(handshake)
   socket.on('data', onData)
   socket.resume()
 }

@@ -60,6 +60,7 @@ export class Stages {
       reason: null,
       stage: 'PROXY',
       proxyBytes: 0,
+      hasStarted: false,
       done: false,
       tlsMs: 0,
       cancelTimeout: nothing,

@@ -9,7 +9,7 @@ import { RECORD_BYTES_DEFAULT, RESUMPTION_SECONDS_MAX, tlsPolicy } from '../../b
 import type { Credentials } from './certificates.ts'
 import { describeCertificate } from './certificates.ts'
 import type { CertificateInfo, ListenerOptions, StageContext, TlsOptions } from './contract.ts'
-import { fail, type Handshake, quoted, TLS_MS_MAX } from './handshake.ts'
+import { fail, type Handshake, quoted, reportStart, TLS_MS_MAX } from './handshake.ts'
 import { parseCertificates } from './pem.ts'
 import { Issuers } from './revocations.ts'
 import { TicketKeys } from './session-tickets.ts'
@@ -119,12 +119,11 @@ export class TlsStage {
     this.#slots.add(handshake)
     this.#clock.after(SLOT_MS, () => this.#releaseSlot(handshake))
     socket.once('close', () => this.#release(key, handshake))
-    const acquiredMs = this.#clock.monotonic()
+    if (socket.readableLength === 0) reportStart(handshake)
     socket.once('readable', () => {
       if (socket.readableLength === 0) return void socket.destroy()
-      handshake.queuedMs -= this.#clock.monotonic() - acquiredMs
       this.#ready++
-      this.#scheduler.add('arrival', {
+      this.#scheduler.add('admitted', {
         tenant: '\0handshakes',
         continuesAsync: true,
         resume: () => this.#begin(handshake),
@@ -135,7 +134,7 @@ export class TlsStage {
   #begin(handshake: Handshake): void {
     this.#ready--
     if (!handshake.socket.destroyed) {
-      handshake.queuedMs += this.#clock.monotonic() - handshake.acceptedAtMs
+      reportStart(handshake)
       this.#server.emit('connection', handshake.socket)
     }
     this.#pump()

@@ -4,6 +4,7 @@ import { afterAll, expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/clock.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { QueueingDelay } from '../../../src/base/queueing-delay.ts'
+import { Scheduler } from '../../../src/base/scheduler.ts'
 import { AdmissionControl } from '../../../src/mqtt/admission/index.ts'
 import { LIMIT_INITIAL } from '../../../src/mqtt/admission/limit.ts'
 import { encodePacket } from '../../../src/mqtt/codec/index.ts'
@@ -90,6 +91,25 @@ test('a TLS connection waits before its handshake, which is skipped if its clien
   free()
   await until(() => seen[0]?.text() === 'hello' && listener.counters.open === 1)
   expect([metric('waits_total', 'admitted'), listener.counters.handshakeAborted]).toEqual([1, 0])
+})
+
+test('a TLS handshake counts against the limit while it waits for the broker, but not for a silent client', async () => {
+  const { world, context, free, waiting, metric } = saturated()
+  const turns: (() => void)[] = []
+  const scheduler = new Scheduler({ clock: world.clock, defer: (turn) => turns.push(turn) })
+  const tls = { ...NO_TLS, ...authority.issue('server', '/CN=localhost') }
+  const { listener, seen } = await open({ type: 'tls', tls }, { ...context, scheduler })
+  const client = new Client(connectTls({ host: '127.0.0.1', port: listener.port, rejectUnauthorized: false }))
+  client.socket.write('hello')
+  dial(listener)
+  await until(() => waiting() === 2)
+  free()
+  await until(() => listener.counters.handshaking === 2 && turns.length > 0)
+  expect(metric('in_progress')).toBe(2)
+  await world.run(2_000)
+  expect(metric('in_progress')).toBe(1)
+  for (const turn of turns.splice(0)) turn()
+  await until(() => seen[0]?.text() === 'hello')
 })
 
 test.each([

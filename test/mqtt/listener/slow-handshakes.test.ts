@@ -17,10 +17,11 @@ const UPGRADE =
 
 async function start(type: ListenerType, handshakesMax = 100) {
   const clock = new ManualClock()
+  const delay = new QueueingDelay()
   const admissionControl = new AdmissionControl({
     clock,
     log: silentLogger,
-    delay: new QueueingDelay(),
+    delay,
     schedule: setImmediate,
     freeConnections: () => 10_000,
   })
@@ -29,7 +30,7 @@ async function start(type: ListenerType, handshakesMax = 100) {
   const pass = (seconds: number) => {
     for (let i = 0; i < seconds; i++) clock.advance(1_000)
   }
-  return { ...opened, pass, reportedDelays: vi.spyOn(admissionControl, 'queuedFor') }
+  return { ...opened, pass, reportedDelays: vi.spyOn(delay, 'record') }
 }
 
 test.each(['tls', 'wss', 'https'] as const)('%s: only a complete ClientHello gives a client 60 s', async (type) => {
@@ -78,5 +79,5 @@ test('slow handshakes are limited in number, keep no client out, and do not coun
   expect((await visit(listener.port)).served).toBe(true)
   for (const { proceed } of stalled) proceed()
   await until(() => seen.length === 17)
-  expect(reportedDelays.mock.calls).toEqual([['handshake', 0]])
+  expect(new Set(reportedDelays.mock.calls.map(([name, ms]) => `${name} ${ms}`))).toEqual(new Set(['handshake 0']))
 })

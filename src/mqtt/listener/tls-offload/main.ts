@@ -51,13 +51,13 @@ function serve(order: Extract<TlsProcessCommand, { type: 'client' }>, socket: So
     remoteAddress: plainAddress(socket.remoteAddress),
     remotePort: socket.remotePort ?? 0,
     certificate: null,
-    queuedMs: 0,
     socket,
     transport: null,
   }
   stagesByListener.get(listener)!.begin(accepted, {
-    opened(transport, { remoteAddress, remotePort, certificate, queuedMs }) {
-      if (sendToNode(id, { type: 'opened', remoteAddress, remotePort, certificate, queuedMs })) {
+    started: () => void sendToNode(id, { type: 'started' }),
+    opened(transport, { remoteAddress, remotePort, certificate }) {
+      if (sendToNode(id, { type: 'opened', remoteAddress, remotePort, certificate })) {
         return bridge(transport, channel.open(id, nothing))
       }
       transport.destroy()

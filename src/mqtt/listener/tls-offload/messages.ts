@@ -37,6 +37,8 @@ export type TlsProcessCommand =
  * client data. Its stream id names the client connection that it concerns, or is 0 for none.
  */
 export type TlsControlMessage =
+  /** Reports that a handshake has left the child's queues, and waits for its client. */
+  | { type: 'started' }
   /**
    * Reports from the TLS child process to the node that a client's handshake has succeeded and its data can now flow.
    */

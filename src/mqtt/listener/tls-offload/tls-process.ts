@@ -1,9 +1,9 @@
-import { type ChildProcess, fork, type SendHandle } from 'node:child_process'
+import { type ChildProcess, fork } from 'node:child_process'
 import type { Socket } from 'node:net'
 import type { Clock } from '../../../base/clock.ts'
-import { FIFO_MS_MAX } from '../../admission/index.ts'
+import { Fifo } from '../../../base/fifo.ts'
 import { type HandshakeFailure, type Outcome, plainAddress, postponementMs, TLS_MS_MAX } from '../handshake.ts'
-import { type Handle, peerOf } from '../node-internals.ts'
+import { type Handle, peerOf, pipelinedSender, type SendToChild } from '../node-internals.ts'
 import { LINGER_MS, SocketTransport } from '../socket-transport.ts'
 import { Channel } from './channel.ts'
 import {
@@ -25,6 +25,8 @@ const MISSED_PINGS_MAX = 4
 /** Number of consecutive periodic checks without any client after which a TLS child process is stopped. */
 const IDLE_CHECKS_MAX = 12
 const ID_MAX = 0xffff_ffff
+/** Overrides the node's heap sizes. A TLS process creates little garbage, and should release closed sockets early. */
+const HEAP_FLAGS = ['--max-semi-space-size=4', '--initial-heap-size=0']
 
 /** A newly accepted client connection that is to be passed to a TLS child process. */
 export interface Handover {
@@ -38,9 +40,7 @@ export interface Handover {
 }
 
 interface Pending extends Omit<Handover, 'handle'> {
-  /**
-   * The handle of the client's socket. Null once it has been sent to the TLS child process and closed in this process.
-   */
+  /** The handle of the client's socket. Null once it is being sent to the TLS child process. */
   handle: Handle | null
   acceptedAtMs: number
   /** The client's address, kept for the log in case the TLS child process never reports the result of the handshake. */
@@ -66,8 +66,10 @@ export class TlsProcess {
   readonly #ports = new Map<string, Port>()
   #lastId = 0
   /** The ids of the sockets that wait to be sent to the TLS child process, oldest first. Some may have timed out. */
-  readonly #unsent: number[] = []
-  #sends = false
+  readonly #unsent = new Fifo<number>()
+  readonly #send: SendToChild
+  /** The handle that is being sent. */
+  #sending: Handle | null = null
   #missedPings = 0
   #idleChecks = 0
   #state: 'serves' | 'retires' | 'gone' = 'serves'
@@ -85,12 +87,17 @@ export class TlsProcess {
     })
     const onControl = (id: number, note: unknown) => this.#onControlMessage(id, note as TlsControlMessage)
     this.#channel = new Channel({ pipe: this.#pipe, clock, defer: setImmediate, onControl })
-    this.#child = fork(program, { stdio: ['ignore', 'ignore', 'inherit', 'ipc', 'pipe'] })
+    this.#child = fork(program, {
+      execArgv: [...process.execArgv, ...HEAP_FLAGS],
+      stdio: ['ignore', 'ignore', 'inherit', 'ipc', 'pipe'],
+    })
     this.#child.on('error', (error) => this.#end(error))
     if (this.#child.pid === undefined) throw new Error('The operating system could not create a TLS offload process')
     this.#child.on('exit', (code, signal) =>
       this.#end(new Error(`The process exited with ${signal ?? `exit code ${code}`}`)),
     )
+    this.#child.on('close', () => this.#sending?.close())
+    this.#send = pipelinedSender(this.#child)
     this.#pipe.attach(this.#child.stdio[CHANNEL_FD] as Socket)
     this.#pipe.start()
     this.#scheduleCheck()
@@ -117,7 +124,7 @@ export class TlsProcess {
     const address = plainAddress(peerOf(handover.handle).address)
     this.#pending.set(id, { address, acceptedAtMs: this.#clock.monotonic(), ...handover })
     this.#unsent.push(id)
-    if (!this.#sends) this.#sendNext()
+    if (this.#sending === null) this.#sendNext()
   }
 
   /**
@@ -134,55 +141,43 @@ export class TlsProcess {
   }
 
   /**
-   * Sends the next client socket to the TLS child process. Sockets are sent one at a time, because Node.js scans its
-   * whole IPC queue for each one that it sends. A failed send means that the child has died, which the 'exit' event
-   * reports.
+   * Sends the next client socket to the TLS child process. The others stay here, where they can still be closed.
+   * A failed send means that the child has died, which the 'exit' event reports.
    */
   #sendNext(): void {
-    const id = this.#nextUnsent()
-    this.#sends = id !== undefined
+    let id = this.#unsent.shift()
+    while (id !== undefined && !this.#pending.has(id)) id = this.#unsent.shift()
     if (id === undefined) return
     const pending = this.#pending.get(id)!
     const { port, handle, acceptedAtMs } = pending
     const listener = port.options.name
     if (this.#ports.get(listener) !== port) {
       this.#ports.set(listener, port)
-      this.#child.send({ type: 'port', port: encodePort(port) } satisfies TlsProcessCommand, () => {})
+      this.#send({ type: 'port', port: encodePort(port) } satisfies TlsProcessCommand, undefined, () => {})
     }
     const acceptedAt = machineMs() - (this.#clock.monotonic() - acceptedAtMs)
     const received = pending.received?.toString('base64') ?? ''
     const order: TlsProcessCommand = { type: 'client', id, listener, acceptedAt, received }
-    this.#child.send(order, handle as unknown as SendHandle, () => {
-      closeHandle(pending)
+    pending.handle = null
+    this.#sending = handle
+    this.#send(order, handle!, () => {
+      handle!.close()
+      this.#sending = null
       this.#sendNext()
     })
-  }
-
-  /**
-   * Removes and returns the id of the socket to send next. Each send takes a turn of the event loop, so a busy node can
-   * fall behind. It then sends the newest first: in order, it would reach every client only after that had given up.
-   */
-  #nextUnsent(): number | undefined {
-    const unsent = this.#unsent
-    while (unsent.length > 0) {
-      const oldest = this.#pending.get(unsent[0]!)
-      const isBehind = oldest !== undefined && this.#clock.monotonic() - oldest.acceptedAtMs > FIFO_MS_MAX
-      const id = (isBehind ? unsent.pop() : unsent.shift())!
-      if (this.#pending.has(id)) return id
-    }
-    return undefined
   }
 
   #onControlMessage(id: number, note: TlsControlMessage): void {
     this.#missedPings = 0
     if (note.type === 'pong') this.residentBytes = note.residentBytes
+    else if (note.type === 'started') this.#pending.get(id)?.outcome.started?.()
     else if (note.type === 'failed') this.#fail(id, note.failure, note.reason, note.remoteAddress)
     else if (note.type === 'opened') this.#opened(id, note)
   }
 
   #opened(
     id: number,
-    { remoteAddress, remotePort, certificate, queuedMs }: Extract<TlsControlMessage, { type: 'opened' }>,
+    { remoteAddress, remotePort, certificate }: Extract<TlsControlMessage, { type: 'opened' }>,
   ): void {
     const pending = this.#pending.get(id)
     if (pending === undefined) return this.#channel.put(id, KIND.RESET)
@@ -192,14 +187,14 @@ export class TlsProcess {
       released()
       this.#endIfDone()
     })
-    outcome.opened(stream, { acceptedAtMs, remoteAddress, remotePort, certificate, queuedMs })
+    outcome.opened(stream, { acceptedAtMs, remoteAddress, remotePort, certificate })
   }
 
   #fail(id: number, failure: HandshakeFailure, reason: string | null, remoteAddress?: string): void {
     const pending = this.#pending.get(id)
     if (pending === undefined) return
     this.#pending.delete(id)
-    closeHandle(pending)
+    pending.handle?.close()
     pending.released()
     pending.outcome.failed(failure, remoteAddress ?? pending.address, reason)
   }
@@ -215,17 +210,13 @@ export class TlsProcess {
     })
   }
 
-  /**
-   * Times out the sockets that are still waiting to be handed to the TLS child process. The child enforces the
-   * handshake timeout for those that it has received, so a sent one fails here only after the child's latest deadline.
-   */
+  /** Times out the sockets that never reached the TLS child process, once the child's latest deadline has passed. */
   #failOverdue(): void {
     const beforeMs = this.#clock.monotonic() - CHECK_MS
-    for (const [id, { acceptedAtMs, port, handle }] of this.#pending) {
+    for (const [id, { acceptedAtMs, port }] of this.#pending) {
       const { handshakeTimeoutMs } = port.context
-      const overdueMs = beforeMs - acceptedAtMs - handshakeTimeoutMs
-      if (overdueMs < 0) return
-      if (handle === null && overdueMs < postponementMs(Math.max(TLS_MS_MAX, handshakeTimeoutMs))) continue
+      if (acceptedAtMs + handshakeTimeoutMs + postponementMs(Math.max(TLS_MS_MAX, handshakeTimeoutMs)) > beforeMs)
+        return
       this.#fail(
         id,
         'handshakeTimeouts',
@@ -249,9 +240,4 @@ export class TlsProcess {
     this.#channel.fail(error ?? new Error('The node is shutting down'))
     this.#resolve(error)
   }
-}
-
-function closeHandle(pending: Pending): void {
-  pending.handle?.close()
-  pending.handle = null
 }

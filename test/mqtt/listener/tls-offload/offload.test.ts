@@ -301,34 +301,25 @@ describe('the processes', () => {
     const waiting = Array.from({ length: 5 }, () => secure(listener))
     await until(() => listener.counters.handshaking === 5)
     manual.advance(20_000)
-    // The first socket was sent, so its handshake may only be slow.
-    expect(listener.counters).toMatchObject({ handshakeTimeouts: 4, open: 2 })
+    // The sockets were sent, so their handshakes may only be slow.
+    expect(listener.counters).toMatchObject({ handshakeTimeouts: 0, open: 6 })
     manual.advance(5_000)
     await until(() => !isRunning(pid) && [client, ...waiting].every(({ closed }) => closed))
     expect([errors(), listener.counters.open]).toEqual([['The TLS offload process does not respond to pings'], 0])
   })
 
-  test.each([
-    [500, [4, 5, 6, 7]],
-    [501, [7, 6, 5, 4]],
-  ])('clients that have waited %i ms for a process are handed over in the order %j', async (waitedMs, order) => {
-    const program = join(temporaryDirectory(), 'recorder.cjs')
-    const record = `require('node:fs').appendFileSync(__filename + '.ids', id + ',')`
-    writeFileSync(program, `process.on('message', ({ type, id }) => type === 'client' && ${record})`)
-    const { fillUp, manual, offload, listener } = await start({ program })
+  test('more clients than fit into the pipe of a paused process each get their own socket afterwards', async () => {
+    const { listener, fillUp, join, offload, seen } = await start()
     await fillUp()
-    dial(listener)
-    await until(() => listener.counters.handshaking === 1)
+    await join()
     const { pid } = offload.processes[0]!
     process.kill(pid, 'SIGSTOP')
-    for (let i = 0; i < 6; i++) dial(listener)
-    await until(() => listener.counters.handshaking === 7)
-    manual.advance(waitedMs)
+    const clients = Array.from({ length: 400 }, () => secure(listener))
+    await until(() => listener.counters.handshaking === 400)
     process.kill(pid, 'SIGCONT')
-    const ids = () => readFileSync(`${program}.ids`, 'utf8').split(',').slice(0, -1).map(Number)
-    await until(() => ids().length === 7)
-    // Up to three were sent before the pause took effect.
-    expect(ids().filter((id) => id > 3)).toEqual(order)
+    await until(() => seen.length === 401)
+    for (const { transport, info } of seen) transport.write(Buffer.from(String(info.remotePort)))
+    await until(() => clients.every(({ received, socket }) => received === String(socket.localPort)))
   })
 
   test('a process reports its memory, and exits a minute after its last client', async () => {
