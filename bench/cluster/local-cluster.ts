@@ -27,6 +27,8 @@ export interface LocalClusterOptions {
   hosts?: readonly NodeHost[]
   /** The nodes' `api.token`, which they require beyond the loopback interface. */
   token?: string
+  /** A configuration file with a listener named `tls`, which gets a free port on each node. */
+  tlsConfig?: string | undefined
 }
 
 export interface NodeHost {
@@ -39,6 +41,8 @@ export interface LocalClusterNode {
   name: string
   child: Child
   target: Target
+  /** The port of the listener of `tlsConfig`, or 0. */
+  tlsPort: number
   /** The command line with which the node is restarted. */
   command: readonly string[]
 }
@@ -93,9 +97,15 @@ export class LocalCluster {
     if (child.process.kill('SIGKILL')) await once(child.process, 'exit')
   }
 
-  /** Starts a node that has exited, with its former ports and data. Does not wait until it is ready. */
-  relaunch(node: LocalClusterNode): void {
-    node.child = startPinned(null, node.command[0]!, node.command.slice(1))
+  /**
+   * Starts a node that has exited, with its former ports and data. Does not wait until it is ready.
+   * @param set further settings, for this start only
+   */
+  relaunch(node: LocalClusterNode, set: readonly string[] = []): void {
+    node.child = startPinned(null, node.command[0]!, [
+      ...node.command.slice(1),
+      ...set.flatMap((setting) => ['--set', setting]),
+    ])
     node.target.pid = node.child.pid
   }
 
@@ -112,6 +122,14 @@ export class LocalCluster {
       async () => (await Promise.all(nodes.map(isReady))).every(Boolean),
       this.#options.msMax,
     )
+  }
+
+  async untilReplicated(): Promise<void> {
+    await until('every range has its voters', async () => {
+      const ranges = await this.ranges.list()
+      const all = ranges.every(({ voters, leader }) => voters >= Math.min(3, this.nodes.length) && leader !== null)
+      return all && ranges.length > SERVICES.length
+    })
   }
 
   /** The CPU time of the running nodes and their child processes. */
@@ -176,11 +194,7 @@ export class LocalCluster {
     this.#seed = await freePort()
     await this.grow(nodes)
     this.readyMs = performance.now() - began
-    await until('every range has its voters', async () => {
-      const ranges = await this.ranges.list()
-      const all = ranges.every(({ voters, leader }) => voters >= Math.min(3, nodes) && leader !== null)
-      return all && ranges.length > SERVICES.length
-    })
+    await this.untilReplicated()
     this.replicatedMs = performance.now() - began
   }
 
@@ -196,25 +210,28 @@ async function launch(
   seed: number | null,
   options: LocalClusterOptions & { port: number; directory: string },
 ): Promise<LocalClusterNode> {
-  const { port: own, set, nodeOptions, checkout, directory, hosts, token } = options
+  const { port: own, set, nodeOptions, checkout, directory, hosts, token, tlsConfig } = options
   const { address, prefix } = hosts?.[index] ?? LOOPBACK
   const name = `n${index + 1}`
   const [port, apiPort, rpcPort] = [await freePort(), await freePort(), await freePort()]
   const gossipPort = seed === null ? own : await freePort()
+  const tlsPort = tlsConfig === undefined ? 0 : await freePort()
   const settings = [
     ...[`node.name=${name}`, `cluster.port=${gossipPort}`, `rpc.port=${rpcPort}`, `api.port=${apiPort}`],
     ...[`mqtt.listeners.tcp.port=${port}`, 'mqtt.listeners.ws.enabled=false', 'log.level=warn'],
     ...(hosts === undefined ? [] : [`cluster.host=${address}`, `api.host=${address}`]),
     ...(token === undefined ? [] : [`api.token=${token}`]),
+    ...(tlsConfig === undefined ? [] : [`mqtt.listeners.tls.host=${address}`, `mqtt.listeners.tls.port=${tlsPort}`]),
     ...set,
   ]
   const command = [
     ...[...prefix, process.execPath],
     ...[...NODE_FLAGS, ...nodeOptions, flockmqProgram(checkout), 'start', '--data', directory],
+    ...(tlsConfig === undefined ? [] : ['--config', tlsConfig]),
     ...settings.flatMap((setting) => ['--set', setting]),
     ...(seed === null ? [] : ['--seed', `${(hosts?.[0] ?? LOOPBACK).address}:${seed}`]),
   ]
   // Do not pin the nodes, so that all of them can use both cores.
   const child = startPinned(null, command[0]!, command.slice(1))
-  return { name, child, command, target: { host: address, port, pid: child.pid, apiPort, directory } }
+  return { name, child, command, tlsPort, target: { host: address, port, pid: child.pid, apiPort, directory } }
 }

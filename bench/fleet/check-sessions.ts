@@ -4,6 +4,7 @@ import { connectAsync, MqttClient } from 'mqtt'
 import { deviceName } from '../../src/loadgen/fleet/spec.ts'
 import type { LocalCluster } from '../cluster/local-cluster.ts'
 import { until } from '../cluster/until.ts'
+import type { Accounts } from './security.ts'
 
 const SAMPLED_SESSIONS = 20
 const SCRAPE_MS = 500
@@ -22,15 +23,29 @@ export async function untilRoutes(cluster: LocalCluster, routes: number, seconds
 }
 
 /** Throws unless a sample of the offline sessions, from `first` on, receive a message that is published before they resume. */
-export async function checkSessions(cluster: LocalCluster, first: number, sessions: number): Promise<void> {
+export async function checkSessions(
+  cluster: LocalCluster,
+  first: number,
+  sessions: number,
+  accounts: Accounts | undefined,
+): Promise<void> {
   const nodes = cluster.running
   for (let i = 0; i < SAMPLED_SESSIONS; i++) {
-    const name = deviceName(sessions - 1 - Math.floor((i * (sessions - first)) / SAMPLED_SESSIONS))
+    const index = sessions - 1 - Math.floor((i * (sessions - first)) / SAMPLED_SESSIONS)
+    const name = deviceName(index)
     const [from, to] = [nodes[i % nodes.length]!.target, nodes[(i + 1) % nodes.length]!.target]
-    const publisher = await connectAsync(`mqtt://${from.host}:${from.port}`, { reconnectPeriod: 0 }, false)
+    const publisher = await connectAsync(
+      `mqtt://${from.host}:${from.port}`,
+      { ...accounts?.backEnd, reconnectPeriod: 0 },
+      false,
+    )
     await publisher.publishAsync(`cmd/${name}/check`, name, { qos: 1 })
     await publisher.endAsync()
-    const device = new MqttClient(() => connect(to.port, to.host), { clientId: name, clean: false })
+    const device = new MqttClient(() => connect(to.port, to.host), {
+      ...accounts?.devices[index],
+      clientId: name,
+      clean: false,
+    })
     let hasMessage = false
     device.on('error', () => {})
     device.on('message', (_topic, payload) => {

@@ -2,9 +2,14 @@
 import { writeFileSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { type CostOptions, costText, measureCosts, SESSION_KINDS } from './cost.ts'
+import { LOGIN_CASES, type LoginsOptions, loginsText, measureLogins } from './logins.ts'
+import { measureSecurityCosts, SECURITY_LEVELS, type SecurityCostOptions, securityCostText } from './security-cost.ts'
 import { SESSION_TRIALS, type SessionsOptions, sessionsText, storedSessions } from './sessions.ts'
+import { PROVIDERS } from './sites.ts'
 import { FAULTS, type StormOptions, storm } from './storm.ts'
-import { hasPassed, trialsText } from './trials.ts'
+import { comparisonText, hasPassed, trialsText } from './trials.ts'
+
+const SECURE = 'set up as `init --tls` does, with a user, role, generated secret and bound client id per device'
 
 interface Output {
   json?: string
@@ -21,6 +26,7 @@ export function fleetCommands(program: Command): void {
     .option('--rate <n>', 'arrivals per second', atLeast(1), 500)
     .option('--warmup <n>', 'devices that arrive before the measurement', atLeast(1), 1000)
     .option('--rounds <n>', 'runs per size and build; the median is reported', atLeast(1), 1)
+    .option('--secure', SECURE)
     .option('--back-end', 'add a persistent subscriber of the status topics')
     .addOption(new Option('--presence', 'turn presence on, and compare with presence off').conflicts('baseline'))
     .addOption(
@@ -39,16 +45,26 @@ export function fleetCommands(program: Command): void {
     .option('--timeout <seconds>', 'how long a device waits for a reply', atLeast(1), 15)
     .option('--retry-pause <seconds>', 'longest pause before a device retries', atLeast(0), 5)
     .option('--clean', 'use clean sessions')
+    .addOption(
+      new Option('--resume-tls', 'devices resume their TLS sessions; implies --secure').implies({ secure: true }),
+    )
+    .addOption(
+      new Option('--compare-plain', 'run a plain fleet first, and report ratios; implies --secure').implies({
+        secure: true,
+      }),
+    )
     .option('--presence', 'turn presence on; also fails unless the final state of every device is true')
     .addOption(
       new Option('--faults <names...>', 'in order: kill -9 of one node, kill -9 and start of all, a rolling restart')
         .choices(FAULTS)
         .default(['kill']),
     )
-    .action(async (options: StormOptions & Output) => {
+    .action(async (options: StormOptions & Output & { comparePlain?: boolean }) => {
+      const plain = options.comparePlain && (await storm({ ...options, secure: false, log: logOf(options) }))
       const result = await storm({ ...options, log: logOf(options) })
-      finish(options, result, trialsText(result))
-      if (!hasPassed(result)) process.exitCode = 1
+      if (plain) finish(options, { plain, secured: result }, comparisonText(plain, result))
+      else finish(options, result, trialsText(result))
+      if (!hasPassed(result) || (plain && !hasPassed(plain))) process.exitCode = 1
     })
   trialOptions(fleet.command('sessions'))
     .description('many stored sessions with routes: start time, memory, adding nodes, and kill -9 under traffic')
@@ -75,6 +91,52 @@ export function fleetCommands(program: Command): void {
       if (!options.fillOnly) finish(options, result, sessionsText(result))
       if (result.traffic !== null && !hasPassed(result.traffic)) process.exitCode = 1
     })
+  securityCommands(fleet)
+}
+
+function securityCommands(fleet: Command): void {
+  const command = (name: string) =>
+    common(fleet.command(name))
+      .option('--checkout <directory>', 'run the FlockMQ built in this checkout')
+      .option('--limit <seconds>', 'longest wait until all devices are online', atLeast(1), 300)
+      .option('--no-mosquitto', 'leave out Mosquitto')
+  command('logins')
+    .description('devices with slowly hashed passwords over TLS, against anonymous devices and Mosquitto')
+    .addOption(new Option('--providers <names...>', 'sources of users').choices(PROVIDERS).default(['builtin']))
+    .addOption(
+      new Option(
+        '--cases <names...>',
+        'a return after a restart; refused devices; a return to two workers; to another node',
+      )
+        .choices(LOGIN_CASES)
+        .default(LOGIN_CASES),
+    )
+    .option('--devices <n>', 'devices that return', atLeast(1), 1000)
+    .option('--arrival <seconds>', 'time over which the devices start', atLeast(0), 1)
+    .option('--rounds <n>', 'returns per case; the median is reported', atLeast(1), 1)
+    .option('--refused <n>', 'devices with a deleted user or an outdated password', atLeast(1), 300)
+    .option('--good <n>', 'devices that log in beside the refused ones', atLeast(1), 50)
+    .option('--warmup <seconds>', 'how long the refused devices retry before the measurement', atLeast(1), 25)
+    .option('--seconds <n>', 'how long their CPU time is measured', atLeast(1), 10)
+    .option('--one-address', 'connect the refused and the good devices from one address, as behind a NAT')
+    .action(async (options: LoginsOptions & Output) => {
+      const result = await measureLogins({ ...options, log: logOf(options) })
+      finish(options, result, loginsText(result))
+      if (result.arrivals.some(({ seconds }) => !Number.isFinite(seconds))) process.exitCode = 1
+    })
+  command('security-cost')
+    .description('CPU time per first arrival and memory per device on one node, against Mosquitto')
+    .addOption(
+      new Option('--levels <names...>', 'anonymous in plain text; with users; with users and TLS')
+        .choices(SECURITY_LEVELS)
+        .default(SECURITY_LEVELS),
+    )
+    .option('--devices <n>', 'devices', atLeast(1), 8000)
+    .option('--rate <n>', 'devices that start per second', atLeast(1), 1600)
+    .action(async (options: SecurityCostOptions & Output) => {
+      const results = await measureSecurityCosts({ ...options, log: logOf(options) })
+      finish(options, results, securityCostText(results))
+    })
 }
 
 function common(command: Command): Command {
@@ -87,6 +149,7 @@ function common(command: Command): Command {
 
 function trialOptions(command: Command): Command {
   return common(command)
+    .option('--secure', SECURE)
     .option('--checkout <directory>', 'run the FlockMQ built in this checkout')
     .option('--limit <seconds>', 'longest wait until all devices are online', atLeast(1), 180)
     .option('--hold <seconds>', 'how long each trial continues after all are online', atLeast(0), 5)

@@ -14,6 +14,7 @@ import { formatNumber, medianOf, table } from '../report.ts'
 import { fleetSpec, untilOnline } from './devices.ts'
 import { COLLECT_ON_SIGNAL, liveBytes } from './heap.ts'
 import { PRESENCE_ON, untilPresenceIsOn } from './presence.ts'
+import { createAccounts, initSecure, type SecureSetup, secured } from './security.ts'
 
 export const SESSION_KINDS = ['persistent', 'clean'] as const
 type SessionKind = (typeof SESSION_KINDS)[number]
@@ -28,6 +29,7 @@ export interface CostOptions {
   warmup: number
   rounds: number
   backEnd?: boolean
+  secure?: boolean
   baseline?: string
   /** If set, the current build runs with presence on, and the baseline is the same build with presence off. */
   presence?: boolean
@@ -80,8 +82,14 @@ export async function measureCosts(options: CostOptions, log: (line: string) => 
     for (const series of results) {
       for (const build of builds) {
         const nodeOptions = [...COLLECT_ON_SIGNAL, ...profile]
-        const cluster = await LocalCluster.start({ ...variants[build], nodes: series.nodes, nodeOptions })
-        const cost = await measure(cluster, series.sessions === 'clean', {
+        const setup = options.secure ? await initSecure(build === 'baseline' ? baseline : undefined) : undefined
+        const cluster = await LocalCluster.start({
+          ...variants[build],
+          nodes: series.nodes,
+          nodeOptions,
+          tlsConfig: setup?.config,
+        })
+        const cost = await measure(cluster, setup, series.sessions === 'clean', {
           ...options,
           presence: presence === true && build === 'current',
         }).finally(() => cluster.stop())
@@ -96,6 +104,7 @@ export async function measureCosts(options: CostOptions, log: (line: string) => 
 
 async function measure(
   cluster: LocalCluster,
+  setup: SecureSetup | undefined,
   clean: boolean,
   { devices, rate, warmup, presence, backEnd: hasBackEnd }: CostOptions,
 ): Promise<Cost> {
@@ -109,14 +118,15 @@ async function measure(
       topicPrefix: prefix && `${prefix}/`,
       clientIdPrefix: prefix,
     })
-  const spec = specOf(devices, '')
+  const accounts = setup && (await createAccounts(cluster, setup, devices + warmup))
+  const spec = secured(specOf(devices, ''), cluster.nodes, accounts)
   const backEnd = hasBackEnd ? new BackEnd(spec) : null
   const fleets: Fleet[] = []
   const resident = () => cluster.rssMib().reduce((sum, mib) => sum + mib * 1024, 0)
   try {
     if (presence) await untilPresenceIsOn(cluster)
     if (backEnd !== null) await startBackEnd(backEnd, spec)
-    await step(cluster, 1, () => arrive(specOf(warmup, 'warm'), fleets))
+    await step(cluster, 1, () => arrive(secured(specOf(warmup, 'warm'), cluster.nodes, accounts, devices), fleets))
     const before = { live: await liveBytes(cluster), resident: resident() }
     const arrival = await step(cluster, devices, () => arrive(spec, fleets))
     const after = { resident: resident(), live: await liveBytes(cluster) }

@@ -1,6 +1,7 @@
 /** Points the devices of `flockmq bench fleet` at a local cluster. */
 import { setTimeout as delay } from 'node:timers/promises'
-import type { Fleet } from '../../src/loadgen/fleet/fleet.ts'
+import { Fleet } from '../../src/loadgen/fleet/fleet.ts'
+import { formatFleetSample } from '../../src/loadgen/fleet/result.ts'
 import type { FleetSpec } from '../../src/loadgen/fleet/spec.ts'
 import type { LocalClusterNode } from '../cluster/local-cluster.ts'
 
@@ -23,6 +24,22 @@ export function fleetSpec(
     topicPrefix: '',
     clientIdPrefix: '',
     ...given,
+  }
+}
+
+/** Runs a fleet and logs its progress, until `use` has finished. */
+export async function withFleet<Result>(
+  spec: FleetSpec,
+  log: (line: string) => void,
+  use: (fleet: Fleet) => Promise<Result>,
+): Promise<Result> {
+  const fleet = new Fleet(spec, { onSample: (sample) => log(formatFleetSample(sample)) })
+  try {
+    await fleet.start()
+    return await use(fleet)
+  } finally {
+    await fleet.stop(true)
+    for (const [reason, count] of fleet.recorder.reasons) log(`${count} times: ${reason}`)
   }
 }
 

@@ -28,10 +28,14 @@ const LOG_SESSIONS = 100_000
 const OPTIONS = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 const LIMITS = queueLimitsOf(defaultSettings())
 
-/** Creates the data directory of a single node that stores `sessions` sessions, each with a route. */
+/**
+ * Creates the data directory of a single node that stores `sessions` sessions, each with a route.
+ * @param hasUsers whether each session belongs to the user with the device's name
+ */
 export async function fillDirectory(
   directory: string,
   sessions: number,
+  hasUsers: boolean,
   options: Omit<LocalClusterOptions, 'nodes'>,
   log: (line: string) => void,
 ): Promise<void> {
@@ -53,7 +57,7 @@ export async function fillDirectory(
     for (let first = 0; first < sessions; first += BATCH_SESSIONS) {
       if (first % LOG_SESSIONS === 0) log(`stored ${first} of ${sessions} sessions`)
       const devices = Array.from({ length: Math.min(BATCH_SESSIONS, sessions - first) }, (_, i) => first + i)
-      await engine.write({ writes: restore(engine, devices), sync: first + BATCH_SESSIONS >= sessions })
+      await engine.write({ writes: restore(engine, devices, hasUsers), sync: first + BATCH_SESSIONS >= sessions })
     }
   } finally {
     await engine.close()
@@ -62,7 +66,7 @@ export async function fillDirectory(
 }
 
 /** Returns the writes that add the sessions and routes of some devices. */
-function restore(engine: Engine, devices: readonly number[]): Batch['writes'] {
+function restore(engine: Engine, devices: readonly number[], hasUsers: boolean): Batch['writes'] {
   const memory = new MemoryEngine()
   const reader = {
     get: (key: Uint8Array) => memory.get('inbox', key),
@@ -80,7 +84,7 @@ function restore(engine: Engine, devices: readonly number[]): Batch['writes'] {
   if (value === undefined) throw new Error('The node stopped before it had initialized its inbox range')
   memory.apply({ writes: [{ family: 'inbox', write: { type: 'put', key, value } }], sync: false })
 
-  const commands = devices.map((device) => restoreCommand(device, nowMs))
+  const commands = devices.map((device) => restoreCommand(device, hasUsers ? deviceName(device) : '', nowMs))
   const incarnations = apply(commands).map((response) => (response as RestoreResponse).incarnation)
   apply(commands.map(({ key }, i) => ({ type: 'finish-restore', key, incarnation: incarnations[i]! })))
   const writes: Batch['writes'] = []
@@ -98,8 +102,8 @@ function restore(engine: Engine, devices: readonly number[]): Batch['writes'] {
   return writes
 }
 
-function restoreCommand(device: number, disconnectedAtMs: number): RestoreCommand {
-  const client = { user: '', address: '127.0.0.1', protocol: 4, expirySeconds: EXPIRY_SECONDS } as const
+function restoreCommand(device: number, user: string, disconnectedAtMs: number): RestoreCommand {
+  const client = { user, address: '127.0.0.1', protocol: 4, expirySeconds: EXPIRY_SECONDS } as const
   return {
     type: 'restore',
     key: inboxStart(DEFAULT_TENANT, deviceName(device) as InboxId),

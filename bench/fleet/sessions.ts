@@ -16,6 +16,7 @@ import { checkSessions, untilRoutes } from './check-sessions.ts'
 import { fleetSpec } from './devices.ts'
 import { fillDirectory } from './fill.ts'
 import { COLLECT_ON_SIGNAL, liveBytes } from './heap.ts'
+import { createAccounts, initSecure, type SecureSetup, secured } from './security.ts'
 import { inboxLeader, restartAll } from './storm.ts'
 import { runTrials, type TrialEvent, type TrialOptions, type TrialsResult, trialsText } from './trials.ts'
 import { killAndTimeWill } from './will-probe.ts'
@@ -32,6 +33,7 @@ export interface SessionsOptions extends TrialOptions {
   /** Where filled data directories are kept for later runs. */
   keep?: string
   fillOnly?: boolean
+  secure?: boolean
   set: string[]
   checkout?: string
   cpuProf?: string
@@ -58,20 +60,21 @@ const ARRIVALS_PER_SECOND = 200
 const STATUS_POLL_MS = 500
 
 export async function storedSessions(options: SessionsOptions): Promise<SessionsResult> {
-  const { sessions, devices, keep, set, checkout, cpuProf, log } = options
+  const { sessions, devices, keep, set, checkout, cpuProf, secure = false, log } = options
   if (devices >= sessions) throw new Error('--devices must be less than --sessions')
   if (options.fillOnly && keep === undefined) throw new Error('--fill-only needs --keep')
   const parent = keep ?? temporaryDirectory('filled')
-  const firstData = join(parent, `sessions-${sessions}`)
+  const firstData = join(parent, `sessions-${sessions}${secure ? '-secure' : ''}`)
   const profile = cpuProf === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${cpuProf}`]
   const nodeOptions = { set, checkout, nodeOptions: [...COLLECT_ON_SIGNAL, ...profile], msMax: options.limit * 1000 }
   try {
     mkdirSync(parent, { recursive: true })
-    if (!existsSync(firstData)) await fillDirectory(firstData, sessions, nodeOptions, log)
+    if (!existsSync(firstData)) await fillDirectory(firstData, sessions, secure, nodeOptions, log)
     if (options.fillOnly) return { steps: [], traffic: null }
-    const cluster = await LocalCluster.start({ ...nodeOptions, nodes: 1, firstData })
+    const setup = secure ? await initSecure(checkout) : undefined
+    const cluster = await LocalCluster.start({ ...nodeOptions, nodes: 1, firstData, tlsConfig: setup?.config })
     try {
-      return await measure(cluster, options)
+      return await measure(cluster, setup, options)
     } finally {
       for (const { name, child } of cluster.nodes) log(`last output of ${name}:\n${child.output()}`)
       await cluster.stop()
@@ -81,7 +84,11 @@ export async function storedSessions(options: SessionsOptions): Promise<Sessions
   }
 }
 
-async function measure(cluster: LocalCluster, options: SessionsOptions): Promise<SessionsResult> {
+async function measure(
+  cluster: LocalCluster,
+  setup: SecureSetup | undefined,
+  options: SessionsOptions,
+): Promise<SessionsResult> {
   const { sessions, devices, log } = options
   const steps: Step[] = []
   const record = async (name: string, ms: number, cpuMicros: number) => {
@@ -97,7 +104,6 @@ async function measure(cluster: LocalCluster, options: SessionsOptions): Promise
       diskMib,
     })
     log(JSON.stringify(steps.at(-1)))
-    await checkSessions(cluster, devices, sessions)
   }
   const untilLoaded = () => untilRoutes(cluster, sessions, options.limit)
   const grow = async (nodes: number) => {
@@ -109,9 +115,14 @@ async function measure(cluster: LocalCluster, options: SessionsOptions): Promise
   await untilLoaded()
   log(`ready after ${formatNumber(cluster.readyMs / 1000)} s`)
   await record('start one node', cluster.replicatedMs + performance.now() - readyAtMs, cluster.cpuMicros())
+  if (setup) log(`creating ${sessions} users`)
+  const accounts = setup && (await createAccounts(cluster, setup, sessions))
+  const check = () => checkSessions(cluster, devices, sessions, accounts)
+  await check()
   const before = { ms: performance.now(), cpuMicros: cluster.cpuMicros() }
   await grow(3)
   await record('grow to three nodes', performance.now() - before.ms, cluster.cpuMicros() - before.cpuMicros)
+  await check()
   if (devices === 0) return { steps, traffic: null }
 
   const arrivalSeconds = Math.ceil(devices / ARRIVALS_PER_SECOND)
@@ -119,7 +130,7 @@ async function measure(cluster: LocalCluster, options: SessionsOptions): Promise
   let will: Promise<number | null> = Promise.resolve(null)
   const kill = async () => {
     const node = await inboxLeader(cluster)
-    will = killAndTimeWill(cluster, node, options.limit)
+    will = killAndTimeWill(cluster, node, options.limit, accounts?.backEnd)
     await Promise.race([will, once(node.child.process, 'exit')])
   }
   const startKilled = async () => {
@@ -136,10 +147,10 @@ async function measure(cluster: LocalCluster, options: SessionsOptions): Promise
     restart: [restartAll(cluster)],
   }
   const events = options.trials.flatMap((trial) => eventsOf[trial])
-  const traffic = await runTrials(cluster, spec, events, options)
+  const traffic = await runTrials(cluster, secured(spec, cluster.nodes, accounts), events, options)
   const { resumed, arrivals } = traffic.fleet
   if (resumed < arrivals) throw new Error(`${arrivals - resumed} of ${arrivals} arrivals did not find their session`)
-  await checkSessions(cluster, devices, sessions)
+  await check()
   return { steps, traffic: { ...traffic, willSeconds: await will } }
 }
 

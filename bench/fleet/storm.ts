@@ -3,6 +3,7 @@ import type { FleetSpec } from '../../src/loadgen/fleet/spec.ts'
 import { LocalCluster, type LocalClusterNode } from '../cluster/local-cluster.ts'
 import { fleetSpec } from './devices.ts'
 import { PRESENCE_ON, untilPresenceIsOn } from './presence.ts'
+import { createAccounts, initSecure, secured } from './security.ts'
 import { runTrials, type TrialEvent, type TrialOptions, type TrialsResult } from './trials.ts'
 
 export const FAULTS = ['kill', 'restart', 'rolling', 'none'] as const
@@ -21,6 +22,8 @@ export interface StormOptions extends TrialOptions {
   timeout: number
   retryPause: number
   clean?: boolean
+  secure?: boolean
+  resumeTls?: boolean
   faults: Fault[]
   set: string[]
   checkout?: string
@@ -32,7 +35,8 @@ export async function storm(options: StormOptions): Promise<TrialsResult> {
   const set = [...BACK_END_QUEUE, ...(options.presence ? [PRESENCE_ON] : []), ...options.set]
   if (nodes < 3 && options.faults.includes('kill')) throw new Error('The fault "kill" needs at least 3 --nodes')
   const nodeOptions = cpuProf === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${cpuProf}`]
-  const cluster = await LocalCluster.start({ nodes, set, checkout, nodeOptions })
+  const setup = options.secure ? await initSecure(checkout) : undefined
+  const cluster = await LocalCluster.start({ nodes, set, checkout, nodeOptions, tlsConfig: setup?.config })
   const spec: FleetSpec = fleetSpec(cluster.nodes, {
     devices: options.devices,
     clean: options.clean === true,
@@ -40,11 +44,14 @@ export async function storm(options: StormOptions): Promise<TrialsResult> {
     intervalSeconds: options.interval,
     timeoutSeconds: options.timeout,
     retryPauseSeconds: options.retryPause,
+    resumeTls: options.resumeTls,
   })
   try {
+    if (setup) log(`--- creating ${options.devices} users`)
+    const accounts = setup && (await createAccounts(cluster, setup, options.devices))
     if (options.presence) await untilPresenceIsOn(cluster)
     const events = options.faults.flatMap((fault) => eventsOf(fault, cluster))
-    return await runTrials(cluster, spec, events, options)
+    return await runTrials(cluster, secured(spec, cluster.nodes, accounts), events, options)
   } finally {
     for (const { name, child } of cluster.nodes) log(`last output of ${name}:\n${child.output()}`)
     await cluster.stop()

@@ -32,6 +32,8 @@ export interface Trial extends Counts, ClusterEvents {
   /** The time from the start of the event until it had ended and all devices were online. Null if they never were. */
   seconds: number | null
   onlineMin: number
+  /** Online devices that went offline, although their node kept running. */
+  bystandersDropped: number
   /** The highest p99 of any second, and the highest single value, of the time from PUBLISH to PUBACK. */
   p99Millis: number
   maxMillis: number
@@ -76,9 +78,10 @@ export async function runTrials(
     },
   })
   const trial = async ([name, happen]: TrialEvent, limit: number): Promise<Trial> => {
-    const { counts, timeline } = fleet.recorder
+    const { counts, timeline, drops } = fleet.recorder
     const before = { ...(await watcher.read()), ...counts }
     const began = { seconds: fleet.seconds, samples: timeline.length }
+    const nodes = cluster.nodes.map(({ child }, broker) => ({ child, broker, dropped: drops.get(broker) ?? 0 }))
     Object.assign(usage, { cpuMicros: 0, peakMib: 0 })
     options.log(`--- ${name}`)
     await Promise.all([happen(), delay(NOTICE_MS)])
@@ -95,6 +98,9 @@ export async function runTrials(
       seconds,
       ...after,
       onlineMin: Math.min(before.online, ...samples.map(({ online }) => online)),
+      bystandersDropped: nodes
+        .filter(({ child }) => cluster.running.some((node) => node.child === child))
+        .reduce((sum, { broker, dropped }) => sum + (drops.get(broker) ?? 0) - dropped, 0),
       p99Millis: highest('p99'),
       maxMillis: highest('max'),
       cores: usage.cpuMicros / 1e6 / (fleet.seconds - began.seconds),
@@ -132,16 +138,32 @@ export function hasPassed({ trials, fleet, presence }: TrialsResult): boolean {
   return trials.every(({ seconds }) => seconds !== null) && (fleet.backEnd?.lost ?? 0) === 0
 }
 
+/** Formats the same trials of a plain and a secured fleet, and the ratios of their times. */
+export function comparisonText(plain: TrialsResult, secure: TrialsResult): string {
+  const rows = secure.trials.map(({ name, seconds }, i) => {
+    const plainSeconds = plain.trials[i]?.seconds ?? null
+    return [name, cell(plainSeconds), cell(seconds), seconds && plainSeconds ? cell(seconds / plainSeconds) : '']
+  })
+  const ratios = table(['all online after, s', 'plain', 'secured', 'ratio'], rows)
+  return [`plain\n${trialsText(plain)}`, `secured\n${trialsText(secure)}`, ratios].join('\n\n')
+}
+
+function cell(value: number | null): string {
+  return value === null ? 'never' : formatNumber(value)
+}
+
 export function trialsText({ trials, fleet, presence }: TrialsResult): string {
   const rows: [string, (trial: Trial) => number | null][] = [
     ['all online after, s', (trial) => trial.seconds],
     ['fewest online', (trial) => trial.onlineMin],
     ['online at the end', (trial) => trial.online],
     ['attempts', (trial) => trial.attempts],
+    ['attempts per device that came online', (trial) => trial.attempts / Math.max(1, trial.arrivals)],
     ['refused', (trial) => trial.refusals],
     ['timed out', (trial) => trial.timeouts],
     ['online and disconnected', (trial) => trial.disconnects],
     ['online and timed out', (trial) => trial.ackTimeouts],
+    ['bystanders dropped', (trial) => trial.bystandersDropped],
     ['PUBACK, worst p99 of a second, ms', (trial) => trial.p99Millis],
     ['slowest PUBACK, ms', (trial) => trial.maxMillis],
     ['elections', (trial) => trial.elections],
@@ -150,7 +172,6 @@ export function trialsText({ trials, fleet, presence }: TrialsResult): string {
     ['cores of all nodes', (trial) => trial.cores],
     ['largest node, MiB', (trial) => trial.peakMib],
   ]
-  const cell = (value: number | null) => (value === null ? 'never' : formatNumber(value))
   return [
     table(
       ['', ...trials.map(({ name }) => name)],

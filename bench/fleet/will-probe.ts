@@ -14,10 +14,11 @@ export async function killAndTimeWill(
   cluster: LocalCluster,
   node: LocalClusterNode,
   secondsMax: number,
+  login: Pick<IClientOptions, 'username' | 'password'> = {},
 ): Promise<number> {
   const clients: MqttClient[] = []
   const open = async ({ target }: LocalClusterNode, options: IClientOptions) => {
-    const client = await connectAsync(`mqtt://${target.host}:${target.port}`, options, false)
+    const client = await connectAsync(`mqtt://${target.host}:${target.port}`, { ...login, ...options }, false)
     clients.push(client.on('error', () => {}))
     return client
   }

@@ -1,6 +1,7 @@
 /** Cleans up after a benchmark run, by removing the persistent sessions and retained messages that it created. */
+import { errorMessage } from '../base/errors.ts'
 import { disconnectPacket, encodePublish } from './codec.ts'
-import { type Context, forEachBounded, sleep, untilDone } from './context.ts'
+import { forEachBounded, sleep, untilDone } from './context.ts'
 import { Link, type LinkOptions } from './link.ts'
 import { loopbackSource } from './source-address.ts'
 
@@ -8,6 +9,10 @@ import { loopbackSource } from './source-address.ts'
 const clearsInFlightMax = 256
 /** Maximum time to wait for a free source port. A closed port stays in TIME_WAIT for a minute. */
 const portWaitSecondsMax = 70
+/** Client Identifier not valid, Bad User Name or Password, Not authorized, and Banned. */
+const LOGIN_REFUSALS = [0x85, 0x86, 0x87, 0x8a]
+
+class LoginRefusedError extends Error {}
 
 /** The numbers of sessions and retained messages that {@link cleanUp} failed to remove, and the first error. */
 export interface Remaining {
@@ -16,32 +21,40 @@ export interface Remaining {
   error: unknown
 }
 
+interface LeftoverSession extends Pick<LinkOptions, 'clientId' | 'username' | 'password'> {
+  node: number
+  /** The topics of the retained messages that this client clears itself. */
+  retained?: readonly string[]
+}
+
 /**
  * Removes the persistent sessions and retained messages that a benchmark run left behind. Call it after the run's
  * clients have disconnected. Returns null if everything was removed.
  */
 export async function cleanUp(
   brokers: readonly LinkOptions[],
-  { sessions, retained }: Context['leftovers'],
+  { sessions, retained }: { sessions: readonly LeftoverSession[]; retained: readonly (readonly string[])[] },
 ): Promise<Remaining | null> {
   const nodes = new Failover(brokers)
   let sessionsLeft = 0
-  await forEachBounded(sessions, async ({ clientId, node }, i) => {
+  let retainedLeft = 0
+  await forEachBounded(sessions, async ({ node, retained: own = [], ...identity }, i) => {
     // Delete the persistent session by connecting with the same client id and a clean session, and then disconnecting.
     const removed = await nodes.attempt(node, async (options) => {
       const localAddress = loopbackSource(options.host, i)
-      const link = new Link({ ...options, clientId, ...(localAddress === undefined ? {} : { localAddress }) })
-      await openWhenPortIsFree(link)
-      await link.close(disconnectPacket)
+      const link = new Cleaner({ ...options, ...identity, ...(localAddress === undefined ? {} : { localAddress }) })
+      await link.clear(own)
     })
-    if (!removed) sessionsLeft++
+    if (removed) return
+    sessionsLeft++
+    retainedLeft += own.length
   })
   const topics = retained.flat()
   const cleared =
     topics.length === 0 ||
     (await nodes.attempt(0, (options) => new Cleaner({ ...options, clientId: `${options.clientId}x` }).clear(topics)))
   if (sessionsLeft === 0 && cleared) return null
-  return { sessions: sessionsLeft, retained: cleared ? 0 : topics.length, error: nodes.firstError }
+  return { sessions: sessionsLeft, retained: retainedLeft + (cleared ? 0 : topics.length), error: nodes.firstError }
 }
 
 async function openWhenPortIsFree(link: Link): Promise<void> {
@@ -49,6 +62,8 @@ async function openWhenPortIsFree(link: Link): Promise<void> {
     try {
       return await link.open()
     } catch (error) {
+      if (LOGIN_REFUSALS.includes(link.connackReason))
+        throw new LoginRefusedError(errorMessage(error), { cause: error })
       if (seconds === portWaitSecondsMax || !String(error).includes('EADDRNOTAVAIL')) throw error
       await sleep(1000)
     }
@@ -81,7 +96,8 @@ class Failover {
         return true
       } catch (error) {
         this.firstError ??= error
-        this.#failed.add(node)
+        // A refused login does not mean that the node will refuse other clients.
+        if (!(error instanceof LoginRefusedError)) this.#failed.add(node)
       }
     }
     return false

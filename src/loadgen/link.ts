@@ -105,6 +105,8 @@ export class Link implements Received {
   /** The broker's Receive Maximum from CONNACK. */
   receiveMaximum = 65535
   sessionPresent = false
+  /** The MQTT 5 reason code of the last CONNACK. */
+  connackReason = 0
   /**
    * The time at which this benchmark client last began to connect to the broker, in microseconds of the load
    * generator's clock.
@@ -323,7 +325,8 @@ export class Link implements Received {
   #failure(type: number, body: number, end: number): string | null {
     if (type === CONNACK) {
       const code = this.bytes[body + 1]!
-      if (code !== 0) return `the broker refused CONNECT with ${describeCode(code, reasonOfReturnCode(code) ?? code)}`
+      this.connackReason = reasonOfReturnCode(code) ?? code
+      if (code !== 0) return `the broker refused CONNECT with ${describeCode(code, this.connackReason)}`
       this.sessionPresent = (this.bytes[body]! & 1) === 1
       if (this.#v5) this.receiveMaximum = receiveMaximum(this.bytes, body, end)
       return null

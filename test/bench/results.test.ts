@@ -106,6 +106,7 @@ test('one message per segment means 500 pairs with a window of one, unless given
 test('CPU time is parsed after a process name with spaces and parentheses', () => {
   const stat = '12 (a (b) c) S 1 12 12 0 -1 4194304 1 0 0 0 250 50 7 8 20 0 1 0 99 1 2'
   expect(parseCpuMicros(stat)).toBe(3_000_000)
+  expect(parseCpuMicros(stat, 'exited children')).toBe(150_000)
 })
 
 test('event-loop delay: the p99 line, with other labels, or nothing', () => {

@@ -50,8 +50,8 @@ describe.concurrent('against FlockMQ', () => {
   })
 
   /** Returns the API's listing of the default tenant's sessions or retained messages, as text. */
-  async function listing(what: 'sessions' | 'retained'): Promise<string> {
-    const response = await fetch(`${broker.api}/api/v1/tenants/default/${what}`)
+  async function listing(what: 'sessions' | 'retained', { api } = broker): Promise<string> {
+    const response = await fetch(`${api}/api/v1/tenants/default/${what}`)
     if (!response.ok) throw new Error(await response.text())
     return await response.text()
   }
@@ -101,6 +101,30 @@ describe.concurrent('against FlockMQ', () => {
     expect(html + JSON.stringify(result)).not.toContain(PASSWORD)
     expect(await listing('retained')).not.toContain(result.topicPrefix)
     await until(async () => expect(await listing('sessions')).not.toContain(result.clientIdPrefix))
+  })
+
+  test('each device of a fleet uses its own credential, also to clean up', async ({ expect, onTestFinished }) => {
+    const own = await startBroker({ set: ['plugins.auth=builtin'] })
+    onTestFinished(async () => void (await own.stop()))
+    const secrets = join(directory, 'secrets.csv')
+    const rules = ['allow publish bench/+/+/%c', 'allow subscribe bench/+/cmd/%c/#']
+    await runCli(['roles', 'set', 'device', ...rules, '--api', own.api])
+    const input = 'name,client_id,roles\na,id-a,device\nb,id-b,device\nc,id-c,device\nreader,,\n'
+    await runCli(['users', 'import', '-', '--generate', secrets, '--api', own.api], { input })
+    const text = readFileSync(secrets, 'utf8')
+    writeFileSync(secrets, text.replace('\nb,', '\nb,outdated'))
+    const fleet = (password: string) =>
+      runCli([
+        ...'bench fleet -n 3 --processes 2 --arrival 0 --interval 1 --seconds 6 --back-end --json'.split(' '),
+        ...['--url', `mqtt://127.0.0.1:${own.port}`, '--credentials', secrets, '-u', 'reader', '-P', password],
+      ])
+    expect((await fleet('wrong')).stderr).toContain('The back end, which uses --user and --password, cannot log in')
+    const { stdout, stderr } = await fleet(/^reader,(\w+)/m.exec(text)![1]!)
+    expect(JSON.parse(stdout)).toMatchObject({ online: 2, rejected: 0, backEnd: { statuses: 2, lost: 0 } })
+    expect(stderr).toContain('may still have 1 sessions of this fleet, and 1 retained messages')
+    expect(stdout + stderr).not.toContain(/^a,(\w+)/m.exec(text)![1])
+    expect(await listing('retained', own)).not.toContain('id-')
+    await until(async () => expect(await listing('sessions', own)).not.toContain('id-'))
   })
 
   test('persistent-offline delivers every message and leaves no session', async ({ expect }) => {

@@ -49,6 +49,8 @@ export interface BenchFlags extends ShowFlags, AccessFlags, Load {
   clean?: true
   backEnd?: true
   sourceAddress?: string[]
+  credentials?: string
+  resumeTls?: true
 }
 
 export function loadOf(scenario: string, defaults: Load, flags: Load): Load {

@@ -12,6 +12,7 @@ import { CommandError, EXIT, usageError } from '../exit.ts'
 import { show } from '../output.ts'
 import { printFailure } from '../report-error.ts'
 import { formatLine, formatTable } from '../table.ts'
+import { readCredentials } from './bench-credentials.ts'
 import {
   abortOnSignal,
   type BenchFlags,
@@ -29,12 +30,25 @@ const LOAD_BYTES_MAX = 1e9
 
 /** Runs `flockmq bench fleet` and prints its result. Progress goes to standard error. */
 export async function benchFleet(defaults: Load, flags: BenchFlags): Promise<number> {
-  const { mqttVersion, clean, backEnd, sourceAddress: sourceAddresses = [], report, quiet } = flags
+  const {
+    mqttVersion,
+    clean,
+    backEnd,
+    credentials,
+    resumeTls,
+    sourceAddress: sourceAddresses = [],
+    report,
+    quiet,
+  } = flags
   const load = loadOf('fleet', defaults, flags) as Required<Load>
   checkLoad(load, flags)
   for (const address of sourceAddresses) await checkSourceAddress(address)
   if (report !== undefined) checkWritable(report)
+  const logins =
+    credentials === undefined ? undefined : await readCredentials(credentials, load.connections, flags.tenant)
   const endpoints = await endpointsOf(flags)
+  if (resumeTls && !endpoints.some(({ url }) => url.protocol === 'mqtts:'))
+    throw usageError('--resume-tls needs an mqtts:// URL')
   const urls = endpoints.map(({ url }) => formatAddress(url))
   try {
     shardsFor(load.connections, openFilesMax())
@@ -49,6 +63,8 @@ export async function benchFleet(defaults: Load, flags: BenchFlags): Promise<num
   const measured = await runFleetTest({
     spec: {
       ...names,
+      logins,
+      resumeTls,
       sourceAddresses,
       devices: load.connections,
       version: VERSIONS[mqttVersion],
@@ -67,7 +83,14 @@ export async function benchFleet(defaults: Load, flags: BenchFlags): Promise<num
     onSample: (sample) => quiet || process.stderr.write(formatLine(formatFleetSample(sample))),
     onWarning: printFailure,
   })
-  const settings = { mqttVersion, ...load, ...(clean && { clean }), ...(backEnd && { backEnd }) }
+  const settings = {
+    mqttVersion,
+    ...load,
+    ...(clean && { clean }),
+    ...(backEnd && { backEnd }),
+    ...(credentials && { credentials }),
+    ...(resumeTls && { resumeTls }),
+  }
   const result: FleetResult = { scenario: 'fleet', urls, startedAt, settings, ...names, ...measured }
   show(flags, result, formatResult)
   if (report !== undefined) writeReport(report, fleetHtml(result))

@@ -98,6 +98,11 @@ export function addBench(program: Command, finish: (exitCode: number) => void): 
       '--back-end',
       'in fleet, add a persistent subscriber of all data and status topics, and count lost messages',
     )
+    .option(
+      '--credentials <file>',
+      'in fleet, a name, password and client id for each device; --user is then the back end',
+    )
+    .option('--resume-tls', 'in fleet, resume the TLS session when a device reconnects')
     .option('--source-address <ip>', 'in fleet, a local address to connect from; repeat it for more ports', collect)
     .option('--topic-prefix <topic>', 'first levels of every topic', 'bench')
     .option('--id-prefix <text>', 'start of every client id', 'bench')

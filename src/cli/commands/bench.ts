@@ -19,7 +19,7 @@ import {
   writeReport,
 } from './bench-flags.ts'
 
-const FLEET_FLAGS = ['clean', 'backEnd', 'sourceAddress'] as const
+const FLEET_FLAGS = ['clean', 'backEnd', 'sourceAddress', 'credentials', 'resumeTls'] as const
 const RAMP_SECONDS_MAX = 3600
 /** Maximum payload bytes that a benchmark has in flight. It also limits the bytes per second of a fixed-rate run. */
 const LOAD_BYTES_MAX = 1e9

@@ -1,5 +1,5 @@
-import { type ConnectOptions, PUBACK, writeAck } from '../codec.ts'
-import { ReconnectingClient } from './client.ts'
+import { PUBACK, writeAck } from '../codec.ts'
+import { ReconnectingClient, type Session } from './client.ts'
 import { Dialer } from './dialer.ts'
 import type { FleetSpec } from './spec.ts'
 
@@ -86,7 +86,7 @@ export class BackEnd extends ReconnectingClient {
     this.write(acks)
   }
 
-  protected session(): Pick<ConnectOptions, 'clientId' | 'clean'> {
+  protected session(): Session {
     return { clientId: this.clientId, clean: false }
   }
 

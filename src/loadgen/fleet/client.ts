@@ -1,4 +1,5 @@
 import type { Duplex } from 'node:stream'
+import { TLSSocket } from 'node:tls'
 import { reasonOfReturnCode } from '../../mqtt/codec/reason.ts'
 import {
   CONNACK,
@@ -28,6 +29,9 @@ const LOCAL_ERROR_PAUSE_MS = 1000
 /** Why a connection ended: a late reply, a lack of local resources, or anything that the broker or the network did. */
 export type Failure = 'timeout' | 'local' | 'remote'
 
+/** What a client puts into its CONNECT. A user name and password replace those of the broker. */
+export type Session = Pick<ConnectOptions, 'clientId' | 'clean' | 'will' | 'username' | 'password'>
+
 /**
  * An MQTT client that connects, subscribes, and after any failure pauses and tries the next broker. It has one timer,
  * and waits for at most one reply at a time.
@@ -36,6 +40,8 @@ export abstract class ReconnectingClient implements Received {
   protected readonly spec: FleetSpec
   protected readonly index: number
   protected sessionPresent = false
+  /** The index of the broker of the last attempt. */
+  protected broker = 0
   /** The bytes that the offsets passed to `onPublish` refer to. */
   protected bytes: Buffer | null = null
   readonly #dialers: readonly Dialer[]
@@ -46,6 +52,7 @@ export abstract class ReconnectingClient implements Received {
   #awaited = 0
   /** The start of an incomplete packet. */
   #carry: Buffer | null = null
+  #tlsSession: Buffer | undefined
   #keepAliveMs = 0
   #isStopped = false
 
@@ -55,7 +62,7 @@ export abstract class ReconnectingClient implements Received {
     this.index = index
   }
 
-  protected abstract session(): Pick<ConnectOptions, 'clientId' | 'clean' | 'will'>
+  protected abstract session(): Session
   protected abstract filters(): string[]
   protected abstract onSubscribed(): void
   /** Called after a PINGRESP, and when the time passed to `idle` has elapsed. */
@@ -67,8 +74,18 @@ export abstract class ReconnectingClient implements Received {
   onAck(_type: number, _packetId: number, _failed: boolean): void {}
 
   async connect(): Promise<void> {
-    const dialer = this.#dialers[(this.index + this.#attempts++) % this.#dialers.length]!
-    const socket = await dialer.dial(this.index, (bytes, length) => this.#onBytes(socket, bytes, length))
+    this.broker = (this.index + this.#attempts++) % this.#dialers.length
+    const dialer = this.#dialers[this.broker]!
+    const socket = await dialer.dial(
+      this.index,
+      (bytes, length) => this.#onBytes(socket, bytes, length),
+      this.#tlsSession,
+    )
+    if (this.spec.resumeTls) {
+      socket.on('session', (session: Buffer) => {
+        this.#tlsSession = session
+      })
+    }
     socket.on('error', (error: NodeJS.ErrnoException) => {
       if (this.#socket !== socket) return
       const reason = error.code ?? error.message
@@ -81,7 +98,7 @@ export abstract class ReconnectingClient implements Received {
     const session = this.session()
     const sessionExpirySeconds = session.clean ? 0 : SESSION_EXPIRY_SECONDS
     this.request(
-      encodeConnect({ version: this.spec.version, sessionExpirySeconds, ...session, ...dialer.login }),
+      encodeConnect({ version: this.spec.version, sessionExpirySeconds, ...dialer.login, ...session }),
       CONNACK,
     )
   }
@@ -107,6 +124,10 @@ export abstract class ReconnectingClient implements Received {
     else if (type === CONNACK) this.#onConnack(bytes[body]!, bytes[body + 1]!)
     else if (type === SUBACK) this.#onSuback(refusedCode(bytes, body, end, this.spec.version === 5))
     else this.onIdle()
+  }
+
+  protected get isTlsResumed(): boolean {
+    return this.#socket instanceof TLSSocket && this.#socket.isSessionReused()
   }
 
   protected write(packet: Uint8Array): void {

@@ -1,7 +1,7 @@
-import { type ConnectOptions, encodeAck, encodePublish, PUBACK } from '../codec.ts'
-import { type Failure, ReconnectingClient } from './client.ts'
+import { encodeAck, encodePublish, PUBACK } from '../codec.ts'
+import { type Failure, ReconnectingClient, type Session } from './client.ts'
 import type { Dialer } from './dialer.ts'
-import { type Counts, commandFilter, deviceName, type FleetSpec, statusTopic, zeroCounts } from './spec.ts'
+import { type Counts, commandFilter, dataTopic, type FleetSpec, identityOf, statusTopic, zeroCounts } from './spec.ts'
 
 /** Maximum distinct failure reasons that are counted between two reports. */
 const REASONS_MAX = 32
@@ -14,6 +14,8 @@ export class Tally {
   latenciesMicros: number[] = []
   /** The number of refusals, disconnects and local errors, by reason. */
   reasons = new Map<string, number>()
+  /** The number of online devices that went offline, by the index of their broker. */
+  drops = new Map<number, number>()
 }
 
 /**
@@ -50,10 +52,10 @@ export class Device extends ReconnectingClient {
     else this.#onOnline()
   }
 
-  protected session(): Pick<ConnectOptions, 'clientId' | 'clean' | 'will'> {
+  protected session(): Session {
     const { spec, index } = this
     const will = { topic: statusTopic(spec, index), payload: 'offline', qos: 1, retain: true } as const
-    return { clientId: spec.clientIdPrefix + deviceName(index), clean: spec.clean, will }
+    return { ...identityOf(spec, index), clean: spec.clean, will }
   }
 
   protected filters(): string[] {
@@ -76,13 +78,14 @@ export class Device extends ReconnectingClient {
     payload.writeUInt32LE(this.acknowledged, 4)
     this.#sentMs = nowMs
     this.#dueMs = nowMs + spec.intervalSeconds * 1000
-    this.#publish(`${spec.topicPrefix}data/${deviceName(index)}`, payload, false)
+    this.#publish(dataTopic(spec, index), payload, false)
   }
 
   protected onFailure(failure: Failure, reason: string): void {
-    const { counts, reasons } = this.#tally
+    const { counts, reasons, drops } = this.#tally
     if (this.#isOnline) {
       counts.online--
+      drops.set(this.broker, (drops.get(this.broker) ?? 0) + 1)
       counts[failure === 'timeout' ? 'ackTimeouts' : 'disconnects']++
     } else counts[failure === 'timeout' ? 'timeouts' : failure === 'local' ? 'localErrors' : 'refusals']++
     this.#isOnline = false
@@ -97,6 +100,7 @@ export class Device extends ReconnectingClient {
     counts.online++
     counts.arrivals++
     if (this.sessionPresent) counts.resumed++
+    if (this.isTlsResumed) counts.tlsResumed++
     // A random phase spreads the messages of devices that arrived together.
     const firstMs = intervalSeconds === 0 ? Number.POSITIVE_INFINITY : Math.random() * intervalSeconds * 1000
     this.#dueMs = performance.now() + firstMs

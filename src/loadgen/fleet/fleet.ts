@@ -70,7 +70,9 @@ export class Fleet {
         this.recorder.add(message.tally, this.seconds)
         this.cpuMicros[shard]! += message.cpuMicros
       })
-      child.send({ type: 'start', spec: this.#spec, shard, shards: this.#shards.length } satisfies ToShard)
+      const shards = this.#shards.length
+      const logins = this.#spec.logins?.map((login, device) => (device % shards === shard ? login : undefined))
+      child.send({ type: 'start', spec: { ...this.#spec, logins }, shard, shards } satisfies ToShard)
     })
     this.#sampler = setInterval(() => {
       const sample = this.recorder.sample(this.seconds)

@@ -30,6 +30,8 @@ export class FleetRecorder {
   readonly outages: Outage[] = []
   /** The number of refusals, disconnects and local errors, by reason. */
   readonly reasons = new Map<string, number>()
+  /** The number of online devices that went offline, by the index of their broker. */
+  readonly drops = new Map<number, number>()
   /** The time at which all devices were first online together. */
   allOnlineSeconds: number | null = null
   readonly #devices: number
@@ -40,13 +42,14 @@ export class FleetRecorder {
     this.latency.trackIntervals()
   }
 
-  add({ counts, latenciesMicros, reasons }: Tally, at: number): void {
+  add({ counts, latenciesMicros, reasons, drops }: Tally, at: number): void {
     for (const name of Object.keys(counts) as (keyof Counts)[]) this.counts[name] += counts[name]
     for (const micros of latenciesMicros) this.latency.record(0, micros)
     for (const [reason, count] of reasons) {
       const name = this.reasons.has(reason) || this.reasons.size < REASONS_MAX ? reason : 'other'
       this.reasons.set(name, (this.reasons.get(name) ?? 0) + count)
     }
+    for (const [broker, count] of drops) this.drops.set(broker, (this.drops.get(broker) ?? 0) + count)
     this.#trackOutages(at)
   }
 

@@ -10,7 +10,7 @@ import { completeSpec } from '../spec.ts'
 import { BackEnd } from './back-end.ts'
 import { Fleet, type FleetOptions } from './fleet.ts'
 import type { FleetMeasurement } from './result.ts'
-import { type Broker, deviceName, type FleetSpec, KEEP_ALIVE_SECONDS, statusTopic } from './spec.ts'
+import { type Broker, type FleetSpec, identityOf, KEEP_ALIVE_SECONDS, statusTopic } from './spec.ts'
 
 export interface FleetTest extends FleetOptions {
   spec: Omit<FleetSpec, 'brokers'>
@@ -24,7 +24,9 @@ export interface FleetTest extends FleetOptions {
 
 /** Throws a BrokerError with a one-line message if the run cannot start or finish. */
 export async function runFleetTest(test: FleetTest): Promise<FleetMeasurement> {
-  const nodes = await Promise.all(test.endpoints.map((endpoint, i) => probe(endpoint, test.spec, i)))
+  const nodes: LinkOptions[] = []
+  // Concurrent probes with the first device's client id would disconnect each other.
+  for (const [i, endpoint] of test.endpoints.entries()) nodes.push(await probe(endpoint, test, i))
   const spec = { ...test.spec, brokers: test.endpoints.map((endpoint, i) => brokerOf(endpoint, nodes[i]!)) }
   const backEnd = test.hasBackEnd ? new BackEnd(spec) : null
   let fleet: Fleet | undefined
@@ -49,11 +51,23 @@ export async function runFleetTest(test: FleetTest): Promise<FleetMeasurement> {
   throw new BrokerError('UNAVAILABLE', errorMessage(result.reason), { cause: result.reason })
 }
 
-async function probe(endpoint: Endpoint, spec: FleetTest['spec'], i: number): Promise<LinkOptions> {
+/** Tests the logins of the first device and of the back end. The result has the back end's, if there is one. */
+async function probe(endpoint: Endpoint, { spec, hasBackEnd }: FleetTest, i: number): Promise<LinkOptions> {
   const { version, payloadBytes, clientIdPrefix } = spec
   // A device needs what the `retained` scenario needs: QoS 1 and retained messages.
   const needs = completeSpec('retained', { version, payload: payloadBytes })
-  const options = await probeEndpoint(endpoint, needs, `${clientIdPrefix}t${i}`, KEEP_ALIVE_SECONDS)
+  const probeShared = () => probeEndpoint(endpoint, needs, `${clientIdPrefix}t${i}`, KEEP_ALIVE_SECONDS)
+  const failAs = (client: string) => (error: unknown) => {
+    throw new BrokerError('UNAVAILABLE', `${client} cannot log in: ${errorMessage(error)}`, { cause: error })
+  }
+  const probeEach = async () => {
+    const { clientId, ...login } = identityOf(spec, 0)
+    const device = await probeEndpoint({ ...endpoint, ...login }, needs, clientId, KEEP_ALIVE_SECONDS).catch(
+      failAs(`The first device, "${login.username}",`),
+    )
+    return hasBackEnd ? await probeShared().catch(failAs('The back end, which uses --user and --password,')) : device
+  }
+  const options = await (spec.logins === undefined ? probeShared() : probeEach())
   return { host: '', port: 0, version, clientId: clientIdPrefix, address: formatAddress(endpoint.url), ...options }
 }
 
@@ -112,21 +126,28 @@ async function removeFleet(
   onWarning: (message: string) => void,
 ): Promise<boolean> {
   const numbers = Array.from({ length: devices }, (_, device) => device)
+  // A device with its own credential may be the only client that is allowed to clear its status.
+  const hasLogins = spec.logins !== undefined
+  const sessionOf = (device: number) => ({
+    ...identityOf(spec, device),
+    retained: hasLogins ? [statusTopic(spec, device)] : [],
+  })
   // The back end goes first, so that the broker does not queue the deletions of the retained messages for it.
-  const clientIds = [
-    ...(backEnd === null ? [] : [backEnd.clientId]),
-    ...(spec.clean ? [] : numbers.map((device) => spec.clientIdPrefix + deviceName(device))),
+  const sessions = [
+    ...(backEnd === null ? [] : [{ clientId: backEnd.clientId }]),
+    ...(spec.clean && !hasLogins ? [] : numbers.map(sessionOf)),
   ]
   // The cleanup notices a lost connection by its missing acknowledgements.
   setOnLost(() => {})
   const remaining = await cleanUp(nodes, {
-    sessions: clientIds.map((clientId, node) => ({ clientId, node })),
-    retained: [numbers.map((device) => statusTopic(spec, device))],
+    sessions: sessions.map((session, node) => ({ ...session, node })),
+    retained: hasLogins ? [] : [numbers.map((device) => statusTopic(spec, device))],
   })
   if (remaining === null) return true
+  const owners = hasLogins ? 'of this fleet' : `whose client ids start with ${spec.clientIdPrefix}`
   onWarning(
-    `Cleanup failed, so the broker may still have ${remaining.sessions} sessions whose client ids start with ` +
-      `${spec.clientIdPrefix}, and ${remaining.retained} retained messages under ${spec.topicPrefix}: ` +
+    `Cleanup failed, so the broker may still have ${remaining.sessions} sessions ${owners}, ` +
+      `and ${remaining.retained} retained messages under ${spec.topicPrefix}: ` +
       errorMessage(remaining.error),
   )
   return false

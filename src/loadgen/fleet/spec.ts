@@ -13,6 +13,13 @@ export interface Broker extends Pick<ConnectOptions, 'username' | 'password' | '
   transport?: TransportOptions
 }
 
+/** The credential of one device. Its client id is also its name in topics, so that a rule with `%c` can allow them. */
+export interface DeviceLogin {
+  clientId: string
+  username: string
+  password: string
+}
+
 export interface FleetSpec {
   brokers: readonly Broker[]
   /** The local addresses to connect from. If empty, the system chooses, except for a broker on the loopback interface. */
@@ -32,6 +39,10 @@ export interface FleetSpec {
   /** The start of every topic, with its trailing slash. */
   topicPrefix: string
   clientIdPrefix: string
+  /** The credentials, by device number. A device without one logs in as the back end does, with the login of `Broker`. */
+  logins?: readonly (DeviceLogin | undefined)[] | undefined
+  /** Whether a client that reconnects over `mqtts://` offers its last TLS session. */
+  resumeTls?: boolean | undefined
 }
 
 /** Every attempt ends as an arrival, a refusal, a timeout or a local error, unless it is still in progress. */
@@ -43,6 +54,8 @@ export interface Counts {
   arrivals: number
   /** Arrivals whose CONNACK reported a stored session. */
   resumed: number
+  /** Arrivals that resumed a TLS session. */
+  tlsResumed: number
   /** Attempts that failed to connect, or that the broker rejected or closed. */
   refusals: number
   /** Attempts that the device abandoned, because a reply was late. */
@@ -65,6 +78,7 @@ export function zeroCounts(): Counts {
     attempts: 0,
     arrivals: 0,
     resumed: 0,
+    tlsResumed: 0,
     refusals: 0,
     timeouts: 0,
     localErrors: 0,
@@ -75,15 +89,35 @@ export function zeroCounts(): Counts {
   }
 }
 
-/** Returns the name of a device, which is the end of its client id and a level of its topics. */
+/** Returns the name of a device without a credential, which is the end of its client id and a level of its topics. */
 export function deviceName(device: number): string {
   return `d${String(device).padStart(7, '0')}`
 }
 
-export function statusTopic({ topicPrefix }: Pick<FleetSpec, 'topicPrefix'>, device: number): string {
-  return `${topicPrefix}status/${deviceName(device)}`
+/** Returns the client id of a device, and its user name and password if it has its own. */
+export function identityOf(
+  { clientIdPrefix, logins }: Pick<FleetSpec, 'clientIdPrefix' | 'logins'>,
+  device: number,
+): Pick<ConnectOptions, 'clientId' | 'username' | 'password'> {
+  const login = logins?.[device]
+  if (login === undefined) return { clientId: clientIdPrefix + deviceName(device) }
+  return { ...login, password: Buffer.from(login.password) }
 }
 
-export function commandFilter({ topicPrefix }: Pick<FleetSpec, 'topicPrefix'>, device: number): string {
-  return `${topicPrefix}cmd/${deviceName(device)}/#`
+type TopicSpec = Pick<FleetSpec, 'topicPrefix' | 'logins'>
+
+export function statusTopic(spec: TopicSpec, device: number): string {
+  return topicOf(spec, 'status', device)
+}
+
+export function dataTopic(spec: TopicSpec, device: number): string {
+  return topicOf(spec, 'data', device)
+}
+
+export function commandFilter(spec: TopicSpec, device: number): string {
+  return `${topicOf(spec, 'cmd', device)}/#`
+}
+
+function topicOf({ topicPrefix, logins }: TopicSpec, kind: string, device: number): string {
+  return `${topicPrefix}${kind}/${logins?.[device]?.clientId ?? deviceName(device)}`
 }
