@@ -21,6 +21,8 @@ import { type Chunks, invalidLine, LINE_CHARS_MAX, type Line, readLines } from '
 export interface ReadOptions extends HashOptions {
   /** The format of the file of users. By default it is detected from the content. */
   format?: UserFormat | undefined
+  /** Skips password hashes, so that a file of generated secrets, which has both, yields its passwords. */
+  ignoreHashes?: boolean | undefined
   /** The node's `plugins.tenantFromUser`. If it is false, a `/` is an ordinary character of a name. */
   tenantFromUser?: boolean | undefined
   /** Skips unknown columns and fields instead of refusing the file. */
@@ -152,6 +154,7 @@ function rowOf(place: string, read: () => Fields | null, options: ReadOptions): 
   return at(place, () => {
     const fields = read()
     if (fields === null) return null
+    if (options.ignoreHashes) fields.passwordHash = undefined
     const user = toUser(fields, options)
     if (user.tenant !== undefined) validateTenant(user.tenant)
     validateUserInput(user)
