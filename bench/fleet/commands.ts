@@ -98,7 +98,7 @@ function securityCommands(fleet: Command): void {
   const command = (name: string) =>
     common(fleet.command(name))
       .option('--checkout <directory>', 'run the FlockMQ built in this checkout')
-      .option('--limit <seconds>', 'longest wait until all devices are online', atLeast(1), 300)
+      .option('--limit <seconds>', 'longest wait until all devices are online', atLeast(1), 600)
       .option('--no-mosquitto', 'leave out Mosquitto')
   command('logins')
     .description('devices with slowly hashed passwords over TLS, against anonymous devices and Mosquitto')
@@ -116,7 +116,7 @@ function securityCommands(fleet: Command): void {
     .option('--rounds <n>', 'returns per case; the median is reported', atLeast(1), 1)
     .option('--refused <n>', 'devices with a deleted user or an outdated password', atLeast(1), 300)
     .option('--good <n>', 'devices that log in beside the refused ones', atLeast(1), 50)
-    .option('--warmup <seconds>', 'how long the refused devices retry before the measurement', atLeast(1), 25)
+    .option('--warmup <seconds>', 'how long the refused devices retry before the measurement', atLeast(1), 45)
     .option('--seconds <n>', 'how long their CPU time is measured', atLeast(1), 10)
     .option('--one-address', 'connect the refused and the good devices from one address, as behind a NAT')
     .action(async (options: LoginsOptions & Output) => {

@@ -94,8 +94,11 @@ async function measureSite(name: SiteName, setup: SecureSetup, options: LoginsOp
       if (each === 'refused') {
         if (name === 'anonymous') continue
         log(`--- ${name}, refused`)
-        result.refused.push({ site: name, ...(await measureRefused(site.server().pid, spec(), options)) })
-        log(`--- ${name}, refused: ${JSON.stringify(result.refused.at(-1))}`)
+        // Mosquitto has no slow hashes to work through.
+        const warmup = name === 'mosquitto' ? Math.min(options.warmup, spec().retryPauseSeconds) : options.warmup
+        const refused = await measureRefused(site.server().pid, spec(), { ...options, warmup })
+        result.refused.push({ site: name, ...refused })
+        log(`--- ${name}, refused: ${JSON.stringify(refused)}`)
       } else if (name !== 'mosquitto' || each === 'restart') {
         for (let round = 0; round < options.rounds; round++) await record(each)
       }
