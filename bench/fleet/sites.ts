@@ -31,6 +31,7 @@ export interface SiteOptions {
 
 const PASSWORD = 'an ordinary password'
 const STOP_MS_MAX = 30_000
+const START_MS_MAX = 180_000
 
 /** Returns the credential of a device whose password a person has chosen. */
 export function ordinaryLogin(name: string): DeviceLogin {
@@ -43,7 +44,14 @@ export async function startFlockmq(
   { set, cpuProf }: SiteOptions,
 ): Promise<Site & { cluster: LocalCluster }> {
   const nodeOptions = cpuProf === undefined ? [] : ['--cpu-prof', `--cpu-prof-dir=${cpuProf}`]
-  const cluster = await LocalCluster.start({ nodes: 1, set, nodeOptions, checkout, tlsConfig: config })
+  const cluster = await LocalCluster.start({
+    nodes: 1,
+    set,
+    nodeOptions,
+    checkout,
+    tlsConfig: config,
+    msMax: START_MS_MAX,
+  })
   let node: LocalClusterNode = cluster.nodes[0]!
   let hasWorkers = false
   const restart = async (withWorkers: boolean) => {

@@ -1,5 +1,6 @@
 /** Runs one event after another against a cluster with a fleet, and records how the devices fare in each. */
 import { setTimeout as delay } from 'node:timers/promises'
+import { untilDone } from '../../src/loadgen/context.ts'
 import { BackEnd } from '../../src/loadgen/fleet/back-end.ts'
 import { Fleet } from '../../src/loadgen/fleet/fleet.ts'
 import { type FleetMeasurement, fleetRows, formatFleetSample } from '../../src/loadgen/fleet/result.ts'
@@ -64,6 +65,8 @@ export async function runTrials(
   const watcher = new ClusterWatcher(cluster)
   const usage = { cpuMicros: 0, peakMib: 0, lastCpuMicros: cluster.cpuMicros() }
   if (backEnd !== null) await startBackEnd(backEnd, spec)
+  // A scrape after the start would leave the first attempts and their time out of the first trial.
+  const initial = await watcher.read()
   const fleet = new Fleet(spec, {
     processes: options.processes,
     onSample: (sample) => {
@@ -77,14 +80,23 @@ export async function runTrials(
       options.log(`${formatFleetSample(sample)}  ${nodes}`)
     },
   })
-  const trial = async ([name, happen]: TrialEvent, limit: number): Promise<Trial> => {
+  const trial = async ([name, happen]: TrialEvent, limit: number, earlier?: ClusterEvents): Promise<Trial> => {
     const { counts, timeline, drops } = fleet.recorder
-    const before = { ...(await watcher.read()), ...counts }
+    const before = { ...(earlier ?? (await watcher.read())), ...counts }
     const began = { seconds: fleet.seconds, samples: timeline.length }
-    const nodes = cluster.nodes.map(({ child }, broker) => ({ child, broker, dropped: drops.get(broker) ?? 0 }))
+    const nodes = cluster.running.map((node) => {
+      const { child } = node
+      const total = () => drops.get(cluster.nodes.indexOf(node)) ?? 0
+      const first = total()
+      return { isRunning: () => cluster.running.some((each) => each.child === child), dropped: () => total() - first }
+    })
+    const isNoticed = () =>
+      nodes.every((node) => node.isRunning()) || nodes.some((node) => !node.isRunning() && node.dropped() > 0)
     Object.assign(usage, { cpuMicros: 0, peakMib: 0 })
     options.log(`--- ${name}`)
     await Promise.all([happen(), delay(NOTICE_MS)])
+    // A killed node's connections stay open until its TLS processes have exited too.
+    await untilDone(isNoticed, () => 0)
     const isOnline = await untilOnline(fleet, limit)
     const seconds = isOnline ? fleet.seconds - began.seconds : null
     if (isOnline) await delay(options.hold * 1000)
@@ -98,9 +110,7 @@ export async function runTrials(
       seconds,
       ...after,
       onlineMin: Math.min(before.online, ...samples.map(({ online }) => online)),
-      bystandersDropped: nodes
-        .filter(({ child }) => cluster.running.some((node) => node.child === child))
-        .reduce((sum, { broker, dropped }) => sum + (drops.get(broker) ?? 0) - dropped, 0),
+      bystandersDropped: nodes.filter((node) => node.isRunning()).reduce((sum, node) => sum + node.dropped(), 0),
       p99Millis: highest('p99'),
       maxMillis: highest('max'),
       cores: usage.cpuMicros / 1e6 / (fleet.seconds - began.seconds),
@@ -111,9 +121,13 @@ export async function runTrials(
   const presence: TrialsResult['presence'] = {}
   let seconds = 0
   try {
-    await Promise.all([fleet.start(), watcher.read()])
+    await fleet.start()
     trials.push(
-      await trial([`arrive within ${spec.arrivalSeconds} s`, async () => {}], spec.arrivalSeconds + options.limit),
+      await trial(
+        [`arrive within ${spec.arrivalSeconds} s`, async () => {}],
+        spec.arrivalSeconds + options.limit,
+        initial,
+      ),
     )
     for (const event of events) if (trials.at(-1)!.seconds !== null) trials.push(await trial(event, options.limit))
     if (options.presence && trials.at(-1)!.seconds !== null) {
