@@ -212,9 +212,10 @@ mqtt:
     # messages. They start on demand; 0 disables them. (an integer from 0 to 16) If unset: 2, or 0 on a single
     # core.
     #tlsProcessesMax:
-    # Maximum concurrent password hash computations. Each takes 32 MiB, about 100 ms and one libuv thread (4
-    # by default). (an integer from 1 to 64)
-    #passwordHashesMax: 2
+    # Maximum concurrent slow password hashes of each process. Each takes a thread, and by default 32 MiB and
+    # about 100 ms. (an integer from 1 to 64) If unset: all cores but one, divided by node.workers, with at
+    # most one per 512 MiB of memory and at least 2.
+    #passwordHashesMax:
     # Maximum unsent bytes per connection. Above it, QoS 0 messages to that client are dropped and QoS 1 and 2
     # messages wait. (bytes from 64KiB to 1GiB)
     #outputBytesPerConnectionMax: 4MiB
@@ -332,6 +333,9 @@ plugins:
   # Whether the text before the first / of a user name is the tenant. If false, a / is an ordinary character
   # of the name, in logins and in users and ACL files.
   #tenantFromUser: true
+  # Whether the cluster stores password verifiers, which spare logins their slow hash after a restart. They
+  # need a cluster.secret outside the data directory. If false, the node erases them when it starts.
+  #storeVerifiers: true
   # Options of `auth: 'none'`.
   authNone:
     # Allows listeners on non-loopback addresses without authentication. Any client that reaches them has full

@@ -13,7 +13,7 @@ import type { AuthHttpOptions } from './http/options.ts'
 import type { CertificateMapping } from './identity.ts'
 import type { JwtOptions } from './jwt/options.ts'
 import { NoAuth } from './none.ts'
-import type { PasswordChecker } from './password-checker.ts'
+import type { PasswordChecker } from './passwords/checker.ts'
 import type { AuthPostgresOptions } from './postgres/options.ts'
 
 /** Selects the auth plugin and carries its options. */

@@ -4,7 +4,7 @@ import { type Acl, AclIndex, type ClientAcl } from './acl.ts'
 import type { Guests } from './file-options.ts'
 import type { FileRules, FileSubject } from './file-permissions.ts'
 import { MosquittoAcl } from './mosquitto-acl.ts'
-import { costMicroseconds, decoyPassword, type StoredPassword, verifyPassword } from './password.ts'
+import { costMs } from './password.ts'
 import { type FileUser, type UsersFile, userKey } from './users-file.ts'
 
 /** Maximum number of users whose compiled ACL is cached and shared between connections. */
@@ -13,11 +13,8 @@ const SHARED_MAX = 10_000
 /** An immutable snapshot of the users and ACL files. A reload creates a new one. */
 export class FileRuleSet implements FileRules {
   readonly users: ReadonlyMap<string, FileUser>
-  /**
-   * A dummy password hash that is checked for unknown users, so that timing does not reveal which users exist. It costs
-   * as much as the most expensive real one.
-   */
-  readonly decoy: StoredPassword
+  /** The cost of the most expensive password hash. */
+  readonly slowestMs: number
   readonly #anonymous: boolean
   readonly #unlisted: boolean
   readonly #acl: AclIndex | MosquittoAcl | null
@@ -26,7 +23,7 @@ export class FileRuleSet implements FileRules {
   constructor(file: Omit<UsersFile, 'acl'> & { acl: Acl | MosquittoAcl | null }, guests: Guests = 'none') {
     const passwords = [...file.users.values()].map((user) => user.password)
     this.users = file.users
-    this.decoy = decoyPassword(passwords.filter((password) => password !== null))
+    this.slowestMs = passwords.reduce((ms, password) => Math.max(ms, password === null ? 0 : costMs(password)), 0)
     this.#anonymous = file.anonymous || guests !== 'none'
     this.#unlisted = guests === 'unlisted'
     this.#acl = file.acl === null || file.acl instanceof MosquittoAcl ? file.acl : new AclIndex(file.acl)
@@ -34,13 +31,6 @@ export class FileRuleSet implements FileRules {
 
   static empty(): FileRuleSet {
     return new FileRuleSet({ users: new Map(), anonymous: false, acl: null })
-  }
-
-  /** Verifies a password in about the same time for every user, known or not. */
-  async verify(stored: StoredPassword, password: Uint8Array): Promise<boolean> {
-    const right = await verifyPassword(stored, password)
-    if (costMicroseconds(stored) < costMicroseconds(this.decoy)) await verifyPassword(this.decoy, password)
-    return right
   }
 
   /**

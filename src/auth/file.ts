@@ -5,6 +5,7 @@ import type { Logger } from '../base/logging.ts'
 import type { Message } from '../base/message.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, AwayClient, Identity } from '../plugin/contract.ts'
+import type { LoginWait } from '../plugin/login-wait.ts'
 import { warnAboutFileMounts } from './file-mount.ts'
 import type { Guests } from './file-options.ts'
 import { FilePermissions, type FileSubject } from './file-permissions.ts'
@@ -12,9 +13,8 @@ import { FileRuleSet } from './file-rules.ts'
 import { fileWarnings } from './file-warnings.ts'
 import { FileWatch, fingerprint } from './file-watch.ts'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused, userNameReader } from './identity.ts'
-import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from './password-checker.ts'
+import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from './passwords/checker.ts'
 import { isLineFormat, parseAclFile, parseUsersFile, userKey } from './users-file.ts'
-import type { WorkPool } from './work-pool.ts'
 
 export interface FileAuthOptions extends PasswordProviderOptions {
   /** Path of the users file, which may also contain the ACL. */
@@ -45,13 +45,10 @@ const BAD_CREDENTIALS: AuthResult = refused(0x86, 'bad user name or password')
 /**
  * Implements `auth: file`: users with hashed passwords, and an ACL, in files that are reloaded when they change.
  *
- * The first login with a password takes about 100 ms to hash it. The result is cached until the stored hash changes. A
- * login with an unknown user name takes just as long. An unreadable file makes startup fail. After startup, the error
- * is logged and the previous content stays in effect.
+ * An unreadable file makes startup fail. After startup, the error is logged and the previous content stays in effect.
  */
 export class FileAuth implements AuthPlugin, MetricSource {
   readonly name = 'file'
-  readonly pool: WorkPool
   readonly #passwords: PasswordChecker
   #options: FileAuthOptions
   /** The current users and ACL. All connections share this object, so that a reload only has to replace `rules`. */
@@ -72,7 +69,6 @@ export class FileAuth implements AuthPlugin, MetricSource {
   constructor(options: FileAuthOptions) {
     this.#options = options
     this.#passwords = options.passwords ?? new PasswordChecker(options)
-    this.pool = this.#passwords.pool
   }
 
   get generation(): number {
@@ -124,7 +120,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
     await this.#reloading
   }
 
-  authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
+  authenticate(request: AuthRequest, _owner?: string, wait?: LoginWait): AuthResult | Promise<AuthResult> {
     const mapping = (this.#options.certificates ?? (() => NO_CERTIFICATE_MAPPING))(request.listener)
     const claim = readClaim(request, mapping, this.#options.tenantFromUser)
     if (!claim.ok) return refused(0x86, claim.reason)
@@ -136,7 +132,7 @@ export class FileAuth implements AuthPlugin, MetricSource {
     const guest: FileSubject = { by: 'guest', ...subject }
     if (this.#current.rules.admits(guest)) return this.#accept(guest)
     if (request.password === null) return BAD_CREDENTIALS
-    return this.#checkPassword({ by: 'password', ...subject }, request.password)
+    return this.#checkPassword({ by: 'password', ...subject }, request, wait)
   }
 
   /**
@@ -178,17 +174,14 @@ export class FileAuth implements AuthPlugin, MetricSource {
     return username === null ? refused(0x87, 'a user name is required') : BAD_CREDENTIALS
   }
 
-  #checkPassword(subject: FileSubject, password: Uint8Array): AuthResult | Promise<AuthResult> {
-    const { rules } = this.#current
-    const { users, decoy } = rules
-    const id = userKey(subject.tenant, subject.user)
-    const stored = users.get(id)?.password ?? decoy
-    const tenant = users.has(id) ? subject.tenant : null
-    const verify = () => rules.verify(stored, password)
-    return this.#passwords.check({ userKey: id, tenant, storedHash: stored.text, password, verify }, (isRight) => {
-      const isCurrent = this.#current.rules.users.get(id)?.password?.text === stored.text
-      return isRight && isCurrent ? this.#accept(subject) : BAD_CREDENTIALS
-    })
+  #checkPassword(subject: FileSubject, request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult> {
+    const { tenant, user } = subject
+    const { users, slowestMs } = this.#current.rules
+    const id = userKey(tenant, user)
+    const stored = users.get(id)?.password ?? null
+    return this.#passwords.check({ provider: 'file', tenant, user, stored, slowestMs, request, wait }, () =>
+      this.#current.rules.users.get(id)?.password?.text === stored!.text ? this.#accept(subject) : BAD_CREDENTIALS,
+    )
   }
 
   /**

@@ -18,6 +18,7 @@ import type {
   UnsubscribeDecision,
 } from '../plugin/contract.ts'
 import { type GuardOptions, isPromise, type PluginCaller, PluginGuard } from '../plugin/guard.ts'
+import type { LoginWait } from '../plugin/login-wait.ts'
 import { parseUserLimits } from '../tenant/user-limits.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import { isTenantName, UNAVAILABLE } from './identity.ts'
@@ -27,7 +28,7 @@ import { LoginOwners } from './login-owners.ts'
 const WARNINGS_MAX = 1_000
 
 /** Authentication as the MQTT server and the publisher of wills use it. No method throws or exceeds its timeout. */
-export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation' | 'authenticate'>, MetricSource {
+export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation'>, MetricSource {
   /** False if a user name cannot name a tenant (`plugins.tenantFromUser`). Default true. */
   readonly tenantFromUser?: boolean
   /** The client ids of stored users, if a listener uses `builtin`. They are reserved on all listeners. */
@@ -36,6 +37,7 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation' | 'au
   readonly marksSessions?: boolean
   /** True if any listener has another provider than `none`. */
   readonly verifiesUsers?: boolean
+  authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult>
   authenticateExtended?(request: ExtendedAuthRequest): Promise<ExtendedAuthResult>
   /** True if the listener has another provider than `plugins.auth`. */
   hasOwnProvider?(listener: string): boolean
@@ -46,7 +48,7 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation' | 'au
 interface BuiltInAuth {
   /** False if the provider's options rule out {@link Identity.ownsClientId}. */
   readonly bindsClientIds?: boolean
-  authenticate(request: AuthRequest, owner: string): AuthResult | Promise<AuthResult>
+  authenticate(request: AuthRequest, owner: string, wait?: LoginWait): AuthResult | Promise<AuthResult>
 }
 
 export interface GuardedAuthOptions extends GuardOptions {
@@ -90,13 +92,15 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
     return this.#plugin.generation
   }
 
-  authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
+  authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult> {
     const owner = this.#owners.of(request)
     const answer = this.#guard.call<AuthResult>(
       'authenticate',
-      { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username, owner },
+      { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username, owner, wait },
       () =>
-        this.#trusted ? (this.#plugin as BuiltInAuth).authenticate(request, owner) : this.#plugin.authenticate(request),
+        this.#trusted
+          ? (this.#plugin as BuiltInAuth).authenticate(request, owner, wait)
+          : this.#plugin.authenticate(request),
       isAuthResult,
       () => UNAVAILABLE,
     )

@@ -7,10 +7,11 @@ import type {
   ExtendedAuthRequest,
   ExtendedAuthResult,
 } from '../plugin/contract.ts'
+import type { LoginWait } from '../plugin/login-wait.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import type { ClientAuth, GuardedAuth } from './guard.ts'
 import { NO_ENHANCED_AUTH } from './identity.ts'
-import type { PasswordChecker } from './password-checker.ts'
+import type { PasswordChecker } from './passwords/checker.ts'
 
 export interface ListenerAuthOptions {
   /** The provider that `plugins.auth` selects. */
@@ -52,8 +53,8 @@ export class ListenerAuth implements ClientAuth {
     return this.#options.own.has(listener)
   }
 
-  authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
-    return this.#providerOf(request.listener).authenticate(request)
+  authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult> {
+    return this.#providerOf(request.listener).authenticate(request, wait)
   }
 
   async authenticateExtended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {

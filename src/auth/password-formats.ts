@@ -12,7 +12,7 @@
  */
 export type StoredPassword = { readonly text: string; readonly salt: Buffer; readonly hash: Buffer } & HashParameters
 
-type HashParameters =
+export type HashParameters =
   | { readonly kind: 'scrypt'; readonly log2Cost: number; readonly blockSize: number; readonly parallel: number }
   | { readonly kind: 'pbkdf2'; readonly digest: Digest; readonly iterations: number }
   | { readonly kind: 'bcrypt'; readonly log2Cost: number }

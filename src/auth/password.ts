@@ -1,5 +1,6 @@
-import { createHash, pbkdf2, randomBytes, scrypt, timingSafeEqual } from 'node:crypto'
+import { pbkdf2, randomBytes, scrypt, timingSafeEqual } from 'node:crypto'
 import { promisify } from 'node:util'
+import { deriveNatively, type HashJob } from './hash-threads/derive.ts'
 import { DIGEST_BYTES, HASH_MEMORY_BYTES_MAX, type StoredPassword, unpaddedBase64 } from './password-formats.ts'
 
 export { parseStoredPassword, type StoredPassword } from './password-formats.ts'
@@ -17,55 +18,30 @@ const SALT_BYTES = 16
 const MOSQUITTO_SALT_BYTES = 12
 const HASH_BYTES = 32
 const PBKDF2_ITERATIONS = 210_000
+/** A hash up to this cost is computed on the event loop, and needs no verifier. */
+const FAST_MS_MAX = 0.25
+const SCRYPT_UNIT_MS = 0.0004
+/** The estimated cost of a hash from {@link hashPassword}. */
+export const DEFAULT_COST_MS = SCRYPT_UNIT_MS * 2 ** SCRYPT.log2Cost * SCRYPT.blockSize * SCRYPT.parallel
 
 export async function verifyPassword(stored: StoredPassword, password: Uint8Array): Promise<boolean> {
+  const isRight = verifyIfFast(stored, password)
+  if (isRight !== null) return isRight
+  const { hashOnThread } = await import('./hash-threads/threads.ts')
+  return timingSafeEqual(await hashOnThread(jobOf(stored, password)), stored.hash)
+}
+
+/** Returns whether the password is right, or null if that takes a slow hash. */
+export function verifyIfFast(stored: StoredPassword, password: Uint8Array): boolean | null {
   // Reject an empty password without hashing it, because the library for bcrypt and Argon2id cannot hash one.
   if (password.length === 0 && (stored.kind === 'bcrypt' || stored.kind === 'argon2id')) return false
-  return timingSafeEqual(await derive(stored, password), stored.hash)
+  const hash = costMs(stored) <= FAST_MS_MAX ? deriveNatively(jobOf(stored, password)) : null
+  return hash && timingSafeEqual(hash, stored.hash)
 }
 
-/**
- * Verifies a password. If the user is unknown (null), or the password is wrong and its hash is cheap, the decoy is checked as
- * well, so that the time of a refusal does not reveal whether the user exists. A correct password is not delayed, so that
- * many imported devices can connect quickly.
- */
-export async function verifyWithDecoy(
-  stored: StoredPassword | null,
-  decoy: StoredPassword,
-  password: Uint8Array,
-): Promise<boolean> {
-  if (stored !== null && (await verifyPassword(stored, password))) return true
-  if (stored === null || costMicroseconds(stored) < costMicroseconds(decoy)) await verifyPassword(decoy, password)
-  return false
-}
-
-async function derive(stored: StoredPassword, password: Uint8Array): Promise<Uint8Array> {
-  const { salt, hash } = stored
-  switch (stored.kind) {
-    case 'scrypt':
-      return scryptAsync(password, salt, hash.length, {
-        N: 2 ** stored.log2Cost,
-        r: stored.blockSize,
-        p: stored.parallel,
-        maxmem: 2 * HASH_MEMORY_BYTES_MAX,
-      })
-    case 'pbkdf2':
-      return pbkdf2Async(password, salt, stored.iterations, hash.length, stored.digest)
-    case 'bcrypt':
-    case 'argon2id': {
-      const { hashOnThread } = await import('./hash-threads/threads.ts')
-      const { text: _text, hash: _hash, ...parameters } = stored
-      // Copy the password and salt into their own buffers before sending them to the worker thread. They may be views
-      // into a much larger ArrayBuffer, and sending a view copies that whole buffer.
-      const bytes = { password: new Uint8Array(password), salt: new Uint8Array(salt) }
-      return hashOnThread({ ...parameters, ...bytes, hashBytes: hash.length })
-    }
-    case 'sha256':
-    case 'sha512': {
-      const parts = stored.saltPosition === 'prefix' ? [salt, password] : [password, salt]
-      return createHash(stored.kind).update(Buffer.concat(parts)).digest()
-    }
-  }
+/** Copies the password and the salt, because sending a view to a thread would copy its whole ArrayBuffer. */
+function jobOf({ text: _text, hash, salt, ...parameters }: StoredPassword, password: Uint8Array): HashJob {
+  return { password: new Uint8Array(password), salt: new Uint8Array(salt), hashBytes: hash.length, ...parameters }
 }
 
 /** Hashes a password with a random salt, in the PHC format that `parseStoredPassword` reads. */
@@ -89,41 +65,22 @@ export async function hashPasswordForMosquitto(password: string, iterations = PB
 }
 
 /**
- * Returns a decoy password hash, so that login response times do not reveal which users exist. The decoy takes as long
- * to verify as the slowest of the stored hashes (`all`). A login verifies the decoy if the user is unknown, and also if
- * the user's own hash is faster to verify.
- */
-export function decoyPassword(all: Iterable<StoredPassword>): StoredPassword {
-  let costliest: StoredPassword | null = null
-  for (const stored of all) {
-    if (costliest === null || costMicroseconds(stored) > costMicroseconds(costliest)) costliest = stored
-  }
-  const like = costliest ?? {
-    kind: 'scrypt' as const,
-    ...SCRYPT,
-    salt: Buffer.alloc(SALT_BYTES),
-    hash: Buffer.alloc(HASH_BYTES),
-  }
-  return { ...like, text: '', salt: randomBytes(like.salt.length), hash: randomBytes(like.hash.length) }
-}
-
-/**
- * Estimates how many microseconds it takes to verify a password against this hash, so that hashes of different
+ * Estimates how many milliseconds it takes to verify a password against this hash, so that hashes of different
  * algorithms can be compared. It assumes 0.4 us per unit of N x r x p for scrypt, 0.5 us per PBKDF2 round, 80 us per
  * bcrypt round, and 2 us per KiB and pass of Argon2id.
  */
-export function costMicroseconds(stored: StoredPassword): number {
+export function costMs(stored: StoredPassword): number {
   switch (stored.kind) {
     case 'scrypt':
-      return 0.4 * 2 ** stored.log2Cost * stored.blockSize * stored.parallel
+      return SCRYPT_UNIT_MS * 2 ** stored.log2Cost * stored.blockSize * stored.parallel
     case 'pbkdf2':
-      return 0.5 * stored.iterations * Math.ceil(stored.hash.length / DIGEST_BYTES[stored.digest])
+      return 0.0005 * stored.iterations * Math.ceil(stored.hash.length / DIGEST_BYTES[stored.digest])
     case 'bcrypt':
-      return 80 * 2 ** stored.log2Cost
+      return 0.08 * 2 ** stored.log2Cost
     case 'argon2id':
-      return 2 * stored.memoryKiB * stored.passes
+      return 0.002 * stored.memoryKiB * stored.passes
     case 'sha256':
     case 'sha512':
-      return 1
+      return 0.001
   }
 }

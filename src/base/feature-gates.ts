@@ -64,6 +64,7 @@ export const FEATURE_GATES = {
   'changed-inputs': '0.5.0',
   'capped-limits': '0.5.0',
   'restore-lease': '0.5.0',
+  'password-verifiers': '0.5.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -26,6 +26,11 @@ export function authProviders({ plugins, mqtt }: Config): AuthProviderConfig[] {
   return providers
 }
 
+/** True if any provider compares passwords with hashes. */
+export function checksPasswords(config: Config): boolean {
+  return authProviders(config).some(({ auth }) => ['builtin', 'file', 'postgres'].includes(auth))
+}
+
 /** True if the node or one of its listeners uses this provider with its options under `plugins`. */
 export function usesAuth(config: Config, name: string): boolean {
   return authProviders(config).some(({ auth, authFile }) => auth === name && authFile === null)

@@ -1,8 +1,9 @@
-import { existsSync } from 'node:fs'
+import { existsSync, realpathSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
-import { join, resolve } from 'node:path'
+import { join, resolve, sep } from 'node:path'
 import { BrokerError } from '../base/errors.ts'
 import { parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
+import { checksPasswords } from './auth-providers.ts'
 import { configObject, readConfigFile } from './config-file.ts'
 import { checkRules } from './cross-validation.ts'
 import { INPUT_ROOT } from './input-schema.ts'
@@ -67,6 +68,8 @@ export interface InspectedConfig extends LoadedConfig {
 const TLS_PROCESSES = 2
 /** The memory that `node.workers: auto` requires per worker: for its heap and clients, and a share of the main process. */
 const WORKER_BYTES = 512 * 2 ** 20
+/** The memory that the default of `passwordHashesMax` requires per hash: twice what the most expensive one takes. */
+const HASH_BYTES = 512 * 2 ** 20
 const PREFIX = 'FLOCKMQ_'
 /**
  * The environment variable that names the configuration file, like the `--config` flag. It does not map to a
@@ -116,6 +119,7 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
   const warnings = [
     ...layers.warnings,
     ...moved,
+    ...keepVerifiersFromSecret(config, layers, request.file),
     ...ofRules.warnings,
     ...findWarnings(config, changed).filter(isIndependent),
   ]
@@ -144,6 +148,27 @@ function keepUnexpandedDirectory({ node }: Config, written: unknown): string[] {
   const expanded = node.data
   node.data = literal
   return [`node.data: using the existing data directory "${literal}"; stop the node and move it to "${expanded}"`]
+}
+
+/** Turns stored verifiers off if a copy of the data directory would contain the secret that protects them. Returns a warning then. */
+function keepVerifiersFromSecret(config: Config, layers: Layers, configFile: string | null): string[] {
+  const { node, cluster, plugins } = config
+  if (!plugins.storeVerifiers || cluster.secret.length === 0 || !checksPasswords(config)) return []
+  const directory = join(realPathOf(node.data), sep)
+  const file = layers.filesOf('cluster.secret', configFile).find((each) => realPathOf(each).startsWith(directory))
+  if (file === undefined) return []
+  plugins.storeVerifiers = false
+  return [
+    `cluster.secret: password verifiers are not stored, so logins are slow after a restart: move "${file}" out of the data directory`,
+  ]
+}
+
+function realPathOf(path: string): string {
+  try {
+    return realpathSync(path)
+  } catch {
+    return resolve(path)
+  }
 }
 
 /**
@@ -211,6 +236,8 @@ function complete(config: Config, machine: Machine): Config {
   config.mqtt.limits.processBytesMax ??= Math.max(PROCESS_BYTES_MIN, Math.floor(machine.memoryBytes * 0.75))
   config.mqtt.limits.heldBytesMax ??= Math.max(HELD_BYTES_MIN, Math.floor(machine.memoryBytes * 0.25))
   config.mqtt.limits.tlsProcessesMax ??= machine.cores > 1 ? TLS_PROCESSES : 0
+  const hashes = Math.min(64, machine.cores - 1, machine.memoryBytes / HASH_BYTES)
+  config.mqtt.limits.passwordHashesMax ??= Math.max(2, Math.floor(hashes / config.node.workers))
   for (const listener of Object.values(config.mqtt.listeners)) {
     listener.port ??= DEFAULT_PORTS[listener.type]
     if (listener.type === 'ws' || listener.type === 'wss') listener.path ??= '/mqtt'

@@ -24,7 +24,7 @@ import {
   keysOf,
   type Path,
 } from './keys.ts'
-import type { Environment } from './references.ts'
+import { type Environment, expandReferences } from './references.ts'
 import { isSecretFile } from './secrets.ts'
 import { type ReadValue, readSecretValue, readValue } from './values.ts'
 import { expandVerbatim } from './verbatim.ts'
@@ -48,6 +48,8 @@ interface Given extends Origin {
    */
   written: string
   raw: unknown
+  /** The path that a key such as `api.tokenFile` names. */
+  file: string | null
   /**
    * Reads the value of a configuration key. It is called only for the source with the highest precedence, so that an
    * overridden variable or secret file need not exist.
@@ -127,6 +129,18 @@ export class Layers {
   /** Returns a key's value from the source with the highest precedence, as it was written, before any expansion. */
   rawValue(key: string): unknown {
     return this.#given.get(key)?.raw
+  }
+
+  /** Returns the files that contain the value of a key, which must have been resolved without an error. */
+  filesOf(key: string, configFile: string | null): string[] {
+    const given = this.#given.get(key)
+    if (given === undefined) return []
+    if (given.file !== null) return [given.file]
+    return textsOf(given.raw).flatMap((text) => {
+      const { files, variables } = expandReferences(text, this.#environment)
+      const isLiteral = files.length + variables.length === 0
+      return isLiteral && given.source === 'file' && configFile !== null ? [configFile] : files
+    })
   }
 
   /** Returns where a part of a top-level `verbatim` list is written, or else the nearest part that contains it. */
@@ -339,7 +353,8 @@ export class Layers {
       if (target === path || result.kind !== 'value') return result
       return readSecretValue(this.#specAt(target) as ScalarOption, result.value as string)
     }
-    this.#given.set(key, { ...origin, written, raw, read })
+    const file = target !== path && result.kind === 'value' ? (result.value as string) : null
+    this.#given.set(key, { ...origin, written, raw, file, read })
   }
 
   /**

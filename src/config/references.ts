@@ -16,8 +16,8 @@ export interface Expanded {
   text: string
   /** The environment variables that were substituted into the value. */
   variables: string[]
-  /** True if part of the configuration value came from a file, so that the value must be treated as a secret. */
-  fromFile: boolean
+  /** The files that parts of the value came from. With any, the value must be treated as a secret. */
+  files: string[]
 }
 
 const SECRET_FILE_BYTES_MAX = 64 * 1024
@@ -32,7 +32,7 @@ const SYNTAX = `write \${NAME}, \${NAME:-default} or \${file:PATH}, or $\${ for 
  * @param keepsPlaceholders leaves lower-case names such as `${username}` unchanged
  */
 export function expandReferences(text: string, environment: Environment, keepsPlaceholders = false): Expanded {
-  const result: Expanded = { text: '', variables: [], fromFile: false }
+  const result: Expanded = { text: '', variables: [], files: [] }
 
   function expand(input: string, depth: number): string {
     if (depth > NESTING_MAX)
@@ -58,8 +58,9 @@ export function expandReferences(text: string, environment: Environment, keepsPl
     const [, name, colon, operator, operand = ''] = VARIABLE.exec(reference) ?? []
     if (name === undefined) {
       if (!reference.startsWith('file:')) throw new UnresolvedReference(`invalid reference; ${SYNTAX}`)
-      result.fromFile = true
-      return readSecretFile(expandHome(expand(reference.slice('file:'.length), depth + 1), environment))
+      const path = expandHome(expand(reference.slice('file:'.length), depth + 1), environment)
+      result.files.push(path)
+      return readSecretFile(path)
     }
     const value = Object.hasOwn(environment, name) ? environment[name] : undefined
     // As in the shell, the forms with a colon, such as `${NAME:-default}`, treat an empty variable as unset.

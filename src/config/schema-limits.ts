@@ -63,12 +63,13 @@ export const LIMIT_OPTIONS = {
   },
   passwordHashesMax: {
     type: 'integer',
-    default: 2,
+    default: null,
+    absent: 'all cores but one, divided by node.workers, with at most one per 512 MiB of memory and at least 2',
     min: 1,
     max: 64,
     unit: 'count',
     sentence:
-      'Maximum concurrent password hash computations. Each takes 32 MiB, about 100 ms and one libuv thread (4 by default).',
+      'Maximum concurrent slow password hashes of each process. Each takes a thread, and by default 32 MiB and about 100 ms.',
   },
   outputBytesPerConnectionMax: {
     type: 'integer',

@@ -23,6 +23,12 @@ export const PLUGIN_OPTIONS = {
     sentence:
       'Whether the text before the first / of a user name is the tenant. If false, a / is an ordinary character of the name, in logins and in users and ACL files.',
   },
+  storeVerifiers: {
+    type: 'boolean',
+    default: true,
+    sentence:
+      'Whether the cluster stores password verifiers, which spare logins their slow hash after a restart. They need a cluster.secret outside the data directory. If false, the node erases them when it starts.',
+  },
   authNone: {
     type: 'group',
     sentence: "Options of `auth: 'none'`.",

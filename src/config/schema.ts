@@ -208,10 +208,14 @@ export type Config = Omit<Raw, 'mqtt' | 'node' | 'rpc' | 'connectors'> & {
   rpc: Omit<Raw['rpc'], 'host'> & { host: string }
   mqtt: {
     listeners: Record<string, ListenerConfig>
-    limits: Omit<Raw['mqtt']['limits'], 'processBytesMax' | 'heldBytesMax' | 'tlsProcessesMax'> & {
+    limits: Omit<
+      Raw['mqtt']['limits'],
+      'processBytesMax' | 'heldBytesMax' | 'tlsProcessesMax' | 'passwordHashesMax'
+    > & {
       processBytesMax: number
       heldBytesMax: number
       tlsProcessesMax: number
+      passwordHashesMax: number
     }
     flapping: Raw['mqtt']['flapping']
     rebalance: Raw['mqtt']['rebalance']

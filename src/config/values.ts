@@ -82,7 +82,7 @@ function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environme
     if (typeof item !== 'string' || !item.includes('${')) return item
     const result = expandReferences(item, environment, spec.type === 'string' && spec.placeholders)
     for (const name of result.variables) variables.add(name)
-    hidden ||= result.fromFile
+    hidden ||= result.files.length > 0
     if (result.text !== '') return result.text
     if (result.variables.length === 0) return undefined
     if (item === raw && spec.type === 'list' && !isSecret(spec)) return ''

@@ -27,7 +27,7 @@ export function expandVerbatim(records: RecordsOption, list: unknown[], environm
     if (!text.includes('${')) return text
     try {
       const expanded = expandReferences(text, environment)
-      if (expanded.fromFile) {
+      if (expanded.files.length > 0) {
         throw new UnresolvedReference(`a ${records.entryName} is shown by the API, so it cannot read a secret file`)
       }
       variables.push(...expanded.variables)

@@ -5,7 +5,7 @@ import { servesHttp, usesTls, usesWebSocket } from '../mqtt/listener/types.ts'
 import { presencePatternWarnings } from '../tenant/presence-clients.ts'
 import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
 import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
-import { authProviders, usesAuth } from './auth-providers.ts'
+import { checksPasswords, usesAuth } from './auth-providers.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 import { resemblesList, SECRET_LENGTH_MIN } from './secret-list.ts'
 import { cipherWarnings } from './tls-settings.ts'
@@ -87,7 +87,7 @@ function unusedOfNode({ node, store, cluster, rpc, mqtt, metrics }: Config): Unu
 
 function unusedOfAuth(config: Config): Unused[] {
   const { auth, authJwt, authHttp, authPostgres } = config.plugins
-  const hashes = authProviders(config).some((each) => ['builtin', 'file', 'postgres'].includes(each.auth))
+  const hashes = checksPasswords(config)
   const groups = {
     none: ['plugins.authNone'],
     file: ['plugins.authFile', ...(hashes ? [] : ['mqtt.limits.passwordHashesMax'])],

@@ -5,7 +5,7 @@ import { FileAuth } from '../auth/file.ts'
 import type { AuthFiles } from '../auth/file-options.ts'
 import { GuardedAuth } from '../auth/guard.ts'
 import { ListenerAuth } from '../auth/listener-auth.ts'
-import { PasswordChecker } from '../auth/password-checker.ts'
+import { PasswordChecker } from '../auth/passwords/checker.ts'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { RecordReader } from '../kv/records/index.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
@@ -18,6 +18,7 @@ export interface AuthProvidersOptions extends AuthChoice {
 
 export interface AuthProviders {
   readonly auth: ListenerAuth
+  readonly passwords: PasswordChecker
   /** The providers that wrap a plugin of the user's. */
   readonly userProviders: readonly GuardedAuth[]
   /** Gives the built-in auth plugin (`auth: builtin`) access to the users and roles that are stored in the cluster. */
@@ -76,6 +77,7 @@ export async function startAuthProviders(
   const auth = new ListenerAuth({ fallback, own, passwords: checksPasswords ? passwords : null, tenantFromUser })
   return {
     auth,
+    passwords,
     userProviders: [...providers.values()].flatMap(({ trusted, guarded }) => (trusted ? [] : [guarded])),
     attachRecords(records) {
       for (const { plugin } of providers.values())

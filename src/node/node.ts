@@ -67,6 +67,7 @@ import { startMetrics } from './wiring/telemetry.ts'
 import { startPrefixCheck } from './wiring/tenants.ts'
 import { openTraffic } from './wiring/traffic-rules.ts'
 import { limitsGateOf } from './wiring/users.ts'
+import { startVerifiers } from './wiring/verifiers.ts'
 import { type NodeWorkers, openWorkers, workerControl } from './wiring/workers.ts'
 import { NodeMetrics } from './workers/metrics.ts'
 
@@ -208,6 +209,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
     pending.enforce()
   }
 
+  await startVerifiers(core, stops, budget)
   const { balancer, routes: trafficRoutes } = openTraffic(serving)
   const connectionsFitting = () => connectionsBeside(engine.stats().pressure?.files ?? 0, filesMax, config.node.workers)
   const mqtt = createMqttServer(serving, current, {

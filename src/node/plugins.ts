@@ -210,6 +210,7 @@ async function assemblePlugins(options: PluginHostOptions, load: Load): Promise<
         clock,
         msMax,
       )
+      providers.passwords.stop()
       endRefresh()
       quotas.stop()
       return stopped

@@ -7,6 +7,7 @@ import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { EventBus } from '../events/event-bus.ts'
 import { CircuitBreaker } from './circuit-breaker.ts'
+import type { LoginWait } from './login-wait.ts'
 
 export interface GuardOptions {
   clock: Clock
@@ -37,6 +38,8 @@ export interface PluginCaller {
   user?: string | null
   /** The tenant to which a login is attributed before it has succeeded. Default: `tenant`. */
   owner?: string
+  /** Once this wait begins, the call has no deadline and no longer counts as pending. */
+  wait?: LoginWait | undefined
 }
 
 /** The default timeout of a plugin call. */
@@ -136,15 +139,21 @@ export class PluginGuard implements MetricSource {
     this.#pending++
     return new Promise((resolve) => {
       let settled = false
+      let isPending = true
+      const release = (): void => {
+        if (isPending) this.#pending--
+        isPending = false
+        cancel()
+      }
       const settle = (result: () => Result): void => {
         if (settled) return
         settled = true
-        this.#pending--
-        cancel()
+        release()
         resolve(result())
       }
       const deadlineMs = this.#options.deadlineMs ?? DEADLINE_MS
       const cancel = this.#options.clock.after(deadlineMs, () => settle(() => fail('timeout')))
+      caller.wait?.onBegin(release)
       promise.then(
         (result) =>
           settle(() => {

@@ -87,7 +87,7 @@ test('a certificate logs in only a user that exists', async () => {
 
 test('a password that changes while it is checked is refused, and connected clients stay', async () => {
   const { login, connect, setUser } = scene()
-  const [second, third] = await Promise.all(['secret', 'other'].map((text) => hashPasswordForMosquitto(text, 1)))
+  const [second, third] = await Promise.all(['secret', 'other'].map((text) => hashPasswordForMosquitto(text, 1_000)))
   await setUser()
   const permissions = await connect()
   await setUser({ passwordHash: second! })

@@ -1,15 +1,13 @@
-import { createHook } from 'node:async_hooks'
 import { appendFileSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { FileAuth, type FileAuthOptions } from '../../src/auth/file.ts'
-import { FileRuleSet } from '../../src/auth/file-rules.ts'
 import { setPassword } from '../../src/auth/index.ts'
 import { hashPassword } from '../../src/auth/password.ts'
 import { type Clock, systemClock } from '../../src/base/clock.ts'
 import { DEFAULT_TENANT } from '../../src/base/ids.ts'
 import type { AuthResult, Identity } from '../../src/plugin/index.ts'
-import { authRequest, metricsOf, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
+import { authRequest, ManualClock, metricsOf, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
 import { until } from '../support/wait.ts'
 
 const hash = (password: string, log2Cost = 4) => hashPassword(password, { log2Cost, blockSize: 8, parallel: 1 })
@@ -32,6 +30,7 @@ function identityOf(result: AuthResult): Identity {
   return result.identity
 }
 
+const hashesOf = (auth: FileAuth) => metricsOf(auth).flockmq_auth_hashes_total
 const codeOf = (result: AuthResult) => (result.result === 'accepted' ? 0 : result.reasonCode)
 
 describe('logging in', () => {
@@ -61,73 +60,38 @@ describe('logging in', () => {
   })
 
   test('a correct password is hashed once until it changes, regardless of other changes to the file', async () => {
-    const { auth, login, path } = await scene(`users: [{ name: a, password: "${await hash('one')}" }]`)
+    const { auth, login, path } = await scene(`users: [{ name: a, password: "${await hash('one', 8)}" }]`)
     for (let i = 0; i < 5; i++) expect(codeOf(await login('a', 'one'))).toBe(0)
     for (let i = 0; i < 5; i++) expect(codeOf(await login('a', 'two'))).toBe(0x86)
     for (let i = 0; i < 5; i++) expect(codeOf(await login('unknown', 'two'))).toBe(0x86)
-    expect(auth.pool.doneTotal).toBe(3)
+    expect(hashesOf(auth)).toBe(1)
     expect(auth.authenticate(authRequest({ username: 'a', password: 'one' }))).not.toBeInstanceOf(Promise)
     await setPassword(path, { user: 'b', password: 'two' })
     await auth.reloadIfChanged()
-    expect([codeOf(await login('a', 'one')), auth.pool.doneTotal]).toEqual([0, 3])
+    expect([codeOf(await login('a', 'one')), hashesOf(auth)]).toEqual([0, 1])
     await setPassword(path, { user: 'a', password: 'two' })
     await auth.reloadIfChanged()
     expect([codeOf(await login('a', 'one')), codeOf(await login('a', 'two'))]).toEqual([0x86, 0])
   })
 
   test('a thousand clients with one user share one hash', async () => {
-    const { auth, login } = await scene(`users: [{ name: a, password: "${await hash('one')}" }]`)
+    const { auth, login } = await scene(`users: [{ name: a, password: "${await hash('one', 8)}" }]`)
     const results = await Promise.all(Array.from({ length: 1_000 }, (_, i) => login('a', 'one', `c${i}`)))
     expect(results.every((result) => result.result === 'accepted')).toBe(true)
-    expect(auth.pool.doneTotal).toBe(1)
+    expect(hashesOf(auth)).toBe(1)
   })
 
-  test('logins beyond the queue limit are refused as busy, and none is accepted by mistake', async () => {
-    const { auth, login } = await scene(`users: [{ name: a, password: "${await hash('one', 10)}" }]`, {
-      clock: { ...systemClock, monotonic: () => 0 },
-      hashesMax: 2,
-      hashesWaitingMax: 3,
-    })
-    let most = 0
-    const logins = Array.from({ length: 20 }, (_, i) => {
-      const result = login('a', i === 0 ? 'one' : `guess ${i}`)
-      most = Math.max(most, auth.pool.running)
-      return result
-    })
-    const codes = (await Promise.all(logins)).map(codeOf)
-    expect(most).toBe(2)
-    expect(codes[0]).toBe(0)
-    expect(codes.filter((code) => code === 0x89)).toHaveLength(15)
-    expect(codes.filter((code) => code === 0x86)).toHaveLength(4)
-    expect(metricsOf(auth)).toMatchObject({ flockmq_auth_hashes_total: 5, flockmq_auth_hashes_refused_total: 15 })
-    expect(codeOf(await login('a', 'guess 19'))).toBe(0x86)
-  })
-
-  test('an unknown user costs as much hashing as a known one, even if some hashes are cheaper', async () => {
-    const cheap =
-      '$7$101$3lB8uevCJKY5zaYh$wEtm2/H/Ve3/Jduf1vf7Yt1V1KKILCQxZAZlykz1Dr6YZJo/E2df2ERl3W7M3EOHzQLIcp+DfMSAhHQvyYA5EA=='
-    const { login } = await scene(`users:
-  - { name: cheap, password: "${cheap}" }
-  - { name: costly, password: "${await hash('x', 13)}" }`)
-    const verify = vi.spyOn(FileRuleSet.prototype, 'verify')
-    const started = new Set<number>()
-    let finished = 0
-    const hook = createHook({
-      init: (id, type) => void (type === 'SCRYPTREQUEST' && started.add(id)),
-      before: (id) => void (started.has(id) && finished++),
-    }).enable()
-    onTestFinished(() => {
-      hook.disable()
-      verify.mockRestore()
-    })
-    // Each login waits for one scrypt hash: the user's own or the decoy, which has the same cost.
-    for (const name of ['cheap', 'costly', 'unknown']) {
-      finished = 0
-      expect(codeOf(await login(name, 'guess'))).toBe(0x86)
-      expect(finished, name).toBe(1)
-    }
-    const { decoy } = verify.mock.contexts[0] as FileRuleSet
-    expect(decoy).toMatchObject({ kind: 'scrypt', log2Cost: 13, blockSize: 8, parallel: 1 })
+  test('every refusal waits for three times the most expensive hash, without computing it', async () => {
+    const clock = new ManualClock()
+    const users = `users: [{ name: cheap, password: "${await hash('x')}" }, { name: costly, password: "${await hash('x', 13)}" }]`
+    const { auth, login } = await scene(users, { clock })
+    expect(codeOf(await login('costly', 'x'))).toBe(0)
+    const after = vi.spyOn(clock, 'after')
+    const refusals = ['cheap', 'costly', 'unknown'].map((name) => login(name, 'guess'))
+    expect(after.mock.calls.map(([ms]) => ms)).toEqual([79, 79, 79])
+    clock.advance(79)
+    expect((await Promise.all(refusals)).map(codeOf)).toEqual([0x86, 0x86, 0x86])
+    expect(hashesOf(auth)).toBe(1)
   })
 
   test('certificates and anonymous clients', async () => {

@@ -1,7 +1,8 @@
 import { createHash } from 'node:crypto'
 import { expect, test } from 'vitest'
-import { decoyPassword, verifyPassword } from '../../src/auth/password.ts'
+import { hashPassword, hashPasswordForMosquitto, verifyPassword } from '../../src/auth/password.ts'
 import { parseStoredPassword, saltedDigestHash } from '../../src/auth/password-formats.ts'
+import { significantBytes } from '../../src/auth/passwords/credential.ts'
 
 /** Hashes of the password "pä ß", written by libxcrypt (bcrypt) and Python's hashlib (PBKDF2). */
 const FOREIGN = [
@@ -25,9 +26,24 @@ test.each([...FOREIGN.map((text) => [text, 'pä ß']), [ARGON2ID, 'password']] a
   async (text, password) => {
     expect(await verify(text, password)).toBe(true)
     for (const wrong of ['', `${password} `, password.slice(1)]) expect(await verify(text, wrong)).toBe(false)
-    expect(await verifyPassword(decoyPassword([parseStoredPassword(text)!]), Buffer.from(password))).toBe(false)
   },
 )
+
+test('two passwords have the same significant bytes exactly if their hash accepts both', async () => {
+  const cases = [...FOREIGN.map((text) => [text, 'pä ß']), [ARGON2ID, 'password'], [LONG, 'x'.repeat(80)]]
+  for (const password of [0, 63, 64, 65, 127, 128, 129].map((length) => 'x'.repeat(length))) {
+    cases.push([await hashPassword(password, { log2Cost: 1, blockSize: 1, parallel: 1 }), password])
+    cases.push([await hashPasswordForMosquitto(password, 1), password])
+  }
+  for (const [text, password] of cases) {
+    const stored = parseStoredPassword(text!)!
+    const right = Buffer.from(significantBytes(stored, Buffer.from(password!)))
+    expect(await verifyPassword(stored, right), text).toBe(true)
+    for (const other of ['\0', '\0\0', `\0${password}`, 'x'].map((suffix) => Buffer.from(password + suffix))) {
+      expect(right.equals(significantBytes(stored, other)), text).toBe(await verifyPassword(stored, other))
+    }
+  }
+})
 
 test('bcrypt uses the first 72 bytes of a password', async () => {
   const results = await Promise.all([80, 72].map((length) => verify(LONG, 'x'.repeat(length))))

@@ -1,12 +1,5 @@
 import { expect, test } from 'vitest'
-import {
-  costMicroseconds,
-  decoyPassword,
-  hashPassword,
-  hashPasswordForMosquitto,
-  parseStoredPassword,
-  verifyPassword,
-} from '../../src/auth/password.ts'
+import { hashPassword, hashPasswordForMosquitto, parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 
 const CHEAP = { log2Cost: 4, blockSize: 8, parallel: 1 }
 
@@ -60,14 +53,3 @@ test.each([
   ...['$7$0$YWFh$YWFhYWFhYWFhYWFhYWFhYWFh', '$7$99999999$YWFh$YWFhYWFhYWFhYWFhYWFhYWFh', '$7$101$YWFh', '$6$YWFh$YWFh'],
   ...['$scrypt$ln=4,r=8,p=1$YW!h$YWFhYWFhYWFhYWFhYWFhYWFh'],
 ])('%s is refused', (text) => expect(parseStoredPassword(text)).toBeNull())
-
-test('the decoy hash costs as much as the most expensive real one, and matches no password', async () => {
-  const texts = [...FROM_MOSQUITTO.map(([, text]) => text!), await hashPassword('x', CHEAP)]
-  const stored = texts.map((text) => parseStoredPassword(text)!)
-  const decoy = decoyPassword(stored)
-  expect(decoy.kind).toBe('scrypt')
-  expect(costMicroseconds(decoy)).toBe(Math.max(...stored.map(costMicroseconds)))
-  expect(await verifyPassword(decoy, Buffer.from('x'))).toBe(false)
-  expect(decoyPassword(stored).hash).not.toEqual(decoy.hash)
-  expect(decoyPassword([])).toMatchObject({ kind: 'scrypt', log2Cost: 15 })
-})

@@ -2,6 +2,7 @@ import { createHash, pbkdf2Sync } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { PasswordChecker } from '../../src/auth/passwords/checker.ts'
 import { PostgresAuth, type PostgresAuthContext } from '../../src/auth/postgres/auth.ts'
 import type { AuthPostgresOptions } from '../../src/auth/postgres/options.ts'
 import { systemClock } from '../../src/base/clock.ts'
@@ -62,7 +63,10 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
     const causes: unknown[] = []
     events.add({ name: 'test', types: ['plugin.failed'], report: ({ detail }) => void causes.push(detail.message) })
     const guard = { clock, logger, events, deadlineMs: 50_000 }
-    const auth = new PostgresAuth({ ...example(0), url: server.url, ...options }, { guard, ...context })
+    const auth = new PostgresAuth(
+      { ...example(0), url: server.url, ...options },
+      { guard, passwords: new PasswordChecker({ clock: systemClock }), ...context },
+    )
     onTestFinished(() => auth.stop())
     const logIn = async (username = 'alice', password = 'secret', more: Parameters<typeof authRequest>[0] = {}) =>
       await auth.authenticate(authRequest({ username, password, ...more }))

@@ -5,7 +5,8 @@ import { FileAuth } from '../../src/auth/file.ts'
 import { mountPoints } from '../../src/auth/file-mount.ts'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { deleteUser, setPassword } from '../../src/auth/users-edit.ts'
-import { authRequest, ManualClock, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
+import { systemClock } from '../../src/base/clock.ts'
+import { authRequest, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
 
 test.each(['passwd', 'users.yml'])(
   'the last user of a mosquitto file named %s cannot log in once deleted',
@@ -13,7 +14,7 @@ test.each(['passwd', 'users.yml'])(
     const path = join(temporaryFolder(), name)
     writeFileSync(path, `# Devices\nalice:${await hashPasswordForMosquitto('secret', 101)}\n`)
     const logger = recordingLogger()
-    const auth = new FileAuth({ path, aclPath: null, clock: new ManualClock(), logger })
+    const auth = new FileAuth({ path, aclPath: null, clock: systemClock, logger })
     await auth.start()
     onTestFinished(() => auth.stop())
     const login = () => auth.authenticate(authRequest({ username: 'alice', password: 'secret' }))
@@ -29,7 +30,7 @@ test('a YAML file with rules that is truncated to nothing is not mistaken for an
   const path = join(temporaryFolder(), 'users.conf')
   writeFileSync(path, 'users: []\nacl: { default: deny }\n')
   const logger = recordingLogger()
-  const auth = new FileAuth({ path, aclPath: null, clock: new ManualClock(), logger })
+  const auth = new FileAuth({ path, aclPath: null, clock: systemClock, logger })
   await auth.start()
   onTestFinished(() => auth.stop())
   writeFileSync(path, '')

@@ -1,6 +1,5 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { CredentialCache } from '../../src/auth/credential-cache.ts'
 import { WorkPool } from '../../src/auth/work-pool.ts'
 import { BrokerError } from '../../src/base/errors.ts'
 import { ManualClock } from '../plugin/helpers.ts'
@@ -114,32 +113,4 @@ test('the limits hold for any sequence of jobs', async () => {
     ),
     { numRuns: 200 },
   )
-})
-
-test('the credential cache evicts by age and size, separately for wrong and correct passwords', () => {
-  const memory = new CredentialCache({ entriesMax: 20, acceptedMs: 1_000, refusedMs: 100 })
-  const key = (name: string, password = 'p') => memory.keyOf(name, 'stored', Buffer.from(password))
-  expect(key('a')).toBe(key('a'))
-  expect(new Set([key('a'), key('b'), key('a', 'q'), memory.keyOf('a', 'other', Buffer.from('p'))]).size).toBe(4)
-  expect(memory.keyOf('ab', 'c', Buffer.from('d'))).not.toBe(memory.keyOf('a', 'bc', Buffer.from('d')))
-  expect(
-    new CredentialCache({ entriesMax: 1, acceptedMs: 1, refusedMs: 1 }).keyOf('a', 's', Buffer.from('p')),
-  ).not.toBe(memory.keyOf('a', 's', Buffer.from('p')))
-
-  memory.remember(key('a'), true, 0)
-  memory.remember(key('b'), false, 0)
-  expect([memory.recall(key('a'), 99), memory.recall(key('b'), 99), memory.recall(key('c'), 99)]).toEqual([
-    'accepted',
-    'refused',
-    'unknown',
-  ])
-  expect([memory.recall(key('a'), 100), memory.recall(key('b'), 100)]).toEqual(['accepted', 'unknown'])
-  expect(memory.recall(key('a'), 1_000)).toBe('unknown')
-
-  for (let i = 0; i < 20; i++) memory.remember(key(`u${i}`), true, 0)
-  for (let i = 0; i < 500; i++) memory.remember(key(`guess${i}`), false, 0)
-  expect(memory.size).toBe(22)
-  expect(memory.recall(key('u0'), 1)).toBe('accepted')
-  memory.remember(key('new'), true, 1)
-  expect([memory.recall(key('u0'), 1), memory.recall(key('u1'), 1)]).toEqual(['accepted', 'unknown'])
 })

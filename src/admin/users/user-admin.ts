@@ -10,6 +10,7 @@ import {
 } from '../../auth/builtin/records.ts'
 import { generateSecret } from '../../auth/generated-secret.ts'
 import { hashPassword } from '../../auth/password.ts'
+import type { PasswordChecker } from '../../auth/passwords/checker.ts'
 import { WorkPool } from '../../auth/work-pool.ts'
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -99,6 +100,7 @@ export interface UserAdminOptions {
   /** Whether the text before a `/` in a login is the tenant. Default: true. */
   tenantFromUser?: boolean
   requireLimitsGate?: LimitsGate
+  passwords?: Pick<PasswordChecker, 'passwordSet'>
 }
 
 const USERS_MAX = 5_000_000
@@ -122,10 +124,11 @@ export class UserAdmin {
   readonly #clock: Clock
   readonly #active: boolean
   readonly #usersMax: number
+  readonly #passwords: UserAdminOptions['passwords']
   readonly #requireLimitsGate: UserAdminOptions['requireLimitsGate']
   /**
    * Hashes the passwords of new or changed users. It runs one hash at a time, so that the other threads of libuv's pool
-   * stay free for logins.
+   * stay free for the store.
    */
   readonly #hashes: WorkPool
 
@@ -136,7 +139,9 @@ export class UserAdmin {
     usersMax = USERS_MAX,
     tenantFromUser = true,
     requireLimitsGate,
+    passwords,
   }: UserAdminOptions) {
+    this.#passwords = passwords
     this.#requireLimitsGate = requireLimitsGate
     this.#usersMax = usersMax
     this.tenantFromUser = tenantFromUser
@@ -171,11 +176,15 @@ export class UserAdmin {
     { checkpoint, ceiling }: ChangeOptions = {},
   ): Promise<UserInfo & { active: boolean }> {
     await this.#validate(tenant, [input], true, { ceiling })
-    const user = this.#merge(tenant, await this.#hashed(tenant, input, checkpoint), null, ceiling)
+    const hashed = await this.#hashed(tenant, input, checkpoint)
+    const user = this.#merge(tenant, hashed, null, ceiling)
     const write = { ...encodeUser(user), expected: 0 }
     const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: this.#usersMax })
     if (isOverLimit) throw this.#overLimit(tenant, 1)
-    if (conflicts.length === 0) return { ...infoOf(user), active: this.#active }
+    if (conflicts.length === 0) {
+      this.#addVerifier(tenant, hashed)
+      return { ...infoOf(user), active: this.#active }
+    }
     throw new BrokerError(
       'CONFLICT',
       `The user "${input.name}" already exists in tenant "${tenant}": change it with \`flockmq users set\` or \`flockmq users passwd\``,
@@ -190,7 +199,9 @@ export class UserAdmin {
       const stored = this.#require(tenant, input.name)
       const user = this.#merge(tenant, hashed, stored.user, ceiling)
       const { conflicts } = await this.#records.write([{ ...encodeUser(user), expected: stored.version }])
-      if (conflicts.length === 0) return infoOf(user)
+      if (conflicts.length > 0) continue
+      this.#addVerifier(tenant, hashed)
+      return infoOf(user)
     }
     throw contended(input.name)
   }
@@ -315,7 +326,10 @@ export class UserAdmin {
       for (const index of conflicts) secrets.delete(writes[index]!.input.name)
       for (const [index, { expected, input }] of writes.entries()) {
         if (conflicts.has(index)) conflicting.push(input)
-        else counts[expected === 0 ? 'created' : 'updated']++
+        else {
+          counts[expected === 0 ? 'created' : 'updated']++
+          this.#addVerifier(tenant, input)
+        }
       }
     }
     return conflicting
@@ -367,11 +381,18 @@ export class UserAdmin {
     )
   }
 
-  async #hashed(tenant: string, { password, ...input }: UserInput, checkpoint?: Checkpoint): Promise<UserInput> {
+  async #hashed(tenant: string, input: UserInput, checkpoint?: Checkpoint): Promise<UserInput> {
+    const { password } = input
     if (password === undefined) return input
     const passwordHash = await this.#hashes.run(tenant, () => hashPassword(password))
     await checkpoint?.()
     return { ...input, passwordHash }
+  }
+
+  /** Must follow the write of the user, because a verifier is stored only for the user's current hash. */
+  #addVerifier(tenant: string, { name: user, password, passwordHash }: UserInput): void {
+    if (password === undefined) return
+    this.#passwords?.passwordSet({ provider: 'builtin', tenant, user }, passwordHash!, password)
   }
 
   #merge(tenant: string, input: UserInput, stored: User | null, ceiling: Ceiling | undefined): User {

@@ -3,11 +3,11 @@ import type { Message } from '../../base/message.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { RecordReader } from '../../kv/records/index.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../../plugin/contract.ts'
+import type { LoginWait } from '../../plugin/login-wait.ts'
 import { FilePermissions, type FileSubject } from '../file-permissions.ts'
 import { BAD_CREDENTIALS, type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused } from '../identity.ts'
-import { decoyPassword, parseStoredPassword, verifyWithDecoy } from '../password.ts'
-import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from '../password-checker.ts'
-import { userKey } from '../users-file.ts'
+import { DEFAULT_COST_MS, parseStoredPassword } from '../password.ts'
+import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from '../passwords/checker.ts'
 import { Accounts } from './accounts.ts'
 import { BoundClientIds, type ClientIdBindings } from './bound-client-ids.ts'
 import type { User } from './records.ts'
@@ -28,11 +28,6 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
   readonly name = 'builtin'
   readonly #options: BuiltinAuthOptions
   readonly #passwords: PasswordChecker
-  /**
-   * A dummy password hash that is checked when the user is unknown. The refusal then takes as long as for a wrong
-   * password with the default hash algorithm.
-   */
-  readonly #decoy = decoyPassword([])
   #accounts: Accounts | null = null
   #bindings: BoundClientIds | null = null
 
@@ -60,7 +55,7 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
     this.#bindings?.close()
   }
 
-  authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
+  authenticate(request: AuthRequest, _owner?: string, wait?: LoginWait): AuthResult | Promise<AuthResult> {
     const { certificates, tenantFromUser } = this.#options
     const claim = readClaim(request, certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING, tenantFromUser)
     if (!claim.ok) return refused(0x86, claim.reason)
@@ -75,7 +70,7 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
       return admit(accounts, user, { by: 'certificate', ...subject })
     }
     if (request.password === null) return BAD_CREDENTIALS
-    return this.#checkPassword(accounts, { by: 'password', ...subject }, request.password)
+    return this.#checkPassword(accounts, { by: 'password', ...subject }, request, wait)
   }
 
   /**
@@ -94,19 +89,25 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
     if (records?.loaded) collectUserCount(sink, records.count('users'))
   }
 
-  #checkPassword(accounts: Accounts, subject: FileSubject, password: Uint8Array): AuthResult | Promise<AuthResult> {
+  #checkPassword(
+    accounts: Accounts,
+    subject: FileSubject,
+    request: AuthRequest,
+    wait?: LoginWait,
+  ): AuthResult | Promise<AuthResult> {
     const { tenant, user: name } = subject
     const storedHash = accounts.find(tenant, name)?.passwordHash ?? ''
-    const verify = () => verifyWithDecoy(parseStoredPassword(storedHash), this.#decoy, password)
+    const stored = parseStoredPassword(storedHash)
     const check = {
-      userKey: userKey(tenant, name),
-      tenant: storedHash === '' ? null : tenant,
-      storedHash,
-      password,
-      verify,
-    }
-    return this.#passwords.check(check, (isRight) => {
-      if (!isRight) return BAD_CREDENTIALS
+      provider: 'builtin',
+      tenant,
+      user: name,
+      stored,
+      slowestMs: DEFAULT_COST_MS,
+      request,
+      wait,
+    } as const
+    return this.#passwords.check(check, () => {
       if (!accounts.records.loaded) return NOT_LOADED
       const user = accounts.find(tenant, name)
       return user?.passwordHash === storedHash ? admit(accounts, user, subject) : BAD_CREDENTIALS

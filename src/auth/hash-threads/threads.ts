@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import type { Worker } from 'node:worker_threads'
 import { startWorker } from '../../kv/engine/disk/start-worker.ts'
-import type { HashJob } from './contract.ts'
+import type { HashJob } from './derive.ts'
 
 /** An idle hashing thread is terminated after this time, to free its memory. */
 const IDLE_MS = 10_000
@@ -10,8 +10,8 @@ const IDLE_MS = 10_000
 const idle = new Map<Worker, NodeJS.Timeout>()
 
 /**
- * Computes a hash on a worker thread, because WebAssembly would block the event loop. Each concurrent call gets its own
- * thread, so the caller must limit them (see `WorkPool`).
+ * Computes a hash on a worker thread, so that it blocks neither the event loop nor libuv's pool, which the store needs.
+ * Each concurrent call gets its own thread, so the caller must limit them (see `WorkPool`).
  */
 export async function hashOnThread(job: HashJob): Promise<Uint8Array> {
   const worker = takeIdle() ?? startWorker(new URL('./worker.js', import.meta.url), 'password-hash', {})

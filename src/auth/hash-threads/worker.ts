@@ -1,10 +1,7 @@
-/** The entry point of a thread that computes bcrypt and Argon2id hashes. An error ends the thread. */
+/** The entry point of a thread that computes slow password hashes. An error ends the thread. */
 import { parentPort } from 'node:worker_threads'
 import { argon2id, bcrypt } from 'hash-wasm'
-import type { HashJob } from './contract.ts'
-
-/** Bcrypt uses only this many bytes of a password, and ignores the rest. */
-const BCRYPT_PASSWORD_BYTES_MAX = 72
+import { BCRYPT_PASSWORD_BYTES_MAX, deriveNatively, type HashJob } from './derive.ts'
 
 parentPort!.on('message', async (job: HashJob) => parentPort!.postMessage(await derive(job)))
 
@@ -14,6 +11,7 @@ async function derive(job: HashJob): Promise<Uint8Array> {
     const password = job.password.subarray(0, BCRYPT_PASSWORD_BYTES_MAX)
     return (await bcrypt({ password, salt, costFactor: job.log2Cost, outputType: 'binary' })).slice(0, hashBytes)
   }
+  if (job.kind !== 'argon2id') return deriveNatively(job)!
   return argon2id({
     password: job.password,
     salt,

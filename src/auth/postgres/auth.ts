@@ -5,10 +5,11 @@ import type { HttpEnvironment } from '../../base/io/http-environment.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, Permissions } from '../../plugin/contract.ts'
 import { DEADLINE_MS, type GuardOptions, PluginGuard } from '../../plugin/guard.ts'
+import type { LoginWait } from '../../plugin/login-wait.ts'
 import { BAD_CREDENTIALS, type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused } from '../identity.ts'
 import { ALL_PERMISSIONS } from '../none.ts'
-import { costMicroseconds, decoyPassword, type StoredPassword, verifyWithDecoy } from '../password.ts'
-import { PasswordChecker } from '../password-checker.ts'
+import { costMs, DEFAULT_COST_MS, type StoredPassword } from '../password.ts'
+import { type PasswordCheck, PasswordChecker } from '../passwords/checker.ts'
 import { collectRemembered, RememberedLogins } from '../remembered-logins.ts'
 import { ACL_ROWS_MAX, type AclResult, ANY_ACCESS, readRules } from './acl-rows.ts'
 import { Database } from './database.ts'
@@ -25,8 +26,10 @@ export interface PostgresAuthContext {
   environment?: HttpEnvironment | undefined
 }
 
+type PasswordLogin = Pick<PasswordCheck, 'request' | 'wait'>
+
 const NO_ATTRIBUTES: Readonly<Record<string, string>> = Object.freeze({})
-/** The fraction of the plugin call timeout that one database operation may take. A login needs several, and a hash. */
+/** The fraction of the plugin call timeout that one database operation may take. A login needs several. */
 const OPERATION_SHARE = 0.4
 /** The fraction for the whole login, so that `whenDown` applies before the broker stops waiting. */
 const LOGIN_SHARE = 0.9
@@ -48,8 +51,8 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
   readonly #guard: PluginGuard
   readonly #passwords: PasswordChecker
   readonly #logins: RememberedLogins
-  /** Checked for an unknown user. It costs as much as the most expensive hash that the database has returned. */
-  #decoy: StoredPassword | null = null
+  /** The cost of the most expensive hash that the database has returned. */
+  #slowestMs: number | null = null
 
   constructor(options: AuthPostgresOptions, context: PostgresAuthContext) {
     const [problem] = checkPostgresOptions(options)
@@ -75,7 +78,11 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
     this.#database.close()
   }
 
-  authenticate(request: AuthRequest, attributed: string = DEFAULT_TENANT): AuthResult | Promise<AuthResult> {
+  authenticate(
+    request: AuthRequest,
+    attributed: string = DEFAULT_TENANT,
+    wait?: LoginWait,
+  ): AuthResult | Promise<AuthResult> {
     // The user name never selects the tenant: a query that ignores the tenant would admit the user to all of them.
     const claim = readClaim(request, this.#context.certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING, false)
     if (!claim.ok) return refused(0x86, claim.reason)
@@ -93,9 +100,9 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
     const owner = claim.tenant === DEFAULT_TENANT ? attributed : claim.tenant
     return this.#guard.call<AuthResult>(
       'login',
-      { tenant: claim.tenant, clientId: request.clientId, user: bindings.username, owner },
+      { tenant: claim.tenant, clientId: request.clientId, user: bindings.username, owner, wait },
       async () => {
-        const result = await this.#logIn(bindings, password, owner)
+        const result = await this.#logIn(bindings, password && { request, wait }, owner)
         if (result.result === 'accepted' || result.reasonCode !== 0x89) this.#logins.remember(key, result)
         return result
       },
@@ -110,13 +117,13 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
     collectRemembered(sink, this.#logins.size)
   }
 
-  /** @param password null if a certificate has proven the user */
-  async #logIn(claimed: Bindings, password: Uint8Array | null, owner: string): Promise<AuthResult> {
+  /** @param login null if a certificate has proven the user */
+  async #logIn(claimed: Bindings, login: PasswordLogin | null, owner: string): Promise<AuthResult> {
     const [row] = await this.#database.query('loginQuery', this.#login, claimed, owner)
     const tenant = (row && readTenant(row)) ?? (claimed.tenant as TenantId)
     const bindings = { ...claimed, tenant }
-    if (password !== null) {
-      const refusal = await this.#checkPassword(bindings, row ? readPassword(row, this.#options) : null, password)
+    if (login !== null) {
+      const refusal = await this.#checkPassword(bindings, row ? readPassword(row, this.#options) : null, login)
       if (refusal !== null) return refusal
     }
     if (row === undefined) return refused(0x87, 'the user that the certificate names does not exist')
@@ -140,19 +147,20 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
   #checkPassword(
     { tenant, username, clientid }: Bindings,
     stored: StoredPassword | null,
-    password: Uint8Array,
+    login: PasswordLogin,
   ): AuthResult | null | Promise<AuthResult | null> {
-    if (stored !== null && (this.#decoy === null || costMicroseconds(stored) > costMicroseconds(this.#decoy))) {
-      this.#decoy = decoyPassword([stored])
+    if (stored !== null) this.#slowestMs = Math.max(this.#slowestMs ?? 0, costMs(stored))
+    const check: PasswordCheck = {
+      provider: 'postgres',
+      tenant,
+      user: username || clientid,
+      stored,
+      slowestMs: this.#slowestMs ?? DEFAULT_COST_MS,
+      // A query may ignore case, for example. Each spelling of a name must not get guesses of its own.
+      account: stored?.text,
+      ...login,
     }
-    const check = {
-      userKey: `postgres\0${username || clientid}`,
-      tenant: stored === null ? null : tenant,
-      storedHash: stored?.text ?? '',
-      password,
-      verify: () => verifyWithDecoy(stored, this.#decoy ?? decoyPassword([]), password),
-    }
-    return this.#passwords.check(check, (isRight) => (isRight ? null : BAD_CREDENTIALS))
+    return this.#passwords.check(check, () => null)
   }
 
   async #loadPermissions(bindings: Bindings): Promise<Permissions> {

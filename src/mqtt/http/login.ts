@@ -5,6 +5,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import { withoutToken } from '../../base/token-masking.ts'
 import type { AuthResult, Identity, TenantSettings } from '../../plugin/index.ts'
+import { LoginWait } from '../../plugin/login-wait.ts'
 import { withUserLimits } from '../../tenant/index.ts'
 import { BUSY, type Ticket } from '../admission/index.ts'
 import { hasControlCharacters, REASON } from '../codec/index.ts'
@@ -152,7 +153,9 @@ export class ConnectionLogin {
     const exclusion = exclusions.check(claim, null) ?? exclusions.barred(null)
     if (exclusion !== null) throw this.#refuse(claim, null, exclusion)
     const ticket = await this.#admit(claim)
-    const result = await this.#verify(claim).finally(() => admission.end(ticket))
+    const wait = new LoginWait()
+    wait.onBegin(() => admission.end(ticket))
+    const result = await this.#verify(claim, wait).finally(() => wait.hasBegun || admission.end(ticket))
     if (result.result === 'refused') {
       const isDenied =
         result.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || result.reasonCode === REASON.NOT_AUTHORIZED
@@ -201,22 +204,25 @@ export class ConnectionLogin {
     })
   }
 
-  async #verify({ socket, clientId, username, password }: Claim): Promise<AuthResult> {
+  async #verify({ socket, clientId, username, password }: Claim, wait: LoginWait): Promise<AuthResult> {
     const { admission, auth, clock } = this.#services
     const { remoteAddress: address, listener, certificate } = socket
     const startedMs = clock.monotonic()
-    const response = auth.authenticate({
-      protocol: PROTOCOL,
-      clientId,
-      username,
-      password,
-      address,
-      listener,
-      certificate,
-      userProperties: [],
-    })
+    const response = auth.authenticate(
+      {
+        protocol: PROTOCOL,
+        clientId,
+        username,
+        password,
+        address,
+        listener,
+        certificate,
+        userProperties: [],
+      },
+      wait,
+    )
     const result = await response
-    if (response instanceof Promise) admission.loginTook(clock.monotonic() - startedMs)
+    if (response instanceof Promise && !wait.hasBegun) admission.loginTook(clock.monotonic() - startedMs)
     return checkCertificateTenant(result, socket)
   }
 

@@ -1,4 +1,5 @@
 import { splitUserName } from '../../auth/index.ts'
+import type { LoginWait } from '../../plugin/login-wait.ts'
 import { type Applicant, type ArrivingClient, BUSY, type Claim, type LaneKey, type Ticket } from '../admission/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -46,7 +47,7 @@ export interface ArrivalReads extends ReadControl {
  * promises for thousands of waiting connections would slow down garbage collection.
  */
 export class Arrival implements Applicant {
-  /** True while the connection waits for admission, and if it ended that way. It then gets no event or log line. */
+  /** True while the connection waits for admission or its login, and if it ended that way. Its close then gets no event or log line. */
   isWaiting = false
   readonly #client: Arriving
   readonly #reads: ArrivalReads
@@ -80,6 +81,25 @@ export class Arrival implements Applicant {
     // On the other listener types, a handshake has just shown that the client is there.
     if (type === 'tcp' && admission.expectsStaleConnects) this.#unlessClosed(next)
     else next()
+  }
+
+  /** Follows a login that has no immediate result, while reads are paused. Returns the function to call when it has one. */
+  duringLogin(wait: LoginWait): () => void {
+    const { admission, clock } = this.#services
+    const startedMs = clock.monotonic()
+    wait.onBegin(() => {
+      if (this.#client.session.state === 'closed') return
+      this.end()
+      this.isWaiting = true
+      // A client that gives up must not be accepted later, because that would take over its newer connection.
+      this.#reads.watchForClose()
+    })
+    return () => {
+      const tookMs = clock.monotonic() - startedMs
+      if (!wait.hasBegun) return admission.loginTook(tookMs)
+      this.isWaiting = false
+      this.#client.postponeDeadline(tookMs)
+    }
   }
 
   /** Calls `proceed` when the authenticated client's session may be opened, or refuses the client. */

@@ -6,6 +6,7 @@ import type { Message } from '../../base/message.ts'
 import type { Slot } from '../../base/slot-list.ts'
 import type { InboxSubscription, SessionHandle } from '../../inbox/index.ts'
 import type { AuthRequest, AuthResult, ExtendedAuthResult, TenantSettings } from '../../plugin/index.ts'
+import { LoginWait } from '../../plugin/login-wait.ts'
 import { NO_QUOTAS, type TenantQuotaUsage, type UserLimits, withUserLimits } from '../../tenant/index.ts'
 import type { Departing, Ticket } from '../admission/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
@@ -490,18 +491,22 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const { exclusions } = this.#services
     const refusal = exclusions.check(this, null) ?? exclusions.barred(null)
     if (refusal !== null) return this.#authenticated({ result: 'refused', ...refusal })
-    const response = this.#services.auth.authenticate(toAuthRequest(packet, this.#clientId, this.socket))
+    const wait = new LoginWait()
+    const response = this.#services.auth.authenticate(toAuthRequest(packet, this.#clientId, this.socket), wait)
     const done = (result: AuthResult) =>
       this.#authenticated(
         result.result === 'accepted' ? { result: 'accepted', identity: result.identity, data: null } : result,
       )
     if (!(response instanceof Promise)) return done(response)
-    const { admission, clock } = this.#services
-    const startedMs = clock.monotonic()
     pauseUntil(this.#connection, this, response, (result) => {
-      admission.loginTook(clock.monotonic() - startedMs)
-      done(result)
+      loginEnded()
+      if (this.#session.state !== 'closed') return done(result)
+      // A guesser must not stay out of the log by closing its connection before the refusal.
+      if (wait.hasBegun && result.result === 'refused' && result.reasonCode !== REASON.SERVER_BUSY) {
+        this.#reportRefusal({ reasonCode: result.reasonCode, reason: result.reason, initiator: 'broker' })
+      }
     })
+    const loginEnded = this.#arrival!.duringLogin(wait)
   }
 
   #authenticateExtended(effect: Extract<Effect, { type: 'authenticate-extended' }>): void {
@@ -638,16 +643,19 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     return detach.discardWill && this.#willDelaySeconds !== null
   }
 
-  #reportClose(effect: Close): void {
+  #reportRefusal(refusal: Pick<Close, 'reasonCode' | 'reason' | 'initiator'>): void {
     const { admission, counters, clientEvents } = this.#services
-    if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) counters.keepAliveTimeouts++
-    if (this.#sender === null) {
-      if (effect.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || effect.reasonCode === REASON.NOT_AUTHORIZED) {
-        admission.lanes.failed(this.socket.remoteAddress)
-      }
-      clientEvents.refused(this, effect)
-      return counters.refused(effect.reasonCode)
+    if (refusal.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || refusal.reasonCode === REASON.NOT_AUTHORIZED) {
+      admission.lanes.failed(this.socket.remoteAddress)
     }
+    clientEvents.refused(this, refusal)
+    counters.refused(refusal.reasonCode)
+  }
+
+  #reportClose(effect: Close): void {
+    const { counters, clientEvents } = this.#services
+    if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) counters.keepAliveTimeouts++
+    if (this.#sender === null) return this.#reportRefusal(effect)
     clientEvents.ended(this, effect, this.#openedAtMs)
     counters.disconnected(effect.reasonCode)
     this.#traffic.connections--

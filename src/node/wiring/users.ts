@@ -22,6 +22,7 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
     records,
     clock,
     requireLimitsGate,
+    passwords: plugins.passwords,
     active: usesAuth(config, 'builtin'),
     tenantFromUser: config.plugins.tenantFromUser,
     usersMax: config.api.usersPerTenantMax,

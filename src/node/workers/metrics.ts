@@ -14,7 +14,7 @@ const SUMMED =
  * Metrics that must not be added up across a node's processes, because every process reports the same value. These are
  * exceptions to {@link SUMMED}.
  */
-const COPIED = /^flockmq_(auth_users$|listener_certificate_|plugin_circuit_open$)/
+const COPIED = /^flockmq_(auth_(users|verifiers)$|listener_certificate_|plugin_circuit_open$)/
 /** The gauges among {@link SUMMED} for which a node reports the highest value of its processes. */
 const MAXIMUM = /^flockmq_stream_reader_lag_/
 /**

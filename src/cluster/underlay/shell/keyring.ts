@@ -1,12 +1,5 @@
-import {
-  createCipheriv,
-  createDecipheriv,
-  createSecretKey,
-  hkdfSync,
-  type KeyObject,
-  randomFillSync,
-  scrypt,
-} from 'node:crypto'
+import { createCipheriv, createDecipheriv, type KeyObject, randomFillSync } from 'node:crypto'
+import { deriveSecretKey } from '../../../base/io/secret-keys.ts'
 
 /**
  * The first byte of an encrypted gossip packet, which has this layout:
@@ -61,7 +54,9 @@ export class Keyring {
   static async derive(secrets: readonly string[], before?: Keyring): Promise<Keyring> {
     const known = before === undefined ? new Map<string, KeyObject>() : before.#bySecret
     const seen = before === undefined ? new SeenNonces() : before.#seen
-    const keys = secrets.map(async (secret) => [secret, known.get(secret) ?? (await deriveKey(secret))] as const)
+    const keys = secrets.map(
+      async (secret) => [secret, known.get(secret) ?? (await deriveSecretKey(secret, 'underlay aes-256-gcm'))] as const,
+    )
     return new Keyring(new Map(await Promise.all(keys)), seen)
   }
 
@@ -108,22 +103,6 @@ function openWith(key: KeyObject, nonce: Uint8Array, bytes: Uint8Array, kind: Pa
     return null
   }
   return opened
-}
-
-/**
- * The salt for deriving gossip keys is a constant, because the cluster secret is all that nodes share before they can
- * communicate.
- */
-function deriveKey(secret: string): Promise<KeyObject> {
-  return new Promise((resolve, reject) => {
-    scrypt(secret.normalize('NFC'), 'flockmq cluster.secret', 32, { N: 16_384, r: 8, p: 1 }, (error, master) => {
-      if (error) return reject(error)
-      // Derive the gossip key with HKDF and its own label, so that it differs from keys derived from the same secret
-      // for other purposes.
-      const key = hkdfSync('sha256', master, '', 'underlay aes-256-gcm', 32)
-      resolve(createSecretKey(new Uint8Array(key)))
-    })
-  })
 }
 
 const NONCE_BATCH = 256

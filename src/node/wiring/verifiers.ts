@@ -1,0 +1,25 @@
+import { StoredVerifiers, VERIFIERS_GATE } from '../../auth/passwords/stored-verifiers.ts'
+import type { ServingContext } from '../contract.ts'
+import type { ShutdownBudget } from '../shutdown-budget.ts'
+import type { NodeParts } from './parts.ts'
+
+type Parts = Pick<NodeParts, 'config' | 'plugins' | 'ranges' | 'clock'> & { context: ServingContext }
+
+/** Gives the password checker the cluster's verifiers. Await it before the listeners open, so that the first login finds them. */
+export async function startVerifiers(
+  { config, context, plugins, ranges, clock }: Parts,
+  stops: (() => Promise<void>)[],
+  budget: ShutdownBudget,
+): Promise<void> {
+  const verifiers = await StoredVerifiers.start({
+    records: ranges.records,
+    secrets: config.cluster.secret,
+    isEnabled: config.plugins.storeVerifiers,
+    deletes: context.worker === undefined,
+    isGateOpen: () => ranges.isOpen(VERIFIERS_GATE),
+    clock,
+    log: context.log,
+  })
+  plugins.passwords.storedVerifiers = verifiers
+  stops.push(() => verifiers.stop(budget.msFor('records')))
+}
