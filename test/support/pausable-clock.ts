@@ -4,6 +4,12 @@ import { until } from './wait.ts'
 
 /** Timers up to this long batch work instead of ending it, so they fire even while the clock is paused. */
 const BATCHING_MS_MAX = ROUND_MS_MAX
+/**
+ * A pause can begin while a request needs a short timer, such as the next tick of admission control. So a pause that
+ * seems stuck lets this much more time pass, once. Tests must stay further than that from the broker's deadlines.
+ */
+const SLACK_MS = 90
+const STUCK_AFTER_MS = 15_000
 
 /**
  * The clock of an in-process broker. It follows real time until a test pauses it. From then on, the test decides how
@@ -36,15 +42,17 @@ export class PausableClock implements Clock {
     }
   }
 
-  /** Pauses the clock during `work`, which calls `elapse` to let an exact time pass. */
+  /** Pauses the clock during `work`, which calls `elapse` to let time pass. See also {@link SLACK_MS}. */
   async paused(work: (elapse: (ms: number) => Promise<void>) => Promise<void>): Promise<void> {
     this.#runFor(0)
+    const stuck = setTimeout(() => this.#runFor(this.#limitMs - this.monotonic() + SLACK_MS), STUCK_AFTER_MS)
     try {
       await work(async (ms) => {
         this.#runFor(ms)
         await until(`${ms} ms have passed`, () => this.monotonic() === this.#limitMs)
       })
     } finally {
+      clearTimeout(stuck)
       this.#runFor(Infinity)
     }
   }
