@@ -96,7 +96,8 @@ describe('messages', () => {
     expect(flushes).toBe(1)
   })
 
-  test.each(['not an address', 'x:99999', '::1:7947', '', '127.0.0.1:1'])(
+  // None of these needs a DNS query or leaves this machine.
+  test.each(['127.0.0.1:not a port', '127.0.0.1:99999', '[::1:7947', '', '127.0.0.1:1'])(
     'to "%s": the link waits',
     async (address) => {
       const a = await startNode('a', { links: QUICK })
