@@ -25,6 +25,8 @@ function selectionOf(mode: string): { stages: readonly Stage[]; skipsLong: boole
 
 function projectOf(stage: Stage, files: readonly string[], skipsLong: boolean): TestProjectInlineConfiguration {
   return {
+    // The mode is part of the module cache's key, and all stages should share that cache.
+    mode: 'test',
     plugins: [plainExports],
     test: {
       name: stage,
@@ -61,6 +63,8 @@ export default defineConfig(({ mode }) => {
     test: {
       projects: stages.map((stage) => projectOf(stage, files, skipsLong)),
       maxWorkers,
+      // Without this cache, each stage and each run would transform the broker's sources again.
+      experimental: { fsModuleCache: true, fsModuleCachePath: 'build/dev/modules' },
       globalSetup: ['test/suite/await-tools.ts', 'test/worker-sources.js'],
       sequence: { sequencer: LongestFirst },
     },

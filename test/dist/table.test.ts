@@ -8,6 +8,7 @@ import { RouteTable } from '../../src/dist/match/table.ts'
 import { routeKey, routeValue } from '../../src/dist/store/schema.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import type { RangeDescriptor, Reader } from '../../src/kv/range/coprocessor.ts'
+import { RUNS_LONG_TESTS } from '../suite/long.ts'
 import { describeEntry, filters, ModelDist, routes, TENANTS, topics } from './model.ts'
 
 const TENANT = 't1' as TenantId
@@ -159,7 +160,7 @@ describe('matches', () => {
           new Set([...model.routes.values()].map(({ tenant, filter }) => `${tenant} ${filter}`)).size,
         )
       }),
-      { numRuns: 300 },
+      { numRuns: RUNS_LONG_TESTS ? 300 : 60 },
     )
   })
 

@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { check, type History, type Violation } from './checker.ts'
 import { Fleet, skewed } from './fleet.ts'
 import { NoFsyncDisk } from './no-fsync-disk.ts'
@@ -49,7 +50,7 @@ async function run(seed: number, options: RunOptions = {}): Promise<Run> {
   return { damage, history, violations: check(history), health, acknowledged: fleet.acknowledged }
 }
 
-test.each(seeds(20, 3))('losing unsynced writes loses no acknowledged message, seed %i', async (seed) => {
+test.each(seeds(20, 1))('losing unsynced writes loses no acknowledged message, seed %i', async (seed) => {
   const { violations, damage, health, acknowledged } = await run(seed)
   expect(violations).toEqual([])
   expect(damage).toEqual([])
@@ -63,7 +64,7 @@ describe('negative controls: the same clients and checker detect', () => {
     ['a tenant with durability none', { settings: { durability: 'none' } }],
     ['a disk that lies about what it synced', { loss: { tornDurable: 3 } }],
   ]
-  test.each(bad)('%s', async (_name, options) => {
+  test.each(fewerInCi(bad))('%s', async (_name, options) => {
     const found = new Set<string>()
     for (let seed = 1; seed <= 20; seed++) {
       for (const { kind } of (await run(seed, options)).violations) found.add(kind)
@@ -73,7 +74,7 @@ describe('negative controls: the same clients and checker detect', () => {
   })
 })
 
-test('the same seed gives the same history', async () => {
+test('the same seed gives the same history', { tags: 'long' }, async () => {
   const [first, second] = [await run(7), await run(7)]
   expect(second.history.deliveries).toEqual(first.history.deliveries)
 })

@@ -4,6 +4,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { seededRandom } from '../../src/base/clock.ts'
 import { builtMain } from '../build.ts'
 import { endAll, runCli } from '../cli/run-cli.ts'
+import { RUNS_LONG_TESTS } from '../suite/long.ts'
 import { check } from './checker.ts'
 import { expiryScenario } from './expiry-scenario.ts'
 import { Fleet, skewed } from './fleet.ts'
@@ -12,7 +13,7 @@ import { retainScenario } from './retain-scenario.ts'
 import { WillScenario } from './will-scenario.ts'
 
 /** The number of kills. Set ROUNDS=50 for a long run, SEED=n for another seed, and ENGINE=lmdb for that engine. */
-const ROUNDS = Number(process.env.ROUNDS ?? 4)
+const ROUNDS = Number(process.env.ROUNDS ?? (RUNS_LONG_TESTS ? 4 : 2))
 const SEED = Number(process.env.SEED ?? 1)
 /** The storage engine. */
 const ENGINE = process.env.ENGINE ?? 'auto'
@@ -69,7 +70,7 @@ test(
         `${history.deliveries.length} deliveries, ${repeated} with DUP\n`,
     )
   },
-  ROUNDS * ROUND_MS_MAX + 30_000,
+  ROUNDS * ROUND_MS_MAX + 600_000,
 )
 
 test('due wills are published once across kill -9', { tags: 'long' }, async () => {

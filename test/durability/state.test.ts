@@ -7,7 +7,7 @@ import { damageOf } from './simulated-node.ts'
 import { Simulation } from './simulation.ts'
 import { WillScenario } from './will-scenario.ts'
 
-test.each(seeds(10))('every due will is published once despite crashes, seed %i', async (seed) => {
+test.each(seeds(10, 2))('every due will is published once despite crashes, seed %i', async (seed) => {
   const simulation = new Simulation(seed)
   simulation.node.start()
   const scenario = new WillScenario(simulation)
@@ -17,7 +17,7 @@ test.each(seeds(10))('every due will is published once despite crashes, seed %i'
   expect(damageOf(simulation.node.disk)).toEqual([])
 })
 
-test.each(seeds(5))('sessions expire on time across a crash, seed %i', async (seed) => {
+test.each(seeds(5, 1))('sessions expire on time across a crash, seed %i', async (seed) => {
   const simulation = new Simulation(seed)
   simulation.node.start()
   expect(await expiryScenario(simulation)).toEqual([])
@@ -25,7 +25,7 @@ test.each(seeds(5))('sessions expire on time across a crash, seed %i', async (se
   expect(damageOf(simulation.node.disk)).toEqual([])
 })
 
-test.each(seeds(10))('acknowledged retained messages survive crashes, seed %i', async (seed) => {
+test.each(seeds(10, 2))('acknowledged retained messages survive crashes, seed %i', async (seed) => {
   const simulation = new Simulation(seed)
   simulation.node.start()
   expect(await retainScenario(simulation, 5)).toEqual([])

@@ -90,7 +90,7 @@ async function run(seed: number, options: Options = {}, count = 400): Promise<{ 
 describe('commands under chaos', () => {
   afterEach(() => vi.restoreAllMocks())
 
-  test.each([...seeds(25), 261])(
+  test.each([...seeds(25, 5), 261])(
     'each is applied once, in order, and gets the correct response, seed %i',
     async (seed) => {
       const { chaos, errors } = await run(seed)
@@ -100,7 +100,7 @@ describe('commands under chaos', () => {
     },
   )
 
-  test.each([...seeds(10), 64])(
+  test.each([...seeds(10, 2), 64])(
     'a call that times out neither blocks nor duplicates other calls, seed %i',
     async (seed) => {
       await run(seed, { deadlineMs: 400 })

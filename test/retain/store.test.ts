@@ -91,7 +91,7 @@ describe('on a store', () => {
 })
 
 describe('under chaos', () => {
-  test.each(seeds(12))('acknowledged writes are stored and the usage index is exact, seed %i', async (seed) => {
+  test.each(seeds(12, 3))('acknowledged writes are stored and the usage index is exact, seed %i', async (seed) => {
     const observer = new RetainObserver()
     const chaos = chaosWorld<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>({
       seed,

@@ -91,7 +91,7 @@ describe.each(['rocksdb', 'lmdb'] as const)('%s', (kind) => {
   })
 
   test('invents nothing and reports every difference, whatever the damage', async () => {
-    for (const seed of seeds(12)) {
+    for (const seed of seeds(12, 4)) {
       const fault = randomFault(path, seed)
       await withChange(fault.path, fault.change, () => copy(fault.name))
     }

@@ -54,7 +54,7 @@ describe.each(ENGINES)('%s', (engine) => {
     const store = unpack(LATEST, engine)
     const intact = await salvage(store)
     const rowsOf = ({ records }: typeof intact) => JSON.stringify(records.filter(({ type }) => type === 'row'))
-    for (const seed of seeds(25)) {
+    for (const seed of seeds(25, 8)) {
       const { name, path, change } = randomFault(store, seed)
       const found = await withChange(path, change, () => salvage(store))
       if (found.isComplete) expect(found.checksum, name).toBe(intact.checksum)

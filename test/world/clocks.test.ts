@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { led, until, votersOf } from './spread-cluster.ts'
@@ -121,7 +122,7 @@ test('no step of any node closes a connection or makes a node unready', async ()
 
 describe.each([1, 3])('durations on %i nodes', (nodes) => {
   const start = () => cluster(Array.from({ length: nodes }, (_, index) => index * -HOUR_MS))
-  const stepsMs = nodes === 1 ? STEPS_MS : [300 * YEAR_MS, TO_1970_MS]
+  const stepsMs = nodes === 1 ? STEPS_MS : fewerInCi([300 * YEAR_MS, TO_1970_MS])
 
   test.each(stepsMs)('are not changed by a step of %i ms on every node', async (skewMs) => {
     const it = await start()

@@ -14,11 +14,16 @@ async function drainMs(apartMs: number, count: number, habits: Habits): Promise<
 }
 
 describe.each(fewerInCi(['data', '$share/g/data']))('a subscriber of %s', (filter) => {
-  test.each([
-    [1, 20, 300],
-    [1, 1, 1_000],
-    [40, 20, 2_000],
-  ])('drains a backlog, with nodes %i ms apart and a window of %i', async (apartMs, window, msMax) => {
+  test.each(
+    fewerInCi<[number, number, number]>(
+      [
+        [1, 1, 1_000],
+        [40, 20, 2_000],
+        [1, 20, 300],
+      ],
+      2,
+    ),
+  )('drains a backlog, with nodes %i ms apart and a window of %i', async (apartMs, window, msMax) => {
     expect(await drainMs(apartMs, 4_000, { filter, window })).toBeLessThan(msMax)
   })
 

@@ -159,7 +159,7 @@ describe.each(
     expect(await p99(qos, limits, noise)).toBeLessThan(1.25 * (await p99(qos)))
   })
 
-  test('without a limit more than doubles it', async () => {
+  test('without a limit more than doubles it', { tags: 'long' }, async () => {
     expect(await p99(qos, {}, noise)).toBeGreaterThan(2 * (await p99(qos)))
   })
 })

@@ -4,13 +4,14 @@ import { decodeFirstVoters } from '../../src/kv/controller/key-space-record.ts'
 import type { MetaCommand } from '../../src/kv/meta/index.ts'
 import { RangeNode } from '../../src/node/range-node.ts'
 import { bytes, Toy, type ToyCommand, ToyObserver, type ToyQuery, type ToyResponse } from '../kv/toy.ts'
+import { RUNS_LONG_TESTS } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { settledCluster } from './settled-cluster.ts'
 import { balancerAdminOf, setRule, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 const NAME = 'delayed'
-const SEEDS = Number(process.env.KEY_SPACE_SEEDS ?? 4)
+const SEEDS = Number(process.env.KEY_SPACE_SEEDS ?? (RUNS_LONG_TESTS ? 4 : 2))
 const clients = new WeakMap<RangeNode, RangeClient<ToyCommand, ToyResponse, ToyQuery, string | null>>()
 
 // The key space runs a toy coprocessor here, which reveals lost and duplicated writes.

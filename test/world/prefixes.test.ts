@@ -10,6 +10,7 @@ import { silentLogger } from '../../src/base/logging.ts'
 import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { MetaState } from '../../src/kv/meta/state.ts'
 import { REASON } from '../../src/mqtt/codec/index.ts'
+import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
@@ -73,62 +74,67 @@ test('with the gates held, the prefixes are ordinary whatever the settings say',
   }
 })
 
-test.each([1, 2])('the release turns a feature off only for the tenants that use its prefix, seed %i', async (seed) => {
-  const it = await upgraded(seed, 3, hold)
-  const { world, machines } = it
-  const [first, second, third] = machines as [Machine, Machine, Machine]
-  const warn = vi.fn()
-  for (const machine of machines) {
-    machine.node!.settings.configure({ explicit: { delayedPublish: true } })
-    startCheck(machine, warn)
-  }
-  const use = async (tenant: string, filter: string) => {
-    const client = new ScriptedClient(it, second)
-    await world.resolve(client.connect('user', { username: `${tenant}/u`, ...PERSISTENT_SESSION }))
-    await world.resolve(client.subscribe(filter))
-    return client
-  }
-  ;(await use('offline', '$stream/+/video')).leave('disconnect')
-  await use('shared', '$share/g/$delayed/#')
-  await use('explicit', '$delayed/#')
-  await world.resolve((await use('retained', '#')).publish('$stream/cam1', 'x', { retain: true }))
-  await world.resolve((await use('near', '$delayed')).publish('$streams/a', 'x', { retain: true }))
-  const reader = await connected(it, first, { id: 'reader', filters: ['$delayed/orders'] })
-  const writer = new ScriptedClient(it, third, 4)
-  await world.resolve(writer.connect('writer'))
-  const takenOver = vi.fn()
-  for (const { node } of machines) {
-    node!.ranges.meta.follow(() => node!.settings.of(TENANT as TenantId).delayedPublish && takenOver())
-  }
+test.each(fewerInCi([1, 2]))(
+  'the release turns a feature off only for the tenants that use its prefix, seed %i',
+  async (seed) => {
+    const it = await upgraded(seed, 3, hold)
+    const { world, machines } = it
+    const [first, second, third] = machines as [Machine, Machine, Machine]
+    const warn = vi.fn()
+    for (const machine of machines) {
+      machine.node!.settings.configure({ explicit: { delayedPublish: true } })
+      startCheck(machine, warn)
+    }
+    const use = async (tenant: string, filter: string) => {
+      const client = new ScriptedClient(it, second)
+      await world.resolve(client.connect('user', { username: `${tenant}/u`, ...PERSISTENT_SESSION }))
+      await world.resolve(client.subscribe(filter))
+      return client
+    }
+    ;(await use('offline', '$stream/+/video')).leave('disconnect')
+    await use('shared', '$share/g/$delayed/#')
+    await use('explicit', '$delayed/#')
+    await world.resolve((await use('retained', '#')).publish('$stream/cam1', 'x', { retain: true }))
+    await world.resolve((await use('near', '$delayed')).publish('$streams/a', 'x', { retain: true }))
+    const reader = await connected(it, first, { id: 'reader', filters: ['$delayed/orders'] })
+    const writer = new ScriptedClient(it, third, 4)
+    await world.resolve(writer.connect('writer'))
+    const takenOver = vi.fn()
+    for (const { node } of machines) {
+      node!.ranges.meta.follow(() => node!.settings.of(TENANT as TenantId).delayedPublish && takenOver())
+    }
 
-  const released = gatesOf(second).hold(false)
-  const sent = Array.from({ length: 100 }, (_, i) => String(i))
-  for (const payload of sent) await world.resolve(writer.publish('$delayed/orders', payload))
-  await world.resolve(released)
-  expect(
-    gatesOf(second)
-      .list()
-      .gates.filter(({ open }) => !open),
-  ).toEqual([])
-  await world.run(1_000)
+    const released = gatesOf(second).hold(false)
+    const sent = Array.from({ length: 100 }, (_, i) => String(i))
+    for (const payload of sent) await world.resolve(writer.publish('$delayed/orders', payload))
+    await world.resolve(released)
+    expect(
+      gatesOf(second)
+        .list()
+        .gates.filter(({ open }) => !open),
+    ).toEqual([])
+    await world.run(1_000)
 
-  expect(reader.got).toEqual(sent)
-  expect(takenOver).not.toHaveBeenCalled()
-  const expected = {
-    [TENANT]: [false, true],
-    offline: [true, false],
-    shared: [false, true],
-    explicit: [true, true],
-    retained: [true, false],
-    near: [true, true],
-    other: [true, true],
-  }
-  for (const machine of machines) {
-    expect(Object.fromEntries(Object.keys(expected).map((each) => [each, featuresOf(machine, each)]))).toEqual(expected)
-  }
-  const turnedOff = warn.mock.calls.filter(([, text]) => text.startsWith('Turned a feature off'))
-  expect(turnedOff.map(([{ tenant }]) => tenant).sort()).toEqual([TENANT, 'offline', 'retained', 'shared'])
-})
+    expect(reader.got).toEqual(sent)
+    expect(takenOver).not.toHaveBeenCalled()
+    const expected = {
+      [TENANT]: [false, true],
+      offline: [true, false],
+      shared: [false, true],
+      explicit: [true, true],
+      retained: [true, false],
+      near: [true, true],
+      other: [true, true],
+    }
+    for (const machine of machines) {
+      expect(Object.fromEntries(Object.keys(expected).map((each) => [each, featuresOf(machine, each)]))).toEqual(
+        expected,
+      )
+    }
+    const turnedOff = warn.mock.calls.filter(([, text]) => text.startsWith('Turned a feature off'))
+    expect(turnedOff.map(([{ tenant }]) => tenant).sort()).toEqual([TENANT, 'offline', 'retained', 'shared'])
+  },
+)
 
 test('without a hold, the prefixes stay ordinary until the check is done, which happens only once', async () => {
   const it = await upgraded(1, 1, async () => {})

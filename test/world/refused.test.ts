@@ -1,5 +1,6 @@
 import { generate, type Packet } from 'mqtt-packet'
 import { expect, test } from 'vitest'
+import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { BrokerWorld } from './world.ts'
 
@@ -30,7 +31,7 @@ async function connect(it: BrokerWorld, machine: Machine, clientId: string, prop
   return { ask, publish, payloads }
 }
 
-test.each([1, 2, 3])(
+test.each(fewerInCi([1, 2, 3]))(
   'a publish that an isolated node refused is not stored after the partition heals, seed %i',
   async (seed) => {
     const it = new BrokerWorld({ seed, nodes: 3 })

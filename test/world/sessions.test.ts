@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest'
+import { fewerInCi } from '../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { spreadCluster, THIRDS } from './spread-cluster.ts'
@@ -143,7 +144,7 @@ describe('a session expires by its interval', () => {
   })
 })
 
-test.each([1, 2])(
+test.each(fewerInCi([1, 2]))(
   'a node that was paused sends nothing to a client whose will was published, seed %i',
   async (seed) => {
     const it = await spreadCluster(seed)

@@ -4,6 +4,7 @@ import { Outbound } from '../../src/mqtt/session/outbound.ts'
 import { PositionWriter } from '../../src/mqtt/subscriptions/stream-positions.ts'
 import { Reader } from '../../src/stream/read/reader.ts'
 import { StreamStoreClient } from '../../src/stream/store-client.ts'
+import { RUNS_LONG_TESTS } from '../suite/long.ts'
 import { slowedBy } from './budget.ts'
 import { LivenessWatch } from './liveness.ts'
 import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
@@ -14,7 +15,7 @@ import { BrokerWorld } from './world.ts'
 
 describe('under faults', () => {
   test('every record is read once and in order through splits, merges, moves and expiry', async () => {
-    const counts = await runStreams(1, { nodes: 4, durationMs: 6_000 })
+    const counts = await runStreams(1, { nodes: 4, durationMs: RUNS_LONG_TESTS ? 6_000 : 3_000 })
     expect(counts.streamRepeatedAfterFailure).toBe(0)
     for (const name of [
       'segment split',

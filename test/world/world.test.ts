@@ -5,7 +5,7 @@ import { run } from './run.ts'
 /** The faults of this seed keep the cluster down for most of the run, so it has too little traffic to prove much. */
 const MOSTLY_DOWN = 3
 
-test.each(seeds(7, 2).filter((seed) => seed !== MOSTLY_DOWN))(
+test.each(seeds(7, 1).filter((seed) => seed !== MOSTLY_DOWN))(
   'the guarantees hold under faults, and the cluster recovers afterwards, seed %i',
   async (seed) => {
     const { counts } = await run(seed, { durationMs: 12_000 })

@@ -203,7 +203,7 @@ describe("the copy of another node's entries", () => {
  * An owner writes, deletes and purges, while copies read from it and from each other through truncated, duplicated and
  * late deltas. Each copy must hold every entry last written at or before its version, and no deleted one.
  */
-test.each(seeds(150))('copies of copies of an owner, seed %i', (seed) => {
+test.each(seeds(150, 30))('copies of copies of an owner, seed %i', (seed) => {
   const random = seededRandom(seed)
   const own = owner()
   const copies = Array.from({ length: 4 }, copy)

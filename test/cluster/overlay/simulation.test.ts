@@ -9,7 +9,7 @@ const FULL = process.env.SEEDS !== undefined || process.env.SEED !== undefined
 const report = (text: string) => process.stdout.write(`${text}\n`)
 
 describe('chaos', () => {
-  test.each(seeds(25, 6))("all views converge on the owners' writes after the faults end, seed %i", (seed) => {
+  test.each(seeds(25, 3))("all views converge on the owners' writes after the faults end, seed %i", (seed) => {
     const result = runOverlayChaos(seed, FULL ? 32 : 7, FULL ? 60_000 : 20_000)
     if (FULL) report(`seed ${seed} ${JSON.stringify({ ...result, problems: result.problems.length })}`)
     expect(result.problems).toEqual([])

@@ -19,7 +19,7 @@ function founders(cluster: SimCluster): SimHost[] {
   return cluster.hosts.filter((host) => host.events.some(({ event }) => event.type === 'formed'))
 }
 
-describe.each(seeds(4))('seed %i', (seed) => {
+describe.each(seeds(4, 2))('seed %i', (seed) => {
   const network = lossy(seed)
   const maxMs = network.lossPercent === 0 ? 5_000 : 30_000
 

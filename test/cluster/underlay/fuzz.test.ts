@@ -2,11 +2,12 @@ import { expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/clock.ts'
 import type { Address } from '../../../src/cluster/underlay/core/index.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../src/cluster/underlay/core/wire.ts'
+import { RUNS_LONG_TESTS } from '../../suite/long.ts'
 import { MESSAGES } from './messages.ts'
 import { SimCluster } from './sim-cluster.ts'
 
 /** FUZZ=1000000 for the full run. */
-const PACKETS = Number(process.env.FUZZ ?? 100_000)
+const PACKETS = Number(process.env.FUZZ ?? (RUNS_LONG_TESTS ? 100_000 : 20_000))
 
 const OUTSIDER = '10.9.9.9:1' as Address
 

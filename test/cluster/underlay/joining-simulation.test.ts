@@ -12,7 +12,7 @@ function wipe(host: SimHost): void {
   host.events.length = 0
 }
 
-describe.each(seeds(4))('seed %i', (seed) => {
+describe.each(seeds(4, 1))('seed %i', (seed) => {
   const network = { lossPercent: (seed % 2) * 10, duplicatePercent: 5 }
 
   describe("a second cluster's node on the address of a former member", () => {

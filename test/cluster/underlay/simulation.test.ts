@@ -30,14 +30,14 @@ describe('detection', () => {
     expect(quantile(times, 0.99)).toBeLessThanOrEqual(8_000)
   })
 
-  test.each(seeds(10, 3))('with 10 percent loss no node is declared dead in 5 minutes, seed %i', (seed) => {
+  test.each(seeds(10, 1))('with 10 percent loss no node is declared dead in 5 minutes, seed %i', (seed) => {
     const cluster = quietCluster({ seed, hosts: 5, network: { lossPercent: 10, delayMsMax: 30 } })
     const start = cluster.now
     cluster.run(300_000)
     expect(eventsSince(cluster.hosts, 'dead', start)).toBe(0)
   })
 
-  test.each(seeds(20, 5))('a node that stalls for 3 s accuses no other and is not declared dead, seed %i', (seed) => {
+  test.each(seeds(20, 2))('a node that stalls for 3 s accuses no other and is not declared dead, seed %i', (seed) => {
     const cluster = quietCluster({ seed, hosts: 5 })
     const start = cluster.now
     const [stalled, ...others] = cluster.hosts
@@ -72,7 +72,7 @@ describe('detection', () => {
 })
 
 describe('partitions', () => {
-  test.each(seeds(10, 3))('two halves reconnect within 15 s after a one-minute partition, seed %i', (seed) => {
+  test.each(seeds(10, 1))('two halves reconnect within 15 s after a one-minute partition, seed %i', (seed) => {
     const cluster = quietCluster({ seed, hosts: 9, network: { lossPercent: (seed % 2) * 20 } })
     const [left, right] = [cluster.hosts.slice(0, 4), cluster.hosts.slice(4)]
     cluster.partition(left, right)

@@ -247,77 +247,84 @@ test.each(['accept', 'refuse', 'hang'] as const)('stop leaves nothing running wh
   expect([clock.pending, queues.isOpen, queues.acknowledged, runner.status().state]).toEqual([0, false, 0, 'stopped'])
 })
 
-test.each(seeds(40))('under random faults nothing is lost and each topic keeps its order: seed %i', async (seed) => {
-  const random = seededRandom(seed)
-  const rate = random.below(3) === 0 ? { messagesPerSecond: 30 } : {}
-  const { clock, driver, queues, runner } = rig({ timeoutMs: 2_000, rate }, random)
-  driver.limits = { messagesMax: 1 + random.below(8), bytesMax: 1 + random.below(40), batchesMax: 1 + random.below(3) }
-  const arrived = new Map<string, number[]>()
-  const isBad = (id: number): boolean => id % 17 === 0
-  const responses: (() => void)[] = []
-  /** The external system processes its oldest batch. The response may be delayed, overtaken or lost. */
-  const processBatch = (): void => {
-    const batch = driver.pending.shift()
-    const deferred = new Set<string>()
-    const results = batch?.messages.map(({ id, message: { topic } }, index): SendResult => {
-      if (driver.limits.batchesMax === 1 && index > 0 && random.below(4) === 0) deferred.add(topic)
-      if (deferred.has(topic)) return 'deferred'
-      if (isBad(Number(id))) return { rejected: 'bad' }
-      arrived.set(topic, [...(arrived.get(topic) ?? []), Number(id)])
-      return null
-    })
-    if (batch) responses.push(() => batch.resolve(results!))
-  }
-  const respond = (): void => responses.splice(random.below(responses.length), 1)[0]?.()
-  const add = (): void => queues.add(messageOf(`t${random.below(3)}`, `${queues.messages.length + 1}`))
-  const faults = [
-    () => driver.pending[random.below(3)]?.reject(new Error('reset')),
-    () => driver.context?.lost(new Error('reset')),
-    () => responses.pop(),
-    () => queues.lose(),
-    () => (driver.opening = (['accept', 'accept', 'refuse', 'hang'] as const)[random.below(4)]!),
-    () => (queues.publishError = random.below(2) === 0 ? new Error('no quorum') : null),
-  ]
-  const fault = (): unknown => faults[random.below(faults.length)]!()
-  const steps = [
-    add,
-    add,
-    processBatch,
-    processBatch,
-    respond,
-    respond,
-    () => clock.advance(random.below(1_000)),
-    fault,
-  ]
-  let checked = 0
-  const checkAcknowledged = (): void => {
-    for (const { id, message } of queues.messages.slice(checked, queues.acknowledged)) {
-      const isDeadLetter = queues.published.some(({ payload }) => String(payload) === id)
-      expect(isBad(Number(id)) ? isDeadLetter : arrived.get(message.topic)?.includes(Number(id)), id).toBe(true)
+test.each(seeds(40, 10))(
+  'under random faults nothing is lost and each topic keeps its order: seed %i',
+  async (seed) => {
+    const random = seededRandom(seed)
+    const rate = random.below(3) === 0 ? { messagesPerSecond: 30 } : {}
+    const { clock, driver, queues, runner } = rig({ timeoutMs: 2_000, rate }, random)
+    driver.limits = {
+      messagesMax: 1 + random.below(8),
+      bytesMax: 1 + random.below(40),
+      batchesMax: 1 + random.below(3),
     }
-    checked = queues.acknowledged
-  }
-  for (let i = 0; i < 400; i++) {
-    steps[random.below(steps.length)]!()
-    await settle()
-    checkAcknowledged()
-  }
-  driver.opening = 'accept'
-  queues.publishError = null
-  for (let i = 0; i < 2_000 && queues.acknowledged < queues.messages.length; i++) {
-    processBatch()
-    respond()
-    await settle()
-    checkAcknowledged()
-    clock.advance(100)
-  }
-  expect(checked).toBe(queues.messages.length)
-  for (const [topic, ids] of arrived) {
-    const good = queues.messages.filter(({ id, message }) => message.topic === topic && !isBad(Number(id)))
-    const expected = good.map(({ id }) => Number(id))
-    expect([...new Set(ids)]).toEqual(expected)
-    expect(ids.at(-1)).toBe(expected.at(-1))
-  }
-  await runner.stop()
-  expect(clock.pending).toBe(0)
-})
+    const arrived = new Map<string, number[]>()
+    const isBad = (id: number): boolean => id % 17 === 0
+    const responses: (() => void)[] = []
+    /** The external system processes its oldest batch. The response may be delayed, overtaken or lost. */
+    const processBatch = (): void => {
+      const batch = driver.pending.shift()
+      const deferred = new Set<string>()
+      const results = batch?.messages.map(({ id, message: { topic } }, index): SendResult => {
+        if (driver.limits.batchesMax === 1 && index > 0 && random.below(4) === 0) deferred.add(topic)
+        if (deferred.has(topic)) return 'deferred'
+        if (isBad(Number(id))) return { rejected: 'bad' }
+        arrived.set(topic, [...(arrived.get(topic) ?? []), Number(id)])
+        return null
+      })
+      if (batch) responses.push(() => batch.resolve(results!))
+    }
+    const respond = (): void => responses.splice(random.below(responses.length), 1)[0]?.()
+    const add = (): void => queues.add(messageOf(`t${random.below(3)}`, `${queues.messages.length + 1}`))
+    const faults = [
+      () => driver.pending[random.below(3)]?.reject(new Error('reset')),
+      () => driver.context?.lost(new Error('reset')),
+      () => responses.pop(),
+      () => queues.lose(),
+      () => (driver.opening = (['accept', 'accept', 'refuse', 'hang'] as const)[random.below(4)]!),
+      () => (queues.publishError = random.below(2) === 0 ? new Error('no quorum') : null),
+    ]
+    const fault = (): unknown => faults[random.below(faults.length)]!()
+    const steps = [
+      add,
+      add,
+      processBatch,
+      processBatch,
+      respond,
+      respond,
+      () => clock.advance(random.below(1_000)),
+      fault,
+    ]
+    let checked = 0
+    const checkAcknowledged = (): void => {
+      for (const { id, message } of queues.messages.slice(checked, queues.acknowledged)) {
+        const isDeadLetter = queues.published.some(({ payload }) => String(payload) === id)
+        expect(isBad(Number(id)) ? isDeadLetter : arrived.get(message.topic)?.includes(Number(id)), id).toBe(true)
+      }
+      checked = queues.acknowledged
+    }
+    for (let i = 0; i < 400; i++) {
+      steps[random.below(steps.length)]!()
+      await settle()
+      checkAcknowledged()
+    }
+    driver.opening = 'accept'
+    queues.publishError = null
+    for (let i = 0; i < 2_000 && queues.acknowledged < queues.messages.length; i++) {
+      processBatch()
+      respond()
+      await settle()
+      checkAcknowledged()
+      clock.advance(100)
+    }
+    expect(checked).toBe(queues.messages.length)
+    for (const [topic, ids] of arrived) {
+      const good = queues.messages.filter(({ id, message }) => message.topic === topic && !isBad(Number(id)))
+      const expected = good.map(({ id }) => Number(id))
+      expect([...new Set(ids)]).toEqual(expected)
+      expect(ids.at(-1)).toBe(expected.at(-1))
+    }
+    await runner.stop()
+    expect(clock.pending).toBe(0)
+  },
+)

@@ -18,7 +18,7 @@ describe.each([
   { nodes: 12, rangesMin: 4, rangesMax: 5, seconds: 60 },
   { nodes: 32, rangesMin: 8, rangesMax: 16, seconds: 150 },
 ])('$nodes saturated nodes', ({ nodes, rangesMin, rangesMax, seconds }) => {
-  for (const seed of seeds(4)) {
+  for (const seed of seeds(4, 2)) {
     test(`get few ranges and come to rest, seed=${seed}`, () => {
       const world = new LoadedWorld(seed, SATURATING, () => 1)
       world.grow(nodes, seed % 2 === 0 ? 3 : 1)
@@ -51,7 +51,7 @@ describe.each([
 })
 
 describe('balancing terminates under any steady load', () => {
-  for (const seed of seeds(20)) {
+  for (const seed of seeds(20, 5)) {
     test(`seed=${seed}`, () => {
       const world = new LoadedWorld(seed, 0, (random) => random.float() ** 20, 0)
       const zones = 1 + world.random.below(3)

@@ -10,7 +10,7 @@ const SERVICES = ['dist', 'inbox', 'retain'] as const
 const ROUNDS_MAX = 120
 
 describe('random clusters converge after any disturbance', () => {
-  for (const seed of seeds(30)) {
+  for (const seed of seeds(30, 6)) {
     test(`seed=${seed}`, () => {
       const world = new BalancedWorld(seed)
       for (let phase = 0; phase < 6; phase++) {
@@ -24,7 +24,7 @@ describe('random clusters converge after any disturbance', () => {
 })
 
 test('every store executes its part of the same plan, regardless of the order of its reports', () => {
-  for (const seed of seeds(10)) {
+  for (const seed of seeds(10, 3)) {
     const world = new BalancedWorld(seed)
     for (let round = 0; round < 10; round++) {
       if (round % 4 === 0) world.disturb()

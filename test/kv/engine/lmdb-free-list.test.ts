@@ -14,6 +14,7 @@ import {
   rootSlot,
 } from '../../../src/kv/engine/lmdb/state.ts'
 import { walk } from '../../../src/kv/engine/lmdb/walk.ts'
+import { fewerInCi } from '../../suite/long.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
 const KEYS = 1_600
@@ -42,7 +43,7 @@ function misfiledPages(file: PageFile): number[] {
   return pages
 }
 
-test.each([1, 2, 3])('every page is either in use or listed as free, seed %i', (seed) => {
+test.each(fewerInCi([1, 2, 3]))('every page is either in use or listed as free, seed %i', (seed) => {
   const random = seededRandom(seed)
   const path = newDirectory(MEMORY)
   const { environment, internal } = openEnvironment(path, { mapBytes: 256 * 1024 * 1024, families: [] })

@@ -10,7 +10,7 @@ import { openEnvironment } from '../../../src/kv/engine/lmdb/environment.ts'
 import { FreeSpace } from '../../../src/kv/engine/lmdb/free-space.ts'
 import { SCRUB_DUE_KEY } from '../../../src/kv/engine/lmdb/scrubber.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
-import { fewerInCi } from '../../suite/long.ts'
+import { fewerInCi, RUNS_LONG_TESTS } from '../../suite/long.ts'
 import { until } from '../../support/wait.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
@@ -133,7 +133,7 @@ describe('erasure', () => {
         const n = random.below(4_000)
         return random.below(3) === 0 ? { type: 'delete', key: keyOf(n) } : put(n, markedValue(random, id++))
       }
-      for (let round = 0; round < 4; round++) {
+      for (let round = 0; round < (RUNS_LONG_TESTS ? 4 : 2); round++) {
         for (let batch = 0; batch < 40; batch++) {
           const from = random.below(4_000)
           const writes = Array.from({ length: 100 }, someWrite)

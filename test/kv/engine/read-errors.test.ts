@@ -8,6 +8,7 @@ import { VERIFY } from '../../../src/kv/engine/damage.ts'
 import { damageKindOf, isBadSector, openFailed } from '../../../src/kv/engine/disk/errors.ts'
 import { corruptionOf } from '../../../src/kv/engine/rocksdb/corruption.ts'
 import { loadBinding } from '../../../src/kv/engine/rocksdb/platform.ts'
+import { fewerInCi } from '../../suite/long.ts'
 import { batchOf, damageIn, erasureOf, type Kind, keyOf, openEngine } from './damage-rig.ts'
 import { MEMORY, newDirectory } from './disk-engine.ts'
 
@@ -36,20 +37,23 @@ async function filled(kind: Kind) {
   return { path, engine, isRight }
 }
 
-test.each(['EIO', 'EBADMSG', 'ENOMEM'])('LMDB repeats a read after %s, and then reports that error', async (code) => {
-  const { engine, isRight } = await filled('lmdb')
-  const fail = throwing(Object.assign(new Error(`${code}: read`), { code, syscall: 'read' }))
-  const read = vi.spyOn(fs, 'readSync').mockImplementationOnce(fail)
-  syncBuiltinESMExports()
-  while (!(await engine.verifyFiles(2 ** 20)));
-  expect([isRight(1), await engine.verifyFiles(1)]).toEqual([true, false])
-  read.mockImplementation(fail)
-  expect(() => damageIn(() => isRight(1))).toThrow(`Cannot read the database: ${code}`)
-  await expect(engine.verifyFiles(2 ** 20)).rejects.toThrow(code)
-  read.mockRestore()
-  syncBuiltinESMExports()
-  expect([await engine.verifyFiles(1), isRight(1), engine.damage.found]).toEqual([false, true, []])
-})
+test.each(fewerInCi(['EIO', 'EBADMSG', 'ENOMEM']))(
+  'LMDB repeats a read after %s, and then reports that error',
+  async (code) => {
+    const { engine, isRight } = await filled('lmdb')
+    const fail = throwing(Object.assign(new Error(`${code}: read`), { code, syscall: 'read' }))
+    const read = vi.spyOn(fs, 'readSync').mockImplementationOnce(fail)
+    syncBuiltinESMExports()
+    while (!(await engine.verifyFiles(2 ** 20)));
+    expect([isRight(1), await engine.verifyFiles(1)]).toEqual([true, false])
+    read.mockImplementation(fail)
+    expect(() => damageIn(() => isRight(1))).toThrow(`Cannot read the database: ${code}`)
+    await expect(engine.verifyFiles(2 ** 20)).rejects.toThrow(code)
+    read.mockRestore()
+    syncBuiltinESMExports()
+    expect([await engine.verifyFiles(1), isRight(1), engine.damage.found]).toEqual([false, true, []])
+  },
+)
 
 test.each(['Input/output error', 'Bad message', 'Cannot allocate memory'])(
   'RocksDB repeats a read after "%s", and then reports that error',

@@ -3,6 +3,7 @@ import { seededRandom } from '../../../src/base/clock.ts'
 import type { Family, Write } from '../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
 import { FamilyCache } from '../../../src/kv/engine/rocksdb/read-cache.ts'
+import { fewerInCi } from '../../suite/long.ts'
 import { collidingKeys } from '../toy.ts'
 import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
 
@@ -128,7 +129,7 @@ describe('the cache of a family', () => {
   })
 })
 
-test.each([1, 2, 3])('reads agree with the database during concurrent writes, seed %i', async (seed) => {
+test.each(fewerInCi([1, 2, 3]))('reads agree with the database during concurrent writes, seed %i', async (seed) => {
   const random = seededRandom(seed)
   const engine = await RocksEngine.open({ path: newDirectory(MEMORY), tuning: { ...SMALL, readCacheBytes: 20_000 } })
   const name = () => String(random.below(60)).padStart(2, '0')

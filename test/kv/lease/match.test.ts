@@ -17,7 +17,7 @@ const ROUGH: Omit<GroupOptions, 'seed'> = {
 }
 
 describe('no node matches against a table that lacks an acknowledged route', () => {
-  for (const seed of seeds(25)) {
+  for (const seed of seeds(25, 6)) {
     test(`seed=${seed}`, () => {
       const world = new MatchWorld({ ...ROUGH, seed })
       world.group.run(60_000)

@@ -2,7 +2,7 @@ import { afterAll, expect, test } from 'vitest'
 import { seeds } from '../../sim/seeds.ts'
 import { optionsOf, RaftWorld } from './simulation.ts'
 
-const SEEDS = seeds(200)
+const SEEDS = seeds(200, 100)
 const counts: Record<string, number> = {}
 
 test.each(SEEDS)('no Raft invariant is violated, and a healed group makes progress, seed %i', (seed) => {

@@ -4,6 +4,7 @@ import type { Cursor, Write } from '../../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { BoundedReader, engineReader, writeWithin } from '../../../src/kv/range/boundary.ts'
 import { PendingWritesReader } from '../../../src/kv/range/pending-writes-reader.ts'
+import { fewerInCi } from '../../suite/long.ts'
 import { bytes, collidingKeys, text } from '../toy.ts'
 
 const KEYS = 'abcdefghijklmnop'.split('')
@@ -30,7 +31,7 @@ describe('overlay', () => {
     expect([overlay.get(first), overlay.get(second)]).toEqual([bytes('3'), undefined])
   })
 
-  test.each([1, 2, 3, 4, 5])('merges stored and pending writes, seed %i', (seed) => {
+  test.each(fewerInCi([1, 2, 3, 4, 5]))('merges stored and pending writes, seed %i', (seed) => {
     const random = seededRandom(seed)
     const key = () => KEYS[random.below(KEYS.length)]!
     const below = new MemoryEngine()

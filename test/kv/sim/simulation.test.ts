@@ -3,7 +3,7 @@ import { afterAll, expect, test } from 'vitest'
 import { RUNS_LONG_TESTS } from '../../suite/long.ts'
 import { type Counts, run } from './run.ts'
 
-const SEEDS = RUNS_LONG_TESTS ? 100 : 20
+const SEEDS = RUNS_LONG_TESTS ? 100 : 6
 /** The lowest commit-derived seed. Smaller seeds are left for manual runs. */
 const FROM = 100_000
 

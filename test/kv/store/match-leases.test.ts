@@ -6,6 +6,7 @@ import { MatchLeases } from '../../../src/kv/lease-driver/match-leases.ts'
 import type { WatchedReplica } from '../../../src/kv/store/replica-observer.ts'
 import { seeds } from '../../sim/seeds.ts'
 import { World } from '../../sim/world.ts'
+import { fewerInCi } from '../../suite/long.ts'
 import { bytes } from '../toy.ts'
 import { MATCH_BUGS } from './match-bugs.ts'
 import { MatchRig, matchChaos } from './match-chaos.ts'
@@ -355,7 +356,7 @@ describe('a planted bug is caught', () => {
       mergeBehind(new MatchRig({ seed, splits: ['km'] })),
     'a new leader does not wait for the leases of the previous leader': (seed) => leaderBehind(new MatchRig({ seed })),
   }
-  test.each(Object.entries(MATCH_BUGS))('%s', async (name, plant) => {
+  test.each(fewerInCi(Object.entries(MATCH_BUGS), 2))('%s', async (name, plant) => {
     const take = plant()
     try {
       let found: Error | null = null

@@ -156,7 +156,7 @@ describe('a group of three', () => {
     expect((await world.resolve(append('a', 'y')))?.length).toBe(2)
   })
 
-  test.each(seeds(8, 2))('a split leaves neither range without a leader for long, seed %i', async (seed) => {
+  test.each(seeds(8, 1))('a split leaves neither range without a leader for long, seed %i', async (seed) => {
     const { world, cluster, append } = setup(seed)
     await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
     const splitMs = world.clock.monotonic()
@@ -438,7 +438,7 @@ describe('adding and removing replicas', () => {
     expect((await world.resolve(append('a', 'y')))?.length).toBe(2)
   })
 
-  test.each(seeds(10, 2))('an interrupted snapshot is restarted, seed %i', async (seed) => {
+  test.each(seeds(10, 1))('an interrupted snapshot is restarted, seed %i', async (seed) => {
     const held = setup(seed, [], FOUR, 1)
     const { world, cluster, append, observed } = held
     const { random } = world

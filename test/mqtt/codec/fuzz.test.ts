@@ -1,10 +1,11 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { expect, test } from 'vitest'
+import { RUNS_LONG_TESTS } from '../../suite/long.ts'
 import { Fuzz } from './fuzz.ts'
 
 /** `FUZZ_RUNS=1000000 SEED=7 npx vitest run test/mqtt/codec/fuzz.test.ts` for more than the default. */
-const RUNS = Number(process.env.FUZZ_RUNS ?? 50_000)
+const RUNS = Number(process.env.FUZZ_RUNS ?? (RUNS_LONG_TESTS ? 50_000 : 15_000))
 const SEED = Number(process.env.SEED ?? 1)
 /** Far above the expected run time. */
 const TIMEOUT_MS = 600_000 + RUNS

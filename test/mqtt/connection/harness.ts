@@ -256,7 +256,10 @@ export class Harness {
   async pass(ms: number): Promise<void> {
     for (let left = ms; left > 0; left -= 50) {
       await this.run(50)
-      await this.settle(400)
+      for (let turns = 0; turns < 400; turns += 10) {
+        await this.settle(10)
+        if (!process.getActiveResourcesInfo().includes('Immediate')) break
+      }
     }
   }
 

@@ -3,6 +3,7 @@ import { PROBLEMS } from '../../../src/api/problems.ts'
 import { BrokerError, ERRORS, type ErrorCode } from '../../../src/base/errors.ts'
 import type { ProtocolVersion } from '../../../src/mqtt/codec/index.ts'
 import type { Permissions } from '../../../src/plugin/index.ts'
+import { fewerInCi } from '../../suite/long.ts'
 import { identityOf, messageOf, subscriptionOf, willOf } from '../session/values.ts'
 import { type Client, Harness } from './harness.ts'
 
@@ -133,7 +134,7 @@ test('only errors that the request itself causes are permanent', () => {
 
 describe.each(Object.entries(REQUESTS))('a temporary failure of %s', (_name, [mqtt5, request]) => {
   test.each(VERSIONS)('makes a client of version %i retry', async (version) => {
-    for (const code of TEMPORARY) {
+    for (const code of version === 3 ? fewerInCi(TEMPORARY) : TEMPORARY) {
       const harness = await new Harness().start()
       const client = await request(harness, version, new BrokerError(code, 'injected'))
       expect(await outcomeOf(harness, client), code).toMatch(version === 5 ? mqtt5 : /^close$/)
@@ -235,7 +236,7 @@ describe.each(VERSIONS)('with a client of version %i', (version) => {
   })
 
   test('retained messages that cannot be read are sent later, and live ones are not interrupted', async () => {
-    for (const code of TEMPORARY) {
+    for (const code of version === 3 ? fewerInCi(TEMPORARY) : TEMPORARY) {
       const harness = await new Harness().start()
       harness.retain.topics.set('a/1', messageOf({ topic: 'a/1', payload: 'retained', qos: 1, retain: true }))
       harness.retain.matchError = new BrokerError(code, 'injected')
@@ -250,7 +251,7 @@ describe.each(VERSIONS)('with a client of version %i', (version) => {
   })
 
   test('a retained message that cannot be queued is retried, or the connection is closed if it may be queued', async () => {
-    for (const code of TEMPORARY) {
+    for (const code of version === 3 ? fewerInCi(TEMPORARY) : TEMPORARY) {
       const harness = await new Harness().start()
       harness.retain.topics.set('a', messageOf({ topic: 'a', qos: 1, retain: true }))
       harness.inbox.insertError = new BrokerError(code, 'injected')

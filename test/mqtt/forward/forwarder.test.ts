@@ -344,7 +344,7 @@ describe('a batch from another node', () => {
   })
 })
 
-test.each(seeds(15))('every accepted message arrives once and in order over links that break, seed=%i', (seed) => {
+test.each(seeds(15, 4))('every accepted message arrives once and in order over links that break, seed=%i', (seed) => {
   const nodes = new Nodes(3, { seed, link: { windowBytes: 200_000 } })
   const { world } = nodes
   const subscribers = nodes.all.flatMap((node) => [

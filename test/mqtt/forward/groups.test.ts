@@ -365,7 +365,7 @@ test('messages are refused when too many are pending', () => {
   expect(a.publish('t/1', 'x', { qos: 1 })).toEqual(['ok 1'])
 })
 
-test.each(seeds(10))(
+test.each(seeds(10, 3))(
   'a group message reaches one member despite broken links and members without capacity, seed=%i',
   (seed) => {
     const nodes = new Nodes(3, { seed })

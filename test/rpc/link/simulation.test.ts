@@ -145,29 +145,32 @@ class Links {
 }
 
 describe('links in a simulated network', () => {
-  test.each(seeds(20))('connections that break at any packet lose, duplicate and reorder nothing, seed=%i', (seed) => {
-    const links = new Links(seed, 2 + (seed % 3))
-    for (const name of links.names) links.node(name).slowPercent = seed % 4 === 0 ? 60 : 0
-    for (let round = 0; round < 60; round++) {
-      const actions = links.world.random.below(40)
-      for (let i = 0; i < actions; i++) links.act()
-      if (links.world.random.below(3) === 0) links.fabric.cutSome(40)
-      links.run(links.world.random.below(150))
-    }
-    links.runUntil(() => links.ledger.missing().length === 0, 30_000)
-    expect(links.ledger.sent.filter((message) => message.state === 'lost')).toEqual([])
-    const meters = links.meters()
-    expect(meters).toMatchObject({ violations: 0, sessionsLost: 0 })
-    for (const name of links.names) {
-      const peers = links.names.length - 1
-      expect(links.node(name).heldBytesMax).toBeLessThanOrEqual(2 * peers * SMALL.windowBytes)
-      links.runUntil(() =>
-        links.names.every((peer) => peer === name || links.node(name).link(peer).bufferedBytes === 0),
-      )
-    }
-  })
+  test.each(seeds(20, 5))(
+    'connections that break at any packet lose, duplicate and reorder nothing, seed=%i',
+    (seed) => {
+      const links = new Links(seed, 2 + (seed % 3))
+      for (const name of links.names) links.node(name).slowPercent = seed % 4 === 0 ? 60 : 0
+      for (let round = 0; round < 60; round++) {
+        const actions = links.world.random.below(40)
+        for (let i = 0; i < actions; i++) links.act()
+        if (links.world.random.below(3) === 0) links.fabric.cutSome(40)
+        links.run(links.world.random.below(150))
+      }
+      links.runUntil(() => links.ledger.missing().length === 0, 30_000)
+      expect(links.ledger.sent.filter((message) => message.state === 'lost')).toEqual([])
+      const meters = links.meters()
+      expect(meters).toMatchObject({ violations: 0, sessionsLost: 0 })
+      for (const name of links.names) {
+        const peers = links.names.length - 1
+        expect(links.node(name).heldBytesMax).toBeLessThanOrEqual(2 * peers * SMALL.windowBytes)
+        links.runUntil(() =>
+          links.names.every((peer) => peer === name || links.node(name).link(peer).bufferedBytes === 0),
+        )
+      }
+    },
+  )
 
-  test.each(seeds(20))('across restarts, each message is delivered or reported as discarded, seed=%i', (seed) => {
+  test.each(seeds(20, 5))('across restarts, each message is delivered or reported as discarded, seed=%i', (seed) => {
     const links = new Links(seed, 3)
     for (let round = 0; round < 60; round++) {
       const actions = links.world.random.below(40)

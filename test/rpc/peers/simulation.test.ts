@@ -91,7 +91,7 @@ function runUntil(world: World, condition: () => boolean, msMax: number): void {
   }
 }
 
-test.each(seeds(25))('calls and streams over links that break, to nodes that restart, seed=%i', (seed) => {
+test.each(seeds(25, 6))('calls and streams over links that break, to nodes that restart, seed=%i', (seed) => {
   const world = new World({ seed })
   const wires = new Wires(world)
   const names = ['n1', 'n2', 'n3']

@@ -29,7 +29,7 @@ function setUp(seed = 1) {
 
 const timesOf = (records: StreamRecord[]) => records.map(({ timeMs }) => timeMs)
 
-test.each(seeds(12))('seed %i: the pages hold each selected record once, in time order', async (seed) => {
+test.each(seeds(12, 4))('seed %i: the pages hold each selected record once, in time order', async (seed) => {
   const { random, store, pages } = setUp(seed)
   const stream = store.create('s', [1, 3, 64][seed % 3]!)
   const topic = () => `d/${random.below(20)}/${random.below(3)}`

@@ -62,7 +62,7 @@ test('the filter index agrees with the reference matcher', () => {
   }
 })
 
-test.each(seeds(6))('seed %i: readers that stall, reopen and fail over get each record once', async (seed) => {
+test.each(seeds(6, 3))('seed %i: readers that stall, reopen and fail over get each record once', async (seed) => {
   const { world, random, store, readers, metric } = setUp(seed)
   const stream = store.create('s', [1, 4, 16][seed % 3]!)
   const payloads = [KILOBYTE, KILOBYTE, new Uint8Array(40_000)]
@@ -117,36 +117,39 @@ test('stored records of all partitions come in time order, before live ones', as
 })
 
 describe('an ordered reader', () => {
-  test.each(seeds(4))('seed %i: gets records by time, although partitions commit at different speeds', async (seed) => {
-    const { world, random, store, readers, metric } = setUp(seed)
-    const stream = store.create('s', 4)
-    store.commitMsOf = (partition) => 1 + partition * 15
-    const open = (filter: string | null, credit: number) => ({
-      filter,
-      consumer: new Consumer(readers, stream, { filter, credit, isOrdered: true }),
-    })
-    const clients = [open(null, 1e9), open('d/+/0', 1e9), open(null, 0)]
-    const all: StreamRecord[] = []
-    const payload = new Uint8Array(30_000)
-    for (let step = 0; step < 1_000; step++) {
-      const [topic, timeMs] = [`d/${random.below(9)}/${random.below(2)}`, world.clock.now()]
-      const delayMs = partitionOf(topic, 4) * 15
-      world.clock.after(delayMs, () => void all.push(store.append(stream, topic, payload, timeMs)))
-      if (step % 200 === 150) clients.push(open(null, 1e9))
-      if (random.below(100) === 0) clients[2]!.consumer.grant(random.below(300))
-      await world.run(1 + random.below(2))
-    }
-    clients[2]!.consumer.grant(1e9)
-    await world.run(500)
-    for (const { filter, consumer } of clients) {
-      const expected = all.filter(({ message }) => filter === null || topicMatches(filter, message.topic))
-      expect(consumer.got.map(({ timeMs }) => timeMs)).toEqual(expected.map(({ timeMs }) => timeMs).sort())
-    }
-    expect(metric('reader_buffered_bytes')).toEqual([0])
-    const { reads } = store
-    await world.run(1_000)
-    expect(store.reads - reads).toBeLessThanOrEqual(4)
-  })
+  test.each(seeds(4, 1))(
+    'seed %i: gets records by time, although partitions commit at different speeds',
+    async (seed) => {
+      const { world, random, store, readers, metric } = setUp(seed)
+      const stream = store.create('s', 4)
+      store.commitMsOf = (partition) => 1 + partition * 15
+      const open = (filter: string | null, credit: number) => ({
+        filter,
+        consumer: new Consumer(readers, stream, { filter, credit, isOrdered: true }),
+      })
+      const clients = [open(null, 1e9), open('d/+/0', 1e9), open(null, 0)]
+      const all: StreamRecord[] = []
+      const payload = new Uint8Array(30_000)
+      for (let step = 0; step < 1_000; step++) {
+        const [topic, timeMs] = [`d/${random.below(9)}/${random.below(2)}`, world.clock.now()]
+        const delayMs = partitionOf(topic, 4) * 15
+        world.clock.after(delayMs, () => void all.push(store.append(stream, topic, payload, timeMs)))
+        if (step % 200 === 150) clients.push(open(null, 1e9))
+        if (random.below(100) === 0) clients[2]!.consumer.grant(random.below(300))
+        await world.run(1 + random.below(2))
+      }
+      clients[2]!.consumer.grant(1e9)
+      await world.run(500)
+      for (const { filter, consumer } of clients) {
+        const expected = all.filter(({ message }) => filter === null || topicMatches(filter, message.topic))
+        expect(consumer.got.map(({ timeMs }) => timeMs)).toEqual(expected.map(({ timeMs }) => timeMs).sort())
+      }
+      expect(metric('reader_buffered_bytes')).toEqual([0])
+      const { reads } = store
+      await world.run(1_000)
+      expect(store.reads - reads).toBeLessThanOrEqual(4)
+    },
+  )
 
   test.each(['failing', 'hanging'] as const)(
     'waits once for a %s partition, and again after it is back',

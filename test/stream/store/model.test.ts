@@ -4,10 +4,11 @@ import { topicMatches } from '../../../src/base/topic.ts'
 import type { StreamRecord } from '../../../src/stream/contract.ts'
 import { segmentMsMax } from '../../../src/stream/store/retention.ts'
 import { partitionName, segmentKey } from '../../../src/stream/store/schema.ts'
+import { RUNS_LONG_TESTS } from '../../suite/long.ts'
 import { messageOf, STREAM, StoreHarness } from './harness.ts'
 
 /** `STORE_SEEDS=500` runs more seeds. */
-const SEEDS = Array.from({ length: Number(process.env.STORE_SEEDS ?? 9) }, (_, at) => at + 1)
+const SEEDS = Array.from({ length: Number(process.env.STORE_SEEDS ?? (RUNS_LONG_TESTS ? 9 : 3)) }, (_, at) => at + 1)
 const LONG = `a/${'x'.repeat(253)}`
 const TOPICS = [
   'a',

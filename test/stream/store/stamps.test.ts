@@ -18,36 +18,41 @@ async function setUp(definition: Partial<Stream>) {
   return { harness, stream, append, stamps }
 }
 
-test.each(seeds(4))('seed %i: every read gives the same rising stamps, and each locates its record', async (seed) => {
-  const random = seededRandom(seed)
-  // With 64 partitions, a millisecond has 14 slots. The smaller limit makes bursts cross segments.
-  const retentionBytes = 64 * (seed % 2 === 0 ? 2 ** 18 : 2 ** 30)
-  const { harness, stream, append, stamps } = await setUp({ partitions: 64, retentionBytes })
-  const expected: { topic: string; stamp: number }[] = []
-  let slot = 0
-  while (expected.length < 800) {
-    const count = 1 + random.below(random.below(8) === 0 ? 200 : 8)
-    const topics = Array.from({ length: count }, () => `t/${random.below(30)}`)
-    harness.nowMs += [0, 1, 1, 3, 20, 1_500][random.below(6)]!
-    await append(topics, 5)
-    for (const topic of topics) {
-      slot = Math.max(slot + 1, harness.nowMs * 14)
-      expected.push({ topic, stamp: Math.floor(slot / 14) * 1_000 + (slot % 14) * 64 + 5 })
+test.each(seeds(4, 2))(
+  'seed %i: every read gives the same rising stamps, and each locates its record',
+  async (seed) => {
+    const random = seededRandom(seed)
+    // With 64 partitions, a millisecond has 14 slots. The smaller limit makes bursts cross segments.
+    const retentionBytes = 64 * (seed % 2 === 0 ? 2 ** 18 : 2 ** 30)
+    const { harness, stream, append, stamps } = await setUp({ partitions: 64, retentionBytes })
+    const expected: { topic: string; stamp: number }[] = []
+    let slot = 0
+    while (expected.length < 800) {
+      const count = 1 + random.below(random.below(8) === 0 ? 200 : 8)
+      const topics = Array.from({ length: count }, () => `t/${random.below(30)}`)
+      harness.nowMs += [0, 1, 1, 3, 20, 1_500][random.below(6)]!
+      await append(topics, 5)
+      for (const topic of topics) {
+        slot = Math.max(slot + 1, harness.nowMs * 14)
+        expected.push({ topic, stamp: Math.floor(slot / 14) * 1_000 + (slot % 14) * 64 + 5 })
+      }
     }
-  }
-  const all = expected.map(({ stamp }) => stamp)
-  expect(await stamps({}, 5)).toEqual(all)
-  expect(await stamps({ messagesMax: 3 }, 5)).toEqual(all)
-  const ofTopic = expected.filter(({ topic }) => topic === 't/7').map(({ stamp }) => stamp)
-  expect(await stamps({ filter: 't/7' }, 5)).toEqual(ofTopic)
+    const all = expected.map(({ stamp }) => stamp)
+    expect(await stamps({}, 5)).toEqual(all)
+    expect(await stamps({ messagesMax: 3 }, 5)).toEqual(all)
+    const ofTopic = expected.filter(({ topic }) => topic === 't/7').map(({ stamp }) => stamp)
+    expect(await stamps({ filter: 't/7' }, 5)).toEqual(ofTopic)
 
-  const locator = new Locator(harness.store)
-  const locate = async (stamp: number) =>
-    (await locator.locate(stream, { timeMs: Math.floor(stamp / 1_000), micros: stamp % 1_000 })).offsets[5]
-  const offsets = [0, all.length - 1, ...Array.from({ length: 60 }, () => random.below(all.length))]
-  expect(await Promise.all(offsets.map((offset) => locate(all[offset]!)))).toEqual(offsets)
-  expect(await Promise.all(offsets.map((offset) => locate(all[offset]! + 1)))).toEqual(offsets.map((each) => each + 1))
-})
+    const locator = new Locator(harness.store)
+    const locate = async (stamp: number) =>
+      (await locator.locate(stream, { timeMs: Math.floor(stamp / 1_000), micros: stamp % 1_000 })).offsets[5]
+    const offsets = [0, all.length - 1, ...Array.from({ length: 60 }, () => random.below(all.length))]
+    expect(await Promise.all(offsets.map((offset) => locate(all[offset]!)))).toEqual(offsets)
+    expect(await Promise.all(offsets.map((offset) => locate(all[offset]! + 1)))).toEqual(
+      offsets.map((each) => each + 1),
+    )
+  },
+)
 
 test('a purge of other milliseconds and a jump of the offsets move no stamp', async () => {
   const { harness, stream, append, stamps } = await setUp({})

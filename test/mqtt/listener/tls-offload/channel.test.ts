@@ -119,7 +119,7 @@ function someBytes(random: Random): Buffer {
 }
 
 describe('with random writes, pauses and splits', () => {
-  test.each(seeds(40))('all bytes arrive in order, then the end, and nothing is left: seed=%i', (seed) => {
+  test.each(seeds(40, 8))('all bytes arrive in order, then the end, and nothing is left: seed=%i', (seed) => {
     const random = seededRandom(seed)
     const rig = new Rig()
     const pairs = Array.from({ length: 1 + random.below(6) }, () => rig.open())
