@@ -134,9 +134,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   let ownConnections = () => 0
   const filesMax = openFilesMax()
   let open: (ranges: RangeNode) => void = () => {}
-  const opened = new Promise<RangeNode>((resolve) => {
-    open = resolve
-  })
+  const opened = new Promise<RangeNode>((resolve) => (open = resolve))
   const succession = new SuccessionFile(context.dataPath, log)
   const cluster = await ClusterNode.start({
     config,
