@@ -159,6 +159,9 @@ mqtt:
       tls:
         # PEM file: certificate chain. If unset: required for tls, wss and https.
         #cert:
+        # PEM file: CA certificates that complete a single certificate in `cert`. They are sent, not trusted.
+        # If unset: cert holds the whole chain.
+        #chain:
         # PEM file: private key. If unset: required for tls, wss and https.
         #key:
         # PEM file: CA certificates that sign client certificates. If unset: the public CAs that Node.js

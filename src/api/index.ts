@@ -10,6 +10,7 @@ import { isLoopback } from '../base/io/loopback.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import type { Scheduler } from '../base/scheduler.ts'
+import type { CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
 import { EventLoopDelay } from '../telemetry/event-loop-delay.ts'
 import { MetricReader } from '../telemetry/metric-reader.ts'
 import { Exposition } from '../telemetry/prometheus.ts'
@@ -41,6 +42,7 @@ export interface ApiOptions {
   storedTokens?: StoredTokens
   /** Paths of the PEM files with the HTTPS certificate and key. If both are null, the server speaks plain HTTP. */
   tls: { cert: string | null; key: string | null }
+  certificatesInUse?: CertificatesInUse | undefined
   /** If true, the HTTP server serves only the health probes and metrics, and rejects everything under /api. */
   probesOnly?: boolean
   /** The process's open file limit, which bounds the server's connections. Default: unlimited. */

@@ -5,7 +5,7 @@ import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { logTlsFailures } from '../base/tls-failure.ts'
 import { tlsPolicy } from '../base/tls-policy.ts'
-import { CertificateReloader } from '../mqtt/listener/certificate-reloader.ts'
+import { CertificateReloader, type CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
 import type { Credentials, PemFiles } from '../mqtt/listener/certificates.ts'
 
 interface Tls {
@@ -18,6 +18,7 @@ interface Tls {
 
 interface TlsOptions {
   tls: Omit<PemFiles, 'ca'>
+  certificatesInUse?: CertificatesInUse | undefined
   clock: Clock
   log: Logger
   handshakeLog?: Logger
@@ -27,9 +28,21 @@ interface TlsOptions {
  * Loads the HTTP server's certificate, or returns null if none is configured. Rejects with CONFIG_INVALID if the files
  * are unusable.
  */
-export async function openTls({ tls, clock, log, handshakeLog = log }: TlsOptions): Promise<Tls | null> {
+export async function openTls({
+  tls,
+  clock,
+  log,
+  handshakeLog = log,
+  certificatesInUse: inUse,
+}: TlsOptions): Promise<Tls | null> {
   if (tls.cert === null) return null
-  const reloader = await CertificateReloader.open({ endpoint: 'api', files: { ...tls, ca: null }, clock, logger: log })
+  const reloader = await CertificateReloader.open({
+    endpoint: 'api',
+    files: { ...tls, ca: null },
+    clock,
+    logger: log,
+    inUse,
+  })
   const secureOptions = ({ cert, key }: Credentials) => ({ cert, key, ...tlsPolicy(process.versions.openssl) })
   return {
     credentials: secureOptions(reloader.current),

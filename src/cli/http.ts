@@ -20,8 +20,8 @@ export interface HttpRequest {
 }
 
 /**
- * Sends an HTTP or HTTPS request. If `cert` is the node's own certificate, it is pinned: it need not match the host
- * name or have a CA.
+ * Sends an HTTP or HTTPS request. If `cert` is the node's own certificate, its key is pinned: it need not match the
+ * host name or have a CA, and may be a renewal that the node has not loaded yet.
  */
 export function openHttp(url: string, { cert, body, unverified, ...options }: HttpRequest): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
@@ -56,10 +56,11 @@ function withTrustAdvice(error: NodeJS.ErrnoException): Error {
 function trustIn(path: string | null): ConnectionOptions {
   if (path === null) return { ca: systemCas(process.env) }
   const ca = readBoundedFileSync(path, PEM_BYTES_MAX)
-  const { raw } = new X509Certificate(ca)
+  const { publicKey } = new X509Certificate(ca)
   return {
     ca,
     allowPartialTrustChain: true,
-    checkServerIdentity: (host, shown) => (raw.equals(shown.raw) ? undefined : checkServerIdentity(host, shown)),
+    checkServerIdentity: (host, shown) =>
+      publicKey.equals(new X509Certificate(shown.raw).publicKey) ? undefined : checkServerIdentity(host, shown),
   }
 }

@@ -2,6 +2,7 @@ import { Argument, Command, Option } from 'commander'
 import { exampleFile, jsonSchema, printConfig } from '../config/index.ts'
 import { version } from '../node/version.ts'
 import { addBackup, addRestore } from './backup/command.ts'
+import { addCerts } from './certs/command.ts'
 import { addAudit } from './commands/audit.ts'
 import { addBans } from './commands/bans.ts'
 import { addBench } from './commands/bench-options.ts'
@@ -71,7 +72,7 @@ const COMMAND_GROUPS = {
   'Cluster:': ['cluster', 'members', 'services', 'ranges', 'stores', 'balancers', 'rebalance', 'decommission', 'gates'],
   'Backup:': ['backup', 'restore', 'salvage'],
   'Offline repair:': ['check', 'recover'],
-  'Configuration and help:': ['config', 'import', 'completion', 'help'],
+  'Configuration and help:': ['config', 'certs', 'import', 'completion', 'help'],
 }
 
 /** Defines the command line. `finish` receives the exit code of the command that ran. */
@@ -113,6 +114,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addCheck(program, finish)
   addPasswd(program, finish)
   addConfig(program, finish)
+  addCerts(program, finish)
   addImport(program, finish)
   addCompletion(program)
   normalizeFlagValues(program)

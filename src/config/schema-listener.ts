@@ -94,6 +94,14 @@ export const LISTENER_OPTIONS = {
         absent: 'required for tls, wss and https',
         sentence: 'PEM file: certificate chain.',
       },
+      chain: {
+        type: 'string',
+        reload: 'if-set',
+        path: true,
+        default: null,
+        absent: 'cert holds the whole chain',
+        sentence: 'PEM file: CA certificates that complete a single certificate in `cert`. They are sent, not trusted.',
+      },
       key: {
         type: 'string',
         reload: 'if-set',

@@ -3,6 +3,7 @@ import type { QueueingDelay } from '../base/queueing-delay.ts'
 import type { ListConsumers } from './admission/index.ts'
 import type { Metadata } from './lifecycle/exclusions.ts'
 import type { UserConnections } from './lifecycle/user-connections.ts'
+import type { CertificatesInUse } from './listener/certificate-reloader.ts'
 import type { Handoff, ListenerOptions } from './listener/index.ts'
 import type { Barriers } from './routing/barriers.ts'
 import type { Services } from './services.ts'
@@ -49,6 +50,7 @@ export type MqttParts = Services<
   handoff?: Handoff | undefined
   /** Derives the secrets of TLS session tickets. If absent, a ticket works only in the process that issued it. */
   ticketSecrets?: () => Promise<Buffer[]>
+  certificatesInUse?: CertificatesInUse | undefined
   /** Runs a callback in the next event loop turn. Default: `setImmediate`. */
   defer?: (callback: () => void) => void
   /**

@@ -138,6 +138,7 @@ export class MqttServer implements MetricSource {
       ticketSecrets: ticketSecrets === undefined ? [] : await ticketSecrets(),
       offload: this.#offload,
       handoff: this.#parts.handoff,
+      certificatesInUse: this.#parts.certificatesInUse,
       // While connections wait for admission, a new one only joins them, which is cheap.
       pace: (accept) => (admission.hasWaiting ? accept() : scheduler.arrive(accept)),
     })

@@ -16,6 +16,7 @@ import { outgoingUrls } from '../config/cross-validation.ts'
 import type { Config } from '../config/index.ts'
 import { EventBus } from '../events/event-bus.ts'
 import { makeSinks } from '../events/sinks/index.ts'
+import { findFault } from '../mqtt/listener/certificate-check.ts'
 import { loadCredentials, type PemFiles } from '../mqtt/listener/certificates.ts'
 import { usesTls } from '../mqtt/listener/types.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
@@ -23,7 +24,6 @@ import { loadPlugin, type PluginKind } from '../plugin/loader.ts'
 import { prepareDataDirectory } from './data-dir/data-dir.ts'
 import { dataDirectoryError } from './data-dir/errors.ts'
 import { httpEnvironment } from './http-environment.ts'
-import { verifyRpcCredentials } from './rpc-certificates.ts'
 
 const PATH_SHOWN_MAX = 200
 const CONTEXT = { clock: systemClock, logger: silentLogger }
@@ -31,11 +31,11 @@ const CONTEXT = { clock: systemClock, logger: silentLogger }
 /**
  * Opens every file that a node with this configuration would open, with the loaders that start-up uses, and returns one line for
  * each problem. It writes nothing, takes no lock and opens no port, so it can run beside a running node.
- * @param warnings receives the probable typing errors in users and ACL files, and a certificate that nodes would reject
+ * @param warnings receives the probable typing errors in users and ACL files, and a certificate that peers would reject
  */
 export async function checkFiles(config: Config, warnings: string[] = []): Promise<string[]> {
   const { plugins } = config
-  warnings.push(...(await rpcCertificateWarnings(config.rpc.tls)))
+  warnings.push(...(await certificateWarnings(config)))
   return [
     ...(await checkEndpoints(config)),
     ...(await checkAuth(config, () => true, warnings)),
@@ -71,10 +71,19 @@ async function checkEndpoints({ node, mqtt, api, rpc }: Config): Promise<string[
   return problems
 }
 
-async function rpcCertificateWarnings(files: PemFiles): Promise<string[]> {
-  const credentials = files.ca === null ? null : await loadCredentials('rpc', files).catch(() => null)
-  const rejection = credentials && (await verifyRpcCredentials(credentials, null))
-  return rejection ? [rejection.message] : []
+async function certificateWarnings({ node, mqtt, api, rpc }: Config): Promise<string[]> {
+  const endpoints: Record<string, PemFiles> = { api: { ...api.tls, ca: null }, rpc: rpc.tls }
+  for (const [name, { enabled, tls }] of Object.entries(mqtt.listeners)) {
+    if (enabled && node.roles.includes('mqtt')) endpoints[`mqtt.listeners.${name}`] = tls
+  }
+  const warnings: string[] = []
+  for (const [endpoint, files] of Object.entries(endpoints)) {
+    const credentials = await loadCredentials(endpoint, files).catch(() => null)
+    const context = { endpoint, isMutual: endpoint === 'rpc', nowMs: Date.now() }
+    const fault = credentials && (await findFault(credentials, context))
+    if (fault) warnings.push(fault.message)
+  }
+  return warnings
 }
 
 async function checkConnectors({ node, connectors }: Config): Promise<string[]> {

@@ -164,6 +164,7 @@ export class ClusterNode {
           clusterClock,
           random,
           log,
+          certificatesInUse: context.certificatesInUse,
           hasStopped: (peer) => hasStopped(underlay, peer),
         })
         opened = { rpc, incarnation }

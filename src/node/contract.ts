@@ -6,6 +6,7 @@ import type { Logger, LogLevel } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import type { Config, LoadedConfig } from '../config/index.ts'
 import type { AcceptedConnection, Handoff, MqttParts, RedirectControl } from '../mqtt/index.ts'
+import type { CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import type { SettingsSource } from '../tenant/index.ts'
 import type { DefinitionBarriers } from './pending-definitions.ts'
@@ -22,6 +23,7 @@ export interface NodeContext {
   /** Absolute path of the data directory, which this process has locked. */
   dataPath: string
   version: string
+  certificatesInUse?: CertificatesInUse | undefined
   /**
    * Called to stop the node when the cluster rejects it. If this callback is absent, the error is logged and the
    * process exits.

@@ -23,7 +23,8 @@ export async function startNode(
   await claimStore(config.store, context)
   maskConfiguredSecrets(config)
   const sources = { objects, kept: new Map() }
-  const node = new NodeSupervisor(config, context, (...run) => startModules(...run, sources))
+  const { certificatesInUse = new Map() } = context
+  const node = new NodeSupervisor(config, { ...context, certificatesInUse }, (...run) => startModules(...run, sources))
   await node.start()
   return node
 }

@@ -5,18 +5,18 @@ import type { MetricSource } from '../base/metrics.ts'
 import { rpcAddressOf } from '../cluster/member-metadata.ts'
 import type { UnderlayNotice, UnderlayPort } from '../cluster/underlay/index.ts'
 import type { Config } from '../config/index.ts'
-import { CertificateReloader } from '../mqtt/listener/certificate-reloader.ts'
+import { CertificateReloader, type CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
 import type { Credentials } from '../mqtt/listener/certificates.ts'
 import { type Peers, type Rpc, type RpcOptions, startRpc, type TlsOptions } from '../rpc/index.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { apiTokens } from './options.ts'
-import { verifyRpcCredentials } from './rpc-certificates.ts'
 
 const REQUEST_MARGIN_BYTES = 2 * 1024 * 1024
 
 type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'> & {
   /** Interval between checks for changed certificate files. Default 10 s. */
   certificateCheckMs?: number
+  certificatesInUse?: CertificatesInUse | undefined
 }
 
 /** The node's RPC server, together with the metrics of its TLS certificates. */
@@ -36,8 +36,8 @@ export interface NodeRpc extends Rpc, MetricSource {
  */
 export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc> {
   const { host, port, tls: files } = config.rpc
-  const { clock, log, certificateCheckMs: everyMs } = parts
-  const reloading = { endpoint: 'rpc', files, clock, logger: log, everyMs, verify: verifyRpcCredentials }
+  const { clock, log, certificateCheckMs: everyMs, certificatesInUse: inUse } = parts
+  const reloading = { endpoint: 'rpc', files, clock, logger: log, everyMs, inUse, isMutual: true }
   const certificates = files.ca === null ? null : await CertificateReloader.open(reloading)
   const rpc = await startRpc({
     ...parts,

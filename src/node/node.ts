@@ -108,7 +108,7 @@ interface StartedParts extends Pick<NodeWorkers, 'retired'>, Pick<HttpParts, 'cl
 }
 
 interface HttpParts {
-  version: string
+  context: Assembly['context']
   health(): Health
   routes: ApiOptions['routes']
   audit: AuditSink
@@ -217,6 +217,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
     node: hostId,
     handoff,
     ticketSecrets: () => ticketSecrets(config.cluster.secret, context.worker?.ticketSecret),
+    certificatesInUse: context.certificatesInUse,
     connectionsFitting,
   })
   ownConnections = () => mqtt?.connections ?? 0
@@ -304,7 +305,7 @@ async function serve(
   const routes = withNodeNamesInErrors(allRoutes, cluster.names)
   const starting: Promise<Api | null> = isWorker
     ? Promise.resolve(null)
-    : startHttp(parts, { version: context.version, health, routes, audit: audit.record, metrics, clientsLog }, stops)
+    : startHttp(parts, { context, health, routes, audit: audit.record, metrics, clientsLog }, stops)
   const api = await starting
   stopApi = async () => api?.stop()
   if (api !== null) listeners.push({ name: 'api', type: 'http', address: api.address })
@@ -359,7 +360,10 @@ function watchDamage({ served: { engine, files }, restarts, stops }: Assembly, c
 function createMqttServer(
   { config, services, ranges, plugins, clock }: Omit<NodeParts, 'mqtt'>,
   current: MetadataCopy,
-  own: Pick<MqttParts, 'bans' | 'balancer' | 'log' | 'node' | 'handoff' | 'ticketSecrets' | 'connectionsFitting'>,
+  own: Pick<
+    MqttParts,
+    'bans' | 'balancer' | 'log' | 'node' | 'handoff' | 'certificatesInUse' | 'ticketSecrets' | 'connectionsFitting'
+  >,
 ): MqttServer | null {
   const { clients } = services.parts
   if (clients === null) return null
@@ -459,7 +463,7 @@ function startNodeServices(
 /** Starts collecting node-level metrics, adds their source to `metrics`, and then starts the HTTP server. */
 async function startHttp(
   parts: NodeParts & { clock: ClusterClock },
-  { version, health, routes, audit, metrics, clientsLog }: HttpParts,
+  { context: { version, certificatesInUse }, health, routes, audit, metrics, clientsLog }: HttpParts,
   stops: Assembly['stops'],
 ): Promise<Api> {
   const { config, clock, log } = parts
@@ -472,6 +476,7 @@ async function startHttp(
   metrics.push(nodeMetrics)
   const api = await startApi({
     ...apiOptions(config),
+    certificatesInUse,
     filesMax: openFilesMax(),
     storedTokens: new Tokens(parts.ranges.records, civilClock(clock)),
     clock: clock.system,

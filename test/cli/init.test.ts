@@ -41,9 +41,17 @@ test('writes a valid cluster configuration with TLS, and private secrets', async
   ])
   const certificate = new X509Certificate(readFileSync(join(directory, 'tls-cert.pem')))
   expect([certificate.checkHost('mqtt.example'), certificate.checkIP('10.0.0.2')]).toEqual(['mqtt.example', '10.0.0.2'])
-  const secrets = files.filter((file) => !file.endsWith('tls-cert.pem'))
+  const secrets = files.filter((file) => !/tls-(cert|ca)\.pem$/.test(file))
   if (process.platform !== 'win32')
-    expect(secrets.map((file) => statSync(file).mode & 0o777)).toEqual(Array(6).fill(0o600))
+    expect(secrets.map((file) => statSync(file).mode & 0o777)).toEqual(Array(7).fill(0o600))
+})
+
+test.each([false, true])('a single node gets a cluster secret outside its data directory (TLS: %s)', async (tls) => {
+  const directory = mkdtempSync(join(root, 'secret-'))
+  await run(directory, { tls })
+  const { config } = loadFlags({ config: join(directory, 'flockmq.yml') })
+  expect(config.cluster.secret).toEqual([readFileSync(join(directory, 'cluster-secret'), 'utf8').trim()])
+  expect(config.node.data).toBe(join(directory, 'data'))
 })
 
 test.each([
@@ -138,6 +146,7 @@ test.each<[Partial<InitFlags>, RegExp]>([
   [{ cluster: ['localhost,127.0.0.1'] }, /listed twice/],
   [{ cluster: ['a,mqtt://b'] }, /"mqtt:\/\/b" is not allowed/],
   [{ tlsName: ['a'] }, /needs --tls/],
+  [{ rsa: true }, /needs --tls/],
   [{ user: 'bad tenant/a' }, /^--user: /],
 ])('rejects %j', async (flags, message) => {
   await expect(run(join(root, 'unused'), flags)).rejects.toThrow(message)

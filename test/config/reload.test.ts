@@ -5,10 +5,10 @@ import { join } from 'node:path'
 import { credentials, Client as GrpcClient, Metadata, status } from '@grpc/grpc-js'
 import { connectAsync, type IClientOptions } from 'mqtt'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { createAuthority, issueServer } from '../../src/admin/pki/issue.ts'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { DEFAULT_TENANT } from '../../src/base/ids.ts'
 import { silentLogger } from '../../src/base/logging.ts'
-import { selfSignedCertificate } from '../../src/cli/init/certificate.ts'
 import { configSourceOf } from '../../src/cli/load-config.ts'
 import { type LoadedConfig, loadConfig, planReload } from '../../src/config/index.ts'
 import type { RunningNode } from '../../src/node/contract.ts'
@@ -114,7 +114,7 @@ describe('a running node', () => {
 
   beforeAll(async () => {
     for (const name of ['a', 'b']) {
-      const { cert, key } = await selfSignedCertificate(['127.0.0.1'])
+      const { cert, key } = await issueServer(await createAuthority('servers'), ['127.0.0.1'])
       writeFileSync(path(`${name}.pem`), cert)
       writeFileSync(path(`${name}.key`), key)
     }

@@ -24,7 +24,7 @@ type OptionsOf = (index: number) => NodeOptions
 /** What `flockmq init --tls` has generated. */
 export interface Credentials {
   token: string
-  /** The self-signed certificate of all nodes and its key, as PEM. */
+  /** The certificate of all nodes with its CA, and its key, as PEM. */
   certificate: string
   key: string
 }

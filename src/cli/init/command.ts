@@ -9,8 +9,9 @@ export function addInit(program: Command, finish: (exitCode: number) => void): v
     .option('--cluster <hosts>', 'the first nodes of a cluster, as host or host:port, separated by commas', collect)
     .option('--user <name>', 'name of the first MQTT user: NAME or TENANT/NAME', 'admin')
     .option('--stdin', "read the user's password from standard input, instead of generating one")
-    .option('--tls', 'create a self-signed certificate, and accept only TLS from other machines')
+    .option('--tls', 'create a CA and a server certificate, and accept only TLS from other machines')
     .option('--tls-name <host>', 'with --tls: a further DNS name or IP address of the broker; may be repeated', collect)
+    .option('--rsa', 'with --tls: use RSA instead of ECDSA, for devices that need it')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',

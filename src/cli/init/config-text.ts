@@ -1,12 +1,15 @@
 import { join } from 'node:path'
 import { Document, isMap, isScalar } from 'yaml'
+import { CERTIFICATE_FILES, keyFileOf } from '../certs/file-names.ts'
 import { type ConfigPlan, DEFAULT_PORTS, type Ports } from './plan.ts'
 
 export const FILE_NAMES = {
   token: 'api-token',
   secret: 'cluster-secret',
-  cert: 'tls-cert.pem',
-  key: 'tls-key.pem',
+  cert: CERTIFICATE_FILES.server,
+  key: keyFileOf(CERTIFICATE_FILES.server),
+  ca: CERTIFICATE_FILES.serverCa,
+  caKey: keyFileOf(CERTIFICATE_FILES.serverCa),
 } as const
 
 export interface InitialSettings {

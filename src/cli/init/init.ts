@@ -1,17 +1,15 @@
 import { randomBytes } from 'node:crypto'
-import { lstatSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
-import { isIP } from 'node:net'
 import { hostname, networkInterfaces } from 'node:os'
 import { join, resolve } from 'node:path'
-import { domainToASCII } from 'node:url'
+import { canonicalHost } from '../../admin/pki/hosts.ts'
 import { checkFirstUser } from '../../auth/builtin/first-user.ts'
 import { hashPassword } from '../../auth/password.ts'
-import { describeFileError } from '../../base/io/text-file.ts'
 import { addressOf, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import { CLUSTER_OPTIONS } from '../../config/schema-cluster.ts'
-import { CommandError, EXIT, usageError } from '../exit.ts'
+import { usageError } from '../exit.ts'
 import { show } from '../output.ts'
 import { readLineFromStdin } from '../prompt.ts'
+import { createFiles, type NewFile } from '../write-files.ts'
 import { BACKEND_ROLE, configText, FILE_NAMES } from './config-text.ts'
 import { DEFAULT_PORTS, type Endpoint, ipOf, isAllLoopback, planConfigs } from './plan.ts'
 
@@ -21,6 +19,7 @@ export interface InitFlags {
   stdin?: boolean
   tls?: boolean
   tlsName?: string[]
+  rsa?: boolean
   json?: boolean
 }
 
@@ -40,12 +39,16 @@ interface InitResult {
   next: { start: string; publish: string }
 }
 
-const DNS_NAME = /^(?=.{1,253}$)[\w-]+(\.[\w-]+)*\.?$/
+const CA_ADVICE = [
+  `Give clients ${FILE_NAMES.ca} as their CA file. Every two years, run \`flockmq certs renew ${FILE_NAMES.cert}\`.`,
+  `That needs ${FILE_NAMES.caKey}: back it up, and keep it secret. The nodes do not need it.`,
+]
 
 /** Writes a configuration with its secrets into a directory. It writes all files, or none. */
 export async function init(given: string, flags: InitFlags): Promise<number> {
-  const { user, tls = false, tlsName = [] } = flags
+  const { user, tls = false, tlsName = [], rsa = false } = flags
   if (tlsName.length > 0 && !tls) throw usageError('--tls-name needs --tls')
+  if (rsa && !tls) throw usageError('--rsa needs --tls')
   const directory = resolve(given)
   const nodes = parseNodes(flags.cluster)
   const seeds = nodes.map(({ host, port }) => addressOf(host, port))
@@ -57,24 +60,23 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
   if (problem !== undefined) throw usageError(`--user: ${problem}`)
 
   const plans = planConfigs(nodes)
-  const files = new Map<string, string>([
-    ...plans.map((plan) => [plan.file, configText({ directory, seeds, tls, user, passwordHash }, plan)] as const),
-    [FILE_NAMES.token, `${randomBytes(24).toString('hex')}\n`],
-    [FILE_NAMES.secret, `${randomBytes(32).toString('hex')}\n`],
-  ])
-  if (tls) {
-    const { selfSignedCertificate } = await import('./certificate.ts')
-    const { cert, key } = await selfSignedCertificate([...new Set([...hosts, ...ownHosts()])])
-    files.set(FILE_NAMES.cert, cert).set(FILE_NAMES.key, key)
-  }
+  const files: NewFile[] = [
+    ...plans.map((plan) => ({
+      name: plan.file,
+      text: configText({ directory, seeds, tls, user, passwordHash }, plan),
+    })),
+    { name: FILE_NAMES.token, text: `${randomBytes(24).toString('hex')}\n` },
+    { name: FILE_NAMES.secret, text: `${randomBytes(32).toString('hex')}\n` },
+    ...(tls ? await certificateFiles([...hosts, ...ownHosts()], rsa) : []),
+  ]
   const pathOf = (name: string) => shellWord(join(directory, name))
   const start = (file: string) => `flockmq start -c ${pathOf(file)}`
   const { file, ports } = plans[0]!
   const hasDefaults = ports.tcp === DEFAULT_PORTS.tcp && ports.api === DEFAULT_PORTS.api
   const plain = hasDefaults ? '' : ` --url mqtt://127.0.0.1:${ports.tcp}`
-  const broker = tls ? ` --url mqtts://localhost:${ports.tls} --ca ${pathOf(FILE_NAMES.cert)}` : plain
+  const broker = tls ? ` --url mqtts://localhost:${ports.tls} --ca ${pathOf(FILE_NAMES.ca)}` : plain
   const result: InitResult = {
-    files: createFiles(directory, files),
+    files: createFiles(directory, files, 'choose another directory'),
     user,
     password: flags.stdin ? null : password,
     seeds,
@@ -83,7 +85,19 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
     nodes: plans.flatMap(({ node, file }) => (node ? { name: node.name, host: node.host, start: start(file) } : [])),
     next: { start: start(file), publish: `flockmq pub${broker} -u ${shellWord(user)} -t hello -m world -P` },
   }
-  return show({ json: flags.json === true }, result, () => formatResult(result, isAllLoopback(nodes)))
+  return show({ json: flags.json === true }, result, () => formatResult(result, isAllLoopback(nodes), tls))
+}
+
+async function certificateFiles(hosts: readonly string[], rsa: boolean): Promise<NewFile[]> {
+  const { createAuthority, issueServer } = await import('../../admin/pki/issue.ts')
+  const authority = await createAuthority('servers', { rsa })
+  const server = await issueServer(authority, hosts)
+  return [
+    { name: FILE_NAMES.cert, text: server.cert, isPublic: true },
+    { name: FILE_NAMES.key, text: server.key },
+    { name: FILE_NAMES.ca, text: authority.cert, isPublic: true },
+    { name: FILE_NAMES.caKey, text: authority.key },
+  ]
 }
 
 function parseNodes(lists: readonly string[] | undefined): Endpoint[] {
@@ -109,13 +123,6 @@ function parseNodes(lists: readonly string[] | undefined): Endpoint[] {
   return [...nodes.values()]
 }
 
-/** Returns a host as a certificate names it: an IP address, or a DNS name in ASCII. Returns null for anything else. */
-function canonicalHost(text: string): string | null {
-  if (isIP(text) !== 0) return text.includes('%') ? null : text
-  const name = /^[\p{L}\p{N}_.-]+$/u.test(text) ? domainToASCII(text) : ''
-  return DNS_NAME.test(name) ? name : null
-}
-
 function checkedHost(flag: string, text: string): string {
   const host = canonicalHost(text)
   if (host === null) throw usageError(`${flag}: "${text}" is not a DNS name or an IP address`)
@@ -132,39 +139,8 @@ function ownHosts(): string[] {
   )
 }
 
-/**
- * Writes the files that `flockmq init` generated, and returns their paths. All except the TLS certificate are readable
- * only by their owner.
- */
-function createFiles(directory: string, files: ReadonlyMap<string, string>): string[] {
-  const created: string[] = []
-  let path = directory
-  try {
-    mkdirSync(directory, { recursive: true })
-    const existing = [...files.keys()].filter((name) => lstatSync(join(directory, name), { throwIfNoEntry: false }))
-    if (existing.length > 0) {
-      throw usageError(
-        `"${directory}" already contains ${existing.join(', ')}: choose another directory. Nothing was written`,
-      )
-    }
-    for (const [name, text] of files) {
-      path = join(directory, name)
-      writeFileSync(path, text, { flag: 'wx', mode: name === FILE_NAMES.cert ? 0o644 : 0o600 })
-      created.push(path)
-    }
-    return created
-  } catch (error) {
-    if (error instanceof CommandError) throw error
-    const { code, syscall } = error as NodeJS.ErrnoException
-    if (syscall === 'write') created.push(path)
-    for (const each of created) rmSync(each, { force: true })
-    const reason = code === 'EEXIST' ? 'a file of that name exists' : describeFileError(error)
-    throw new CommandError(EXIT.failed, `Cannot create "${path}": ${reason}`, { cause: error })
-  }
-}
-
 /** @param isLocal true if all nodes run on this machine */
-function formatResult(result: InitResult, isLocal: boolean): string {
+function formatResult(result: InitResult, isLocal: boolean, tls: boolean): string {
   const { files, user, password, seeds, tokenFile, next } = result
   return [
     ...files.map((file) => `created   ${file}`),
@@ -172,6 +148,7 @@ function formatResult(result: InitResult, isLocal: boolean): string {
     ...(password === null ? [] : [`password  ${password}   (shown only now)`]),
     `role      ${BACKEND_ROLE}   (a large queue for consumers: flockmq users add NAME --role ${BACKEND_ROLE})`,
     '',
+    ...(tls ? CA_ADVICE : []),
     ...(isLocal
       ? []
       : [`Before the first start, copy these files to the same path on each node (${seeds.join(', ')}).`]),

@@ -1,18 +1,28 @@
+import { isDeepStrictEqual } from 'node:util'
 import { warnAboutFileMounts } from '../../auth/file-mount.ts'
 import type { Clock } from '../../base/clock.ts'
-import { errorMessage } from '../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { type Credentials, loadCredentials, type PemFiles, stampOf } from './certificates.ts'
+import { type CheckContext, type Fault, findFault, findRefusal } from './certificate-check.ts'
+import { type Credentials, loadCredentials, type PemContents, type PemFiles, stampOf } from './certificates.ts'
 import type { CertificateCounters } from './contract.ts'
 
 const CHECK_MS = 10_000
 
 /**
- * Resolves with the reason why peers would reject credentials that load without an error, or with null.
- * @param current the credentials that they would replace, if any
+ * The contents of the files that each endpoint of a node uses. A worker that starts, or an endpoint that a repair
+ * reopens, begins with these, and treats the files on disk as a renewal.
  */
-export type CredentialsVerifier = (credentials: Credentials, current: Credentials | null) => Promise<Error | null>
+export type CertificatesInUse = Map<string, PemContents>
+
+interface Loaded {
+  credentials: Credentials
+  contents: PemContents
+}
+
+/** The files that identify the endpoint. The others decide which peers it trusts. */
+const IDENTITY_OPTIONS = ['cert', 'key', 'chain']
 
 export interface ReloaderOptions {
   /** The configuration key of the endpoint whose `tls` section is used: `mqtt.listeners.<name>`, `api` or `rpc`. */
@@ -24,8 +34,9 @@ export interface ReloaderOptions {
   everyMs?: number | undefined
   /** An existing object in which to count certificate reloads, for a caller that exports these metrics itself. */
   counters?: CertificateCounters
-  /** New files that fail this check are refused. The first ones are used anyway, and reported as a problem. */
-  verify?: CredentialsVerifier
+  /** See {@link CheckContext.isMutual}. */
+  isMutual?: boolean
+  inUse?: CertificatesInUse | undefined
 }
 
 /** Keeps the TLS credentials of one endpoint (an MQTT listener, the HTTP API or RPC) in step with their files. */
@@ -33,6 +44,7 @@ export class CertificateReloader implements MetricSource {
   #options: ReloaderOptions
   readonly #counters: CertificateCounters
   #current: Credentials
+  #contents: PemContents
   /**
    * A fingerprint of the certificate files at the last read, used to detect changes. It is recorded even if the files
    * were unusable.
@@ -49,9 +61,13 @@ export class CertificateReloader implements MetricSource {
   /** Why the files on disk are not in use, or null if they are. */
   #refusal: string | null = null
   /** Why peers reject the credentials in use, or null if they do not. */
-  #rejection: string | null = null
+  #fault: Fault | null = null
+  /** The files on disk, if they load but peers would reject them. Time can change that, so each poll checks them. */
+  #refused: Loaded | null = null
+  /** The latest reload. Reloads run one at a time, so that older files never replace newer ones. */
+  #reloading: Promise<unknown> = Promise.resolve()
 
-  private constructor(options: ReloaderOptions, credentials: Credentials) {
+  private constructor(options: ReloaderOptions, { credentials, contents }: Loaded) {
     this.#options = options
     this.#counters = options.counters ?? {
       certificateExpiresAtMs: 0,
@@ -59,23 +75,32 @@ export class CertificateReloader implements MetricSource {
       certificateReloadsFailed: 0,
     }
     this.#current = credentials
+    this.#contents = contents
     this.#stamp = credentials.stamp
-    this.#recordExpiry()
   }
 
-  /** Loads an endpoint's certificate and key files. Rejects with CONFIG_INVALID if they are unusable. */
+  /** Loads an endpoint's files. Rejects with CONFIG_INVALID if they do not load, and warns if peers would reject them. */
   static async open(options: ReloaderOptions): Promise<CertificateReloader> {
-    const { endpoint, files, logger } = options
-    const credentials = await loadCredentials(endpoint, files)
+    const { endpoint, files, logger, inUse } = options
+    const inherited = inUse?.get(endpoint)
+    const loaded = await load(options, inherited)
     await warnAboutFileMounts([files.cert, files.key, files.ca, files.crl ?? null], logger)
-    const reloader = new CertificateReloader(options, credentials)
-    await reloader.#verifyCurrent()
+    const reloader = new CertificateReloader(options, loaded)
+    await reloader.#adopt(loaded)
+    if (inherited === undefined) return reloader
+    const onDisk = await load(options).catch(() => null)
+    if (!isDeepStrictEqual(onDisk?.contents, loaded.contents)) {
+      reloader.#stamp = ''
+      await reloader.#check()
+    }
     return reloader
   }
 
   /** Says why new connections fail, or would fail after a restart. Null if the files are in use and valid. */
   get problem(): string | null {
-    return this.#refusal === null ? this.#rejection : `The changed files are not in use: ${this.#refusal}`
+    return this.#refusal === null
+      ? (this.#fault?.message ?? null)
+      : `The changed files are not in use: ${this.#refusal}`
   }
 
   get current(): Credentials {
@@ -100,21 +125,8 @@ export class CertificateReloader implements MetricSource {
    * Reloads the certificate and key files now. If they are unusable, it rejects and the previous credentials stay in
    * use.
    */
-  async reload(): Promise<void> {
-    try {
-      const credentials = await loadCredentials(this.#options.endpoint, this.#options.files)
-      const rejection = await this.#options.verify?.(credentials, this.#current)
-      if (rejection) throw rejection
-      this.#use(credentials)
-      this.#current = credentials
-      this.#refusal = this.#rejection = null
-    } catch (error) {
-      this.#refusal = errorMessage(error)
-      this.#counters.certificateReloadsFailed++
-      throw error
-    }
-    this.#counters.certificateReloads++
-    this.#recordExpiry()
+  reload(): Promise<void> {
+    return this.#enqueueReload(true)
   }
 
   /**
@@ -175,18 +187,18 @@ export class CertificateReloader implements MetricSource {
   }
 
   async #check(): Promise<boolean> {
-    const { endpoint, files, clock, logger, verify } = this.#options
+    const { endpoint, files, clock, logger, isMutual = false } = this.#options
     this.#warnOfOutdatedCrl()
     const hasExpiry = this.#expiries().some(([, expiresAtMs]) => expiresAtMs <= clock.now())
-    if (hasExpiry || this.#rejection !== null) await this.#verifyCurrent()
+    if (hasExpiry || this.#fault !== null) await this.#verifyCurrent()
     const stamp = await stampOf(files)
     const isChanged = stamp !== this.#stamp
-    // Files that were refused are verified again, because a certificate can become valid by itself.
-    const isRetry = verify !== undefined && this.#refusal !== null
+    // RPC also retries files that did not load, because they keep the node degraded.
+    const isRetry = this.#refused !== null || (isMutual && this.#refusal !== null)
     if (!(isChanged || isRetry) || this.#stopped) return false
     this.#stamp = stamp
     try {
-      await this.reload()
+      await this.#enqueueReload(isChanged)
       logger.info({ endpoint }, 'Reloaded TLS certificates')
       return true
     } catch (error) {
@@ -196,9 +208,70 @@ export class CertificateReloader implements MetricSource {
     }
   }
 
+  #enqueueReload(isChanged: boolean): Promise<void> {
+    const reload = this.#reloading.then(() => this.#reload(isChanged))
+    this.#reloading = reload.catch(() => {})
+    return reload
+  }
+
+  async #reload(isChanged: boolean): Promise<void> {
+    let renewal = isChanged ? null : this.#refused
+    try {
+      renewal ??= await load(this.#options)
+      const refusal = await findRefusal(renewal.credentials, this.#checkContext(), this.#current)
+      if (refusal !== null) throw new BrokerError('CONFIG_INVALID', refusal.message)
+      await this.#adopt(renewal)
+    } catch (error) {
+      this.#refused = renewal
+      this.#refusal = errorMessage(error)
+      if (isChanged) await this.#reloadTrust()
+      this.#counters.certificateReloadsFailed++
+      throw error
+    }
+    this.#refusal = this.#refused = null
+    this.#counters.certificateReloads++
+  }
+
+  /** Combines changed CAs and CRLs with the certificate in use, so that a bad renewal delays no revocation. */
+  async #reloadTrust(): Promise<void> {
+    const { endpoint, logger, isMutual } = this.#options
+    const identity = [...this.#contents].filter(([option]) => IDENTITY_OPTIONS.includes(option))
+    const combined = await load(this.#options, identity).catch(() => null)
+    if (combined === null || isDeepStrictEqual(combined.contents, this.#contents)) return
+    if (isMutual && (await findRefusal(combined.credentials, this.#checkContext(), this.#current)) !== null) return
+    await this.#adopt(combined)
+    logger.info({ endpoint }, 'Reloaded CA certificates and CRLs, but kept the previous certificate')
+  }
+
+  async #adopt({ credentials, contents }: Loaded): Promise<void> {
+    const { endpoint, logger, inUse } = this.#options
+    const replaced = credentials === this.#current ? null : this.#current
+    const fault = await findFault(credentials, this.#checkContext(), replaced)
+    this.#use(credentials)
+    this.#current = credentials
+    this.#contents = contents
+    this.#fault = fault
+    inUse?.set(endpoint, contents)
+    this.#recordExpiry()
+    // An expiry has its own warning.
+    if (fault === null || fault.code === 'CERT_HAS_EXPIRED') return
+    logger.warn({ endpoint, error: fault.message }, 'Using a faulty TLS certificate: correct its files')
+  }
+
   async #verifyCurrent(): Promise<void> {
     const credentials = this.#current
-    const rejection = await this.#options.verify?.(credentials, null)
-    if (credentials === this.#current) this.#rejection = rejection?.message ?? null
+    const fault = await findFault(credentials, this.#checkContext())
+    if (credentials === this.#current) this.#fault = fault
   }
+
+  #checkContext(): CheckContext {
+    const { endpoint, isMutual = false, clock } = this.#options
+    return { endpoint, isMutual, nowMs: clock.now() }
+  }
+}
+
+/** @param known contents to use instead of the files of these options */
+async function load({ endpoint, files }: ReloaderOptions, known: Iterable<[string, Buffer]> = []): Promise<Loaded> {
+  const contents = new Map(known)
+  return { credentials: await loadCredentials(endpoint, files, contents), contents }
 }

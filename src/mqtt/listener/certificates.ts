@@ -4,6 +4,7 @@ import { fingerprint } from '../../auth/file-watch.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFile } from '../../base/io/bounded-read.ts'
 import { tlsPolicy } from '../../base/tls-policy.ts'
+import { chainToSend, completeChain, joinPem } from './certificate-chain.ts'
 import type { CertificateInfo, TlsOptions } from './contract.ts'
 import { parseCrls } from './crl.ts'
 import { earliestExpiryMs, type PemCertificate, parseCertificates, withTrustAnchors } from './pem.ts'
@@ -13,12 +14,17 @@ import { Issuers, Revocations } from './revocations.ts'
 const CRL_BYTES_MAX = 8 * 1024 * 1024
 
 /** Paths of an endpoint's PEM files, and its ciphers, whose security level decides which keys are usable. */
-export type PemFiles = Pick<TlsOptions, 'ciphers' | 'cert' | 'key' | 'ca' | 'crl'>
+export type PemFiles = Pick<TlsOptions, 'ciphers' | 'cert' | 'key' | 'chain' | 'ca' | 'crl'>
+
+/** The bytes of an endpoint's files, by the name of their option. */
+export type PemContents = Map<string, Buffer>
 
 /** The validated contents of the PEM files. The key is known to match the certificate. */
 export interface Credentials {
   cert: Buffer
   key: Buffer
+  /** `cert` with the issuers that are left out of it: FlockMQ's own root, and those that OpenSSL adds from `ca`. */
+  fullChain: Buffer
   /** The trusted CA certificates. An intermediate CA in this bundle is trusted even if its root CA is not included. */
   ca: Buffer | null
   /**
@@ -42,13 +48,24 @@ export interface Credentials {
 /**
  * Reads and validates the PEM files. Rejects with CONFIG_INVALID and a message that names the file.
  * @param endpoint the configuration key above `tls`, such as `mqtt.listeners.tls`, `api` or `rpc`
+ * @param contents is used instead of the files that it has, and receives the others
  */
-export async function loadCredentials(endpoint: string, tls: PemFiles): Promise<Credentials> {
+export async function loadCredentials(
+  endpoint: string,
+  tls: PemFiles,
+  contents: PemContents = new Map(),
+): Promise<Credentials> {
+  const read = async (option: string, path: string | null): Promise<Buffer> => {
+    if (!contents.has(option)) contents.set(option, await readPem(endpoint, option, path))
+    return contents.get(option)!
+  }
   const stamp = await stampOf(tls)
-  const cert = await readPem(endpoint, 'cert', tls.cert)
-  const key = await readPem(endpoint, 'key', tls.key)
-  const caFile = tls.ca === null ? null : await readPem(endpoint, 'ca', tls.ca)
-  const chain = certificatesIn(endpoint, `tls.cert: "${tls.cert}"`, cert)
+  const certFile = await read('cert', tls.cert)
+  const key = await read('key', tls.key)
+  const caFile = tls.ca === null ? null : await read('ca', tls.ca)
+  const issuers = tls.chain ? certificatesIn(endpoint, `tls.chain: "${tls.chain}"`, await read('chain', tls.chain)) : []
+  const chain = completeChain(certificatesIn(endpoint, `tls.cert: "${tls.cert}"`, certFile), issuers)
+  const cert = joinPem(chainToSend(chain))
   const privateKey = privateKeyIn(endpoint, `tls.key: "${tls.key}"`, key)
   const authorities = caFile && certificatesIn(endpoint, `tls.ca: "${tls.ca}"`, caFile)
   const leaf = chain[0]!.x509
@@ -71,8 +88,9 @@ export async function loadCredentials(endpoint: string, tls: PemFiles): Promise<
   return {
     cert,
     key,
+    fullChain: joinPem(completeChain(chain, authorities ?? [])),
     ca,
-    revocations: tls.crl ? await loadRevocations(endpoint, tls.crl, authorities ?? []) : undefined,
+    revocations: tls.crl ? revocationsIn(endpoint, tls.crl, await read('crl', tls.crl), authorities ?? []) : undefined,
     expiresAtMs: Date.parse(leaf.validTo),
     chainExpiresAtMs: earliestExpiryMs(chain),
     caExpiresAtMs: authorities && earliestExpiryMs(authorities),
@@ -85,12 +103,11 @@ export async function loadCredentials(endpoint: string, tls: PemFiles): Promise<
  * value.
  */
 export async function stampOf(tls: PemFiles): Promise<string> {
-  const paths = [tls.cert, tls.key, tls.ca, tls.crl ?? null].filter((path) => path !== null)
+  const paths = [tls.cert, tls.key, tls.chain ?? null, tls.ca, tls.crl ?? null].filter((path) => path !== null)
   return (await Promise.all(paths.map(fingerprint))).join(' ')
 }
 
-async function loadRevocations(endpoint: string, path: string, authorities: PemCertificate[]): Promise<Revocations> {
-  const file = await readPem(endpoint, 'crl', path)
+function revocationsIn(endpoint: string, path: string, file: Buffer, authorities: PemCertificate[]): Revocations {
   try {
     if (file.length > CRL_BYTES_MAX) throw new Error(`the file has ${file.length} bytes, more than ${CRL_BYTES_MAX}`)
     const crls = parseCrls(file)

@@ -125,6 +125,8 @@ export interface ListenerOptions {
 export interface TlsOptions extends TlsSettings {
   cert: string | null
   key: string | null
+  /** The file with the issuers of `cert`, if that holds only the server's own certificate. */
+  chain?: string | null
   ca: string | null
   /** The file with the certificate revocation lists for client certificates. */
   crl?: string | null

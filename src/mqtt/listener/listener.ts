@@ -6,7 +6,7 @@ import type { MetricSource } from '../../base/metrics.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
 import type { AdmissionControl, Ticket } from '../admission/index.ts'
 import type { Admission } from './admission.ts'
-import { CertificateReloader } from './certificate-reloader.ts'
+import { CertificateReloader, type CertificatesInUse } from './certificate-reloader.ts'
 import { type Credentials, tenantOf } from './certificates.ts'
 import type {
   ConnectionHandler,
@@ -84,6 +84,7 @@ export interface ListenerContext extends StageContext {
   handoff?: Handoff | undefined
   /** Interval between checks for changed certificate files. Default 10 s. */
   certificateCheckMs?: number
+  certificatesInUse?: CertificatesInUse | undefined
   /**
    * Lets the node delay the setup of a newly accepted socket: it calls `accept` when the socket's turn has come. By
    * default, sockets are set up immediately.
@@ -149,6 +150,7 @@ export class OpenListener implements Listener {
         clock,
         logger,
         everyMs,
+        inUse: this.#context.certificatesInUse,
         counters: this.counters,
       })
       this.#use(this.#certificates.current)

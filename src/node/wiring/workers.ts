@@ -68,6 +68,7 @@ export function openWorkers(
     program: workerProgram,
     node: hostId,
     version,
+    certificatesInUse: context.certificatesInUse,
     dataPath: ordinaryPaths(dataPath),
     connectionsPerProcessMax: connectionsWithin(openFilesMax(), Number.POSITIVE_INFINITY),
     // A worker opens its directory by the ordinary path, so none starts once that leads to other files.

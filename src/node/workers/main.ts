@@ -94,14 +94,8 @@ class WorkerNode {
     }
   }
 
-  async #start({
-    index,
-    parent,
-    ticketSecret,
-    version: expected,
-    config,
-    logLevel,
-  }: WorkerStart): Promise<RunningNode> {
+  async #start(start: WorkerStart): Promise<RunningNode> {
+    const { index, parent, ticketSecret, version: expected, config, logLevel, certificatesInUse } = start
     if (version() !== expected) {
       throw new BrokerError(
         'CONFLICT',
@@ -116,6 +110,7 @@ class WorkerNode {
       hostId,
       dataPath: path,
       version: expected,
+      certificatesInUse,
       refuse: (error) => this.#fail(error),
       configSource: { initial: loaded(), load: loaded },
       worker: {

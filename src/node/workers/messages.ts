@@ -5,6 +5,7 @@ import type { LogLevel } from '../../base/logging.ts'
 import type { MetricLabels } from '../../base/metrics.ts'
 import type { Config } from '../../config/index.ts'
 import type { AcceptUpdate, DrainOrder, RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
+import type { CertificatesInUse } from '../../mqtt/listener/certificate-reloader.ts'
 import type { NodeStats } from '../../telemetry/node-stats.ts'
 import type { DefinitionBarriers } from '../pending-definitions.ts'
 
@@ -19,6 +20,7 @@ export interface WorkerStart {
   version: string
   config: Config
   logLevel: LogLevel
+  certificatesInUse?: CertificatesInUse | undefined
 }
 
 export type WorkerCommand =

@@ -6,6 +6,7 @@ import { unreclaimableBytes } from '../../base/io/process-memory.ts'
 import type { LogLevel } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
 import type { AcceptedConnection, SharedListener } from '../../mqtt/index.ts'
+import type { CertificatesInUse } from '../../mqtt/listener/certificate-reloader.ts'
 import type { LeveledLogger } from '../../telemetry/logging.ts'
 import type { DefinitionBarriers } from '../pending-definitions.ts'
 import { LOCAL_TICKET_SECRET } from '../ticket-secrets.ts'
@@ -46,6 +47,7 @@ export interface WorkerPoolOptions {
   node: NodeId
   version: string
   dataPath: string
+  certificatesInUse?: CertificatesInUse | undefined
   /** The connections that the open file limit allows in the main process, and in each worker. */
   connectionsPerProcessMax: number
   /** Returns the gossip address through which a worker joins, or null while none may start, as before there is a cluster. */
@@ -275,7 +277,7 @@ export class WorkerPool {
       } as const
       worker.process = new WorkerProcess({
         program,
-        start,
+        start: { ...start, certificatesInUse: this.#options.certificatesInUse },
         clock,
         connectionsMax: this.#options.connectionsPerProcessMax,
         updated: (update) => this.#credits.get(update.listener)?.updated(worker.process!, update),

@@ -163,12 +163,16 @@ export function caFileOf(
 ): string | undefined {
   if (directory === undefined) return file && pathOf(file, conversion)
   const path = pathOf(directory, conversion)
-  // In a CA directory, OpenSSL uses only the files that are named after the hash of the certificate's subject. Copy
-  // only those.
-  const entries = conversion.list(directory, path).filter((entry) => /^[0-9a-f]{8}\.\d+$/.test(entry))
-  const texts = entries.sort().map((entry) => conversion.read(directory, join(path, entry)))
+  const texts = readCaDirectory(directory, conversion)
   if (file !== undefined) texts.push(conversion.read(file, pathOf(file, conversion)))
   if (texts.length === 0) throw invalidSource(directory, `"${path}" has no certificates; run \`openssl rehash\` on it`)
   conversion.note('changed', directory, `its certificates are copied into ${name}`)
   return conversion.addFile(name, texts.join('\n'))
+}
+
+/** Reads those files of a CA directory that OpenSSL uses, which are named after the hash of their subject. */
+export function readCaDirectory(directory: Directive, conversion: Conversion): string[] {
+  const path = pathOf(directory, conversion)
+  const entries = conversion.list(directory, path).filter((entry) => /^[0-9a-f]{8}\.\d+$/.test(entry))
+  return entries.sort().map((entry) => conversion.read(directory, join(path, entry)))
 }

@@ -1,5 +1,6 @@
 import { type ConfigTree, type Conversion, invalidSource, type Subject } from '../conversion.ts'
 import { caFileOf, choiceOf, integerOf, pathOf, type Section, wordsOf } from './directives.ts'
+import { chainFileOf } from './server-chain.ts'
 
 export interface Listener {
   subject: Subject
@@ -107,8 +108,8 @@ function convertTls(listener: Listener, conversion: Conversion): ConfigTree {
   else if (version && wordsOf(version)[0] !== 'tlsv1.2')
     conversion.note('unconverted', version, 'clients need TLS 1.2 or later')
   if (!section.flag('require_certificate')) {
-    // This mosquitto listener does not ask for client certificates, so its CA and CRL directives have no effect.
-    for (const unused of ['cafile', 'capath', 'crlfile'].flatMap((each) => section.all(each))) {
+    tls.chain = chainFileOf(section, `${name}-chain.pem`, conversion)
+    for (const unused of section.all('crlfile')) {
       conversion.note('unneeded', unused, 'the listener does not ask for client certificates')
     }
     const identity = section.takeIf('use_identity_as_username', true)

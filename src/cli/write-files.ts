@@ -1,0 +1,96 @@
+/** Writes keys, certificates and secrets so that a reader, or a crash, never sees part of a file. */
+import { randomBytes } from 'node:crypto'
+import {
+  chmodSync,
+  chownSync,
+  linkSync,
+  lstatSync,
+  mkdirSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
+import { dirname, join } from 'node:path'
+import { syncDirectory } from '../base/io/sync-directory.ts'
+import { describeFileError } from '../base/io/text-file.ts'
+import { CommandError, EXIT, usageError } from './exit.ts'
+
+export interface NewFile {
+  name: string
+  text: string
+  /** Lets other users read the file. */
+  isPublic?: boolean
+}
+
+/**
+ * Creates all files or none, and returns their paths. It overwrites nothing.
+ * @param advice what to do if one of them exists
+ */
+export function createFiles(directory: string, files: readonly NewFile[], advice: string): string[] {
+  const created: string[] = []
+  let path = directory
+  try {
+    mkdirSync(directory, { recursive: true })
+    const names = files.map(({ name }) => name)
+    const existing = names.filter((name) => lstatSync(join(directory, name), { throwIfNoEntry: false }))
+    if (existing.length > 0) {
+      throw usageError(`"${directory}" already contains ${existing.join(', ')}: ${advice}. Nothing was written`)
+    }
+    for (const { name, text, isPublic } of files) {
+      path = join(directory, name)
+      withTemporary(directory, text, isPublic ? 0o644 : 0o600, (temporary) => linkNew(temporary, path))
+      created.push(path)
+    }
+    syncDirectory(directory)
+    return created
+  } catch (error) {
+    if (error instanceof CommandError) throw error
+    for (const each of created) rmSync(each, { force: true })
+    const exists = (error as NodeJS.ErrnoException).code === 'EEXIST'
+    const reason = exists ? 'a file of that name exists' : describeFileError(error)
+    throw new CommandError(EXIT.failed, `Cannot create "${path}": ${reason}`, { cause: error })
+  }
+}
+
+/** Replaces a file, or the target of a link. It keeps the mode and the owner, so that the node can still read it. */
+export function replaceFile(path: string, text: string): void {
+  try {
+    const target = realpathSync(path)
+    const { mode, uid, gid } = statSync(target)
+    withTemporary(dirname(target), text, 0o600, (temporary) => {
+      try {
+        chownSync(temporary, uid, gid)
+      } catch (error) {
+        // Only root may give a file away. The owner does not matter if every user can read it.
+        if ((mode & 0o004) === 0) throw error
+      }
+      chmodSync(temporary, mode & 0o777)
+      renameSync(temporary, target)
+    })
+    syncDirectory(dirname(target))
+  } catch (error) {
+    throw new CommandError(EXIT.failed, `Cannot replace "${path}": ${describeFileError(error)}`, { cause: error })
+  }
+}
+
+function withTemporary(directory: string, text: string, mode: number, use: (path: string) => void): void {
+  const path = join(directory, `.flockmq-${randomBytes(6).toString('hex')}.tmp`)
+  try {
+    writeFileSync(path, text, { flag: 'wx', mode, flush: true })
+    use(path)
+  } finally {
+    rmSync(path, { force: true })
+  }
+}
+
+/** Gives a file a name that must not exist. Without hard links, as on FAT, an empty file reserves the name first. */
+function linkNew(temporary: string, path: string): void {
+  try {
+    linkSync(temporary, path)
+  } catch {
+    writeFileSync(path, '', { flag: 'wx' })
+    renameSync(temporary, path)
+  }
+}
