@@ -17,6 +17,7 @@ import { createAuthority, issueServer } from '../../src/admin/pki/issue.ts'
 import { run } from '../../src/cli/index.ts'
 import { Authority, temporaryDirectory } from '../mqtt/listener/harness.ts'
 import { fewerInCi } from '../suite/long.ts'
+import { mbedtlsDevice, skipsMbedtls } from '../support/mbedtls.ts'
 import { NodeProcess } from '../support/node-process.ts'
 import { fingerprintsOf, servedChain } from '../support/served-chain.ts'
 import { until } from '../support/wait.ts'
@@ -162,6 +163,10 @@ test.each(fewerInCi(['--tls', '--tls --rsa']))(
     const renewed = Array(3).fill(fingerprintsOf(read(cert)).slice(0, 1))
     await until(async () => expect(await served()).toEqual(renewed))
     await until(() => ok(`pub --url ${node.mqttUrl} -u admin -P ${password} -t a -m b --ca`, copy))
+    if (!skipsMbedtls()) {
+      const device = { port: node.mqttPort, ca: copy, serverName: '127.0.0.1', user: 'admin', password }
+      await until(async () => expect(await mbedtlsDevice(device)).toMatchObject({ error: null, connack: 0 }))
+    }
     await promisify(execFile)('curl', [
       '-sSf',
       '--noproxy',

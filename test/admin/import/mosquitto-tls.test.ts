@@ -69,3 +69,14 @@ test('cafile stays in place for its renewals, and is reported if only it is miss
   expect(tlsOf(fromMosquitto(text)).chain).toBe('/old/chain.pem')
   expect(notesOf(fromMosquitto(text, files), 'unconverted')).toEqual(['cafile'])
 })
+
+test.each([
+  ['tls_version tlsv1.3', { minVersion: 'TLSv1.3' }],
+  ['tls_version tlsv1.1\nciphers HIGH:@SECLEVEL=0', { minVersion: 'TLSv1.1', ciphers: 'HIGH:@SECLEVEL=0' }],
+  ['ciphers AES256-SHA, AES128-SHA:TLS_AES_128_GCM_SHA256', { ciphers: 'AES256-SHA:AES128-SHA' }],
+  ['ciphers_tls1.3 TLS_AES_128_GCM_SHA256', { ciphers: 'DEFAULT:TLS_AES_128_GCM_SHA256' }],
+])('%j is converted', (lines, expected) => {
+  const conversion = fromMosquitto(TLS + lines)
+  expect(tlsOf(conversion)).toEqual({ cert: '/old/c.pem', key: '/old/k.pem', ...expected })
+  expect([problemsOf(conversion), notesOf(conversion, 'permissive')]).toEqual([[], []])
+})

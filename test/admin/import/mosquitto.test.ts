@@ -140,8 +140,6 @@ describe('mosquitto.conf', () => {
   test.each([
     'clientid_prefixes a',
     'allow_zero_length_clientid false',
-    'tls_version tlsv1.3',
-    'ciphers AES256-SHA',
     'max_packet_size 100',
     'max_keepalive 60',
   ])('%s is reported as more permissive', (line) => {

@@ -1,3 +1,4 @@
+import { isTls13Suite, TLS_VERSIONS } from '../../../base/tls-policy.ts'
 import { type ConfigTree, type Conversion, invalidSource, type Subject } from '../conversion.ts'
 import { caFileOf, choiceOf, integerOf, pathOf, type Section, wordsOf } from './directives.ts'
 import { chainFileOf } from './server-chain.ts'
@@ -102,11 +103,7 @@ function convertTls(listener: Listener, conversion: Conversion): ConfigTree {
     const found = section.take(directive)
     return found && pathOf(found, conversion)
   }
-  const tls: ConfigTree = { cert: path('certfile'), key: path('keyfile') }
-  const version = section.take('tls_version')
-  if (version && wordsOf(version)[0] === 'tlsv1.3') conversion.note('permissive', version, 'TLS 1.2 is accepted too')
-  else if (version && wordsOf(version)[0] !== 'tlsv1.2')
-    conversion.note('unconverted', version, 'clients need TLS 1.2 or later')
+  const tls: ConfigTree = { cert: path('certfile'), key: path('keyfile'), ...convertProtocol(section, conversion) }
   if (!section.flag('require_certificate')) {
     tls.chain = chainFileOf(section, `${name}-chain.pem`, conversion)
     for (const unused of section.all('crlfile')) {
@@ -121,5 +118,26 @@ function convertTls(listener: Listener, conversion: Conversion): ConfigTree {
   tls.requireClientCert = true
   listener.certificateLogin = section.flag('use_identity_as_username') === true
   if (listener.certificateLogin) tls.userFromCert = 'cn'
+  return tls
+}
+
+/** Converts the two cipher lists, and `tls_version`, which is the oldest version that mosquitto 2 accepts. */
+function convertProtocol(section: Section, conversion: Conversion): ConfigTree {
+  const [older, newer, version] = ['ciphers', 'ciphers_tls1.3', 'tls_version'].map((name) => section.take(name))
+  const entriesOf = (list = '') => list.split(/[:,\s]+/).filter((entry) => entry !== '')
+  // Node.js has one list, which disables TLS 1.2 if it names only suites of TLS 1.3.
+  const olderEntries = entriesOf(older?.value ?? 'DEFAULT').filter((entry) => !isTls13Suite(entry))
+  const ciphers = [...olderEntries, ...entriesOf(newer?.value).filter(isTls13Suite)].join(':')
+  const tls: ConfigTree = (older ?? newer) && ciphers !== '' ? { ciphers } : {}
+  if (older && olderEntries.some((entry) => /^k?(DHE|EDH)/.test(entry))) {
+    conversion.note('changed', older, 'its DHE ciphers are not used')
+  }
+  if (version === undefined) return tls
+  const minVersion = TLS_VERSIONS.find((each) => each.toLowerCase() === wordsOf(version)[0])
+  if (minVersion !== undefined && (minVersion >= 'TLSv1.2' || ciphers.includes('@SECLEVEL=0'))) {
+    return { ...tls, minVersion }
+  }
+  const advice = 'for older ones, set tls.minVersion, and add @SECLEVEL=0 to tls.ciphers'
+  conversion.note('unconverted', version, `clients need TLS 1.2 or later; ${advice}`)
   return tls
 }

@@ -11,7 +11,7 @@ const NOTES: readonly DirectiveNote[] = [
   [/^allow_zero_length_clientid$/, 'permissive', 'a client without an id is given one', false],
   [/^clientid_prefixes$/, 'permissive', 'any client id is accepted'],
   [/^accept_protocol_versions$/, 'permissive', 'all versions are accepted; see the tenant setting mqtt31Enabled'],
-  [/^(bridge_)?ciphers/, 'permissive', "Node.js's default cipher suites are used"],
+  [/^bridge_ciphers/, 'permissive', "Node.js's default cipher suites are used"],
   [/^bridge_tls_version$/, 'permissive', 'the bridge accepts TLS 1.2 and 1.3'],
   [/^bridge_require_ocsp$/, 'permissive', 'the bridge does not check OCSP', true],
   [/^upgrade_outgoing_qos$/, 'unconverted', 'a message is never delivered above its own QoS', true],
