@@ -209,7 +209,6 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
 
   await startVerifiers(core, stops, budget)
   const { balancer, routes: trafficRoutes } = openTraffic(serving)
-  const connectionsFitting = () => connectionsBeside(engine.stats().pressure?.files ?? 0, filesMax, config.node.workers)
   const mqtt = createMqttServer(serving, current, {
     bans,
     balancer,
@@ -218,7 +217,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
     handoff,
     ticketSecrets: () => ticketSecrets(config.cluster.secret, context.worker?.ticketSecret),
     certificatesInUse: context.certificatesInUse,
-    connectionsFitting,
+    connectionsFitting: () => connectionsBeside(engine.stats().pressure?.files ?? 0, filesMax, config.node.workers),
   })
   ownConnections = () => mqtt?.connections ?? 0
   connections = () => connectionsOf({ mqtt, workers })

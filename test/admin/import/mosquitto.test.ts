@@ -137,14 +137,12 @@ describe('mosquitto.conf', () => {
     expect(JSON.stringify(fromMosquitto('auth_plugin /mosquitto/go-auth.so').notes)).toContain('plugins.auth: postgres')
   })
 
-  test.each([
-    'clientid_prefixes a',
-    'allow_zero_length_clientid false',
-    'max_packet_size 100',
-    'max_keepalive 60',
-  ])('%s is reported as more permissive', (line) => {
-    expect(notesOf(fromMosquitto(TLS + line), 'permissive')).toEqual([line.split(' ')[0]])
-  })
+  test.each(['clientid_prefixes a', 'allow_zero_length_clientid false', 'max_packet_size 100', 'max_keepalive 60'])(
+    '%s is reported as more permissive',
+    (line) => {
+      expect(notesOf(fromMosquitto(TLS + line), 'permissive')).toEqual([line.split(' ')[0]])
+    },
+  )
 
   test('with per_listener_settings, each listener keeps its own users and ACL', () => {
     const conversion = fromMosquitto(
