@@ -215,8 +215,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
     log: clientsLog,
     node: hostId,
     handoff,
-    ticketSecrets: () => ticketSecrets(config.cluster.secret, context.worker?.ticketSecret),
-    certificatesInUse: context.certificatesInUse,
+    ...sharedTlsState(assembly),
     connectionsFitting: () => connectionsBeside(engine.stats().pressure?.files ?? 0, filesMax, config.node.workers),
   })
   ownConnections = () => mqtt?.connections ?? 0
@@ -373,6 +372,14 @@ function createMqttServer(
     arrival: () => current.arrival(),
   }
   return new MqttServer({ ...services.parts, ...plugins, metadata, clients, clock, ...own }, mqttOptions(config))
+}
+
+/** Returns what the TLS listeners of a node's main process and of its workers have in common. */
+function sharedTlsState({ config, context }: Assembly): Pick<MqttParts, 'ticketSecrets' | 'certificatesInUse'> {
+  return {
+    ticketSecrets: () => ticketSecrets(config.cluster.secret, context.worker?.ticketSecret),
+    certificatesInUse: context.certificatesInUse,
+  }
 }
 
 /** Gives the plugins the tenant settings, users and roles that are stored in the cluster. */
