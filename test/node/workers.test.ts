@@ -307,8 +307,9 @@ test('workers end with a node that is killed while one of them sends it a handle
       }
       return emit.call(this, event, ...args)
     }`
-  const node = new NodeProcess(join(directory, 'orphans'), { workers: 2, engine: 'memory', preload })
+  const node = new NodeProcess(join(directory, 'orphans'), { workers: 2, preload })
   await node.spawn()
+  expect(await until('the node has exited', () => node.exitReport)).toContain('exited with SIGKILL')
   const sender = Number((await until('a worker sends a handle', () => /^handle from (\d+)$/m.exec(node.output)))[1])
   onTestFinished(() => void (rssMib(sender) !== null && process.kill(sender, 'SIGKILL')))
   await until('that worker has exited', () => rssMib(sender) === null)
