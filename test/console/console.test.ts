@@ -12,6 +12,7 @@ import { formsTests } from './screens/forms.ts'
 import { overviewTests } from './screens/overview.ts'
 import { queuesTests } from './screens/queues.ts'
 import { rulesTests } from './screens/rules.ts'
+import { secretsTests } from './screens/secrets.ts'
 import { shellTests } from './screens/shell.ts'
 import { streamsTests } from './screens/streams.ts'
 import { tenantsTests } from './screens/tenants.ts'
@@ -34,6 +35,7 @@ describe('rules', { tags: 'long' }, () => rulesTests(harness))
 describe('streams', { tags: 'long' }, () => streamsTests(harness))
 describe('tenants', { tags: 'long' }, () => tenantsTests(harness))
 describe('users', { tags: 'long' }, () => usersTests(harness))
+describe('secrets', () => secretsTests(harness))
 describe('connectors', { tags: 'long' }, () => connectorsTests(harness))
 describe('forms', { tags: 'long' }, () => formsTests(harness))
 describe('events', { tags: 'long' }, () => eventsTests(harness))

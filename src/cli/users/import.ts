@@ -53,6 +53,8 @@ export async function importUsers(
     if (text !== null) printFailure(text)
     secrets?.close()
     process.kill(process.pid, 'SIGINT')
+    // The first process of a container ignores that signal.
+    process.exit(EXIT.failed)
   }
   process.once('SIGINT', onInterrupt)
   try {
