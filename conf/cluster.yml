@@ -137,8 +137,8 @@ mqtt:
       # Browser origins allowed to connect, such as https://example.org. An empty list allows all on ws and
       # wss, and none on http and https.
       #origins: []
-      # IP addresses or CIDR ranges of the HTTP proxies whose X-Forwarded-For header is trusted on ws, wss,
-      # http and https.
+      # IP addresses or CIDR ranges of the proxies that are trusted for X-Forwarded-For (on ws, wss, http and
+      # https) and for `tls.fromProxy`.
       #trustedProxies: []
       # Authentication and authorization provider of this listener: 'none', 'builtin', 'file', 'jwt', 'http',
       # 'postgres', or a module. Its options are under `plugins`. If unset: plugins.auth applies.
@@ -169,16 +169,30 @@ mqtt:
         # PEM file: CA certificates that sign client certificates. If unset: the public CAs that Node.js
         # includes.
         #ca:
+        # Further PEM files of CAs, as `TENANT: FILE`. Their client certificates are valid only in that
+        # tenant. If unset: no CA is bound to a tenant.
+        #tenantCas:
         # PEM or DER file: a revocation list from each CA that issues client certificates. Revoked clients are
         # refused and disconnected. If unset: revocation is not checked.
         #crl:
-        # Rejects clients without a certificate signed by `ca`.
+        # Rejects clients without a certificate signed by `ca` or `tenantCas`.
         #requireClientCert: false
         # Field of the client certificate's subject that names the tenant. (one of none, cn, o, ou)
         #tenantFromCert: none
         # Field of the client certificate's subject that names the user. The certificate then authenticates
         # the client, and no password is checked. (one of none, cn, o, ou)
         #userFromCert: none
+        # Field of the client certificate's subject that names a role. With auth 'builtin', the client then
+        # needs no stored user. (one of none, cn, o, ou)
+        #roleFromCert: none
+        # Role of the clients that have a certificate, but neither a stored user nor a role by `roleFromCert`.
+        # If unset: such clients are refused.
+        #certRole:
+        # Field of the client certificate's subject that replaces the client id. (one of none, cn, o, ou)
+        #clientIdFromCert: none
+        # Takes client certificates from the PROXY v2 header of `trustedProxies`, which end TLS: the common
+        # name, or further fields too (docs/proxies.md). (one of off, cn, fields)
+        #fromProxy: off
         # Oldest TLS version to accept. Below TLSv1.2, `ciphers` must include @SECLEVEL=0. (one of TLSv1,
         # TLSv1.1, TLSv1.2, TLSv1.3)
         #minVersion: TLSv1.2

@@ -39,8 +39,8 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation'>, Met
   readonly verifiesUsers?: boolean
   authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult>
   authenticateExtended?(request: ExtendedAuthRequest): Promise<ExtendedAuthResult>
-  /** True if the listener has another provider than `plugins.auth`. */
-  hasOwnProvider?(listener: string): boolean
+  /** Returns the `listener` to store with a will or a delayed message for {@link mayPublishWill}, or '' for none. */
+  storedListener?(listener: string, identity: Identity): string
   mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>, listener?: string): boolean
 }
 

@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
-import type { AuthRequest, AuthResult } from '../plugin/contract.ts'
+import type { AuthRequest, AuthResult, ClientCertificate } from '../plugin/contract.ts'
 
 /** A field of a certificate's subject (X.509 attribute CN, O or OU). */
 export type CertificateField = 'cn' | 'o' | 'ou' | 'none'
@@ -13,6 +13,10 @@ export interface CertificateMapping {
    * and the user name and password in CONNECT are ignored.
    */
   userFrom: CertificateField
+  /** The field that names the role of a client without a stored user. */
+  roleFrom?: CertificateField
+  /** The role of a client without a stored user, if its certificate names none. */
+  role?: string | null
 }
 
 export type UserNameReader = (username: string) => { tenant: string; user: string }
@@ -64,10 +68,14 @@ function wholeUserName(user: string): { tenant: string; user: string } {
 export function readClaim(request: AuthRequest, mapping: CertificateMapping, tenantFromUser = true): Claim {
   const { certificate, username } = request
   const named = username === null ? null : userNameReader(tenantFromUser)(username)
-  if (certificate === null || (mapping.tenantFrom === 'none' && mapping.userFrom === 'none')) {
+  if (
+    certificate === null ||
+    (certificate.tenant === undefined && mapping.tenantFrom === 'none' && mapping.userFrom === 'none')
+  ) {
     return finish(named?.tenant ?? DEFAULT_TENANT, named?.user ?? null, false)
   }
-  const tenant = mapping.tenantFrom === 'none' ? DEFAULT_TENANT : readField(certificate, mapping.tenantFrom)
+  const tenant =
+    certificate.tenant ?? (mapping.tenantFrom === 'none' ? DEFAULT_TENANT : readField(certificate, mapping.tenantFrom))
   if (tenant === null) return { ok: false, reason: `the certificate has no field "${mapping.tenantFrom}"` }
   if (mapping.userFrom !== 'none') {
     const user = readField(certificate, mapping.userFrom)
@@ -85,8 +93,9 @@ function finish(tenant: string, user: string | null, proven: boolean): Claim {
   return { ok: true, tenant: tenant as TenantId, user, proven }
 }
 
-function readField(
-  certificate: NonNullable<AuthRequest['certificate']>,
+/** Returns null if the field is missing or empty. */
+export function readField(
+  certificate: Pick<ClientCertificate, 'commonName' | 'subject'>,
   field: Exclude<CertificateField, 'none'>,
 ): string | null {
   const value = field === 'cn' ? certificate.commonName : certificate.subject[field === 'o' ? 'O' : 'OU']

@@ -6,6 +6,7 @@ import type {
   AwayClient,
   ExtendedAuthRequest,
   ExtendedAuthResult,
+  Identity,
 } from '../plugin/contract.ts'
 import type { LoginWait } from '../plugin/login-wait.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
@@ -21,6 +22,8 @@ export interface ListenerAuthOptions {
   /** The password checker that the providers share, or null if none of them checks passwords. */
   passwords: PasswordChecker | null
   tenantFromUser: boolean
+  /** True if a listener takes client ids from certificates. */
+  certificateClientIds?: boolean | undefined
 }
 
 /** Passes each authentication request to the provider of the client's listener. */
@@ -38,7 +41,8 @@ export class ListenerAuth implements ClientAuth {
     this.name = options.fallback.name
     this.tenantFromUser = options.tenantFromUser
     this.providers = [...new Set([options.fallback, ...options.own.values()])]
-    this.marksSessions = this.providers.some(({ bindsClientIds }) => bindsClientIds)
+    this.marksSessions =
+      options.certificateClientIds === true || this.providers.some(({ bindsClientIds }) => bindsClientIds)
     this.verifiesUsers = this.providers.some(({ name }) => name !== 'none')
   }
 
@@ -49,8 +53,14 @@ export class ListenerAuth implements ClientAuth {
     return sum
   }
 
-  hasOwnProvider(listener: string): boolean {
-    return this.#options.own.has(listener)
+  /**
+   * Names the listener if it has its own provider. The role of a client without a stored user follows after U+0000. To
+   * an earlier release that is an unknown listener, so it keeps the decision made at CONNECT.
+   */
+  storedListener(listener: string, { attributes }: Identity): string {
+    const name = this.#options.own.has(listener) ? listener : ''
+    const role = this.#providerOf(listener).name === 'builtin' ? attributes.certificateRole : undefined
+    return role === undefined ? name : `${name}\0${role}`
   }
 
   authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult> {
@@ -62,12 +72,15 @@ export class ListenerAuth implements ClientAuth {
   }
 
   /**
-   * Authorizes a will with the provider that accepted its client. `listener` is set if that was a listener's own
-   * provider. If this node lacks that provider, the decision made at CONNECT stands.
+   * Authorizes a will with the provider that accepted its client. `stored` comes from {@link storedListener}.
+   * If this node lacks that provider, the decision made at CONNECT stands.
    */
-  mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>, listener?: string): boolean {
-    const provider = listener === undefined ? this.#options.fallback : this.#options.own.get(listener)
-    return provider?.mayPublishWill(client, will) ?? true
+  mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>, stored = ''): boolean {
+    const [listener, certificateRole] = stored.split('\0')
+    const provider = listener ? this.#options.own.get(listener) : this.#options.fallback
+    return (
+      provider?.mayPublishWill(certificateRole === undefined ? client : { certificateRole, ...client }, will) ?? true
+    )
   }
 
   /** Reports each series once. Providers of the same kind have the same series, whose values are added up. */

@@ -39,7 +39,7 @@ export class RememberedLogins {
     const { clientId, username, password, certificate, listener, userProperties } = request
     const address = byAddress ? request.address : null
     return createHmac('sha256', this.#key)
-      .update(JSON.stringify([clientId, username, certificate?.fingerprint ?? null, listener, userProperties, address]))
+      .update(JSON.stringify([clientId, username, certificate, listener, userProperties, address]))
       .update(password ?? '')
       .digest('base64')
   }

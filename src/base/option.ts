@@ -117,6 +117,8 @@ export interface ListOption extends Scalar {
 export interface MappingOption extends Scalar {
   readonly type: 'mapping'
   readonly default: null
+  /** True if the values are file system paths: a leading `~` is the home directory. */
+  readonly path?: true
 }
 
 export type ScalarOption = Exclude<OptionSpec, GroupOption | MapOption | RecordsOption>

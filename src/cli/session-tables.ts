@@ -51,6 +51,7 @@ export function formatSession(session: SessionInfo, nowMs: number): string {
     ['client', client],
     ['state', `${state}${since === '-' ? '' : ` for ${since}`}${node === null ? '' : `, on ${node}`}`],
     ['from', `${address}, user ${user || '-'}, MQTT ${protocol}`],
+    ...certificateLines(session),
     ['keep alive', keepAliveSeconds === null ? '-' : keepAlive],
     ['session', persistent ? `persistent, expires ${endOf(expirySeconds)}` : 'clean, ends with the connection'],
     [
@@ -64,6 +65,19 @@ export function formatSession(session: SessionInfo, nowMs: number): string {
     ['messages', `${formatNumber(messagesIn)} in, ${formatNumber(messagesOut)} out`],
   ]
   return lines.map(([name, value]) => formatLine(`${name!.padEnd(12)}${value}`)).join('')
+}
+
+function certificateLines({ certificate }: SessionInfo): string[][] {
+  if (!certificate) return []
+  const lines = [
+    ['certificate', certificate.subject || '-'],
+    ['  names', certificate.altNames.join(', ')],
+    ['  issuer', certificate.issuer],
+    ['  serial', certificate.serial],
+    ['  expires', certificate.expiresAt ?? ''],
+    ['  SHA-256', certificate.fingerprint],
+  ]
+  return lines.filter(([, value]) => value !== '')
 }
 
 const NEVER = 0xffff_ffff

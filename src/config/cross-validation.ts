@@ -21,6 +21,7 @@ import {
   STREAMS_PER_TENANT_MAX,
 } from '../stream/index.ts'
 import { usesAuth } from './auth-providers.ts'
+import { checkClientCertificates } from './client-certificates.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 import { splitSecrets } from './secret-list.ts'
 import { checkTlsSettings } from './tls-settings.ts'
@@ -108,24 +109,11 @@ function checkListener(key: string, listener: ListenerConfig): string[] {
   if (secure && (tls.cert === null || tls.key === null)) {
     problems.push(`${key}.tls: a ${type} listener needs tls.cert and tls.key, two PEM files`)
   }
-  if (!secure && (tls.cert !== null || tls.key !== null || tls.ca !== null)) {
+  if (!secure && (tls.cert !== null || tls.key !== null || tls.ca !== null || tls.tenantCas !== null)) {
     const wanted = type === 'http' ? 'https' : 'tls or wss'
     problems.push(`${key}.type: "${type}" does not use certificates; set it to ${wanted}, or remove the tls options`)
   }
-  if (tls.requireClientCert && tls.ca === null) {
-    problems.push(`${key}.tls.ca: is required with tls.requireClientCert, to verify client certificates`)
-  }
-  if (tls.crl !== null && tls.ca === null) {
-    problems.push(`${key}.tls.ca: is required with tls.crl, to verify the revocation lists`)
-  }
-  if (tls.userFromCert !== 'none' && tls.ca === null) {
-    problems.push(`${key}.tls.ca: is required with tls.userFromCert, to verify client certificates`)
-  }
-  if (tls.tenantFromCert !== 'none' && !tls.requireClientCert) {
-    problems.push(
-      `${key}.tls.tenantFromCert: needs tls.requireClientCert: true, or a client could omit its certificate`,
-    )
-  }
+  problems.push(...checkClientCertificates(listener).map((problem) => `${key}.${problem}`))
   problems.push(...checkTlsSettings(tls).map((problem) => `${key}.tls.${problem}`))
   problems.push(...checkTrustedProxies(listener.trustedProxies).map((problem) => `${key}.${problem}`))
   if (type === 'unix' && path === null)

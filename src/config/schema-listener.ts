@@ -64,7 +64,7 @@ export const LISTENER_OPTIONS = {
     type: 'list',
     default: [],
     sentence:
-      'IP addresses or CIDR ranges of the HTTP proxies whose X-Forwarded-For header is trusted on ws, wss, http and https.',
+      'IP addresses or CIDR ranges of the proxies that are trusted for X-Forwarded-For (on ws, wss, http and https) and for `tls.fromProxy`.',
   },
   auth: {
     type: 'string',
@@ -118,6 +118,15 @@ export const LISTENER_OPTIONS = {
         absent: 'the public CAs that Node.js includes',
         sentence: 'PEM file: CA certificates that sign client certificates.',
       },
+      tenantCas: {
+        type: 'mapping',
+        reload: 'always',
+        path: true,
+        default: null,
+        absent: 'no CA is bound to a tenant',
+        sentence:
+          'Further PEM files of CAs, as `TENANT: FILE`. Their client certificates are valid only in that tenant.',
+      },
       crl: {
         type: 'string',
         reload: 'if-set',
@@ -130,7 +139,7 @@ export const LISTENER_OPTIONS = {
       requireClientCert: {
         type: 'boolean',
         default: false,
-        sentence: 'Rejects clients without a certificate signed by `ca`.',
+        sentence: 'Rejects clients without a certificate signed by `ca` or `tenantCas`.',
       },
       tenantFromCert: {
         type: 'choice',
@@ -144,6 +153,33 @@ export const LISTENER_OPTIONS = {
         choices: ['none', 'cn', 'o', 'ou'],
         sentence:
           "Field of the client certificate's subject that names the user. The certificate then authenticates the client, and no password is checked.",
+      },
+      roleFromCert: {
+        type: 'choice',
+        default: 'none',
+        choices: ['none', 'cn', 'o', 'ou'],
+        sentence:
+          "Field of the client certificate's subject that names a role. With auth 'builtin', the client then needs no stored user.",
+      },
+      certRole: {
+        type: 'string',
+        default: null,
+        absent: 'such clients are refused',
+        sentence:
+          'Role of the clients that have a certificate, but neither a stored user nor a role by `roleFromCert`.',
+      },
+      clientIdFromCert: {
+        type: 'choice',
+        default: 'none',
+        choices: ['none', 'cn', 'o', 'ou'],
+        sentence: "Field of the client certificate's subject that replaces the client id.",
+      },
+      fromProxy: {
+        type: 'choice',
+        default: 'off',
+        choices: ['off', 'cn', 'fields'],
+        sentence:
+          'Takes client certificates from the PROXY v2 header of `trustedProxies`, which end TLS: the common name, or further fields too (docs/proxies.md).',
       },
       minVersion: {
         type: 'choice',

@@ -120,6 +120,10 @@ function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environme
 
 function withHome(spec: ScalarOption, value: OptionScalar, environment: Environment): OptionScalar {
   if (spec.type === 'string' && spec.path) return expandHome(value as string, environment)
+  if (spec.type === 'mapping' && spec.path && isMapping(value))
+    return Object.fromEntries(
+      Object.entries(value).map(([name, path]) => [name, expandHome(path as string, environment)]),
+    )
   if (spec.type === 'list' && spec.path) return (value as string[]).map((item) => expandHome(item, environment))
   return value
 }

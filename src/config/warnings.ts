@@ -141,7 +141,10 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     const key = `mqtt.listeners.${name}`
     const { type, tls, connectionsMax } = listener
     if (!usesWebSocket(type) && !servesHttp(type))
-      unused.push([under(key, 'origins', 'trustedProxies'), `on a listener of type ${type}`])
+      unused.push([
+        under(key, 'origins', ...(tls.fromProxy === 'off' ? ['trustedProxies'] : [])),
+        `on a listener of type ${type}`,
+      ])
     if (!usesTls(type)) {
       const keys = under(`${key}.tls`, 'minVersion', 'maxVersion', 'ciphers', 'recordBytesMax', 'resumptionSeconds')
       unused.push([keys, `on a listener of type ${type}`])
@@ -155,10 +158,12 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
       const setting = listener.auth === null ? 'plugins.auth' : 'auth'
       unused.push([under(key, 'tls.userFromCert'), `with ${setting}: ${auth}, which names the user itself`])
     }
+    if (auth !== 'builtin')
+      unused.push([under(key, 'tls.roleFromCert', 'tls.certRole'), `with auth: ${auth}; only builtin has roles`])
     // Warn that `tls.ca` has no effect only if the authentication method is known to ignore client certificates. That
     // is not known for a webhook or a plugin module, because they receive the certificate and might check it.
     const ignoresCertificate = ['none', 'builtin', 'file', 'jwt'].includes(auth) && tls.userFromCert === 'none'
-    if (usesTls(type) && ignoresCertificate && !tls.requireClientCert) {
+    if (usesTls(type) && ignoresCertificate && tls.clientIdFromCert === 'none' && !tls.requireClientCert) {
       unused.push([
         under(key, 'tls.ca'),
         'without tls.requireClientCert: true; clients without a certificate are accepted',

@@ -4,7 +4,7 @@ import type { Message } from '../base/message.ts'
 /** The client that published a delayed message. It is authorized again when the message is due. */
 export interface DelayedSender {
   user: string
-  /** The listener that accepted the client if it has its own auth provider, and otherwise ''. */
+  /** Selects the auth provider that accepted the client: see `ClientAuth.storedListener`. */
   listener: string
   /** The client's IP address, or '' if it has none. */
   address: string

@@ -346,7 +346,7 @@ export interface Will {
   message: Message
   /** Will delay interval in seconds. The will is published earlier if the session ends first. */
   delaySeconds: number
-  /** The client's listener, if it has an auth provider of its own. That provider authorizes the will when it is due. */
+  /** Selects the auth provider that authorizes the will when it is due: see `ClientAuth.storedListener`. */
   listener?: string
   /** The user of the connection that set the will. The session store adds it, because a retry can outlast the session. */
   sender?: string

@@ -14,6 +14,8 @@ import type { GuardOptions } from '../plugin/guard.ts'
 export interface AuthProvidersOptions extends AuthChoice {
   /** The listeners that select another provider than `auth`. A null `authFile` stands for the node's. */
   listeners?: readonly { listener: string | null; auth: string; authFile: AuthFiles | null }[]
+  /** True if a listener takes client ids from certificates. */
+  certificateClientIds?: boolean
 }
 
 export interface AuthProviders {
@@ -74,7 +76,13 @@ export async function startAuthProviders(
   const checksPasswords = [...providers].some(
     ([key, { plugin }]) => key === 'postgres' || plugin instanceof FileAuth || plugin instanceof BuiltinAuth,
   )
-  const auth = new ListenerAuth({ fallback, own, passwords: checksPasswords ? passwords : null, tenantFromUser })
+  const auth = new ListenerAuth({
+    fallback,
+    own,
+    passwords: checksPasswords ? passwords : null,
+    tenantFromUser,
+    certificateClientIds: options.certificateClientIds,
+  })
   return {
     auth,
     passwords,

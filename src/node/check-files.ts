@@ -82,6 +82,8 @@ async function certificateWarnings({ node, mqtt, api, rpc }: Config): Promise<st
     const context = { endpoint, isMutual: endpoint === 'rpc', nowMs: Date.now() }
     const fault = credentials && (await findFault(credentials, context))
     if (fault) warnings.push(fault.message)
+    const unbound = endpoint !== 'rpc' && credentials?.clientCas.warning
+    if (unbound) warnings.push(`${endpoint}.${unbound}`)
   }
   return warnings
 }

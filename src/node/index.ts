@@ -113,7 +113,10 @@ function loadPlugins(
     certificates: (name) => ({
       tenantFrom: certificates(name).tenantFromCert,
       userFrom: certificates(name).userFromCert,
+      roleFrom: certificates(name).roleFromCert,
+      role: certificates(name).certRole,
     }),
+    certificateClientIds: Object.values(config.mqtt.listeners).some(({ tls }) => tls.clientIdFromCert !== 'none'),
     // Whether users can log in with a client certificate, without being in the users file. A node without the mqtt role
     // has no listeners that would show this, so it assumes that other nodes allow it.
     certificateUsers:

@@ -51,8 +51,27 @@ export interface AuthRequest {
   address: string
   listener: string
   /** The client's verified TLS certificate, or null if it presented none. */
-  certificate: { commonName: string; subject: Record<string, string>; fingerprint: string } | null
+  certificate: ClientCertificate | null
   userProperties: readonly (readonly [string, string])[]
+}
+
+/** A verified certificate. Behind a proxy that ends TLS, the issuer, alternative names, serial and expiry are absent. */
+export interface ClientCertificate {
+  commonName: string
+  /** Subject fields by short name, such as `O`. A field that is repeated, or longer than 1,024 characters, is omitted. */
+  subject: Record<string, string>
+  /** SHA-256, in hexadecimal with colons. Empty if a proxy does not report it. */
+  fingerprint: string
+  /** The only tenant in which the client can be accepted, by `tls.tenantCas` or `tls.tenantFromCert`. */
+  tenant?: string
+  /** Such as `O=Acme, CN=Device CA`. Any trusted CA can issue under any name, so this does not prove which one did. */
+  issuer?: string
+  /** Up to 16 subject alternative names, such as `DNS:pump.example.net` or `URI:urn:pump:7`. */
+  altNames?: string[]
+  /** The serial number in upper-case hexadecimal. */
+  serial?: string
+  /** In ISO 8601. */
+  expiresAt?: string
 }
 
 export interface AwayClient {
@@ -60,6 +79,8 @@ export interface AwayClient {
   /** The client's user name. See {@link Identity.user}. */
   user: string
   clientId: string
+  /** The client's role, if the provider `builtin` has admitted it by its certificate alone. */
+  certificateRole?: string
 }
 
 export type AuthResult =

@@ -7,6 +7,7 @@ import { formatUnixMs } from '../../base/clock.ts'
 import type { InboxHead } from '../../inbox/index.ts'
 import { type CollectedSession, cutMergedPage } from '../../mqtt/merge-pages.ts'
 import type { StoredTenant } from '../../rpc/generated/diagnostics.ts'
+import type { ClientCertificate } from '../../rpc/generated/mqtt.ts'
 import type { UnreachableNode } from '../../rpc/index.ts'
 
 export interface SessionInfo {
@@ -51,6 +52,8 @@ export interface SessionInfo {
    * Messages that a full queue dropped, plus those that the current connection dropped as too many or too large.
    */
   lost: number | null
+  /** The verified certificate of the current connection, if any. */
+  certificate: ClientCertificate | null
 }
 
 export interface SessionList {
@@ -128,6 +131,7 @@ export function sessionOf({ client, open, node, head }: CollectedSession, nameOf
     messagesIn: open.messagesIn,
     messagesOut: open.messagesOut,
     lost: open.lost + (queued?.droppedMessages ?? 0),
+    certificate: open.certificate,
   }
 }
 
@@ -156,5 +160,6 @@ function storedSession(head: InboxHead, nameOf: (id: string) => string): Session
     messagesIn: null,
     messagesOut: null,
     lost: head.droppedMessages ?? 0,
+    certificate: null,
   }
 }

@@ -1,6 +1,6 @@
 /** Response schemas of the session routes. */
 import { type TProperties, Type } from '@sinclair/typebox'
-import { choice, field, list, object, orNull, record, TEXT } from '../schema.ts'
+import { choice, field, list, nullable, object, orNull, record, TEXT } from '../schema.ts'
 
 const COUNT = field('integer')
 export const NEXT = orNull('string', 'Pass as `after` to get the next page. null on the last page.')
@@ -65,6 +65,17 @@ export const SESSION = object({
   lost: orNull(
     'integer',
     'Messages that a full queue dropped, plus those that the current connection dropped as too many or too large.',
+  ),
+  certificate: nullable(
+    object({
+      subject: TEXT,
+      issuer: TEXT,
+      altNames: list(TEXT, 'Up to 16 subject alternative names.'),
+      serial: field('string', 'In hexadecimal.'),
+      expiresAt: orNull('string', 'In ISO 8601.'),
+      fingerprint: field('string', 'SHA-256, as bans take it.'),
+    }),
+    'The verified certificate of the current connection, if any. Fields that a proxy does not report are empty.',
   ),
 })
 export const SESSIONS = object({ sessions: list(SESSION), next: NEXT, silent: SILENT })

@@ -4,7 +4,7 @@ import type { ClientAcl } from '../acl.ts'
 import type { FileRules, FileSubject } from '../file-permissions.ts'
 import { userKey } from '../users-file.ts'
 import { type Policy, TenantPolicies } from './policy.ts'
-import { decodeUser, type User } from './records.ts'
+import { DEFAULT_ROLE, decodeUser, type User } from './records.ts'
 
 /** A snapshot of a user's permissions. When the user or its roles change, a new object replaces this one. */
 export class UserRules implements FileRules {
@@ -15,7 +15,7 @@ export class UserRules implements FileRules {
   #shared: ClientAcl | null = null
 
   /** @param user null if the user does not exist */
-  constructor(user: User | null, policy: Policy, limits?: ClientLimits) {
+  constructor(user: Pick<User, 'disabled' | 'clientId'> | null, policy: Policy, limits?: ClientLimits) {
     this.#user = user && { disabled: user.disabled, clientId: user.clientId }
     this.#policy = policy
     this.#limits = limits
@@ -42,6 +42,10 @@ export class UserRules implements FileRules {
   }
 }
 
+function accountKey(tenant: string, name: string, certificateRole?: string): string {
+  return certificateRole === undefined ? userKey(tenant, name) : `${userKey(tenant, name)}\0${certificateRole}`
+}
+
 const DELETED = new UserRules(null, null)
 
 /** The current access rules of one user. All of that user's connections on this node share this object. */
@@ -49,13 +53,16 @@ export class Account {
   readonly #accounts: Accounts
   readonly #tenant: string
   readonly #name: string
+  /** The role that applies while no such user is stored. Only for clients that a certificate alone has admitted. */
+  readonly #certificateRole: string | undefined
   #rules = DELETED
   /**
    * The tenant's cache of compiled ACLs, from which this user's rules were taken. Null once the user has been deleted.
    */
   #policies: TenantPolicies | null = null
 
-  constructor(accounts: Accounts, tenant: string, name: string) {
+  constructor(accounts: Accounts, tenant: string, name: string, certificateRole?: string) {
+    this.#certificateRole = certificateRole
     this.#accounts = accounts
     this.#tenant = tenant
     this.#name = name
@@ -81,7 +88,9 @@ export class Account {
   }
 
   reload(): void {
-    const user = this.#accounts.find(this.#tenant, this.#name)
+    const role = this.#certificateRole
+    const unstored = role === undefined ? null : { roles: [role], disabled: false, clientId: null }
+    const user = this.#accounts.find(this.#tenant, this.#name) ?? unstored
     this.#policies = user && this.#accounts.policiesOf(this.#tenant)
     this.#rules =
       user === null ? DELETED : new UserRules(user, this.#policies!.of(user.roles), this.#policies!.limitsOf(user))
@@ -105,6 +114,8 @@ export class Accounts {
     if (this.#accounts.get(key)?.deref() === undefined) this.#accounts.delete(key)
   })
   readonly #policies = new Map<string, TenantPolicies>()
+  /** The roles by tenant that certificates have named. A user has one account for each role of its certificates. */
+  readonly #certificateRoles = new Map<string, Set<string>>()
   readonly #unwatch: () => void
 
   constructor(records: RecordReader) {
@@ -118,15 +129,21 @@ export class Accounts {
     return record && decodeUser(record)
   }
 
+  hasRole(tenant: string, name: string): boolean {
+    return name === DEFAULT_ROLE || this.records.get({ table: 'roles', tenant, name }) !== null
+  }
+
   /**
    * Returns a user's account. The account stays up to date with changes to the user for as long as the caller holds a
    * reference to it.
    */
-  open(tenant: string, name: string): Account {
-    const key = userKey(tenant, name)
+  open(tenant: string, name: string, certificateRole?: string): Account {
+    const key = accountKey(tenant, name, certificateRole)
     const known = this.#accounts.get(key)?.deref()
     if (known !== undefined && known.rules !== DELETED) return known
-    const account = new Account(this, tenant, name)
+    const account = new Account(this, tenant, name, certificateRole)
+    if (certificateRole !== undefined)
+      this.#certificateRoles.set(tenant, (this.#certificateRoles.get(tenant) ?? new Set<string>()).add(certificateRole))
     this.#accounts.set(key, new WeakRef(account))
     this.#collected.register(account, key)
     return account
@@ -154,11 +171,16 @@ export class Accounts {
     for (const { table, tenant, name } of changed) {
       if (table === 'roles') this.#expire(tenant)
       if (table !== 'users') continue
-      const account = this.#accounts.get(userKey(tenant, name))?.deref()
-      if (account === undefined || account.deleted) continue
-      account.reload()
-      this.generation++
+      this.#reload(accountKey(tenant, name))
+      for (const role of this.#certificateRoles.get(tenant) ?? []) this.#reload(accountKey(tenant, name, role))
     }
+  }
+
+  #reload(key: string): void {
+    const account = this.#accounts.get(key)?.deref()
+    if (account === undefined || account.deleted) return
+    account.reload()
+    this.generation++
   }
 
   /**

@@ -10,6 +10,7 @@ import { DEFAULT_COST_MS, parseStoredPassword } from '../password.ts'
 import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from '../passwords/checker.ts'
 import { Accounts } from './accounts.ts'
 import { BoundClientIds, type ClientIdBindings } from './bound-client-ids.ts'
+import { admitByCertificate } from './certificate-login.ts'
 import type { User } from './records.ts'
 
 export interface BuiltinAuthOptions extends PasswordProviderOptions {
@@ -57,7 +58,8 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
 
   authenticate(request: AuthRequest, _owner?: string, wait?: LoginWait): AuthResult | Promise<AuthResult> {
     const { certificates, tenantFromUser } = this.#options
-    const claim = readClaim(request, certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING, tenantFromUser)
+    const mapping = certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING
+    const claim = readClaim(request, mapping, tenantFromUser)
     if (!claim.ok) return refused(0x86, claim.reason)
     if (claim.user === null)
       return request.password === null ? refused(0x87, 'a user name is required') : BAD_CREDENTIALS
@@ -66,8 +68,9 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
     const subject = { tenant: claim.tenant, user: claim.user, clientId: request.clientId }
     if (claim.proven) {
       const user = accounts.find(claim.tenant, claim.user)
-      if (user === null) return refused(0x87, 'the user that the certificate names does not exist')
-      return admit(accounts, user, { by: 'certificate', ...subject })
+      const certified: FileSubject = { by: 'certificate', ...subject }
+      if (user === null) return admitByCertificate(accounts, certified, request.certificate!, mapping)
+      return admit(accounts, user, certified)
     }
     if (request.password === null) return BAD_CREDENTIALS
     return this.#checkPassword(accounts, { by: 'password', ...subject }, request, wait)
@@ -77,9 +80,9 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
    * Checks whether an offline client may publish its will message. While the stored users and roles are not loaded yet,
    * every will is allowed, because a refused will would be lost.
    */
-  mayPublishWill({ tenant, user, clientId }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
+  mayPublishWill({ tenant, user, clientId, certificateRole }: AwayClient, { topic }: Pick<Message, 'topic'>): boolean {
     if (!this.#accounts?.records.loaded) return true
-    const account = this.#accounts.open(tenant, user)
+    const account = this.#accounts.open(tenant, user, certificateRole)
     return new FilePermissions(account, { tenant, user, clientId, by: 'password' }).publish(topic)
   }
 

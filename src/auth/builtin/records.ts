@@ -188,11 +188,15 @@ export function decodeToken(record: RecordContent): Token {
   return { tenant: record.tenant || null, name: record.name, role, secretHash, createdMs, expiresMs }
 }
 
+export function isRecordName(name: string): boolean {
+  const isText = typeof name === 'string' && name !== '' && !/[\p{Cc}\p{Cs}]/u.test(name)
+  return isText && Buffer.byteLength(name) <= USER_LIMITS.nameBytesMax
+}
+
 /** Throws INVALID_ARGUMENT unless `name` can name a user, a role or a token. `what` says which, for the message. */
 export function validateName(what: string, name: string): void {
   const { nameBytesMax } = USER_LIMITS
-  const isText = typeof name === 'string' && name !== '' && !/[\p{Cc}\p{Cs}]/u.test(name)
-  if (isText && Buffer.byteLength(name) <= nameBytesMax) return
+  if (isRecordName(name)) return
   const quoted = typeof name === 'string' ? ` ${JSON.stringify(name.slice(0, 100))}` : ''
   throw invalid(`${what}${quoted}`, `expected 1 to ${nameBytesMax} bytes of text without control characters`)
 }

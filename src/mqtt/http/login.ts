@@ -9,7 +9,7 @@ import { LoginWait } from '../../plugin/login-wait.ts'
 import { withUserLimits } from '../../tenant/index.ts'
 import { BUSY, type Ticket } from '../admission/index.ts'
 import { hasControlCharacters, REASON } from '../codec/index.ts'
-import { checkCertificateTenant } from '../lifecycle/auth-request.ts'
+import { applyCertificate, toClientCertificate } from '../lifecycle/auth-request.ts'
 import { isRefusal, SessionAccess, STORE_UNAVAILABLE } from '../lifecycle/session-access.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
@@ -141,7 +141,7 @@ export class ConnectionLogin {
     const { auth, assignClientId } = this.#services
     const user =
       username !== null && withoutToken(username) === username && userNameReader(auth.tenantFromUser)(username).user
-    const name = given ?? (user || socket.certificate?.commonName) ?? ''
+    const name = socket.certificateClientId ?? given ?? (user || socket.certificate?.commonName) ?? ''
     const isAssigned = !isClientId(name)
     return { socket, username, password, clientId: isAssigned ? assignClientId() : name, isAssigned }
   }
@@ -162,7 +162,7 @@ export class ConnectionLogin {
       const isAnonymous = claim.username === null && claim.password === null
       if (!isDenied || !isAnonymous) throw this.#refuse(claim, null, result)
       // Many clients send credentials only after this challenge, so it is no failed login unless a certificate was refused.
-      if (claim.socket.certificate !== null) this.#report(claim, null, result)
+      if (claim.socket.certificate !== null || claim.socket.rejectedCertificate) this.#report(claim, null, result)
       throw new RequestRefused(401, result.reason, result.reasonCode)
     }
     const { identity } = result
@@ -206,7 +206,7 @@ export class ConnectionLogin {
 
   async #verify({ socket, clientId, username, password }: Claim, wait: LoginWait): Promise<AuthResult> {
     const { admission, auth, clock } = this.#services
-    const { remoteAddress: address, listener, certificate } = socket
+    const { remoteAddress: address, listener } = socket
     const startedMs = clock.monotonic()
     const response = auth.authenticate(
       {
@@ -216,14 +216,14 @@ export class ConnectionLogin {
         password,
         address,
         listener,
-        certificate,
+        certificate: toClientCertificate(socket),
         userProperties: [],
       },
       wait,
     )
     const result = await response
     if (response instanceof Promise && !wait.hasBegun) admission.loginTook(clock.monotonic() - startedMs)
-    return checkCertificateTenant(result, socket)
+    return applyCertificate(result, socket)
   }
 
   #checkRate(tenant: TenantId): Promise<Refusal | null> {

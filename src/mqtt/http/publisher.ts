@@ -50,7 +50,7 @@ export class DevicePublisher {
       router.admit('device', tenant, message, (error) => {
         if (error) throw error
       })
-      const context = { user: identity.user, sender: () => senderOf(auth, identity.user, socket) }
+      const context = { user: identity.user, sender: () => senderOf(auth, identity, socket) }
       const receivers = await router.publish('device', tenant, message, context)
       if (events.messages) report(null, receivers)
       return receivers

@@ -145,8 +145,9 @@ export class HeldPublishes {
   #pass(message: Message, dedup: DedupKey, done: Published, source?: Source): void {
     this.hasForwarded = true
     const client = this.#client
-    const { user } = client.session.identity!
-    const context = { dedup, source, sender: () => senderOf(this.#services.auth, user, client.socket), user }
+    const identity = client.session.identity!
+    const { user } = identity
+    const context = { dedup, source, sender: () => senderOf(this.#services.auth, identity, client.socket), user }
     const { router, scheduler } = this.#services
     router.pass('client', client.tenant, message, context, done)
     // Each held publish ends a run of parsing, so the connection never reaches its own check of the budget.

@@ -435,6 +435,6 @@ function toWill(
     publisher: agreement.clientId,
   }
   const delaySeconds = will.properties.willDelayInterval ?? 0
-  const { listener } = client.socket
-  return services.auth.hasOwnProvider?.(listener) ? { message, delaySeconds, listener } : { message, delaySeconds }
+  const listener = services.auth.storedListener?.(client.socket.listener, client.session.identity!)
+  return listener ? { message, delaySeconds, listener } : { message, delaySeconds }
 }

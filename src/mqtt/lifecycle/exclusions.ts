@@ -15,7 +15,6 @@ const BANNED: Readonly<Record<BanKind, Refusal>> = {
   address: { reasonCode: REASON.BANNED, reason: 'The address is banned' },
   certificate: { reasonCode: REASON.BANNED, reason: 'The client certificate is banned' },
 }
-const REVOKED: Refusal = { reasonCode: REASON.NOT_AUTHORIZED, reason: 'The client certificate is revoked' }
 const OTHER_NETWORK: Refusal = {
   reasonCode: REASON.NOT_AUTHORIZED,
   reason: 'The user may not connect from this network',
@@ -38,7 +37,7 @@ interface Connecting {
 }
 
 /**
- * Decides whether a client is refused because it is banned, because its certificate is revoked by the listener's CRL, or
+ * Decides whether a client is refused because it is banned, because its listener no longer trusts its certificate, or
  * because it is outside its user's networks. This overrides the auth plugin.
  */
 export class Exclusions {
@@ -47,7 +46,7 @@ export class Exclusions {
   readonly #barriers: Barriers | undefined
   /** The clients that were admitted while the metadata was missing. */
   readonly #early = new WeakSet<Connecting>()
-  /** The listeners that have a CRL, by name. */
+  /** The listeners that use TLS, by name. */
   #listeners = new Map<string, Listener>()
 
   constructor(bans: BanList | null, metadata: Metadata, barriers?: Barriers) {
@@ -57,16 +56,16 @@ export class Exclusions {
   }
 
   useListeners(listeners: readonly Listener[]): void {
-    this.#listeners = new Map(listeners.filter(({ revocations }) => revocations).map((each) => [each.name, each]))
+    this.#listeners = new Map(listeners.filter(({ trust }) => trust).map((each) => [each.name, each]))
   }
 
   /**
-   * A number that changes when the bans change, the metadata arrives or a listener reloads its CRL. Open connections must
+   * A number that changes when the bans change, the metadata arrives or a listener's CAs or CRLs change. Open connections must
    * then be checked again.
    */
   get generation(): number {
     let generation = (this.#bans?.generation ?? 0) + (this.#metadata.missing ? 0 : 1)
-    for (const { counters } of this.#listeners.values()) generation += counters.certificateReloads
+    for (const { trust } of this.#listeners.values()) generation += trust!.generation
     return generation
   }
 
@@ -114,9 +113,13 @@ export class Exclusions {
    */
   check({ clientId, socket }: Connecting, identity: Identity | null): Refusal | null {
     const { certificate, remoteAddress: address } = socket
-    if (certificate !== null && this.#listeners.get(socket.listener)?.revocations?.problemOf(certificate))
-      return REVOKED
-    const kind = this.#bans?.match({ clientId, address, fingerprint: certificate?.fingerprint ?? null, identity })
+    const distrust =
+      certificate && this.#listeners.get(socket.listener)?.trust?.check(certificate, identity?.tenant ?? null)
+    if (distrust) {
+      const reasonCode = distrust.isTemporary ? REASON.SERVER_BUSY : REASON.NOT_AUTHORIZED
+      return { reasonCode, reason: distrust.problem }
+    }
+    const kind = this.#bans?.match({ clientId, address, fingerprint: certificate?.fingerprint || null, identity })
     if (kind) return BANNED[kind]
     const networks = identity && currentLimits(identity)?.networks
     if (!networks) return null

@@ -1,6 +1,7 @@
 import { toCivil } from '../../base/civil-time.ts'
 import type { TenantId } from '../../base/ids.ts'
 import { sortsAfter, TopKStrings } from '../../base/top-k.ts'
+import type { ClientCertificate } from '../../plugin/contract.ts'
 import type {
   ClientSubscription,
   SearchClientsRequest,
@@ -20,6 +21,7 @@ import {
   toClientSubscription,
 } from '../subscription-page.ts'
 import type { Subscribed } from '../subscriptions/subscriptions.ts'
+import { toClientCertificate } from './auth-request.ts'
 import { clientMatcher, type Ranked, Ranking } from './client-search.ts'
 import type { LocalClients } from './local-clients.ts'
 import type { SessionDriver } from './session-driver.ts'
@@ -245,6 +247,16 @@ export class OpenSessions {
       messagesIn: driver.receivedMessages,
       messagesOut: driver.sentMessages,
       lost: driver.lostMessages,
+      certificate: describeCertificate(toClientCertificate(socket)),
     }
   }
+}
+
+function describeCertificate(certificate: ClientCertificate | null): proto.ClientCertificate | null {
+  if (certificate === null) return null
+  const { issuer = '', altNames = [], serial = '', expiresAt = null, fingerprint } = certificate
+  const fields = Object.entries(certificate.subject).map(
+    ([name, value]) => `${name}=${value.replaceAll(/[\\,]/g, '\\$&')}`,
+  )
+  return { subject: fields.join(', '), issuer, altNames, serial, expiresAt, fingerprint }
 }

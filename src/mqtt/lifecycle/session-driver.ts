@@ -35,7 +35,7 @@ import { closeForLostSession } from '../subscriptions/persistent-subscriptions.t
 import { SubscriptionHandler, type SubscriptionServices } from '../subscriptions/subscription-handler.ts'
 import { Arrival, type ArrivalServices, type Arriving } from './arrival.ts'
 import { type AttachingClient, type AttachServices, attach, needsPresence } from './attach.ts'
-import { checkCertificateTenant, toAuthRequest } from './auth-request.ts'
+import { applyCertificate, toAuthRequest } from './auth-request.ts'
 import { offlineReason } from './offline-reason.ts'
 import type { QueueLimitUpdates } from './queue-limit-updates.ts'
 
@@ -308,7 +308,10 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #begin(packet: Connect): void {
     this.#version = packet.version
     this.#clientPacketBytesMax = packet.properties.maximumPacketSize ?? Number.POSITIVE_INFINITY
-    this.#clientId = packet.clientId === '' ? this.#services.assignClientId() : packet.clientId
+    const certified = this.socket.certificateClientId
+    // An MQTT 5 client that sends no id must get it in the CONNACK [MQTT-3.2.2-16], so its id counts as assigned.
+    if (certified !== undefined && (packet.clientId !== '' || packet.version !== 5)) packet.clientId = certified
+    this.#clientId = packet.clientId === '' ? (certified ?? this.#services.assignClientId()) : packet.clientId
   }
 
   onDecodeError(error: DecodeError): void {
@@ -521,7 +524,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   #authenticated(response: ExtendedAuthResult): void {
-    const result = checkCertificateTenant(response, this.socket)
+    const result = applyCertificate(response, this.socket)
     if (result.result !== 'continue') this.#exchange = null
     if (result.result !== 'accepted') {
       return this.step({ type: 'authenticated', result, settings: null, assignedClientId: this.#clientId })

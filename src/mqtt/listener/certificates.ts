@@ -1,20 +1,22 @@
 import { createPrivateKey, type KeyObject } from 'node:crypto'
-import { createSecureContext, type PeerCertificate } from 'node:tls'
+import { createSecureContext } from 'node:tls'
 import { fingerprint } from '../../auth/file-watch.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { PEM_BYTES_MAX, readBoundedFile } from '../../base/io/bounded-read.ts'
 import { tlsPolicy } from '../../base/tls-policy.ts'
 import { chainToSend, completeChain, joinPem } from './certificate-chain.ts'
-import type { CertificateInfo, TlsOptions } from './contract.ts'
+import { bindCas, type CaFile, type ClientCas, caFilesOf } from './client-cas.ts'
+import type { TlsOptions } from './contract.ts'
 import { parseCrls } from './crl.ts'
+import { authorityOf, Issuers } from './issuers.ts'
 import { earliestExpiryMs, type PemCertificate, parseCertificates, withTrustAnchors } from './pem.ts'
-import { Issuers, Revocations } from './revocations.ts'
+import { Revocations } from './revocations.ts'
 
 /** Maximum size of a CRL file. It is parsed on the event loop. */
 const CRL_BYTES_MAX = 8 * 1024 * 1024
 
 /** Paths of an endpoint's PEM files, and its ciphers, whose security level decides which keys are usable. */
-export type PemFiles = Pick<TlsOptions, 'ciphers' | 'cert' | 'key' | 'chain' | 'ca' | 'crl'>
+export type PemFiles = Pick<TlsOptions, 'ciphers' | 'cert' | 'key' | 'chain' | 'ca' | 'tenantCas' | 'crl'>
 
 /** The bytes of an endpoint's files, by the name of their option. */
 export type PemContents = Map<string, Buffer>
@@ -27,6 +29,7 @@ export interface Credentials {
   fullChain: Buffer
   /** The trusted CA certificates. An intermediate CA in this bundle is trusted even if its root CA is not included. */
   ca: Buffer | null
+  clientCas: ClientCas
   /**
    * The certificate revocation lists (CRLs). Absent if `tls.crl` is not set. Also absent in the child processes that
    * handle TLS for a node, because the node's own process checks the CRLs.
@@ -62,12 +65,11 @@ export async function loadCredentials(
   const stamp = await stampOf(tls)
   const certFile = await read('cert', tls.cert)
   const key = await read('key', tls.key)
-  const caFile = tls.ca === null ? null : await read('ca', tls.ca)
   const issuers = tls.chain ? certificatesIn(endpoint, `tls.chain: "${tls.chain}"`, await read('chain', tls.chain)) : []
   const chain = completeChain(certificatesIn(endpoint, `tls.cert: "${tls.cert}"`, certFile), issuers)
   const cert = joinPem(chainToSend(chain))
   const privateKey = privateKeyIn(endpoint, `tls.key: "${tls.key}"`, key)
-  const authorities = caFile && certificatesIn(endpoint, `tls.ca: "${tls.ca}"`, caFile)
+  const { authorities, clientCas } = await loadCas(endpoint, tls, read)
   const leaf = chain[0]!.x509
   // Check explicitly that the key matches the certificate. OpenSSL misses a mismatch if their algorithms differ, such
   // as an RSA certificate with an EC key.
@@ -90,6 +92,7 @@ export async function loadCredentials(
     key,
     fullChain: joinPem(completeChain(chain, authorities ?? [])),
     ca,
+    clientCas,
     revocations: tls.crl ? revocationsIn(endpoint, tls.crl, await read('crl', tls.crl), authorities ?? []) : undefined,
     expiresAtMs: Date.parse(leaf.validTo),
     chainExpiresAtMs: earliestExpiryMs(chain),
@@ -103,8 +106,45 @@ export async function loadCredentials(
  * value.
  */
 export async function stampOf(tls: PemFiles): Promise<string> {
-  const paths = [tls.cert, tls.key, tls.chain ?? null, tls.ca, tls.crl ?? null].filter((path) => path !== null)
-  return (await Promise.all(paths.map(fingerprint))).join(' ')
+  const paths = [tls.cert, tls.key, tls.chain ?? null, tls.crl ?? null].filter((path) => path !== null)
+  // The option counts too, because a reload can bind an unchanged file to another tenant.
+  const cas = caFilesOf(tls).map(async ({ option, path }) => `${option}=${await fingerprint(path)}`)
+  return (await Promise.all([...paths.map(fingerprint), ...cas])).join(' ')
+}
+
+/** Reads `tls.ca` and `tls.tenantCas`. `authorities` is null if neither is set. */
+async function loadCas(
+  endpoint: string,
+  tls: PemFiles,
+  read: (option: string, path: string) => Promise<Buffer>,
+): Promise<{ authorities: PemCertificate[] | null; clientCas: ClientCas }> {
+  const files: (CaFile & { certificates: PemCertificate[] })[] = []
+  for (const file of caFilesOf(tls)) {
+    const { option, path } = file
+    files.push({
+      certificates: certificatesIn(endpoint, `tls.${option}: "${path}"`, await read(option, path)),
+      ...file,
+    })
+  }
+  const authorities = files.length === 0 ? null : files.flatMap(({ certificates }) => certificates)
+  try {
+    return { authorities, clientCas: bindCas(files) }
+  } catch (error) {
+    throw invalid(endpoint, (error as Error).message, error)
+  }
+}
+
+/** Returns the ids of the CAs that the files hold now. Rejects if one is unusable, or ends within a BEGIN line. */
+export async function readCaIds(endpoint: string, tls: PemFiles): Promise<Set<string>> {
+  const ids = new Set<string>()
+  for (const { option, path } of caFilesOf(tls)) {
+    const pem = await readPem(endpoint, option, path)
+    const lastLine = pem.toString('latin1', pem.lastIndexOf('\n') + 1)
+    if (lastLine !== '' && '-----BEGIN CERTIFICATE-----'.startsWith(lastLine))
+      throw invalid(endpoint, `tls.${option}: "${path}" is truncated`)
+    for (const { x509 } of certificatesIn(endpoint, `tls.${option}: "${path}"`, pem)) ids.add(authorityOf(x509).id)
+  }
+  return ids
 }
 
 function revocationsIn(endpoint: string, path: string, file: Buffer, authorities: PemCertificate[]): Revocations {
@@ -157,28 +197,4 @@ function privateKeyIn(endpoint: string, file: string, pem: Buffer): KeyObject {
 
 function invalid(endpoint: string, problem: string, cause?: unknown): BrokerError {
   return new BrokerError('CONFIG_INVALID', `${endpoint}.${problem}`, { cause })
-}
-
-/**
- * Extracts the fields of a verified client certificate. A subject field that occurs more than once is ambiguous and is
- * omitted.
- */
-export function describeCertificate(peer: PeerCertificate): CertificateInfo {
-  const subject: Record<string, string> = {}
-  for (const [field, value] of Object.entries(peer.subject ?? {})) {
-    if (typeof value === 'string') subject[field] = value
-  }
-  return { commonName: subject.CN ?? '', subject, fingerprint: peer.fingerprint256 }
-}
-
-const SUBJECT_FIELDS = { none: null, cn: 'CN', o: 'O', ou: 'OU' } as const
-
-/**
- * Returns the tenant named by a certificate, or '' if the field is missing. Returns null if there is no certificate or
- * `tenantFromCert` is off.
- */
-export function tenantOf(certificate: CertificateInfo | null, from: TlsOptions['tenantFromCert']): string | null {
-  const field = SUBJECT_FIELDS[from]
-  if (field === null || certificate === null) return null
-  return certificate.subject[field] ?? ''
 }

@@ -1,3 +1,4 @@
+import type { CertificateField } from '../../auth/identity.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
@@ -58,42 +59,73 @@ export interface ConnectionInfo {
   readonly remotePort: number
   /** True if the connection uses TLS. */
   readonly secure: boolean
-  /** The client's certificate, verified against `tls.ca`, or null if there is none. */
+  /** The client's certificate, verified by the listener or by a trusted proxy, or null if there is none. */
   readonly certificate: CertificateInfo | null
   /**
-   * The tenant name taken from the client certificate's field that `tls.tenantFromCert` selects. Empty if the field is
-   * missing, and null if the option does not apply.
+   * The tenant to which the certificate's CA is bound, or else the field that `tls.tenantFromCert` selects. Empty if that
+   * field is missing, and null if neither applies.
    */
   readonly certificateTenant: string | null
+  /** The field that `tls.clientIdFromCert` selects. It replaces the id that the client sends. */
+  readonly certificateClientId?: string
+  /** An optional certificate that failed verification. It explains a refusal, and proves nothing. */
+  readonly rejectedCertificate?: { problem: string; commonName: string; tenant: string | null }
   /** Monotonic time at which the socket was accepted. The CONNECT timeout starts here. */
   readonly acceptedAtMs: number
   /** How long the handshakes of a TLS connection took, which postpones that timeout. */
   readonly handshakeMs?: number
 }
 
+/** A verified certificate. What a proxy does not report is empty or null. */
 export interface CertificateInfo {
   commonName: string
   /** Subject fields by short name, such as `O`. Fields that occur more than once are omitted. */
   subject: Record<string, string>
   /** The certificate's SHA-256 fingerprint, in hexadecimal with colons. */
   fingerprint: string
-  /**
-   * The issuer and serial number for revocation checks. Set only on a listener with a certificate revocation list. Null
-   * if the issuer is not in `tls.ca`.
-   */
-  issuance?: Issuance | null
-}
-
-/** The issuer and serial number by which a certificate revocation list (CRL) identifies a certificate. */
-export interface Issuance {
-  /** A digest of the issuing CA's public key. */
-  issuer: string
+  /** The serial number in hexadecimal. */
   serial: string
+  expiresAtMs: number | null
+  /** The subject alternative names, one per line. A string takes less memory than a list. */
+  altNames: string
+  issuer: CertificateIssuer
 }
 
-export interface RevocationCheck {
-  /** Returns why the listener's CRLs rule out a verified certificate, or null if they do not. */
-  problemOf(certificate: CertificateInfo): string | null
+export interface CertificateIssuer {
+  readonly name: string
+  /** The id of the key that has signed the certificate. Null if it is neither listed nor in the client's verified chain. */
+  readonly key: string | null
+  /**
+   * The id of the nearest listed CA above the certificate. A resumed TLS session has no chain, so below an unlisted
+   * intermediate this is the id of the whole set of CAs.
+   */
+  readonly anchor: string
+}
+
+/** A certificate that failed verification. */
+export interface RejectedCertificate {
+  problem: string
+  commonName: string
+  /** The id of the listed CA that has signed it, if any. */
+  issuerKey: string | null
+}
+
+export interface Distrust {
+  problem: string
+  /** True if a new handshake may well succeed. */
+  isTemporary?: true
+}
+
+export interface CertificateTrust {
+  /** Increases whenever {@link check} may decide differently. */
+  readonly generation: number
+  /** Set while several CAs are not bound to a tenant. */
+  readonly warning: string | null
+  /**
+   * Returns why the listener's current CAs and CRLs rule out a verified certificate, or null.
+   * @param tenant the client's tenant, or null before authentication
+   */
+  check(certificate: CertificateInfo, tenant: string | null): Distrust | null
 }
 
 /** One entry of `mqtt.listeners`. */
@@ -115,7 +147,7 @@ export interface ListenerOptions {
    * Clients that send no origin are always accepted.
    */
   origins?: readonly string[]
-  /** Addresses and CIDR ranges of the proxies whose `X-Forwarded-For` is trusted. Absent or empty trusts none. */
+  /** Addresses and CIDR ranges of the proxies whose `X-Forwarded-For` and `tls.fromProxy` are trusted. Absent or empty trusts none. */
   trustedProxies?: readonly string[]
 }
 
@@ -128,6 +160,8 @@ export interface TlsOptions extends TlsSettings {
   /** The file with the issuers of `cert`, if that holds only the server's own certificate. */
   chain?: string | null
   ca: string | null
+  /** Further CA files by tenant. Their certificates are valid only in that tenant. */
+  tenantCas?: Readonly<Record<string, string>> | null
   /** The file with the certificate revocation lists for client certificates. */
   crl?: string | null
   /** Maximum data in a TLS record that is sent after the handshake. */
@@ -135,7 +169,10 @@ export interface TlsOptions extends TlsSettings {
   /** The lifetime of a session ticket. 0 disables resumption. */
   resumptionSeconds?: number
   requireClientCert: boolean
-  tenantFromCert: 'none' | 'cn' | 'o' | 'ou'
+  tenantFromCert: CertificateField
+  clientIdFromCert?: CertificateField
+  /** What a listener without TLS reads about the client's certificate from the PROXY header. */
+  fromProxy?: 'off' | 'cn' | 'fields'
 }
 
 /**
@@ -164,8 +201,8 @@ export interface Listener {
   readonly counters: Readonly<ListenerCounters>
   /** Metrics on the expiry and reloads of the listener's certificates; null without TLS. */
   readonly certificates: MetricSource | null
-  /** The CRLs in use, which a reload of the certificates replaces; null without `tls.crl`. */
-  readonly revocations: RevocationCheck | null
+  /** The CAs and CRLs in use; null without TLS. */
+  readonly trust: CertificateTrust | null
   /** Reloads the certificates. If they are unusable, it rejects and the previous ones stay in use. */
   reloadCertificates(): Promise<void>
   /** Switches to these certificate files, and loads them if they have changed. Resolves with true if it loaded them. */

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import type { CertificateInfo, Transport } from './contract.ts'
+import type { CertificateInfo, RejectedCertificate, Transport } from './contract.ts'
 import type { SocketTransport } from './socket-transport.ts'
 
 /** Why a handshake failed. Each value is also the name of a listener counter. */
@@ -10,7 +10,7 @@ export interface Origin {
   readonly acceptedAtMs: number
   remoteAddress: string
   remotePort: number
-  certificate: CertificateInfo | null
+  certificate: CertificateInfo | RejectedCertificate | null
 }
 
 /** Receives the result of a new connection's PROXY, TLS and WebSocket handshakes. */
@@ -82,6 +82,22 @@ export function recordFailure(handshake: Handshake, failure: HandshakeFailure, r
 export function fail(handshake: Handshake, failure: HandshakeFailure, reason: string | null): void {
   recordFailure(handshake, failure, reason)
   handshake.socket.destroy()
+}
+
+/** Records the client's certificate. Returns false, and closes the socket, if a valid one is required and it has none. */
+export function takeCertificate(
+  handshake: Handshake,
+  certificate: Origin['certificate'],
+  isRequired: boolean,
+): boolean {
+  handshake.certificate = certificate
+  if (!isRequired || (certificate !== null && !('problem' in certificate))) return true
+  fail(
+    handshake,
+    'tlsFailed',
+    certificate?.problem ?? 'the client sent no certificate, and tls.requireClientCert is set',
+  )
+  return false
 }
 
 /** Strips the `::ffff:` prefix that a dual-stack socket adds to IPv4 addresses. */

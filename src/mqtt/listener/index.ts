@@ -18,10 +18,10 @@
  * - A transport lives at most two seconds after `end` or the peer's close. `onClose` is called once, as the last
  *   callback.
  * - PROXY protocol is `off` or `required`. Auto-detection would let a client choose its own address. For the same
- *   reason, `X-Forwarded-For` is read only from `trustedProxies`.
+ *   reason, `X-Forwarded-For` and a proxy's report of a certificate are read only from `trustedProxies`.
  * - A client certificate that does not verify counts as absent. If changed certificate files are unusable, the old ones
  *   stay in use.
- * - A certificate that the listener's CRL rules out ends the connection, wherever its handshake ran (`revocations.ts`).
+ * - A certificate that the listener's CAs or CRL rule out ends the connection, wherever its handshake ran (`client-trust.ts`).
  * - On a node with workers, the limits are applied in the main process, also to connections that the workers accept.
  * - A unix socket file is removed only if no process listens on it.
  */

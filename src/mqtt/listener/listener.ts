@@ -1,19 +1,20 @@
 import { type AddressInfo, createServer, type Server, Socket } from 'node:net'
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Logger } from '../../base/logging.ts'
+import { type Logger, silentLogger } from '../../base/logging.ts'
 import type { MetricSource } from '../../base/metrics.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
 import type { AdmissionControl, Ticket } from '../admission/index.ts'
 import type { Admission } from './admission.ts'
+import { type CertificateClaims, claimsOf } from './certificate-claims.ts'
 import { CertificateReloader, type CertificatesInUse } from './certificate-reloader.ts'
-import { type Credentials, tenantOf } from './certificates.ts'
+import { type Credentials, readCaIds } from './certificates.ts'
+import { ClientTrust } from './client-trust.ts'
 import type {
   ConnectionHandler,
   Listener,
   ListenerCounters,
   ListenerOptions,
-  RevocationCheck,
   StageContext,
   Transport,
 } from './contract.ts'
@@ -21,7 +22,7 @@ import { CreditedAccept } from './credited-accept.ts'
 import { type BareConnection, type HandleAcceptor, HandleApplicant } from './handle-applicant.ts'
 import { HandleTransport } from './handle-transport.ts'
 import type { Handoff, SharedListener } from './handoff.ts'
-import { type HandshakeFailure, type Origin, type Outcome, plainAddress, quoted } from './handshake.ts'
+import { type HandshakeFailure, type Origin, type Outcome, plainAddress } from './handshake.ts'
 import { ListeningSocket } from './listening-socket.ts'
 import {
   type AcceptHooks,
@@ -102,6 +103,7 @@ export class OpenListener implements Listener {
   readonly name: string
   readonly type: ListenerType
   readonly counters: ListenerCounters = emptyCounters()
+  readonly trust: ClientTrust | null
   readonly #options: ListenerOptions
   readonly #context: ListenerContext
   readonly #handler: ConnectionHandler
@@ -112,6 +114,8 @@ export class OpenListener implements Listener {
   /** The listener's TLS state, or null if it does not use TLS. */
   #tls: Port | null = null
   #certificates: CertificateReloader | null = null
+  /** The current paths of the certificate files, which a reload can change. */
+  #files: ListenerOptions['tls']
   #errorLoggedAtMs = Number.NEGATIVE_INFINITY
   #closed = false
   #port = 0
@@ -135,6 +139,16 @@ export class OpenListener implements Listener {
     this.#context = context
     this.#bucket = new TokenBucket(context.connectionRatePerSecond, context.clock.monotonic())
     this.#connectionsMax = options.connectionsMax
+    this.#files = options.tls
+    this.trust = usesTls(options.type)
+      ? new ClientTrust({
+          listener: options.name,
+          clock: context.clock,
+          // A worker would only repeat the lines of the main process.
+          logger: context.handoff?.role === 'adopts' ? silentLogger : context.logger,
+          readCaIds: () => readCaIds(`mqtt.listeners.${options.name}`, this.#files),
+        })
+      : null
     this.#server = createServer({ pauseOnConnect: true, noDelay: true })
   }
 
@@ -179,15 +193,12 @@ export class OpenListener implements Listener {
     return this.#certificates
   }
 
-  get revocations(): RevocationCheck | null {
-    return this.#certificates?.current.revocations ?? null
-  }
-
   async reloadCertificates(): Promise<void> {
     await this.#certificates?.reload()
   }
 
   async refreshCertificates(files: ListenerOptions['tls']): Promise<boolean> {
+    this.#files = files
     return (await this.#certificates?.refresh(files)) ?? false
   }
 
@@ -206,6 +217,7 @@ export class OpenListener implements Listener {
     if (this.#closed) return
     this.#closed = true
     this.#certificates?.stop()
+    this.trust?.stop()
     // Closing the server frees the port immediately. The close callback is not used, because it would wait for every
     // open connection.
     if (this.#socket === null) this.#server.close()
@@ -219,6 +231,7 @@ export class OpenListener implements Listener {
   #use(credentials: Credentials): void {
     const { handshakeTimeoutMs, handshakesMax, ticketSecrets } = this.#context
     this.#stages?.use(credentials)
+    this.trust!.use(credentials)
     const context = { handshakeTimeoutMs, handshakesMax, ticketSecrets }
     this.#tls = { options: this.#options, context, credentials: { ...credentials, revocations: undefined } }
   }
@@ -479,16 +492,16 @@ export class OpenListener implements Listener {
   /** Returns false if the connection was closed instead of served. */
   #opened(transport: Transport, origin: Origin, ticket: Ticket | null = null): boolean {
     const { certificate, remoteAddress } = origin
-    const problem = certificate && this.revocations?.problemOf(certificate)
-    if (problem) {
+    const claims = certificate && claimsOf(certificate, this.#options.tls, this.trust)
+    if (typeof claims === 'string') {
       transport.destroy()
-      this.#failed('tlsFailed', remoteAddress, `${problem}: subject ${quoted(certificate.commonName)}`)
+      this.#failed('tlsFailed', remoteAddress, claims)
       return false
     }
     this.counters.handshaking--
     // Discard the connection if this listener has closed while a TLS child process was performing the handshake.
     if (this.#closed) transport.destroy()
-    else this.#handOver(origin, transport, ticket)
+    else this.#handOver(origin, transport, ticket, claims)
     return !this.#closed
   }
 
@@ -499,20 +512,25 @@ export class OpenListener implements Listener {
     this.#context.logger.warn({ listener: this.name, address, reason }, FAILURE_MESSAGES[failure])
   }
 
-  #handOver(origin: Origin, transport: Transport, ticket: Ticket | null): void {
-    const { remoteAddress, remotePort, certificate, acceptedAtMs } = origin
+  #handOver(
+    origin: Origin,
+    transport: Transport,
+    ticket: Ticket | null,
+    claims: CertificateClaims | null = null,
+  ): void {
+    const { remoteAddress, remotePort, acceptedAtMs } = origin
     const info = {
       listener: this.name,
       type: this.type,
       remoteAddress,
       remotePort,
       secure: this.#tls !== null,
-      certificate,
-      certificateTenant: tenantOf(certificate, this.#options.tls.tenantFromCert),
+      certificate: null,
+      certificateTenant: null,
       acceptedAtMs,
       handshakeMs: this.#tls === null ? 0 : Math.round(this.#context.clock.monotonic() - acceptedAtMs),
     }
-    this.#handler(transport, info, ticket)
+    this.#handler(transport, claims === null ? info : Object.assign(info, claims), ticket)
   }
 
   #discard(handle: Handle): void {

@@ -43,7 +43,7 @@ export function parseCertificates(pem: Buffer): PemCertificate[] {
  */
 export function withTrustAnchors(certificates: readonly PemCertificate[]): Buffer {
   const blocks = certificates.map(({ text, x509 }) => {
-    const hasIssuer = certificates.some((issuer) => x509.checkIssued(issuer.x509))
+    const hasIssuer = certificates.some((issuer) => x509.checkIssued(issuer.x509) && x509.verify(issuer.x509.publicKey))
     if (hasIssuer || !x509.ca || text.startsWith('-----BEGIN TRUSTED')) return text
     const lines = Buffer.concat([x509.raw, TRUSTED_FOR_TLS])
       .toString('base64')

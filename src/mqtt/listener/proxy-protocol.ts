@@ -165,7 +165,7 @@ function formatIPv6(bytes: Buffer): string {
 /**
  * Parses the TLVs, which must fill [start, end) exactly. Returns a description of the problem if they are malformed.
  */
-function readTlvs(input: Buffer, start: number, end: number): ProxyTlv[] | string {
+export function readTlvs(input: Buffer, start: number, end: number): ProxyTlv[] | string {
   const tlvs: ProxyTlv[] = []
   let at = start
   while (at < end) {

@@ -1,48 +1,14 @@
 /**
  * Checks client certificates against a listener's certificate revocation lists (CRLs).
  *
- * OpenSSL's own check is not used, because it runs only in a full TLS handshake. Instead, every handshake records which
- * CA issued the certificate ({@link Issuers}), and the node checks that record against the CRLs ({@link Revocations}).
- * This also works for resumed TLS sessions, for handshakes offloaded to another process, and for connections that are
- * already open.
+ * OpenSSL's own check is not used, because it runs only in a full TLS handshake: see `client-trust.ts`.
  *
  * The issuing CA itself must be listed in `tls.ca`, because a resumed session has no certificate chain.
  */
-import { createHash, type KeyObject, type X509Certificate } from 'node:crypto'
-import type { CertificateInfo, Issuance, RevocationCheck } from './contract.ts'
 import { type Crl, canonicalSerial } from './crl.ts'
-import type { PemCertificate } from './pem.ts'
+import type { Issuers } from './issuers.ts'
 
-interface Authority {
-  /** A digest of the CA's public key. It stays the same when the CA's certificate is renewed. */
-  id: string
-  key: KeyObject
-  x509: X509Certificate
-}
-
-/** The CAs in `tls.ca`. */
-export class Issuers {
-  readonly authorities: readonly Authority[]
-
-  constructor(certificates: readonly PemCertificate[]) {
-    this.authorities = certificates.map(({ x509 }) => {
-      const key = x509.publicKey
-      const id = createHash('sha256')
-        .update(key.export({ type: 'spki', format: 'der' }))
-        .digest('base64url')
-      return { id, key, x509 }
-    })
-  }
-
-  /** Returns a certificate's issuing CA and serial number, or null if no CA in `authorities` has signed it. */
-  issuanceOf(certificate: X509Certificate): Issuance | null {
-    // Verify the signature as well as the issuer's name. Any CA could create a subordinate CA with the same name.
-    const issuer = this.authorities.find(({ x509, key }) => certificate.checkIssued(x509) && certificate.verify(key))
-    return issuer ? { issuer: issuer.id, serial: canonicalSerial(certificate.serialNumber) } : null
-  }
-}
-
-export class Revocations implements RevocationCheck {
+export class Revocations {
   /** The earliest next-update time among the CRLs, in milliseconds since 1970. */
   readonly nextUpdateMs: number
   /** The revoked serial numbers of each CA that has a CRL. */
@@ -60,22 +26,24 @@ export class Revocations implements RevocationCheck {
       this.#serials.set(signer.id, serials)
     }
     this.nextUpdateMs = crls.reduce((soonest, crl) => Math.min(soonest, crl.nextUpdateMs ?? soonest), Infinity)
-    const chain = issuers.authorities.map(({ id, x509 }) => ({ id, issuance: issuers.issuanceOf(x509) }))
+    const chain = issuers.authorities.map(({ id, x509 }) => ({ id, x509, issuer: issuers.issuerOf(x509) }))
     // A CA below a revoked CA is revoked too. Repeat until no more are found, because one pass may get only one level
     // further down the chain.
     for (let known = -1; known < this.#revokedIssuers.size; ) {
       known = this.#revokedIssuers.size
-      for (const { id, issuance } of chain) if (issuance && this.#isRevoked(issuance)) this.#revokedIssuers.add(id)
+      for (const { id, x509, issuer } of chain)
+        if (issuer && this.#isRevoked(issuer.id, x509.serialNumber)) this.#revokedIssuers.add(id)
     }
   }
 
-  problemOf({ issuance }: CertificateInfo): string | null {
-    if (!issuance) return 'the CA that issued the client certificate is not in tls.ca, which tls.crl requires'
-    if (this.#isRevoked(issuance)) return 'the client certificate or its CA is revoked (tls.crl)'
-    return this.#serials.has(issuance.issuer) ? null : 'tls.crl has no list from the CA of the client certificate'
+  /** @param issuer the id of the CA that has signed the certificate, or null if that CA is not listed */
+  problemOf(issuer: string | null, serial: string): string | null {
+    if (issuer === null) return 'the CA that issued the client certificate is not in tls.ca, which tls.crl requires'
+    if (this.#isRevoked(issuer, serial)) return 'the client certificate or its CA is revoked (tls.crl)'
+    return this.#serials.has(issuer) ? null : 'tls.crl has no list from the CA of the client certificate'
   }
 
-  #isRevoked({ issuer, serial }: Issuance): boolean {
-    return this.#revokedIssuers.has(issuer) || this.#serials.get(issuer)?.has(serial) === true
+  #isRevoked(issuer: string, serial: string): boolean {
+    return this.#revokedIssuers.has(issuer) || this.#serials.get(issuer)?.has(canonicalSerial(serial)) === true
   }
 }

@@ -12,7 +12,7 @@ import {
   TLS_MS_MAX,
 } from './handshake.ts'
 import { paceClose } from './paced-close.ts'
-import { readProxyHeader } from './proxy-stage.ts'
+import { proxyStage } from './proxy-stage.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { TlsStage } from './tls-stage.ts'
 import { WsStage } from './ws-stage.ts'
@@ -24,7 +24,7 @@ const nothing = () => {}
 
 /** Turns an accepted socket into a transport by running the listener's PROXY, TLS and WebSocket stages. */
 export class Stages {
-  readonly #options: ListenerOptions
+  readonly #proxy: (handshake: Handshake) => void
   readonly #context: StageContext
   readonly #tls: TlsStage | null
   readonly #ws: WsStage | null
@@ -34,7 +34,7 @@ export class Stages {
 
   /** @param credentials null if the listener does not use TLS */
   constructor(options: ListenerOptions, context: StageContext, credentials: Credentials | null) {
-    this.#options = options
+    this.#proxy = proxyStage(options, (handshake) => this.#afterProxy(handshake))
     this.#context = context
     this.#tls =
       credentials &&
@@ -73,8 +73,7 @@ export class Stages {
       recordFailure(handshake, 'handshakeAborted', describeClose(handshake))
       outcome.failed(handshake.failure!, handshake.remoteAddress, handshake.reason)
     })
-    if (this.#options.proxyProtocol === 'required') readProxyHeader(handshake, (it) => this.#afterProxy(it))
-    else this.#afterProxy(handshake)
+    this.#proxy(handshake)
   }
 
   /** Uses new TLS credentials for all later handshakes. */

@@ -1,17 +1,17 @@
-import { constants, X509Certificate } from 'node:crypto'
+import { constants } from 'node:crypto'
 import type { Socket } from 'node:net'
-import { createServer, type PeerCertificate, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls'
+import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls'
 import type { Clock } from '../../base/clock.ts'
 import { Fifo } from '../../base/fifo.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
-import { describeRejectedCertificate, describeTlsError } from '../../base/tls-failure.ts'
+import { describeTlsError } from '../../base/tls-failure.ts'
 import { RECORD_BYTES_DEFAULT, RESUMPTION_SECONDS_MAX, tlsPolicy } from '../../base/tls-policy.ts'
 import type { Credentials } from './certificates.ts'
-import { describeCertificate } from './certificates.ts'
-import type { CertificateInfo, ListenerOptions, StageContext, TlsOptions } from './contract.ts'
-import { fail, type Handshake, quoted, reportStart, TLS_MS_MAX } from './handshake.ts'
+import type { ListenerOptions, StageContext, TlsOptions } from './contract.ts'
+import { fail, type Handshake, reportStart, TLS_MS_MAX, takeCertificate } from './handshake.ts'
+import { Issuers } from './issuers.ts'
+import { readPeerCertificate } from './peer-certificate.ts'
 import { parseCertificates } from './pem.ts'
-import { Issuers } from './revocations.ts'
 import { TicketKeys } from './session-tickets.ts'
 
 /**
@@ -52,11 +52,10 @@ export class TlsStage {
   readonly #waiting = new Fifo<Handshake>()
   /** The number of handshakes whose first bytes have arrived, and that wait for the scheduler. */
   #ready = 0
-  /**
-   * The CA certificates from `tls.ca`, for checking revocation. Null if the listener has no certificate revocation
-   * list.
-   */
+  /** The CAs of client certificates, or null if there are none. */
   #issuers: Issuers | null
+  /** The CAs with which each handshake began. OpenSSL keeps using those after a reload. */
+  readonly #issuersAtStart = new WeakMap<Handshake, Issuers>()
 
   constructor(options: ListenerOptions, context: StageContext, credentials: Credentials, next: Next) {
     this.#options = options
@@ -66,7 +65,7 @@ export class TlsStage {
     this.#handshakesMax = context.handshakesMax
     this.#requireClientCert = options.tls.requireClientCert
     this.#next = next
-    this.#issuers = options.tls.crl ? issuersOf(credentials) : null
+    this.#issuers = issuersOf(credentials)
     this.#server = createServer({
       ...secureOptions(credentials, options.tls),
       ALPNCallback: options.type === 'tls' ? selectMqttProtocol : selectHttpProtocol,
@@ -93,7 +92,9 @@ export class TlsStage {
   use(credentials: Credentials): void {
     this.#server.setSecureContext(secureOptions(credentials, this.#options.tls))
     this.#installTicketKeys(credentials)
-    this.#issuers &&= issuersOf(credentials)
+    this.#issuers = issuersOf(credentials)
+    // A reload can add the first CA, and `setSecureContext` leaves this option alone.
+    Object.assign(this.#server, { requestCert: credentials.ca !== null })
   }
 
   #installTicketKeys({ ca }: Credentials): void {
@@ -135,6 +136,7 @@ export class TlsStage {
     this.#ready--
     if (!handshake.socket.destroyed) {
       reportStart(handshake)
+      if (this.#issuers !== null) this.#issuersAtStart.set(handshake, this.#issuers)
       this.#server.emit('connection', handshake.socket)
     }
     this.#pump()
@@ -160,18 +162,10 @@ export class TlsStage {
     // The limit applies only from here, because mbedTLS 2 cannot read a handshake message that spans several records.
     socket.setMaxSendFragment(this.#options.tls.recordBytesMax ?? RECORD_BYTES_DEFAULT)
     this.#release(key, handshake)
-    // Treat a client certificate that failed verification as if the client had sent none.
-    const peer = socket.authorized ? socket.getPeerCertificate() : null
-    // A resumed TLS session does not verify its certificate again, so check the expiry here.
-    if (peer !== null && Date.parse(peer.valid_to) > this.#clock.now()) handshake.certificate = this.#describe(peer)
-    else if (this.#requireClientCert) return fail(handshake, 'tlsFailed', describeMissingCertificate(socket))
-    this.#next(handshake, socket)
-  }
-
-  #describe(peer: PeerCertificate): CertificateInfo {
-    const certificate = describeCertificate(peer)
-    if (this.#issuers === null) return certificate
-    return { ...certificate, issuance: this.#issuers.issuanceOf(new X509Certificate(peer.raw)) }
+    const issuers = this.#issuersAtStart.get(handshake)
+    this.#issuersAtStart.delete(handshake)
+    const certificate = issuers === undefined ? null : readPeerCertificate(socket, issuers, this.#clock.now())
+    if (takeCertificate(handshake, certificate, this.#requireClientCert)) this.#next(handshake, socket)
   }
 
   #onError(error: NodeJS.ErrnoException, socket: TLSSocket): void {
@@ -182,19 +176,8 @@ export class TlsStage {
   }
 }
 
-function issuersOf({ ca }: Credentials): Issuers {
-  return new Issuers(ca === null ? [] : parseCertificates(ca))
-}
-
-/** Explains why a client has no verified certificate. */
-function describeMissingCertificate(socket: TLSSocket): string {
-  const { raw, subject, issuer } = socket.getPeerCertificate()
-  if (raw === undefined) return 'the client sent no certificate, and tls.requireClientCert is set'
-  // Find out why the client's certificate was rejected. Node.js reports no error for a resumed TLS session, because it
-  // does not verify the certificate again. In that case, the reason is that the certificate has expired since the
-  // original handshake.
-  const problem = describeRejectedCertificate(socket.authorizationError ?? 'CERT_HAS_EXPIRED')
-  return `${problem}: subject ${quoted(String(subject?.CN ?? ''))}, issuer ${quoted(String(issuer?.CN ?? ''))}`
+function issuersOf({ ca }: Credentials): Issuers | null {
+  return ca && new Issuers(parseCertificates(ca))
 }
 
 /** Identifies an open connection by its local and remote address. */

@@ -12,7 +12,7 @@ export function checkTrustedProxies(entries: readonly string[]): string[] {
     .map((entry) => `trustedProxies: "${entry}" is not allowed; must be an IP address or a range such as 10.0.0.0/8`)
 }
 
-/** The reverse proxies whose `X-Forwarded-For` header a WebSocket or HTTP listener believes. */
+/** The reverse proxies whose `X-Forwarded-For` header, or whose report of a client certificate, a listener believes. */
 export class TrustedProxies {
   readonly #ranges = new BlockList()
 
@@ -26,6 +26,10 @@ export class TrustedProxies {
     }
   }
 
+  has(address: string): boolean {
+    return isIP(address) !== 0 && this.#ranges.check(address, familyOf(address))
+  }
+
   /**
    * Returns the client's address. Each proxy appends the address of its own peer, so the header is read from the right and only
    * while the hop that wrote the entry is trusted. Whatever is further left may have been written by the client.
@@ -33,7 +37,7 @@ export class TrustedProxies {
   clientAddress(peer: string, forwardedFor: string): string {
     let client = peer
     for (const entry of forwardedFor.split(',').slice(-HOPS_MAX).reverse()) {
-      if (isIP(client) === 0 || !this.#ranges.check(client, familyOf(client))) break
+      if (!this.has(client)) break
       const previous = parseHop(entry.trim())
       if (previous === null) break
       client = previous

@@ -168,7 +168,13 @@ export class ClientEvents {
 
 function claimedTenant(client: RefusedClient, readName: UserNameReader): string {
   const { identity, connect } = client.session
-  return identity?.tenant ?? client.socket.certificateTenant ?? readName(withoutToken(connect?.username ?? '')).tenant
+  const { certificateTenant, rejectedCertificate } = client.socket
+  return (
+    identity?.tenant ??
+    certificateTenant ??
+    rejectedCertificate?.tenant ??
+    readName(withoutToken(connect?.username ?? '')).tenant
+  )
 }
 
 /** The user and tenant that a refused client presented. They are unverified if authentication did not succeed. */
@@ -177,7 +183,8 @@ function login(client: RefusedClient, readName: UserNameReader): { user?: string
   if (identity !== null) return { user: identity.user, claimedTenant: identity.tenant }
   if (connect === null) return {}
   const { username } = connect
-  const user = username === null ? client.socket.certificate?.commonName : readName(withoutToken(username)).user
+  const certificate = client.socket.certificate ?? client.socket.rejectedCertificate
+  const user = username === null ? certificate?.commonName : readName(withoutToken(username)).user
   return { user: user ?? '', claimedTenant: claimedTenant(client, readName) }
 }
 

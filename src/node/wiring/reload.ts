@@ -55,6 +55,7 @@ export function createReloader(parts: ReloadParts): ConfigReloader {
   const warnings = (before: Config, after: Config) => [
     ...configurations.flatMap((each) => each.warnings(before, after)),
     ...(configured?.pending.notices ?? []),
+    ...parts.listening.flatMap(({ trust }) => trust?.warning ?? []),
   ]
   const source = context.configSource ?? fixedSource(config)
   return new ConfigReloader(

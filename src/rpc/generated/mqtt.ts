@@ -110,6 +110,23 @@ export interface Client {
   messagesIn: number | null
   /** PUBLISH packets sent on this connection. Absent if the client's node runs an earlier release. */
   messagesOut: number | null
+  /** The client's verified certificate. Absent if it has none, or its node runs an earlier release. */
+  certificate: ClientCertificate | null
+}
+
+/** A client certificate. Fields that a proxy does not report are empty. */
+export interface ClientCertificate {
+  /** Such as `O=acme, CN=sensor-1`, without repeated fields. */
+  subject: string
+  issuer: string
+  /** Up to 16 subject alternative names, such as `DNS:pump.example.net`. */
+  altNames: readonly string[]
+  /** The serial number in hexadecimal. */
+  serial: string
+  /** The expiry in ISO 8601. */
+  expiresAt: string | null
+  /** SHA-256, in hexadecimal with colons. */
+  fingerprint: string
 }
 
 export interface GetClientRequest {

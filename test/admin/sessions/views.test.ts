@@ -24,6 +24,7 @@ const open = (client: string, fields: Partial<OpenSession> = {}): OpenSession =>
   bytesOut: 7,
   messagesIn: 8,
   messagesOut: 9,
+  certificate: null,
   lost: 0,
   ...fields,
 })

@@ -60,11 +60,14 @@ test('a CRL that is past its next update stays in use, with a warning', async ()
   const logger = recordingLogger()
   const clock = { ...systemClock, now: () => Date.now() + 90 * 60_000 }
   const { listener } = await open(
-    { type: 'tls', tls: { ...NO_TLS, ...server, ca, crl: root.revoke([]) } },
+    { type: 'tls', tls: { ...NO_TLS, ...server, ca, crl: root.revoke([server]) } },
     { logger, clock },
   )
   expect(logger.lines).toMatchObject([{ level: 'warn', fields: { nextUpdate: expect.any(String) } }])
-  expect(listener.revocations).not.toBeNull()
+  const files = { ca: readFileSync(ca), cert: readFileSync(server.cert), key: readFileSync(server.key) }
+  new Client(connect({ host: '127.0.0.1', port: listener.port, ...files }))
+  await until(() => logger.lines.length === 2)
+  expect(logger.lines[1]!.fields.reason).toContain('is revoked')
 })
 
 test('an unusable file is an error that names it', async () => {

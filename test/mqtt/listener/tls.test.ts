@@ -146,6 +146,10 @@ describe('tls', () => {
     expect(seen[0]!.info.certificate).toEqual({
       commonName: 'device-1',
       subject: { C: 'DE', O: 'acme', OU: 'plant', CN: 'device-1' },
+      serial: '03',
+      expiresAtMs: expect.any(Number),
+      altNames: 'DNS:localhost\nDNS:hooks.test\nIP Address:127.0.0.1',
+      issuer: { name: 'CN=Test Authority', key: expect.any(String), anchor: expect.any(String) },
       fingerprint: expect.stringMatching(/^([0-9A-F]{2}:){31}[0-9A-F]{2}$/),
     })
     expect(seen[0]!.info.certificateTenant).toBe('acme')

@@ -113,8 +113,8 @@ function twoNodes() {
 /** Like {@link twoNodes}, with the service on n2. */
 function currentNodes() {
   const { n1, n2, mqtt } = twoNodes()
-  // The JSON requests carry no message counts.
-  const open = { ...session, messagesIn: null, messagesOut: null }
+  // The JSON requests carry no message counts or certificates.
+  const open = { ...session, messagesIn: null, messagesOut: null, certificate: null }
   const sessions = {
     find: () => open,
     page: async () => ({ sessions: [open], until: client }),

@@ -179,7 +179,32 @@ function Summary({ session, rate }: { session: Session; rate: Rate | undefined }
           ]}
         />
       </Card>
+      {session.certificate && <Certificate {...session.certificate} />}
     </>
+  )
+}
+
+function Certificate({
+  subject,
+  altNames,
+  issuer,
+  serial,
+  expiresAt,
+  fingerprint,
+}: NonNullable<Session['certificate']>): VNode {
+  return (
+    <Card title="Certificate">
+      <Details
+        items={[
+          ['Subject', <Text key="subject" value={subject} />],
+          altNames.length > 0 && ['Names', <Text key="names" value={altNames.join(', ')} max={500} />],
+          issuer !== '' && ['Issuer', <Text key="issuer" value={issuer} />],
+          serial !== '' && ['Serial', <Text key="serial" value={serial} />],
+          expiresAt !== null && ['Expires', <Time key="expires" at={expiresAt} />],
+          fingerprint !== '' && ['SHA-256', <Text key="fingerprint" value={fingerprint} />],
+        ]}
+      />
+    </Card>
   )
 }
 

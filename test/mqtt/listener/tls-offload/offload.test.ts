@@ -96,10 +96,24 @@ test('a CRL applies to the clients of a TLS process', async () => {
   expect(offload.processes[0]!.connections).toBe(1)
   authority.revoke([device])
   await listener.reloadCertificates()
-  expect(listener.revocations!.problemOf(node.info.certificate!)).toContain('is revoked')
+  expect(listener.trust!.check(node.info.certificate!, null)?.problem).toContain('is revoked')
   const refused = secure(listener, DEVICE)
   await until(() => refused.closed && listener.counters.open === 1)
   expect([seen.length, listener.counters.tlsFailed, listener.counters.handshaking]).toEqual([1, 1, 0])
+})
+
+test('a TLS process reports the CA of a certificate, and why one was rejected', async () => {
+  const tls = { ...NO_TLS, ...server, tenantCas: { north: authority.ca.cert } }
+  const { offload, fillUp, join } = await start({ listener: { tls } })
+  await fillUp()
+  const certificate = { serial: '03', issuer: { name: 'CN=Test Authority' } }
+  expect((await join(DEVICE)).node.info).toMatchObject({ certificateTenant: 'north', certificate })
+  const { cert, key } = authority.issue('misused', '/CN=misused', { usage: 'serverAuth' })
+  expect((await join({ cert: readFileSync(cert), key: readFileSync(key) })).node.info).toMatchObject({
+    certificate: null,
+    rejectedCertificate: { problem: expect.stringContaining('INVALID_PURPOSE'), tenant: 'north' },
+  })
+  expect(offload.processes[0]!.connections).toBe(2)
 })
 
 test('in a burst of TLS clients, the main thread does only the first twenty handshakes', async () => {
