@@ -6,6 +6,7 @@ import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { type CheckContext, type Fault, findFault, findRefusal } from './certificate-check.ts'
 import { type Credentials, loadCredentials, type PemContents, type PemFiles, stampOf } from './certificates.ts'
+import { caFilesOf } from './client-cas.ts'
 import type { CertificateCounters } from './contract.ts'
 
 const CHECK_MS = 10_000
@@ -84,7 +85,8 @@ export class CertificateReloader implements MetricSource {
     const { endpoint, files, logger, inUse } = options
     const inherited = inUse?.get(endpoint)
     const loaded = await load(options, inherited)
-    await warnAboutFileMounts([files.cert, files.key, files.ca, files.crl ?? null], logger)
+    const cas = caFilesOf(files).map(({ path }) => path)
+    await warnAboutFileMounts([files.cert, files.key, ...cas, files.crl ?? null], logger)
     const reloader = new CertificateReloader(options, loaded)
     await reloader.#adopt(loaded)
     if (inherited === undefined) return reloader
