@@ -1,5 +1,5 @@
 /** Passwords that FlockMQ generates. They cannot be guessed, so one salted SHA-512 protects them in a stolen file. */
-import { createHash, randomBytes, randomInt } from 'node:crypto'
+import { createHash, randomInt } from 'node:crypto'
 import type { StoredPassword } from './password-formats.ts'
 
 /** Keeps a spreadsheet or a YAML parser from reading a secret as a number or a date. */
@@ -14,7 +14,7 @@ const RANDOM_CHARS = 24
  * The first six, given here in base64, mark the hash as that of a generated secret.
  */
 const SALT_MARKER = 'FlockMQ0'
-const SALT_RANDOM_BYTES = 6
+const SALT_RANDOM_CHARS = 8
 
 export interface GeneratedSecret {
   password: string
@@ -22,9 +22,8 @@ export interface GeneratedSecret {
 }
 
 export function generateSecret(): GeneratedSecret {
-  const random = Array.from({ length: RANDOM_CHARS }, () => ALPHABET[randomInt(ALPHABET.length)])
-  const password = SECRET_PREFIX + random.join('')
-  const salt = SALT_MARKER + randomBytes(SALT_RANDOM_BYTES).toString('base64')
+  const password = SECRET_PREFIX + randomText(RANDOM_CHARS)
+  const salt = SALT_MARKER + randomText(SALT_RANDOM_CHARS)
   return { password, passwordHash: hashOf(password, salt) }
 }
 
@@ -40,4 +39,10 @@ export function isGeneratedSecret({ text }: StoredPassword): boolean {
 
 function hashOf(password: string, salt: string): string {
   return `$6$${salt}$${createHash('sha512').update(password).update(salt, 'base64').digest('base64')}`
+}
+
+function randomText(length: number): string {
+  let text = ''
+  while (text.length < length) text += ALPHABET[randomInt(ALPHABET.length)]
+  return text
 }

@@ -262,7 +262,8 @@ export class UserAdmin {
       await checkpoint()
       let pending: UserInput[] = []
       for (const input of batch) {
-        const exists = this.#find(tenant, input.name) !== null
+        // The write reads the user too, so it is read here only for a dry run, or to avoid a slow hash.
+        const exists = (options.dryRun || input.password !== undefined) && this.#find(tenant, input.name) !== null
         if (exists && options.onConflict === 'skip') counts.skipped++
         else if (options.dryRun) counts[exists ? 'updated' : 'created']++
         else pending.push(await this.#hashed(tenant, input, checkpoint))
