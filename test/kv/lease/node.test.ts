@@ -18,7 +18,7 @@ const ROUGH: Omit<GroupOptions, 'seed'> = {
 const totals = { fences: 0, closes: 0, fencedAlive: 0 }
 
 describe('only the node that the log names as its owner serves a session', () => {
-  for (const seed of seeds(15, 4)) {
+  for (const seed of seeds(15)) {
     test(`seed=${seed}`, () => {
       const world = new NodeWorld({ ...ROUGH, seed }, seed % 2 === 0 ? 0 : 2_000)
       world.group.run(200_000)
