@@ -179,12 +179,14 @@ test('[MQTT-3.3.2-5] [MQTT-3.3.2-6] [paho5:test_publication_expiry] an expired m
 test('[MQTT-3.3.2-6] a message that does not wait keeps its expiry interval', async () => {
   await h.clock.paused(async () => {
     const topic = name()
-    // The broker copies the interval for a clean session, and computes it for a message from a session's queue.
+    // Each takes another path: the publisher's bytes unchanged, a session's queue, and a packet that is encoded again.
     const subscribers = [await h.subscriber(topic, 2), await h.subscriber(topic, 2, KEPT)]
+    const downgraded = await h.subscriber(topic, 0)
     const publisher = await h.connect()
     for (const qos of [0, 1, 2]) {
       await publisher.publish(topic, 'x', { qos, properties: { messageExpiry: 1000 } })
       for (const subscriber of subscribers) await subscriber.receive({ qos, properties: { messageExpiry: 1000 } })
+      await downgraded.receive({ qos: 0, properties: { messageExpiry: 1000 } })
     }
   })
 })
