@@ -201,9 +201,9 @@ mqtt:
         # OpenSSL cipher list in order of preference, such as HIGH:@SECLEVEL=1 for old devices. If unset: the
         # ciphers and the security level of Node.js.
         #ciphers:
-        # Maximum data in a TLS record to a client. The default suits devices with a TLS buffer of 2 KiB.
-        # (bytes from 512 to 16KiB)
-        #recordBytesMax: 1920
+        # Maximum data in a TLS record to a client. (bytes from 512 to 16KiB) If unset: 1920, or 16KiB for a
+        # client with a full-size TLS library.
+        #recordBytesMax:
         # How long after a full handshake a client can resume its TLS session; 0 disables session tickets. (an
         # integer from 0 to 604800 seconds)
         #resumptionSeconds: 604800

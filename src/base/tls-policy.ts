@@ -3,8 +3,6 @@
 export const TLS_VERSIONS = ['TLSv1', 'TLSv1.1', 'TLSv1.2', 'TLSv1.3'] as const
 type TlsVersion = (typeof TLS_VERSIONS)[number]
 
-/** The default limit on the data in a record. With the overhead of any cipher, the record fits a buffer of 2 KiB. */
-export const RECORD_BYTES_DEFAULT = 1920
 /** The longest lifetime of a session ticket that TLS 1.3 allows (RFC 8446, 4.6.1). */
 export const RESUMPTION_SECONDS_MAX = 7 * 86_400
 /** A shorter cluster secret is not used for session tickets, because any client can test guesses against its ticket. */

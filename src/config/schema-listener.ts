@@ -1,6 +1,6 @@
 import { AUTH_FILE_OPTIONS } from '../auth/file-options.ts'
 import type { OptionTable } from '../base/option.ts'
-import { RECORD_BYTES_DEFAULT, RESUMPTION_SECONDS_MAX, TLS_VERSIONS } from '../base/tls-policy.ts'
+import { RESUMPTION_SECONDS_MAX, TLS_VERSIONS } from '../base/tls-policy.ts'
 import { LISTENER_TYPES } from '../mqtt/listener/types.ts'
 
 /** The options of one listener. */
@@ -196,11 +196,12 @@ export const LISTENER_OPTIONS = {
       },
       recordBytesMax: {
         type: 'integer',
-        default: RECORD_BYTES_DEFAULT,
+        default: null,
+        absent: '1920, or 16KiB for a client with a full-size TLS library',
         min: 512,
         max: 16_384,
         unit: 'bytes',
-        sentence: 'Maximum data in a TLS record to a client. The default suits devices with a TLS buffer of 2 KiB.',
+        sentence: 'Maximum data in a TLS record to a client.',
       },
       resumptionSeconds: {
         type: 'integer',

@@ -164,8 +164,8 @@ export interface TlsOptions extends TlsSettings {
   tenantCas?: Readonly<Record<string, string>> | null
   /** The file with the certificate revocation lists for client certificates. */
   crl?: string | null
-  /** Maximum data in a TLS record that is sent after the handshake. */
-  recordBytesMax?: number
+  /** Maximum data in a TLS record that is sent after the handshake. If null, it depends on the client. */
+  recordBytesMax?: number | null
   /** The lifetime of a session ticket. 0 disables resumption. */
   resumptionSeconds?: number
   requireClientCert: boolean

@@ -47,6 +47,8 @@ export interface Handshake extends Origin {
   done: boolean
   /** The time from the accept to the end of the TLS handshake, or 0 before that and without TLS. */
   tlsMs: number
+  /** Whether the ClientHello resembles that of OpenSSL, which decides the size of records. */
+  isOpenssl: boolean
   cancelTimeout: () => void
 }
 

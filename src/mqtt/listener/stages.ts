@@ -63,6 +63,7 @@ export class Stages {
       hasStarted: false,
       done: false,
       tlsMs: 0,
+      isOpenssl: false,
       cancelTimeout: nothing,
     }
     this.#setDeadline(handshake, this.#context.handshakeTimeoutMs)

@@ -5,13 +5,14 @@ import type { Clock } from '../../base/clock.ts'
 import { Fifo } from '../../base/fifo.ts'
 import type { Scheduler } from '../../base/scheduler.ts'
 import { describeTlsError } from '../../base/tls-failure.ts'
-import { RECORD_BYTES_DEFAULT, RESUMPTION_SECONDS_MAX, tlsPolicy } from '../../base/tls-policy.ts'
+import { RESUMPTION_SECONDS_MAX, tlsPolicy } from '../../base/tls-policy.ts'
 import type { Credentials } from './certificates.ts'
 import type { ListenerOptions, StageContext, TlsOptions } from './contract.ts'
 import { fail, type Handshake, reportStart, TLS_MS_MAX, takeCertificate } from './handshake.ts'
 import { Issuers } from './issuers.ts'
 import { readPeerCertificate } from './peer-certificate.ts'
 import { parseCertificates } from './pem.ts'
+import { limitRecords, resemblesOpenssl } from './record-size.ts'
 import { TicketKeys } from './session-tickets.ts'
 
 /**
@@ -137,6 +138,7 @@ export class TlsStage {
     if (!handshake.socket.destroyed) {
       reportStart(handshake)
       if (this.#issuers !== null) this.#issuersAtStart.set(handshake, this.#issuers)
+      handshake.isOpenssl = resemblesOpenssl(handshake.socket)
       this.#server.emit('connection', handshake.socket)
     }
     this.#pump()
@@ -159,8 +161,7 @@ export class TlsStage {
       return
     }
     socket.on('error', () => {})
-    // The limit applies only from here, because mbedTLS 2 cannot read a handshake message that spans several records.
-    socket.setMaxSendFragment(this.#options.tls.recordBytesMax ?? RECORD_BYTES_DEFAULT)
+    limitRecords(socket, handshake.isOpenssl, this.#options.tls.recordBytesMax)
     this.#release(key, handshake)
     const issuers = this.#issuersAtStart.get(handshake)
     this.#issuersAtStart.delete(handshake)

@@ -121,6 +121,22 @@ describe('tls', () => {
     expect((await visit(listener.port, client)).protocol).toBe(protocol)
   })
 
+  test.each<[number | null, ConnectionOptions, number]>([
+    [null, {}, 16_384],
+    [null, { maxVersion: 'TLSv1.2' }, 1920],
+    [null, { sigalgs: 'ECDSA+SHA256:ed25519' }, 1920],
+    [1024, {}, 1024],
+  ])('with recordBytesMax: %s, a client with %j gets records of %i bytes', async (recordBytesMax, options, bytes) => {
+    const { listener, seen } = await open({ type: 'tls', tls: { ...SERVER, recordBytesMax } })
+    const client = new TlsClient(listener.port, options)
+    const sizes: number[] = []
+    client.socket.on('data', ({ length }) => sizes.push(length))
+    await until(() => seen.length === 1)
+    seen[0]!.transport.write(Buffer.alloc(20_000))
+    await until(() => client.bytes === 20_000)
+    expect(Math.max(...sizes)).toBe(bytes)
+  })
+
   test('a large write is drained in order; pause and resume hold', async () => {
     const { listener, seen } = await open({ type: 'tls', tls: SERVER }, {}, ({ transport }) => transport.pause())
     const client = new TlsClient(listener.port)
