@@ -111,7 +111,7 @@ class Rules {
 }
 
 describe('a session keeps its invariants', () => {
-  for (const seed of seeds(4, 1)) {
+  for (const seed of seeds(4)) {
     test(`for any inputs in any order, seed=${seed}`, () => {
       const random = seededRandom(seed)
       const ends = { opened: 0, reauthenticated: 0, closed: 0 }
