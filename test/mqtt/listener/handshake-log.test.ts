@@ -89,6 +89,7 @@ test.each<[string, Partial<ListenerOptions>, Act, RegExp]>([
 
 test('a timeout names the stage, and the address from the PROXY header', async () => {
   const clock = new ManualClock()
+  clock.nowMs = Date.now()
   const context = { clock, handshakeTimeoutMs: 500 }
   const { listener, lines } = await openLogged({ ...TLS, proxyProtocol: 'required' }, context)
   const timers = clock.pending
