@@ -12,7 +12,7 @@ const LISTENERS_MAX = 256
 
 /** The mosquitto directives that configure a listener. Each belongs to the preceding `listener` line. */
 const OF_LISTENER =
-  /^(bind_interface|ca(file|path)|certfile|crlfile|enable_proxy_protocol|keyfile|listener_allow_anonymous|max_(connections|qos|topic_alias)|mount_point|plugin_use|protocol|proxy_protocol_\w+|psk_hint|require_certificate|socket_domain|tls_(engine|version)|use_\w+|websockets_origin)$/
+  /^(bind_interface|ca(file|path)|certfile|ciphers(_tls1\.3)?|crlfile|enable_proxy_protocol|keyfile|listener_allow_anonymous|max_(connections|qos|topic_alias)|mount_point|plugin_use|protocol|proxy_protocol_\w+|psk_hint|require_certificate|socket_domain|tls_(engine|version)|use_\w+|websockets_origin)$/
 /**
  * The mosquitto directives for authentication and access control. If `per_listener_settings` is true, each belongs to
  * the preceding `listener` line.
