@@ -2,7 +2,7 @@ import { type ChildProcess, fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { openFilesMax } from '../../node/fd-limit.ts'
 import { FleetRecorder, type FleetSample } from './recorder.ts'
-import { shardsFor } from './resources.ts'
+import { shardsFor, shardsForHandshakes } from './resources.ts'
 import type { FromShard, ToShard } from './shard-protocol.ts'
 import type { FleetSpec } from './spec.ts'
 
@@ -10,7 +10,7 @@ import type { FleetSpec } from './spec.ts'
 const SHARD_PROGRAM = fileURLToPath(new URL('../../loadgen/fleet/main.js', import.meta.url))
 
 export interface FleetOptions {
-  /** The minimum number of processes. More are used if the open file limit requires them. */
+  /** The minimum number of processes. More are used if the open file limit or TLS requires them. */
   processes?: number | undefined
   /** Called every second. */
   onSample?(sample: FleetSample): void
@@ -34,7 +34,8 @@ export class Fleet {
   #sampler: NodeJS.Timeout | undefined
 
   constructor(spec: FleetSpec, options: FleetOptions = {}) {
-    const shards = Math.max(shardsFor(spec.devices, openFilesMax()), Math.min(options.processes ?? 1, spec.devices))
+    const wanted = Math.min(options.processes ?? 1, spec.devices)
+    const shards = Math.max(shardsFor(spec.devices, openFilesMax()), shardsForHandshakes(spec), wanted)
     this.#spec = spec
     this.#options = options
     this.recorder = new FleetRecorder(spec.devices)

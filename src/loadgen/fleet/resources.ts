@@ -10,6 +10,8 @@ const SHARDS_MAX = 64
 const FILES_RESERVED = 100
 /** Keeps a shard's heap and its garbage collection pauses small, however high the open file limit is. */
 const DEVICES_PER_SHARD_MAX = 20_000
+/** With more TLS devices, a shard's handshakes delay its timers and reports by many seconds. */
+const TLS_DEVICES_PER_SHARD = 4_000
 /** The assumed open file limit where the system does not report one. It is macOS's usual limit. */
 const FILES_ASSUMED = 10_240
 
@@ -26,6 +28,12 @@ export function shardsFor(devices: number, filesMax: number): number {
     'INVALID_ARGUMENT',
     `${devices} devices need an open file limit of at least ${needed}, but it is ${files}: raise it with ulimit -n`,
   )
+}
+
+/** Returns the number of processes that keeps a fleet's TLS handshakes from distorting its results. */
+export function shardsForHandshakes({ devices, brokers }: Pick<FleetSpec, 'devices' | 'brokers'>): number {
+  const usesTls = brokers.some(({ url }) => /^(mqtts|wss):/.test(url))
+  return usesTls ? Math.min(SHARDS_MAX, Math.ceil(devices / TLS_DEVICES_PER_SHARD)) : 1
 }
 
 /**

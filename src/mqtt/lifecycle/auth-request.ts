@@ -20,8 +20,8 @@ export function toAuthRequest(packet: Connect, clientId: string, info: Connectio
 /** Describes a connection's certificate to an auth provider. */
 export function toClientCertificate({ certificate, certificateTenant }: ConnectionInfo): ClientCertificate | null {
   if (certificate === null) return null
-  const { commonName, subject, fingerprint, issuer, serial, altNames, expiresAtMs } = certificate
-  const result: ClientCertificate = { commonName, subject, fingerprint }
+  const { commonName, subject, fingerprint, issuer, serial, altNames, expiresAtMs, issuance } = certificate
+  const result: ClientCertificate = { commonName, subject, fingerprint, ...(issuance && { issuance }) }
   if (certificateTenant) result.tenant = certificateTenant
   // A proxy reports none of the remaining fields.
   if (expiresAtMs === null) return result

@@ -3,6 +3,7 @@ import { readField } from '../../auth/identity.ts'
 import { hasControlCharacters } from '../codec/index.ts'
 import type { ClientTrust } from './client-trust.ts'
 import type { CertificateInfo, ConnectionInfo, RejectedCertificate, TlsOptions } from './contract.ts'
+import { canonicalSerial } from './crl.ts'
 import { quoted } from './handshake.ts'
 
 const CLIENT_ID_BYTES_MAX = 256
@@ -18,7 +19,7 @@ export type CertificateClaims = Pick<
  */
 export function claimsOf(
   certificate: CertificateInfo | RejectedCertificate,
-  { tenantFromCert, clientIdFromCert = 'none' }: TlsOptions,
+  { tenantFromCert, clientIdFromCert = 'none', crl }: TlsOptions,
   trust: ClientTrust | null,
 ): CertificateClaims | string {
   if ('problem' in certificate) {
@@ -34,6 +35,8 @@ export function claimsOf(
   if (bound !== null && named && named !== bound)
     return refusal(`the client certificate names tenant ${quoted(named)}, but its CA is bound to "${bound}"`)
   if (trust !== null) certificate.issuer = trust.share(certificate.issuer)
+  const { key } = certificate.issuer
+  if (crl && key !== null) certificate.issuance = { issuer: key, serial: canonicalSerial(certificate.serial) }
   const certificateTenant = bound ?? named
   if (clientIdFromCert === 'none') return { certificate, certificateTenant }
   const id = readField(certificate, clientIdFromCert)

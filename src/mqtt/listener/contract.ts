@@ -89,6 +89,8 @@ export interface CertificateInfo {
   /** The subject alternative names, one per line. A string takes less memory than a list. */
   altNames: string
   issuer: CertificateIssuer
+  /** The id of the CA and the serial as a CRL lists it. Set if the listener has one, for auth providers that read it. */
+  issuance?: { issuer: string; serial: string }
 }
 
 export interface CertificateIssuer {

@@ -5,8 +5,9 @@ import { connect } from 'node:tls'
 import fc from 'fast-check'
 import { afterAll, expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/clock.ts'
+import { toClientCertificate } from '../../../src/mqtt/lifecycle/auth-request.ts'
 import { loadCredentials } from '../../../src/mqtt/listener/certificates.ts'
-import { parseCrls } from '../../../src/mqtt/listener/crl.ts'
+import { canonicalSerial, parseCrls } from '../../../src/mqtt/listener/crl.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
 import { until } from '../../support/wait.ts'
 import { Authority, Client, NO_TLS, open, type Pem } from './harness.ts'
@@ -44,6 +45,8 @@ test('a client needs a CRL from its own CA that revokes neither it nor a CA abov
     return listener.reloadCertificates()
   }
   expect(await outcomeOf(device)).toBe('accepted')
+  const serial = canonicalSerial(new X509Certificate(readFileSync(device.cert)).serialNumber)
+  expect(toClientCertificate(seen[0]!.info)).toMatchObject({ issuance: { issuer: expect.any(String), serial } })
   expect(await outcomeOf(impostor)).toContain('is not in tls.ca')
   await use(root.revoke([]))
   expect(await outcomeOf(device)).toContain('has no list from the CA')
