@@ -80,7 +80,7 @@ export function restartAll(cluster: LocalCluster): TrialEvent {
     await Promise.all(cluster.running.map((node) => cluster.kill(node)))
     for (const node of cluster.nodes) cluster.relaunch(node)
   }
-  return ['kill -9 and start all', restart]
+  return ['kill -9 and start all', restart, true]
 }
 
 /** Returns the leader of an inbox range, which is the worst node to lose. */

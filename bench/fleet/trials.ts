@@ -51,8 +51,8 @@ export interface TrialsResult {
   presence: { online?: PresenceCheck; offline?: PresenceCheck }
 }
 
-/** What happens to the cluster. It resolves when it has ended. */
-export type TrialEvent = [name: string, happen: () => Promise<unknown>]
+/** What happens to the cluster. It resolves when it has ended. `dropsAll` is set if it disconnects each device once. */
+export type TrialEvent = [name: string, happen: () => Promise<unknown>, dropsAll?: true]
 
 /** Starts the fleet, and then causes each event. Stops at the first one from which the devices do not recover. */
 export async function runTrials(
@@ -80,7 +80,11 @@ export async function runTrials(
       options.log(`${formatFleetSample(sample)}  ${nodes}`)
     },
   })
-  const trial = async ([name, happen]: TrialEvent, limit: number, earlier?: ClusterEvents): Promise<Trial> => {
+  const trial = async (
+    [name, happen, dropsAll]: TrialEvent,
+    limit: number,
+    earlier?: ClusterEvents,
+  ): Promise<Trial> => {
     const { counts, timeline, drops } = fleet.recorder
     const before = { ...(earlier ?? (await watcher.read())), ...counts }
     const began = { seconds: fleet.seconds, samples: timeline.length }
@@ -110,7 +114,9 @@ export async function runTrials(
       seconds,
       ...after,
       onlineMin: Math.min(before.online, ...samples.map(({ online }) => online)),
-      bystandersDropped: nodes.filter((node) => node.isRunning()).reduce((sum, node) => sum + node.dropped(), 0),
+      bystandersDropped: dropsAll
+        ? after.disconnects + after.ackTimeouts - before.online
+        : nodes.filter((node) => node.isRunning()).reduce((sum, node) => sum + node.dropped(), 0),
       p99Millis: highest('p99'),
       maxMillis: highest('max'),
       cores: usage.cpuMicros / 1e6 / (fleet.seconds - began.seconds),

@@ -7,7 +7,7 @@ import { generate, type IConnectPacket, type Packet, parser } from 'mqtt-packet'
 import { describe, type TestContext, test } from 'vitest'
 import { Tally } from '../../src/loadgen/fleet/device.ts'
 import { FleetRecorder } from '../../src/loadgen/fleet/recorder.ts'
-import { checkPorts, shardsFor } from '../../src/loadgen/fleet/resources.ts'
+import { checkPorts, shardsFor, shardsForHandshakes } from '../../src/loadgen/fleet/resources.ts'
 import type { FleetResult } from '../../src/loadgen/fleet/result.ts'
 import { runCli } from '../cli/run-cli.ts'
 
@@ -129,6 +129,8 @@ test('an outage lasts from the first device that goes offline until all are onli
 
 test('a fleet that does not fit the open file limit or the ports is rejected with the remedy', ({ expect }) => {
   expect([shardsFor(19_900, 20_000), shardsFor(100_000, 20_000), shardsFor(100_000, 1e6)]).toEqual([1, 6, 5])
+  const shardsOf = (url: string) => shardsForHandshakes({ devices: 9_000, brokers: [{ url }] })
+  expect(['mqtt://127.0.0.1', 'mqtts://127.0.0.1', 'wss://127.0.0.1'].map(shardsOf)).toEqual([1, 3, 3])
   expect(() => shardsFor(100_000, 1024)).toThrow('at least 1663, but it is 1024: raise it with ulimit -n')
   const check = (hosts: string[], sourceAddresses: string[]) => () =>
     checkPorts({ devices: 50, brokers: hosts.map((host) => ({ url: `mqtt://${host}` })), sourceAddresses }, 28)

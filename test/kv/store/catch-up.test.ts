@@ -18,6 +18,7 @@ test('a follower that catches up on slow entries of several ranges yields to the
   const delayed: (() => void)[] = []
   /** The time that the lagging store has spent on entries: in total, in the current turn, and in its longest turn. */
   const busyMs = { total: 0, turn: 0, longest: 0 }
+  const turnsMs: number[] = []
   const nodes = NAMES.map((name) => {
     const machine = world.process(name)
     machine.restart()
@@ -32,7 +33,10 @@ test('a follower that catches up on slow entries of several ranges yields to the
       },
       defer: (callback) =>
         defer(() => {
-          if (name === lagging) busyMs.turn = 0
+          if (name === lagging) {
+            if (busyMs.turn > 0) turnsMs.push(busyMs.turn)
+            busyMs.turn = 0
+          }
           callback()
         }),
       random: world.random,
@@ -84,6 +88,8 @@ test('a follower that catches up on slow entries of several ranges yields to the
   await world.run(10_000)
   expect(busyMs.total).toBe(ENTRIES * APPLY_MS)
   expect(busyMs.longest).toBeLessThanOrEqual(200)
+  // Once the cost of an entry is known, each range applies at most one beyond the budget of 50 ms.
+  expect(Math.max(...turnsMs.slice(1)), String(turnsMs)).toBeLessThanOrEqual(50 + (SPLITS.length + 1) * APPLY_MS)
 })
 
 test('a sole replica keeps the entries that it has applied ahead until Raft has reported them as committed', async () => {

@@ -6,12 +6,13 @@ const DECAY = 0.75
 /** However slow the machine is, a batch may have this many commands. */
 const COUNT_MIN = 16
 
-/** Measures how long a replica takes to apply one command, so that it can size the batches that it proposes itself. */
+/** Measures how long a replica takes to apply entries and commands, so that it can size its batches. */
 export class ApplyCost {
   readonly #clock: Pick<Clock, 'monotonic'>
   #startMs = 0
   #ms = 0
   #commands = 0
+  #entries = 0
 
   constructor(clock: Pick<Clock, 'monotonic'>) {
     this.#clock = clock
@@ -28,6 +29,12 @@ export class ApplyCost {
     if (commands === 0) return
     this.#ms = this.#ms * DECAY + this.#clock.monotonic() - this.#startMs
     this.#commands = this.#commands * DECAY + commands
+    this.#entries = this.#entries * DECAY + 1
+  }
+
+  /** The time that a recent entry took, or 0 before the first. */
+  get entryMs(): number {
+    return this.#entries === 0 ? 0 : this.#ms / this.#entries
   }
 
   /** Returns how many commands can be applied in `ms`, up to `countMax`. */

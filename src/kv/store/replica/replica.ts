@@ -1,6 +1,14 @@
 import { BrokerError } from '../../../base/errors.ts'
 import type { BatchCallback, CommandBatch } from '../../client/transport.ts'
-import type { ConfigChange, Message, Persisted, Ready, SnapshotMeta, Witness } from '../../raft/index.ts'
+import {
+  type ConfigChange,
+  type Message,
+  type Persisted,
+  RAFT_LIMITS,
+  type Ready,
+  type SnapshotMeta,
+  type Witness,
+} from '../../raft/index.ts'
 import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry } from '../../range/entry.ts'
 import { isMerging } from '../../range/merge.ts'
@@ -335,7 +343,9 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     const { clock, runQueue, limits } = this.#context
     do {
       const startMs = clock.monotonic()
-      const countMax = runQueue.busyMs < limits.applyMsMax ? undefined : 1
+      // A Ready cannot be interrupted, so slow entries are taken one at a time.
+      const readyMs = RAFT_LIMITS.committedCountMax * this.#applyCost.entryMs
+      const countMax = runQueue.busyMs + readyMs < limits.applyMsMax ? undefined : 1
       const ready = this.group.take(writeBatch.raft, deferCommitBroadcast, countMax)
       this.#handleReady(ready, nowMs, writeBatch)
       runQueue.busyMs += clock.monotonic() - startMs
