@@ -121,7 +121,7 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
     ...moved,
     ...keepVerifiersFromSecret(config, layers, request.file),
     ...ofRules.warnings,
-    ...findWarnings(config, changed).filter(isIndependent),
+    ...findWarnings(config, withoutDefaultHashes(changed, config, request.machine)).filter(isIndependent),
   ]
   return { ...result, warnings, problems: [...problems, ...checkRules(config).filter(isIndependent)] }
 }
@@ -236,11 +236,21 @@ function complete(config: Config, machine: Machine): Config {
   config.mqtt.limits.processBytesMax ??= Math.max(PROCESS_BYTES_MIN, Math.floor(machine.memoryBytes * 0.75))
   config.mqtt.limits.heldBytesMax ??= Math.max(HELD_BYTES_MIN, Math.floor(machine.memoryBytes * 0.25))
   config.mqtt.limits.tlsProcessesMax ??= machine.cores > 1 ? TLS_PROCESSES : 0
-  const hashes = Math.min(64, machine.cores - 1, machine.memoryBytes / HASH_BYTES)
-  config.mqtt.limits.passwordHashesMax ??= Math.max(2, Math.floor(hashes / config.node.workers))
+  config.mqtt.limits.passwordHashesMax ??= defaultHashesMax(config, machine)
   for (const listener of Object.values(config.mqtt.listeners)) {
     listener.port ??= DEFAULT_PORTS[listener.type]
     if (listener.type === 'ws' || listener.type === 'wss') listener.path ??= '/mqtt'
   }
   return config
+}
+
+function defaultHashesMax({ node }: Config, machine: Machine): number {
+  const hashes = Math.min(64, machine.cores - 1, machine.memoryBytes / HASH_BYTES)
+  return Math.max(2, Math.floor(hashes / node.workers))
+}
+
+/** `config print` writes out the computed `passwordHashesMax`, which must not count as a change of that key. */
+function withoutDefaultHashes(changed: ReadonlySet<string>, config: Config, machine: Machine): ReadonlySet<string> {
+  if (config.mqtt.limits.passwordHashesMax !== defaultHashesMax(config, machine)) return changed
+  return new Set([...changed].filter((key) => key !== 'mqtt.limits.passwordHashesMax'))
 }
