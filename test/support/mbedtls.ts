@@ -1,10 +1,8 @@
 /** An MQTT device on the system's mbedTLS, the TLS library of many microcontrollers. It speaks TLS 1.2. */
 import { execFile, spawnSync } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll } from 'vitest'
 
 export interface DeviceOptions {
   /** A port on 127.0.0.1. */
@@ -47,9 +45,8 @@ export interface DeviceResult {
 
 const run = promisify(execFile)
 const HANG_MS = 240_000
-let directory: string | undefined
+/** Shared by all test files of a worker, so no file may delete it. */
 let program: Promise<string> | undefined
-afterAll(() => directory && rmSync(directory, { recursive: true, force: true }))
 
 /** Whether the tests that need mbedTLS are skipped, with a notice. In CI they run, and fail, instead. */
 export function skipsMbedtls(): boolean {
@@ -68,7 +65,8 @@ export async function mbedtlsDevice(options: DeviceOptions): Promise<DeviceResul
 }
 
 async function build(): Promise<string> {
-  directory = mkdtempSync(join(tmpdir(), 'flockmq-mbedtls-'))
+  const directory = join(import.meta.dirname, '../../build/dev/mbedtls', process.env.VITEST_POOL_ID ?? '')
+  mkdirSync(directory, { recursive: true })
   const [source, output] = [join(import.meta.dirname, 'mbedtls-device.c'), join(directory, 'device')]
   await run('cc', ['-o', output, source, '-lmbedtls', '-lmbedx509', '-lmbedcrypto'])
   return output

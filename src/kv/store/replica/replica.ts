@@ -79,6 +79,8 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   #proposedMs = 0
   /** True if no entry has been proposed for `SLOW_COMMIT_MS`. */
   #isProposalDue = false
+  /** True from when more entries wait than fit one Ready, until all committed ones are applied. */
+  #isCatchingUp = false
   #closed: BrokerError | null = null
 
   constructor(range: ErasedRange, group: RaftGroup, owner: ReplicaOwner, context: StoreContext) {
@@ -343,12 +345,15 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     const { clock, runQueue, limits } = this.#context
     do {
       const startMs = clock.monotonic()
-      // A Ready cannot be interrupted, so slow entries are taken one at a time.
-      const readyMs = RAFT_LIMITS.committedCountMax * this.#applyCost.entryMs
+      // A Ready cannot be interrupted, so a replica that catches up takes slow entries one at a time.
+      const { committedCountMax } = RAFT_LIMITS
+      this.#isCatchingUp ||= this.group.log.lastIndex() - this.range.applied.index > committedCountMax
+      const readyMs = this.#isCatchingUp ? committedCountMax * this.#applyCost.entryMs : 0
       const countMax = runQueue.busyMs + readyMs < limits.applyMsMax ? undefined : 1
       const ready = this.group.take(writeBatch.raft, deferCommitBroadcast, countMax)
       this.#handleReady(ready, nowMs, writeBatch)
       runQueue.busyMs += clock.monotonic() - startMs
+      this.#isCatchingUp &&= ready.more
       if (!ready.more) return
     } while (runQueue.busyMs < limits.applyMsMax)
     runQueue.wake(this)
