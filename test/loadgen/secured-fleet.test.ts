@@ -77,9 +77,20 @@ describe('a device with TLS', () => {
       username: 'back-end',
     }
     const spec: FleetSpec = {
-      ...{ brokers: [broker], sourceAddresses: [], devices: 1, version: 4, clean: true, payloadBytes: 8 },
-      ...{ arrivalSeconds: 0, intervalSeconds: 0, timeoutSeconds: 600, retryPauseSeconds: 0.02 },
-      ...{ topicPrefix: '', clientIdPrefix: '', logins: [{ clientId: 'id', username: 'a', password: 'p' }], resumeTls },
+      brokers: [broker],
+      sourceAddresses: [],
+      devices: 1,
+      version: 4,
+      clean: true,
+      payloadBytes: 8,
+      arrivalSeconds: 0,
+      intervalSeconds: 0,
+      timeoutSeconds: 600,
+      retryPauseSeconds: 0.02,
+      topicPrefix: '',
+      clientIdPrefix: '',
+      logins: [{ clientId: 'id', username: 'a', password: 'p' }],
+      resumeTls,
     }
     const tally = new Tally()
     const device = new Device(spec, [new Dialer(broker, [])], 0, tally)
