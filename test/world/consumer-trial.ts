@@ -1,58 +1,99 @@
 /** Scripted consumers and publishers on a simulated cluster whose nodes are a given distance apart. */
-import type { IPublishPacket } from 'mqtt-packet'
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
+import { describeDisorder, findDisorder } from '../chaos/consumers/order.ts'
+import { type Attempt, Worker, type WorkHabits } from '../chaos/consumers/worker.ts'
+import type { World } from '../sim/world.ts'
 import { slowedBy } from './budget.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
-export interface Habits {
+export interface Habits extends WorkHabits<number> {
   filter?: string
   qos?: 1 | 2
-  /** The Receive Maximum. Without it, the consumer speaks MQTT 3.1.1. */
+  /** The Receive Maximum. */
   window?: number
+  /** Default: MQTT 5 with a `window`, and otherwise MQTT 3.1.1. */
+  version?: 4 | 5
   packetBytesMax?: number
   clean?: boolean
-  /** The time for each message, one after the other. */
-  workMs?: number
-  /** The time for each message, all in parallel. */
-  lateMs?: number
-  /** Acknowledges only when it has this many messages. */
-  batch?: number
-  omits?: (payload: number) => boolean
   machine?: Machine
 }
 
+/** One connection with its {@link Worker}. */
 export class TrialConsumer {
   readonly client: ScriptedClient
+  readonly worker: Worker<number>
+  /** The payloads that it has acknowledged, in that order. */
   readonly done: number[] = []
-  heldMax = 0
-  pausedUntilMs = 0
-  #batch: IPublishPacket[] = []
+  /** Resolves when the connection has ended. */
+  readonly ended: Promise<void>
+  /** Resolves when it has subscribed, or the broker has refused that. */
+  readonly ready: Promise<void>
+  readonly #world: World
+  #pausedUntilMs = 0
 
-  constructor(trial: ConsumerTrial, habits: Habits) {
+  constructor(trial: ConsumerTrial, id: string, habits: Habits) {
     const { world } = trial.it
-    const { workMs = 0, lateMs = 0, batch = 1 } = habits
-    this.client = new ScriptedClient(trial.it, habits.machine ?? trial.follower, habits.window ? 5 : 4)
+    const { machine = trial.follower, version = habits.window ? 5 : 4 } = habits
+    this.#world = world
+    this.client = new ScriptedClient(trial.it, machine, version)
     this.client.acknowledges = false
-    const finish = (packet: IPublishPacket) => {
-      if (this.client.closed || this.#batch.push(packet) < batch) return
-      for (const { qos, messageId, payload } of this.#batch.splice(0)) {
+    this.worker = new Worker({
+      name: id,
+      habits,
+      around: { now: () => world.elapsedMs, later: world.clock.after, random: world.random },
+      attempts: trial.attempts,
+      crash: () => this.client.leave('cut'),
+    })
+    this.client.onPublish = ({ qos, messageId, payload }) => {
+      const job = Number(String(payload))
+      this.worker.receive(job, qos, () => {
         this.client.send({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: messageId! })
-        this.done.push(Number(String(payload)))
-        trial.done.add(Number(String(payload)))
+        this.done.push(job)
+        trial.done.add(job)
+      })
+    }
+    this.ended = new Promise((resolve) => {
+      this.client.onClosed = () => {
+        this.worker.end()
+        resolve()
       }
-    }
-    this.client.onPublish = (packet) => {
-      this.heldMax = Math.max(this.heldMax, this.client.got.length + 1 - this.done.length)
-      if (habits.omits?.(Number(String(packet.payload)))) return
-      this.pausedUntilMs = Math.max(this.pausedUntilMs, world.elapsedMs) + workMs
-      const delayMs = this.pausedUntilMs + lateMs - world.elapsedMs
-      if (delayMs === 0) finish(packet)
-      else world.clock.after(delayMs, () => finish(packet))
-    }
+    })
+    this.ready = this.#subscribe(id, version, habits)
+  }
+
+  get heldMax(): number {
+    return this.worker.heldMax
+  }
+
+  /** It starts no job before this time. */
+  get pausedUntilMs(): number {
+    return Math.max(this.#pausedUntilMs, this.#world.elapsedMs)
+  }
+
+  set pausedUntilMs(ms: number) {
+    this.#pausedUntilMs = ms
+    this.worker.pause()
+    this.#world.at(ms, () => {
+      if (this.#pausedUntilMs === ms) this.worker.resume()
+    })
+  }
+
+  /** Finishes and acknowledges the running jobs, and then sends DISCONNECT. */
+  async stop(): Promise<void> {
+    this.worker.stop(() => this.client.leave('disconnect'))
+    await this.#world.resolve(this.ended)
+  }
+
+  async #subscribe(id: string, version: 4 | 5, habits: Habits): Promise<void> {
+    const { filter = 'data', qos = 1, window, clean = false, packetBytesMax = 1 << 20 } = habits
+    const limits = { maximumPacketSize: packetBytesMax, ...(window && { receiveMaximum: window }) }
+    const fields = version === 5 ? { properties: { ...(clean ? {} : PERSISTENT_SESSION.properties), ...limits } } : {}
+    const { present } = await this.client.connect(id, { clean, keepalive: 0, ...fields })
+    if (!present && !this.client.closed) await this.client.subscribe(filter, qos)
   }
 }
 
@@ -62,6 +103,8 @@ export class ConsumerTrial {
   readonly follower: Machine
   /** The payloads that any consumer has acknowledged, in that order. Payloads count from 0. */
   readonly done = new Set<number>()
+  /** Every delivery to any consumer, in the order of arrival. */
+  readonly attempts: Attempt<number>[] = []
   published = 0
   readonly #publishers: ScriptedClient[] = []
 
@@ -86,13 +129,27 @@ export class ConsumerTrial {
   }
 
   async connect(id: string, habits: Habits): Promise<TrialConsumer> {
-    const { filter = 'data', qos = 1, window, clean = false, packetBytesMax = 1 << 20 } = habits
-    const consumer = new TrialConsumer(this, habits)
-    const limits = { receiveMaximum: window!, maximumPacketSize: packetBytesMax }
-    const fields = window ? { properties: { ...(clean ? {} : PERSISTENT_SESSION.properties), ...limits } } : {}
-    const { present } = await this.it.world.resolve(consumer.client.connect(id, { clean, keepalive: 0, ...fields }))
-    if (!present) await this.it.world.resolve(consumer.client.subscribe(filter, qos))
+    const consumer = new TrialConsumer(this, id, habits)
+    await this.it.world.resolve(consumer.ready)
     return consumer
+  }
+
+  /** Starts a consumer, and another one `restartMs` after each has ended. Returns the growing list of them. */
+  supervise(idOf: (start: number) => string, habits: Habits, restartMs = 100): TrialConsumer[] {
+    const starts: TrialConsumer[] = []
+    const start = () => {
+      const machine = [habits.machine ?? this.follower, ...this.it.up].find(({ node }) => node !== null)!
+      const consumer = new TrialConsumer(this, idOf(starts.length), { ...habits, machine })
+      starts.push(consumer)
+      void consumer.ended.then(() => this.it.world.clock.after(restartMs, start))
+    }
+    start()
+    return starts
+  }
+
+  /** Describes each job that was processed out of order, or while another consumer held its key. The default key is the publisher. */
+  disorder(keyOf: (payload: number) => string | number = (payload) => payload % 10): string[] {
+    return findDisorder(this.attempts, (payload) => ({ key: keyOf(payload), rank: payload })).map(describeDisorder)
   }
 
   /** Creates a subscribed session and leaves it offline. */
@@ -102,12 +159,17 @@ export class ConsumerTrial {
   }
 
   /** Publishes at an even rate, until all are acknowledged. Publisher `n` sends the payloads that end in `n`. */
-  async publish(count: number, perSecond = 4_000, { bytes = 0, ...options }: PublishOptions = {}): Promise<void> {
+  async publish(
+    count: number,
+    perSecond = 4_000,
+    { bytes = 0, topicOf, ...options }: PublishOptions = {},
+  ): Promise<void> {
     const acks = []
     const step = Math.ceil(perSecond / 100)
     for (let i = 1; i <= count; i++) {
       const payload = String(this.published).padEnd(bytes)
-      acks.push(this.#publishers[this.published++ % 10]!.publish('data', payload, options))
+      const topic = topicOf?.(this.published) ?? 'data'
+      acks.push(this.#publishers[this.published++ % 10]!.publish(topic, payload, options))
       if (i % step === 0) await this.wait((1_000 * step) / perSecond)
     }
     const refused = (await this.it.world.resolve(Promise.all(acks))).find(({ code }) => code !== 0)
@@ -132,4 +194,7 @@ export class ConsumerTrial {
   }
 }
 
-type PublishOptions = NonNullable<Parameters<ScriptedClient['publish']>[2]> & { bytes?: number }
+type PublishOptions = NonNullable<Parameters<ScriptedClient['publish']>[2]> & {
+  bytes?: number
+  topicOf?: (payload: number) => string
+}

@@ -38,6 +38,7 @@ export class ScriptedClient {
   /** Called with each packet that arrives. */
   onPacket: (packet: Packet) => void = () => {}
   onPublish: (packet: IPublishPacket) => void = () => {}
+  onClosed: () => void = () => {}
   readonly #version: 4 | 5
   readonly #it: BrokerWorld
   /** Callbacks that wait for a response, by packet id. 0 is the CONNECT. */
@@ -103,6 +104,7 @@ export class ScriptedClient {
     this.closed = true
     for (const answer of this.#waiting.values()) answer({ code, present: false })
     this.#waiting.clear()
+    this.onClosed()
   }
 
   #took(packet: Packet): void {
