@@ -14,7 +14,7 @@ export const LAYERS: readonly (readonly string[])[] = [
   ['kv'],
   ['plugin', 'auth', 'tenant', 'events'],
   ['dist', 'inbox', 'retain', 'delayed', 'stream'],
-  ['stream'],
+  ['stream', 'groups'],
   ['mqtt'],
   ['presence', 'rules'],
   ['mqtt-client'],

@@ -6,6 +6,19 @@ export type OrderBy = number
 export const BY_PUBLISHER: OrderBy = 0
 export const BY_TOPIC: OrderBy = 1
 
+/** The name of what a group orders by. */
+export type OrderKey = 'none' | 'publisher' | 'topic' | `level${number}`
+
+export function orderByOf(key: OrderKey): OrderBy | undefined {
+  if (key === 'none') return undefined
+  return key === 'publisher' ? BY_PUBLISHER : BY_TOPIC + (key === 'topic' ? 0 : Number(key.slice('level'.length)))
+}
+
+export function orderKeyOf(orderBy: OrderBy | undefined): OrderKey {
+  if (orderBy === undefined) return 'none'
+  return orderBy === BY_PUBLISHER ? 'publisher' : orderBy === BY_TOPIC ? 'topic' : `level${orderBy - BY_TOPIC}`
+}
+
 /** An entry of the tenant setting `groupOrderKeys`. */
 export const ORDER_KEY_PATTERN = '^([^/+#]{1,128}):(publisher|topic|level([1-9][0-9]?))$'
 
@@ -43,6 +56,6 @@ function parse(entries: readonly string[]): ReadonlyMap<string, OrderBy> {
 }
 
 function parseEntry(entry: string): [string, OrderBy] {
-  const [, group = '', key, level = 0] = new RegExp(ORDER_KEY_PATTERN, 'u').exec(entry) ?? []
-  return [group, key === 'publisher' ? BY_PUBLISHER : BY_TOPIC + Number(level)]
+  const [, group = '', key = 'topic'] = new RegExp(ORDER_KEY_PATTERN, 'u').exec(entry) ?? []
+  return [group, orderByOf(key as OrderKey)!]
 }

@@ -1,4 +1,5 @@
 import type { OrderBy } from '../base/group-order.ts'
+import type { GroupSettings } from '../base/group-settings.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Message, QoS } from '../base/message.ts'
 import type { OfflineReason, PresenceState } from '../base/presence.ts'
@@ -558,6 +559,8 @@ export interface FeedOptions {
   readonly isListedOrdered?: boolean
   /** What an ordered group orders by. By default, the publisher. Call {@link Feed.renew} when it changes. */
   readonly orderBy?: OrderBy
+  /** The settings of a declared group, from this node's copy of the catalog. Call {@link Feed.renew} when they change. */
+  readonly declared?: GroupSettings | undefined
   /** Whether a group's member may receive a topic. If not, the message goes to another member. */
   mayReceive?: (topic: string) => boolean
   /** Called when a group's message is dropped, because no member may receive it. */

@@ -73,3 +73,6 @@ export const GROUP_PARTITIONS = 'group-partitions'
  * command `member-decline`, and extends `member-open` and a group's record.
  */
 export const GROUP_SELECTION = 'group-selection'
+
+/** Feature gate for declared groups. It adds the commands `declare` and `undeclare`, and a part of a group's record. */
+export const DECLARED_GROUPS = 'declared-groups'

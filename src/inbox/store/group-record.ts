@@ -1,5 +1,6 @@
 import { BinaryWriter } from '../../base/binary.ts'
 import type { OrderBy } from '../../base/group-order.ts'
+import type { GroupSettings } from '../../base/group-settings.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { decodeSubscription, encodeSubscription, open } from './records.ts'
 import { damaged, type RecordReader } from './wire.ts'
@@ -33,7 +34,18 @@ export interface SharedGroupRecord {
   orderBy?: OrderBy
   /** Set in every partition of a divided queue (feature gate `group-partitions`). */
   division?: Division
+  /** Set in every partition of a declared group (feature gate `declared-groups`). */
+  declared?: Declaration
 }
+
+/** What a queue stores of its definition, besides its limits and its order. */
+export interface Declaration extends Pick<GroupSettings, 'window' | 'ackTimeoutSeconds' | 'attemptsMax'> {
+  /** The version of the definition. */
+  version: number
+}
+
+/** The stored fields of a declaration, in order. */
+const DECLARATION_FIELDS = ['version', 'window', 'ackTimeoutSeconds', 'attemptsMax'] as const
 
 export const WHOLE_SHARE = 65_536
 
@@ -116,6 +128,17 @@ const LISTED_ORDERED = 1
 const FOLLOWS_DEMAND = 2
 const HAS_ORDER_BY = 4
 const DIVIDED = 8
+const DECLARED = 16
+
+export function writeDeclaration(writer: BinaryWriter, declared: Declaration): void {
+  for (const field of DECLARATION_FIELDS) writer.varint(declared[field])
+}
+
+export function readDeclaration(reader: RecordReader): Declaration {
+  const declared = {} as Declaration
+  for (const field of DECLARATION_FIELDS) declared[field] = reader.varint()
+  return declared
+}
 
 export function writeProgress(writer: BinaryWriter, progress: MemberProgress): void {
   writer.u8(PROGRESS.indexOf(progress))
@@ -144,12 +167,13 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
     writer.varint(member.assigned)
   }
   for (const { nodeIncarnation } of group.members) writer.varint(nodeIncarnation)
-  const { orderBy, division } = group
+  const { orderBy, division, declared } = group
   const flags =
     (group.isListedOrdered ? LISTED_ORDERED : 0) |
     (group.followsDemand ? FOLLOWS_DEMAND : 0) |
     (orderBy ? HAS_ORDER_BY : 0) |
-    (division ? DIVIDED : 0)
+    (division ? DIVIDED : 0) |
+    (declared ? DECLARED : 0)
   if (flags === 0 && group.members.every(({ waiting }) => waiting === 0)) return writer.finish()
   for (const { waiting, waitsFrom } of group.members) {
     writer.varint(waiting)
@@ -158,6 +182,7 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
   if (flags !== 0) writer.u8(flags)
   if (orderBy) writer.varint(orderBy)
   if (division) for (const field of DIVISION_FIELDS) writer.varint(division[field])
+  if (declared) writeDeclaration(writer, declared)
   if (!group.followsDemand) return writer.finish()
   for (const { progress = 'steady', stalledCredit = 0, handover = 0 } of group.members) {
     writeProgress(writer, progress)
@@ -201,6 +226,7 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
     group.division = {} as Division
     for (const field of DIVISION_FIELDS) group.division[field] = reader.varint()
   }
+  if ((flags & DECLARED) !== 0) group.declared = readDeclaration(reader)
   if ((flags & FOLLOWS_DEMAND) === 0) return group
   group.followsDemand = true
   for (const member of group.members) {

@@ -1,0 +1,15 @@
+import type { OrderKey } from './group-order.ts'
+
+/** The settings of a declared group. They take the place of the tenant's settings. */
+export interface GroupSettings {
+  messagesMax: number
+  bytesMax: number
+  dropPolicy: 'oldest' | 'newest' | 'refuse'
+  orderKey: OrderKey
+  /** Maximum unacknowledged messages of one member. */
+  window: number
+  /** 0 means no limit. */
+  ackTimeoutSeconds: number
+  /** 0 means no limit. */
+  attemptsMax: number
+}
