@@ -532,8 +532,10 @@ export interface FeedOptions {
   credit: number
   /** Maximum bytes of unacknowledged messages. The last message pushed may exceed the limit. */
   bytesMax: number
-  /** True for an MQTT client. Within `credit`, it gets only as many entries as its speed calls for. */
+  /** True for an MQTT client. Unless its window is stated, it gets only as many entries as its speed calls for. */
   isClient?: boolean
+  /** True if the client or its user has stated `credit`, which is otherwise only a ceiling. */
+  isWindowStated?: boolean
   /** Whether every entry that was pushed has left this node. Their bytes then cannot block a silent client's feed. */
   isDrained?: () => boolean
   /** Called when a session's delivery cannot continue, because the client has omitted the acknowledgement of this id. */

@@ -9,6 +9,7 @@ const GIB = 1024 * MIB
  * queue's state and the command `insert`, and adds the commands `set-limits` and `confirm-refusal`.
  */
 export const QUEUE_LIMITS_GATE = 'queue-limits'
+export const SEND_WINDOW_GATE = 'send-window'
 
 /** Tenant settings that limit each client: its connection, session and queue. */
 export const CLIENT_SETTINGS = {
@@ -49,6 +50,17 @@ export const CLIENT_SETTINGS = {
     live: true,
     sentence:
       'Maximum unacknowledged QoS 1 and 2 messages sent to a client. An MQTT 5 client can lower it with its own Receive Maximum.',
+  },
+  sendWindow: {
+    type: 'integer',
+    default: 0,
+    min: 0,
+    max: 65_535,
+    unit: 'count',
+    live: true,
+    gate: SEND_WINDOW_GATE,
+    sentence:
+      "Unacknowledged messages that a client is sent, like a Receive Maximum, from its next connection. With 0, its Receive Maximum or the broker's estimate applies.",
   },
   publishesPerSecondMax: {
     type: 'integer',

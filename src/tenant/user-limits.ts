@@ -9,6 +9,7 @@ export const USER_LIMIT_OPTIONS = {
   queueMessagesMax: SETTINGS.queueMessagesMax,
   queueBytesMax: SETTINGS.queueBytesMax,
   queueDropPolicy: SETTINGS.queueDropPolicy,
+  sendWindow: SETTINGS.sendWindow,
   publishesPerSecondMax: SETTINGS.publishesPerSecondMax,
   connectionsMax: {
     ...SETTINGS.connectionsMax,

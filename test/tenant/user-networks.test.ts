@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { RoleAdmin } from '../../src/admin/users/role-admin.ts'
 import { UserAdmin } from '../../src/admin/users/user-admin.ts'
+import { hasNetworks, type LimitsGate } from '../../src/admin/users/user-input.ts'
 import { parseUsersFile } from '../../src/auth/users-file.ts'
 import { systemClock } from '../../src/base/clock.ts'
 import type { RecordStore } from '../../src/kv/client/record-store.ts'
@@ -32,8 +33,8 @@ test.each([
 })
 
 test('nothing stores the limit while its gate is closed', async () => {
-  const requireLimitsGate = async (hasNetworks = false) => {
-    if (hasNetworks) throw new Error('closed')
+  const requireLimitsGate: LimitsGate = async (inputs = []) => {
+    if (inputs.some(hasNetworks)) throw new Error('closed')
   }
   const records = { sync: async () => {} } as RecordStore
   const users = new UserAdmin({ records, clock: systemClock, active: true, requireLimitsGate })

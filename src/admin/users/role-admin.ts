@@ -82,7 +82,7 @@ export class RoleAdmin {
       throw new BrokerError('INVALID_ARGUMENT', 'A role needs "rules", "limits" or both')
     }
     encodeRole({ rules: [], ...change }) // Invalid input is reported even without a quorum.
-    if (change.rules === undefined || hasLimits(change)) await this.#requireLimitsGate?.(hasNetworks(change))
+    if (change.rules === undefined || hasLimits(change)) await this.#requireLimitsGate?.([change])
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       await this.#records.sync()
       const expected = this.#records.get({ table: 'roles', tenant, name })?.version ?? 0

@@ -30,7 +30,7 @@ import { type Ceiling, withinCeiling } from './ceiling.ts'
 import type { ConflictPolicy } from './files/formats.ts'
 import { type NameQuery, scanOf } from './paging.ts'
 import { getsSecret, InterruptedImport, lacksPassword, loginOf, SECRETS_MAX } from './secrets.ts'
-import { hasLimits, hasNetworks, type LimitsGate, type UserInput, validateUserInput } from './user-input.ts'
+import { hasLimits, type LimitsGate, type UserInput, validateUserInput } from './user-input.ts'
 
 /** A user as the API shows it, without the password hash. */
 export interface UserInfo extends Omit<User, 'passwordHash'>, Warned {
@@ -350,7 +350,7 @@ export class UserAdmin {
     const roles = new Set([DEFAULT_ROLE])
     let added = 0
     await this.#records.sync()
-    if (inputs.some(hasLimits)) await this.#requireLimitsGate?.(inputs.some(hasNetworks))
+    if (inputs.some(hasLimits)) await this.#requireLimitsGate?.(inputs)
     const mayNotFit = mayCreate && this.#records.count('users', tenant) + inputs.length > this.#usersMax
     for (const batch of batchesOf(inputs)) {
       if (names.size > 0) await checkpoint?.()

@@ -44,11 +44,15 @@ export function validateUserInput(input: UserInput): void {
   }
 }
 
-/** Fails unless the feature gates allow storing limits, and the limit `networks` if they include it. */
-export type LimitsGate = (hasNetworks?: boolean) => Promise<void>
+/** Fails unless the feature gates allow storing limits, and each limit of these users or roles. */
+export type LimitsGate = (inputs?: readonly Pick<UserInput, 'limits'>[]) => Promise<void>
 
 export function hasNetworks({ limits }: Pick<UserInput, 'limits'>): boolean {
   return (limits?.networks ?? null) !== null
+}
+
+export function hasSendWindow({ limits }: Pick<UserInput, 'limits'>): boolean {
+  return (limits?.sendWindow ?? null) !== null
 }
 
 export function hasLimits({ limits }: Pick<UserInput, 'limits'>): boolean {

@@ -42,8 +42,8 @@ export class Consumer {
 
   /** Maximum entries in flight at the moment. */
   get limit(): number {
-    const { credit, isClient } = this.#options
-    return isClient ? Math.min(credit, this.client.limit) : credit
+    const { credit, isClient, isWindowStated, declared } = this.#options
+    return Math.min(credit, declared?.window ?? (isClient && !isWindowStated ? this.client.limit : credit))
   }
 
   sent(sequence: number, value: number, nowMs: number): void {

@@ -21,7 +21,10 @@ export interface Agreement {
   keepAliveSeconds: number
   /** Maximum unacknowledged QoS 1 and 2 publishes that the client may send. */
   receiveMaximum: number
+  /** The smallest of the client's Receive Maximum, `sendWindow` and `sendMaximum`. */
   clientReceiveMaximum: number
+  /** True if the client or its `sendWindow` states a window, so that the broker estimates none. */
+  isWindowStated: boolean
   /** Largest packet that the broker accepts from the client. */
   packetBytesMax: number
   clientPacketBytesMax: number
@@ -50,6 +53,7 @@ export function negotiate(connect: Connect, settings: TenantSettings, node: Node
   if (failure !== null) return { result: 'refused', ...failure }
   const properties = connect.properties
   const five = connect.version === 5
+  const { receiveMaximum = 65_535 } = properties
   return {
     result: 'agreed',
     agreement: {
@@ -61,7 +65,8 @@ export function negotiate(connect: Connect, settings: TenantSettings, node: Node
       expirySeconds: settings.forceTransient ? 0 : sessionExpiry(connect, settings),
       keepAliveSeconds: keepAlive(connect, settings),
       receiveMaximum: settings.receiveMaximum,
-      clientReceiveMaximum: Math.min(properties.receiveMaximum ?? 65_535, settings.sendMaximum),
+      clientReceiveMaximum: Math.min(receiveMaximum, settings.sendWindow || 65_535, settings.sendMaximum),
+      isWindowStated: receiveMaximum < 65_535 || settings.sendWindow > 0,
       packetBytesMax: Math.min(settings.packetBytesMax, node.packetBytesMax),
       clientPacketBytesMax: properties.maximumPacketSize ?? PACKET_BYTES_CEILING,
       topicAliasMax: five ? settings.topicAliasMax : 0,

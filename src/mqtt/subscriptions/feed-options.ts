@@ -14,11 +14,13 @@ export class ClientFeedOptions implements FeedOptions {
   readonly credit: number
   readonly bytesMax: number
   readonly isClient = true
+  readonly isWindowStated: boolean
   readonly #client: Client
   readonly #sender: ClientSender
 
   constructor(client: Client, sender: ClientSender) {
     this.credit = Math.min(client.session.agreement!.clientReceiveMaximum, FEED_CREDIT_MAX)
+    this.isWindowStated = client.session.agreement!.isWindowStated
     this.bytesMax = sender.outputBytesMax
     this.#client = client
     this.#sender = sender

@@ -77,6 +77,7 @@ export class QueueMembership {
     const options = {
       credit: Math.min(session.agreement!.clientReceiveMaximum, FEED_CREDIT_MAX),
       isClient: true,
+      isWindowStated: session.agreement!.isWindowStated,
       bytesMax: outputBytesMax,
       packetIds: outbound.groupIds,
       subscription: () => this.#options,

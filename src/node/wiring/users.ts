@@ -1,13 +1,13 @@
 import { RoleAdmin } from '../../admin/users/role-admin.ts'
 import { Tokens } from '../../admin/users/tokens.ts'
 import { UserAdmin } from '../../admin/users/user-admin.ts'
-import type { LimitsGate } from '../../admin/users/user-input.ts'
+import { hasNetworks, hasSendWindow, type LimitsGate } from '../../admin/users/user-input.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { userRoutes } from '../../api/v1/users.ts'
 import { civilClock } from '../../base/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
-import { QUEUE_LIMITS_GATE, USER_NETWORKS_GATE } from '../../tenant/index.ts'
+import { QUEUE_LIMITS_GATE, SEND_WINDOW_GATE, USER_NETWORKS_GATE } from '../../tenant/index.ts'
 import { CAPPED_LIMITS_GATE } from '../../tenant/user-limits.ts'
 import type { NodeParts } from './parts.ts'
 
@@ -39,8 +39,10 @@ export function wireUsers({ config, cluster, plugins, ...parts }: NodeParts): Ap
 
 export function limitsGateOf({ ranges, clock }: Pick<NodeParts, 'ranges' | 'clock'>): LimitsGate {
   const gates = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
-  return async (hasNetworks = false) => {
+  return async (inputs = []) => {
     await gates.requireGate(QUEUE_LIMITS_GATE, 'Cannot set the limits of a user or role yet')
-    if (hasNetworks) await gates.requireGate(USER_NETWORKS_GATE, 'Cannot limit a user or role to networks yet')
+    if (inputs.some(hasSendWindow)) await gates.requireGate(SEND_WINDOW_GATE, 'Cannot set the limit sendWindow yet')
+    if (inputs.some(hasNetworks))
+      await gates.requireGate(USER_NETWORKS_GATE, 'Cannot limit a user or role to networks yet')
   }
 }

@@ -16,7 +16,13 @@ import type { ExportPosition } from '../../../inbox/index.ts'
 import { ANY_KEY } from '../../../kv/controller/meta-settings.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordTable, type RecordWrite, recordBytes } from '../../../kv/records/index.ts'
-import { DEFAULT_PREFIXES, gateOfSetting, QUEUE_LIMITS_GATE, USER_NETWORKS_GATE } from '../../../tenant/index.ts'
+import {
+  DEFAULT_PREFIXES,
+  gateOfSetting,
+  QUEUE_LIMITS_GATE,
+  SEND_WINDOW_GATE,
+  USER_NETWORKS_GATE,
+} from '../../../tenant/index.ts'
 import { decodeSettings, encodeSettings, TENANT_SECTION } from '../../tenants/records.ts'
 import { decodeRule } from '../../traffic-rules/records.ts'
 import {
@@ -248,14 +254,21 @@ function withKeptSettings(value: Uint8Array, stored: Setting | null): Uint8Array
   return kept.length === 0 ? value : encodeSettings({ ...settings, ...Object.fromEntries(kept) })!
 }
 
-/** Returns a row's value, without the limits of a user or role if this cluster cannot store them. */
+/** Returns a row's value, without those limits of a user or role that this cluster cannot store. */
 function storableValue(row: RowRecord, state: MetaState, report: RestoreReport): Uint8Array {
   const value = checkedValue(row)
-  if ((row.table !== 'users' && row.table !== 'roles') || state.isOpen(QUEUE_LIMITS_GATE)) return value
-  const { limits, initial: _, ...rest } = JSON.parse(Buffer.from(value).toString())
+  if (row.table !== 'users' && row.table !== 'roles') return value
+  if (state.isOpen(QUEUE_LIMITS_GATE) && state.isOpen(SEND_WINDOW_GATE)) return value
+  const { limits, initial, ...rest } = JSON.parse(Buffer.from(value).toString())
   if (limits === undefined) return value
-  report.warn(`Skipped the limits of ${describe(row)}: the feature gate "${QUEUE_LIMITS_GATE}" is closed`)
-  return Buffer.from(JSON.stringify(rest))
+  if (!state.isOpen(QUEUE_LIMITS_GATE)) {
+    report.warn(`Skipped the limits of ${describe(row)}: the feature gate "${QUEUE_LIMITS_GATE}" is closed`)
+    return Buffer.from(JSON.stringify(rest))
+  }
+  const { sendWindow, ...others } = limits
+  if (sendWindow === undefined) return value
+  report.warn(`Skipped the sendWindow of ${describe(row)}: the feature gate "${SEND_WINDOW_GATE}" is closed`)
+  return Buffer.from(JSON.stringify({ ...rest, limits: Object.keys(others).length > 0 ? others : undefined, initial }))
 }
 
 function checkedValue(row: RowRecord): Uint8Array {

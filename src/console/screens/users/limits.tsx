@@ -11,6 +11,7 @@ const LABELS: Record<Name, string> = {
   queueMessagesMax: 'Queued messages',
   queueBytesMax: 'Queued bytes',
   queueDropPolicy: 'When the queue is full',
+  sendWindow: 'Send window',
   publishesPerSecondMax: 'Publishes per second',
   connectionsMax: 'Connections',
   networks: 'Source networks',
@@ -18,6 +19,7 @@ const LABELS: Record<Name, string> = {
 const HINTS = {
   queueMessagesMax: 'Per session.',
   queueBytesMax: 'Per session, such as 1GiB.',
+  sendWindow: 'Unacknowledged messages, from the next connection; 0 is automatic.',
   publishesPerSecondMax: 'Per connection; 0 is no limit.',
   connectionsMax: 'Per user, on all nodes.',
   networks: 'Such as 10.0.0.0/8, fd00::/8 or unix. Clients elsewhere are disconnected.',
