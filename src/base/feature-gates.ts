@@ -65,6 +65,7 @@ export const FEATURE_GATES = {
   'capped-limits': '0.5.0',
   'restore-lease': '0.5.0',
   'password-verifiers': '0.5.0',
+  'queue-upkeep': '0.5.0',
   'send-window': '0.5.0',
   'declared-groups': '0.5.0',
 } as const satisfies Record<string, GateRelease>

@@ -76,3 +76,10 @@ export const GROUP_SELECTION = 'group-selection'
 
 /** Feature gate for declared groups. It adds the commands `declare` and `undeclare`, and a part of a group's record. */
 export const DECLARED_GROUPS = 'declared-groups'
+
+/**
+ * Feature gate with which offline sessions follow changed limits, full queues delete expired messages first, and queues
+ * with backpressure slow their publishers. It adds the commands `review-limits` and `drop-expired`, and extends `insert`,
+ * `attach`, `set-limits`, a session's record and a queue's state.
+ */
+export const QUEUE_UPKEEP = 'queue-upkeep'
