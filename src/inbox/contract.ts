@@ -6,6 +6,7 @@ import type { OfflineReason, PresenceState } from '../base/presence.ts'
 import type { SharedFilter } from '../base/topic.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
 import type { LeaseWatch } from './leases/contract.ts'
+import type { Failure } from './store/failure-record.ts'
 
 /**
  * The `inbox` service stores persistent sessions: their subscriptions, queues, in-flight state and wills.
@@ -602,6 +603,8 @@ export interface FeedEntry {
   /** True for a retained message that is sent because of a new subscription, and false for a live publish. */
   standing: boolean
   subscriptionIds: readonly number[]
+  /** Set if an earlier delivery to a member of a declared group has failed. */
+  failure?: Failure | undefined
 }
 
 /**

@@ -5,6 +5,7 @@ import { QueueClient } from './backlog/client.ts'
 import { QueueMetrics } from './backlog/metrics.ts'
 import { withBacklogQueries } from './backlog/queries.ts'
 import type { Inbox, InboxUsageByTenant } from './contract.ts'
+import { DeadLetterClient } from './dead-letter-client.ts'
 import { InboxExporter } from './export.ts'
 import { INDEXED_SWEEP } from './features.ts'
 import type { InboxRanges } from './feed/types.ts'
@@ -35,6 +36,7 @@ export {
 } from './backlog/types.ts'
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
+export type { DeadLetterClient } from './dead-letter-client.ts'
 export type { ExportedInbox, InboxExporter } from './export.ts'
 export { BACKUP_GATE, GROUP_PARTITIONS, SESSION_OWNERS } from './features.ts'
 export { StorageWindow } from './feed/storage-window.ts'
@@ -50,6 +52,7 @@ export { FREE_MS } from './session-ownership.ts'
 export type { RestoredEntry, RestoredSession } from './store/command.ts'
 export { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
 export type { ExportPosition } from './store/export-types.ts'
+export { FAILURE_REASONS, type FailureReason } from './store/failure-record.ts'
 export { partitionInbox, sequenceBase } from './store/partitions.ts'
 export { PRESENCE_RETRY_MS } from './store/presence.ts'
 export { encodeEntry, RELEASED_VALUE } from './store/queue-entry-codec.ts'
@@ -87,6 +90,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   readonly restorer: InboxRestorer
   readonly filling: FillingQueues
   readonly queues: QueueClient
+  readonly deadLetters: DeadLetterClient
   readonly queueMetrics: QueueMetrics
   readonly divider: GroupDivider
 } {
@@ -119,6 +123,7 @@ export function createInbox(options: InboxOptions): Inbox & {
     exporter: new InboxExporter(ranges),
     restorer: new InboxRestorer(ranges),
     filling: new FillingQueues(ranges, clock, options.isOpen),
+    deadLetters: new DeadLetterClient(ranges),
     queues: new QueueClient(ranges, options.isOpen),
     queueMetrics: new QueueMetrics(observer.backlogs, led, clock, divider),
     divider,

@@ -23,7 +23,8 @@ import type {
   QueueChange,
   WillEffect,
 } from './store/command.ts'
-import { inboxStart, isTransientMember, nameOf, parseStart } from './store/schema.ts'
+import { partitionIn, sequenceBase } from './store/partitions.ts'
+import { inboxStart, isTransientMember, nameOf, ownerNameOf, parseStart } from './store/schema.ts'
 import type { ScheduleScan } from './tenant-usage.ts'
 import { InboxUsageScan, InboxUsageTracker } from './tenant-usage.ts'
 
@@ -351,6 +352,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
         return this.freed(effect.name)
       case 'edited':
         return this.#endEdited(effect.name, effect.connection)
+      case 'dead-letter':
+        return leader ? this.#logDeadLetter(effect) : undefined
       case 'divided':
         return this.memberFeed(effect.name, effect.connection)?.rejoin()
       case 'grown': {
@@ -382,6 +385,16 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
         // Another leader has taken over the will.
         else if (effect.type === 'will') this.#throttled.delete(willNameOf(effect))
     }
+  }
+
+  #logDeadLetter({ key, sequence, failure }: Extract<Effect, { type: 'dead-letter' }>): void {
+    const { tenant, inbox } = parseStart(key)
+    const { attempts, reason, client: clientId } = failure
+    const position = { queue: ownerNameOf(inbox), sequence: sequenceBase(partitionIn(inbox)) + sequence }
+    this.#log.warn(
+      { tenant, ...position, attempts, reason, clientId },
+      'Message moved to the dead letters of its group',
+    )
   }
 
   /** A persistent member loses its session's feed, so that its connection closes and leaves all of its groups in order. */

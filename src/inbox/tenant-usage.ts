@@ -9,7 +9,7 @@ import type { HolderIndex } from './holder-index.ts'
 import { decodeGroup } from './store/group-record.ts'
 import { groupHolders, sessionHolders } from './store/holders.ts'
 import { partitionIn } from './store/partitions.ts'
-import { countSession, decodeQueueState, decodeSession } from './store/records.ts'
+import { countSession, decodeQueueState, decodeSession, storedBytes, storedMessages } from './store/records.ts'
 import { skipInbox } from './store/scan.ts'
 import {
   GROUP_MARK,
@@ -247,8 +247,8 @@ export class InboxUsageScan {
     }
     if (this.#more && isAt(KIND_QUEUE_STATE)) {
       const queue = decodeQueueState(cursor.value)
-      stored.messages += queue.messages
-      stored.bytes += queue.bytes
+      stored.messages += storedMessages(queue)
+      stored.bytes += storedBytes(queue)
       const isIndexed = queue.tail + queue.dropped > 0 || inbox.startsWith(GROUP_MARK)
       if (isIndexed && !isConnectorInbox(inbox)) this.#backlogs.found(nameOf(start), queue)
     }

@@ -13,6 +13,7 @@ import { createDist, type DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import {
   createInbox,
+  type DeadLetterClient,
   GROUP_PARTITIONS,
   type GroupDivider,
   type InboxExporter,
@@ -132,6 +133,7 @@ export interface Services extends MetricSource {
         readonly exporter: InboxExporter
         readonly restorer: InboxRestorer
         readonly queues: QueueClient
+        readonly deadLetters: DeadLetterClient
         readonly divider: GroupDivider
       }
       retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }

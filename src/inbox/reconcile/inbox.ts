@@ -4,7 +4,7 @@ import { demand, type Pass, under } from '../../kv/range/reconcile.ts'
 import { REVOKED } from '../store/discard.ts'
 import { decodeNode } from '../store/fencing.ts'
 import { partitionIn } from '../store/partitions.ts'
-import { newQueueState, type QueueState } from '../store/records.ts'
+import { newQueueState, type QueueState, storedBytes, storedMessages } from '../store/records.ts'
 import {
   isGroupStart,
   KIND_INDEX,
@@ -105,10 +105,10 @@ function reconcileQueue(inbox: Inbox, incarnation: number): void {
     highest === 0 || queue.head <= lowest,
     `The message queue begins at sequence number ${queue.head}, but holds message ${lowest}`,
   )
-  for (const name of ['messages', 'bytes', 'publishers'] as const) {
+  for (const name of ['messages', 'bytes', 'publishers', 'deadLetters', 'deadLetterBytes'] as const) {
     pass.expect(
-      queue[name] === counts[name],
-      `The queue state counts ${queue[name]} ${name}, but ${counts[name]} are stored`,
+      (queue[name] ?? 0) === counts[name],
+      `The queue state counts ${queue[name] ?? 0} ${name}, but ${counts[name]} are stored`,
     )
   }
   pass.expect(
@@ -118,8 +118,10 @@ function reconcileQueue(inbox: Inbox, incarnation: number): void {
   // Entries after the tail show that the state is outdated.
   const positions = queue.tail < highest && { tail: highest, window: queue.head - 1, sentUpTo: queue.head - 1 }
   inbox.queue = { ...queue, ...counts, ...positions }
+  inbox.queue.tail = Math.max(inbox.queue.tail, inbox.parts.highestDeadLetter)
   inbox.correct('queue', inbox.queue)
   if (stored !== null) reportCount(pass, key, 'queued messages', stored.messages, counts.messages - later)
+  if (stored?.deadLetters) reportCount(pass, key, 'dead letters', stored.deadLetters, counts.deadLetters)
   if (stored === null || later > 0 || (isGroupStart(inbox.start) && records.group === null)) {
     pass.report.loss?.(
       'rebuilt',
@@ -133,7 +135,7 @@ function rebuildQueue({ pass, records, parts: { counts, lowest, highest } }: Inb
   // A connected client's feed would ignore sequence numbers that it has passed, and the time exceeds all of them.
   const tail = highest || pass.scope.nowMs
   const head = lowest || tail + 1
-  const spare = { messagesMax: counts.messages + SPARE.messages, bytesMax: counts.bytes + SPARE.bytes }
+  const spare = { messagesMax: storedMessages(counts) + SPARE.messages, bytesMax: storedBytes(counts) + SPARE.bytes }
   const limits = pass.scope.mode === 'salvage' ? UNKNOWN_LIMITS : { ...UNKNOWN_LIMITS, ...spare }
   // A will has no due time while its client is connected.
   const attached = records.session?.attached ?? records.will?.dueMs === 0

@@ -6,7 +6,7 @@ import type { InboxKey, InboxSubscription } from '../contract.ts'
 import { assignedIn } from '../store/assignments.ts'
 import { decodeGroup, encodeGroup } from '../store/group-record.ts'
 import { decodePresenceRecord, encodePresenceRecord } from '../store/presence-record.ts'
-import { decodeEntry, isReleased } from '../store/queue-entry-codec.ts'
+import { decodeEntry, failureOf, isReleased } from '../store/queue-entry-codec.ts'
 import {
   decodeConnector,
   decodeMarks,
@@ -34,6 +34,7 @@ import {
   KIND_SESSION,
   KIND_WILL,
   PART_ASSIGNED,
+  PART_DEAD,
   PART_ENTRY,
   PART_FILTER,
   PART_MARKS,
@@ -51,10 +52,11 @@ import {
 /** The records of one incarnation: the keys that end in `0x10 | incarnation u64 | part | name`. */
 class Parts {
   /** The counts of a queue state. They leave out the entries before its head, which were delivered or dropped. */
-  readonly counts = { messages: 0, bytes: 0, publishers: 0 }
+  readonly counts = { messages: 0, bytes: 0, publishers: 0, deadLetters: 0, deadLetterBytes: 0 }
   /** The lowest and highest sequence number of an entry, or 0. */
   lowest = 0
   highest = 0
+  highestDeadLetter = 0
   /** The number of entries after the tail of the queue state. */
   later = 0
   readonly subscriptions: InboxSubscription[] = []
@@ -155,6 +157,13 @@ export class Inbox {
         }
         return checkEntry(sequence, value)
       }
+      case PART_DEAD:
+        demand(name.length === 8, 'The key of a dead letter is malformed')
+        parts.highestDeadLetter = readU64(name, 0)
+        parts.counts.deadLetters++
+        parts.counts.deadLetterBytes += value.length
+        checkEntry(parts.highestDeadLetter, value)
+        return demand(failureOf(value) !== undefined, 'A dead letter has no record of its failure')
       case PART_FILTER: {
         const filter = name.toString()
         parts.subscriptions.push(decodeSubscription(filter, value))
@@ -184,7 +193,7 @@ export class Inbox {
 
 function checkEntry(sequence: number, value: Uint8Array): void {
   const flags = value[0] ?? 0xff
-  demand((flags & 3) < 3 && flags < 0x40, `A queue entry has invalid flags ${flags}`)
+  demand((flags & 3) < 3 && flags < 0x80, `A queue entry has invalid flags ${flags}`)
   const { message } = decodeEntry(sequence, 1, false, value)
   demand(isReleased(value) || isValidTopicName(message!.topic), 'The topic of a queued message is not valid')
 }

@@ -79,6 +79,7 @@ const TYPES: readonly Command['type'][] = [
   'member-decline',
   'divide',
   'set-share',
+  'dead-letters',
 ]
 /**
  * The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). Its depth is
@@ -103,6 +104,7 @@ const PRESENCE = 4
 const HAS_COPIES = 3
 /** An insert's allowance is stored as its index here, above the QoS that precedes the copies (feature gate `queue-limits`). */
 const ALLOWANCES = [undefined, 'reserve', 'any', 'none'] as const
+const DEAD_LETTER_ACTIONS = ['delete', 'return', 'append'] as const
 const DROP_POLICY_FLAGS = { oldest: 0, newest: 1, refuse: 4 } as const
 /** Added to the credit of a `member-open`, which is below it (feature gate `subscription-settings`). */
 const LISTED_ORDERED = 2 ** 32
@@ -220,6 +222,11 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
     case 'discard':
       writer.varint(command.incarnation)
       return writeOptional(writer, command.sequence)
+    case 'dead-letters':
+      writer.u8(DEAD_LETTER_ACTIONS.indexOf(command.action))
+      writer.varint(command.incarnation)
+      writer.varint(command.from)
+      return writer.varint(command.to)
     case 'restore':
       return writeRestore(writer, command)
     case 'divide':
@@ -493,6 +500,11 @@ function readCommand(
       return { type, key, ...readFence(reader), limits: readLimits(reader) }
     case 'discard':
       return { type, key, incarnation: reader.varint(), sequence: readOptional(reader) }
+    case 'dead-letters': {
+      const action = DEAD_LETTER_ACTIONS[reader.u8()]
+      if (action === undefined) throw damaged('an action on dead letters has an unknown code')
+      return { type, key, action, incarnation: reader.varint(), from: reader.varint(), to: reader.varint() }
+    }
     case 'restore':
       return readRestore(reader, key)
     case 'divide':

@@ -26,6 +26,7 @@ import type {
 } from '../contract.ts'
 import type { FillingResult } from '../filling/ranking.ts'
 import type { ExportQuery, ExportResult } from './export-types.ts'
+import type { Failure } from './failure-record.ts'
 import type { MemberProgress } from './group-record.ts'
 import type { Holder } from './holders.ts'
 import type { PresenceRecord } from './presence-record.ts'
@@ -96,6 +97,7 @@ export type Command =
   /** Deletes the queue of a connector's partition. */
   | { type: 'retire'; key: Uint8Array }
   | DiscardCommand
+  | DeadLettersCommand
   | RestoreCommand
   /**
    * Finishes restoring a session from a backup. It is sent after the session's subscriptions have been added to the
@@ -107,6 +109,15 @@ export type Command =
 export interface DiscardCommand extends InboxRef {
   type: 'discard'
   sequence: number | null
+}
+
+/** Edits the dead letters with sequence numbers in [from, to] (feature gate `declared-groups`). */
+export interface DeadLettersCommand extends InboxRef {
+  type: 'dead-letters'
+  /** `return` retries them at their places in the queue, and `append` at its end. */
+  action: 'delete' | 'return' | 'append'
+  from: number
+  to: number
 }
 
 /** Restores a session or queue from a backup. A large one is split into parts, with one command for each. */
@@ -427,6 +438,8 @@ export type Response =
   | AttachResponse
   | RestoreResponse
   | { type: 'discarded'; messages: number; more: boolean }
+  /** `next` is the `from` of the next step, or null after the last one. */
+  | { type: 'dead-letters'; messages: number; next: number | null }
   | { type: 'subscribed'; outcomes: SubscribeOutcome[] }
   | { type: 'unsubscribed'; existed: boolean[] }
   | (PublishNumber & { type: 'number' })
@@ -506,7 +519,17 @@ export type Query =
   | { type: 'stored'; keys: readonly Uint8Array[] }
   | (Fenced & { type: 'open' })
   /** Reads up to `limit` queue entries in [from, to]. The result exceeds `bytesMax` by at most one entry. */
-  | { type: 'entries'; key: Uint8Array; incarnation: number; from: number; to: number; limit: number; bytesMax: number }
+  | {
+      type: 'entries'
+      key: Uint8Array
+      incarnation: number
+      from: number
+      to: number
+      limit: number
+      bytesMax: number
+      /** Reads dead letters instead (feature gate `declared-groups`). */
+      isDead?: true
+    }
   /**
    * Looks up the nodes to which a session's QoS 0 messages must be forwarded. `others` lists further sessions to look
    * up, and changes the response type to `locations`. Older releases ignore `others`.
@@ -611,6 +634,7 @@ export type Effect =
   | { type: 'edited'; name: string; connection: string }
   /** The member with this connection can read a further partition of its group's queue. */
   | { type: 'divided'; name: string; connection: string }
+  | { type: 'dead-letter'; key: Uint8Array; sequence: number; failure: Failure }
   | { type: 'queues'; changes: QueueChange[] }
   | EndedEffect
   | WillEffect
@@ -635,8 +659,10 @@ export interface QueueChange {
   evicted: number
   /** New messages that were dropped for lack of space. */
   rejected: number
-  /** Entries that an operator deleted. */
+  /** Entries that an operator deleted, or that became dead letters. */
   discarded: number
+  /** Set if dead letters have returned to the queue, possibly before its first message. */
+  hasRetried?: true
 }
 
 /** A will is due and must be published. */

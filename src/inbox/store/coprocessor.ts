@@ -6,7 +6,18 @@ import { configure, retire } from './connector.ts'
 import { discard, explainConflict, isFeedRevoked } from './discard.ts'
 import { sweep, sweepInbox, swept } from './fence-cleanup.ts'
 import { enter, exit, fence, routed } from './fencing.ts'
-import { bind, closeMember, declineEntry, divideGroup, join, leave, openMember, setShare, trimMember } from './group.ts'
+import {
+  bind,
+  closeMember,
+  declineEntry,
+  divideGroup,
+  editGroupDeadLetters,
+  join,
+  leave,
+  openMember,
+  setShare,
+  trimMember,
+} from './group.ts'
 import { presencePublished } from './presence.ts'
 import { receive, refuse, release } from './qos2.ts'
 import { query, scanOf } from './query.ts'
@@ -77,6 +88,7 @@ function mayRepeat({ type }: Effect): boolean {
     type === 'grown' ||
     type === 'assigned' ||
     type === 'divided' ||
+    type === 'dead-letter' ||
     type === 'count' ||
     type === 'attached' ||
     type === 'freed' ||
@@ -135,6 +147,8 @@ function apply(txn: InboxTxn, command: Command): Response {
       return bind(txn, command)
     case 'member-decline':
       return declineEntry(txn, command)
+    case 'dead-letters':
+      return editGroupDeadLetters(txn, command)
     case 'divide':
       return divideGroup(txn, command)
     case 'set-share':

@@ -21,6 +21,7 @@ import type { FeedEntry } from '../contract.ts'
 import type { Assigned } from './assignments.ts'
 import type {
   Command,
+  DeadLettersCommand,
   DivideCommand,
   JoinCommand,
   Member,
@@ -29,6 +30,7 @@ import type {
   OpenedResponse,
   Response,
 } from './command.ts'
+import { editDeadLetters } from './dead-letters.ts'
 import { admit } from './fencing.ts'
 import { assignAll, returnEntries, setListedOrdered } from './group-assign.ts'
 import { decline } from './group-decline.ts'
@@ -40,7 +42,7 @@ import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { endReturned, returnListed } from './group-return.ts'
 import { childrenOf } from './partitions.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
-import { newQueueState, toQueueLimits } from './records.ts'
+import { newQueueState, storedBytes, storedMessages, toQueueLimits } from './records.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
 import { nextIncarnation } from './timers.ts'
 import type { InboxTxn } from './transaction.ts'
@@ -129,6 +131,14 @@ export function divideGroup(txn: InboxTxn, command: DivideCommand): Response {
   return response
 }
 
+export function editGroupDeadLetters(txn: InboxTxn, command: DeadLettersCommand): Response {
+  const opened = open(txn, command.key)
+  if (opened?.queue.incarnation !== command.incarnation) return 'none'
+  const response = editDeadLetters(txn, opened, command)
+  assignAll(txn, opened)
+  return response
+}
+
 export function setShare(txn: InboxTxn, { key, share }: Extract<Command, { type: 'set-share' }>): Response {
   const opened = open(txn, key)
   if (opened?.group.division === undefined) return 'none'
@@ -174,8 +184,8 @@ function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
 function endGroup(txn: InboxTxn, { inbox, queue }: GroupContext): number {
   const bounds = partsBounds(inbox.key, queue.incarnation)
   if (queue.tail + queue.publishers > 0) txn.deleteRange(bounds.start, bounds.end)
-  txn.count.messages -= queue.messages
-  txn.count.bytes -= queue.bytes
+  txn.count.messages -= storedMessages(queue)
+  txn.count.bytes -= storedBytes(queue)
   const { messages: count } = queue
   if (count > 0) txn.effects.push({ type: 'dropped', key: inbox.key, reason: 'session-ended', count })
   inbox.deleteQueue()

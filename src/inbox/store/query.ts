@@ -43,6 +43,7 @@ import {
   KIND_SESSION,
   KIND_WILL,
   nameOf,
+  PART_DEAD,
   PART_ENTRY,
   PART_FILTER,
   parseStart,
@@ -207,7 +208,7 @@ export function scanOf(request: Query): Scan | null {
   if (request.type === 'export') return exportScan(request)
   if (request.type !== 'entries') return null
   const { key, incarnation, from, to, limit, bytesMax } = request
-  const prefix = partStart(key, incarnation, PART_ENTRY)
+  const prefix = partStart(key, incarnation, request.isDead ? PART_DEAD : PART_ENTRY)
   return { start: sequenceKey(prefix, from), end: sequenceKey(prefix, to + 1), keysMax: limit, bytesMax }
 }
 

@@ -1,13 +1,14 @@
 /**
  * Format of the stored value of a queued message:
  *
- *     flags u8 | subscription identifiers (optional) | message
+ *     flags u8 | subscription identifiers (optional) | failure (optional) | message
  *
  * The low two bits of the flags are the QoS. The other flags are:
  * - 4: deliver with RETAIN set.
  * - 8: subscription identifiers follow, as a varint count and then one varint each.
  * - 16 (released): PUBREC has arrived for this QoS 2 message, and only PUBREL remains to be sent.
  * - 32 (standing): a retained message that is sent because of a new subscription.
+ * - 64: the record of `failure-record.ts` follows (feature gate `declared-groups`).
  *
  * Hot path: a message for many queues is encoded once per batch, and queues that need the same flags share the bytes
  * (bench: `insert`, 1 message to 10,000 inboxes).
@@ -17,12 +18,14 @@ import { Buffer } from 'node:buffer'
 import { asBuffer, BinaryWriter } from '../../base/binary.ts'
 import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../base/message.ts'
 import type { FeedEntry, InsertTarget } from '../contract.ts'
+import { type Failure, readFailure, writeFailure } from './failure-record.ts'
 import { createRecordReader } from './wire.ts'
 
 const RETAIN = 4
 const IDENTIFIERS = 8
 const RELEASED = 16
 const STANDING = 32
+const FAILED = 64
 
 /**
  * The stored value of a queued QoS 2 message after the client's PUBREC. It has no payload, because only PUBREL remains
@@ -47,7 +50,23 @@ export function qosOf(value: Uint8Array): QoS {
   return (value[0]! & 3) as QoS
 }
 
-type Delivery = Pick<FeedEntry, 'qos' | 'retain' | 'standing' | 'subscriptionIds'>
+type Delivery = Pick<FeedEntry, 'qos' | 'retain' | 'standing' | 'subscriptionIds' | 'failure'>
+
+/** Whether an entry has nothing between its flags and its message. */
+function isPlain({ subscriptionIds, failure }: Delivery): boolean {
+  return subscriptionIds.length === 0 && failure === undefined
+}
+
+export function failureOf(value: Uint8Array): Failure | undefined {
+  return (value[0]! & FAILED) === 0 ? undefined : decodeEntry(0, 0, false, value).failure
+}
+
+/** Returns a copy of an entry with another failure record, or with none. */
+export function withFailure(value: Uint8Array, failure: Failure | undefined): Buffer {
+  const entry = decodeEntry(0, 0, false, value)
+  entry.failure = failure
+  return encodeEntry(entry.message!, entry)
+}
 
 function flagsOf({ qos, retain, standing }: Delivery): number {
   return qos | (retain ? RETAIN : 0) | (standing ? STANDING : 0)
@@ -55,18 +74,18 @@ function flagsOf({ qos, retain, standing }: Delivery): number {
 
 export function encodeEntry(message: Message, delivery: Delivery): Buffer {
   const flags = flagsOf(delivery)
-  const ids = delivery.subscriptionIds
-  if (ids.length > 0) return encodeWithIds(message, flags | IDENTIFIERS, ids)
+  if (!isPlain(delivery)) return encodeExtended(message, flags, delivery)
   const value = Buffer.allocUnsafe(1 + messageBytes(message))
   value[0] = flags
   writeMessage(value, 1, message)
   return value
 }
 
-function encodeWithIds(message: Message, flags: number, ids: readonly number[]): Buffer {
+function encodeExtended(message: Message, flags: number, { subscriptionIds: ids, failure }: Delivery): Buffer {
   const writer = new BinaryWriter(64)
-  writer.u8(flags)
-  writer.varints(ids)
+  writer.u8(flags | (ids.length > 0 ? IDENTIFIERS : 0) | (failure === undefined ? 0 : FAILED))
+  if (ids.length > 0) writer.varints(ids)
+  if (failure !== undefined) writeFailure(writer, failure)
   const head = writer.finish()
   const value = Buffer.allocUnsafe(head.length + messageBytes(message))
   value.set(head)
@@ -81,7 +100,7 @@ export class EntryCache {
   #value: Buffer | null = null
 
   encode(message: Message, delivery: Delivery): Uint8Array {
-    if (delivery.subscriptionIds.length > 0) return encodeEntry(message, delivery)
+    if (!isPlain(delivery)) return encodeEntry(message, delivery)
     const flags = flagsOf(delivery)
     if (this.#message === message && this.#flags === flags) return this.#value!
     this.#message = message
@@ -117,15 +136,17 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
     return { sequence, packetId, qos: 2, dup, released: true, message: null, ...NOTHING }
   }
   let ids = NO_IDS
+  let failure: Failure | undefined
   let at = 1
-  if ((flags & IDENTIFIERS) !== 0) {
+  if ((flags & (IDENTIFIERS | FAILED)) !== 0) {
     const reader = createRecordReader(value, 1)
-    ids = Array.from({ length: reader.varint() }, () => reader.varint())
+    if ((flags & IDENTIFIERS) !== 0) ids = Array.from({ length: reader.varint() }, () => reader.varint())
+    if ((flags & FAILED) !== 0) failure = readFailure(reader)
     at = value.length - reader.left
   }
   const message = readMessage(asBuffer(value), at, value.length)
   const qos = (flags & 3) as QoS
-  return {
+  const entry: FeedEntry = {
     sequence,
     packetId,
     qos,
@@ -136,6 +157,8 @@ export function decodeEntry(sequence: number, packetId: number, dup: boolean, va
     standing: (flags & STANDING) !== 0,
     subscriptionIds: ids,
   }
+  if (failure !== undefined) entry.failure = failure
+  return entry
 }
 
 /**

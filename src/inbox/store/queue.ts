@@ -15,7 +15,7 @@ import { dropReturned, isOnline } from './group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
 import { packetIdOf, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
 import { endGrace, isCongested, messagesMaxOf, recordLag } from './queue-grace.ts'
-import type { QueueState } from './records.ts'
+import { type QueueState, storedBytes, storedMessages } from './records.ts'
 import { admitMessage, applyLimits, hasBackpressure } from './refusal.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
@@ -98,7 +98,7 @@ function makeSpace(txn: InboxTxn, inbox: InboxState, bytes: number, command: Ins
   const bytesBefore = queue.bytes
   let dropped = 0
   let fits = bytes <= bytesMax
-  while (fits && (queue.messages >= messagesMax || queue.bytes + bytes > bytesMax)) {
+  while (fits && (storedMessages(queue) >= messagesMax || storedBytes(queue) + bytes > bytesMax)) {
     // Stop dropping old messages after DROPS_MAX, provided that they freed enough bytes for the new one. A queue whose
     // size limit was just lowered therefore shrinks gradually.
     if (dropped >= DROPS_MAX && queue.bytes + bytes <= bytesBefore) break

@@ -163,6 +163,18 @@ export interface QueueState {
   keepsUp?: boolean
   /** The number of queued messages that the broker was too slow to deliver. */
   excused?: number
+  /** A declared group's dead letters, which `messages` and `bytes` do not include. */
+  deadLetters?: number
+  deadLetterBytes?: number
+}
+
+/** Returns the number of messages that count against a queue's limit and in its tenant's usage. */
+export function storedMessages({ messages, deadLetters = 0 }: Pick<QueueState, 'messages' | 'deadLetters'>): number {
+  return messages + deadLetters
+}
+
+export function storedBytes({ bytes, deadLetterBytes = 0 }: Pick<QueueState, 'bytes' | 'deadLetterBytes'>): number {
+  return bytes + deadLetterBytes
 }
 
 export interface QueueLimits {
@@ -180,9 +192,11 @@ const REFUSES = 8
 /** Flags for `keepsUp`, and for a state that ends with `excused` (feature gate `delivery-windows`). */
 const KEEPS_UP = 16
 const HAS_EXCUSED = 32
+/** Flags a state whose last fields are the counts of its dead letters (feature gate `declared-groups`). */
+const HAS_DEAD = 128
 
 function queueStateLength(flags: number): number {
-  return QUEUE_STATE_BYTES + (flags & REFUSES ? 12 : 0) + (flags & HAS_EXCUSED ? 8 : 0)
+  return QUEUE_STATE_BYTES + (flags & REFUSES ? 12 : 0) + (flags & HAS_EXCUSED ? 8 : 0) + (flags & HAS_DEAD ? 16 : 0)
 }
 
 export function newQueueState(incarnation: number, limits: QueueLimits): QueueState {
@@ -217,7 +231,7 @@ export function toQueueLimits(limits: InboxLimits): QueueLimits {
  * Reused buffer for the queue state record, which is decoded and encoded for every queued message. A DataView is much
  * faster than Buffer's methods.
  */
-const queueStateBytes = new Uint8Array(queueStateLength(REFUSES | HAS_EXCUSED))
+const queueStateBytes = new Uint8Array(queueStateLength(REFUSES | HAS_EXCUSED | HAS_DEAD))
 const plainStateBytes = queueStateBytes.subarray(0, QUEUE_STATE_BYTES)
 const queueStateView = new DataView(queueStateBytes.buffer)
 
@@ -239,7 +253,7 @@ export function encodeQueueState(queue: QueueState): Uint8Array {
   queueStateView.setFloat64(90, queue.publishers)
   queueStateView.setUint32(98, Math.min(queue.dropped, 0xffff_ffff))
   if (queue.keepsUp) queueStateBytes[1] |= KEEPS_UP
-  if (!limits.refuses && !queue.excused) return shortLived.copy(plainStateBytes)
+  if (!limits.refuses && !queue.excused && !queue.deadLetters) return shortLived.copy(plainStateBytes)
   queueStateBytes[1] |= (limits.refuses ? REFUSES : 0) | (queue.excused ? HAS_EXCUSED : 0)
   const length = queueStateLength(queueStateBytes[1])
   if (limits.refuses) {
@@ -247,7 +261,12 @@ export function encodeQueueState(queue: QueueState): Uint8Array {
     queueStateView.setUint32(QUEUE_STATE_BYTES + 8, queue.unconfirmedRefusals ?? 0)
   }
   if (queue.excused) queueStateView.setFloat64(length - 8, queue.excused)
-  return shortLived.copy(queueStateBytes.subarray(0, length))
+  if (queue.deadLetters) {
+    queueStateBytes[1] |= HAS_DEAD
+    queueStateView.setFloat64(length, queue.deadLetters)
+    queueStateView.setFloat64(length + 8, queue.deadLetterBytes!)
+  }
+  return shortLived.copy(queueStateBytes.subarray(0, queueStateLength(queueStateBytes[1])))
 }
 
 export function decodeQueueState(bytes: Uint8Array): QueueState {
@@ -276,7 +295,12 @@ export function decodeQueueState(bytes: Uint8Array): QueueState {
     dropped: queueStateView.getUint32(98),
   }
   if ((flags & KEEPS_UP) !== 0) queue.keepsUp = true
-  if ((flags & HAS_EXCUSED) !== 0) queue.excused = queueStateView.getFloat64(bytes.length - 8)
+  const length = queueStateLength(flags & ~HAS_DEAD)
+  if ((flags & HAS_EXCUSED) !== 0) queue.excused = queueStateView.getFloat64(length - 8)
+  if ((flags & HAS_DEAD) !== 0) {
+    queue.deadLetters = queueStateView.getFloat64(length)
+    queue.deadLetterBytes = queueStateView.getFloat64(length + 8)
+  }
   if ((flags & REFUSES) !== 0) {
     queue.limits.refuses = true
     queue.refusingUntilMs = queueStateView.getFloat64(QUEUE_STATE_BYTES)

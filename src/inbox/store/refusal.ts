@@ -9,7 +9,7 @@
  */
 import type { InboxLimits } from '../contract.ts'
 import type { InsertCommand } from './command.ts'
-import { type ConnectorRecord, type QueueState, toQueueLimits } from './records.ts'
+import { type ConnectorRecord, type QueueState, storedBytes, storedMessages, toQueueLimits } from './records.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /** How long a queue waits for confirmations after its last refusal. A node that has died sends none. */
@@ -70,6 +70,7 @@ export function applyLimits(queue: QueueState, limits: InboxLimits): void {
   if (!queue.limits.refuses && queue.refusingUntilMs) queue.refusingUntilMs = queue.unconfirmedRefusals = 0
 }
 
-function isFull({ messages, bytes, limits }: QueueState, extraMessages: number, extraBytes: number): boolean {
-  return messages >= limits.messagesMax + extraMessages || bytes >= limits.bytesMax + extraBytes
+function isFull(queue: QueueState, extraMessages: number, extraBytes: number): boolean {
+  const { messagesMax, bytesMax } = queue.limits
+  return storedMessages(queue) >= messagesMax + extraMessages || storedBytes(queue) >= bytesMax + extraBytes
 }

@@ -30,6 +30,7 @@ import { damaged } from './wire.ts'
  *                                                      | 0x04 member 0x00 row u64 BE      -> see `assignments.ts`
  *                                                      | 0x05 sequence u64 BE             -> ordering key of a returned entry
  *                                                      | 0x05 member 0x00 sequence u64 BE -> ordering key of a backlog entry
+ *                                                      | 0x08 sequence u64 BE             -> dead letter, as a queue entry
  *     start of the range     | 0x00 | 0x00                                                -> head of the time index
  *                            | 0x00 | 0x01 due ms u64 BE | kind u8 | number u64 BE | tenant 0x00 inbox 0x00 -> (empty)
  *                            | 0x00 | 0x02 node                                           -> node record, for fencing
@@ -61,6 +62,7 @@ export const PART_FILTER = 0x02
 export const PART_MARKS = 0x03
 export const PART_ASSIGNED = 0x04
 export const PART_RETURNED = 0x05
+export const PART_DEAD = 0x08
 
 const TIMER_HEAD = 0x00
 const TIMER_ENTRY = 0x01

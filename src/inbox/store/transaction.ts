@@ -150,6 +150,7 @@ export class InboxState {
   evicted = 0
   rejected = 0
   discarded = 0
+  hasRetried = false
   readonly #reader: Reader
   readonly #writes: Write[]
   #partition: number | null = null
@@ -468,6 +469,7 @@ export class InboxTxn {
       const { name, queue, evicted, rejected, discarded } = inbox
       if (queue.isChanged && !inbox.isConnector)
         changes.push({ name, queue: queue.get(), evicted, rejected, discarded })
+      if (inbox.hasRetried) changes.at(-1)!.hasRetried = true
       if (inbox.reportsHolders) this.effects.push({ type: 'holders', name: inbox.name, holders: inbox.holders() })
     }
     if (changes.length > 0) this.effects.push({ type: 'queues', changes })

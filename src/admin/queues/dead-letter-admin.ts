@@ -1,0 +1,57 @@
+import { formatEventTime } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
+import { BrokerError } from '../../base/errors.ts'
+import type { DeadLetterClient, FailureReason, GroupKey } from '../../inbox/index.ts'
+import { type MessageOutput, quote, showMessage } from '../messages/dto.ts'
+
+export interface DeadLetterView {
+  sequence: number
+  attempts: number
+  /** This field and the next two describe the last attempt. */
+  reason: FailureReason
+  client: string
+  time: string
+  message: MessageOutput
+}
+
+/** Lists, retries and deletes the dead letters of declared groups. A `sequence` of null means all of them. */
+export class DeadLetterAdmin {
+  readonly #deadLetters: DeadLetterClient
+  readonly #clock: Clock
+
+  constructor(deadLetters: DeadLetterClient, clock: Clock) {
+    this.#deadLetters = deadLetters
+    this.#clock = clock
+  }
+
+  async list(
+    group: GroupKey,
+    page: { after: number; limit: number },
+    payload: boolean,
+  ): Promise<{ deadLetters: DeadLetterView[]; next: string | null }> {
+    const { entries, more } = await this.#deadLetters.list(group, page)
+    const deadLetters = entries.map(({ sequence, failure, message, qos, retain }): DeadLetterView => {
+      const { attempts, reason, client, failedAtMs } = failure!
+      const shown = showMessage({ ...message!, qos, retain }, this.#clock, payload)
+      return { sequence, attempts, reason, client, time: formatEventTime(this.#clock, failedAtMs), message: shown }
+    })
+    return { deadLetters, next: more ? String(entries.at(-1)!.sequence) : null }
+  }
+
+  async retry(group: GroupKey, sequence: number | null): Promise<{ retried: number }> {
+    return { retried: await this.#edit(group, 'retry', sequence) }
+  }
+
+  async delete(group: GroupKey, sequence: number | null): Promise<{ deleted: number }> {
+    return { deleted: await this.#edit(group, 'delete', sequence) }
+  }
+
+  async #edit(group: GroupKey, edit: 'retry' | 'delete', sequence: number | null): Promise<number> {
+    const count = await this.#deadLetters.edit(group, edit, sequence)
+    if (count > 0 || sequence === null) return count
+    throw new BrokerError(
+      'NOT_FOUND',
+      `Group ${quote(group.group)} has no dead letter ${sequence}: it may have been retried or deleted`,
+    )
+  }
+}

@@ -1,0 +1,56 @@
+/** The history of a declared group's message that a member has failed to process (feature gate `declared-groups`). */
+import type { BinaryWriter } from '../../base/binary.ts'
+import { damaged, type RecordReader } from './wire.ts'
+
+/** An index in this list is the stored code. `rejected` is a PUBACK with an error code. */
+export const FAILURE_REASONS = ['connection-lost', 'ack-timeout', 'rejected', 'too-large', 'not-authorized'] as const
+export type FailureReason = (typeof FAILURE_REASONS)[number]
+
+/** A longer client id is truncated, because it is stored with every message of a window. */
+export const FAILURE_CLIENT_LENGTH_MAX = 256
+
+export interface Failure {
+  /** The deliveries that have failed, whatever the cause. */
+  deliveries: number
+  /** Those of them that count against the group's `attemptsMax`. */
+  attempts: number
+  /** True once the message, alone in flight, has lost a connection that was older than its previous delivery. */
+  needsNewConnection: boolean
+  /** This field and the following ones describe the latest failure. */
+  reason: FailureReason
+  client: string
+  sentAtMs: number
+  failedAtMs: number
+}
+
+export function writeFailureReason(writer: BinaryWriter, reason: FailureReason): void {
+  writer.u8(FAILURE_REASONS.indexOf(reason))
+}
+
+export function readFailureReason(reader: RecordReader): FailureReason {
+  const reason = FAILURE_REASONS[reader.u8()]
+  if (reason === undefined) throw damaged('the reason of a failed delivery has an unknown code')
+  return reason
+}
+
+export function writeFailure(writer: BinaryWriter, failure: Failure): void {
+  writer.varint(failure.deliveries)
+  writer.varint(failure.attempts)
+  writer.u8(failure.needsNewConnection ? 1 : 0)
+  writeFailureReason(writer, failure.reason)
+  writer.text(failure.client)
+  writer.varint(failure.sentAtMs)
+  writer.varint(failure.failedAtMs)
+}
+
+export function readFailure(reader: RecordReader): Failure {
+  return {
+    deliveries: reader.varint(),
+    attempts: reader.varint(),
+    needsNewConnection: reader.u8() === 1,
+    reason: readFailureReason(reader),
+    client: reader.text(),
+    sentAtMs: reader.varint(),
+    failedAtMs: reader.varint(),
+  }
+}
