@@ -57,6 +57,10 @@ tests:
       - { series: 'flockmq_connector_backlog_readable{instance="a", tenant="t", connector="c"}', values: 1x120 }
       - { series: 'flockmq_connector_dead_letters_total{instance="b", tenant="t", connector="c", partition="0"}', values: 3x120 }
       - { series: 'flockmq_stream_failed_total{instance="a", tenant="t", stream="s", reason="quota"}', values: 3x120 }
+      - { series: 'flockmq_queue_refusing{instance="a", tenant="t", kind="group", queue="g"}', values: 0x120 }
+      - { series: 'flockmq_queue_stuck{instance="a", tenant="t", kind="group", queue="g"}', values: 0x120 }
+      - { series: 'flockmq_queue_oldest_message_age_seconds{instance="a", tenant="t", kind="group", queue="g"}', values: 5x120 }
+      - { series: 'flockmq_queue_dead_letters{instance="a", tenant="t", kind="group", queue="g"}', values: 0x120 }
     promql_expr_test:
       - { expr: 'ALERTS', eval_time: 2h, exp_samples: [] }
 
@@ -146,6 +150,47 @@ tests:
       - expr: count by (queue) (ALERTS{alertname="FlockmqQueueFilling", alertstate="firing"})
         eval_time: 3m
         exp_samples: [{ labels: '{queue="growing"}', value: 1 }, { labels: '{queue="high"}', value: 1 }]
+  - name: old messages alert for a group and a connected session, but not for a device that sleeps or has just woken
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_queue_oldest_message_age_seconds{instance="a", tenant="t", kind="group", queue="unserved"}', values: 3600+60x10 }
+      - { series: 'flockmq_queue_consumers{instance="a", tenant="t", kind="group", queue="unserved"}', values: 0x10 }
+      - { series: 'flockmq_queue_oldest_message_age_seconds{instance="a", tenant="t", kind="session", queue="slow"}', values: 3600+60x10 }
+      - { series: 'flockmq_queue_consumers{instance="a", tenant="t", kind="session", queue="slow"}', values: 1x10 }
+      - { series: 'flockmq_queue_oldest_message_age_seconds{instance="a", tenant="t", kind="session", queue="asleep"}', values: 3600+60x10 }
+      - { series: 'flockmq_queue_consumers{instance="a", tenant="t", kind="session", queue="asleep"}', values: 0x10 }
+      - { series: 'flockmq_queue_oldest_message_age_seconds{instance="a", tenant="t", kind="session", queue="woken"}', values: 3600+60x10 }
+      - { series: 'flockmq_queue_consumers{instance="a", tenant="t", kind="session", queue="woken"}', values: 0x8 1 1 }
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertname="FlockmqQueueLagging", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{queue="unserved"}', value: 1 }, { labels: '{queue="slow"}', value: 1 }]
+  - name: a queue alerts if it stays stuck through a change of leader, or refuses repeatedly
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_queue_stuck{instance="a", tenant="t", kind="group", queue="hung"}', values: 1 1 1 stale }
+      - { series: 'flockmq_queue_stuck{instance="b", tenant="t", kind="group", queue="hung"}', values: _ _ _ 1 1 1 }
+      - { series: 'flockmq_queue_stuck{instance="a", tenant="t", kind="group", queue="long-jobs"}', values: 1 1 0 1 1 1 }
+      - { series: 'flockmq_queue_refusing{instance="a", tenant="t", kind="group", queue="slow"}', values: 1 0 1 0 1 0 }
+      - { series: 'flockmq_queue_refusing{instance="a", tenant="t", kind="group", queue="burst"}', values: 0 0 0 1 0 0 }
+    promql_expr_test:
+      - expr: count by (queue) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{ labels: '{queue="hung"}', value: 1 }, { labels: '{queue="slow"}', value: 1 }]
+  - name: a group that ends with a backlog is named from its first sample, with the messages of all partitions
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_queue_abandoned_messages{instance="a", tenant="t", queue="$share/g/jobs"}', values: _ 30 30 stale }
+      - { series: 'flockmq_queue_abandoned_messages{instance="b", tenant="t", queue="$share/g/jobs"}', values: _ 12 12 stale }
+    alert_rule_test:
+      - alertname: FlockmqGroupEnded
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical, tenant: t, queue: $share/g/jobs }
+            exp_annotations:
+              summary: Group $share/g/jobs of tenant t ended and lost 42 queued messages
+              do: Its last member unsubscribed, expired or connected with Clean Start. Declare it with `flockmq groups create`.
+      - { alertname: FlockmqGroupEnded, eval_time: 3m, exp_alerts: [] }
   - name: a demoted node alerts once and immediately, with its name and the cause, until it returns
     interval: 1m
     input_series:
@@ -216,6 +261,11 @@ tests:
       - { series: 'flockmq_mqtt_answer_seconds_bucket{instance="a", le="+Inf"}', values: 0+600x120 }
       - { series: 'flockmq_messages_dropped_total{instance="a", tenant="t", reason="queue-full"}', values: 0+600x120 }
       - { series: 'flockmq_queue_fill_ratio{instance="a", tenant="t", kind="session", queue="q"}', values: 0.9x120 }
+      - { series: 'flockmq_queue_refusing{instance="a", tenant="t", kind="group", queue="g"}', values: 1x120 }
+      - { series: 'flockmq_queue_stuck{instance="a", tenant="t", kind="group", queue="g"}', values: 1x120 }
+      - { series: 'flockmq_queue_oldest_message_age_seconds{instance="a", tenant="t", kind="group", queue="g"}', values: 0+60x120 }
+      - { series: 'flockmq_queue_abandoned_messages{instance="a", tenant="t", queue="g"}', values: 5x120 }
+      - { series: 'flockmq_queue_dead_letters{instance="a", tenant="t", kind="group", queue="g"}', values: 1x120 }
       - { series: 'flockmq_mqtt_connections_refused_total{instance="a", reason="bad-credentials"}', values: 0+600x120 }
       - { series: 'flockmq_mqtt_connections_opened_total{instance="a"}', values: 0+60x120 }
       - { series: 'flockmq_plugin_circuit_open{instance="a", plugin="http"}', values: 1x120 }
@@ -264,6 +314,11 @@ tests:
           - { labels: '{alertname="FlockmqMessagesDropped"}', value: 1 }
           - { labels: '{alertname="FlockmqQueueFilling"}', value: 1 }
           - { labels: '{alertname="FlockmqQueueOverflowed"}', value: 1 }
+          - { labels: '{alertname="FlockmqQueueRefusing"}', value: 1 }
+          - { labels: '{alertname="FlockmqQueueStuck"}', value: 1 }
+          - { labels: '{alertname="FlockmqQueueLagging"}', value: 1 }
+          - { labels: '{alertname="FlockmqGroupEnded"}', value: 1 }
+          - { labels: '{alertname="FlockmqGroupDeadLetters"}', value: 1 }
           - { labels: '{alertname="FlockmqLoginsRefused"}', value: 1 }
           - { labels: '{alertname="FlockmqPluginFails"}', value: 1 }
           - { labels: '{alertname="FlockmqCertificateEnds"}', value: 1 }

@@ -202,6 +202,43 @@ groups:
         annotations:
           summary: Full queues of tenant {{ $labels.tenant }} dropped about {{ $value | humanize }} messages
           do: '`flockmq queues --sort dropped` and the log name the clients and groups.'
+      - alert: FlockmqQueueRefusing
+        # The queue of a slow consumer alternates between refusing and accepting.
+        expr: max by (tenant, kind, queue) (max_over_time(flockmq_queue_refusing[2m])) == 1
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: Queue {{ $labels.queue }} of tenant {{ $labels.tenant }} is full and refuses publishers
+          do: Other subscribers of its topics are affected too. Start or add consumers, raise the limit, or purge the queue.
+      - alert: FlockmqQueueStuck
+        expr: max by (tenant, kind, queue) (flockmq_queue_stuck) == 1
+        for: 4m
+        labels: { severity: critical }
+        annotations:
+          summary: Messages wait in queue {{ $labels.queue }} of tenant {{ $labels.tenant }}, and no consumer acknowledges any
+          do: Run `flockmq queues show`. Start its consumers, restart those that hang, or delete a message that crashes them.
+      - alert: FlockmqQueueLagging
+        # Offline sessions are excluded, because devices sleep.
+        expr: >-
+          max by (tenant, kind, queue) (flockmq_queue_oldest_message_age_seconds > 600
+          unless flockmq_queue_consumers{kind="session"} == 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The oldest message in queue {{ $labels.queue }} of tenant {{ $labels.tenant }} has waited {{ $value | humanizeDuration }}
+          do: Run `flockmq queues show`. Add consumers, or restart one that holds messages without acknowledging them.
+      - alert: FlockmqGroupEnded
+        expr: sum by (tenant, queue) (flockmq_queue_abandoned_messages) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: Group {{ $labels.queue }} of tenant {{ $labels.tenant }} ended and lost {{ $value }} queued messages
+          do: Its last member unsubscribed, expired or connected with Clean Start. Declare it with `flockmq groups create`.
+      - alert: FlockmqGroupDeadLetters
+        expr: max by (tenant, queue) (flockmq_queue_dead_letters) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Dead letters in group {{ $labels.queue }} of tenant {{ $labels.tenant }}: {{ $value }}'
+          do: Run `flockmq groups dead-letters list`. Fix the worker and retry them, or delete them.
       - alert: FlockmqLoginsRefused
         expr: >-
           sum by (instance) (rate(flockmq_mqtt_connections_refused_total[5m]))

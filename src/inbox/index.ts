@@ -2,6 +2,7 @@ import type { Scheduler } from '../base/scheduler.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { WatchReplicas } from '../kv/store/replica-observer.ts'
 import { QueueClient } from './backlog/client.ts'
+import { EndedGroups } from './backlog/ended-groups.ts'
 import { QueueMetrics } from './backlog/metrics.ts'
 import { withBacklogQueries } from './backlog/queries.ts'
 import type { Inbox, InboxUsageByTenant } from './contract.ts'
@@ -27,11 +28,14 @@ import { withPacedTimers } from './timer-pacing.ts'
 export type { QueueClient } from './backlog/client.ts'
 export {
   furthestBehind,
+  PROBLEMS_MAX,
   QUEUE_KINDS,
   QUEUE_SORTS,
   type QueueKind,
+  type QueueProblems,
   type QueueReport,
   type QueueSelection,
+  STUCK_SECONDS,
   type WholeQueue,
 } from './backlog/types.ts'
 export { INBOX_SERVICE, InboxClient } from './client.ts'
@@ -115,6 +119,8 @@ export function createInbox(options: InboxOptions): Inbox & {
   const led = () => observer.readers(options.others.led())
   const divider = new GroupDivider({ ranges, clock, log, led, policy })
   observer.groupChanged = (name) => divider.watch(name)
+  const endedGroups = new EndedGroups(clock, log)
+  observer.groupAbandoned = (key, count) => endedGroups.record(key, count)
   const mayDivide = () => policy.copysets() > 1
   const client: InboxStoreClient = new InboxStoreClient({ ...options, ranges, observer, leases, mayDivide })
   const close = client.close.bind(client)
@@ -125,7 +131,7 @@ export function createInbox(options: InboxOptions): Inbox & {
     filling: new FillingQueues(ranges, clock, options.isOpen),
     deadLetters: new DeadLetterClient(ranges),
     queues: new QueueClient(ranges, options.isOpen),
-    queueMetrics: new QueueMetrics(observer.backlogs, led, clock, divider),
+    queueMetrics: new QueueMetrics(observer.backlogs, led, clock, { divider, endedGroups }),
     divider,
     close: () => {
       divider.stop()

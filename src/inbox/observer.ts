@@ -90,6 +90,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   freed: (name: string) => void = () => {}
   /** Called on the leader when a partition of a group's queue has changed. */
   groupChanged: (name: string) => void = () => {}
+  /** Called on the leader when an undeclared group has ended with `count` messages in a partition. */
+  groupAbandoned: (key: Uint8Array, count: number) => void = () => {}
   nodeChanged: (range: string, effect: NodeEffect) => void = () => {}
   contended: (range: string, effect: ContendedEffect) => void = () => {}
   presenceChanged: (effect: Extract<Effect, { type: 'presence' }>) => void = () => {}
@@ -352,6 +354,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
         return this.freed(effect.name)
       case 'edited':
         return this.#endEdited(effect.name, effect.connection)
+      case 'abandoned':
+        return leader ? this.groupAbandoned(effect.key, effect.count) : undefined
       case 'dead-letter':
         return leader ? this.#logDeadLetter(effect) : undefined
       case 'divided':

@@ -70,6 +70,17 @@ export class QueueAdmin {
     }
   }
 
+  async problems(
+    only: TenantId | null,
+  ): Promise<{ queues: (QueueView & { tenant: TenantId })[]; more: boolean; incomplete: boolean }> {
+    const found = await this.#parts.inbox.queues.problems(only)
+    const queues = found.queues.map(({ tenant, queue }) => {
+      const { members: _, ...view } = storedView(queue, this.#parts.names)
+      return { tenant, ...view }
+    })
+    return { ...found, queues }
+  }
+
   async show(name: QueueName): Promise<QueueDetails> {
     const { mqtt, names, clock } = this.#parts
     const report = await this.#report(name)
@@ -171,7 +182,7 @@ function keyOf(name: QueueName): InboxKey {
 function notFound(name: QueueName): BrokerError {
   const cause =
     kindOf(name) === 'group'
-      ? 'no persistent session is a member of that group'
+      ? 'that group is not declared, and no persistent session is a member of it'
       : "no persistent session has that client id (write a group as '$share/GROUP/FILTER')"
   return new BrokerError(
     'NOT_FOUND',

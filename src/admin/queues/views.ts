@@ -1,4 +1,4 @@
-import type { QueueReport, WholeQueue } from '../../inbox/index.ts'
+import type { QueueProblems, QueueReport, WholeQueue } from '../../inbox/index.ts'
 import type { LocalGroup } from '../../rpc/generated/topics.ts'
 import type { NodeNames } from '../node-names.ts'
 
@@ -18,6 +18,7 @@ const NOT_STORED = {
 
 export interface QueueView
   extends Pick<QueueReport, 'name' | 'kind' | 'messages' | 'consumers' | 'unacknowledged'>,
+    QueueProblems,
     Record<keyof typeof NOT_STORED, number | null> {
   stored: boolean
 }
@@ -25,7 +26,14 @@ export interface QueueView
 export interface QueueDetails extends QueueView, Pick<QueueReport, 'members'> {}
 
 export function storedView(report: WholeQueue, names: Pick<NodeNames, 'of'>): QueueDetails {
-  const { incarnation: _incarnation, appended: _appended, firstSequence: _first, members, ...shown } = report
+  const {
+    incarnation: _incarnation,
+    appended: _appended,
+    firstSequence: _first,
+    deadLetterBytes: _bytes,
+    members,
+    ...shown
+  } = report
   return {
     ...shown,
     stored: true,
@@ -46,6 +54,9 @@ export function unstoredViews(reports: readonly (LocalGroup & { node: string })[
       consumers: 0,
       unacknowledged: 0,
       members: [],
+      stuck: false,
+      refusing: false,
+      deadLetters: 0,
       ...NOT_STORED,
     }
     groups.set(name, group)

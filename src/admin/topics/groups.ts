@@ -97,7 +97,9 @@ export class SharedGroups {
       ordered: keepsOrder(shared, this.#parts.settings.of(tenant)),
       total: stored === undefined ? null : stored.total + clean,
       online: stored === undefined ? null : stored.online + clean,
-      members: members.sort((a, b) => compareUtf8(a.client, b.client)).slice(0, MEMBERS_LISTED_MAX),
+      members: members
+        .sort((a, b) => Number(a.node === null) - Number(b.node === null) || compareUtf8(a.client, b.client))
+        .slice(0, MEMBERS_LISTED_MAX),
       hasQueue,
       queuedMessages: queue?.messages ?? null,
       queuedBytes: queue?.bytes ?? null,

@@ -1,6 +1,6 @@
 import { Type } from '@sinclair/typebox'
 import type { QueueAdmin } from '../../admin/queues/queue-admin.ts'
-import { QUEUE_KINDS, QUEUE_SORTS } from '../../inbox/index.ts'
+import { PROBLEMS_MAX, QUEUE_KINDS, QUEUE_SORTS, STUCK_SECONDS } from '../../inbox/index.ts'
 import { route } from '../define-route.ts'
 import { choice, field, list, object, orNull } from '../schema.ts'
 import { QUEUED } from './clients.ts'
@@ -39,6 +39,12 @@ const QUEUE = object({
   droppedPerSecond: orNull('number'),
   dropped: orNull('integer', 'Messages dropped because the queue was full, since it was created.'),
   partitions: orNull('integer', "More than 1 if a busy group's queue has been divided."),
+  stuck: field(
+    'boolean',
+    `true if messages wait for a group or a connected session, and none was acknowledged for ${STUCK_SECONDS} s.`,
+  ),
+  refusing: field('boolean', 'true while the queue is full and refuses publishers.'),
+  deadLetters: field('integer', 'Stored messages of a declared group that have used up their attempts.'),
   consumers: field('integer', 'Connected consumers.'),
   unacknowledged: orNull(
     'integer',
@@ -51,10 +57,30 @@ const MEMBER = object({
   node: orNull('string', 'null while the member is offline.'),
   unacknowledged: orNull('integer'),
 })
+const PROBLEMS = object({
+  queues: list(
+    object({ tenant: field('string'), ...QUEUE.properties }),
+    `Up to ${PROBLEMS_MAX}: those that refuse publishers, then groups, then sessions.`,
+  ),
+  more: field('boolean', 'true if further queues may have a problem.'),
+  incomplete: field('boolean', 'true if a range did not respond, or the cluster is being upgraded.'),
+})
 
 export function queueRoutes(queues: QueueAdmin) {
   const tag = 'sessions'
   return [
+    route('GET /queue-problems', {
+      tag,
+      summary: 'List the queues of all tenants that are stuck, refuse publishers or have dead letters.',
+      result: PROBLEMS,
+      handle: () => queues.problems(null),
+    }),
+    route('GET /tenants/{tenant}/queue-problems', {
+      tag,
+      summary: "List a tenant's queues that are stuck, refuse publishers or have dead letters.",
+      result: PROBLEMS,
+      handle: ({ params }) => queues.problems(params.tenant),
+    }),
     route('GET /tenants/{tenant}/queues', {
       tag,
       summary: 'List the queues of the sessions and shared subscriptions that are furthest behind.',
@@ -79,7 +105,7 @@ export function queueRoutes(queues: QueueAdmin) {
       query: KIND,
       result: object({
         ...QUEUE.properties,
-        members: list(MEMBER, 'Those with the most unacknowledged messages come first.'),
+        members: list(MEMBER, 'Connected members come first, ordered by their unacknowledged messages.'),
       }),
       handle: ({ params, query }) => queues.show({ ...params, kind: query.kind }),
     }),

@@ -7,6 +7,7 @@ import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
 import { type FoundTarget, findTarget } from '../default-ports.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { type ConfigFlags, loadFlags } from '../load-config.ts'
+import { formatProblems, type Problems } from '../queues/problems.ts'
 import { formatAge, formatLine } from '../table.ts'
 import { type NodeFlags, requireHolder, type Target } from '../target.ts'
 
@@ -43,6 +44,8 @@ interface Status {
   details: Partial<NodeStatus>
   /** Why a node that reported its readiness gave no details. */
   detailsError?: string
+  /** The cluster's queues that need an operator. They do not affect readiness. Absent if the node did not report them. */
+  queueProblems?: Problems | undefined
 }
 
 /** Prints the readiness, cluster and listeners of a node. */
@@ -61,7 +64,9 @@ async function fetchStatus(target: FoundTarget): Promise<Status> {
   try {
     const isLocal = pid !== null || target.defaultMqttUrl !== undefined
     const { ready, degraded = false, reasons } = await getReadiness(target, isLocal)
-    return { pid, api, ready, degraded, reasons, ...(await fetchDetails(target)) }
+    const details = await fetchDetails(target)
+    const queueProblems = ready && details.detailsError === undefined ? await fetchProblems(target) : undefined
+    return { pid, api, ready, degraded, reasons, ...details, queueProblems }
   } catch (error) {
     return unreachable(`${api} is unreachable: ${errorMessage(error)}`)
   }
@@ -78,11 +83,17 @@ async function fetchDetails(target: Target): Promise<Pick<Status, 'details' | 'd
   }
 }
 
-function formatStatus({ pid, api, ready, degraded, reasons, details, detailsError }: Status): string {
+/** Returns undefined if the request fails, as it does on a node of an earlier release. */
+function fetchProblems(target: Target): Promise<Problems | undefined> {
+  return apiRequestTo(target, 'GET /queue-problems', { to: 'list queues', msMax: HTTP_MS_MAX }).catch(() => undefined)
+}
+
+function formatStatus({ pid, api, ready, degraded, reasons, details, detailsError, queueProblems }: Status): string {
   const own = pid === null ? '' : `, pid ${pid}`
   const state = degraded ? 'ready (degraded)' : ready ? 'ready' : 'not ready'
   const missing = detailsError === undefined ? '' : `  ${formatLine(detailsError)}`
-  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${missing}`
+  const queues = queueProblems === undefined ? '' : formatProblems(queueProblems, '  queue      ')
+  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${queues}${missing}`
 }
 
 /** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */

@@ -5,6 +5,7 @@ import { examples, integerBetween, integerFrom, type TenantFlags, withTenant } f
 import { show } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
 import { formatLine } from '../table.ts'
+import { formatProblems } from './problems.ts'
 import { formatMessageCount, formatMessages, formatQueue, formatQueues, type MessagePage } from './tables.ts'
 
 type ListQuery = Query<'GET /tenants/{tenant}/queues'>
@@ -61,7 +62,15 @@ async function list(flags: TenantFlags & ListQuery): Promise<number> {
   const { tenant, kind, sort, limit } = flags
   const request = { to: 'list queues', params: { tenant }, query: { kind, sort, limit } }
   const result = await apiRequest(flags, 'GET /tenants/{tenant}/queues', request)
-  return show(flags, result, () => formatQueues(result, tenant))
+  // Deeper queues can keep one with a problem out of the table. A node of an earlier release lacks this route.
+  const problems = flags.json
+    ? null
+    : await apiRequest(flags, 'GET /queue-problems', { to: request.to, scope: tenant }).catch(() => null)
+  return show(
+    flags,
+    result,
+    () => formatQueues(result, tenant) + (problems ? formatProblems(problems, 'warning: ') : ''),
+  )
 }
 
 function requestFor(to: string, queue: string, { tenant, kind }: QueueFlags) {

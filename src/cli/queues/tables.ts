@@ -2,6 +2,7 @@ import type { Result } from '../../api-client/client.ts'
 import { markStray } from '../../base/stray-characters.ts'
 import { formatNumber, formatUnreachableNodes } from '../session-tables.ts'
 import { formatAge, formatBytes, formatLine, formatTable } from '../table.ts'
+import { describeProblems, formatState } from './problems.ts'
 
 type QueueList = Result<'GET /tenants/{tenant}/queues'>
 type Queue = QueueList['queues'][number]
@@ -15,11 +16,12 @@ export function formatQueues({ queues, more, indexing, silent }: QueueList, tena
     ...[markStray(queue.name), queue.kind, String(queue.consumers), String(queue.messages)],
     ...[formatNumber(queue.messagesMax), formatFill(queue), formatOldest(queue)],
     ...[formatRate(queue.inPerSecond), formatRate(queue.outPerSecond), formatNumber(queue.dropped)],
+    formatState(queue),
   ])
   return [
     rows.length === 0
       ? formatLine(`No queue of tenant ${tenant} is behind.`)
-      : formatTable([['QUEUE', 'KIND', ...numeric], ...rows], new Set(numeric)),
+      : formatTable([['QUEUE', 'KIND', ...numeric, 'STATE'], ...rows], new Set(numeric)),
     more ? 'More queues exist: raise --limit, or show one by name\n' : '',
     indexing ? 'A node is still indexing its queues, so some may be missing\n' : '',
     formatUnreachableNodes(silent),
@@ -42,6 +44,8 @@ export function formatQueue(queue: Result<'GET /tenants/{tenant}/queues/{queue}'
         ...((queue.partitions ?? 1) > 1 ? [['partitions', String(queue.partitions)]] : []),
       ]
     : [['messages', `${messages}, in memory only: no member has a persistent session`]]
+  const problems = describeProblems(queue)
+  if (problems !== '') contents.unshift(['state', problems])
   const members = queue.members.map(({ client, persistent, node, unacknowledged }) => {
     return [markStray(client), persistent ? 'persistent' : 'clean', node ?? '(offline)', formatNumber(unacknowledged)]
   })

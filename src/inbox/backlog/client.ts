@@ -4,14 +4,30 @@ import type { TenantId } from '../../base/ids.ts'
 import { parseSharedFilter } from '../../base/topic.ts'
 import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { InboxKey } from '../contract.ts'
-import { QUEUE_ADMIN } from '../features.ts'
+import { QUEUE_ADMIN, QUEUE_UPKEEP } from '../features.ts'
 import type { InboxRanges } from '../feed/types.ts'
 import { readPartitions, wholeQueue } from '../partitions/reports.ts'
 import { groupInbox, inboxStart, pageBounds } from '../store/schema.ts'
-import { type BacklogResult, furthestBehind, type QueueSelection, type WholeQueue } from './types.ts'
+import { hasProblem, worstFirst } from './problems.ts'
+import {
+  type BacklogResult,
+  furthestBehind,
+  PROBLEMS_MAX,
+  type ProblemsResult,
+  type QueueReport,
+  type QueueSelection,
+  type WholeQueue,
+} from './types.ts'
 
 /** Maximum commands of one purge. Only entries in flight need more than one. */
 const PURGE_STEPS_MAX = 1_000
+/** The deadline of each query for problems. `flockmq status` waits for them. */
+const PROBLEMS_DEADLINE_MS = 1_000
+
+interface TenantQueue {
+  tenant: TenantId
+  queue: WholeQueue
+}
 
 /** Lists, inspects and edits the stored queues of sessions and groups, from any node. */
 export class QueueClient {
@@ -35,12 +51,7 @@ export class QueueClient {
     }
     // A queue is reported once for each partition, and twice if its range was merged in between.
     const queues = new Map(pages.flatMap((page) => page.queues).map((queue) => [`${queue.kind} ${queue.name}`, queue]))
-    const whole = await Promise.all(
-      [...queues.values()].map((queue) => {
-        if (queue.division === undefined) return wholeQueue([queue])
-        return this.report({ tenant, inbox: groupInbox({ tenant, ...parseSharedFilter(queue.name)! }) })
-      }),
-    )
+    const whole = await Promise.all([...queues.values()].map((queue) => this.#whole(tenant, queue)))
     return {
       queues: whole
         .filter((queue) => queue !== null)
@@ -48,6 +59,34 @@ export class QueueClient {
         .slice(0, selection.limit),
       more: queues.size > selection.limit || pages.some(({ more }) => more),
       indexing: pages.some(({ indexing }) => indexing),
+    }
+  }
+
+  /**
+   * Lists the queues that need an operator, of one tenant or of all. It is used while a cluster is unhealthy, so a range
+   * that does not respond only makes the list `incomplete`.
+   */
+  async problems(only: TenantId | null): Promise<{ queues: TenantQueue[]; more: boolean; incomplete: boolean }> {
+    if (!this.#isOpen(QUEUE_UPKEEP)) return { queues: [], more: false, incomplete: true }
+    const ranges: Pick<InboxRanges, 'query'> = {
+      query: (key, query) => this.#ranges.query(key, query, { deadlineMs: PROBLEMS_DEADLINE_MS }),
+    }
+    const found = new Map<string, TenantQueue>()
+    let more = false
+    const outcomes = await Promise.allSettled(
+      rangeStarts(this.#ranges, only).map(async (start) => {
+        const page = (await ranges.query(start, { type: 'problems', tenant: only })) as ProblemsResult
+        more ||= page.more
+        for (const { tenant, report } of page.queues) {
+          const queue = await this.#whole(tenant, report, ranges)
+          if (queue !== null && hasProblem(queue)) found.set(`${tenant} ${queue.kind} ${queue.name}`, { tenant, queue })
+        }
+      }),
+    )
+    return {
+      queues: [...found.values()].sort((a, b) => worstFirst(a.queue, b.queue)).slice(0, PROBLEMS_MAX),
+      more: more || found.size > PROBLEMS_MAX,
+      incomplete: outcomes.some(({ status }) => status === 'rejected'),
     }
   }
 
@@ -72,6 +111,18 @@ export class QueueClient {
     throw new BrokerError('UNAVAILABLE', `The purge deleted ${messages} messages, but more are in flight: repeat it`)
   }
 
+  /** Completes the report of one partition with those of the others. */
+  async #whole(
+    tenant: TenantId,
+    report: QueueReport,
+    ranges: Pick<InboxRanges, 'query'> = this.#ranges,
+  ): Promise<WholeQueue | null> {
+    if (report.division === undefined) return wholeQueue([report])
+    const root = inboxStart(tenant, groupInbox({ tenant, ...parseSharedFilter(report.name)! }))
+    const partitions = await readPartitions(ranges, root)
+    return partitions.length === 0 ? null : wholeQueue(partitions)
+  }
+
   #checkGate(): void {
     if (this.#isOpen(QUEUE_ADMIN)) return
     throw new BrokerError(
@@ -79,4 +130,15 @@ export class QueueClient {
       `Cannot manage queues until the feature "${QUEUE_ADMIN}" is enabled in the cluster: upgrade all nodes and release the feature gates (see \`flockmq gates\`)`,
     )
   }
+}
+
+/** Returns a key in each range that holds inboxes of the tenant, or of any tenant if it is null. */
+export function rangeStarts(ranges: Pick<InboxRanges, 'locate'>, tenant: TenantId | null): Uint8Array[] {
+  const { start, end } = tenant === null ? { start: Uint8Array.of(1), end: null } : pageBounds(tenant, '', null)
+  const starts: Uint8Array[] = []
+  for (let key: Uint8Array | undefined = start; key !== undefined; key = ranges.locate(key).end) {
+    if (end !== null && compareBytes(key, end) >= 0) break
+    starts.push(key)
+  }
+  return starts
 }

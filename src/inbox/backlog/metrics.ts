@@ -8,6 +8,7 @@ import { wholeQueue } from '../partitions/reports.ts'
 import { partitionIn } from '../store/partitions.ts'
 import { keyOf } from '../store/schema.ts'
 import { type BacklogIndex, tenantOf } from './backlog-index.ts'
+import { suspectsAmong } from './problems.ts'
 import { readReport } from './report.ts'
 import { scoreOf, selectQueues } from './tracked-queue.ts'
 import { QUEUE_KINDS, type WholeQueue } from './types.ts'
@@ -17,6 +18,8 @@ import { QUEUE_KINDS, type WholeQueue } from './types.ts'
  * devices do not create new series at every scrape.
  */
 const EXPORTED = { group: { max: 500, scoreMin: 0 }, session: { max: 100, scoreMin: 100 } } as const
+/** Maximum further queues of each kind that are exported because they have a problem. */
+const SUSPECTS_MAX = 100
 /** A queue with a longer storage name is not exported. */
 const NAME_BYTES_MAX = 512
 
@@ -26,13 +29,15 @@ export class QueueMetrics {
   readonly #led: () => readonly { bounds: Bounds; reader: Reader }[]
   readonly #clock: Pick<Clock, 'now'>
   readonly #divider: Pick<GroupDivider, 'othersOf'>
+  readonly #endedGroups: MetricSource
 
   constructor(
     index: BacklogIndex,
     led: () => readonly { bounds: Bounds; reader: Reader }[],
     clock: Pick<Clock, 'now'>,
-    divider: Pick<GroupDivider, 'othersOf'>,
+    { divider, endedGroups }: { divider: Pick<GroupDivider, 'othersOf'>; endedGroups: MetricSource },
   ) {
+    this.#endedGroups = endedGroups
     this.#divider = divider
     this.#index = index
     this.#led = led
@@ -41,19 +46,22 @@ export class QueueMetrics {
 
   /** Returns one source for each queue, because each reads from storage. */
   portions(): MetricSource[] {
-    return QUEUE_KINDS.flatMap((kind): MetricSource[] => {
+    const queues = QUEUE_KINDS.flatMap((kind): MetricSource[] => {
       const { max, scoreMin } = EXPORTED[kind]
       const all = this.#led()
         .flatMap(({ bounds }) => this.#index.within(bounds, kind))
         .filter(({ name, state }) => scoreOf(state) >= scoreMin && (kind === 'session' || partitionIn(name) === 0))
       const named = all.filter(({ name }) => name.length <= NAME_BYTES_MAX)
-      const chosen = selectQueues(named, max / 2, max / 2, this.#clock.now())
+      const nowMs = this.#clock.now()
+      const suspects = suspectsAmong(named, nowMs).slice(0, SUSPECTS_MAX)
+      const chosen = [...new Set([...selectQueues(named, max / 2, max / 2, nowMs), ...suspects])]
       const help = 'Indexed queues in ranges that this node leads that have no series, because of the limit on series'
       return [
         { collect: (sink) => sink.gauge('flockmq_queue_unexported', help, all.length - chosen.length, { kind }) },
         ...chosen.map(({ name }) => ({ collect: (sink: MetricSink) => this.#collect(sink, name) })),
       ]
     })
+    return [...queues, this.#endedGroups]
   }
 
   #collect(sink: MetricSink, name: string): void {
@@ -79,7 +87,18 @@ function collectQueue(sink: MetricSink, tenant: string, queue: WholeQueue): void
     queue.oldestAgeSeconds,
   )
   gauge('flockmq_queue_consumers', 'Connected consumers of the queue', queue.consumers)
+  gauge(
+    'flockmq_queue_stuck',
+    '1 if messages wait for a group or a connected session, and none was acknowledged for a minute',
+    Number(queue.stuck),
+  )
+  gauge('flockmq_queue_refusing', '1 if the queue is full and refuses publishers', Number(queue.refusing))
   if (queue.unacknowledged !== null) {
+    gauge(
+      'flockmq_queue_dead_letters',
+      'Stored messages of a declared group that have used up their attempts',
+      queue.deadLetters,
+    )
     gauge(
       'flockmq_queue_unacknowledged_messages',
       "Messages that are assigned to a group's members",

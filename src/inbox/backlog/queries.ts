@@ -7,11 +7,19 @@ import { readQueueState } from '../store/query.ts'
 import { scanInboxes } from '../store/scan.ts'
 import { isConnectorStart, nameOf, pageBounds } from '../store/schema.ts'
 import { SCAN_STEP, type ScheduleScan } from '../tenant-usage.ts'
+import { readProblems } from './problems.ts'
 import { oldestAgeSeconds, readReport } from './report.ts'
 import { fillOf, scoreOf } from './tracked-queue.ts'
-import { type BacklogQuery, type BacklogResult, furthestBehind, QUEUE_KINDS, type QueueReport } from './types.ts'
+import {
+  type BacklogQuery,
+  type BacklogResult,
+  furthestBehind,
+  liveFirst,
+  QUEUE_KINDS,
+  type QueueReport,
+} from './types.ts'
 
-/** Maximum members in the report of one group. Those with the most unacknowledged messages come first. */
+/** Maximum members in the report of one group. Connected ones come first. */
 const MEMBERS_MAX = 1_000
 /** Minimum time between the starts of two scans for one tenant. */
 const RESCAN_MS = 60_000
@@ -28,6 +36,7 @@ export function withBacklogQueries(
   const query: InboxCoprocessor['query'] = (request, reader, context) => {
     if (request.type === 'queues') return queries.list(request, reader, context)
     if (request.type === 'report') return queries.one(request.key, reader, context)
+    if (request.type === 'problems') return readProblems(replicas.backlogs, request.tenant, reader, context)
     return coprocessor.query(request, reader, context)
   }
   return { ...coprocessor, query }
@@ -47,7 +56,7 @@ class BacklogQueries {
 
   one(key: Uint8Array, reader: Reader, { nowMs }: QueryContext): BacklogResult {
     const report = readReport(this.#local.backlogs, nameOf(key), reader, nowMs)
-    report?.members.sort((a, b) => b.unacknowledged! - a.unacknowledged!).splice(MEMBERS_MAX)
+    report?.members.sort(liveFirst).splice(MEMBERS_MAX)
     return { type: 'queues', queues: report === null ? [] : [report], more: false, indexing: false, end: null }
   }
 

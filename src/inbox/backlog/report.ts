@@ -6,6 +6,7 @@ import { childrenOf, partitionIn } from '../store/partitions.ts'
 import { readGroup, readQueueState, readSession } from '../store/query.ts'
 import { decodeEntry } from '../store/queue-entry-codec.ts'
 import type { QueueState } from '../store/records.ts'
+import { refusesMessages } from '../store/refusal.ts'
 import {
   after,
   isTransientMember,
@@ -20,7 +21,7 @@ import {
 } from '../store/schema.ts'
 import type { BacklogIndex } from './backlog-index.ts'
 import { fillOf, TrackedQueue } from './tracked-queue.ts'
-import type { QueueMember, QueueReport } from './types.ts'
+import { type QueueMember, type QueueReport, STUCK_SECONDS } from './types.ts'
 
 /** Reads the current state of a queue, or returns null if it does not exist. It corrects what a scan put in the index. */
 export function readReport(index: BacklogIndex, name: string, reader: Reader, nowMs: number): QueueReport | null {
@@ -34,9 +35,17 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
   const group = readGroup(reader, key)
   const isGroup = group !== null
   const members = isGroup ? groupMembers(group) : [sessionMember(key, reader)]
+  const kind = isGroup ? 'group' : 'session'
+  const consumers = members.filter(({ node }) => node !== null).length
+  const age = oldestAgeSeconds(tracked, state, reader, nowMs)
+  // A declared timeout states how long a job may take.
+  const stuckSeconds = Math.max(STUCK_SECONDS, consumers === 0 ? 0 : (group?.declared?.ackTimeoutSeconds ?? 0))
+  // Without a recorded change, only the age shows how long messages have waited. Outside the index, consumers may be
+  // acknowledging unseen.
+  const hasWaited = tracked.isLive || (age >= stuckSeconds && (tracked === known || consumers === 0))
   return {
     name: ownerNameOf(parseStart(key).inbox),
-    kind: isGroup ? 'group' : 'session',
+    kind,
     incarnation: state.incarnation,
     appended: state.tail,
     messages: state.messages,
@@ -44,11 +53,15 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
     bytes: state.bytes,
     bytesMax: state.limits.bytesMax,
     fill: fillOf(state),
-    oldestAgeSeconds: oldestAgeSeconds(tracked, state, reader, nowMs),
+    oldestAgeSeconds: age,
     firstSequence: state.messages === 0 ? state.tail + 1 : tracked.firstSequence,
     ...tracked.rates(nowMs),
     dropped: state.dropped,
-    consumers: members.filter(({ node }) => node !== null).length,
+    stuck: hasWaited && tracked.lacksProgress(kind, nowMs, stuckSeconds),
+    refusing: refusesMessages(state, null, nowMs),
+    deadLetters: state.deadLetters ?? 0,
+    deadLetterBytes: state.deadLetterBytes ?? 0,
+    consumers,
     unacknowledged: isGroup ? members.reduce((sum, member) => sum + member.unacknowledged!, 0) : null,
     members,
     ...(group?.division && { division: describeDivision(partitionIn(name), group.division) }),

@@ -1,6 +1,6 @@
 import type { QueueChange } from '../store/command.ts'
-import type { QueueState } from '../store/records.ts'
-import type { QueueRates } from './types.ts'
+import { type QueueState, storedBytes, storedMessages } from '../store/records.ts'
+import { type QueueKind, type QueueRates, STUCK_SECONDS } from './types.ts'
 
 /** Rates cover the current period and the one before it. */
 const PERIOD_MS = 5_000
@@ -8,8 +8,12 @@ const PERIOD_MS = 5_000
 const FULL_SCORE = 10_000
 
 /** Returns the used share of the message limit or the byte limit, whichever is greater. */
-export function fillOf({ messages, bytes, limits }: QueueState): number {
-  return Math.max(messages / Math.max(1, limits.messagesMax), bytes / Math.max(1, limits.bytesMax))
+export function fillOf(queue: QueueState): number {
+  const { limits } = queue
+  return Math.max(
+    storedMessages(queue) / Math.max(1, limits.messagesMax),
+    storedBytes(queue) / Math.max(1, limits.bytesMax),
+  )
 }
 
 /** Ranks a queue by how far it is behind. An empty one scores 0, or just above that if it has dropped messages. */
@@ -27,6 +31,8 @@ export class TrackedQueue {
   firstSequence = 0
   /** The timestamp of the first message, or null if it must be read again. */
   oldestTimestamp: number | null = null
+  /** When a message was last consumed, the first one arrived, or the session connected. Null until a change is recorded. */
+  #waitingSinceMs: number | null = null
   #period = 0
   #in = 0
   #out = 0
@@ -40,17 +46,31 @@ export class TrackedQueue {
     this.state = state
   }
 
-  record(state: QueueState, { evicted, rejected, discarded }: QueueChange, nowMs: number): void {
+  record(state: QueueState, { evicted, rejected, discarded, hasRetried }: QueueChange, nowMs: number): void {
     const appended = Math.max(0, state.tail - this.state.tail)
     const removed = this.state.messages + appended - state.messages
+    const consumed = Math.max(0, removed - evicted - discarded)
+    if (consumed > 0 || !this.isLive || this.state.messages === 0 || state.attached !== this.state.attached)
+      this.#waitingSinceMs = nowMs
     this.#advance(nowMs)
     this.#in += appended + rejected
-    this.#out += Math.max(0, removed - evicted - discarded)
+    this.#out += consumed
     this.#dropped += evicted + rejected
-    if (removed !== 0 || appended === 0) this.oldestTimestamp = null
+    if (removed !== 0 || appended === 0 || hasRetried) this.oldestTimestamp = null
+    // A retried dead letter returns to its old sequence number.
+    if (hasRetried) this.firstSequence = 0
     if (state.messages === 0) this.firstSequence = state.tail + 1
     this.state = state
     this.isLive = true
+  }
+
+  /**
+   * True if the queue has messages, and this node has seen none consumed for `seconds`. An offline session is
+   * exempt, because devices sleep. Dropped and deleted messages are no progress.
+   */
+  lacksProgress(kind: QueueKind, nowMs: number, seconds: number = STUCK_SECONDS): boolean {
+    if (this.state.messages === 0 || (kind === 'session' && !this.state.attached)) return false
+    return this.#waitingSinceMs === null || nowMs - this.#waitingSinceMs >= seconds * 1_000
   }
 
   /** Returns the number of messages that have arrived in the last two periods. */

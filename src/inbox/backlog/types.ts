@@ -1,9 +1,15 @@
+import type { TenantId } from '../../base/ids.ts'
 import { compareUtf16 } from '../../base/top-k.ts'
 
 export const QUEUE_KINDS = ['session', 'group'] as const
 export type QueueKind = (typeof QUEUE_KINDS)[number]
 export const QUEUE_SORTS = ['messages', 'fill', 'age', 'dropped'] as const
 export type QueueSort = (typeof QUEUE_SORTS)[number]
+
+/** A group or a connected session is stuck once its messages have waited this long without any acknowledgement. */
+export const STUCK_SECONDS = 60
+/** Maximum queues in a list of problems. */
+export const PROBLEMS_MAX = 20
 
 export interface QueueSelection {
   kind: QueueKind | null
@@ -12,7 +18,17 @@ export interface QueueSelection {
 }
 
 /** Reads a tenant's queues that are furthest behind in one range, or one queue with its members. */
-export type BacklogQuery = (QueueSelection & { type: 'queues'; tenant: string }) | { type: 'report'; key: Uint8Array }
+export type BacklogQuery =
+  | (QueueSelection & { type: 'queues'; tenant: string })
+  | { type: 'report'; key: Uint8Array }
+  /** Reads the queues that need an operator, of one tenant or of all (feature gate `queue-upkeep`). */
+  | { type: 'problems'; tenant: string | null }
+
+export interface ProblemsResult {
+  type: 'problems'
+  queues: { tenant: TenantId; report: QueueReport }[]
+  more: boolean
+}
 
 export interface BacklogResult {
   type: 'queues'
@@ -32,7 +48,16 @@ export interface QueueRates {
   droppedPerSecond: number
 }
 
-export interface QueueReport extends QueueRates {
+/** The conditions for which a queue needs an operator. */
+export interface QueueProblems {
+  stuck: boolean
+  /** True while the queue is full and refuses publishers. */
+  refusing: boolean
+  deadLetters: number
+}
+
+/** A leader of an earlier release reports no problems. */
+export interface QueueReport extends QueueRates, Partial<QueueProblems> {
   /** The client id, or the shared subscription as clients write it. */
   name: string
   kind: QueueKind
@@ -44,6 +69,8 @@ export interface QueueReport extends QueueRates {
   messages: number
   messagesMax: number
   bytes: number
+  /** Dead letters count against the limits, but are not part of `messages` and `bytes`. */
+  deadLetterBytes?: number
   bytesMax: number
   fill: number
   oldestAgeSeconds: number
@@ -58,7 +85,7 @@ export interface QueueReport extends QueueRates {
 }
 
 /** A whole queue, with the reports of its partitions in their order. An undivided queue has one. */
-export interface WholeQueue extends Omit<QueueReport, 'division'> {
+export interface WholeQueue extends Omit<QueueReport, 'division' | keyof QueueProblems>, QueueProblems {
   partitions: QueueReport[]
 }
 
@@ -68,6 +95,11 @@ export interface QueueMember {
   /** Null while the member is offline. */
   node: string | null
   unacknowledged: number | null
+}
+
+/** Puts connected members first, and of these the ones with the most unacknowledged messages. */
+export function liveFirst(a: QueueMember, b: QueueMember): number {
+  return Number(a.node === null) - Number(b.node === null) || (b.unacknowledged ?? 0) - (a.unacknowledged ?? 0)
 }
 
 const SORT_FIELDS = { messages: 'messages', fill: 'fill', age: 'oldestAgeSeconds', dropped: 'dropped' } as const

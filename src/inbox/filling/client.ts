@@ -1,6 +1,7 @@
 import { setBounded } from '../../base/bounded-map.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Gate } from '../../base/feature-gates.ts'
+import { rangeStarts } from '../backlog/client.ts'
 import type { InboxHead } from '../contract.ts'
 import { FILLING_QUEUES } from '../features.ts'
 import type { InboxRanges } from '../feed/types.ts'
@@ -32,10 +33,7 @@ export class FillingQueues {
   /** Leaves out the ranges that do not respond. Rejects if none does, or if this node does not know the ranges yet. */
   async consumers(): Promise<FillingConsumer[]> {
     if (!this.#isOpen(FILLING_QUEUES)) return []
-    const starts: Uint8Array[] = []
-    for (let key: Uint8Array | undefined = Uint8Array.of(1); key !== undefined; key = this.#ranges.locate(key).end) {
-      starts.push(key)
-    }
+    const starts = rangeStarts(this.#ranges, null)
     const queries = starts.map((key) => this.#ranges.query(key, { type: 'filling' }, QUERY_OPTIONS))
     await Promise.any(queries)
     const found = (await Promise.allSettled(queries)).flatMap((result) =>

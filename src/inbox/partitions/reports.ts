@@ -1,6 +1,14 @@
 /** Presents the partitions of a group's queue as one queue. */
-import type { BacklogResult, QueueMember, QueueReport, WholeQueue } from '../backlog/types.ts'
+import {
+  type BacklogResult,
+  liveFirst,
+  type QueueMember,
+  type QueueProblems,
+  type QueueReport,
+  type WholeQueue,
+} from '../backlog/types.ts'
 import type { InboxRanges } from '../feed/types.ts'
+import { storedBytes } from '../store/records.ts'
 import { throughPartitions } from './tree.ts'
 
 const SUMMED = [
@@ -26,23 +34,36 @@ export async function readPartitions(ranges: Pick<InboxRanges, 'query'>, root: U
 export function wholeQueue(partitions: QueueReport[]): WholeQueue {
   const [root, ...others] = partitions
   const { division, ...merged } = root!
-  if (division === undefined) return { ...merged, partitions }
+  if (division === undefined) return { ...merged, ...problemsOf(partitions), partitions }
   const members = new Map<string, QueueMember>(merged.members.map((member) => [member.client, { ...member }]))
   for (const other of others) {
     for (const field of SUMMED) merged[field] = Math.round(10 * (merged[field]! + other[field]!)) / 10
     merged.oldestAgeSeconds = Math.max(merged.oldestAgeSeconds, other.oldestAgeSeconds)
+    merged.deadLetterBytes = (merged.deadLetterBytes ?? 0) + (other.deadLetterBytes ?? 0)
     for (const { client, unacknowledged } of other.members) {
       const member = members.get(client)
       if (member !== undefined) member.unacknowledged! += unacknowledged!
     }
   }
   const { messagesMax, bytesMax } = division
+  const problems = problemsOf(partitions)
   return {
     ...merged,
+    ...problems,
     messagesMax,
     bytesMax,
-    fill: Math.max(merged.messages / messagesMax, merged.bytes / bytesMax),
-    members: [...members.values()].sort((a, b) => b.unacknowledged! - a.unacknowledged!),
+    fill: Math.max((merged.messages + problems.deadLetters) / messagesMax, storedBytes(merged) / bytesMax),
+    members: [...members.values()].sort(liveFirst),
     partitions,
+  }
+}
+
+/** A new partition waits for its parent's older messages, so a queue is stuck only if no partition is being consumed. */
+function problemsOf(partitions: readonly QueueReport[]): QueueProblems {
+  const waiting = partitions.filter(({ messages }) => messages > 0)
+  return {
+    stuck: waiting.length > 0 && waiting.every(({ stuck }) => stuck),
+    refusing: partitions.some(({ refusing }) => refusing),
+    deadLetters: partitions.reduce((sum, { deadLetters = 0 }) => sum + deadLetters, 0),
   }
 }

@@ -3,7 +3,7 @@ import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
 import type { OfflineReason } from '../../base/presence.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { BacklogQuery, BacklogResult } from '../backlog/types.ts'
+import type { BacklogQuery, BacklogResult, ProblemsResult } from '../backlog/types.ts'
 import type {
   Allowance,
   ConnectorBacklog,
@@ -591,6 +591,7 @@ export type InboxQueryResult =
   | (QueueSize & HasChildren & { type: 'queue' })
   | (ConnectorBacklog & HasChildren & { type: 'backlog' })
   | BacklogResult
+  | ProblemsResult
   | FillingResult
   | ExportResult
   | { type: 'preview-restore'; outcomes: RestoreOutcome[] }
@@ -647,6 +648,8 @@ export type Effect =
    * older messages to make space. `session-ended`: the last member left the shared subscription that owned the queue.
    */
   | { type: 'dropped'; key: Uint8Array; reason: 'full-oldest' | 'full-newest' | 'session-ended'; count: number }
+  /** The last member has left an undeclared group, whose queue had `count` messages. */
+  | { type: 'abandoned'; key: Uint8Array; count: number }
   /** The changes that a batch of commands made to a tenant's usage counters. */
   | CountEffect
 

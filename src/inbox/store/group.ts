@@ -181,13 +181,14 @@ function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
   return null
 }
 
-function endGroup(txn: InboxTxn, { inbox, queue }: GroupContext): number {
+function endGroup(txn: InboxTxn, { inbox, queue, group }: GroupContext): number {
   const bounds = partsBounds(inbox.key, queue.incarnation)
   if (queue.tail + queue.publishers > 0) txn.deleteRange(bounds.start, bounds.end)
   txn.count.messages -= storedMessages(queue)
   txn.count.bytes -= storedBytes(queue)
   const { messages: count } = queue
   if (count > 0) txn.effects.push({ type: 'dropped', key: inbox.key, reason: 'session-ended', count })
+  if (count > 0 && group.declared === undefined) txn.effects.push({ type: 'abandoned', key: inbox.key, count })
   inbox.deleteQueue()
   inbox.group.set(null)
   return queue.incarnation

@@ -102,6 +102,7 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
     case 'preview-restore':
       return { type: 'preview-restore', outcomes: previewRestore(request, reader, context) }
     case 'filling':
+    case 'problems':
     case 'queues':
     case 'report':
       return null // `withFillingQuery` and `withBacklogQueries` respond to these, because they need the node's index.
@@ -117,6 +118,7 @@ function readWill(key: Uint8Array, reader: Reader): InboxQueryResult {
 
 function readMembers(key: Uint8Array, reader: Reader, listedMax: number): PersistentMembers {
   const members = readGroup(reader, key)?.members.filter((each) => !isTransientMember(each)) ?? []
+  members.sort((a, b) => Number(a.connection === '') - Number(b.connection === ''))
   const listed = members.slice(0, listedMax).map(({ inbox, connection, node, assigned }) => {
     return { client: inbox, node: connection === '' ? null : node, inFlight: assigned }
   })
