@@ -52,10 +52,10 @@ export class Consumer {
   }
 
   /** Returns the entry's value, or undefined if it was not in flight. */
-  acknowledged(sequence: number, nowMs: number): number | undefined {
+  acknowledged(sequence: number, nowMs: number, isSkipped = this.#isDelivering): number | undefined {
     const value = this.inFlight.get(sequence)
     if (value === undefined) return undefined
-    if (this.#isDelivering) {
+    if (isSkipped) {
       this.#hasSkipped = true
       this.client.skipped()
     } else this.client.acknowledged(this.#base + sequence, this.held, nowMs)

@@ -4,6 +4,7 @@ import type { Gate } from '../../base/feature-gates.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { InboxKey } from '../contract.ts'
 import type { LeaseWatch } from '../leases/contract.ts'
+import type { FeedEnvironment } from './core/machine.ts'
 import { ReadAheadBudget } from './read-ahead.ts'
 import { QueueReadScheduler } from './read-scheduler.ts'
 import type { FeedWatchClient, WatchingFeed } from './remote/watch-client.ts'
@@ -60,6 +61,7 @@ export class FeedScheduler {
   readonly ranges: InboxRanges
   readonly pages: QueueReadScheduler
   readonly budget = new ReadAheadBudget()
+  readonly environment: FeedEnvironment
   readonly options: FeedSchedulerOptions
   #woken = new Set<RunningFeed>()
   #ticking = new Set<DelayedWriter>()
@@ -67,6 +69,8 @@ export class FeedScheduler {
   #stopTick: (() => void) | null = null
 
   constructor(options: FeedSchedulerOptions) {
+    const { node, nodeIncarnation, isOpen, isMember } = options
+    this.environment = { node, nodeIncarnation, isOpen, isMember, budget: this.budget }
     this.options = options
     this.#runSoon = coalesce(options.defer, () => this.runWoken())
     this.ranges = options.ranges
@@ -167,10 +171,6 @@ export class FeedScheduler {
 
   nowMs(): number {
     return this.options.clock.monotonic()
-  }
-
-  isMember({ name, watchedAs }: WatchingFeed): boolean {
-    return this.options.isMember(name, watchedAs)
   }
 
   closed(feed: WatchingFeed): void {

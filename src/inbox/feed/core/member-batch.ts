@@ -1,0 +1,39 @@
+import type { FeedEntry } from '../../contract.ts'
+import { HeldQos0 } from '../../held-qos0.ts'
+import type { Outbox } from './effects.ts'
+
+/**
+ * Maximum time in ms that a QoS 0 message waits for an earlier queued message to be delivered. The wait is bounded
+ * because that message may have been reassigned to another group member.
+ */
+const HOLD_MS_MAX = 2_000
+
+/** The entries that a member sends next, in order. Unstored QoS 0 messages join them behind the entries they follow. */
+export class MemberBatch {
+  readonly entries: FeedEntry[] = []
+  readonly qos0: HeldQos0
+  readonly #outbox: Outbox<unknown>
+  #takenUpTo = 0
+
+  constructor(outbox: Outbox<unknown>, bytesMax: number) {
+    this.#outbox = outbox
+    this.qos0 = new HeldQos0(bytesMax)
+  }
+
+  /** Records that a queue entry no longer delays QoS 0 messages. */
+  taken(sequence: number): void {
+    this.#takenUpTo = Math.max(this.#takenUpTo, sequence)
+  }
+
+  /** Appends the QoS 0 messages that wait for no entry above `upTo`. The `hold` timer runs while others remain. */
+  release(upTo = this.#takenUpTo): void {
+    const { length } = this.qos0
+    if (length === 0) return
+    this.qos0.release(upTo, this.entries)
+    if (this.qos0.length < length) {
+      this.#outbox.wantsRun = true
+      this.#outbox.stopTimer('hold')
+    }
+    if (this.qos0.length > 0) this.#outbox.startTimer('hold', HOLD_MS_MAX)
+  }
+}

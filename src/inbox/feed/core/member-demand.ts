@@ -1,0 +1,100 @@
+import { DELIVERY_WINDOWS } from '../../features.ts'
+import type { MemberDemand } from '../../store/command.ts'
+import { ASSIGN_MAX } from '../../store/group-entries.ts'
+import { AckTimeout } from '../ack-timeout.ts'
+import type { Consumer } from '../consumer.ts'
+import { MemberWindow } from '../member-window.ts'
+import type { FeedEnvironment, FeedSettings } from './machine.ts'
+
+/**
+ * The number of acknowledged messages at which they are deleted from the queue without waiting for the timer, unless
+ * more are still unacknowledged. They are also deleted early once they reach a quarter of the member's credit.
+ */
+const TRIM_MIN = 64
+/** A trim assigns a bounded number of new entries, so it never waits for more than this many acknowledgements. */
+const TRIM_MAX = 512
+/** Interval in ms at which a member that holds messages is checked for a change of speed. */
+const CHECK_MS = 100
+/** A member that has been silent for this many ms is checked ten times less often. */
+const DORMANT_MS = 10_000
+
+/** Decides how many entries a member requests from its group, and when the group needs a new report. */
+export class Demand {
+  readonly window: MemberWindow
+  readonly ackTimeout: AckTimeout
+  /** The credit and progress that the group was last given. The progress is null if that is unknown. */
+  credit = 0
+  #progress: MemberDemand['progress'] | null = 'steady'
+  readonly #environment: FeedEnvironment
+  readonly #options: FeedSettings
+  readonly #consumer: Consumer
+  readonly #assigned: ReadonlyMap<number, number>
+
+  constructor(
+    environment: FeedEnvironment,
+    options: FeedSettings,
+    consumer: Consumer,
+    assigned: ReadonlyMap<number, number>,
+  ) {
+    this.#environment = environment
+    this.#options = options
+    this.#consumer = consumer
+    this.#assigned = assigned
+    this.window = new MemberWindow(consumer, environment.budget)
+    this.ackTimeout = new AckTimeout(consumer)
+  }
+
+  /** Without the feature gate, the credit is fixed, and every assigned entry is sent immediately. */
+  get isReported(): boolean {
+    return this.#options.isClient === true && this.#environment.isOpen(DELIVERY_WINDOWS)
+  }
+
+  /** Maximum entries in flight to the client. */
+  get limit(): number {
+    return this.isReported ? this.#consumer.limit : Number.POSITIVE_INFINITY
+  }
+
+  wanted(nowMs: number): number {
+    if (!this.isReported) return this.#options.credit
+    if (this.ackTimeout.isExcluded(nowMs)) return 0
+    // Entries that timed out are no longer assigned, but still take their place in the client's window.
+    return Math.max(0, this.window.credit(nowMs) - Math.max(0, this.#consumer.inFlight.size - this.#assigned.size))
+  }
+
+  report(credit: number, returned: readonly number[], isOrdered: boolean, nowMs: number): MemberDemand {
+    this.credit = credit
+    this.#progress = this.window.progress(nowMs, isOrdered)
+    return { credit, progress: this.#progress, returned }
+  }
+
+  /** Records that the group may not have the latest report. */
+  invalidate(): void {
+    this.#progress = null
+  }
+
+  /** Whether the demand differs enough from the latest report to be worth a command. */
+  hasChanged(credit: number, isOrdered: boolean, nowMs: number): boolean {
+    return (
+      this.#progress !== this.window.progress(nowMs, isOrdered) ||
+      (credit > this.credit && this.#assigned.size >= this.credit && this.#progress !== 'steady') ||
+      credit > 2 * this.credit ||
+      (credit < this.credit && this.window.fetched.length > 0)
+    )
+  }
+
+  /** Whether `count` acknowledged entries are deleted without waiting for the tick, so that the group assigns more. */
+  isTrimDue(count: number): boolean {
+    if (count === 0) return false
+    // A commit costs as much as hundreds of entries, so a member that has enough of them waits for a full batch.
+    if (this.window.fetched.length >= ASSIGN_MAX) return count >= ASSIGN_MAX
+    return (count >= TRIM_MIN && count >= this.#assigned.size / 2) || count >= Math.min(TRIM_MAX, this.credit / 4)
+  }
+
+  /** Returns the delay until the next check, or null for an idle member, which has no timer. */
+  checkInMs(nowMs: number): number | null {
+    if (!this.isReported) return null
+    const isIdle = this.#assigned.size + this.#consumer.inFlight.size === 0
+    if (isIdle && this.credit > 0 && this.#progress !== 'stalled' && this.#progress !== null) return null
+    return !isIdle && this.#consumer.client.silenceMs(nowMs) >= DORMANT_MS ? 10 * CHECK_MS : CHECK_MS
+  }
+}
