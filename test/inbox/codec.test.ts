@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import type { Message } from '../../src/base/message.ts'
-import { toRanges } from '../../src/inbox/feed/session-feed.ts'
+import { toRanges } from '../../src/inbox/feed/core/trims.ts'
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
 import { decodeEntry, EntryCache, encodeEntry } from '../../src/inbox/store/queue-entry-codec.ts'

@@ -39,8 +39,8 @@ function feedOn(ranges: object): { feed: SessionFeed; client: Client } {
   const host = {
     ranges: { leader: () => 'n1', ...ranges },
     listen: (each: SessionFeed) => each.resync(),
-    options: { node: 'n2', isOpen: () => true, clock: { after: () => () => {} } },
-    budget: new ReadAheadBudget(),
+    options: { node: 'n2', clock: { now: () => 0, after: () => () => {} } },
+    environment: { isOpen: () => true, budget: new ReadAheadBudget() },
     nowMs: () => 0,
     wake: () => {},
     tickLater: () => {},

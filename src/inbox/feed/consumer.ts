@@ -1,5 +1,5 @@
 import { ClientWindow } from '../../base/client-window.ts'
-import type { FeedEntry, FeedOptions, FeedSink } from '../contract.ts'
+import type { FeedOptions } from '../contract.ts'
 import { StorageWindow } from './storage-window.ts'
 
 /** The client window of a group's member, which the feeds of all partitions share. */
@@ -19,8 +19,6 @@ export class Consumer {
   readonly inFlight = new Map<number, number>()
   acknowledgedCount = 0
   readonly #options: FeedOptions
-  #isDelivering = false
-  #hasSkipped = false
   readonly #sharers: readonly Consumer[] | undefined
   readonly #base: number
 
@@ -52,28 +50,14 @@ export class Consumer {
   }
 
   /** Returns the entry's value, or undefined if it was not in flight. */
-  acknowledged(sequence: number, nowMs: number, isSkipped = this.#isDelivering): number | undefined {
+  acknowledged(sequence: number, nowMs: number, isSkipped: boolean): number | undefined {
     const value = this.inFlight.get(sequence)
     if (value === undefined) return undefined
-    if (isSkipped) {
-      this.#hasSkipped = true
-      this.client.skipped()
-    } else this.client.acknowledged(this.#base + sequence, this.held, nowMs)
+    if (isSkipped) this.client.skipped()
+    else this.client.acknowledged(this.#base + sequence, this.held, nowMs)
     this.inFlight.delete(sequence)
     this.acknowledgedCount++
     this.storage.acknowledged(nowMs)
     return value
-  }
-
-  /**
-   * Passes entries to the sink. Returns true if it skipped some, for example as denied or too large, by acknowledging
-   * them during the call. The feed then continues immediately, so skipped entries take no place in the client's window.
-   */
-  deliver(sink: Pick<FeedSink, 'entries'>, entries: readonly FeedEntry[]): boolean {
-    this.#hasSkipped = false
-    this.#isDelivering = true
-    sink.entries(entries)
-    this.#isDelivering = false
-    return this.#hasSkipped
   }
 }

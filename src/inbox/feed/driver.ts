@@ -146,8 +146,12 @@ export abstract class FeedDriver<Effect, Machine extends FeedMachine<Effect>> im
   }
 
   #retry(proposal: Proposal, error: Error): void {
+    this.retryLater(error, () => this.machine.retry(proposal, this.scheduler.nowMs()))
+  }
+
+  protected retryLater(error: unknown, input: () => void): void {
     const again = (): void => {
-      this.machine.retry(proposal, this.scheduler.nowMs())
+      input()
       this.flush()
     }
     this.scheduler.retry(this, again, error)
