@@ -68,6 +68,7 @@ export const FEATURE_GATES = {
   'queue-upkeep': '0.5.0',
   'send-window': '0.5.0',
   'declared-groups': '0.5.0',
+  'key-handover': '0.5.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -83,3 +83,9 @@ export const DECLARED_GROUPS = 'declared-groups'
  * `attach`, `set-limits`, a session's record and a queue's state.
  */
 export const QUEUE_UPKEEP = 'queue-upkeep'
+
+/**
+ * Feature gate that moves an ordering key only when its entries are acknowledged. It adds the command `member-timeout` and
+ * the timer `handover`, and extends `member-open`, `member-decline`, a group's record and a QoS 2 assignment.
+ */
+export const KEY_HANDOVER = 'key-handover'

@@ -474,7 +474,9 @@ frozen<SharedGroupRecord>(
         turn: 1,
         returned: 300,
         followsDemand: true,
-        members: [{ ...groupMember, waiting: 0, waitsFrom: 0, progress: 'stalled', stalledCredit: 7, handover: 300 }],
+        members: [
+          { ...groupMember, waiting: 0, waitsFrom: 0, progress: 'stalled', stalledCredit: 7, awaitedAcks: 300 },
+        ],
       },
       '0101ac0201026332ac0206010e0000000502783202026e3190030503 0000 02 02 07 ac02',
     ],

@@ -40,7 +40,10 @@ export function reconcileGroup(inbox: Inbox, hasLoss: boolean): void {
     if (records.group === null && pass.scope.mode === 'check') return
     const group = records.group ?? rebuildGroup(pass.scope.reader, inbox.start, queue)
     const placed = countPlacements(inbox, queue, group, hasLoss || records.group === null)
+    const { handover } = group
+    if (handover?.dueMs) inbox.expectTimer('handover', handover.dueMs)
     if (!pass.isViolated) return
+    if (handover !== undefined) handover.needsReview = handover.needsPlacement = true
     const prefixOf = (part: number) => partStart(inbox.start, queue.incarnation, part)
     for (const sequence of placed) queue.window = Math.max(queue.window, sequence)
     const handedOut = {

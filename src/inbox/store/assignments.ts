@@ -2,6 +2,7 @@
  * The entries of a group's queue that are assigned to one member. Its table has two kinds of row:
  *
  *     sequence                 -> (empty), or the packet id (varint) of a QoS 2 delivery that has begun,
+ *                                 in an ordered group followed by its key's hash (u32) once the entry is released,
  *                                 or 0x00 and the id of a round (u32): see `group-decline.ts`
  *     2^52 + sequence div 64   -> 0x00, then for each entry: sequence mod 64 (u8), the entry's size (varint)
  *
@@ -54,11 +55,18 @@ export class Assignments {
     return Buffer.compare(this.#table.get(sequence) ?? NOTHING, round) === 0
   }
 
-  bind(sequence: number, packetId: number): void {
+  bind(sequence: number, packetId: number, keyHash?: number): void {
     this.takeFromBlock(sequence)
     const writer = new BinaryWriter(16)
     writer.varint(packetId)
+    if (keyHash !== undefined) writer.u32(keyHash)
     this.#table.put(sequence, writer.finish())
+  }
+
+  /** Returns the hash that {@link bind} has stored, if any. */
+  keyHash(sequence: number): number | undefined {
+    const reader = createRecordReader(this.#table.get(sequence) ?? NOTHING)
+    return !reader.done && reader.varint() > 0 && !reader.done ? reader.u32() : undefined
   }
 
   /** Returns {@link Assigned.packetId}, or undefined if the entry is not assigned to this member. */

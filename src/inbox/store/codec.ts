@@ -80,6 +80,7 @@ const TYPES: readonly Command['type'][] = [
   'divide',
   'set-share',
   'dead-letters',
+  'member-timeout',
 ]
 /**
  * The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). Its depth is
@@ -114,6 +115,10 @@ const UP_TO_DATE = 2 ** 33
 const ORDER_BY = 2 ** 34
 /** Added to the same credit if the list of held entries follows (feature gate `delivery-windows`). */
 const HELD = 2 ** 50
+/** Added to the same credit if the terms of the handover follow (feature gate `key-handover`). */
+const HANDOVER = 2 ** 51
+/** Added to the sequence of a `member-decline` (feature gate `key-handover`). */
+const TOO_LARGE = 2 ** 52
 /**
  * Added to the length of the list in a `trim` that has a lag report after it, and in a `member-trim` that ends with the
  * member's demand (feature gate `delivery-windows`).
@@ -284,16 +289,20 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
           (command.isListedOrdered ? LISTED_ORDERED : 0) +
           (command.isUpToDate ? UP_TO_DATE : 0) +
           (command.orderBy ?? 0) * ORDER_BY +
-          (command.held === undefined ? 0 : HELD),
+          (command.held === undefined ? 0 : HELD) +
+          (command.handover === undefined ? 0 : HANDOVER),
       )
       if (command.held !== undefined) writer.varints(command.held)
-      return
+      if (command.handover === undefined) return
+      writer.varint(command.handover.timeoutMs)
+      return writer.varint(command.handover.packetBytesMax)
     case 'member-close':
+    case 'member-timeout':
       return
     case 'member-trim':
       return writeMemberTrim(writer, command)
     case 'member-decline':
-      return writer.varint(command.sequence)
+      return writer.varint(command.sequence + (command.isTooLarge ? TOO_LARGE : 0))
     case 'member-bind':
       writer.varint(command.sequence)
       writer.varint(command.packetId)
@@ -556,11 +565,15 @@ function readMemberCommand(reader: RecordReader, type: MemberCommand['type'], ke
         ...readCredit(reader),
       }
     case 'member-close':
+    case 'member-timeout':
       return { type, key, member, connection }
     case 'member-trim':
       return { type, key, member, connection, ...readMemberTrim(reader) }
-    case 'member-decline':
-      return { type, key, member, connection, sequence: reader.varint() }
+    case 'member-decline': {
+      const flagged = reader.varint()
+      const sequence = flagged % TOO_LARGE
+      return { type, key, member, connection, sequence, ...(flagged >= TOO_LARGE && { isTooLarge: true }) }
+    }
     case 'member-bind': {
       const sequence = reader.varint()
       return { type, key, member, connection, sequence, packetId: reader.varint(), released: reader.u8() === 1 }
@@ -629,7 +642,7 @@ function readMemberTrim(reader: RecordReader): Pick<MemberTrimCommand, 'sequence
 
 function readCredit(
   reader: RecordReader,
-): Pick<MemberOpenCommand, 'credit' | 'isListedOrdered' | 'isUpToDate' | 'orderBy' | 'held'> {
+): Pick<MemberOpenCommand, 'credit' | 'isListedOrdered' | 'isUpToDate' | 'orderBy' | 'held' | 'handover'> {
   const flagged = reader.varint()
   const value = flagged % HELD
   return {
@@ -637,7 +650,8 @@ function readCredit(
     ...(value % UP_TO_DATE >= LISTED_ORDERED && { isListedOrdered: true }),
     ...(value % ORDER_BY >= UP_TO_DATE && { isUpToDate: true }),
     ...(value >= ORDER_BY && { orderBy: Math.floor(value / ORDER_BY) }),
-    ...(flagged >= HELD && { held: reader.varints() }),
+    ...(flagged % HANDOVER >= HELD && { held: reader.varints() }),
+    ...(flagged >= HANDOVER && { handover: { timeoutMs: reader.varint(), packetBytesMax: reader.varint() } }),
   }
 }
 

@@ -73,10 +73,12 @@ export type Command =
   | { type: 'leave'; key: Uint8Array; member: string; incarnation: number | null }
   | MemberOpenCommand
   | (Member & { type: 'member-close' })
+  /** Closes a member that has been silent for its group's timeout, so it holds no key (feature gate `key-handover`). */
+  | (Member & { type: 'member-timeout' })
   | MemberTrimCommand
   | (Member & { type: 'member-bind'; sequence: number; packetId: number; released: boolean })
   /** The member may not receive this entry, which goes to another one (feature gate `group-selection`). */
-  | (Member & { type: 'member-decline'; sequence: number })
+  | (Member & { type: 'member-decline'; sequence: number; isTooLarge?: true })
   | DivideCommand
   /** Sets the part of a group's limits that one partition may use (feature gate `group-partitions`). */
   | { type: 'set-share'; key: Uint8Array; share: number }
@@ -370,6 +372,16 @@ export interface MemberOpenCommand extends Member {
   held?: readonly number[]
   /** What an ordered group orders by, if not the publisher (feature gate `group-selection`). */
   orderBy?: OrderBy
+  /** Set for an ordered group (feature gate `key-handover`). */
+  handover?: HandoverTerms
+}
+
+/** What an ordered group needs to know to move keys. For both fields, 0 means no limit. */
+export interface HandoverTerms {
+  /** How long a key waits for a member that makes no progress. The latest value applies to the whole group. */
+  timeoutMs: number
+  /** The client's Maximum Packet Size. */
+  packetBytesMax: number
 }
 
 export interface MemberTrimCommand extends Member {

@@ -12,6 +12,7 @@ import {
   declineEntry,
   divideGroup,
   editGroupDeadLetters,
+  handoverDue,
   join,
   leave,
   openMember,
@@ -140,6 +141,7 @@ function apply(txn: InboxTxn, command: Command): Response {
     case 'member-open':
       return explainConflict(txn, command, openMember(txn, command))
     case 'member-close':
+    case 'member-timeout':
       return closeMember(txn, command)
     case 'member-trim':
       return explainConflict(txn, command, trimMember(txn, command))
@@ -154,7 +156,7 @@ function apply(txn: InboxTxn, command: Command): Response {
     case 'set-share':
       return setShare(txn, command)
     case 'due':
-      return due(txn, command)
+      return command.kind === 'handover' ? handoverDue(txn, command) : due(txn, command)
     case 'index':
       return indexSlice(txn)
     case 'enter':

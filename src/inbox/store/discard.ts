@@ -8,7 +8,7 @@
 
 import type { Assigned } from './assignments.ts'
 import type { DiscardCommand, Member, Response } from './command.ts'
-import { assignAll, returnEntries } from './group-assign.ts'
+import { assignAll, takeOffline } from './group-assign.ts'
 import { assignedTo, assignmentsOf, type GroupContext, isOnline } from './group-entries.ts'
 import { backlogPrefix } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
@@ -180,10 +180,8 @@ class Deletion {
 function revokeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember): void {
   member.attachment++
   if (isTransientMember(member)) return
-  returnEntries(txn, opened, member)
-  member.connection = ''
+  takeOffline(txn, opened, member)
   member.credit = REVOKED
-  opened.inbox.reportsHolders = true
 }
 
 /** Returns the key prefixes of a group's returned entries, and of each member's backlog. */

@@ -3,24 +3,23 @@
  * describes the data model.
  */
 
-import type { Assigned } from './assignments.ts'
-import { chooseLeastLoaded, endHandoverIfDone, totalCapacity } from './group-demand.ts'
+import { chooseLeastLoaded, totalCapacity } from './group-demand.ts'
 import { releaseChildIfDue } from './group-division.ts'
 import {
   ASSIGN_MAX,
   assignEntry,
   assignedTo,
-  assignmentsOf,
   capacityOf,
   type GroupContext,
   isOrdered,
   onlineMembers,
-  orderingKeyIn,
-  putReturned,
   returnedEntries,
+  unassign,
   unplacedCount,
 } from './group-entries.ts'
-import { assignBacklogs, BACKLOGS_MAX, place, returnBacklog } from './group-ordered.ts'
+import { handOver, placeQueued, recordDeparture } from './group-handover.ts'
+import { endJoiningIfDone, place } from './group-legacy-order.ts'
+import { assignBacklogs, BACKLOGS_MAX, returnBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import type { QueueState } from './records.ts'
 import { sequenceOf } from './schema.ts'
@@ -30,7 +29,9 @@ import type { InboxState, InboxTxn } from './transaction.ts'
 export function setListedOrdered(txn: InboxTxn, opened: GroupContext, isListed: boolean): void {
   if (isListed === (opened.group.isListedOrdered === true)) return
   opened.group.isListedOrdered = isListed
-  if (!isOrdered(opened)) for (const member of opened.group.members) returnBacklog(txn, opened, member)
+  if (isOrdered(opened)) return
+  delete opened.group.handover
+  for (const member of opened.group.members) returnBacklog(txn, opened, member)
 }
 
 /** Assigns the waiting messages of a shared subscription to its members, after a message was appended to its queue. */
@@ -40,8 +41,9 @@ export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): voi
   if (group === null || online.length === 0) return
   const opened = { inbox, queue, group }
   inbox.group.set(group)
-  if (isOrdered(opened)) place(txn, opened, online)
-  else assignAny(txn, opened, online)
+  if (!isOrdered(opened)) assignAny(txn, opened, online)
+  else if (group.handover === undefined) place(txn, opened, online)
+  else if (!placeQueued(txn, opened, online)) handOver(txn, opened, online)
 }
 
 /**
@@ -50,12 +52,14 @@ export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): voi
  */
 export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   const online = onlineMembers(opened.group)
-  if (online.length === 0) return
-  endHandoverIfDone(online)
-  assignBacklogs(txn, opened, online)
-  if (isOrdered(opened)) place(txn, opened, online)
-  else assignAny(txn, opened, online)
-  releaseChildIfDue(txn, opened)
+  if (opened.group.handover !== undefined) handOver(txn, opened, online)
+  else if (online.length > 0) {
+    endJoiningIfDone(online)
+    assignBacklogs(txn, opened, online)
+    if (isOrdered(opened)) place(txn, opened, online)
+    else assignAny(txn, opened, online)
+  }
+  if (online.length > 0) releaseChildIfDue(txn, opened)
 }
 
 /** Assigns the queued messages of an unordered shared subscription to the members that can take more. */
@@ -117,13 +121,10 @@ export function returnEntries(txn: InboxTxn, opened: GroupContext, member: Group
   returnBacklog(txn, opened, member)
 }
 
-export function unassign(txn: InboxTxn, opened: GroupContext, member: GroupMember, entries: readonly Assigned[]): void {
-  const ordered = isOrdered(opened)
-  for (const { sequence, packetId } of entries) {
-    if (packetId > 0) continue
-    assignmentsOf(opened, member).delete(sequence)
-    member.assigned--
-    const value = txn.entry(opened.inbox, opened.queue.incarnation, sequence)
-    if (value !== undefined) putReturned(txn, opened, sequence, ordered ? orderingKeyIn(opened.group, value) : '')
-  }
+/** @param hasTimedOut true if the member's silence has used up the group's timeout */
+export function takeOffline(txn: InboxTxn, opened: GroupContext, member: GroupMember, hasTimedOut = false): void {
+  returnEntries(txn, opened, member)
+  member.connection = ''
+  opened.inbox.reportsHolders = true
+  recordDeparture(txn, opened, member, hasTimedOut)
 }

@@ -1,10 +1,13 @@
 /**
- * Passes on an entry that a member may not receive (feature gate `group-selection`). The connected members are tried in
- * the order of their rendezvous scores. An entry carries the id of that order, so its *round* begins again when the
- * order changes. If all decline, it waits in the backlog of an offline member until any member connects.
+ * Passes on an entry that a member may not receive, or that is too large for it (feature gate `group-selection`).
+ *
+ * The connected members are tried in the order of their rendezvous scores. An entry carries the id of that order, so its
+ * *round* begins again when the order changes. If all decline, it waits in the backlog of an offline member until any
+ * member connects.
  */
 import { hashText } from '../../base/hash.ts'
-import type { Response } from './command.ts'
+import type { Command, Response } from './command.ts'
+import { moveToDeadLetters, newFailure } from './dead-letters.ts'
 import { assignmentsOf, type GroupContext, isOnline, isOrdered, orderingKeyIn } from './group-entries.ts'
 import { addToBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
@@ -14,8 +17,13 @@ import type { InboxTxn } from './transaction.ts'
 /** Maximum declined entries that wait for offline members. One command moves them all when a member connects. */
 const WAITING_FOR_OFFLINE_MAX = 10_000
 
-/** Returns `dropped` if no member is left for the entry. */
-export function decline(txn: InboxTxn, opened: GroupContext, member: GroupMember, sequence: number): Response {
+/** Returns `dropped` if no member is left for the entry. A declared group keeps it as a dead letter instead. */
+export function decline(
+  txn: InboxTxn,
+  opened: GroupContext,
+  member: GroupMember,
+  { sequence, isTooLarge }: Extract<Command, { type: 'member-decline' }>,
+): Response {
   const { inbox, queue, group } = opened
   const assignments = assignmentsOf(opened, member)
   if (assignments.packetId(sequence) !== 0) return 'none'
@@ -28,13 +36,15 @@ export function decline(txn: InboxTxn, opened: GroupContext, member: GroupMember
   const untried = assignments.isInRound(sequence, round) ? online.slice(online.indexOf(member)) : online
   assignments.delete(sequence)
   member.assigned--
-  if (member.handover) member.handover--
+  if (member.awaitedAcks) member.awaitedAcks--
   const next = untried.find((other) => other !== member) ?? offlineMember(ranked)
-  if (next === undefined) {
+  if (next !== undefined) addToBacklog(txn, opened, next, sequence, round)
+  else if (group.declared !== undefined) {
+    moveToDeadLetters(txn, opened, sequence, newFailure(txn, member, isTooLarge ? 'too-large' : 'not-authorized'))
+  } else {
     txn.removeEntry(inbox, queue, sequence)
     return 'dropped'
   }
-  addToBacklog(txn, opened, next, sequence, round)
   return 'done'
 }
 

@@ -1,6 +1,6 @@
 /** Shares a group's messages by the speed that each member's node reports (feature gate `delivery-windows`). */
 import type { MemberDemand } from './command.ts'
-import { capacityOf, type GroupContext, onlineMembers } from './group-entries.ts'
+import { capacityOf, type GroupContext } from './group-entries.ts'
 import type { GroupMember } from './group-record.ts'
 
 /**
@@ -21,7 +21,7 @@ export function recordDemand(
     member.stalledCredit = member.assigned + TRIAL_ENTRIES
   }
   if (member.progress !== 'joining') member.progress = progress
-  member.handover = progress === 'stalled' ? 0 : Math.max(0, (member.handover ?? 0) - acknowledged.length)
+  member.awaitedAcks = progress === 'stalled' ? 0 : Math.max(0, (member.awaitedAcks ?? 0) - acknowledged.length)
 }
 
 /** Where no member is steady, a stalled one is probably collecting a batch, and gets its whole credit. */
@@ -61,22 +61,4 @@ export function chooseLeastLoaded(opened: GroupContext, online: readonly GroupMe
   if (chosen < 0) return null
   group.turn = (chosen + 1) % online.length
   return online[chosen]!
-}
-
-/**
- * Makes a new member of an ordered group wait. It takes over publishers whose older messages may still be in the
- * read-ahead of other members, and must not overtake those. A node sends entries in the order of their assignment, so
- * as many acknowledgements show that all were sent. A stalled member of such a group has no read-ahead.
- */
-export function beginHandover(opened: GroupContext, member: GroupMember): void {
-  member.progress = 'joining'
-  for (const other of onlineMembers(opened.group)) {
-    const mayHoldUnsent = other !== member && other.progress !== 'stalled'
-    other.handover = mayHoldUnsent ? other.assigned : 0
-  }
-}
-
-export function endHandoverIfDone(online: readonly GroupMember[]): void {
-  if (online.some(({ handover = 0, assigned }) => handover > 0 && assigned > 0)) return
-  for (const member of online) if (member.progress === 'joining') member.progress = 'steady'
 }

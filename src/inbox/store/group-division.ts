@@ -15,6 +15,7 @@ import {
   returnedEntries,
   unplacedCount,
 } from './group-entries.ts'
+import { awaitsAcknowledgement } from './group-legacy-order.ts'
 import { waitingFor } from './group-ordered.ts'
 import { type Division, WHOLE_SHARE } from './group-record.ts'
 import { childrenOf, firstDepth } from './partitions.ts'
@@ -22,11 +23,8 @@ import { applyLimits } from './refusal.ts'
 import { isTransientMember, sequenceOf } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
 
-/**
- * How long the release of an ordered group's child waits while none of the older entries is acknowledged. A silent
- * member returns its unsent entries, so those that remain have been sent, and their PUBACKs may never come.
- */
-const ACKNOWLEDGEMENT_MS_MAX = 10_000
+/** An entry is overdue once twice as many later ones were distributed as the members have at present, and this many more. */
+const OVERDUE_SLACK = 4_096
 
 export function newDivision(
   partition: number,
@@ -60,7 +58,9 @@ export function applyShare({ queue, group }: GroupContext, share: number): void 
 }
 
 /** Each step names the depth before the division, so a repeated or late one changes nothing. */
-export function divide({ inbox, queue, group }: GroupContext, { step, depth }: DivideCommand): Response {
+export function divide(opened: GroupContext, { step, depth }: DivideCommand): Response {
+  const { inbox, queue, group } = opened
+  if (step === 'plan' && wouldDelayChild(opened)) return 'none'
   if (step === 'plan') group.division ??= newDivision(inbox.partition, queue.limits)
   const { division } = group
   if (division?.depth !== depth || division.readableDepth !== depth) return 'none'
@@ -91,7 +91,7 @@ export function releaseChildIfDue(txn: InboxTxn, opened: GroupContext): void {
   for (const { connection } of onlineMembers(group)) txn.effects.push({ type: 'divided', name: inbox.name, connection })
 }
 
-/** Whether entries from before the cut may still be sent, possibly to another member than the present one. */
+/** Whether entries from before the cut are waiting, or are unacknowledged and have not timed out. */
 function holdsOlder(txn: InboxTxn, opened: GroupContext, division: Division): boolean {
   const online = onlineMembers(opened.group)
   const isOlder = ({ key }: { key: Uint8Array }): boolean => sequenceOf(key) <= division.cut
@@ -100,8 +100,28 @@ function holdsOlder(txn: InboxTxn, opened: GroupContext, division: Division): bo
     online.some((member) => member.waiting > 0 && waitingFor(txn, opened, member, 1).some(isOlder))
   division.assignedAtMs = isWaiting ? 0 : division.assignedAtMs || Math.ceil(txn.nowMs)
   if (isWaiting) return true
-  if (txn.nowMs - division.assignedAtMs >= ACKNOWLEDGEMENT_MS_MAX) return false
-  return online.some((member) =>
-    assignedTo(opened, member).some(({ sequence, packetId }) => sequence <= division.cut && packetId === 0),
-  )
+  const { handover } = opened.group
+  if (handover === undefined) return awaitsAcknowledgement(txn, opened, division)
+  if (handover.holds.some(({ entries }) => entries[0]!.sequence <= division.cut)) return true
+  const hasTimedOut = handover.timeoutMs > 0 && txn.nowMs - division.assignedAtMs >= handover.timeoutMs
+  // A silent member is about to time out itself, and the entries that it then returns must go first.
+  const awaited = hasTimedOut ? online.filter(({ progress }) => progress === 'stalled') : online
+  return awaited.some((member) => assignedTo(opened, member).some(({ sequence }) => sequence <= division.cut))
+}
+
+/**
+ * Whether an ordered group's child would probably wait long for its release. All its keys wait together, so an omitted
+ * acknowledgement would stop them until the timeout, or permanently if there is none.
+ */
+function wouldDelayChild(opened: GroupContext): boolean {
+  const { handover, members, returned } = opened.group
+  if (handover === undefined) return false
+  if (handover.timeoutMs === 0) return true
+  const distributed = members.reduce((sum, { assigned }) => sum + assigned, returned)
+  const overdue = opened.queue.window - 2 * distributed - OVERDUE_SLACK
+  const entries = [
+    ...handover.holds.flatMap((hold) => hold.entries),
+    ...onlineMembers(opened.group).flatMap((member) => assignedTo(opened, member)),
+  ]
+  return entries.some(({ sequence }) => sequence < overdue)
 }

@@ -125,11 +125,48 @@ export function dropReturned(txn: InboxTxn, opened: GroupContext): boolean {
   return txn.removeEntry(inbox, queue, sequence)
 }
 
+/** Drops the newest returned entry, for the drop policy `newest`. Returns false if there is none. */
+export function dropNewestReturned(txn: InboxTxn, { inbox, queue, group }: GroupContext): boolean {
+  const prefix = partStart(inbox.key, queue.incarnation, PART_RETURNED)
+  const end = sequenceKey(prefix, inbox.returnedBefore ?? queue.tail + 1)
+  const last = txn.last({ start: sequenceKey(prefix, inbox.returnedFrom), end })
+  if (last === null) return false
+  txn.delete(last)
+  group.returned--
+  inbox.group.set(group)
+  inbox.returnedBefore = sequenceOf(last)
+  return txn.removeEntry(inbox, queue, inbox.returnedBefore)
+}
+
+/** Returns entries to the group, except QoS 2 messages whose delivery has begun. */
+export function unassign(txn: InboxTxn, opened: GroupContext, member: GroupMember, entries: readonly Assigned[]): void {
+  const ordered = isOrdered(opened)
+  for (const { sequence, packetId } of entries) {
+    if (packetId > 0) continue
+    assignmentsOf(opened, member).delete(sequence)
+    member.assigned--
+    const value = txn.entry(opened.inbox, opened.queue.incarnation, sequence)
+    if (value !== undefined) putReturned(txn, opened, sequence, ordered ? orderingKeyIn(opened.group, value) : '')
+  }
+}
+
 export function putReturned(txn: InboxTxn, opened: GroupContext, sequence: number, key: string): void {
   const prefix = partStart(opened.inbox.key, opened.queue.incarnation, PART_RETURNED)
   txn.put(sequenceKey(prefix, sequence), Buffer.from(key))
   opened.inbox.returnedFrom = Math.min(opened.inbox.returnedFrom, sequence)
+  opened.inbox.returnedBefore = null
   opened.group.returned++
+  if (opened.group.handover !== undefined) opened.group.handover.needsPlacement = true
+}
+
+/** Returns the ordering key of a returned entry. Its row lacks the key if it was declined, or the group was not ordered. */
+export function returnedKeyOf(
+  txn: InboxTxn,
+  { inbox, queue, group }: GroupContext,
+  { key, value }: { key: Uint8Array; value: Uint8Array },
+): string {
+  const entry = value.length === 0 ? txn.entry(inbox, queue.incarnation, sequenceOf(key)) : undefined
+  return entry === undefined ? Buffer.from(value).toString() : orderingKeyIn(group, entry)
 }
 
 export function orderingKeyIn({ orderBy = BY_PUBLISHER }: SharedGroupRecord, value: Uint8Array): string {

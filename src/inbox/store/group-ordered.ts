@@ -1,9 +1,6 @@
 /**
- * Delivery for ordered shared subscriptions (`$oshare`), in which all messages with one ordering key go to one member.
- *
- * If that member is at its in-flight limit, the queue entries wait in the member's own backlog. A slow member therefore
- * does not delay the others, and each key's order is kept. Entries are distributed in queue order: first those
- * that members gave back, then those that were never distributed.
+ * The backlogs of a group's members. An entry that is meant for one member waits there while that member is at its
+ * in-flight limit, so that a slow member of an ordered group does not delay the others.
  */
 
 import { BY_PUBLISHER, orderingKey } from '../../base/group-order.ts'
@@ -12,16 +9,17 @@ import {
   ASSIGN_MAX,
   assignEntry,
   capacityOf,
+  dropNewestReturned,
   type GroupContext,
   isOnline,
   onlineMembers,
-  orderingKeyIn,
   putReturned,
-  returnedEntries,
   unplacedCount,
 } from './group-entries.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
-import { rendezvous } from './rendezvous.ts'
+import { isHeld } from './key-holds.ts'
+import { divertIfTooLarge, ownerOf } from './key-owners.ts'
+import { hashKey, rendezvous } from './rendezvous.ts'
 import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
 
@@ -32,61 +30,6 @@ import type { InboxTxn } from './transaction.ts'
 export const BACKLOGS_MAX = 20_000
 
 type Row = { key: Uint8Array; value: Uint8Array }
-
-/**
- * Distributes the queued messages of an ordered shared subscription. A hash of the ordering key selects the member. If
- * that member cannot take the message yet, the message waits in the member's backlog. Called after a message is queued
- * or the membership changes.
- */
-export function place(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): void {
-  // Distribute the shared subscription's queued messages batch by batch, and stop once every member has a message in
-  // flight. Stopping early is safe, because each acknowledgement starts another distribution.
-  while (placeSome(txn, opened, online)) if (online.every(({ assigned }) => assigned > 0)) return
-}
-
-/**
- * Distributes a bounded batch of an ordered shared subscription's queued messages to its members. Returns true if more
- * may remain.
- */
-function placeSome(txn: InboxTxn, opened: GroupContext, online: readonly GroupMember[]): boolean {
-  const { inbox, queue, group } = opened
-  const unplaced = unplacedCount(group)
-  const returned = unplaced === 0 ? [] : returnedEntries(txn, opened, Math.min(unplaced, ASSIGN_MAX))
-  for (const { key, value } of returned) {
-    txn.delete(key)
-    group.returned--
-    const sequence = sequenceOf(key)
-    // An entry that was returned before the group became ordered has no key beside it.
-    const entry = value.length === 0 ? txn.entry(inbox, queue.incarnation, sequence) : undefined
-    placeOne(
-      txn,
-      opened,
-      online,
-      sequence,
-      entry === undefined ? Buffer.from(value).toString() : orderingKeyIn(group, entry),
-    )
-  }
-  if (returned.length > 0) return true
-  queue.window = Math.max(queue.window, Math.min(queue.droppedTo, queue.tail))
-  for (let left = ASSIGN_MAX; left > 0 && queue.window < queue.tail; left--) {
-    if (group.followsDemand && group.returned >= BACKLOGS_MAX) return false
-    const value = txn.entry(inbox, queue.incarnation, ++queue.window)
-    if (value !== undefined) placeOne(txn, opened, online, queue.window, orderingKeyIn(group, value))
-  }
-  return queue.window < queue.tail
-}
-
-export function placeOne(
-  txn: InboxTxn,
-  opened: GroupContext,
-  online: readonly GroupMember[],
-  sequence: number,
-  key: string,
-): void {
-  const member = rendezvous(key, online)
-  if (member.waiting === 0 && capacityOf(opened, member, online.length) > 0) assignEntry(txn, opened, member, sequence)
-  else addToBacklog(txn, opened, member, sequence, Buffer.from(key))
-}
 
 export function addToBacklog(
   txn: InboxTxn,
@@ -112,6 +55,7 @@ export function assignBacklogs(txn: InboxTxn, opened: GroupContext, online: read
     if (capacity <= 0) continue
     for (const { key, value } of waitingFor(txn, opened, member, capacity)) {
       const sequence = sequenceOf(key)
+      if (!isDeclined(value) && divertIfTooLarge(txn, opened, online, member, sequence, value)) return
       removeFromBacklog(txn, opened, member, key)
       member.waitsFrom = sequence + 1
       assignEntry(txn, opened, member, sequence, isDeclined(value) ? value : undefined)
@@ -129,8 +73,10 @@ export function rebalanceBacklogs(
   online: readonly GroupMember[],
   member: GroupMember,
 ): void {
-  for (const other of opened.group.members) {
-    if (other === member || other.waiting === 0) continue
+  const { members, handover } = opened.group
+  if (handover !== undefined) handover.needsReview = true
+  for (const other of members) {
+    if (other === member || other.waiting === 0 || (handover !== undefined && isOnline(other))) continue
     for (const row of waitingFor(txn, opened, other)) {
       const moves = isDeclined(row.value)
         ? !isOnline(other)
@@ -169,11 +115,16 @@ export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): bool
  * because its recipient's backlog would be the longest or equal to it.
  */
 export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, message: Message): boolean {
-  const longest = longestBacklog(opened.group)
-  const online = onlineMembers(opened.group)
-  if (longest.waiting === 0 || online.length === 0) return false
-  const key = orderingKey(opened.group.orderBy ?? BY_PUBLISHER, message)
-  if (rendezvous(key, online).waiting + 1 >= longest.waiting) return false
+  const { group } = opened
+  const online = onlineMembers(group)
+  if (group.returned === 0 || online.length === 0) return false
+  const longest = longestBacklog(group)
+  const keyHash = hashKey(orderingKey(group.orderBy ?? BY_PUBLISHER, message))
+  // The entries of all held keys count as one more backlog.
+  const held = group.handover === undefined ? 0 : unplacedCount(group)
+  const own = held > 0 && isHeld(group.handover!, keyHash) ? held : ownerOf(group, online, keyHash).waiting
+  if (own + 1 >= Math.max(held, longest.waiting)) return false
+  if (held > longest.waiting) return dropNewestReturned(txn, opened)
   const backlog = backlogPrefix(opened, longest)
   const { waitsFrom, waitsBefore } = longest
   const end = waitsBefore === undefined ? after(backlog) : sequenceKey(backlog, waitsBefore)
@@ -193,7 +144,7 @@ function longestBacklog({ members }: SharedGroupRecord): GroupMember {
 }
 
 /** A declined entry has its round in place of its ordering key. A round begins with 0x00, which no key contains. */
-function isDeclined(value: Uint8Array): boolean {
+export function isDeclined(value: Uint8Array): boolean {
   return value[0] === 0
 }
 
@@ -214,7 +165,7 @@ export function removeFromBacklog(
   member.waiting--
 }
 
-function returnFromBacklog(txn: InboxTxn, opened: GroupContext, member: GroupMember, { key, value }: Row): void {
+export function returnFromBacklog(txn: InboxTxn, opened: GroupContext, member: GroupMember, { key, value }: Row): void {
   removeFromBacklog(txn, opened, member, key)
   putReturned(txn, opened, sequenceOf(key), isDeclined(value) ? '' : Buffer.from(value).toString())
 }

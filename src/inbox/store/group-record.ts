@@ -2,6 +2,7 @@ import { BinaryWriter } from '../../base/binary.ts'
 import type { OrderBy } from '../../base/group-order.ts'
 import type { GroupSettings } from '../../base/group-settings.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import { type Handover, readHandover, writeHandover } from './handover-record.ts'
 import { decodeSubscription, encodeSubscription, open } from './records.ts'
 import { damaged, type RecordReader } from './wire.ts'
 
@@ -12,7 +13,7 @@ const PROGRESS = ['steady', 'batching', 'stalled', 'joining'] as const
  * - `steady`: the member acknowledges as it receives.
  * - `batching`: it acknowledges many messages together, after a silence.
  * - `stalled`: it is silent. It may hang, or wait for its first batch.
- * - `joining`: it is new in an ordered group, and waits until the others have finished their older messages.
+ * - `joining`: it is new in an ordered group, and waits for the others. Only `group-legacy-order.ts` sets it.
  */
 export type MemberProgress = (typeof PROGRESS)[number]
 
@@ -34,6 +35,8 @@ export interface SharedGroupRecord {
   orderBy?: OrderBy
   /** Set in every partition of a divided queue (feature gate `group-partitions`). */
   division?: Division
+  /** Set while the group is ordered (feature gate `key-handover`). */
+  handover?: Handover
   /** Set in every partition of a declared group (feature gate `declared-groups`). */
   declared?: Declaration
 }
@@ -120,7 +123,9 @@ export interface GroupMember {
   /** The credit of a stalled member while another one is steady. */
   stalledCredit?: number
   /** Joining members wait until this member has acknowledged this many more entries. */
-  handover?: number
+  awaitedAcks?: number
+  /** The client's Maximum Packet Size, or 0 if it has none. Stored only in a group with a `handover`. */
+  packetBytesMax?: number
 }
 
 const VERSION = 1
@@ -129,6 +134,7 @@ const FOLLOWS_DEMAND = 2
 const HAS_ORDER_BY = 4
 const DIVIDED = 8
 const DECLARED = 16
+const HANDOVER = 32
 
 export function writeDeclaration(writer: BinaryWriter, declared: Declaration): void {
   for (const field of DECLARATION_FIELDS) writer.varint(declared[field])
@@ -173,6 +179,7 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
     (group.followsDemand ? FOLLOWS_DEMAND : 0) |
     (orderBy ? HAS_ORDER_BY : 0) |
     (division ? DIVIDED : 0) |
+    (group.handover ? HANDOVER : 0) |
     (declared ? DECLARED : 0)
   if (flags === 0 && group.members.every(({ waiting }) => waiting === 0)) return writer.finish()
   for (const { waiting, waitsFrom } of group.members) {
@@ -183,11 +190,15 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
   if (orderBy) writer.varint(orderBy)
   if (division) for (const field of DIVISION_FIELDS) writer.varint(division[field])
   if (declared) writeDeclaration(writer, declared)
+  if (group.handover) {
+    writeHandover(writer, group.handover)
+    for (const { packetBytesMax = 0 } of group.members) writer.varint(packetBytesMax)
+  }
   if (!group.followsDemand) return writer.finish()
-  for (const { progress = 'steady', stalledCredit = 0, handover = 0 } of group.members) {
+  for (const { progress = 'steady', stalledCredit = 0, awaitedAcks = 0 } of group.members) {
     writeProgress(writer, progress)
     writer.varint(stalledCredit)
-    writer.varint(handover)
+    writer.varint(awaitedAcks)
   }
   return writer.finish()
 }
@@ -227,12 +238,16 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
     for (const field of DIVISION_FIELDS) group.division[field] = reader.varint()
   }
   if ((flags & DECLARED) !== 0) group.declared = readDeclaration(reader)
+  if ((flags & HANDOVER) !== 0) {
+    group.handover = readHandover(reader)
+    for (const member of group.members) member.packetBytesMax = reader.varint()
+  }
   if ((flags & FOLLOWS_DEMAND) === 0) return group
   group.followsDemand = true
   for (const member of group.members) {
     member.progress = readProgress(reader)
     member.stalledCredit = reader.varint()
-    member.handover = reader.varint()
+    member.awaitedAcks = reader.varint()
   }
   return group
 }

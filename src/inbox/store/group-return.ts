@@ -1,21 +1,15 @@
 /** Entries that a connected member gives back to its group (feature gate `delivery-windows`). */
-import { unassign } from './group-assign.ts'
-import {
-  assignedTo,
-  assignmentsOf,
-  type GroupContext,
-  isOrdered,
-  onlineMembers,
-  orderingKeyIn,
-} from './group-entries.ts'
-import { backlogPrefix, placeOne, removeFromBacklog } from './group-ordered.ts'
+import { assignedTo, assignmentsOf, type GroupContext, isOrdered, unassign } from './group-entries.ts'
+import { returnFrom } from './group-legacy-order.ts'
+import { backlogPrefix, removeFromBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
+import { assignedKeyHash } from './key-holds.ts'
 import { PART_RETURNED, partStart, sequenceKey } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /**
- * Unassigns the listed entries, except QoS 2 messages whose delivery has begun. An ordered group also unassigns all
- * later ones, which the member's node may not know yet, and puts them directly at the front of the backlogs.
+ * Unassigns the listed entries, except QoS 2 messages whose delivery has begun. An ordered group also unassigns the
+ * later ones of their keys, which the member's node may not know yet.
  */
 export function returnListed(
   txn: InboxTxn,
@@ -25,21 +19,19 @@ export function returnListed(
 ): void {
   if (sequences.length === 0) return
   const assigned = assignedTo(opened, member)
+  const listed = new Set(sequences)
   if (!isOrdered(opened)) {
-    const listed = new Set(sequences)
     const entries = assigned.filter(({ sequence }) => listed.has(sequence))
     return unassign(txn, opened, member, entries)
   }
-  const first = sequences.reduce((a, b) => Math.min(a, b))
-  const online = onlineMembers(opened.group)
-  member.credit = 0
-  for (const { sequence, packetId } of assigned) {
-    if (sequence < first || packetId > 0) continue
-    assignmentsOf(opened, member).delete(sequence)
-    member.assigned--
-    const value = txn.entry(opened.inbox, opened.queue.incarnation, sequence)
-    if (value !== undefined) placeOne(txn, opened, online, sequence, orderingKeyIn(opened.group, value))
-  }
+  if (opened.group.handover === undefined) return returnFrom(txn, opened, member, sequences)
+  const keys = new Set<number | undefined>()
+  const entries = assigned.filter(({ sequence, packetId }) => {
+    const keyHash = assignedKeyHash(txn, opened, member, sequence)
+    if (listed.has(sequence) && packetId === 0) keys.add(keyHash)
+    return keys.has(keyHash)
+  })
+  unassign(txn, opened, member, entries)
 }
 
 /** Deletes an entry that a member has acknowledged after the group unassigned it. */

@@ -23,6 +23,7 @@ import type {
   Command,
   DeadLettersCommand,
   DivideCommand,
+  DueCommand,
   JoinCommand,
   Member,
   MemberOpenCommand,
@@ -32,19 +33,22 @@ import type {
 } from './command.ts'
 import { editDeadLetters } from './dead-letters.ts'
 import { admit } from './fencing.ts'
-import { assignAll, returnEntries, setListedOrdered } from './group-assign.ts'
+import { assignAll, returnEntries, setListedOrdered, takeOffline } from './group-assign.ts'
 import { decline } from './group-decline.ts'
-import { beginHandover, recordDemand } from './group-demand.ts'
+import { recordDemand } from './group-demand.ts'
 import { applyGroupLimits, applyShare, childrenField, divide, newDivision } from './group-division.ts'
 import { assignedTo, assignmentsOf, forMember, type GroupContext, isOrdered, onlineMembers } from './group-entries.ts'
+import { applyTerms } from './group-handover.ts'
+import { beginJoining } from './group-legacy-order.ts'
 import { rebalanceBacklogs, returnBacklog } from './group-ordered.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { endReturned, returnListed } from './group-return.ts'
+import { assignedKeyHash, recordProgress } from './key-holds.ts'
 import { childrenOf } from './partitions.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import { newQueueState, storedBytes, storedMessages, toQueueLimits } from './records.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
-import { nextIncarnation } from './timers.ts'
+import { disarm, isHere, nextIncarnation } from './timers.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /** A `leave` with this name ends a partition that has no member. It is sent once the root has ended. */
@@ -158,11 +162,10 @@ export function setGroupLimits(txn: InboxTxn, { key, limits }: Extract<Command, 
  * distinguishes it from later ones of the same name. Otherwise returns null.
  */
 function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember): number | null {
-  returnEntries(txn, opened, member)
+  takeOffline(txn, opened, member)
   const bound = assignedTo(opened, member).map(({ sequence }) => sequence)
   endEntries(txn, opened, member, bound)
   opened.group.members.splice(opened.group.members.indexOf(member), 1)
-  opened.inbox.reportsHolders = true
   return assignOrEnd(txn, opened)
 }
 
@@ -213,6 +216,7 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   setListedOrdered(txn, opened, command.isListedOrdered === true)
   if (command.orderBy === undefined) delete opened.group.orderBy
   else opened.group.orderBy = command.orderBy
+  if (command.handover !== undefined && isOrdered(opened)) applyTerms(txn, opened, member, command.handover)
   const wasOffline = member.connection === ''
   const isUpToDate = command.isUpToDate === true && member.connection === command.connection
   const held = new Set(member.connection === command.connection ? command.held : [])
@@ -220,8 +224,8 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
     returnEntries(txn, opened, member)
     if (opened.group.followsDemand) {
       member.progress = 'steady'
-      member.handover = 0
-      if (isOrdered(opened)) beginHandover(opened, member)
+      member.awaitedAcks = 0
+      if (isOrdered(opened) && opened.group.handover === undefined) beginJoining(opened, member)
     }
   }
   member.connection = command.connection
@@ -246,13 +250,14 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   }
 }
 
-export function closeMember(txn: InboxTxn, command: Extract<Command, { type: 'member-close' }>): Response {
+export function closeMember(
+  txn: InboxTxn,
+  command: Extract<Command, { type: 'member-close' | 'member-timeout' }>,
+): Response {
   const found = findMember(txn, command)
   if (found === null) return 'none'
   if (isTransientMember(found.member)) return closeTransient(txn, found.opened, found.member)
-  returnEntries(txn, found.opened, found.member)
-  found.member.connection = ''
-  found.opened.inbox.reportsHolders = true
+  takeOffline(txn, found.opened, found.member, command.type === 'member-timeout')
   assignAll(txn, found.opened)
   return 'done'
 }
@@ -287,16 +292,27 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
     if (hasStalled && !isOrdered(found.opened)) returnBacklog(txn, found.opened, found.member)
     recordDemand(found.opened, found.member, command.demand, command.sequences)
   }
+  recordProgress(txn, found.opened.group, found.member, command.sequences)
   const { division } = found.opened.group
   if (division?.assignedAtMs && command.sequences.some((sequence) => sequence <= division.cut))
     division.assignedAtMs = 0
   return doneOrEnded(assignOrEnd(txn, found.opened))
 }
 
+/** Moves the keys whose holds have timed out. */
+export function handoverDue(txn: InboxTxn, command: DueCommand): Response {
+  disarm(txn, { start: command.key, ...command })
+  const opened = isHere(txn, command.key) ? open(txn, command.key) : null
+  if (opened?.group.handover?.dueMs !== command.dueMs) return 'none'
+  opened.group.handover.dueMs = 0
+  assignAll(txn, opened)
+  return 'done'
+}
+
 export function declineEntry(txn: InboxTxn, command: Extract<Command, { type: 'member-decline' }>): Response {
   const found = findMember(txn, command)
   if (found === null) return 'conflict'
-  const response = decline(txn, found.opened, found.member, command.sequence)
+  const response = decline(txn, found.opened, found.member, command)
   assignAll(txn, found.opened)
   return response
 }
@@ -311,7 +327,10 @@ export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bi
   const { opened, member } = found
   const assignments = assignmentsOf(opened, member)
   if (assignments.packetId(command.sequence) === undefined) return 'none'
-  assignments.bind(command.sequence, command.packetId)
+  // The release deletes the message, but many clients process it only after the PUBREL, so its key must stay known.
+  const keepsKey = command.released && opened.group.handover !== undefined
+  const keyHash = keepsKey ? assignedKeyHash(txn, opened, member, command.sequence) : undefined
+  assignments.bind(command.sequence, command.packetId, keyHash)
   if (command.released) txn.releaseEntry(opened.inbox, opened.queue, command.sequence)
   return 'done'
 }

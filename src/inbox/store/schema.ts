@@ -228,8 +228,9 @@ function incarnationStart(start: Uint8Array, incarnation: number, extraBytes: nu
  * - `will`: the will's delay has elapsed.
  * - `firing`: the publication of a will was not confirmed and is retried.
  * - `presence`: a presence state is announced again, or its record is deleted.
+ * - `handover`: a member of an ordered group may have held a key for too long.
  */
-export const TIMERS = ['expiry', 'will', 'firing', 'presence'] as const
+export const TIMERS = ['expiry', 'will', 'firing', 'presence', 'handover'] as const
 export type TimerKind = (typeof TIMERS)[number]
 
 export interface Timer {

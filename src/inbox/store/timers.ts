@@ -121,7 +121,9 @@ function armAll(txn: InboxTxn, start: Buffer): void {
     if (session.attached) recordHolder(txn, session.node, session.nodeIncarnation)
   }
   const group = txn.get(withKind(start, KIND_GROUP))
-  for (const member of group === undefined ? [] : decodeGroup(group).members) {
+  const record = group === undefined ? undefined : decodeGroup(group)
+  if (record?.handover?.dueMs) arm(txn, { dueMs: record.handover.dueMs, kind: 'handover', number: 0, start })
+  for (const member of record?.members ?? []) {
     if (member.connection !== '') recordHolder(txn, member.node, member.nodeIncarnation)
   }
   const will = txn.get(withKind(start, KIND_WILL))

@@ -144,6 +144,8 @@ export class InboxState {
    * number below this one, so later commands in the same batch start their search here.
    */
   returnedFrom = 0
+  /** Likewise, all such messages are below this sequence number, if it is known. */
+  returnedBefore: number | null = null
   /** Must be set by a command that may change {@link holders}. The batch then ends with the effect `holders`. */
   reportsHolders = false
   /** This batch's counts for its {@link QueueChange}. */
