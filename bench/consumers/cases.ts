@@ -48,6 +48,12 @@ export const CASES: Record<string, Case> = {
   ...drains('drain', 1),
   forget: { about: 'a consumer omits one PUBACK, at 2,000 msg/s for 25 s', apartMs: 1, run: forget },
   workers: inGroup({ about: '1,500 jobs of 20 ms; one worker, and seven more after 1 s', apartMs: 1, run: workers }),
+  'long-jobs': inGroup(longJobs(1)),
+  'long-jobs-qos2': inGroup(longJobs(2)),
+  surge: surge('MQTT 3.1.1', { version: '311' }),
+  'surge-5': surge('MQTT 5', { version: '5' }),
+  'surge-1000': surge('a Receive Maximum of 1,000', { version: '5', window: 1_000 }),
+  'surge-group': inGroup(surge('MQTT 3.1.1', { version: '311' })),
   hang: inGroup({ about: 'one of four workers hangs but pings, at 100 jobs/s for 10 s', apartMs: 1, run: hang }),
   ping: { about: 'a consumer that needs 20 ms a message returns to 3,000', apartMs: 1, run: ping },
   pause: pausing(),
@@ -94,6 +100,39 @@ function steadyScripted(acknowledges: string, script: Script): Case {
       const behind = trial.ledger.missing
       await trial.settle()
       return { [RATE]: trial.ledger.rate(), 'behind at the end': behind }
+    },
+  }
+}
+
+function surge(client: string, program: Omit<Program, 'name'>): Case {
+  return {
+    about: `2 and then 200 msg/s for 100 s to paho with ${client}, which runs jobs of 1 to 10 s in parallel`,
+    apartMs: 1,
+    async run(trial, { rate = 200, seconds = 100 }) {
+      const devices = await trial.devices(12)
+      await trial.connectedProgram({ name: 'paho', jobSeconds: [1, 10], ...program })
+      await devices.publishAt(2, 15)
+      await devices.publishAt(rate, seconds)
+      const behind = trial.ledger.missing
+      await trial.settle()
+      return { 'behind at the end': behind }
+    },
+  }
+}
+
+function longJobs(qos: 1 | 2): Case {
+  const script = { workMs: 2_000 }
+  return {
+    about: `300 QoS ${qos} jobs of 2 s; one worker, and seven more after 5 s`,
+    apartMs: 1,
+    qos,
+    async run(trial, { messages = 300, seconds = 120 }) {
+      await trial.enqueue(messages)
+      const first = await trial.scripted(script)
+      await delay(5_000)
+      await Promise.all(Array.from({ length: 7 }, (_, i) => trial.scripted(script, i + 1)))
+      await trial.settle(seconds * 1000)
+      return { 'held by the first worker': first.heldMax, [RATE]: trial.ledger.rate() }
     },
   }
 }

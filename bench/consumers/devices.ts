@@ -34,7 +34,8 @@ export class Devices {
   /** Publishes at a fixed rate, however slow the broker is. Resolves when all messages are acknowledged. */
   async publishAt(rate: number, seconds: number): Promise<void> {
     const began = performance.now()
-    await this.#publish(rate * seconds, Infinity, () => ((performance.now() - began) * rate) / 1000)
+    const { sent } = this.#ledger
+    await this.#publish(sent + rate * seconds, Infinity, () => sent + ((performance.now() - began) * rate) / 1000)
   }
 
   /** Publishes as fast as the broker acknowledges. */

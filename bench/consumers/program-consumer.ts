@@ -11,8 +11,10 @@ import type { Address, Subscription } from './sites.ts'
 export interface Program {
   name: 'mosquitto_sub' | 'paho' | 'mqttjs'
   version: '311' | '5'
-  /** The Receive Maximum of mosquitto_sub, which by default announces 20. */
+  /** The Receive Maximum of paho, or of mosquitto_sub, which by default announces 20. */
   window?: number
+  /** For paho: it runs all jobs in parallel, and acknowledges each after a random time between these bounds. */
+  jobSeconds?: readonly [min: number, max: number]
 }
 
 /** The payload of a message that only shows that the consumer is receiving. */
@@ -82,7 +84,8 @@ export class ProgramConsumer {
   }
 }
 
-function commandOf({ name, version, window }: Program, { host, port }: Address, subscription: Subscription): string[] {
+function commandOf(program: Program, { host, port }: Address, subscription: Subscription): string[] {
+  const { name, version, window, jobSeconds = [] } = program
   const { clientId, filter, qos } = subscription
   const args = [host, `${port}`, clientId, filter, `${qos}`, version]
   switch (name) {
@@ -93,6 +96,8 @@ function commandOf({ name, version, window }: Program, { host, port }: Address, 
         'python3',
         resolve('bench/consumers/paho-consumer.py'),
         ...args,
+        `${window ?? 0}`,
+        ...jobSeconds.map(String),
       ]
     case 'mqttjs':
       return [process.execPath, fileURLToPath(new URL('mqttjs-consumer.js', import.meta.url)), ...args]

@@ -1,9 +1,9 @@
-import { encodeAck, PINGRESP, PUBACK, pingPacket } from '../../src/loadgen/codec.ts'
+import { encodeAck, PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, pingPacket } from '../../src/loadgen/codec.ts'
 import { type Ledger, nowMs } from './ledger.ts'
 import { ReconnectingLink } from './reconnecting-link.ts'
 import type { Address } from './sites.ts'
 
-/** How a consumer treats its QoS 1 messages. By default it acknowledges each immediately. */
+/** How a consumer treats its messages. By default it acknowledges each immediately. */
 export interface Script {
   /** It handles one packet at a time, and needs this long for a message. */
   workMs?: number
@@ -23,6 +23,10 @@ const PING_MS = 1_000
 export class ScriptedConsumer extends ReconnectingLink {
   /** The number of messages that the broker has sent to it. */
   taken = 0
+  /** The largest number of messages that it has had unfinished. */
+  heldMax = 0
+  #held = 0
+  #ackType = PUBACK
   readonly #script: Script
   readonly #ledger: Ledger
   readonly #pings = setInterval(() => this.#ping(), PING_MS).unref()
@@ -49,16 +53,22 @@ export class ScriptedConsumer extends ReconnectingLink {
     await super.stop()
   }
 
-  override onPublish(_head: number, packetId: number, payload: number, end: number): void {
+  override onPublish(head: number, packetId: number, payload: number, end: number): void {
     const { workMs = 0, lateMs = 0, omitsFirst, hangs } = this.#script
     const message = Number(this.bytes.toString('latin1', payload, end))
     const now = nowMs()
     this.taken++
+    this.heldMax = Math.max(this.heldMax, ++this.#held)
+    this.#ackType = ((head >> 1) & 3) === 2 ? PUBREC : PUBACK
     this.#busyUntilMs = Math.max(this.#busyUntilMs, now) + workMs
     if (hangs) return
     if (omitsFirst && this.taken === 1) this.#ledger.receive(message, now)
     else if (workMs + lateMs === 0) this.#finish(message, packetId)
     else this.#finishAfter(this.#busyUntilMs - now + lateMs, message, packetId)
+  }
+
+  override onAck(type: number, packetId: number): void {
+    if (type === PUBREL) this.appendAck(PUBCOMP, packetId)
   }
 
   override onControl(type: number, body: number, end: number): void {
@@ -76,14 +86,16 @@ export class ScriptedConsumer extends ReconnectingLink {
     setTimeout(() => {
       if (this.disconnects !== disconnects) return
       this.#ledger.receive(message, nowMs())
-      this.write(encodeAck(PUBACK, packetId))
+      this.#held--
+      this.write(encodeAck(this.#ackType, packetId))
     }, Math.round(ms)).unref()
   }
 
   #finish(message: number, packetId: number): void {
     this.#ledger.receive(message, nowMs())
+    this.#held--
     if (this.#batch.push(packetId) < (this.#script.batch ?? 1)) return
-    for (const id of this.#batch) this.appendAck(PUBACK, id)
+    for (const id of this.#batch) this.appendAck(this.#ackType, id)
     this.#batch = []
   }
 

@@ -75,7 +75,7 @@ export class Trial {
     const consumer = new ScriptedConsumer(address, `${this.#name}-consumer${index}`, script, this.ledger)
     this.#clients.push(consumer)
     await consumer.connect()
-    if (!consumer.sessionPresent) await consumer.subscribe([this.subscription.filter], 1)
+    if (!consumer.sessionPresent) await consumer.subscribe([this.subscription.filter], this.subscription.qos)
     return consumer
   }
 

@@ -1,177 +1,104 @@
-/** A client holds this many ms of work, beyond what it needs for its rate. */
-const WORK_MS = 2_000
-/** A client that has acknowledged nothing for this many ms has stalled. */
-export const STALL_MS = 600
+import { ClientActivity, STALL_MS } from './client-activity.ts'
+
+/** A message should wait about this many ms at the client before its job begins. */
+const WAIT_MS = 2_000
 /** The limit of a new connection. */
 export const FIRST_LIMIT = 32
 const LIMIT_MIN = 4
-const LIMIT_MAX = 65_535
-/** The limit after the first probe of a client that may acknowledge in batches. It fits a batch of a thousand. */
-const PROBE_LIMIT = 1_024
-/** The largest factor by which one round raises the limit. */
+/** The largest factor by which one measurement raises the limit. */
 const GROWTH_MAX = 16
-/** After this many ms, the latency of a round is estimated from the acknowledgements so far. */
-const ROUND_MS_MAX = 10_000
+/** A new client that is silent soon gets this many messages, which fit a batch of a thousand. */
+export const BATCH_LIMIT = 1_024
 /** The longest silence that counts as the time for a job. It bounds the wait for a probe. */
 const JOB_MS_MAX = 30_000
-/** Acknowledgements that are at most this many ms apart belong to one batch. */
-const BATCH_GAP_MS = 5
 
-interface Round {
-  /** The message that filled the window. */
-  id: number
-  sentMs: number
-  inFlight: number
-  acknowledged: number
-  firstAckMs: number
+/**
+ * How fast a window opens. A silent client is probed after `probeMs`. A new one is probed after `firstProbeMs` and then
+ * every `stepMs`, by the factor `step`, up to {@link BATCH_LIMIT}. Long jobs raise the limit by at most `growth`.
+ */
+export const OPENING = {
+  /** No other client could take the messages. */
+  alone: { firstProbeMs: STALL_MS, stepMs: 0, step: 32, probeMs: 4_000, growth: 2 },
+  /** A group has so many messages that a whole batch leaves enough for other members. */
+  deep: { firstProbeMs: 2_100, stepMs: 250, step: 2, probeMs: 4_000, growth: 2 },
+  shallow: { firstProbeMs: 10_000, stepMs: 10_000, step: 2, probeMs: 10_000, growth: 1.25 },
 }
 
 /**
- * Limits the unacknowledged messages of one client to what it needs for its rate, plus {@link WORK_MS} of work. More
- * would wait in its socket, where they delay its pings and no other member of its group can take them.
+ * Estimates the window of a client that states none. Surplus messages would wait in its socket, where they delay its
+ * pings and no other member of its group can take them.
  *
- * A *round* times the message that fills the window. Below `WORK_MS`, the limit grows in proportion. Above it, the
- * client either queues messages or works on them in parallel. The next round shows which, because only the latency of
- * a queue follows the limit.
- *
- * A silent client may be waiting for the rest of a batch, so a *probe* raises the limit until it acknowledges.
+ * Like TCP Vegas, it times the messages that fill the window. The first one that is acknowledged has waited for its
+ * latency minus the time of a job, and the limit moves so that this wait becomes {@link WAIT_MS}. A silent client may
+ * need the rest of a batch, so a *probe* raises the limit until it acknowledges.
  */
 export class ClientWindow {
+  readonly activity = new ClientActivity()
+  /** Null while the window must not open. */
+  opening: (typeof OPENING)['alone'] | null
   #limit = FIRST_LIMIT
   /** The raised limit during a probe, or 0. */
   #probed = 0
   #probedMs = 0
-  /** When the client last acknowledged, or got a message while it had none. */
-  #activeMs = 0
-  #hasAcknowledged = false
-  #wasIdle = false
-  /** The message that was sent last, or null once it is acknowledged. Older ones in flight were then probably omitted. */
-  #newest: number | null = null
-  /** The length of the latest stall. A silence that is not much longer is the client's usual time for a job. */
-  #stallMs = 0
-  #round: Round | null = null
-  /** The previous round, if it took longer than `WORK_MS`. */
-  #slowRound: { inFlight: number; latencyMs: number } | null = null
-  #isParallel = false
-  /** The number of acknowledgements that came together after the latest stall, and how many may still join them. */
-  #batch = 0
-  #batchLeft = 0
+  /** The lowest latency, which stands for the time of a job. Null before the first acknowledgement. */
+  #jobMs: number | null = null
+  #timed: Map<number, { sentMs: number; inFlight: number }> | null = null
 
-  readonly #firstProbeMs: number
-
-  /** @param firstProbeMs how long a new client may work on its first message before it is taken to wait for a batch */
-  constructor(firstProbeMs = STALL_MS) {
-    this.#firstProbeMs = firstProbeMs
+  constructor(opening = OPENING.alone) {
+    this.opening = opening
   }
 
   get limit(): number {
-    return Math.max(this.#limit, this.#probed, 2 * this.#batch, this.isBatching ? PROBE_LIMIT : 0)
-  }
-
-  get isBatching(): boolean {
-    return this.#batch >= FIRST_LIMIT
-  }
-
-  /** For how many ms the client has acknowledged nothing. Valid only while messages are in flight. */
-  silenceMs(nowMs: number): number {
-    return nowMs - this.#activeMs
-  }
-
-  /** Whether the client is silent although it has enough messages to work on. */
-  isStalled(inFlight: number, nowMs: number): boolean {
-    if (this.#newest === null) return false
-    return inFlight > (this.isBatching ? this.#batch : 0) && this.silenceMs(nowMs) >= STALL_MS
-  }
-
-  /** When a silent client should be checked again, in ms from now. The interval grows with the silence. */
-  checkInMs(nowMs: number): number {
-    const silenceMs = this.silenceMs(nowMs)
-    return Math.ceil(silenceMs < STALL_MS ? STALL_MS - silenceMs : Math.max(STALL_MS, silenceMs / 4))
+    return Math.max(this.#limit, this.activity.batch, this.#probed)
   }
 
   /** @param inFlight includes this message */
   sent(id: number, inFlight: number, nowMs: number): void {
-    if (inFlight === 1 || this.#newest === null) {
-      this.#activeMs = nowMs
-      this.#batchLeft = 0
-    }
-    this.#newest = id
-    this.#wasIdle = inFlight === 1 || (this.#wasIdle && inFlight < FIRST_LIMIT)
-    if (this.#round === null && inFlight >= this.limit)
-      this.#round = { id, sentMs: nowMs, inFlight, acknowledged: 0, firstAckMs: 0 }
+    this.activity.sent(id, inFlight, nowMs)
+    if (inFlight < Math.max(this.#limit, this.activity.batch)) return
+    this.#timed ??= new Map()
+    this.#timed.set(id, { sentMs: nowMs, inFlight })
   }
 
   /** Records that the broker dropped a message after {@link sent}. That says nothing about the client's speed. */
-  skipped(): void {
-    if (this.#round?.acknowledged === 0) this.#round = null
+  skipped(id: number): void {
+    this.#timed?.delete(id)
   }
 
   /** @param inFlight includes this message */
   acknowledged(id: number, inFlight: number, nowMs: number): void {
-    this.#countBatch(inFlight, this.silenceMs(nowMs))
-    this.#activeMs = nowMs
-    this.#hasAcknowledged = true
-    if (id === this.#newest) this.#newest = null
-    if (this.#probed > 0) this.#limit = Math.max(this.#limit, Math.min(inFlight, 2 * PROBE_LIMIT))
+    const silenceMs = this.activity.acknowledged(id, inFlight, nowMs)
+    this.#jobMs ??= silenceMs
     this.#probed = 0
-    const round = this.#round
-    if (round === null) return
-    if (round.acknowledged === 0) round.firstAckMs = nowMs
-    const elapsedMs = nowMs - round.sentMs
-    // The count ends a round whose message the client never acknowledges.
-    if (++round.acknowledged >= round.inFlight || id === round.id) this.#endRound(round, elapsedMs)
-    else if (elapsedMs >= ROUND_MS_MAX) this.#endRound(round, (elapsedMs * round.inFlight) / round.acknowledged)
+    const timed = this.#timed?.get(id)
+    if (timed === undefined) return
+    this.#timed = null
+    const latencyMs = Math.max(1, nowMs - timed.sentMs)
+    // If even the smallest window has this latency, the jobs have become longer.
+    this.#jobMs = timed.inFlight <= LIMIT_MIN ? latencyMs : Math.min(this.#jobMs, latencyMs)
+    const limit = Math.floor(timed.inFlight * this.#factor(latencyMs, Math.max(this.#jobMs, silenceMs)))
+    this.#limit = Math.max(LIMIT_MIN, this.opening === null ? Math.min(this.#limit, limit) : limit)
   }
 
   /** Raises the limit if the window is full and the client has been silent for long enough. */
   probe(inFlight: number, nowMs: number): void {
-    const silenceMs = this.silenceMs(nowMs)
-    if (inFlight < this.limit || silenceMs < Math.max(this.#firstProbeMs, 2 * this.#stallMs)) return
-    const mayBatch = !this.#hasAcknowledged
-    // The limit grows in proportion to the silence. A client that has acknowledged before has probably only paused.
-    const intervalMs = Math.max(mayBatch ? 0 : 2 * WORK_MS, silenceMs / 2)
-    if (nowMs - Math.max(this.#probedMs, this.#activeMs) < intervalMs) return
-    this.#probed = Math.min(LIMIT_MAX, Math.max(2 * inFlight, mayBatch ? PROBE_LIMIT : 0))
+    if (this.opening === null || inFlight < this.limit) return
+    const { firstProbeMs, stepMs, step, probeMs } = this.opening
+    const silenceMs = this.activity.silenceMs(nowMs)
+    const isNew = this.#jobMs === null
+    const isOpening = isNew && inFlight < BATCH_LIMIT
+    const usualMs = Math.max(probeMs, 2 * Math.min(this.activity.stallMs, JOB_MS_MAX))
+    if (silenceMs < (isNew ? firstProbeMs : usualMs)) return
+    if (nowMs - this.#probedMs < (isOpening ? stepMs : silenceMs / 2)) return
+    this.#probed = isOpening ? Math.min(step * inFlight, BATCH_LIMIT) : 2 * inFlight
     this.#probedMs = nowMs
-    this.#round = null
   }
 
-  #countBatch(inFlight: number, silenceMs: number): void {
-    if (silenceMs >= STALL_MS) {
-      this.#stallMs = Math.min(silenceMs, JOB_MS_MAX)
-      this.#batch = 1
-      this.#batchLeft = inFlight - 1
-    } else if (this.#batchLeft > 0 && silenceMs <= BATCH_GAP_MS) {
-      this.#batch++
-      this.#batchLeft--
-    } else {
-      this.#batchLeft = 0
-      // A client that promptly acknowledges a few messages does not wait for batches.
-      if (this.#wasIdle) this.#batch = this.#stallMs = 0
-    }
+  #factor(latencyMs: number, jobMs: number): number {
+    // Long jobs vary by more than `WAIT_MS`, and that must not count as waiting.
+    const targetMs = Math.max(WAIT_MS, jobMs)
+    const waitMs = Math.max(1, latencyMs - jobMs)
+    if (waitMs > targetMs) return (jobMs + targetMs) / latencyMs
+    return Math.min(targetMs / waitMs, latencyMs < WAIT_MS / 2 ? GROWTH_MAX : (this.opening?.growth ?? 1))
   }
-
-  #endRound({ inFlight, acknowledged, sentMs, firstAckMs }: Round, latencyMs: number): void {
-    const before = this.#slowRound
-    let limit = inFlight * Math.min(GROWTH_MAX, WORK_MS / Math.max(1, latencyMs))
-    this.#round = null
-    this.#slowRound = latencyMs > WORK_MS ? { inFlight, latencyMs } : null
-    if (this.#slowRound === null) {
-      // If the acknowledgements of a whole window arrive together, their latency was not time in a queue.
-      const isTogether = acknowledged >= FIRST_LIMIT && firstAckMs - sentMs >= 0.9 * latencyMs
-      if (isTogether) limit = GROWTH_MAX * inFlight
-      else if (this.isBatching) limit = Math.max(limit, 4 * inFlight)
-    } else if (before !== null && isIndependent(inFlight / before.inFlight, latencyMs / before.latencyMs)) {
-      this.#isParallel = true
-      limit = Math.max(2 * inFlight, before.inFlight)
-    } else if (inFlight <= LIMIT_MIN) limit = 2 * LIMIT_MIN
-    // The step is large enough for the next round to show its effect, and small for a client that may lose rate by it.
-    else limit = this.#isParallel ? 0.7 * inFlight : Math.min(limit, 0.7 * inFlight)
-    this.#limit = Math.min(LIMIT_MAX, Math.max(LIMIT_MIN, Math.floor(limit)))
-  }
-}
-
-/** Whether the latency changed much less than the messages in flight did. Both arguments are ratios of two rounds. */
-function isIndependent(inFlight: number, latency: number): boolean {
-  return Math.abs(Math.log(latency)) < Math.abs(Math.log(inFlight)) / 2
 }

@@ -53,6 +53,8 @@ test.each<[string, Model, number, number]>([
     60,
     20_000,
   ],
+  ['a pool with jobs of 1 to 10 s', { lanes: 1_100, jobMs: () => 1_000 + random.below(9_000) }, 200, 20_000],
+  ['a pool with equal long jobs', { lanes: 500, jobMs: () => 5_000 }, 100, 20_000],
   ['slow batches', { lanes: 1, jobMs: () => 10, batch: 1_000 }, 100, 60_000],
 ])('a client with %s keeps its rate, and its messages wait for a bounded time', (_name, model, perSecond, waitMs) => {
   const result = run(model)

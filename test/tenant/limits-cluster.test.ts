@@ -84,6 +84,19 @@ test('a limit comes from the user, or else from its first role that has it', asy
   await expect(api('PUT', 'users/u', { limits: { queueMax: 1 } })).rejects.toThrow('queueMax')
 })
 
+test("a user's sendWindow is the window of its MQTT 3.1.1 client", async () => {
+  const { connect } = await tenantWith({}, { sendWindow: 40 })
+  const consumer = await connect(DURABLE)
+  await consumer.subscribeAsync('t', { qos: 1 })
+  consumer.stream.write = () => true
+  const publisher = await connect()
+  await Promise.all(numbers(50).map((payload) => publisher.publishAsync('t', payload, { qos: 1 })))
+  // QoS 0 overtakes only the messages that wait for an acknowledgement.
+  await publisher.publishAsync('t', 'last')
+  await until('the QoS 0 message arrives', () => consumer.got.includes('last'))
+  expect(consumer.got).toEqual([...numbers(40), 'last'])
+})
+
 test.each(['csv', 'jsonl'])('limits survive an export as %s', async (format) => {
   const limits = { ...REFUSING, queueBytesMax: 1024 ** 3 }
   const { api } = await tenantWith({}, limits)

@@ -11,6 +11,7 @@ test.each([
   [[], 'must be an object'],
   [{ persistentSessionBytesMax: 0 }, 'unknown limit "persistentSessionBytesMax"'],
   [{ queueMessagesMax: 1.5 }, 'limit "queueMessagesMax" must be an integer'],
+  [{ sendWindow: 65_536 }, 'limit "sendWindow" must be an integer'],
   [{ connectionsMax: 0 }, 'from 1 to'],
   [{ queueDropPolicy: 'block' }, 'refuse'],
 ])('the limits %j are refused', (raw, problem) => {

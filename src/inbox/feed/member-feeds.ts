@@ -1,4 +1,4 @@
-import { ClientWindow } from '../../base/client-window.ts'
+import { ClientWindow, OPENING } from '../../base/client-window.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, SessionHandle } from '../contract.ts'
 import type { OpenedResponse } from '../store/command.ts'
 import { partitionOfSequence, partitionStart, sequenceBase } from '../store/partitions.ts'
@@ -9,11 +9,6 @@ import type { PacketIdBarrier } from './packet-id-barrier.ts'
 import type { FeedScheduler } from './scheduler.ts'
 import type { RunningFeed } from './types.ts'
 
-/**
- * A new member that is silent for this many ms gets enough messages for a batch. That is later than for a session: a
- * group's queue is large, and a worker with long jobs would keep those messages from the others.
- */
-const FIRST_PROBE_MS = 1_500
 /** Delay in ms before a member tries again to read a partition that has ended, or does not list it. */
 const REOPEN_MS = 1_000
 
@@ -43,7 +38,7 @@ export class MemberFeeds implements Feed, RunningFeed, Membership {
   readonly #sink: FeedSink
   readonly #register: MemberFeedsOptions['register']
   readonly #key: Uint8Array
-  readonly #window: SharedWindow = { client: new ClientWindow(FIRST_PROBE_MS), consumers: [] }
+  readonly #window: SharedWindow = { client: new ClientWindow(OPENING.shallow), consumers: [] }
   /** By partition. */
   readonly #feeds = new Map<number, GroupFeed>()
   #turn = 0

@@ -1,4 +1,5 @@
-import { FIRST_LIMIT, STALL_MS } from '../../base/client-window.ts'
+import { STALL_MS } from '../../base/client-activity.ts'
+import { FIRST_LIMIT } from '../../base/client-window.ts'
 import { messageBytes } from '../../base/message.ts'
 import type { FeedEntry } from '../contract.ts'
 import type { MemberDemand } from '../store/command.ts'

@@ -28,6 +28,7 @@ import type { FillingResult } from '../filling/ranking.ts'
 import type { ExportQuery, ExportResult } from './export-types.ts'
 import type { Failure } from './failure-record.ts'
 import type { MemberProgress } from './group-record.ts'
+import type { QueueLoad } from './queue-load.ts'
 import type { Holder } from './holders.ts'
 import type { PresenceRecord } from './presence-record.ts'
 import type { QueueState } from './records.ts'
@@ -455,7 +456,9 @@ export type Response =
   | { type: 'subscribed'; outcomes: SubscribeOutcome[] }
   | { type: 'unsubscribed'; existed: boolean[] }
   | (PublishNumber & { type: 'number' })
-  | { type: 'trimmed'; droppedTo: number; window?: number; messagesMax?: number }
+  | { type: 'trimmed'; droppedTo: number; window?: number; messagesMax?: number; load?: QueueLoad }
+  /** The response to a `member-trim` with a demand. Earlier releases treat it as `done`. */
+  | { type: 'member-trimmed'; load: QueueLoad }
   | (HasChildren & { type: 'joined'; incarnation: number; created: boolean })
   | (HasChildren & { type: 'left'; endedIncarnation: number | null })
   | (HasChildren & { type: 'limited' })

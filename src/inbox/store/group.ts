@@ -35,7 +35,7 @@ import { editDeadLetters } from './dead-letters.ts'
 import { admit } from './fencing.ts'
 import { assignAll, returnEntries, setListedOrdered, takeOffline } from './group-assign.ts'
 import { decline } from './group-decline.ts'
-import { recordDemand } from './group-demand.ts'
+import { hasSpareMember, recordDemand } from './group-demand.ts'
 import { applyGroupLimits, applyShare, childrenField, divide, newDivision } from './group-division.ts'
 import { assignedTo, assignmentsOf, forMember, type GroupContext, isOrdered, onlineMembers } from './group-entries.ts'
 import { applyTerms } from './group-handover.ts'
@@ -46,6 +46,7 @@ import { endReturned, returnListed } from './group-return.ts'
 import { assignedKeyHash, recordProgress } from './key-holds.ts'
 import { childrenOf } from './partitions.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
+import { loadOf } from './queue-load.ts'
 import { newQueueState, storedBytes, storedMessages, toQueueLimits } from './records.ts'
 import { isTransientMember, partsBounds } from './schema.ts'
 import { disarm, isHere, nextIncarnation } from './timers.ts'
@@ -296,7 +297,9 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
   const { division } = found.opened.group
   if (division?.assignedAtMs && command.sequences.some((sequence) => sequence <= division.cut))
     division.assignedAtMs = 0
-  return doneOrEnded(assignOrEnd(txn, found.opened))
+  const ended = assignOrEnd(txn, found.opened)
+  if (ended !== null || command.demand === undefined) return doneOrEnded(ended)
+  return { type: 'member-trimmed', load: loadOf(found.opened.queue, hasSpareMember(found.opened, found.member)) }
 }
 
 /** Moves the keys whose holds have timed out. */

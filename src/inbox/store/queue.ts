@@ -15,6 +15,7 @@ import { dropReturned, isOnline } from './group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
 import { packetIdOf, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
 import { endGrace, isCongested, messagesMaxOf, recordLag } from './queue-grace.ts'
+import { loadOf } from './queue-load.ts'
 import { type QueueState, storedBytes, storedMessages } from './records.ts'
 import { admitMessage, applyLimits, hasBackpressure } from './refusal.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
@@ -166,8 +167,10 @@ export function trim(txn: InboxTxn, command: TrimCommand): Response {
   return trimResponse(queue, command)
 }
 
-function trimResponse({ droppedTo, window, limits }: QueueState, { lag }: TrimCommand): Response {
-  return lag ? { type: 'trimmed', droppedTo, window, messagesMax: limits.messagesMax } : { type: 'trimmed', droppedTo }
+function trimResponse(queue: QueueState, { lag }: TrimCommand): Response {
+  const { droppedTo, window, limits } = queue
+  if (lag === undefined) return { type: 'trimmed', droppedTo }
+  return { type: 'trimmed', droppedTo, window, messagesMax: limits.messagesMax, load: loadOf(queue) }
 }
 
 export function received(txn: InboxTxn, command: Extract<Command, { type: 'received' }>): Response {

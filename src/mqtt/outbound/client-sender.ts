@@ -98,7 +98,8 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   get window(): WindowedDeliveries {
-    return (this.load ??= new WindowedDeliveries(this.#services.clock, () => this.onDrained()))
+    const { isWindowStated } = this.#client.session.agreement!
+    return (this.load ??= new WindowedDeliveries(this.#services.clock, isWindowStated, () => this.onDrained()))
   }
 
   get backlog(): number {

@@ -4,11 +4,13 @@ import type { MemberLoad } from '../routing/subscriber.ts'
 
 /**
  * Applies a {@link ClientWindow} to the QoS 1 and 2 messages that come from no stored queue, and yet can wait or go
- * elsewhere: retained messages, stream records, and the messages of a shared subscription without a queue.
+ * elsewhere: retained messages, stream records, and the messages of a shared subscription without a queue. A stated window
+ * needs no estimate, because `Outbound` applies it to all messages.
  */
 export class WindowedDeliveries implements MemberLoad {
   sentSinceAck = 0
   readonly #window = new ClientWindow()
+  readonly #isStated: boolean
   readonly #ids = new Set<number>()
   readonly #clock: Pick<Clock, 'monotonic' | 'after'>
   readonly #onCredit: () => void
@@ -16,7 +18,8 @@ export class WindowedDeliveries implements MemberLoad {
   #isClosed = false
 
   /** @param onCredit called when the limit has grown without an acknowledgement */
-  constructor(clock: Pick<Clock, 'monotonic' | 'after'>, onCredit: () => void) {
+  constructor(clock: Pick<Clock, 'monotonic' | 'after'>, isStated: boolean, onCredit: () => void) {
+    this.#isStated = isStated
     this.#clock = clock
     this.#onCredit = onCredit
   }
@@ -26,15 +29,15 @@ export class WindowedDeliveries implements MemberLoad {
   }
 
   get isFull(): boolean {
-    return this.#ids.size >= this.#window.limit
+    return !this.#isStated && this.#ids.size >= this.#window.limit
   }
 
   get isStalled(): boolean {
-    return this.#ids.size > 0 && this.#window.isStalled(this.#ids.size, this.#clock.monotonic())
+    return this.#ids.size > 0 && this.#window.activity.isStalled(this.#ids.size, this.#clock.monotonic())
   }
 
   get isBatching(): boolean {
-    return this.#window.isBatching
+    return this.#window.activity.isBatching
   }
 
   sent(id: number): void {
@@ -58,7 +61,7 @@ export class WindowedDeliveries implements MemberLoad {
 
   #probeLater(): void {
     if (this.#cancelProbe !== null || !this.isFull || this.#isClosed) return
-    this.#cancelProbe = this.#clock.after(this.#window.checkInMs(this.#clock.monotonic()), () => {
+    this.#cancelProbe = this.#clock.after(this.#window.activity.checkInMs(this.#clock.monotonic()), () => {
       this.#cancelProbe = null
       this.#window.probe(this.#ids.size, this.#clock.monotonic())
       if (this.isFull) this.#probeLater()

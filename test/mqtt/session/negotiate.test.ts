@@ -136,6 +136,16 @@ describe('limits', () => {
     expect([under({ properties: { receiveMaximum: 7 } }), under({}), under({ version: 4 })]).toEqual([7, 20, 20])
   })
 
+  test.each([
+    [1_000, {}, 1_000, true],
+    [65_535, { sendMaximum: 500 }, 500, false],
+    [65_535, { sendWindow: 900, sendMaximum: 500 }, 500, true],
+    [1_000, { sendWindow: 8 }, 8, true],
+  ])('a Receive Maximum of %i with %o allows %i, stated: %s', (receiveMaximum, settings, allowed, isWindowStated) => {
+    const agreement = agree({ properties: { receiveMaximum } }, settings)
+    expect(agreement).toMatchObject({ clientReceiveMaximum: allowed, isWindowStated })
+  })
+
   test('3.x has no aliases', () => {
     const agreement = agree({ version: 4 }, { topicAliasMax: 16 })
     expect([agreement.topicAliasMax, agreement.clientTopicAliasMax]).toEqual([0, 0])

@@ -105,6 +105,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   #acknowledged: number[] = []
   /** The number of `member-open` and `member-trim` commands in flight. */
   #proposals = 0
+  /** Those of them that are trims without an acknowledgement. A silent client is not waiting for these. */
+  #emptyTrims = 0
   /** QoS 2 messages whose PUBREC is being committed. Their successors' packet ids are committed at the same time. */
   #receiving = 0
   /** Whether the client has acknowledged a message since the `silence` timer started. */
@@ -500,9 +502,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   /** Reports a change of the client's speed that no acknowledgement has shown, and returns entries to the group. */
   #checkDemand(nowMs: number): void {
     const demand = this.#demand
-    const { client, held } = this.#consumer
     this.outbox.wantsRun = true
-    client.probe(held, nowMs)
+    this.#consumer.probe(nowMs)
     const isOrdered = this.orderBy !== undefined
     const overdue = isOrdered ? [] : demand.ackTimeout.takeOverdue(this.#options.ackTimeoutMs ?? 0, nowMs)
     if (overdue.length > 0) {
@@ -515,7 +516,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const mayReturn = demand.credit <= this.#assigned.size && !(isOrdered && this.#batch.entries.length > 0)
     const surplus = mayReturn ? demand.window.takeSurplus(nowMs, isOrdered) : []
     if (isOrdered && surplus.length > 0 && this.#state === 'open') this.#become('parked')
-    if (surplus.length > 0 || demand.hasChanged(this.#wantedCredit(nowMs), isOrdered, nowMs)) this.#trim(nowMs, surplus)
+    const hasChanged = demand.hasChanged(this.#wantedCredit(nowMs), isOrdered, nowMs)
+    if (surplus.length > 0 || hasChanged || demand.needsLoad(nowMs)) this.#trim(nowMs, surplus)
   }
 
   #trim(nowMs: number, returned: readonly number[] = [], credit?: number): void {
@@ -523,6 +525,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.renew(nowMs)
     const command: MemberTrimCommand = { type: 'member-trim', ...this.#member, sequences: this.#acknowledged }
     this.#acknowledged = []
+    if (command.sequences.length === 0) this.#emptyTrims++
     for (const sequence of returned) this.#assigned.delete(sequence)
     if (this.#demand.isReported) {
       const isOrdered = this.orderBy !== undefined
@@ -534,7 +537,9 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
 
   #trimCompleted({ sequences, demand }: MemberTrimCommand, { error, response, tookMs }: Outcome, nowMs: number): void {
     this.#proposals--
+    if (sequences.length === 0) this.#emptyTrims--
     this.#consumer.storage.committed(tookMs)
+    if (typeof response === 'object' && response?.type === 'member-trimmed') this.#consumer.loadReported(response.load)
     if (error !== null && !this.isClosed) {
       this.#demand.invalidate()
       this.outbox.wantsRun = true
@@ -572,7 +577,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
 
   #checkSilence(): void {
     if (this.#consumer.inFlight.size === 0 || this.#options.silenceMs === 0) return
-    const awaitsCommit = this.#bindings.size + this.#acknowledged.length + this.#proposals > 0
+    const awaitsCommit = this.#bindings.size + this.#acknowledged.length + this.#proposals > this.#emptyTrims
     const isSilent = !this.#hasAcknowledged && !awaitsCommit
     this.#watchSilence()
     if (isSilent) this.outbox.push({ type: 'silent', held: this.#consumer.held })

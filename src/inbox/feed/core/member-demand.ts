@@ -17,6 +17,8 @@ const TRIM_MAX = 512
 const CHECK_MS = 100
 /** A member that has been silent for this many ms is checked ten times less often. */
 const DORMANT_MS = 10_000
+/** A member that its estimated window holds back reports at this interval in ms, to get the queue's load in response. */
+const LOAD_MS = 500
 
 /** Decides how many entries a member requests from its group, and when the group needs a new report. */
 export class Demand {
@@ -25,6 +27,7 @@ export class Demand {
   /** The credit and progress that the group was last given. The progress is null if that is unknown. */
   credit = 0
   #progress: MemberDemand['progress'] | null = 'steady'
+  #reportedMs = Number.NEGATIVE_INFINITY
   readonly #environment: FeedEnvironment
   readonly #options: FeedSettings
   readonly #consumer: Consumer
@@ -63,6 +66,7 @@ export class Demand {
 
   report(credit: number, returned: readonly number[], isOrdered: boolean, nowMs: number): MemberDemand {
     this.credit = credit
+    this.#reportedMs = nowMs
     this.#progress = this.window.progress(nowMs, isOrdered)
     return { credit, progress: this.#progress, returned }
   }
@@ -80,6 +84,10 @@ export class Demand {
       credit > 2 * this.credit ||
       (credit < this.credit && this.window.fetched.length > 0)
     )
+  }
+
+  needsLoad(nowMs: number): boolean {
+    return this.#consumer.isHeldBack && nowMs - this.#reportedMs >= LOAD_MS
   }
 
   /** Whether `count` acknowledged entries are deleted without waiting for the tick, so that the group assigns more. */

@@ -14,7 +14,7 @@ export class SentEntries {
   spareUpTo = 0
   readonly #options: FeedSettings
   #bytes = 0
-  /** The part of the bytes in flight that has left this node and that the client does not seem to acknowledge. */
+  /** The part of the bytes in flight that has left this node, and does not count against `bytesMax`. */
   #exemptBytes = 0
   #highestSent = -1
   #highestAcknowledged = 0
@@ -71,8 +71,14 @@ export class SentEntries {
     this.#idHolders = null
   }
 
-  exemptAll(): void {
-    this.#exemptBytes = this.#bytes
+  /** Whether `bytesMax` keeps a client from a window that it must get. */
+  get needsExemption(): boolean {
+    return this.freeBytes <= 0 && this.#options.isDrained !== undefined && this.consumer.needsWholeWindow
+  }
+
+  /** `bytesMax` protects this node's memory, so the bytes in flight are exempt while none of them waits here. */
+  renewExemption(): void {
+    this.#exemptBytes = this.#options.isDrained?.() ? this.#bytes : 0
   }
 
   /**

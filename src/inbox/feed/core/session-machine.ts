@@ -14,7 +14,7 @@
  * `grown` and `acknowledge` allocate no effect.
  */
 import { assert } from '../../../base/assert.ts'
-import { STALL_MS } from '../../../base/client-window.ts'
+import { STALL_MS } from '../../../base/client-activity.ts'
 import type { FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
 import { DELIVERY_WINDOWS } from '../../features.ts'
@@ -107,6 +107,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   #lag: LagAccount | null = null
   /** The tail when the backlog was last small, or when the feed opened. */
   #settledTail = 0
+  /** The tail when the latest trim was proposed. */
+  #trimTail = 0
   #batch: FeedEntry[] = []
   /** QoS 0 messages that wait until earlier queued messages have been sent, or null if there are none. */
   #held: HeldQos0 | null = null
@@ -238,6 +240,9 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     if (isTrimDue && trims.state === 'idle') this.#trim(nowMs)
     if (consumer.inFlight.size === 0) this.#lag?.starved()
     if (!cursor.hasUnsent) return
+    // A silent client's exemption is left to the slower timer.
+    const needsExemption = this.#sent.needsExemption && consumer.client.silenceMs(nowMs) < STALL_MS
+    if (needsExemption || this.#needsLoad) this.outbox.wantsTick = true
     if (!cursor.isReading && this.#nextPage(nowMs) !== null) {
       cursor.isReading = true
       this.outbox.push({ type: 'read-page' })
@@ -376,8 +381,8 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
       const next = this.#cursor.buffer.ready.peek()
       if (next?.qos === 2 && this.#sent.isOmitted(next.packetId))
         this.outbox.push({ type: 'blocked', packetId: next.packetId })
-      client.probe(inFlight.size, nowMs)
-      if (this.#options.isDrained?.()) this.#sent.exemptAll()
+      this.#sent.consumer.probe(nowMs)
+      this.#sent.renewExemption()
     }
     if (this.#isPaused(nowMs) && !this.#cursor.isReading) this.#cursor.clear()
     this.outbox.wantsRun = true
@@ -411,7 +416,15 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     if (this.#state === 'awaiting-attach') this.resync(false)
     const trims = this.#lazySent?.trims
     if (trims?.state === 'failed') this.outbox.propose(trims.repeat())
-    else if (trims?.state === 'idle' && trims.waiting > 0) this.#trim(nowMs)
+    else if (trims?.state === 'idle' && (trims.waiting > 0 || this.#needsLoad)) this.#trim(nowMs)
+    if (this.#state !== 'open' || !this.#lazySent?.needsExemption) return
+    this.#sent.renewExemption()
+    this.outbox.wantsRun = true
+  }
+
+  /** Whether the queue has grown behind an estimated window. The response to a trim reports how full it is. */
+  get #needsLoad(): boolean {
+    return this.#state === 'open' && this.#cursor.tail > this.#trimTail && this.#sent.consumer.isHeldBack
   }
 
   #windowSize(nowMs: number): number {
@@ -423,6 +436,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   #trim(nowMs: number): void {
     const { consumer, trims } = this.#sent
     let { window } = this.#cursor
+    this.#trimTail = this.#cursor.tail
     if (this.#state === 'open') {
       this.#width = this.#windowSize(nowMs)
       window += Math.max(0, this.#width - this.#cursor.reserved)
@@ -449,6 +463,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
       this.#cursor.extend(response.window ?? command.window, response.droppedTo)
       this.#messagesMax = response.messagesMax ?? this.#messagesMax
       this.#floor = command.floor
+      if (response.load !== undefined) consumer.loadReported(response.load)
     }
     if (trims.waiting > 0) this.outbox.wantsTick = true
     this.outbox.push({ type: 'run' })
