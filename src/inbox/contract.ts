@@ -528,6 +528,9 @@ export interface InsertTarget {
  */
 export type InsertResult = 'congested' | 'ok' | 'absent' | 'dropped' | 'repeated' | 'full' | 'overfull'
 
+/** Why a group's member cannot take a message. */
+export type DeclineReason = 'not-authorized' | 'too-large'
+
 export interface FeedOptions {
   /** Maximum number of queue entries that are sent to the client and not yet acknowledged. At most 32,767. */
   credit: number
@@ -566,8 +569,10 @@ export interface FeedOptions {
   readonly declared?: GroupSettings | undefined
   /** Whether a group's member may receive a topic. If not, the message goes to another member. */
   mayReceive?: (topic: string) => boolean
-  /** Called when a group's message is dropped, because no member may receive it. */
-  denied?: (topic: string, qos: QoS) => void
+  /** The Maximum Packet Size of a group's member, if it has one. A message that does not fit goes to another member. */
+  packetLimit?: { bytesMax: number; fits(message: Message, qos: QoS): boolean } | undefined
+  /** Called when a group's message is dropped, because every member has declined it. */
+  denied?: (topic: string, qos: QoS, reason: DeclineReason) => void
   /**
    * Called when delivery from a shared subscription's queue ends because the session is not a member of the group, or
    * because the queue was deleted. Never called for a session's own queue.

@@ -428,6 +428,7 @@ function connectMqttServers(
     incarnation: run,
     table,
     settings: plugins.settings,
+    isOpen: (gate) => ranges.isOpen(gate),
     matchOf,
     clock,
     random,

@@ -106,5 +106,5 @@ test('owners, digests and response codes are the same as in other releases', () 
   expect(['a', 'b', 'c', 'd', 'e'].map((key) => nodes.ownerOf(key))).toEqual(['h3', 'h2', 'h2', 'h1', 'h3'])
   expect([hashClaim(claim.key, claim.time), digestOf(message)]).toEqual([495629164, 1387561819])
   // To a release without `denied`, the outcome is unknown: it offers QoS 1 elsewhere, and counts QoS 2 as dropped.
-  expect(OUTCOME).toEqual({ taken: 0, full: 1, absent: 2, denied: 3 })
+  expect(OUTCOME).toEqual({ taken: 0, full: 1, absent: 2, denied: 3, tooLarge: 4 })
 })

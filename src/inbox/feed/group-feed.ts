@@ -88,8 +88,9 @@ export class GroupFeed extends FeedDriver<GroupEffect, GroupMachine> {
     return this.machine.orderBy
   }
 
-  mayReceive({ topic }: Message): boolean {
-    return this.membership.options.mayReceive?.(topic) !== false
+  /** Whether the member's permissions and its Maximum Packet Size allow a QoS 0 message. */
+  mayReceive(message: Message): boolean {
+    return this.machine.declineReason(message, 0) === null
   }
 
   whenOpen(done: () => void): void {
@@ -141,7 +142,7 @@ export class GroupFeed extends FeedDriver<GroupEffect, GroupMachine> {
         for (const packetId of effect.packetIds) membership.options.packetIds?.free(packetId)
         return
       case 'denied':
-        return membership.options.denied?.(effect.entry.message!.topic, effect.entry.qos)
+        return membership.options.denied?.(effect.entry.message!.topic, effect.entry.qos, effect.reason)
       case 'timed-out':
         return scheduler.timedOut(this, effect.count)
       case 'silent':

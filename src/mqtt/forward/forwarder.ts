@@ -49,6 +49,7 @@ export interface ForwarderOptions {
   incarnation: number
   table: LocalTable
   settings?: ReceiverParts['settings']
+  isOpen?: ReceiverParts['isOpen']
   /**
    * Returns a handle to the cached list of a topic's subscribers. Its `alive` field turns false when a matching
    * subscription changes.
@@ -98,6 +99,7 @@ export class Forwarder implements OtherNodes, MetricSource {
       node: peers.node,
       table,
       settings,
+      isOpen: options.isOpen,
       matchOf,
       nowMs: () => clock.now(),
       dropped,

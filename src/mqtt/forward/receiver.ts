@@ -5,6 +5,7 @@
  * packets are copied unchanged to subscribers that need no individual encoding (bench/micro/deliver.ts).
  */
 
+import type { Gate } from '../../base/feature-gates.ts'
 import { orderOf } from '../../base/group-order.ts'
 import { hlcToMs } from '../../base/hlc.ts'
 import type { TenantId } from '../../base/ids.ts'
@@ -17,7 +18,7 @@ import { Fanout } from '../routing/fanout.ts'
 import type { LocalTable } from '../routing/local-table.ts'
 import { Publication } from '../routing/publication.ts'
 import { deliverToMember } from '../routing/shared-delivery.ts'
-import { isDenied, pickAllowedMember } from '../routing/shared-selection.ts'
+import { declinedByAll, pickAllowedMember } from '../routing/shared-selection.ts'
 import { equalBytes } from '../routing/topic-cache.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { BatchReader, readTopicBlock } from './batch-reader.ts'
@@ -37,9 +38,9 @@ const QOS0_PUBLISH = PACKET.PUBLISH << 4
 
 /**
  * The outcome that a node reports for each shared subscription message forwarded to it: delivered, no member with
- * capacity, no member on this node, or none that may receive it.
+ * capacity, no member on this node, none that may receive it, or none that accepts its size (feature gate `key-handover`).
  */
-export const OUTCOME = { taken: 0, full: 1, absent: 2, denied: 3 } as const
+export const OUTCOME = { taken: 0, full: 1, absent: 2, denied: 3, tooLarge: 4 } as const
 
 const NO_ORDER = { orderedGroups: [], groupOrderKeys: [] }
 
@@ -48,6 +49,7 @@ export interface ReceiverParts {
   table: LocalTable
   /** Without it, only `$oshare` groups are ordered. */
   settings?: Pick<SettingsSource, 'of'> | undefined
+  isOpen?: ((gate: Gate) => boolean) | undefined
   /**
    * Returns the cached result of matching a topic against the subscriptions. Its `alive` field turns false when the
    * result becomes stale, because a subscription that matches the topic has changed.
@@ -237,7 +239,8 @@ export class Receiver {
     if (topic.names.group !== null) {
       const outcome = this.#toMember(topic, outcomes === null || reader.force)
       if (outcomes !== null) outcomes.push(outcome)
-      else if (outcome !== OUTCOME.taken) this.#redeliver(topic, outcome === OUTCOME.denied)
+      else if (outcome !== OUTCOME.taken)
+        this.#redeliver(topic, outcome === OUTCOME.denied || outcome === OUTCOME.tooLarge)
       return
     }
     const { fanout } = topic
@@ -248,11 +251,11 @@ export class Receiver {
 
   /**
    * Redelivers or drops a forwarded shared subscription message whose group has no member left on this node. This
-   * happens when the sending node has not yet learned that the last member left. A denied message is offered to the other nodes.
+   * happens when the sending node has not yet learned that the last member left. A declined message is offered to the other nodes.
    */
-  #redeliver({ tenant, names }: ReceivedTopic, wasDenied: boolean): void {
+  #redeliver({ tenant, names }: ReceivedTopic, wasDeclined: boolean): void {
     const { qos, force } = reader
-    if (!wasDenied && (qos === 0 || force)) return this.#parts.dropped('unroutable', tenant, names.topic, qos, 1)
+    if (!wasDeclined && (qos === 0 || force)) return this.#parts.dropped('unroutable', tenant, names.topic, qos, 1)
     const { name: group, ordered } = names.group!
     const key = { tenant, group, filter: names.filters[0]!, ordered }
     this.#parts.redeliver({ group: key, message: publication.message(), redirected: true })
@@ -263,7 +266,9 @@ export class Receiver {
     const local = this.#parts.table.group(topic.tenant, group!.name, filters[0]!, group!.ordered)
     if (local === undefined) return OUTCOME.absent
     const settings = this.#parts.settings?.of(topic.tenant)
-    if (isDenied(local, publication.topic)) return OUTCOME.denied
+    const declined = declinedByAll(local, publication)
+    if (declined === 'not-authorized') return OUTCOME.denied
+    if (declined === 'too-large' && this.#parts.isOpen?.('key-handover')) return OUTCOME.tooLarge
     const orderBy = orderOf({ group: group!.name, ordered: local.ordered }, settings ?? NO_ORDER)
     const chosen = pickAllowedMember(local, publication, ignoreCapacity, orderBy)
     if (chosen === null) return OUTCOME.full

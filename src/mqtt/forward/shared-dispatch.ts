@@ -3,6 +3,7 @@ import { type BrokerError, ERRORS } from '../../base/errors.ts'
 import type { MatchedGroup } from '../../dist/index.ts'
 import { pickMember } from '../../dist/index.ts'
 import type { DropReason } from '../../events/index.ts'
+import type { DeclineReason } from '../../inbox/index.ts'
 import { Publication } from '../routing/publication.ts'
 import type { GroupMessage } from '../routing/remote-route.ts'
 import { type BatchTopic, BatchWriter, topicBlock } from './batch-writer.ts'
@@ -63,8 +64,8 @@ interface Offer {
    * for it.
    */
   force: boolean
-  /** True if the members of some process may not receive it. */
-  isDenied: boolean
+  /** Set if the members of some process cannot take it. */
+  declined: DeclineReason | undefined
 }
 
 interface Batch {
@@ -142,7 +143,7 @@ export class SharedDispatcher {
     }
     this.#messages++
     this.#bytes += bytes
-    this.#next({ groupMessage, bytes, tried: [], full: [], force: false, isDenied: groupMessage.isDeniedHere === true })
+    this.#next({ groupMessage, bytes, tried: [], full: [], force: false, declined: groupMessage.declinedHere })
     return true
   }
 
@@ -175,7 +176,7 @@ export class SharedDispatcher {
     this.#done(offer)
     const fullNode = this.#findFullNode(offer)
     if ((fullNode === null || !groupMessage.isStalledHere) && groupMessage.takeHere(message, true)) return
-    if (fullNode === null) return this.#link.lost(offer.isDenied ? 'not-authorized' : 'unroutable', groupMessage)
+    if (fullNode === null) return this.#link.lost(offer.declined ?? 'unroutable', groupMessage)
     this.#messages++
     this.#bytes += offer.bytes
     this.#add(fullNode, { ...offer, force: true })
@@ -195,7 +196,7 @@ export class SharedDispatcher {
     })
     if (member?.kind === 'node') return this.#add(member.node, { ...offer, force: true })
     this.#done(offer)
-    this.#link.lost('not-authorized', groupMessage)
+    this.#link.lost(offer.declined ?? 'unroutable', groupMessage)
   }
 
   /**
@@ -252,8 +253,9 @@ export class SharedDispatcher {
       const offer = batch[i]!
       const outcome = outcomes?.[i]
       if (outcome === OUTCOME.taken) this.#done(offer)
-      else if (outcome === OUTCOME.denied) {
-        this.#offerAgain({ ...offer, full: offer.full.filter((each) => each !== node), force: false, isDenied: true })
+      else if (outcome === OUTCOME.denied || outcome === OUTCOME.tooLarge) {
+        const declined = outcome === OUTCOME.denied ? 'not-authorized' : 'too-large'
+        this.#offerAgain({ ...offer, full: offer.full.filter((each) => each !== node), force: false, declined })
       } else if (outcome === OUTCOME.absent && offer.groupMessage.key !== undefined) this.#offerAgain(offer)
       else if (offer.force) this.#drop(offer)
       else if (outcome === OUTCOME.full || outcome === OUTCOME.absent) {

@@ -225,9 +225,10 @@ function copy(source: Uint8Array, start: number, end: number): Uint8Array {
 const sized = new PublishOut()
 
 /** Returns the size of the message as an MQTT 5 PUBLISH packet. */
-export function packetBytes(message: Message): number {
+export function packetBytes(message: Message, qos: QoS = message.qos, subscriptionId = 0): number {
   sized.version = 5
-  sized.qos = message.qos
+  sized.qos = qos
+  sized.subscriptionIds = subscriptionId === 0 ? NO_IDS : [subscriptionId]
   sized.messageExpirySeconds = message.expirySeconds
   sized.topicEnd = Buffer.byteLength(message.topic)
   sized.forwardedEnd = message.properties.length

@@ -1,6 +1,7 @@
 import type { TenantId } from '../../base/ids.ts'
 import type { Message } from '../../base/message.ts'
 import type { MatchedGroup } from '../../dist/index.ts'
+import type { DeclineReason } from '../../inbox/index.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import type { Publication } from './publication.ts'
 
@@ -48,8 +49,8 @@ export interface GroupMessage {
   siblings: ReadonlySet<string> | undefined
   /** True if the members of this process have stopped acknowledging, so that full members elsewhere come first. */
   isStalledHere?: boolean
-  /** True if no member of this process may receive the message. It can then have any QoS, and an ordered group. */
-  isDeniedHere?: boolean
+  /** Set if no member of this process can take the message. It can then have any QoS, and an ordered group. */
+  declinedHere?: DeclineReason
   /** The ordering key, which decides the order in which the nodes are tried. They must then take it even if full. */
   key?: string | undefined
   /**

@@ -9,7 +9,7 @@ import { deliverTo } from './deliver.ts'
 import { activeMemberCount, type LocalGroup, type LocalTable } from './local-table.ts'
 import { Publication } from './publication.ts'
 import type { DeliveryReceipts, NodeRoute, OtherNodes } from './remote-route.ts'
-import { isDenied, isStalled, pickAllowedMember } from './shared-selection.ts'
+import { declinedByAll, isStalled, pickAllowedMember } from './shared-selection.ts'
 import type { LocalTarget } from './subscriber.ts'
 
 export interface GroupDeliveryParts {
@@ -47,7 +47,7 @@ const late = new Publication()
  *
  * If the group has a stored queue, every message goes there, and the queue assigns it to a connected member. That
  * applies once all nodes run a release in which clean sessions can read such a queue. In all other cases:
- * - A message that no member of this process may receive is offered to the other nodes in turn.
+ * - A message that no member of this process may receive, or that is too large for them, is offered to the other nodes in turn.
  * - An ordered group (`$oshare`, or listed in `orderedGroups`) chooses by rendezvous hashing of the ordering key over all
  *   members, regardless of capacity.
  * - An unordered group (`$share`) first tries a member of this process that has capacity, in proportion to this
@@ -94,10 +94,11 @@ export class GroupDelivery {
     const settings = this.#parts.settings.of(tenant)
     const orderBy = orderOf(group, settings)
     const hasOtherNodes = group.members.some((member) => member.kind === 'node' && member.node !== node)
-    if (hasOtherNodes && local !== undefined && isDenied(local, publication.topic)) {
+    const declinedHere = hasOtherNodes && local !== undefined ? declinedByAll(local, publication) : null
+    if (declinedHere !== null) {
       const message = publication.message()
       const key = orderBy === undefined ? undefined : orderingKey(orderBy, message)
-      const offer = { tenant, group, message, siblings: undefined, isDeniedHere: true, key, takeHere: () => false }
+      const offer = { tenant, group, message, siblings: undefined, declinedHere, key, takeHere: () => false }
       if (!others.dispatchShared(offer)) expect()(tooManyPending(group))
       return 'taken'
     }

@@ -1,6 +1,9 @@
 import { type OrderBy, orderingKey } from '../../base/group-order.ts'
 import { FNV_OFFSET, hashText, pickByRendezvous } from '../../base/hash.ts'
+import type { DeclineReason } from '../../inbox/index.ts'
 import type { LocalGroup } from './local-table.ts'
+import { fitsMember } from './packet-limit.ts'
+import type { Publication } from './publication.ts'
 import type { LocalTarget, Subscriber } from './subscriber.ts'
 
 /** The number of members with capacity whose backlogs are compared. It bounds the work per message in a large group. */
@@ -43,34 +46,39 @@ export function pickLocalMember(
 }
 
 /**
- * Chooses a member like {@link pickLocalMember}, among those that may receive the message. If there is none, it chooses
+ * Chooses a member like {@link pickLocalMember}, among those that can take the message. If there is none, it chooses
  * among all, and that member reports the drop.
  * @param orderBy undefined for an unordered group
  */
 export function pickAllowedMember(
   group: LocalGroup,
-  message: { publisher: string; topic: string },
+  message: Publication,
   ignoreCapacity: boolean,
   orderBy: OrderBy | undefined,
 ): LocalTarget | null {
   const ordered = orderBy !== undefined
   const key = ordered ? orderingKey(orderBy, message) : ''
   const chosen = pickLocalMember(group, key, ignoreCapacity, ordered)
-  if (chosen === null || mayReceive(chosen, message.topic)) return chosen
-  const members = group.members.filter((member) => mayReceive(member, message.topic))
+  if (chosen === null || declineReason(chosen, message) === null) return chosen
+  const members = group.members.filter((member) => declineReason(member, message) === null)
   if (members.length === 0) return chosen
   const suspended = new Set(members.flatMap(({ subscriber }) => (group.suspended.has(subscriber) ? subscriber : [])))
   return pickLocalMember({ ...group, members, suspended }, key, ignoreCapacity, ordered)
 }
 
-/** Whether no member of this process may receive the topic. */
-export function isDenied({ members }: LocalGroup, topic: string): boolean {
-  for (const member of members) if (mayReceive(member, topic)) return false
-  return members.length > 0
+/** Returns why no member of this process can take the message, or null if one can. */
+export function declinedByAll({ members }: LocalGroup, message: Publication): DeclineReason | null {
+  let reason: DeclineReason | null = null
+  for (const member of members) {
+    reason = declineReason(member, message)
+    if (reason === null) break
+  }
+  return reason
 }
 
-function mayReceive({ subscriber }: LocalTarget, topic: string): boolean {
-  return subscriber.mayReceive?.(topic, true) !== false
+function declineReason(member: LocalTarget, message: Publication): DeclineReason | null {
+  if (member.subscriber.mayReceive?.(message.topic, true) === false) return 'not-authorized'
+  return fitsMember(message, member) ? null : 'too-large'
 }
 
 /** Whether every member of this process has stopped acknowledging. */

@@ -9,7 +9,7 @@ export function withGroupOrder(
   options: FeedOptions,
   group: GroupKey,
   { session }: Pick<ClientInfo, 'session'>,
-  sender: Pick<ClientSender, 'mayReceive' | 'reportDenied'>,
+  sender: Pick<ClientSender, 'dropped' | 'mayReceive' | 'reportDenied'>,
   inbox: Pick<Inbox, 'acceptsSubscriptionSettings'>,
 ): FeedOptions {
   return {
@@ -21,7 +21,8 @@ export function withGroupOrder(
       return orderOf(group, session.settings!) ?? BY_PUBLISHER
     },
     mayReceive: (topic) => sender.mayReceive(topic, true),
-    denied: (topic, qos) => sender.reportDenied(topic, qos),
+    denied: (topic, qos, reason) =>
+      reason === 'too-large' ? sender.dropped(1, reason, topic, qos) : sender.reportDenied(topic, qos),
     // Each message of an ordered group waits for one particular member, so a silent member would block it.
     get silenceMs() {
       return keepsOrder(group, session.settings!) ? silenceMsOf(group, session.settings!) : 0

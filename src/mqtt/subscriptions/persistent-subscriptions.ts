@@ -5,6 +5,7 @@ import type { Feed, FeedEntry, FeedSink, GroupKey, InboxSubscription, SessionHan
 import { REASON } from '../codec/index.ts'
 import type { Client, ClientCloser } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
+import { packetLimitOf } from '../routing/packet-limit.ts'
 import type { Services } from '../services.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
@@ -372,6 +373,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const options = {
       packetIds: this.#sender.outbound.groupIds,
       ...new ClientFeedOptions(this.#client, this.#sender),
+      packetLimit: packetLimitOf(this.#sender, () => this.#filters.get(filter)?.options),
       absent: () => this.#rejoin(filter),
     }
     return inbox.openGroup(group, this.#owner, withGroupOrder(options, group, this.#client, this.#sender, inbox), sink)

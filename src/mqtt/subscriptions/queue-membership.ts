@@ -2,6 +2,7 @@ import type { GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
+import { packetLimitOf } from '../routing/packet-limit.ts'
 import type { Services } from '../services.ts'
 import { FEED_CREDIT_MAX } from './feed-options.ts'
 import { withGroupOrder } from './group-order.ts'
@@ -81,6 +82,7 @@ export class QueueMembership {
       bytesMax: outputBytesMax,
       packetIds: outbound.groupIds,
       subscription: () => this.#options,
+      packetLimit: packetLimitOf(this.#sender, () => this.#options),
       absent: () => routes.removeGroupQueue(group, incarnation),
     }
     const feed: Feed = inbox.openTransient(

@@ -15,9 +15,10 @@
 import { assert } from '../../../base/assert.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { BY_PUBLISHER, type OrderBy } from '../../../base/group-order.ts'
-import type { FeedEntry, SessionHandle } from '../../contract.ts'
+import type { Message, QoS } from '../../../base/message.ts'
+import type { DeclineReason, FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
-import { GROUP_SELECTION } from '../../features.ts'
+import { GROUP_SELECTION, KEY_HANDOVER } from '../../features.ts'
 import type { Member, MemberOpenCommand, MemberTrimCommand, OpenedResponse, Response } from '../../store/command.ts'
 import { forMember } from '../../store/group-entries.ts'
 import { isOrderedGroup, isTransientMember, nameOf } from '../../store/schema.ts'
@@ -45,7 +46,7 @@ type State =
   /** The member waits for the response to `member-open`. */
   | 'opening'
   | 'open'
-  /** A stalled member of an ordered group has returned its read-ahead. It ignores late assignments, which returned too. */
+  /** A stalled member of an ordered group has returned its read-ahead. It ignores assignments until it lists them again. */
   | 'parked'
   /** The client has exceeded `silenceMs`. Other members get its messages until it acknowledges one. */
   | 'silent'
@@ -69,7 +70,7 @@ export type GroupEffect =
   /** The driver calls `bind` for as long as `needsPacketId` is true. */
   | { type: 'take-packet-ids' }
   | { type: 'free-packet-ids'; packetIds: number[] }
-  | { type: 'denied'; entry: FeedEntry }
+  | { type: 'denied'; entry: FeedEntry; reason: DeclineReason }
   | { type: 'timed-out'; count: number }
   /** The driver calls `fallSilent` for all partitions. */
   | { type: 'silent'; held: number }
@@ -113,6 +114,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   #hasAcknowledged = false
   /** The {@link orderBy} of the latest `member-open` command, or null before the first. */
   #openedOrder: OrderBy | undefined | null = null
+  #openedTimeoutMs: number | undefined
   /** The `member-close` command of the state `left`. */
   #departure: Proposal | null = null
 
@@ -153,6 +155,12 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     return orderBy === BY_PUBLISHER || this.#config.environment.isOpen(GROUP_SELECTION) ? orderBy : BY_PUBLISHER
   }
 
+  /** How long an ordering key waits for a member, or undefined if the group does not hand over keys. */
+  get #handoverTimeoutMs(): number | undefined {
+    if (this.orderBy === undefined || !this.#config.environment.isOpen(KEY_HANDOVER)) return undefined
+    return this.#options.silenceMs || this.#options.ackTimeoutMs || 0
+  }
+
   get #member(): Member {
     const { key, owner } = this.#config
     return { key, member: owner.inbox, connection: owner.connection }
@@ -179,13 +187,20 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
       case 'member-trim':
         return this.#trimCompleted(command, outcome, nowMs)
       case 'member-close':
+      case 'member-timeout':
         return this.#closeCompleted(proposal, outcome)
       case 'member-bind':
         if (command.released) this.#receiptCompleted(proposal, outcome)
         else if (entry !== undefined) this.#bindCompleted(proposal, command.packetId, outcome)
         return
       case 'member-decline':
-        if (outcome.response === 'dropped') this.outbox.push({ type: 'denied', entry: entry! })
+        if (outcome.response === 'dropped') {
+          this.outbox.push({
+            type: 'denied',
+            entry: entry!,
+            reason: command.isTooLarge ? 'too-large' : 'not-authorized',
+          })
+        }
         // The entry may still be assigned to this member. The response to `member-open` lists it.
         if (outcome.error !== null) this.resync(nowMs)
     }
@@ -199,6 +214,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
       case 'member-bind':
         return command.released ? this.#proposeReceipt(proposal, nowMs) : this.#bindings.retry(proposal)
       case 'member-close':
+      case 'member-timeout':
         if (proposal === this.#departure) {
           const hasRejoined = this.#config.environment.isMember(nameOf(command.key), command.connection)
           this.outbox.push(hasRejoined ? { type: 'departing', count: -1 } : proposal)
@@ -227,9 +243,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.#proposeOpen(this.isOnline && this.#demand.isReported, nowMs)
   }
 
-  /** Repeats the registration if the group's order has changed. */
+  /** Repeats the registration if the group's order or its timeout has changed. */
   renew(nowMs: number): void {
-    if (this.isClosed || this.#openedOrder === null || this.#openedOrder === this.orderBy) return
+    if (this.isClosed || this.#openedOrder === null) return
+    if (this.#openedOrder === this.orderBy && this.#openedTimeoutMs === this.#handoverTimeoutMs) return
     this.rejoin(nowMs)
     this.#watchSilence()
   }
@@ -258,6 +275,9 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.#openedOrder = orderBy
     if (this.#options.isListedOrdered) command.isListedOrdered = true
     if (orderBy) command.orderBy = orderBy
+    const timeoutMs = (this.#openedTimeoutMs = this.#handoverTimeoutMs)
+    const packetBytesMax = this.#options.packetLimit?.bytesMax ?? 0
+    if (timeoutMs !== undefined) command.handover = { timeoutMs, packetBytesMax }
     if (isUpToDate) command.isUpToDate = true
     else {
       this.#listing.requested(command)
@@ -396,11 +416,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (hasExpired(entry.message, clusterMs)) {
       this.outbox.push({ type: 'expired', count: 1 })
       this.#skip(sequence, nowMs)
-    } else if (this.#declines(entry)) {
-      this.#assigned.delete(sequence)
-      this.outbox.push({ type: 'propose', command: { type: 'member-decline', ...this.#member, sequence }, entry })
-      this.#consumer.storage.consumed(1, nowMs)
-    } else {
+    } else if (!this.#decline(entry, nowMs)) {
       this.#batch.entries.push(entry)
       if (entry.qos === 2 && this.#config.bindsPacketIds) {
         if (!this.#bindings.needsId) this.outbox.push({ type: 'take-packet-ids' })
@@ -409,10 +425,23 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     }
   }
 
-  /** Whether the entry must go to another member. */
-  #declines({ message }: FeedEntry): boolean {
-    if (message === null || this.#options.mayReceive?.(message.topic) !== false) return false
-    return this.#config.environment.isOpen(GROUP_SELECTION)
+  /** Passes the entry to another member if this one cannot take it. Returns true if it did. */
+  #decline(entry: FeedEntry, nowMs: number): boolean {
+    const { message, qos, sequence } = entry
+    const reason = message === null ? null : this.declineReason(message, qos)
+    if (reason === null) return false
+    const isTooLarge = reason === 'too-large'
+    if (!this.#config.environment.isOpen(isTooLarge ? KEY_HANDOVER : GROUP_SELECTION)) return false
+    this.#assigned.delete(sequence)
+    const command = { type: 'member-decline', ...this.#member, sequence, ...(isTooLarge && { isTooLarge }) } as const
+    this.outbox.push({ type: 'propose', command, entry })
+    this.#consumer.storage.consumed(1, nowMs)
+    return true
+  }
+
+  declineReason(message: Message, qos: QoS): DeclineReason | null {
+    if (this.#options.mayReceive?.(message.topic) === false) return 'not-authorized'
+    return this.#options.packetLimit?.fits(message, qos) === false ? 'too-large' : null
   }
 
   #skip(sequence: number, nowMs: number): void {
@@ -590,7 +619,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.#demand.invalidate()
     this.#unbindUnsent()
     this.#free(this.#dropUnsent())
-    this.outbox.propose({ type: 'member-close', ...this.#member })
+    const type = this.#config.environment.isOpen(KEY_HANDOVER) ? 'member-timeout' : 'member-close'
+    this.outbox.propose({ type, ...this.#member })
   }
 
   /** Records that the client has acknowledged a message of any partition. A silent member then rejoins. */
