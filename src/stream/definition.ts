@@ -3,10 +3,8 @@
 import { isTenantName } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../base/ids.ts'
-import { isMapping } from '../base/mapping.ts'
-import type { MapOption, OptionTable, OptionValues, ScalarOption } from '../base/option.ts'
-import { ambiguityOf, parseOption } from '../base/option-value.ts'
-import { isValidTopicFilter } from '../base/topic.ts'
+import type { MapOption, OptionTable, OptionValues } from '../base/option.ts'
+import { filterProblem, invalidOptions, type OptionProblem, quoted, readOptions } from '../base/option-mapping.ts'
 import type { StreamDefinition } from './contract.ts'
 
 export const STREAMS_MAX = 1_000
@@ -15,11 +13,6 @@ export const STREAM_FILTERS_MAX = 32
 /** Maximum size of a stream's filters as JSON. Every node keeps all definitions in memory, in the cluster metadata. */
 export const STREAM_FILTER_BYTES_MAX = 8 * 1024
 export const STREAM_NAME_RULE = '1 to 64 letters, digits, _, - and ., and not only dots'
-
-/** No message is routed on a topic with one of these first levels. */
-const UNROUTED_LEVELS = ['$stream', '$share', '$oshare', '$delayed']
-/** Maximum problems listed in one error message. */
-const PROBLEMS_MAX = 20
 
 export const STREAM_OPTIONS = {
   tenant: { type: 'string', default: 'default', sentence: 'Tenant whose messages the stream records.' },
@@ -71,11 +64,6 @@ export const STREAMS_OPTION = {
 
 export type StreamOptions = OptionValues<typeof STREAM_OPTIONS>
 
-export interface StreamProblem {
-  key: string
-  problem: string
-}
-
 export function isStreamName(name: string): boolean {
   return /^[\w.-]{1,64}$/.test(name) && !/^\.+$/.test(name)
 }
@@ -101,19 +89,8 @@ export function parseStreamDefinition(
   previous?: StreamDefinition,
 ): StreamDefinition {
   validateStreamName(name)
-  const keys = Object.keys(STREAM_OPTIONS).join(', ')
-  if (!isMapping(input))
-    throw invalidStream([{ key: 'definition', problem: `must be a mapping with the keys ${keys}` }])
-  const problems: StreamProblem[] = Object.keys(input)
-    .filter((key) => !Object.hasOwn(STREAM_OPTIONS, key))
-    .map((key) => ({ key: quoted(key), problem: `unknown key (known keys: ${keys})` }))
-  const fallback: Partial<StreamOptions> = { ...previous, tenant }
-  const values = Object.entries(STREAM_OPTIONS).map(([key, spec]) => {
-    const given = input[key] ?? fallback[key as keyof StreamOptions] ?? spec.default
-    return [key, readOption(key, spec, given, problems)]
-  })
-  const options = Object.fromEntries(values) as StreamOptions
-  if (problems.length === 0) problems.push(...checkStreamOptions(options))
+  const options = readOptions('stream', STREAM_OPTIONS, input, { ...previous, tenant })
+  const problems = checkStreamOptions(options)
   if (problems.length === 0 && options.tenant !== tenant)
     problems.push({ key: 'tenant', problem: `is "${options.tenant}", but the request is for tenant "${tenant}"` })
   if (problems.length > 0) throw invalidStream(problems)
@@ -133,8 +110,8 @@ export function streamDefinition(name: string, options: StreamOptions): StreamDe
 }
 
 /** Checks the rules that the option table cannot express. Each option must already have its declared type. */
-export function checkStreamOptions({ tenant, filters }: StreamOptions): StreamProblem[] {
-  const problems: StreamProblem[] = []
+export function checkStreamOptions({ tenant, filters }: StreamOptions): OptionProblem[] {
+  const problems: OptionProblem[] = []
   if (!isTenantName(tenant)) problems.push({ key: 'tenant', problem: 'must be 1 to 64 letters, digits and _ . : @ -' })
   const problem = sizeProblem(filters)
   if (problem !== null) return [...problems, { key: 'filters', problem }]
@@ -145,20 +122,8 @@ export function checkStreamOptions({ tenant, filters }: StreamOptions): StreamPr
   return problems
 }
 
-export function invalidStream(problems: readonly StreamProblem[]): BrokerError {
-  const lines = problems.slice(0, PROBLEMS_MAX).map(({ key, problem }) => `${key}: ${problem}`)
-  return new BrokerError('INVALID_ARGUMENT', `Invalid stream definition: ${lines.join('\n')}`)
-}
-
-function readOption(key: string, spec: ScalarOption, given: unknown, problems: StreamProblem[]): unknown {
-  const parsed = parseOption(spec, given)
-  if (!parsed.ok) {
-    problems.push({ key, problem: `must be ${parsed.allowed}${parsed.cause === null ? '' : ` (${parsed.cause})`}` })
-    return null
-  }
-  const ambiguity = ambiguityOf(spec, given)
-  if (ambiguity !== null) problems.push({ key, problem: `must have one meaning (${ambiguity})` })
-  return parsed.value
+export function invalidStream(problems: readonly OptionProblem[]): BrokerError {
+  return invalidOptions('stream', problems)
 }
 
 function sizeProblem(filters: readonly string[]): string | null {
@@ -166,16 +131,4 @@ function sizeProblem(filters: readonly string[]): string | null {
   if (filters.length > STREAM_FILTERS_MAX) return `must have at most ${STREAM_FILTERS_MAX} items, not ${filters.length}`
   const bytes = Buffer.byteLength(JSON.stringify(filters))
   return bytes > STREAM_FILTER_BYTES_MAX ? `must have at most ${STREAM_FILTER_BYTES_MAX} bytes, not ${bytes}` : null
-}
-
-function filterProblem(filter: string): string | null {
-  const [level = ''] = filter.split('/', 1)
-  if (UNROUTED_LEVELS.includes(level)) return `must not begin with ${level}: give the topics on which messages arrive`
-  return isValidTopicFilter(filter) && !/\p{Surrogate}/u.test(filter)
-    ? null
-    : `is not a valid topic filter: ${filter.includes(',') ? 'give each filter of a list separately' : '+ and # must fill a whole level, and # must be last'}`
-}
-
-function quoted(text: string): string {
-  return JSON.stringify(text.slice(0, 100))
 }

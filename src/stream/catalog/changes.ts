@@ -11,23 +11,14 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { type Clock, type Random, randomName } from '../../base/clock.ts'
-import { BrokerError } from '../../base/errors.ts'
 import { streamInbox } from '../../base/stream-inbox.ts'
 import type { Dist, MatchedStream } from '../../dist/index.ts'
-import { type CountLimit, type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
-import type { SettingChange } from '../../kv/meta/index.ts'
+import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH } from '../../kv/catalog/changes.ts'
+import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { StreamDefinition, StreamStore } from '../contract.ts'
-import { invalidStream, STREAM_FILTER_BYTES_MAX, STREAMS_MAX, STREAMS_PER_TENANT_MAX } from '../definition.ts'
+import { invalidStream, STREAM_FILTER_BYTES_MAX } from '../definition.ts'
 import type { LocalCopy } from './local-copy.ts'
-import {
-  type CatalogRecord,
-  decodeRecord,
-  encodeRecord,
-  keyOf,
-  STREAMS_GATE,
-  STREAMS_SECTION,
-  TOMBSTONES_SECTION,
-} from './records.ts'
+import { type CatalogRecord, keyOf } from './records.ts'
 
 export interface ChangeParts {
   store: Pick<StreamStore, 'configure' | 'repair' | 'remove'>
@@ -36,25 +27,16 @@ export interface ChangeParts {
   random: Random
 }
 
-/** Maximum compare-and-set attempts for one change. Nodes that start together conflict, as each stores its streams. */
-const ATTEMPTS_MAX = 16
-const ID_LENGTH = 12
 export const ROUTE_OPTIONS = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
-export class StreamChanges {
+export class StreamChanges extends CatalogChanges<CatalogRecord> {
   readonly #parts: ChangeParts
   readonly #copy: LocalCopy
-  readonly #settings: MetaSettings
 
   constructor(parts: ChangeParts, copy: LocalCopy, access: MetaAccess) {
+    super(copy, new MetaSettings(access, parts.clock))
     this.#parts = parts
     this.#copy = copy
-    this.#settings = new MetaSettings(access, parts.clock)
-  }
-
-  /** Reads a record from the leader of the metadata range. */
-  async read(key: string): Promise<CatalogRecord | null> {
-    return (await this.#readVersioned(key)).record
   }
 
   /** Builds the record of a new stream, for the `edit` callback of {@link change}. */
@@ -64,35 +46,6 @@ export class StreamChanges {
     return { ...definition, id, version: 1, createdMs, state: 'starting', declaredBy: [], removedFilters: [] }
   }
 
-  /**
-   * Updates a stored record. `edit` returns the new record, the same one to change nothing, or null to delete it. A
-   * stream that is deleted or replaced by one with another id leaves a tombstone. After a concurrent change, `edit` is
-   * called again.
-   */
-  async change<Result extends CatalogRecord | null>(
-    key: string,
-    edit: (stored: CatalogRecord | null) => Result,
-  ): Promise<Result> {
-    await this.#settings.requireGate(STREAMS_GATE, 'Streams are not enabled yet')
-    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-      const { record, version } = await this.#readVersioned(key)
-      const next = edit(record)
-      if (next === record) return next
-      const changes: SettingChange[] = [
-        { section: STREAMS_SECTION, name: key, value: next && encodeRecord(next), expected: version },
-      ]
-      if (record !== null && record.id !== next?.id)
-        changes.push({ section: TOMBSTONES_SECTION, name: record.id, value: encodeRecord(record), expected: null })
-      const limits = record === null && next !== null ? limitsOf(next) : []
-      if (await this.#settings.write('stream', changes, limits)) return next
-    }
-    throw busy(key)
-  }
-
-  /**
-   * Makes the partitions and routes match a record, and stores that they do. It follows concurrent changes, and returns
-   * the latest record, or null if the stream was deleted meanwhile.
-   */
   async apply(first: CatalogRecord): Promise<CatalogRecord | null> {
     let record = first
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
@@ -119,14 +72,11 @@ export class StreamChanges {
       await this.#changeRoutes('remove', record, without(routed, latest.filters))
       record = latest
     }
-    throw busy(keyOf(first))
+    throw this.busy(keyOf(first))
   }
 
-  /** Finishes a delete. */
-  async purge(tombstone: CatalogRecord): Promise<void> {
-    await this.#removeData(tombstone, [...tombstone.filters, ...tombstone.removedFilters])
-    const removal = { section: TOMBSTONES_SECTION, name: tombstone.id, value: null, expected: null }
-    await this.#settings.write('stream', [removal])
+  protected deleteData(tombstone: CatalogRecord): Promise<void> {
+    return this.#removeData(tombstone, [...tombstone.filters, ...tombstone.removedFilters])
   }
 
   /** Removes matched routes that the metadata's leader does not list, and the partitions if the stream is deleted. */
@@ -148,17 +98,6 @@ export class StreamChanges {
     const receiver = { kind: 'inbox', inbox: streamInbox(stream), options: ROUTE_OPTIONS } as const
     return Promise.all(filters.map((filter) => this.#parts.dist.change({ op, tenant, filter, receiver, incarnation })))
   }
-
-  async #readVersioned(key: string): Promise<{ record: CatalogRecord | null; version: number }> {
-    const setting = await this.#settings.read(STREAMS_SECTION, key)
-    if (setting === null) return { record: null, version: 0 }
-    const record = decodeRecord(setting.value)
-    if (record !== null) return { record, version: setting.version }
-    throw new BrokerError(
-      'CONFLICT',
-      `Stream "${key}" was stored by a newer version of FlockMQ; send the request to an upgraded node`,
-    )
-  }
 }
 
 type RouteOwner = Pick<CatalogRecord, 'tenant' | 'name' | 'id' | 'partitions' | 'version'>
@@ -178,21 +117,6 @@ export function redefined(record: CatalogRecord, definition: StreamDefinition): 
   return { ...next, state: 'starting', removedFilters }
 }
 
-function limitsOf({ tenant, name }: CatalogRecord): CountLimit[] {
-  const limit = (who: string, prefix: string, countMax: number) => {
-    const refusal = `Cannot create stream "${name}": ${who} has the maximum of ${countMax}; delete one first`
-    return { section: STREAMS_SECTION, prefix, countMax, refusal }
-  }
-  return [
-    limit('the cluster', '', STREAMS_MAX),
-    limit(`tenant "${tenant}"`, keyOf({ tenant, name: '' }), STREAMS_PER_TENANT_MAX),
-  ]
-}
-
 function without(filters: readonly string[], others: readonly string[]): string[] {
   return filters.filter((filter) => !others.includes(filter))
-}
-
-function busy(key: string): BrokerError {
-  return new BrokerError('OVERLOADED', `Stream "${key}" is being changed concurrently; try again`)
 }

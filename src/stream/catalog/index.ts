@@ -1,18 +1,21 @@
-import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { BrokerError } from '../../base/errors.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { ConfiguredDefinitions } from '../../kv/catalog/configured.ts'
+import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
 import type { Stream, StreamDefinition, StreamStore } from '../contract.ts'
 import { checkedStreamDefinition, isStreamName } from '../definition.ts'
 import { type ChangeParts, redefined, StreamChanges } from './changes.ts'
-import { type AmbiguousKeys, type ConfiguredOptions, ConfiguredStreams } from './configured.ts'
-import { ChangeFinisher } from './finisher.ts'
+import { type AmbiguousKeys, type ConfiguredOptions, type ConfiguredStream, configuredStreams, streamFileRules } from './configured.ts'
 import { LocalCopy } from './local-copy.ts'
 import { StreamMeter } from './meter.ts'
 import { StreamRecorder } from './recorder.ts'
 import { type CatalogRecord, keyOf } from './records.ts'
 import { StreamRepairer } from './repairer.ts'
+
+type ConfiguredStreams = ConfiguredDefinitions<CatalogRecord, ConfiguredStream>
 
 /** The cluster metadata, as the range layer provides it. */
 export interface MetadataRanges {
@@ -39,13 +42,13 @@ export class StreamCatalog implements MetricSource {
   readonly #copy: LocalCopy
   readonly #changes: StreamChanges
   readonly #configured: ConfiguredStreams
-  readonly #finisher: ChangeFinisher
+  readonly #finisher: ChangeFinisher<CatalogRecord>
 
   constructor(options: CatalogOptions) {
     const { ranges, node, clock, log } = options
     const copy = new LocalCopy(ranges.meta, log)
     const changes = new StreamChanges(options, copy, { meta: ranges.metaRanges, local: ranges.meta })
-    const configured = new ConfiguredStreams(copy, changes, node as NodeId, log)
+    const configured = new ConfiguredDefinitions({ copy, changes, self: node as NodeId, log }, streamFileRules(changes))
     const leadsMetadata = () => ranges.led('cluster').length > 0
     this.#copy = copy
     this.#changes = changes
@@ -81,7 +84,7 @@ export class StreamCatalog implements MetricSource {
 
   /** Sets the streams of this node's configuration. They are stored in the background. */
   configure(streams: ConfiguredOptions, ambiguous?: AmbiguousKeys): void {
-    this.#configured.replace(streams, ambiguous)
+    this.#configured.replace(configuredStreams(streams, ambiguous))
     if (this.#configured.pending().length > 0) this.#finisher.schedule()
   }
 
@@ -96,7 +99,7 @@ export class StreamCatalog implements MetricSource {
 
   /** Returns one line for each reason why `streams` cannot replace those of this node's configuration. */
   conflicts(streams: ConfiguredOptions): string[] {
-    return this.#configured.conflicts(streams)
+    return this.#configured.conflicts(configuredStreams(streams))
   }
 
   /** Reads this node's copy, which may lag by a moment. */
@@ -149,7 +152,7 @@ export class StreamCatalog implements MetricSource {
   async update(input: StreamDefinition): Promise<Stream> {
     const definition = checkedStreamDefinition(input)
     const record = await this.#changes.change(keyOf(definition), (stored) =>
-      redefined(this.#editable(stored ?? notFound(definition)), definition),
+      redefined(this.#changes.editable(stored ?? notFound(definition)), definition),
     )
     return this.#applied(record)
   }
@@ -160,11 +163,11 @@ export class StreamCatalog implements MetricSource {
     let deleted = null as CatalogRecord | null
     await this.#changes.change(keyOf({ tenant, name }), (stored) => {
       // Deleting ends an abandoned restore. A stream from a configuration file is then created again, empty.
-      deleted = stored === null || stored.state === 'restoring' ? stored : this.#editable(stored)
+      deleted = stored === null || stored.state === 'restoring' ? stored : this.#changes.editable(stored)
       return null
     })
     if (deleted === null) return false
-    await this.#purged(deleted)
+    await this.#changes.purgeRequested(deleted)
     return true
   }
 
@@ -182,7 +185,7 @@ export class StreamCatalog implements MetricSource {
       const declaredBy = stored?.declaredBy ?? []
       return { ...this.#changes.created(definition), state: 'restoring', declaredBy, restoredFrom }
     })
-    if (replaced !== null) await this.#purged(replaced)
+    if (replaced !== null) await this.#changes.purgeRequested(replaced)
     return this.#applied(record)
   }
 
@@ -195,33 +198,11 @@ export class StreamCatalog implements MetricSource {
     return this.#applied(record)
   }
 
-  #editable(record: CatalogRecord): CatalogRecord {
-    if (this.#copy.streamOf(record).declaredBy.length === 0) return record
-    throw new BrokerError(
-      'CONFLICT',
-      `Stream "${record.name}" is defined in a node's configuration file: change or remove it there, and reload`,
-    )
-  }
-
   async #applied(record: CatalogRecord): Promise<Stream> {
-    const latest = await this.#changes
-      .apply(record)
-      .catch((error: unknown) => unfinished(`Stream "${record.name}" is stored, but not in effect yet`, error))
-    if (latest !== null) return this.#copy.streamOf(latest)
-    throw new BrokerError('CONFLICT', `Stream "${record.name}" was deleted by a concurrent request`)
-  }
-
-  #purged(record: CatalogRecord): Promise<void> {
-    return this.#changes
-      .purge(record)
-      .catch((error: unknown) => unfinished(`Stream "${record.name}" is deleted, but its messages are not yet`, error))
+    return this.#copy.streamOf(await this.#changes.applyRequested(record))
   }
 }
 
 function notFound({ tenant, name }: Pick<Stream, 'tenant' | 'name'>): never {
   throw new BrokerError('NOT_FOUND', `There is no stream "${name}" in tenant "${tenant}"`)
-}
-
-function unfinished(what: string, cause: unknown): never {
-  throw new BrokerError('UNAVAILABLE', `${what}; the cluster keeps trying. Cause: ${errorMessage(cause)}`, { cause })
 }

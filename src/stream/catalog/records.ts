@@ -6,7 +6,11 @@
  */
 
 import { isMapping } from '../../base/mapping.ts'
+import type { CatalogKind } from '../../kv/catalog/kind.ts'
 import type { Stream } from '../contract.ts'
+import { STREAMS_MAX, STREAMS_PER_TENANT_MAX } from '../definition.ts'
+
+export { keyOf } from '../../kv/catalog/kind.ts'
 
 export const STREAMS_GATE = 'streams'
 /** Feature gate for the option `;prefix`. An older node would resume such a subscription without the prefix. */
@@ -14,7 +18,6 @@ export const STREAM_PREFIX_GATE = 'stream-prefix'
 /** Feature gate for counting and expiring dedup marks. It adds the command `countMarks` and version 2 of a head. */
 export const STREAM_MARKS_GATE = 'stream-marks'
 export const STREAMS_SECTION = 'streams'
-export const TOMBSTONES_SECTION = 'streams-deleted'
 
 export interface CatalogRecord extends Stream {
   /** Filters of earlier versions whose routes may still exist. Empty unless the state is `starting`. */
@@ -23,8 +26,15 @@ export interface CatalogRecord extends Stream {
 
 const STATES: readonly unknown[] = ['starting', 'recording', 'restoring'] satisfies Stream['state'][]
 
-export function keyOf({ tenant, name }: Pick<Stream, 'tenant' | 'name'>): string {
-  return `${tenant}/${name}`
+export const STREAM_KIND: CatalogKind<CatalogRecord> = {
+  noun: 'stream',
+  gate: STREAMS_GATE,
+  section: STREAMS_SECTION,
+  tombstones: 'streams-deleted',
+  countMax: STREAMS_MAX,
+  perTenantMax: STREAMS_PER_TENANT_MAX,
+  encode: encodeRecord,
+  decode: decodeRecord,
 }
 
 export function encodeRecord(record: CatalogRecord): Uint8Array {

@@ -2,15 +2,14 @@ import { type Clock, within } from '../../base/clock.ts'
 import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import type { Logger } from '../../base/logging.ts'
 import { RetriedTasks, type WantedTask } from '../../base/retried-tasks.ts'
-import type { StreamChanges } from './changes.ts'
-import type { ConfiguredStreams } from './configured.ts'
-import type { LocalCopy } from './local-copy.ts'
-import { keyOf, STREAMS_GATE } from './records.ts'
+import type { CatalogChanges } from './changes.ts'
+import type { CatalogCopy } from './copy.ts'
+import { type CatalogEntry, keyOf } from './kind.ts'
 
-interface FinisherParts {
-  copy: LocalCopy
-  changes: StreamChanges
-  configured: ConfiguredStreams
+interface FinisherParts<Entry extends CatalogEntry> {
+  copy: CatalogCopy<Entry>
+  changes: CatalogChanges<Entry>
+  configured: { pending(): string[]; store(key: string): Promise<void> }
   leadsMetadata(): boolean
   clock: Clock
   log: Logger
@@ -21,25 +20,25 @@ const CHECK_MS = 500
 const GRACE_MS = 2_000
 
 /**
- * Stores the streams of this node's configuration. On the leader of the metadata range, it also finishes the changes that
+ * Stores the definitions of this node's configuration. On the leader of the metadata range, it also finishes the changes that
  * other nodes left incomplete. No timer runs while nothing is incomplete.
  */
-export class ChangeFinisher {
-  readonly #parts: FinisherParts
+export class ChangeFinisher<Entry extends CatalogEntry> {
+  readonly #parts: FinisherParts<Entry>
   readonly #timer: DeadlineTimer
   readonly #tasks: RetriedTasks
   readonly #onConfigured: (() => void)[] = []
   #isRunning = false
 
-  constructor(parts: FinisherParts) {
+  constructor(parts: FinisherParts<Entry>) {
     const { copy, clock, log } = parts
     this.#parts = parts
     this.#timer = new DeadlineTimer(clock, () => this.#reconcile())
     this.#tasks = new RetriedTasks({
       clock,
-      blocked: () => (copy.isEnabled ? null : `the feature gate "${STREAMS_GATE}" is not open yet`),
+      blocked: () => (copy.isEnabled ? null : `the feature gate "${copy.kind.gate}" is not open yet`),
       warn: (task, reason) => {
-        if (this.#isRunning) log.warn({ task, reason }, 'Cannot apply a change to a stream yet: retrying')
+        if (this.#isRunning) log.warn({ task, reason }, `Cannot apply a change to a ${copy.kind.noun} yet: retrying`)
       },
       attempted: () => this.schedule(),
     })
@@ -61,7 +60,7 @@ export class ChangeFinisher {
     if (this.#isRunning) this.#timer.at(this.#parts.clock.monotonic() + delayMs)
   }
 
-  /** Waits until the streams of this node's configuration are recording, for at most `msMax`. */
+  /** Waits until the definitions of this node's configuration are in effect, for at most `msMax`. */
   async configured(msMax: number): Promise<void> {
     if (!this.#isRunning || this.#parts.configured.pending().length === 0) return
     await within(this.#parts.clock, msMax, new Promise<void>((resolve) => this.#onConfigured.push(resolve)))

@@ -1,0 +1,127 @@
+import { BrokerError, errorMessage } from '../../base/errors.ts'
+import type { CountLimit, MetaSettings } from '../controller/meta-settings.ts'
+import type { SettingChange } from '../meta/index.ts'
+import type { CatalogCopy } from './copy.ts'
+import { type CatalogEntry, type CatalogKind, keyOf, type Named, titleOf } from './kind.ts'
+
+/** Maximum compare-and-set attempts for one change. Nodes that start together conflict, as each stores its file. */
+export const ATTEMPTS_MAX = 16
+export const ID_LENGTH = 12
+
+/** Changes the records of a catalog with compare-and-set. A subclass makes the data of its kind match them. */
+export abstract class CatalogChanges<Entry extends CatalogEntry> {
+  readonly #copy: CatalogCopy<Entry>
+  readonly #kind: CatalogKind<Entry>
+  readonly #settings: MetaSettings
+
+  constructor(copy: CatalogCopy<Entry>, settings: MetaSettings) {
+    this.#copy = copy
+    this.#kind = copy.kind
+    this.#settings = settings
+  }
+
+  /**
+   * Makes the data match a record, and stores that it does. It follows concurrent changes, and returns the latest record,
+   * or null if it was deleted meanwhile.
+   */
+  abstract apply(record: Entry): Promise<Entry | null>
+
+  protected abstract deleteData(tombstone: Entry): Promise<void>
+
+  /** Reads a record from the leader of the metadata range. */
+  async read(key: string): Promise<Entry | null> {
+    return (await this.#readVersioned(key)).record
+  }
+
+  /**
+   * Updates a stored record. `edit` returns the new record, the same one to change nothing, or null to delete it. A
+   * record that is deleted or replaced by one with another id leaves a tombstone. After a concurrent change, `edit` is
+   * called again.
+   */
+  async change<Result extends Entry | null>(
+    key: string,
+    edit: (stored: Entry | null) => Result | Promise<Result>,
+  ): Promise<Result> {
+    const { noun, gate, section, tombstones, encode } = this.#kind
+    await this.#settings.requireGate(gate, `${titleOf(this.#kind)}s are not enabled yet`)
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const { record, version } = await this.#readVersioned(key)
+      const next: Result = await edit(record)
+      if (next === record) return next
+      const changes: SettingChange[] = [{ section, name: key, value: next && encode(next), expected: version }]
+      if (record !== null && record.id !== next?.id)
+        changes.push({ section: tombstones, name: record.id, value: encode(record), expected: null })
+      const limits = record === null && next !== null ? this.#limitsOf(next) : []
+      if (await this.#settings.write(noun, changes, limits)) return next
+    }
+    throw this.busy(key)
+  }
+
+  /** Finishes a delete. */
+  async purge(tombstone: Entry): Promise<void> {
+    const { noun, tombstones: section } = this.#kind
+    await this.deleteData(tombstone)
+    await this.#settings.write(noun, [{ section, name: tombstone.id, value: null, expected: null }])
+  }
+
+  /** Like {@link apply}, with errors for the user who has requested the change. */
+  async applyRequested(record: Entry): Promise<Entry> {
+    const subject = this.#subjectOf(record.name)
+    const latest = await this.apply(record).catch((error: unknown) =>
+      unfinished(`${subject} is stored, but not in effect yet`, error),
+    )
+    if (latest !== null) return latest
+    throw new BrokerError('CONFLICT', `${subject} was deleted by a concurrent request`)
+  }
+
+  /** Like {@link purge}, with errors for the user who has requested the change. */
+  purgeRequested(record: Entry): Promise<void> {
+    return this.purge(record).catch((error: unknown) =>
+      unfinished(`${this.#subjectOf(record.name)} is deleted, but its messages are not yet`, error),
+    )
+  }
+
+  /** Returns the record, or throws if a configuration file defines it. */
+  editable(record: Entry): Entry {
+    if (this.#copy.declarers(record).length === 0) return record
+    throw new BrokerError(
+      'CONFLICT',
+      `${this.#subjectOf(record.name)} is defined in a node's configuration file: change or remove it there, and reload`,
+    )
+  }
+
+  protected busy(key: string): BrokerError {
+    return new BrokerError('OVERLOADED', `${this.#subjectOf(key)} is being changed concurrently; try again`)
+  }
+
+  #subjectOf(name: string): string {
+    return `${titleOf(this.#kind)} "${name}"`
+  }
+
+  #limitsOf({ tenant, name }: Named): CountLimit[] {
+    const { noun, section } = this.#kind
+    const limit = (who: string, prefix: string, countMax: number): CountLimit => {
+      const refusal = `Cannot create ${noun} "${name}": ${who} has the maximum of ${countMax}; delete one first`
+      return { section, prefix, countMax, refusal }
+    }
+    return [
+      limit('the cluster', '', this.#kind.countMax),
+      limit(`tenant "${tenant}"`, keyOf({ tenant, name: '' }), this.#kind.perTenantMax),
+    ]
+  }
+
+  async #readVersioned(key: string): Promise<{ record: Entry | null; version: number }> {
+    const setting = await this.#settings.read(this.#kind.section, key)
+    if (setting === null) return { record: null, version: 0 }
+    const record = this.#kind.decode(setting.value)
+    if (record !== null) return { record, version: setting.version }
+    throw new BrokerError(
+      'CONFLICT',
+      `${this.#subjectOf(key)} was stored by a newer version of FlockMQ; send the request to an upgraded node`,
+    )
+  }
+}
+
+function unfinished(what: string, cause: unknown): never {
+  throw new BrokerError('UNAVAILABLE', `${what}; the cluster keeps trying. Cause: ${errorMessage(cause)}`, { cause })
+}

@@ -1,0 +1,45 @@
+/**
+ * A catalog keeps the named definitions of one kind, such as streams, in the cluster metadata. A change is stored first
+ * and applied afterwards, in idempotent steps, so any node can finish what another began.
+ *
+ *     section      <tenant>/<name>   a record
+ *     tombstones   <id>              a deleted record whose data may still exist
+ */
+import type { Gate } from '../../base/feature-gates.ts'
+import type { NodeId, TenantId } from '../../base/ids.ts'
+
+export interface Named {
+  tenant: TenantId
+  name: string
+}
+
+export interface CatalogEntry extends Named {
+  /** Distinguishes the record from earlier ones with its name. */
+  id: string
+  /** `starting` until the record has been applied. */
+  state: string
+  /** The nodes whose configuration file has the definition. */
+  declaredBy: readonly NodeId[]
+}
+
+export interface CatalogKind<Entry extends CatalogEntry> {
+  /** Names the kind in messages and log fields, such as `stream`. */
+  noun: string
+  gate: Gate
+  section: string
+  tombstones: string
+  countMax: number
+  perTenantMax: number
+  encode(record: Entry): Uint8Array
+  /** Returns null if this release cannot read the record. */
+  decode(value: Uint8Array): Entry | null
+}
+
+export function keyOf({ tenant, name }: Named): string {
+  return `${tenant}/${name}`
+}
+
+/** Returns the noun for the start of a sentence. */
+export function titleOf({ noun }: { noun: string }): string {
+  return noun[0]!.toUpperCase() + noun.slice(1)
+}
