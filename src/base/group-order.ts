@@ -29,18 +29,27 @@ interface OrderSettings {
 
 const parsedKeys = new WeakMap<readonly string[], ReadonlyMap<string, OrderBy>>()
 
-/** Returns what a group orders by, or undefined if it keeps no order. */
+/**
+ * Returns what a group orders by, or undefined if it keeps no order.
+ * @param declared the group's definition, which overrides the tenant's settings
+ */
 export function orderOf(
   { group, ordered }: Pick<SharedFilter, 'group' | 'ordered'>,
   { orderedGroups, groupOrderKeys }: OrderSettings,
+  declared?: { orderKey: OrderKey },
 ): OrderBy | undefined {
+  if (declared !== undefined) return orderByOf(declared.orderKey)
   const listed = groupOrderKeys.length === 0 ? undefined : parse(groupOrderKeys).get(group)
   if (listed !== undefined) return listed
   return ordered || (orderedGroups.length > 0 && orderedGroups.includes(group)) ? BY_PUBLISHER : undefined
 }
 
-export function keepsOrder(group: Pick<SharedFilter, 'group' | 'ordered'>, settings: OrderSettings): boolean {
-  return orderOf(group, settings) !== undefined
+export function keepsOrder(
+  group: Pick<SharedFilter, 'group' | 'ordered'>,
+  settings: OrderSettings,
+  declared?: { orderKey: OrderKey },
+): boolean {
+  return orderOf(group, settings, declared) !== undefined
 }
 
 /** Returns a message's ordering key. A topic that lacks the level is its own key. */

@@ -55,13 +55,16 @@ function readOption(key: string, spec: ScalarOption, given: unknown, problems: O
   return parsed.value
 }
 
-/** Returns why no message could match a topic filter, or null. */
-export function filterProblem(filter: string): string | null {
+/**
+ * Returns why no message could match a topic filter, or null.
+ * @param ifList the advice for a text that looks like several filters
+ */
+export function filterProblem(filter: string, ifList: string): string | null {
   const [level = ''] = filter.split('/', 1)
   if (UNROUTED_LEVELS.includes(level)) return `must not begin with ${level}: give the topics on which messages arrive`
   return isValidTopicFilter(filter) && !/\p{Surrogate}/u.test(filter)
     ? null
-    : `is not a valid topic filter: ${filter.includes(',') ? 'give each filter of a list separately' : '+ and # must fill a whole level, and # must be last'}`
+    : `is not a valid topic filter: ${filter.includes(',') ? ifList : '+ and # must fill a whole level, and # must be last'}`
 }
 
 export function quoted(text: string): string {

@@ -11,6 +11,7 @@ import { parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
 import { SECRETS_MAX } from '../cluster/underlay/shell/keyring.ts'
 import { CONNECTORS_MAX, checkDefinition, isConnectorName, NAME_RULE } from '../connectors/definition.ts'
 import { checkSink } from '../events/sinks/filter.ts'
+import { checkConfiguredGroups } from '../groups/definition.ts'
 import { checkTrustedProxies } from '../mqtt/listener/trusted-proxies.ts'
 import { servesHttp, usesTls, usesWebSocket } from '../mqtt/listener/types.ts'
 import {
@@ -44,6 +45,7 @@ export function checkRules(config: Config): string[] {
   problems.push(
     ...checkConnectors(config),
     ...checkStreams(config),
+    ...checkConfiguredGroups(config.groups),
     ...checkWorkers(config),
     ...checkListenerAuth(config),
   )

@@ -4,6 +4,7 @@ import type { GroupOption, OptionTable, OptionValues } from '../base/option.ts'
 import { ROLES } from '../cluster/roles.ts'
 import type { ConnectorDefinition } from '../connectors/contract.ts'
 import { CONNECTORS_OPTION } from '../connectors/definition.ts'
+import { GROUPS_OPTION } from '../groups/definition.ts'
 import { STREAMS_OPTION } from '../stream/index.ts'
 import { SETTINGS } from '../tenant/settings.ts'
 import { API_OPTIONS } from './schema-api.ts'
@@ -154,6 +155,7 @@ export const SCHEMA = {
   },
   connectors: { ...CONNECTORS_OPTION, reload: 'always' },
   streams: { ...STREAMS_OPTION, reload: 'always' },
+  groups: { ...GROUPS_OPTION, reload: 'always' },
   rules: RULES_OPTION,
   dist: { type: 'group', sentence: 'Replication of subscriptions.', options: RANGE_OPTIONS },
   inbox: { type: 'group', sentence: 'Replication of persistent sessions and their queues.', options: RANGE_OPTIONS },

@@ -50,10 +50,13 @@ function checkPostgresUrls(config: Config): string[] {
   })
 }
 
-function checkFilters({ streams, connectors }: Config): string[] {
+function checkFilters({ streams, groups, connectors }: Config): string[] {
   return [
     ...Object.entries(streams).flatMap(([name, { filters }]) =>
       filters.flatMap((filter) => strayWarnings(`streams.${name}.filters:`, filter, findStrayInFilter)),
+    ),
+    ...Object.entries(groups).flatMap(([name, { filter }]) =>
+      strayWarnings(`groups.${name}.filter:`, filter ?? '', findStrayInFilter),
     ),
     ...Object.entries(connectors).flatMap(([name, definition]) =>
       ruleFilterWarnings(definition).map((warning) => `connectors.${name}.${warning}`),

@@ -150,6 +150,7 @@ export interface Inbox {
   readonly acceptsSubscriptionSettings?: boolean
 
   readonly connectors: ConnectorInboxes
+  readonly declared: DeclaredGroups
 
   /** Lists stored sessions page by page, in key order. */
   list(tenant: TenantId, page: InboxPage): Promise<{ heads: InboxHead[]; next: InboxId | null }>
@@ -514,6 +515,8 @@ export interface InsertTarget {
   copies?: readonly InsertCopy[]
   /** True for a QoS 0 copy that follows another target for the same queue, and must not be taken for its duplicate. */
   isCopy?: boolean
+  /** The queue is a declared group's, which also stores every QoS 0 message. */
+  isDeclared?: true
   /** For the queue of a group that keeps order: what it orders by. */
   orderBy?: OrderBy
 }
@@ -530,6 +533,14 @@ export type InsertResult = 'congested' | 'ok' | 'absent' | 'dropped' | 'repeated
 
 /** Why a group's member cannot take a message. */
 export type DeclineReason = 'not-authorized' | 'too-large'
+
+/** The declared groups that this process knows. It may lag behind the catalog. */
+export interface DeclaredGroups {
+  /** Returns the same object until the definition changes. */
+  of(tenant: TenantId, group: SharedFilter): GroupSettings | undefined
+  /** Returns the filter of the declared group with this name. */
+  filterOf(tenant: TenantId, name: string): string | undefined
+}
 
 export interface FeedOptions {
   /** Maximum number of queue entries that are sent to the client and not yet acknowledged. At most 32,767. */

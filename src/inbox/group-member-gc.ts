@@ -96,8 +96,8 @@ export class GroupMemberGc {
     const stored = reader.get(withKind(start, KIND_GROUP))
     const group = parseGroupInbox(parseStart(start))
     if (stored === undefined || group === null) return
-    const { members } = decodeGroup(stored)
-    if (members.length === 0) await this.#endIfOrphaned(start, group)
+    const { members, declared } = decodeGroup(stored)
+    if (members.length === 0 && declared === undefined) await this.#endIfOrphaned(start, group)
     for (const member of members) {
       if (isTransientMember(member)) continue
       const session = { tenant: group.tenant, inbox: member.inbox as InboxKey['inbox'] }

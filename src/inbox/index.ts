@@ -7,6 +7,7 @@ import { QueueMetrics } from './backlog/metrics.ts'
 import { withBacklogQueries } from './backlog/queries.ts'
 import type { Inbox, InboxUsageByTenant } from './contract.ts'
 import { DeadLetterClient } from './dead-letter-client.ts'
+import type { DeclaredQueues } from './declared-queues.ts'
 import { InboxExporter } from './export.ts'
 import { INDEXED_SWEEP } from './features.ts'
 import type { InboxRanges } from './feed/types.ts'
@@ -41,15 +42,17 @@ export {
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
 export type { DeadLetterClient } from './dead-letter-client.ts'
+export type { DeclaredQueues } from './declared-queues.ts'
 export type { ExportedInbox, InboxExporter } from './export.ts'
-export { BACKUP_GATE, GROUP_PARTITIONS, SESSION_OWNERS } from './features.ts'
+export { BACKUP_GATE, DECLARED_GROUPS, GROUP_PARTITIONS, SESSION_OWNERS } from './features.ts'
 export { StorageWindow } from './feed/storage-window.ts'
 export type { InboxRanges } from './feed/types.ts'
 export type { Incarnations, LeasePorts } from './leases/contract.ts'
 export { SLEPT_MS } from './leases/lease-holder.ts'
 export { legacyInbox, serveLegacyInbox } from './legacy.ts'
 export type { GroupDivider } from './partitions/divider.ts'
-export { deleteSubscription } from './reconcile/routes.ts'
+export { restoreDeclaration, storedDeclaration } from './reconcile/declared.ts'
+export { deleteSubscription, groupRoute } from './reconcile/routes.ts'
 export type { InboxRestorer, RestorePart } from './restore.ts'
 export { InboxServer } from './server.ts'
 export { FREE_MS } from './session-ownership.ts'
@@ -90,6 +93,7 @@ export interface InboxOptions extends Omit<InboxStoreClientOptions, 'ranges' | '
  */
 export function createInbox(options: InboxOptions): Inbox & {
   readonly stored: InboxUsageByTenant
+  readonly declared: DeclaredQueues
   readonly exporter: InboxExporter
   readonly restorer: InboxRestorer
   readonly filling: FillingQueues

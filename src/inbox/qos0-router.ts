@@ -141,6 +141,11 @@ export class Qos0Router implements InsertLog {
    */
   deliverQos0(tenant: TenantId, insert: Insert, target: InsertTarget, done: ResultCallback): InsertResult | null {
     const { observer, scheduler, feedOf } = this.#options
+    if (target.isDeclared) {
+      const command = toCommand(tenant, insert, target)
+      this.mutateWith(command.key, command, (error, response) => done(error, response as InsertResult | null))
+      return null
+    }
     if (observer.isOnlyReplica && scheduler.watching === 0 && !target.inbox.startsWith(GROUP_MARK)) {
       const feed = feedOf(tenant, target.inbox)
       if (feed?.isOpen && !this.#inboxes.has(feed.name) && deliverToFeed(feed, insert.message, target, 0)) return 'ok'

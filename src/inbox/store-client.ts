@@ -64,6 +64,8 @@ import { FeedWatchServer } from './feed/remote/watch-server.ts'
 import { FeedScheduler } from './feed/scheduler.ts'
 import { SessionFeed } from './feed/session-feed.ts'
 import type { InboxRanges, RunningFeed } from './feed/types.ts'
+import { DeclaredQueues } from './declared-queues.ts'
+import { QUEUE_UPKEEP } from './features.ts'
 import { FullQueues } from './full-queues.ts'
 import { GroupMemberGc } from './group-member-gc.ts'
 import { type InsertDone, insertAll } from './insert.ts'
@@ -75,12 +77,12 @@ import { throughPartitions } from './partitions/tree.ts'
 import { Qos0Router } from './qos0-router.ts'
 import { SessionLookups } from './session-lookups.ts'
 import { SessionOwnership } from './session-ownership.ts'
-import type { Command, DetachCommand, Fenced, InboxQueryResult, Response } from './store/command.ts'
+import type { Command, DetachCommand, Fenced, InboxQueryResult, JoinCommand, Response } from './store/command.ts'
 import { NO_MEMBER } from './store/group.ts'
 import { partitionStart } from './store/partitions.ts'
 import type { PresenceRecord } from './store/presence-record.ts'
 import { decodeEntry } from './store/queue-entry-codec.ts'
-import { decodeWill, type StoredWill } from './store/records.ts'
+import { decodeWill, NO_CONNECTION, type StoredWill } from './store/records.ts'
 import {
   GROUP_MARK,
   groupInbox,
@@ -145,6 +147,7 @@ export class InboxStoreClient implements Inbox {
   readonly lease: LeaseWatch
   readonly stored: InboxUsageByTenant
   readonly connectors: ConnectorInboxClient
+  readonly declared: DeclaredQueues
   readonly fullQueues: FullQueues
   readonly #ranges: InboxRanges
   readonly #observer: InboxObserver
@@ -186,6 +189,9 @@ export class InboxStoreClient implements Inbox {
     this.lease = leases.holder
     this.#ownership = new SessionOwnership({ ranges, clock, random, scheduler, leases: leases.holder })
     this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, clock, node })
+    this.declared = new DeclaredQueues(ranges, (name) => {
+      for (const feed of [...(observer.groups.get(name) ?? [])]) feed.membership.renew?.()
+    })
     this.fullQueues = new FullQueues(ranges, clock)
     this.#lookups = new SessionLookups(ranges, clock)
     this.#ranges = ranges
@@ -461,14 +467,16 @@ export class InboxStoreClient implements Inbox {
     const inbox = groupInbox(group)
     const key = inboxStart(group.tenant, inbox)
     const limits = { ...this.#storable(own), filtersMax: own.groupMembersMax ?? 0 }
-    const command = {
+    const command: JoinCommand = {
       type: 'join',
       key,
       member: member.inbox,
       incarnation: member.incarnation,
       options,
       limits,
-    } as const
+    }
+    if (this.#isOpen(QUEUE_UPKEEP)) command.evicts = true
+    if (command.evicts && member.connection !== NO_CONNECTION) command.isConnected = true
     const response = await this.#mutateAll(command)
     if (response === 'quota') {
       const text = `Cannot join shared group "${group.group}": it has reached its limit of ${own.groupMembersMax} sessions (groupMembersMax)`

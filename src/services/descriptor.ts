@@ -39,6 +39,8 @@ export interface ServiceDescriptor {
   sections?: readonly StoredSection[]
   /** How the service's data is backed up and restored. For one of its `sections`, use `sectionStage`. */
   backup?: BackupStage
+  /** For a service without a key space: stores lost records again, before and after a mend reconciles the key spaces. */
+  mend?: { before(mend: Mend): void; after(mend: Mend): void }
   /** Opens the service in one process of a node, which may be a worker. The router does not exist yet. */
   open(context: ServiceContext): RunningService
 }

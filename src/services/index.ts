@@ -1,5 +1,6 @@
 import { delayedService } from '../delayed/service/index.ts'
 import { distService } from '../dist/service/index.ts'
+import { groupsService } from '../groups/service/index.ts'
 import { inboxService } from '../inbox/service/index.ts'
 import { presenceService } from '../presence/service/index.ts'
 import { retainService } from '../retain/service/index.ts'
@@ -14,6 +15,7 @@ const REGISTERED = [
   retainService,
   delayedService,
   streamService,
+  groupsService,
   presenceService,
   rulesService,
 ] as const

@@ -116,7 +116,7 @@ export function checkStreamOptions({ tenant, filters }: StreamOptions): OptionPr
   const problem = sizeProblem(filters)
   if (problem !== null) return [...problems, { key: 'filters', problem }]
   for (const filter of filters) {
-    const problem = filterProblem(filter)
+    const problem = filterProblem(filter, 'give each filter of a list separately')
     if (problem !== null) problems.push({ key: 'filters', problem: `${quoted(filter)} ${problem}` })
   }
   return problems

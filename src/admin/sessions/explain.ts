@@ -1,6 +1,6 @@
 import { keepsOrder } from '../../base/group-order.ts'
 import type { InboxId, NodeId, TenantId } from '../../base/ids.ts'
-import { groupInbox, type InboxClient, inboxStart } from '../../inbox/index.ts'
+import { type DeclaredGroups, groupInbox, type InboxClient, inboxStart } from '../../inbox/index.ts'
 import type { ReportedRange } from '../../kv/controller/store-reports.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { MqttServiceClient } from '../../mqtt/index.ts'
@@ -17,6 +17,7 @@ export interface ExplainOptions {
   settings: Pick<SettingsSource, 'of'>
   dist: Pick<Stub<DistRpc>, 'match'>
   inbox: Pick<InboxClient, 'head' | 'groupQueue'>
+  declared?: DeclaredGroups
   /** Returns the status of each range that stores persistent sessions, as gossiped by the range's leader. */
   gossiped(): readonly ReportedRange[]
 }
@@ -157,7 +158,8 @@ export class Explain {
     const parts = members.map(({ nodeId, count }): GroupPart => {
       return nodeId === null ? { node: null, members: null } : { node: names.of(nodeId), members: count }
     })
-    const isOrdered = keepsOrder({ group, ordered }, this.#options.settings.of(tenant))
+    const declared = this.#options.declared?.of(tenant, { group, filter, ordered })
+    const isOrdered = keepsOrder({ group, ordered }, this.#options.settings.of(tenant), declared)
     const receiver = { kind: 'group', filter, group, ordered: isOrdered, members: parts } as const
     if (!members.some(({ nodeId }) => nodeId === null)) return { ...receiver, ...NO_QUEUE }
     const name = groupInbox({ tenant, group, filter, ordered })

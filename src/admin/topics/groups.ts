@@ -41,7 +41,7 @@ export interface GroupView extends SharedFilter {
 
 export interface SharedGroupsParts {
   nodes: TopicsClient
-  inbox: Pick<Inbox, 'queued'>
+  inbox: Pick<Inbox, 'queued' | 'declared'>
   names: Pick<NodeNames, 'of'>
   settings: Pick<SettingsSource, 'of'>
 }
@@ -94,7 +94,7 @@ export class SharedGroups {
     return {
       subscription,
       ...shared,
-      ordered: keepsOrder(shared, this.#parts.settings.of(tenant)),
+      ordered: keepsOrder(shared, this.#parts.settings.of(tenant), this.#parts.inbox.declared.of(tenant, shared)),
       total: stored === undefined ? null : stored.total + clean,
       online: stored === undefined ? null : stored.online + clean,
       members: members

@@ -168,11 +168,16 @@ export class GroupDivider {
     const { ranges, log } = this.#options
     const key = keyOf(name)
     const plan = await ranges.mutate(key, { type: 'divide', key, step: 'plan', depth }, { independent: true })
-    if (typeof plan !== 'object' || plan.type !== 'planned' || plan.members.length === 0) return
+    if (typeof plan !== 'object' || plan.type !== 'planned') return
+    const { limits, definition } = plan
+    if (definition === undefined && plan.members.length === 0) return
     const root = rootOf(name)
     const partition = partitionIn(name) + 2 ** depth
     const child = partitionStart(root, partition)
-    const { limits } = plan
+    if (definition !== undefined) {
+      const response = await ranges.mutate(child, { type: 'declare', key: child, limits, ...definition })
+      if (typeof response !== 'object' || response.type !== 'declared') return
+    }
     await Promise.all(plan.members.map((each) => ranges.mutate(child, { type: 'join', key: child, ...each, limits })))
     await this.#shareLimits(root)
     if ((await ranges.mutate(key, { type: 'divide', key, step: 'cut', depth }, { independent: true })) !== 'done')

@@ -4,7 +4,7 @@ import type { Bounds } from '../../kv/engine/engine.ts'
 import { demand, type Pass } from '../../kv/range/reconcile.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'
 import { assignedIn } from '../store/assignments.ts'
-import { decodeGroup, encodeGroup } from '../store/group-record.ts'
+import { decodeGroup, decodeGroupTombstone, encodeGroup } from '../store/group-record.ts'
 import { decodePresenceRecord, encodePresenceRecord } from '../store/presence-record.ts'
 import { decodeEntry, failureOf, isReleased } from '../store/queue-entry-codec.ts'
 import {
@@ -32,6 +32,7 @@ import {
   KIND_QUEUE_STATE,
   KIND_RESTORE,
   KIND_SESSION,
+  KIND_UNDECLARED,
   KIND_WILL,
   PART_ASSIGNED,
   PART_DEAD,
@@ -71,6 +72,7 @@ const SINGLES = {
   will: { kind: KIND_WILL, decode: decodeWill, encode: null },
   numbers: { kind: KIND_NUMBERS, decode: decodeNumbers, encode: encodeNumbers },
   group: { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup },
+  undeclared: { kind: KIND_UNDECLARED, decode: decodeGroupTombstone, encode: null },
   connector: { kind: KIND_CONNECTOR, decode: decodeConnector, encode: encodeConnector },
   restoreMark: { kind: KIND_RESTORE, decode: decodeRestoreMark, encode: null },
   presence: { kind: KIND_PRESENCE, decode: decodePresenceRecord, encode: encodePresenceRecord },

@@ -118,8 +118,10 @@ export function deleteSubscription(mend: Mend, { tenant, inbox }: InboxKey, inca
 }
 
 /** Returns the incarnation of a shared subscription's queue as its route names it. */
-export function routedIncarnation({ pass: { scope }, owner }: Inbox): number | null {
+export function routedIncarnation({ pass: { scope }, owner, records }: Inbox): number | null {
   const group = parseGroupInbox(owner)
+  // The route of a deleted group is about to be removed.
+  if (records.undeclared !== null && records.group === null) return null
   if (group === null || scope.readerOf === undefined) return null
   return findRoute(scope.readerOf('dist'), groupRoute(group, 0))?.incarnation ?? null
 }
@@ -143,7 +145,8 @@ function routeOf({ tenant, inbox }: InboxKey, incarnation: number, { filter, opt
   return { tenant, filter, receiver: { kind: 'inbox', inbox, options }, incarnation }
 }
 
-function groupRoute(key: GroupKey, incarnation: number): Route {
+/** Returns the route to a group's queue. */
+export function groupRoute(key: GroupKey, incarnation: number): Route {
   const { tenant, filter, group, ordered } = key
   const member = { kind: 'inbox', inbox: groupInbox(key), incarnation } as const
   return { tenant, filter, receiver: { kind: 'group', group, ordered, member }, incarnation }

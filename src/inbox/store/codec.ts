@@ -20,13 +20,14 @@ import type {
   Command,
   DetachCommand,
   InsertCommand,
+  JoinCommand,
   MemberOpenCommand,
   MemberTrimCommand,
   RestoreCommand,
   RestoredSession,
   TrimCommand,
 } from './command.ts'
-import { readProgress, writeProgress } from './group-record.ts'
+import { readDeclaration, readProgress, writeDeclaration, writeProgress } from './group-record.ts'
 import { PARTITIONS_MAX } from './partitions.ts'
 import { readReason, writeReason } from './presence-record.ts'
 import { decodeSubscription, encodeSubscription, readPosition, writePosition } from './records.ts'
@@ -81,6 +82,8 @@ const TYPES: readonly Command['type'][] = [
   'set-share',
   'dead-letters',
   'member-timeout',
+  'declare',
+  'undeclare',
 ]
 /**
  * The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). Its depth is
@@ -124,6 +127,9 @@ const TOO_LARGE = 2 ** 52
  * member's demand (feature gate `delivery-windows`).
  */
 const EXTENDED = 2 ** 32
+/** These are added to the member limit of a `join` (feature gate `queue-upkeep`). */
+const JOIN_EVICTS = 2 ** 32
+const JOIN_CONNECTED = 2 ** 33
 
 export function encodeCommands(commands: readonly Command[]): Uint8Array {
   const messages: Message[] = []
@@ -237,6 +243,13 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
     case 'divide':
       writer.u8(command.step === 'cut' ? 1 : 0)
       return writer.u8(command.depth)
+    case 'declare':
+      writeDeclaration(writer, command.declared)
+      writeLimits(writer, command.limits)
+      return writeOptional(writer, command.orderBy)
+    case 'undeclare':
+      writer.varint(command.version)
+      return writeLimits(writer, command.limits)
     case 'set-share':
       return writer.varint(command.share)
     case 'confirm-refusal':
@@ -274,7 +287,8 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
   if (command.type === 'join') {
     writer.varint(command.incarnation)
     writer.bytes(encodeSubscription(command.options, false))
-    return writeLimits(writer, command.limits)
+    const flags = (command.evicts ? JOIN_EVICTS : 0) + (command.isConnected ? JOIN_CONNECTED : 0)
+    return writeLimits(writer, { ...command.limits, filtersMax: command.limits.filtersMax + flags })
   }
   if (command.type === 'leave') return writeOptional(writer, command.incarnation)
   writer.text(command.connection)
@@ -518,6 +532,10 @@ function readCommand(
       return readRestore(reader, key)
     case 'divide':
       return { type, key, step: reader.u8() === 1 ? 'cut' : 'plan', depth: reader.u8() }
+    case 'declare':
+      return { type, key, declared: readDeclaration(reader), limits: readLimits(reader), orderBy: readOptional(reader) }
+    case 'undeclare':
+      return { type, key, version: reader.varint(), limits: readLimits(reader) }
     case 'set-share':
       return { type, key, share: reader.varint() }
     case 'confirm-refusal':
@@ -547,7 +565,19 @@ function readMemberCommand(reader: RecordReader, type: MemberCommand['type'], ke
   const member = reader.text()
   if (type === 'join') {
     const incarnation = reader.varint()
-    return { type, key, member, incarnation, options: readOptions(reader), limits: readLimits(reader) }
+    const command: JoinCommand = {
+      type,
+      key,
+      member,
+      incarnation,
+      options: readOptions(reader),
+      limits: readLimits(reader),
+    }
+    const { filtersMax: flagged } = command.limits
+    if (flagged % JOIN_CONNECTED >= JOIN_EVICTS) command.evicts = true
+    if (flagged >= JOIN_CONNECTED) command.isConnected = true
+    command.limits.filtersMax = flagged % JOIN_EVICTS
+    return command
   }
   if (type === 'leave') return { type, key, member, incarnation: readOptional(reader) }
   const connection = reader.text()

@@ -27,7 +27,7 @@ import type {
 import type { FillingResult } from '../filling/ranking.ts'
 import type { ExportQuery, ExportResult } from './export-types.ts'
 import type { Failure } from './failure-record.ts'
-import type { MemberProgress } from './group-record.ts'
+import type { Declaration, MemberProgress } from './group-record.ts'
 import type { QueueLoad } from './queue-load.ts'
 import type { Holder } from './holders.ts'
 import type { PresenceRecord } from './presence-record.ts'
@@ -81,6 +81,8 @@ export type Command =
   /** The member may not receive this entry, which goes to another one (feature gate `group-selection`). */
   | (Member & { type: 'member-decline'; sequence: number; isTooLarge?: true })
   | DivideCommand
+  | DeclareCommand
+  | UndeclareCommand
   /** Sets the part of a group's limits that one partition may use (feature gate `group-partitions`). */
   | { type: 'set-share'; key: Uint8Array; share: number }
   | DueCommand
@@ -309,6 +311,25 @@ export interface DivideCommand {
   depth: number
 }
 
+/** Applies a definition to a partition of a group's queue (feature gate `declared-groups`). */
+export interface DeclareCommand {
+  type: 'declare'
+  key: Uint8Array
+  declared: Declaration
+  limits: InboxLimits
+  /** Null if the group keeps no order. */
+  orderBy: OrderBy | null
+}
+
+/** Deletes a partition of a group's queue, unless its definition has this version or a higher one. */
+export interface UndeclareCommand {
+  type: 'undeclare'
+  key: Uint8Array
+  version: number
+  /** The limits of the undeclared group in which the persistent members remain. */
+  limits: InboxLimits
+}
+
 /** A response of a divided queue's partition names its children. */
 export interface HasChildren {
   children?: number[]
@@ -412,6 +433,10 @@ export interface JoinCommand {
    * members; 0 means no limit.
    */
   limits: InboxLimits
+  /** In a full group, the member takes the place of an idle offline one (feature gate `queue-upkeep`). */
+  evicts?: true
+  /** The member is about to open its feed, so it is not idle (feature gate `queue-upkeep`). */
+  isConnected?: true
 }
 
 /**
@@ -465,7 +490,17 @@ export type Response =
   | OpenedResponse
   /** The insert was not stored, because the partition has been divided and now has this depth. */
   | { type: 'moved'; depth: number }
-  | { type: 'planned'; members: Pick<JoinCommand, 'member' | 'incarnation' | 'options'>[]; limits: InboxLimits }
+  | {
+      type: 'planned'
+      members: Pick<JoinCommand, 'member' | 'incarnation' | 'options'>[]
+      limits: InboxLimits
+      definition?: Pick<DeclareCommand, 'declared' | 'orderBy'>
+    }
+  | (HasChildren & { type: 'declared'; incarnation: number })
+  /** The queue has seen a later definition, or a later deletion. */
+  | { type: 'outdated'; versionMin: number }
+  /** `incarnation` is that of the queue that now has this name, if any. */
+  | (HasChildren & { type: 'undeclared'; endedIncarnation: number; incarnation: number | null })
   | (ConnectorInboxState & { type: 'configured' })
 
 export interface OpenedResponse extends HasChildren {
@@ -648,7 +683,7 @@ export type Effect =
   | { type: 'holders'; name: string; holders: readonly Holder[] }
   /** An operator has deleted entries that this connection's feed may hold, so the feed must end. */
   | { type: 'edited'; name: string; connection: string }
-  /** The member with this connection can read a further partition of its group's queue. */
+  /** The member with this connection must open again: its group's queue has a further partition, or another order. */
   | { type: 'divided'; name: string; connection: string }
   | { type: 'dead-letter'; key: Uint8Array; sequence: number; failure: Failure }
   | { type: 'queues'; changes: QueueChange[] }

@@ -19,6 +19,7 @@ import {
   setShare,
   trimMember,
 } from './group.ts'
+import { declare, undeclare } from './group-declaration.ts'
 import { presencePublished } from './presence.ts'
 import { receive, refuse, release } from './qos2.ts'
 import { query, scanOf } from './query.ts'
@@ -41,6 +42,8 @@ const ROUTE_COMMANDS: ReadonlySet<Command['type']> = new Set([
   'leave',
   'configure',
   'retire',
+  'declare',
+  'undeclare',
 ])
 
 /**
@@ -153,6 +156,10 @@ function apply(txn: InboxTxn, command: Command): Response {
       return editGroupDeadLetters(txn, command)
     case 'divide':
       return divideGroup(txn, command)
+    case 'declare':
+      return declare(txn, command)
+    case 'undeclare':
+      return undeclare(txn, command)
     case 'set-share':
       return setShare(txn, command)
     case 'due':

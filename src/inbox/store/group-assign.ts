@@ -3,6 +3,7 @@
  * describes the data model.
  */
 
+import type { OrderBy } from '../../base/group-order.ts'
 import { chooseLeastLoaded, totalCapacity } from './group-demand.ts'
 import { releaseChildIfDue } from './group-division.ts'
 import {
@@ -25,8 +26,14 @@ import type { QueueState } from './records.ts'
 import { sequenceOf } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
-/** Turns the order of a `$share` group on or off. Messages in flight stay with their members. */
-export function setListedOrdered(txn: InboxTxn, opened: GroupContext, isListed: boolean): void {
+/** Turns the order of a `$share` group on or off, and sets its key. Messages in flight stay with their members. */
+export function setOrder(txn: InboxTxn, opened: GroupContext, isListed: boolean, orderBy?: OrderBy): void {
+  setListedOrdered(txn, opened, isListed)
+  if (orderBy) opened.group.orderBy = orderBy
+  else delete opened.group.orderBy
+}
+
+function setListedOrdered(txn: InboxTxn, opened: GroupContext, isListed: boolean): void {
   if (isListed === (opened.group.isListedOrdered === true)) return
   opened.group.isListedOrdered = isListed
   if (isOrdered(opened)) return

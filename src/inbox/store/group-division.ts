@@ -5,6 +5,8 @@
  * 2. `cut`: the partition rejects inserts that name its old depth, so their nodes send them again by the new one.
  * 3. Release: members are notified to read the child, once the entries from before the cut cannot be overtaken.
  */
+import { BY_PUBLISHER, type OrderBy } from '../../base/group-order.ts'
+import type { QueueState } from './records.ts'
 import type { InboxLimits } from '../contract.ts'
 import type { DivideCommand, Response } from './command.ts'
 import {
@@ -17,7 +19,7 @@ import {
 } from './group-entries.ts'
 import { awaitsAcknowledgement } from './group-legacy-order.ts'
 import { waitingFor } from './group-ordered.ts'
-import { type Division, WHOLE_SHARE } from './group-record.ts'
+import { type Division, type SharedGroupRecord, WHOLE_SHARE } from './group-record.ts'
 import { childrenOf, firstDepth } from './partitions.ts'
 import { applyLimits } from './refusal.ts'
 import { isTransientMember, sequenceOf } from './schema.ts'
@@ -71,14 +73,24 @@ export function divide(opened: GroupContext, { step, depth }: DivideCommand): Re
     return 'done'
   }
   division.plannedDepth = depth + 1
-  const { refuses, dropNewest, queueQos0 } = queue.limits
-  const dropPolicy = refuses ? 'refuse' : dropNewest ? 'newest' : 'oldest'
   const members = group.members.filter((member) => !isTransientMember(member))
   return {
     type: 'planned',
     members: members.map(({ inbox: member, incarnation, options }) => ({ member, incarnation, options })),
-    limits: { messagesMax: division.messagesMax, bytesMax: division.bytesMax, dropPolicy, queueQos0, filtersMax: 0 },
+    limits: wholeLimitsOf(queue, group),
+    ...(group.declared && { definition: { declared: group.declared, orderBy: declaredOrderOf(group) } }),
   }
+}
+
+/** Returns the limits of the whole group, given one of its partitions. */
+export function wholeLimitsOf({ limits }: QueueState, { division }: SharedGroupRecord): InboxLimits {
+  const { messagesMax, bytesMax } = division ?? limits
+  const dropPolicy = limits.refuses ? 'refuse' : limits.dropNewest ? 'newest' : 'oldest'
+  return { messagesMax, bytesMax, dropPolicy, queueQos0: limits.queueQos0, filtersMax: 0 }
+}
+
+export function declaredOrderOf({ isListedOrdered, orderBy = BY_PUBLISHER }: SharedGroupRecord): OrderBy | null {
+  return isListedOrdered ? orderBy : null
 }
 
 export function releaseChildIfDue(txn: InboxTxn, opened: GroupContext): void {

@@ -70,9 +70,15 @@ export function assignEntry(
     name: inbox.name,
     member: member.inbox,
     connection: member.connection,
-    entry: forMember(txn.cache.decode(sequence, value), member),
+    entry: forMember(withGroupQos(opened.group, txn.cache.decode(sequence, value)), member),
   })
   return true
+}
+
+/** A declared group delivers at QoS 1 at most, so that any entry can move. A QoS 2 delivery that has begun is completed. */
+export function withGroupQos({ declared }: SharedGroupRecord, entry: FeedEntry): FeedEntry {
+  if (declared !== undefined && entry.qos === 2 && entry.packetId === 0) entry.qos = 1
+  return entry
 }
 
 /** Applies the subscription options of a shared subscription's member to a queued message. */

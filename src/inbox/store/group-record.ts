@@ -47,6 +47,15 @@ export interface Declaration extends Pick<GroupSettings, 'window' | 'ackTimeoutS
   version: number
 }
 
+/** What remains of a partition of a declared group that was deleted. */
+export interface GroupTombstone {
+  /** A definition must have a higher version. */
+  version: number
+  /** The incarnation of the deleted queue, and the depth that names its children. */
+  incarnation: number
+  depth: number
+}
+
 /** The stored fields of a declaration, in order. */
 const DECLARATION_FIELDS = ['version', 'window', 'ackTimeoutSeconds', 'attemptsMax'] as const
 
@@ -250,4 +259,18 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
     member.awaitedAcks = reader.varint()
   }
   return group
+}
+
+export function encodeGroupTombstone({ version, incarnation, depth }: GroupTombstone): Buffer {
+  const writer = new BinaryWriter(24)
+  writer.u8(VERSION)
+  writer.varint(version)
+  writer.varint(incarnation)
+  writer.u8(depth)
+  return writer.finish()
+}
+
+export function decodeGroupTombstone(bytes: Uint8Array): GroupTombstone {
+  const reader = open(bytes)
+  return { version: reader.varint(), incarnation: reader.varint(), depth: reader.u8() }
 }

@@ -15,9 +15,11 @@
  * A client with a clean session is a *transient* member, only while it is consuming and its node is not fenced. It
  * never creates a queue, and keeps one alive only until the queue is empty. Earlier releases do not support such
  * members, so they require the feature gate `transient-members`.
+ *
+ * A declared group takes its life, limits and order from its definition instead: see `group-declaration.ts`.
  */
 
-import type { FeedEntry } from '../contract.ts'
+import type { FeedEntry, InboxLimits } from '../contract.ts'
 import type { Assigned } from './assignments.ts'
 import type {
   Command,
@@ -33,11 +35,19 @@ import type {
 } from './command.ts'
 import { editDeadLetters } from './dead-letters.ts'
 import { admit } from './fencing.ts'
-import { assignAll, returnEntries, setListedOrdered, takeOffline } from './group-assign.ts'
+import { assignAll, returnEntries, setOrder, takeOffline } from './group-assign.ts'
 import { decline } from './group-decline.ts'
 import { hasSpareMember, recordDemand } from './group-demand.ts'
 import { applyGroupLimits, applyShare, childrenField, divide, newDivision } from './group-division.ts'
-import { assignedTo, assignmentsOf, forMember, type GroupContext, isOrdered, onlineMembers } from './group-entries.ts'
+import {
+  assignedTo,
+  assignmentsOf,
+  forMember,
+  type GroupContext,
+  isOrdered,
+  onlineMembers,
+  withGroupQos,
+} from './group-entries.ts'
 import { applyTerms } from './group-handover.ts'
 import { beginJoining } from './group-legacy-order.ts'
 import { rebalanceBacklogs, returnBacklog } from './group-ordered.ts'
@@ -56,6 +66,8 @@ import type { InboxTxn } from './transaction.ts'
 export const NO_MEMBER = ''
 
 const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
+/** The credit of a new member whose client is connected, until it opens its feed. */
+const OPENING = 1
 
 /**
  * Maximum number of clean sessions that may consume from one shared subscription's queue. The limit exists because all
@@ -76,48 +88,63 @@ const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptio
 
 export function join(txn: InboxTxn, command: JoinCommand): Response {
   const inbox = txn.inbox(command.key)
-  const { filtersMax: membersMax } = command.limits
-  const members = inbox.group.get()?.members.filter((member) => !isTransientMember(member)) ?? []
   const isRoot = inbox.partition === 0
-  if (
-    isRoot &&
-    membersMax > 0 &&
-    members.length >= membersMax &&
-    !members.some((each) => each.inbox === command.member)
-  ) {
-    return 'quota'
-  }
-  const known = inbox.queue.get()
-  const queue = known ?? newQueueState(nextIncarnation(txn), toQueueLimits(command.limits))
-  inbox.queue.set(queue)
-  const group: SharedGroupRecord = inbox.group.get() ?? { members: [], turn: 0, returned: 0 }
-  if (!isRoot) group.division ??= newDivision(inbox.partition, command.limits)
-  applyGroupLimits({ inbox, queue, group }, command.limits)
+  if (!makeRoom(txn, command) && isRoot) return 'quota'
+  const created = inbox.queue.get() === null
+  const opened = openOrCreateGroup(txn, command.key, command.limits)
+  const { queue, group } = opened
+  if (group.declared === undefined) applyGroupLimits(opened, command.limits)
   const { member: name, incarnation, options } = command
   const member = group.members.find((each) => each.inbox === name)
   if (member === undefined) {
-    group.members.push({ inbox: name, incarnation, options, connection: '', attachment: 0, ...OFFLINE })
+    group.members.push({ ...offlineMember(name, incarnation, options), credit: command.isConnected ? OPENING : 0 })
     if (isRoot) txn.count.members++
   } else if (member.incarnation <= incarnation) {
     if (member.incarnation < incarnation) member.attachment = 0
     member.incarnation = incarnation
     member.options = options
   }
-  inbox.group.set(group)
   return {
     type: 'joined',
     incarnation: queue.incarnation,
-    created: known === null,
+    created,
     ...childrenField(inbox.partition, group.division),
   }
 }
 
+export function offlineMember(inbox: string, incarnation: number, options: GroupMember['options']): GroupMember {
+  return { inbox, incarnation, options, connection: '', attachment: 0, ...OFFLINE }
+}
+
+/**
+ * Returns whether a joining member fits into the group's limit, after removing the idle members that joined first if
+ * necessary. Such a member keeps its subscription, and joins again when its client connects.
+ */
+function makeRoom(txn: InboxTxn, { key, member, limits, evicts }: JoinCommand): boolean {
+  const inbox = txn.inbox(key)
+  const group = inbox.group.get()
+  if (group === null || limits.filtersMax === 0 || group.members.some((each) => each.inbox === member)) return true
+  const persistent = group.members.filter((each) => !isTransientMember(each))
+  const excess = persistent.length + 1 - limits.filtersMax
+  if (excess <= 0) return true
+  const evicted = new Set(evicts ? persistent.filter(isIdle).slice(0, excess) : [])
+  if (evicted.size < excess) return false
+  group.members = group.members.filter((each) => !evicted.has(each))
+  if (inbox.partition === 0) txn.count.members -= excess
+  return true
+}
+
+/** Whether a member is offline, and no message waits for it. */
+function isIdle({ connection, node, credit, assigned, waiting }: GroupMember): boolean {
+  return connection === '' && assigned + waiting === 0 && !(node === '' && credit === OPENING)
+}
+
 export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }>): Response {
-  const opened = open(txn, command.key)
+  const opened = openGroup(txn, command.key)
   if (opened === null) return { type: 'left', endedIncarnation: null }
   const children = childrenField(opened.inbox.partition, opened.group.division)
   const member = opened.group.members.find((each) => each.inbox === command.member)
-  if (command.member === NO_MEMBER && opened.group.members.length === 0) endGroup(txn, opened)
+  if (command.member === NO_MEMBER && opened.group.members.length === 0 && !opened.group.declared) endGroup(txn, opened)
   // Ignore an outdated request to leave the shared subscription: it comes from an old session, and a newer session with
   // the same client id has joined since.
   if (member === undefined || (command.incarnation !== null && member.incarnation > command.incarnation)) {
@@ -129,7 +156,7 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
 
 /** Takes one step of a division, and releases the child if it is due. */
 export function divideGroup(txn: InboxTxn, command: DivideCommand): Response {
-  const opened = open(txn, command.key)
+  const opened = openGroup(txn, command.key)
   if (opened === null) return 'none'
   const response = divide(opened, command)
   assignAll(txn, opened)
@@ -137,7 +164,7 @@ export function divideGroup(txn: InboxTxn, command: DivideCommand): Response {
 }
 
 export function editGroupDeadLetters(txn: InboxTxn, command: DeadLettersCommand): Response {
-  const opened = open(txn, command.key)
+  const opened = openGroup(txn, command.key)
   if (opened?.queue.incarnation !== command.incarnation) return 'none'
   const response = editDeadLetters(txn, opened, command)
   assignAll(txn, opened)
@@ -145,15 +172,15 @@ export function editGroupDeadLetters(txn: InboxTxn, command: DeadLettersCommand)
 }
 
 export function setShare(txn: InboxTxn, { key, share }: Extract<Command, { type: 'set-share' }>): Response {
-  const opened = open(txn, key)
+  const opened = openGroup(txn, key)
   if (opened?.group.division === undefined) return 'none'
   applyShare(opened, share)
   return 'done'
 }
 
 export function setGroupLimits(txn: InboxTxn, { key, limits }: Extract<Command, { type: 'set-limits' }>): Response {
-  const opened = open(txn, key)!
-  applyGroupLimits(opened, limits)
+  const opened = openGroup(txn, key)!
+  if (opened.group.declared === undefined) applyGroupLimits(opened, limits)
   const { division } = opened.group
   return division === undefined ? 'done' : { type: 'limited', ...childrenField(opened.inbox.partition, division) }
 }
@@ -175,17 +202,18 @@ function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
  * more, deletes the subscription instead and returns its incarnation number.
  */
 function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
-  const { members, division } = opened.group
+  const { members, division, declared } = opened.group
   // An empty partition stays for clean members, because the others may have a backlog.
   const isDrained = opened.queue.messages === 0 && division === undefined
   // Clean members have not joined a child that was never read, so it waits for them until the root has ended.
   const isUnread = opened.inbox.partition > 0 && opened.queue.messages > 0 && !opened.group.followsDemand
-  if (members.length === 0 ? !isUnread : isDrained && members.every(isTransientMember)) return endGroup(txn, opened)
+  const isUnused = members.length === 0 ? !isUnread : isDrained && members.every(isTransientMember)
+  if (isUnused && declared === undefined) return endGroup(txn, opened)
   assignAll(txn, opened)
   return null
 }
 
-function endGroup(txn: InboxTxn, { inbox, queue, group }: GroupContext): number {
+export function endGroup(txn: InboxTxn, { inbox, queue, group }: GroupContext): number {
   const bounds = partsBounds(inbox.key, queue.incarnation)
   if (queue.tail + queue.publishers > 0) txn.deleteRange(bounds.start, bounds.end)
   txn.count.messages -= storedMessages(queue)
@@ -204,19 +232,17 @@ function endGroup(txn: InboxTxn, { inbox, queue, group }: GroupContext): number 
  */
 export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response {
   if (!admit(txn, command.node, command.nodeIncarnation)) return 'conflict'
-  const opened = open(txn, command.key)
+  const opened = openGroup(txn, command.key)
   let member = opened?.group.members.find((each) => each.inbox === command.member)
   if (opened !== null && member === undefined && isTransientMember({ inbox: command.member })) {
     const { members } = opened.group
     if (members.filter(isTransientMember).length >= TRANSIENT_MEMBERS_MAX) return 'quota'
-    member = { inbox: command.member, incarnation: 0, options: UNCHANGED, connection: '', attachment: 0, ...OFFLINE }
+    member = offlineMember(command.member, 0, UNCHANGED)
     members.push(member)
   }
   if (opened === null || member === undefined || command.incarnation > member.incarnation) return 'none'
   if (command.incarnation < member.incarnation || command.attachment < member.attachment) return 'conflict'
-  setListedOrdered(txn, opened, command.isListedOrdered === true)
-  if (command.orderBy === undefined) delete opened.group.orderBy
-  else opened.group.orderBy = command.orderBy
+  if (opened.group.declared === undefined) setOrder(txn, opened, command.isListedOrdered === true, command.orderBy)
   if (command.handover !== undefined && isOrdered(opened)) applyTerms(txn, opened, member, command.handover)
   const wasOffline = member.connection === ''
   const isUpToDate = command.isUpToDate === true && member.connection === command.connection
@@ -305,7 +331,7 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
 /** Moves the keys whose holds have timed out. */
 export function handoverDue(txn: InboxTxn, command: DueCommand): Response {
   disarm(txn, { start: command.key, ...command })
-  const opened = isHere(txn, command.key) ? open(txn, command.key) : null
+  const opened = isHere(txn, command.key) ? openGroup(txn, command.key) : null
   if (opened?.group.handover?.dueMs !== command.dueMs) return 'none'
   opened.group.handover.dueMs = 0
   assignAll(txn, opened)
@@ -338,7 +364,17 @@ export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bi
   return 'done'
 }
 
-function open(txn: InboxTxn, key: Uint8Array): GroupContext | null {
+export function openOrCreateGroup(txn: InboxTxn, key: Uint8Array, limits: InboxLimits): GroupContext {
+  const inbox = txn.inbox(key)
+  const queue = inbox.queue.get() ?? newQueueState(nextIncarnation(txn), toQueueLimits(limits))
+  const group: SharedGroupRecord = inbox.group.get() ?? { members: [], turn: 0, returned: 0 }
+  if (inbox.partition > 0) group.division ??= newDivision(inbox.partition, limits)
+  inbox.queue.set(queue)
+  inbox.group.set(group)
+  return { inbox, queue, group }
+}
+
+export function openGroup(txn: InboxTxn, key: Uint8Array): GroupContext | null {
   const inbox = txn.inbox(key)
   const queue = inbox.queue.get()
   const group = inbox.group.get()
@@ -349,7 +385,7 @@ function open(txn: InboxTxn, key: Uint8Array): GroupContext | null {
 }
 
 function findMember(txn: InboxTxn, command: Member): { opened: GroupContext; member: GroupMember } | null {
-  const opened = open(txn, command.key)
+  const opened = openGroup(txn, command.key)
   const member = opened?.group.members.find((each) => each.inbox === command.member)
   if (opened === null || member === undefined || member.connection !== command.connection) return null
   return { opened, member }
@@ -358,7 +394,10 @@ function findMember(txn: InboxTxn, command: Member): { opened: GroupContext; mem
 function assignedEntry(txn: InboxTxn, opened: GroupContext, member: GroupMember, each: Assigned): FeedEntry | null {
   const value = txn.entry(opened.inbox, opened.queue.incarnation, each.sequence)
   if (value === undefined) return null
-  return forMember(decodeEntry(each.sequence, each.packetId, each.packetId > 0, value), member)
+  return forMember(
+    withGroupQos(opened.group, decodeEntry(each.sequence, each.packetId, each.packetId > 0, value)),
+    member,
+  )
 }
 
 /**

@@ -165,7 +165,9 @@ function locate({ key, incarnation }: InboxRef, reader: Reader): Location {
   const queue = queueState.limits.queueQos0
   if (queueState.attached)
     return { receivers: [{ inbox: '', node: readSession(reader, key)!.node, after: queueState.tail }], queue }
-  const online = readGroup(reader, key)?.members.filter(({ connection }) => connection !== '') ?? []
+  const group = readGroup(reader, key)
+  if (group?.declared !== undefined) return { receivers: [], queue }
+  const online = group?.members.filter(({ connection }) => connection !== '') ?? []
   const receivers = online.map(({ inbox, node, assigned }) => {
     return { inbox, node, after: assigned === 0 ? 0 : lastAssigned(reader, assignedPrefix(key, incarnation, inbox)) }
   })

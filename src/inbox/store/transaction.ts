@@ -5,7 +5,14 @@ import { getMany } from '../../kv/range/boundary.ts'
 import type { MutateContext, Reader } from '../../kv/range/coprocessor.ts'
 import { Assignments } from './assignments.ts'
 import type { CountEffect, Effect, Fenced, QueueChange } from './command.ts'
-import { decodeGroup, encodeGroup, type SharedGroupRecord } from './group-record.ts'
+import {
+  decodeGroup,
+  decodeGroupTombstone,
+  encodeGroup,
+  encodeGroupTombstone,
+  type GroupTombstone,
+  type SharedGroupRecord,
+} from './group-record.ts'
 import { groupHolders, type Holder, sessionHolders } from './holders.ts'
 import { partitionIn } from './partitions.ts'
 import { decodePresenceRecord, encodePresenceRecord, type PresenceRecord } from './presence-record.ts'
@@ -41,6 +48,7 @@ import {
   KIND_QUEUE_STATE,
   KIND_RESTORE,
   KIND_SESSION,
+  KIND_UNDECLARED,
   KIND_WILL,
   nameOf,
   PART_ENTRY,
@@ -66,6 +74,11 @@ const PRESENCE: Codec<PresenceRecord> = {
   kind: KIND_PRESENCE,
   decode: decodePresenceRecord,
   encode: encodePresenceRecord,
+}
+const UNDECLARED: Codec<GroupTombstone> = {
+  kind: KIND_UNDECLARED,
+  decode: decodeGroupTombstone,
+  encode: encodeGroupTombstone,
 }
 const GROUP: Codec<SharedGroupRecord> = { kind: KIND_GROUP, decode: decodeGroup, encode: encodeGroup }
 
@@ -160,6 +173,7 @@ export class InboxState {
   #will: Slot<StoredWill> | null = null
   #numbers: Slot<PublishNumbers> | null = null
   #group: Slot<SharedGroupRecord> | null = null
+  #undeclared: Slot<GroupTombstone> | null = null
   #connector: Slot<ConnectorRecord> | null = null
   #restoreMark: Slot<RestoreMark> | null = null
   #presence: Slot<PresenceRecord> | null = null
@@ -216,6 +230,10 @@ export class InboxState {
 
   get group(): Slot<SharedGroupRecord> {
     return (this.#group ??= new Slot(this.#reader, this.key, GROUP))
+  }
+
+  get undeclared(): Slot<GroupTombstone> {
+    return (this.#undeclared ??= new Slot(this.#reader, this.key, UNDECLARED))
   }
 
   get connector(): Slot<ConnectorRecord> {
@@ -283,6 +301,7 @@ export class InboxState {
     this.#will?.commit(writes)
     this.#numbers?.commit(writes)
     this.#group?.commit(writes)
+    this.#undeclared?.commit(writes)
     this.#connector?.commit(writes)
     this.#restoreMark?.commit(writes)
     this.#presence?.commit(writes)

@@ -69,7 +69,9 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry & { version: numbe
     if (definitions === null) return []
     const { copy, self } = this.#parts
     const unstored = [...definitions].filter(([key, definition]) => this.#outcomes.isDue(key, definition))
-    const removed = [...copy.records].filter(([key, record]) => !definitions.has(key) && record.declaredBy.includes(self))
+    const removed = [...copy.records].filter(
+      ([key, record]) => !definitions.has(key) && record.declaredBy.includes(self),
+    )
     return [...unstored, ...removed].map(([key]) => key)
   }
 

@@ -2,6 +2,7 @@ import { assert } from '../../base/assert.ts'
 import { type Clock, type Random, systemRandom } from '../../base/clock.ts'
 import { type BrokerError, QueueFull } from '../../base/errors.ts'
 import { orderOf } from '../../base/group-order.ts'
+import type { GroupSettings } from '../../base/group-settings.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Message } from '../../base/message.ts'
@@ -127,7 +128,7 @@ export class SessionReceiver implements Receiver {
         if (outcome === 'taken') completion.matched++
         else if (outcome === 'inbox') own.push(this.#groupTarget(tenant, group, publication))
       }
-      targets = own
+      targets = publication.qos === 0 && own.some(isDeclared) ? this.#withinQuota(tenant, publication, own) : own
     } else targets = inserts[publication.qos + (publication.retain ? 3 : 0)] ??= this.#cachedTargets(publication, entry)
     completion.matched += targets.length
     // Skip QoS 0 subscriptions if this message may have been routed before, because duplicates are detected only for
@@ -138,9 +139,19 @@ export class SessionReceiver implements Receiver {
 
   #groupTarget(tenant: TenantId, group: MatchedGroup, publication: Publication): InsertTarget {
     const settings = this.#parts.settings.of(tenant)
-    const target = groupTarget(group, publication, settings)
+    const declared = this.#parts.inbox.declared.of(tenant, group)
+    const target = groupTarget(group, publication, settings, declared)
+    if (declared !== undefined) return target
     if (target.qos > 0 || settings.queueQos0) this.#groupLimits.beforeInsert(tenant, target, settings)
     return target
+  }
+
+  /** A QoS 0 message cannot be refused, so declared groups miss it while the tenant's storage is full. */
+  #withinQuota(tenant: TenantId, { payloadBytes, topic }: Publication, targets: InsertTarget[]): InsertTarget[] {
+    const { table, events } = this.#parts
+    if (table.quotas.of(tenant).totals.persistentSessionBytes.fits(payloadBytes)) return targets
+    for (const { inbox } of targets.filter(isDeclared)) events.drop('quota', tenant, ownerNameOf(inbox), topic, 0)
+    return targets.filter((target) => !isDeclared(target))
   }
 
   #copiesEach(tenant: TenantId): boolean {
@@ -185,7 +196,8 @@ export class SessionReceiver implements Receiver {
     const { inboxes, groups } = entry
     // Pause a publisher for slow storage only if its message is written to the Raft log. QoS 0 messages normally are
     // not, so a QoS 0 publisher can continue even while storage is unavailable.
-    const isLogged = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
+    const isLogged =
+      message.qos > 0 || this.#parts.settings.of(tenant).queueQos0 || (groups.length > 0 && targets.some(isDeclared))
     const reserved = message.qos > 0 ? bytes : 0
     const mustPause = reserved > 0 && use.totals.persistentSessionBytes.reserve(reserved)
     const isSlowed = this.#congested.slows(tenant, targets, message.publisher)
@@ -216,11 +228,11 @@ export class SessionReceiver implements Receiver {
             if (!dedup?.repeated) this.#toCleanMember(tenant, message, target, groups, completion)
           } else if (
             result === 'dropped' &&
-            (target.qos > 0 || !this.#toCleanMember(tenant, message, target, groups, completion))
+            (target.qos > 0 || target.isDeclared || !this.#toCleanMember(tenant, message, target, groups, completion))
           ) {
             // The persistent session's queue was full, so it dropped either an older message or this one. Report the
             // drop.
-            const reason = target.qos === 0 ? 'offline' : 'queue-full'
+            const reason = target.qos === 0 && !target.isDeclared ? 'offline' : 'queue-full'
             this.#parts.events.drop(reason, tenant, ownerNameOf(target.inbox), message.topic, target.qos)
           }
         }
@@ -286,6 +298,10 @@ export class SessionReceiver implements Receiver {
   }
 }
 
+function isDeclared(target: InsertTarget): boolean {
+  return target.isDeclared === true
+}
+
 function ignore(): void {}
 
 const NO_IDS: readonly number[] = []
@@ -329,13 +345,19 @@ function toInsertTarget(matched: MatchedInbox, publication: Publication): Insert
   }
 }
 
-function groupTarget(group: MatchedGroup, publication: Publication, settings: TenantSettings): InsertTarget {
+function groupTarget(
+  group: MatchedGroup,
+  publication: Publication,
+  settings: TenantSettings,
+  declared: GroupSettings | undefined,
+): InsertTarget {
   const member = group.members.find((candidate) => candidate.kind === 'inbox')
   assert(member?.kind === 'inbox', 'A group message is queued only if the group has an inbox')
   const { inbox, incarnation } = member
   const { qos, retain } = publication
   const target: InsertTarget = { inbox, incarnation, qos, retain, subscriptionIds: NO_IDS }
-  const orderBy = orderOf(group, settings)
+  if (declared !== undefined) target.isDeclared = true
+  const orderBy = orderOf(group, settings, declared)
   if (orderBy !== undefined) target.orderBy = orderBy
   return target
 }

@@ -10,25 +10,33 @@ export function withGroupOrder(
   group: GroupKey,
   { session }: Pick<ClientInfo, 'session'>,
   sender: Pick<ClientSender, 'dropped' | 'mayReceive' | 'reportDenied'>,
-  inbox: Pick<Inbox, 'acceptsSubscriptionSettings'>,
+  inbox: Pick<Inbox, 'acceptsSubscriptionSettings' | 'declared'>,
 ): FeedOptions {
+  const declared = () => inbox.declared.of(group.tenant, group)
+  const isOrdered = () => keepsOrder(group, session.settings!, declared())
   return {
     ...options,
+    get declared() {
+      return declared()
+    },
     get isListedOrdered() {
-      return !group.ordered && keepsOrder(group, session.settings!) && inbox.acceptsSubscriptionSettings === true
+      return !group.ordered && isOrdered() && inbox.acceptsSubscriptionSettings === true
     },
     get orderBy() {
-      return orderOf(group, session.settings!) ?? BY_PUBLISHER
+      return orderOf(group, session.settings!, declared()) ?? BY_PUBLISHER
     },
     mayReceive: (topic) => sender.mayReceive(topic, true),
     denied: (topic, qos, reason) =>
       reason === 'too-large' ? sender.dropped(1, reason, topic, qos) : sender.reportDenied(topic, qos),
     // Each message of an ordered group waits for one particular member, so a silent member would block it.
     get silenceMs() {
-      return keepsOrder(group, session.settings!) ? silenceMsOf(group, session.settings!) : 0
+      if (!isOrdered()) return 0
+      const own = declared()
+      if (own === undefined) return silenceMsOf(group, session.settings!)
+      return (own.ackTimeoutSeconds || session.settings!.groupSilenceSecondsMax) * 1_000
     },
     get ackTimeoutMs() {
-      return session.settings!.ackTimeoutSeconds * 1_000
+      return (declared() ?? session.settings!).ackTimeoutSeconds * 1_000
     },
   }
 }

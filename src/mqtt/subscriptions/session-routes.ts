@@ -1,12 +1,13 @@
 import type { Clock } from '../../base/clock.ts'
 import { BrokerError, ERRORS } from '../../base/errors.ts'
-import type { InboxId, TenantId } from '../../base/ids.ts'
+import type { TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { parseSharedFilter } from '../../base/topic.ts'
 import type { Dist, GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
 import {
   type GroupKey,
   groupInbox,
+  groupRoute,
   type Inbox,
   type InboxKey,
   type InboxLimits,
@@ -132,13 +133,7 @@ export class SessionRoutes {
     const settings = this.#settings.of(group.tenant)
     const joined = await this.#inbox.joinGroup(group, owner, options, groupLimitsOf(settings))
     this.#limitedBy(settings).add(nameOf(group))
-    await this.#dist.change({
-      op: 'add',
-      tenant: group.tenant,
-      filter: group.filter,
-      receiver: groupReceiver(group, joined.inbox, joined.incarnation),
-      incarnation: joined.incarnation,
-    })
+    await this.#dist.change({ op: 'add', ...groupRoute(group, joined.incarnation) })
   }
 
   #limitedBy(settings: TenantSettings): Set<string> {
@@ -189,8 +184,7 @@ export class SessionRoutes {
    */
   removeGroupQueue(group: GroupKey, incarnation: number): void {
     const { tenant, filter } = group
-    const receiver = groupReceiver(group, groupInbox(group), incarnation)
-    this.#dist.changeWith({ op: 'remove', tenant, filter, receiver, incarnation }, (error) => {
+    this.#dist.changeWith({ op: 'remove', ...groupRoute(group, incarnation) }, (error) => {
       if (error !== null)
         this.#log.warn({ err: error, tenant, filter }, 'Cannot remove a shared subscription from the routing table')
     })
@@ -203,27 +197,12 @@ export class SessionRoutes {
   async leave(group: GroupKey, key: InboxKey, incarnation: number): Promise<void> {
     const left = await this.#inbox.leaveGroup(group, key, incarnation)
     if (left.ended === null) return
-    await this.#dist.change({
-      op: 'remove',
-      tenant: group.tenant,
-      filter: group.filter,
-      receiver: groupReceiver(group, left.ended.inbox, left.ended.incarnation),
-      incarnation: left.ended.incarnation,
-    })
+    await this.#dist.change({ op: 'remove', ...groupRoute(group, left.ended.incarnation) })
   }
 }
 
 function nameOf(group: GroupKey): string {
   return `${group.tenant}\0${groupInbox(group)}`
-}
-
-function groupReceiver(group: GroupKey, inbox: InboxId, incarnation: number) {
-  return {
-    kind: 'group',
-    group: group.group,
-    ordered: group.ordered,
-    member: { kind: 'inbox', inbox, incarnation },
-  } as const
 }
 
 /** Returns the shared subscription group that a topic filter names, or null if the filter is not shared. */

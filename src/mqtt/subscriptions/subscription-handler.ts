@@ -12,6 +12,7 @@ import type { FilterOutcome, FilterRequest, Input } from '../session/effects.ts'
 import { isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import { type AdminSubscription, checkAdminSubscription } from '../session/subscriptions.ts'
 import { deniedOf, deniedShares, deniedUnsubscribes, reportDenied } from './acl-checks.ts'
+import { checkDeclaredGroup } from './declared-groups.ts'
 import { type PersistentServices, PersistentSubscriptions } from './persistent-subscriptions.ts'
 import { mayReplay, namesStream } from './stream-requests.ts'
 import { type StreamServices, StreamSubscriptions } from './stream-subscriptions.ts'
@@ -252,7 +253,7 @@ export class SubscriptionHandler {
 
   #add(filters: readonly FilterRequest[]): Promise<FilterOutcome[]> {
     if (filters.some(({ filter }) => namesStream(filter))) this.#withStreams()
-    return this.#subscriptions.subscribe(filters)
+    return this.#subscriptions.subscribe(filters.map((each) => checkDeclaredGroup(each, this.#client, this.#services)))
   }
 
   /**

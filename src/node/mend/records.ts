@@ -42,10 +42,12 @@ export function mendNode(mend: Mend, sources: MendSources): void {
   denyLostPermissions(mend, sources.emptyTables)
   mendConnectors(mend)
   for (const keySpace of KEY_SPACES) keySpace.restore?.(mend)
+  for (const service of SERVICES) service.mend?.before(mend)
   // A node that has its settings in memory has restored them all.
   if (sources.remembered.revision === 0) denyLostRestrictions(mend, sources.emptySections ?? [])
   restoreRevisions(mend, sources)
   for (const [name, reconcile] of Object.entries(RECONCILERS)) mend.reconcile(name as ServiceName, reconcile)
+  for (const service of SERVICES) service.mend?.after(mend)
 }
 
 /** Names the damaged record, or the ends of the damaged span, by tenant, topic or client id. */

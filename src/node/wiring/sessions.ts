@@ -52,6 +52,7 @@ export function sessionRoutes(parts: SessionParts): ApiRoute[] {
     names,
     inbox,
     settings: parts.plugins.settings,
+    declared: parts.services.parts.inbox.declared,
     dist: startDist(parts).any,
     gossiped: () => ranges.storeReports.ranges().filter(({ descriptor }) => descriptor.service === 'inbox'),
   })

@@ -8,7 +8,13 @@ import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
 import type { Stream, StreamDefinition, StreamStore } from '../contract.ts'
 import { checkedStreamDefinition, isStreamName } from '../definition.ts'
 import { type ChangeParts, redefined, StreamChanges } from './changes.ts'
-import { type AmbiguousKeys, type ConfiguredOptions, type ConfiguredStream, configuredStreams, streamFileRules } from './configured.ts'
+import {
+  type AmbiguousKeys,
+  type ConfiguredOptions,
+  type ConfiguredStream,
+  configuredStreams,
+  streamFileRules,
+} from './configured.ts'
 import { LocalCopy } from './local-copy.ts'
 import { StreamMeter } from './meter.ts'
 import { StreamRecorder } from './recorder.ts'

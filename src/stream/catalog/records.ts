@@ -18,6 +18,7 @@ export const STREAM_PREFIX_GATE = 'stream-prefix'
 /** Feature gate for counting and expiring dedup marks. It adds the command `countMarks` and version 2 of a head. */
 export const STREAM_MARKS_GATE = 'stream-marks'
 export const STREAMS_SECTION = 'streams'
+export const TOMBSTONES_SECTION = 'streams-deleted'
 
 export interface CatalogRecord extends Stream {
   /** Filters of earlier versions whose routes may still exist. Empty unless the state is `starting`. */
@@ -30,7 +31,7 @@ export const STREAM_KIND: CatalogKind<CatalogRecord> = {
   noun: 'stream',
   gate: STREAMS_GATE,
   section: STREAMS_SECTION,
-  tombstones: 'streams-deleted',
+  tombstones: TOMBSTONES_SECTION,
   countMax: STREAMS_MAX,
   perTenantMax: STREAMS_PER_TENANT_MAX,
   encode: encodeRecord,

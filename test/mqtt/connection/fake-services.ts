@@ -71,6 +71,7 @@ export class FakeInbox implements Inbox {
   acceptsQueueLimits = true
   acceptsSubscriptionSettings = true
   acceptsTransientMembers = true
+  readonly declared = { of: () => undefined, filterOf: () => undefined }
   readonly fullQueues = new Set<InboxKey>()
   async setLimits(): Promise<void> {}
   recordsPresence = true

@@ -1,0 +1,157 @@
+import { DeadlineTimer } from '../base/deadline-timer.ts'
+import { BrokerError } from '../base/errors.ts'
+import type { NodeId, TenantId } from '../base/ids.ts'
+import type { Logger } from '../base/logging.ts'
+import { quoted } from '../base/option-mapping.ts'
+import { ConfiguredDefinitions } from '../kv/catalog/configured.ts'
+import { CatalogCopy } from '../kv/catalog/copy.ts'
+import { ChangeFinisher } from '../kv/catalog/finisher.ts'
+import { keyOf } from '../kv/catalog/kind.ts'
+import { type MetaAccess, MetaSettings } from '../kv/controller/meta-settings.ts'
+import { type ChangeParts, GroupChanges } from './changes.ts'
+import { type ConfiguredGroup, configuredGroups, groupFileRules, retire } from './configured.ts'
+import { type DeclaredGroup, type GroupAdmin, groupKeyOf } from './contract.ts'
+import { type GroupOptions, isGroupName, validateGroupName } from './definition.ts'
+import { GROUP_KIND, type GroupRecord } from './records.ts'
+
+/** Interval at which all groups are declared again. That restores a queue or route that an unsafe recovery has lost. */
+const REDECLARE_MS = 5 * 60_000
+
+export interface GroupCatalogParts extends ChangeParts {
+  ranges: { meta: MetaAccess['local']; metaRanges: MetaAccess['meta']; led(service: 'cluster'): readonly unknown[] }
+  node: string
+  log: Logger
+}
+
+/** The declared groups in the cluster metadata. */
+export class GroupCatalog implements GroupAdmin {
+  readonly configured: ConfiguredDefinitions<GroupRecord, ConfiguredGroup>
+  readonly #parts: GroupCatalogParts
+  readonly #meta: MetaSettings
+  readonly #copy: CatalogCopy<GroupRecord>
+  readonly #changes: GroupChanges
+  readonly #finisher: ChangeFinisher<GroupRecord>
+  readonly #timer: DeadlineTimer
+
+  constructor(parts: GroupCatalogParts) {
+    const { ranges, inbox, clock, log } = parts
+    const meta = new MetaSettings({ meta: ranges.metaRanges, local: ranges.meta }, clock)
+    const copy = new CatalogCopy(GROUP_KIND, ranges.meta, log)
+    const changes = new GroupChanges(parts, copy, meta)
+    const self = parts.node as NodeId
+    const configured = new ConfiguredDefinitions({ copy, changes, self, log }, groupFileRules(changes, meta))
+    const leadsMetadata = () => this.#leadsMetadata
+    this.configured = configured
+    this.#parts = parts
+    this.#meta = meta
+    this.#copy = copy
+    this.#changes = changes
+    this.#finisher = new ChangeFinisher({ copy, changes, configured, leadsMetadata, clock, log })
+    this.#timer = new DeadlineTimer(clock, () => void this.#redeclare())
+    copy.follow((_, record, before) => {
+      if (before !== null && before.filter !== record?.filter) inbox.declared.set(groupKeyOf(before), null)
+      if (record === null) return
+      inbox.declared.set(groupKeyOf(record), record)
+      this.#timer.at(clock.monotonic() + REDECLARE_MS)
+    })
+  }
+
+  start(): void {
+    this.#finisher.start()
+  }
+
+  stop(): void {
+    this.#finisher.stop()
+    this.#copy.stop()
+    this.#timer.cancel()
+  }
+
+  /** Sets the groups of this node's configuration. They are stored in the background. */
+  configure(groups: Readonly<Record<string, GroupOptions>>): void {
+    this.configured.replace(configuredGroups(groups))
+    if (this.configured.pending().length > 0) this.#finisher.schedule()
+  }
+
+  /** Waits until the groups of this node's configuration collect, for at most `msMax`. */
+  whenConfigured(msMax: number): Promise<void> {
+    return this.#finisher.configured(msMax)
+  }
+
+  list(tenant: TenantId | null): DeclaredGroup[] {
+    return this.#copy.list(tenant).map((record) => this.#groupOf(record))
+  }
+
+  async get(tenant: TenantId, name: string): Promise<DeclaredGroup> {
+    const record = isGroupName(name) ? await this.#changes.read(keyOf({ tenant, name })) : null
+    return this.#groupOf(record ?? notFound(tenant, name))
+  }
+
+  create(tenant: TenantId, name: string, input: unknown): Promise<DeclaredGroup> {
+    return this.#store(tenant, name, input, (stored) => {
+      if (stored === null) return
+      const text = `Group "${name}" already exists in tenant "${tenant}": change it with \`flockmq groups set\``
+      throw new BrokerError('CONFLICT', text)
+    })
+  }
+
+  update(tenant: TenantId, name: string, input: unknown): Promise<DeclaredGroup> {
+    return this.#store(tenant, name, input, (stored) => this.#changes.editable(stored ?? notFound(tenant, name)))
+  }
+
+  async delete(tenant: TenantId, name: string): Promise<boolean> {
+    if (!isGroupName(name)) return false
+    let deleted = null as GroupRecord | null
+    await this.#changes.change(keyOf({ tenant, name }), async (stored) => {
+      deleted = stored && this.#changes.editable(stored)
+      if (deleted?.wasConfigured) await retire(this.#meta, deleted)
+      return null
+    })
+    if (deleted === null) return false
+    await this.#changes.purgeRequested(deleted)
+    return true
+  }
+
+  /** Resolves when a group collects, also if the request that stored it was interrupted. */
+  async whenCollecting(tenant: TenantId, name: string): Promise<void> {
+    await this.#changes.applyRequested((await this.#changes.read(keyOf({ tenant, name }))) ?? notFound(tenant, name))
+  }
+
+  async #store(
+    tenant: TenantId,
+    name: string,
+    input: unknown,
+    check: (stored: GroupRecord | null) => void,
+  ): Promise<DeclaredGroup> {
+    validateGroupName(name)
+    const record = await this.#changes.change<GroupRecord>(keyOf({ tenant, name }), (stored) => {
+      check(stored)
+      return this.#changes.recordOf({ tenant, name }, input, stored)
+    })
+    return this.#groupOf(await this.#changes.applyRequested(record))
+  }
+
+  #groupOf({ wasConfigured: _, ...group }: GroupRecord): DeclaredGroup {
+    return { ...group, declaredBy: this.#copy.declarers(group) }
+  }
+
+  get #leadsMetadata(): boolean {
+    return this.#parts.ranges.led('cluster').length > 0
+  }
+
+  async #redeclare(): Promise<void> {
+    const { clock, log } = this.#parts
+    const untilMs = clock.monotonic() + REDECLARE_MS
+    if (this.#copy.records.size > 0) this.#timer.at(untilMs)
+    for (const record of this.#copy.records.values()) {
+      if (!this.#leadsMetadata || clock.monotonic() >= untilMs) return
+      if (record.state !== 'collecting') continue
+      await this.#changes.declare(record).catch((error: unknown) => {
+        log.debug({ err: error, group: record.name, tenant: record.tenant }, "Cannot verify a declared group's queue")
+      })
+    }
+  }
+}
+
+function notFound(tenant: TenantId, name: string): never {
+  throw new BrokerError('NOT_FOUND', `There is no declared group ${quoted(name)} in tenant "${tenant}"`)
+}

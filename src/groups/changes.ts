@@ -1,0 +1,138 @@
+/**
+ * The steps that change a declared group. Each is idempotent, and the queue ignores those of an older version.
+ *
+ *     create, update   store the record as `starting`; declare the partitions; add the route; store it as `collecting`
+ *     delete           replace the record with a tombstone; undeclare the partitions; update the route; remove the tombstone
+ */
+import { isDeepStrictEqual } from 'node:util'
+import { type Clock, type Random, randomName } from '../base/clock.ts'
+import { BrokerError } from '../base/errors.ts'
+import { orderKeyOf, orderOf } from '../base/group-order.ts'
+import { invalidOptions, quoted } from '../base/option-mapping.ts'
+import type { Dist } from '../dist/index.ts'
+import { type DeclaredQueues, groupInbox, groupRoute, type Inbox } from '../inbox/index.ts'
+import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH } from '../kv/catalog/changes.ts'
+import type { CatalogCopy } from '../kv/catalog/copy.ts'
+import { keyOf, type Named } from '../kv/catalog/kind.ts'
+import type { MetaSettings } from '../kv/controller/meta-settings.ts'
+import type { SettingsSource } from '../tenant/index.ts'
+import { type GroupDefinition, groupKeyOf } from './contract.ts'
+import { type InheritedSettings, parseGroupDefinition } from './definition.ts'
+import type { GroupRecord } from './records.ts'
+
+export interface ChangeParts {
+  inbox: Pick<Inbox, 'queued'> & { declared: DeclaredQueues }
+  dist: Pick<Dist, 'change'>
+  settings: Pick<SettingsSource, 'of'>
+  clock: Clock
+  random: Random
+}
+
+export class GroupChanges extends CatalogChanges<GroupRecord> {
+  readonly #parts: ChangeParts
+  readonly #copy: CatalogCopy<GroupRecord>
+  readonly #meta: MetaSettings
+
+  constructor(parts: ChangeParts, copy: CatalogCopy<GroupRecord>, meta: MetaSettings) {
+    super(copy, meta)
+    this.#parts = parts
+    this.#copy = copy
+    this.#meta = meta
+  }
+
+  /** Validates a new or changed definition. Returns the record to store, or `stored` itself if nothing changes. */
+  async recordOf(group: Named, input: unknown, stored: GroupRecord | null): Promise<GroupRecord> {
+    const before = stored ?? this.#inheritedBy(group)
+    const definition = parseGroupDefinition(group.tenant, group.name, input, before)
+    if (stored !== null) checkSameFilter(definition, stored)
+    await this.#checkBacklogFits(definition, before)
+    if (stored === null) {
+      const id = randomName(this.#parts.random, ID_LENGTH)
+      const createdMs = Math.floor(this.#parts.clock.now())
+      return { id, version: 1, createdMs, state: 'starting', declaredBy: [], wasConfigured: false, ...definition }
+    }
+    const next = { ...stored, ...definition }
+    return isDeepStrictEqual(stored, next) ? stored : { ...next, version: stored.version + 1, state: 'starting' }
+  }
+
+  async apply(first: GroupRecord): Promise<GroupRecord | null> {
+    let record = first
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+      const { id, version, state } = record
+      if (state === 'collecting') return record
+      await this.#purgePredecessors(record)
+      // The queue may know a higher version from an earlier group with this name. Only a current record may adopt it.
+      const versionMin = await this.declare(record)
+      const latest = await this.change<GroupRecord | null>(keyOf(record), (stored) => {
+        if (stored?.id !== id || stored.version !== version || stored.state !== 'starting') return stored
+        return versionMin === null ? { ...stored, state: 'collecting' } : { ...stored, version: versionMin }
+      })
+      if (latest?.id !== id) return null
+      record = latest
+    }
+    throw this.busy(keyOf(first))
+  }
+
+  /** Makes the queue and its route match a record. If the queue refuses, returns the lowest version that it accepts. */
+  async declare(record: GroupRecord): Promise<number | null> {
+    const { inbox, dist } = this.#parts
+    const group = groupKeyOf(record)
+    const response = await inbox.declared.declare(group, record, record.version)
+    if (response.type === 'outdated') return response.versionMin
+    await dist.change({ op: 'add', ...groupRoute(group, response.incarnation) })
+    return null
+  }
+
+  protected async deleteData(tombstone: GroupRecord): Promise<void> {
+    const { inbox, dist, settings } = this.#parts
+    const group = groupKeyOf(tombstone)
+    const { messagesMax, bytesMax, dropPolicy } = this.#inheritedBy(tombstone)
+    const limits = { messagesMax, bytesMax, dropPolicy, queueQos0: settings.of(group.tenant).queueQos0, filtersMax: 0 }
+    const response = await inbox.declared.undeclare(group, tombstone.version + 1, limits)
+    if (response === null) return
+    const { incarnation, endedIncarnation } = response
+    await dist.change({
+      op: incarnation === null ? 'remove' : 'add',
+      ...groupRoute(group, incarnation ?? endedIncarnation),
+    })
+  }
+
+  /** Finishes the deletion of earlier groups with this name, which would otherwise delete the new one's messages. */
+  async #purgePredecessors(record: GroupRecord): Promise<void> {
+    if (!(await this.#meta.catchUp()))
+      throw new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is behind")
+    for (const tombstone of [...this.#copy.tombstones.values()]) {
+      if (keyOf(tombstone) === keyOf(record)) await this.purge(tombstone)
+    }
+  }
+
+  #inheritedBy({ tenant, name }: Named): InheritedSettings {
+    const settings = this.#parts.settings.of(tenant)
+    return {
+      messagesMax: settings.groupQueueMessagesMax,
+      bytesMax: settings.groupQueueBytesMax,
+      dropPolicy: settings.groupQueueDropPolicy,
+      orderKey: orderKeyOf(orderOf({ group: name, ordered: false }, settings)),
+    }
+  }
+
+  /** Refuses a change after which the queue would drop a part of its backlog. */
+  async #checkBacklogFits(next: GroupDefinition, before: InheritedSettings): Promise<void> {
+    if (next.dropPolicy !== 'oldest') return
+    for (const unit of ['messages', 'bytes'] as const) {
+      const key = `${unit}Max` as const
+      if (before.dropPolicy === 'oldest' && next[key] >= before[key]) continue
+      const size = await this.#parts.inbox.queued({ tenant: next.tenant, inbox: groupInbox(groupKeyOf(next)) })
+      if (size === null || size[unit] <= next[key]) continue
+      const problem = `${next[key]} would drop a part of the ${size[unit]} ${unit} that are queued; give a higher limit, or drain or purge the queue first`
+      throw invalidOptions('group', [{ key, problem }])
+    }
+  }
+}
+
+/** The filter is a part of the queue's name, so another one would leave the messages behind. */
+export function checkSameFilter({ filter }: { filter: string }, stored: GroupRecord): void {
+  if (filter === stored.filter) return
+  const problem = `cannot be changed from ${quoted(stored.filter)} to ${quoted(filter)}; create a group with another name, and delete this one once it is empty`
+  throw invalidOptions('group', [{ key: 'filter', problem }])
+}

@@ -1,0 +1,46 @@
+import { BrokerError } from '../base/errors.ts'
+import type { TenantId } from '../base/ids.ts'
+import type { FileRules } from '../kv/catalog/configured.ts'
+import { keyOf, type Named } from '../kv/catalog/kind.ts'
+import type { MetaSettings } from '../kv/controller/meta-settings.ts'
+import { checkSameFilter, type GroupChanges } from './changes.ts'
+import type { GroupOptions } from './definition.ts'
+import { type GroupRecord, RETIRED_SECTION } from './records.ts'
+
+export interface ConfiguredGroup extends Named {
+  options: GroupOptions
+}
+
+export function configuredGroups(groups: Readonly<Record<string, GroupOptions>>): ConfiguredGroup[] {
+  return Object.entries(groups).map(([name, options]) => ({ tenant: options.tenant as TenantId, name, options }))
+}
+
+export function groupFileRules(changes: GroupChanges, meta: MetaSettings): FileRules<GroupRecord, ConfiguredGroup> {
+  return {
+    async recordOf(group, stored) {
+      if (stored === null) await checkNotRetired(meta, group)
+      const record = await changes.recordOf(group, group.options, stored)
+      return record.wasConfigured ? record : { ...record, wasConfigured: true }
+    },
+    checkCompatible: ({ options }, stored) => checkSameFilter(options, stored),
+    missedFilters: ({ options }, stored) => (stored?.state === 'collecting' ? [] : [options.filter]),
+    retentions: ['messagesMax', 'bytesMax'],
+    withdrawn:
+      'Group was removed from the configuration but keeps collecting: delete it and its messages with `flockmq groups delete`',
+  }
+}
+
+/** Keeps outdated configuration files from creating a group again. Without workers, it could fill up and refuse publishers. */
+export async function retire(meta: MetaSettings, record: GroupRecord): Promise<void> {
+  const value = Buffer.from(record.filter)
+  await meta.write('group', [{ section: RETIRED_SECTION, name: keyOf(record), value, expected: null }])
+}
+
+async function checkNotRetired(meta: MetaSettings, group: ConfiguredGroup): Promise<void> {
+  const retired = await meta.read(RETIRED_SECTION, keyOf(group))
+  if (retired === null || !Buffer.from(group.options.filter).equals(retired.value)) return
+  throw new BrokerError(
+    'CONFLICT',
+    `Group "${group.name}" was deleted: remove it from the configuration file, or create it again with \`flockmq groups create\``,
+  )
+}

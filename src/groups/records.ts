@@ -1,0 +1,58 @@
+/**
+ * How declared groups are stored in the cluster metadata.
+ *
+ *     groups           <tenant>/<name>   a {@link GroupRecord} as JSON
+ *     groups-deleted   <id>              the same for a deleted group whose queue and route may still exist
+ *     groups-retired   <tenant>/<name>   the filter of a deleted group that a configuration file once defined
+ */
+import { isMapping } from '../base/mapping.ts'
+import { DECLARED_GROUPS } from '../inbox/index.ts'
+import type { CatalogKind } from '../kv/catalog/kind.ts'
+import type { DeclaredGroup, GroupDefinition } from './contract.ts'
+import { GROUP_OPTIONS, GROUPS_MAX, GROUPS_PER_TENANT_MAX, parseGroupDefinition } from './definition.ts'
+
+export const RETIRED_SECTION = 'groups-retired'
+
+export interface GroupRecord extends DeclaredGroup {
+  /** Whether a configuration file has ever defined the group. */
+  wasConfigured: boolean
+}
+
+export const GROUP_KIND: CatalogKind<GroupRecord> = {
+  noun: 'group',
+  gate: DECLARED_GROUPS,
+  section: 'groups',
+  tombstones: 'groups-deleted',
+  countMax: GROUPS_MAX,
+  perTenantMax: GROUPS_PER_TENANT_MAX,
+  encode(record) {
+    const { name, id, version, createdMs, state, declaredBy, wasConfigured } = record
+    const fields = { name, id, version, createdMs, state, declaredBy, wasConfigured, ...optionsOf(record) }
+    return Buffer.from(JSON.stringify(fields))
+  },
+  decode(value) {
+    try {
+      const record: GroupRecord = JSON.parse(new TextDecoder().decode(value))
+      if (!isMapping(record) || !isComplete(record)) return null
+      return { ...record, ...parseGroupDefinition(record.tenant, record.name, optionsOf(record), record) }
+    } catch {
+      return null
+    }
+  },
+}
+
+/** Returns only the fields of `GROUP_OPTIONS`, in its order. */
+export function optionsOf(definition: GroupDefinition): Record<string, unknown> {
+  return Object.fromEntries(Object.keys(GROUP_OPTIONS).map((key) => [key, definition[key as keyof GroupDefinition]]))
+}
+
+function isComplete(record: GroupRecord): boolean {
+  const { name, id, version, createdMs, state, declaredBy } = record
+  return (
+    Array.isArray(declaredBy) &&
+    [name, id, ...declaredBy].every((text) => typeof text === 'string') &&
+    [version, createdMs].every(Number.isSafeInteger) &&
+    (state === 'starting' || state === 'collecting') &&
+    Object.values(optionsOf(record)).every((value) => value !== undefined && value !== null)
+  )
+}

@@ -1,0 +1,40 @@
+import { BrokerError } from '../../base/errors.ts'
+import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../../services/descriptor.ts'
+import { GroupCatalog } from '../catalog.ts'
+import { configuredGroups } from '../configured.ts'
+import { GROUP_KIND } from '../records.ts'
+import { GROUP_BACKUP } from './backup.ts'
+import { restoreDefinitions, restoreQueues } from './mend.ts'
+
+export const groupsService = {
+  sections: [{ name: GROUP_KIND.section, verify }],
+  backup: GROUP_BACKUP,
+  mend: { before: restoreDefinitions, after: restoreQueues },
+  open(context) {
+    const groups = new GroupCatalog(context)
+    return {
+      parts: { groups },
+      start: () => groups.start(),
+      configuration: configurationOf(groups),
+      collect: () => {},
+      stop: () => groups.stop(),
+    } satisfies RunningService
+  },
+} satisfies ServiceDescriptor
+
+function verify({ value }: { value: Uint8Array }): void {
+  if (GROUP_KIND.decode(value) === null) throw new BrokerError('INVALID_ARGUMENT', "A group's definition is unreadable")
+}
+
+function configurationOf(catalog: GroupCatalog): ServiceConfiguration {
+  return {
+    apply: (config) => catalog.configure(config.groups),
+    applied: (msMax) => catalog.whenConfigured(msMax),
+    pending: () => catalog.configured.notInEffect(),
+    conflicts: (config) => catalog.configured.conflicts(configuredGroups(config.groups)),
+    warnings: (before, after) =>
+      Object.entries(before.groups)
+        .filter(([name, { tenant }]) => after.groups[name]?.tenant !== tenant)
+        .map(([name]) => `groups.${name}: keeps collecting; delete it and its messages with \`flockmq groups delete\``),
+  }
+}
