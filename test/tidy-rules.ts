@@ -61,6 +61,7 @@ export const PURE: readonly string[] = [
   'src/mqtt/codec/',
   'src/mqtt/session/',
   'src/dist/store/',
+  'src/inbox/feed/core/',
   'src/inbox/store/',
   'src/retain/store/',
   'src/delayed/store/',

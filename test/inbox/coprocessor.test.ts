@@ -1,44 +1,11 @@
 import { describe, expect, test } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
-import type { Command, Effect, Response } from '../../src/inbox/store/command.ts'
+import type { Command, Response } from '../../src/inbox/store/command.ts'
 import { commandBytesOf } from '../../src/inbox/store/command-size.ts'
-import { inboxCoprocessor } from '../../src/inbox/store/coprocessor.ts'
 import { rendezvous } from '../../src/inbox/store/rendezvous.ts'
 import { groupInbox, inboxStart } from '../../src/inbox/store/schema.ts'
-import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
-import { engineReader } from '../../src/kv/range/boundary.ts'
 import { LIMITS, message, START_MS, TENANT, will } from './harness.ts'
-
-/** The coprocessor on a single range without Raft. Each batch is applied directly. */
-class Lone {
-  readonly engine = new MemoryEngine()
-  readonly reader = engineReader(this.engine, 'inbox')
-  nowMs = START_MS
-  index = 0
-  effects: Effect[] = []
-
-  apply(...commands: Command[]): Response[] {
-    const context = { nowMs: this.nowMs, index: ++this.index, boundary: {} }
-    const { writes, responses, effects } = inboxCoprocessor.mutate(commands, this.reader, context)
-    this.engine.apply({ writes: writes.map((write) => ({ family: 'inbox', write })), sync: false })
-    this.effects = effects
-    return responses
-  }
-
-  query(query: Parameters<typeof inboxCoprocessor.query>[0]) {
-    return inboxCoprocessor.query(query, this.reader, { nowMs: this.nowMs, boundary: {} })
-  }
-
-  /** A dump of all stored keys and values. */
-  get state(): string[] {
-    const cursor = this.engine.cursor('inbox', {})
-    const lines: string[] = []
-    while (cursor.next()) {
-      lines.push(`${Buffer.from(cursor.key).toString('latin1')} = ${Buffer.from(cursor.value).toString('latin1')}`)
-    }
-    return lines
-  }
-}
+import { Lone } from './lone.ts'
 
 const key = inboxStart(TENANT, 'c' as InboxId)
 const group = inboxStart(TENANT, groupInbox({ tenant: TENANT, group: 'g', filter: 'f', ordered: false }))
