@@ -828,6 +828,10 @@ const answers: EachType<Extract<InboxQueryResult, { type: string }>> = {
     { type: 'queue', messages: 5, bytes: 600 },
     '01010903047479706506057175657565086d65737361676573040505627974657304d804',
   ],
+  problems: [
+    { type: 'problems', queues: [], more: true },
+    '010109030474797065060870726f626c656d73067175657565730800046d6f726503',
+  ],
   queues: [
     { type: 'queues', queues: [], more: true, indexing: true, end: key },
     '0101090504747970650606717565756573067175657565730800046d6f72650308696e646578696e670303656e6407057400633100',
