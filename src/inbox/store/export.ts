@@ -8,7 +8,7 @@ import type { Cursor, Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { ExportPosition, ExportQuery, ExportResult, InboxPart, InboxPosition } from './export-types.ts'
 import { decodeGroup } from './group-record.ts'
-import { isReleased, packetIdOf, qosOf } from './queue-entry-codec.ts'
+import { isReleased, packetIdOf, qosOf, failureOf, withFailure } from './queue-entry-codec.ts'
 import {
   decodeNumbers,
   decodeQueueState,
@@ -29,6 +29,7 @@ import {
   KIND_NUMBERS,
   KIND_QUEUE_STATE,
   KIND_SESSION,
+  PART_DEAD,
   PART_ENTRY,
   PART_FILTER,
   partStart,
@@ -162,7 +163,8 @@ class PageReader {
     this.#cost += SEEK_COST
     const { incarnation, head, tail, window } = queue
     const sentUpTo = queue.attached || session === null ? Math.min(window, tail) : queue.sentUpTo
-    return { incarnation, tail, sentUpTo, filter: isClient && session.filters > 0 ? '' : null, sequence: head }
+    const sequence = queue.deadLetters ? 1 : head
+    return { incarnation, tail, sentUpTo, filter: isClient && session.filters > 0 ? '' : null, sequence }
   }
 
   /**
@@ -188,15 +190,40 @@ class PageReader {
    * Adds the messages of a stored queue to the current page of a backup, and advances `position` past them. Returns
    * false if the page became full.
    */
-  #readEntries({ key, entries }: InboxPart, position: InboxPosition, queue: QueueState): boolean {
+  #readEntries(part: InboxPart, position: InboxPosition, queue: QueueState): boolean {
+    if (!queue.deadLetters) return this.#readQueued(part, position, queue, null)
+    const prefix = partStart(part.key, position.incarnation, PART_DEAD)
+    const dead = this.#reader.cursor({ start: sequenceKey(prefix, position.sequence), end: after(prefix) })
+    try {
+      dead.next()
+      return this.#readQueued(part, position, queue, dead) && this.#readDeadLetters(part, position, dead, position.tail)
+    } finally {
+      dead.close()
+    }
+  }
+
+  /** Dead letters share the position of the queue, so a message that fails or is retried between two pages is read once. */
+  #readDeadLetters({ entries }: InboxPart, position: InboxPosition, dead: Cursor, upTo: number): boolean {
+    for (; dead.valid && sequenceOf(dead.key) <= upTo; dead.next()) {
+      position.sequence = sequenceOf(dead.key)
+      if (!this.#reserve(dead.value.length)) return false
+      entries.push([position.sequence, 0, '', Buffer.from(dead.value)])
+    }
+    return true
+  }
+
+  #readQueued(part: InboxPart, position: InboxPosition, queue: QueueState, dead: Cursor | null): boolean {
     if (queue.messages === 0) return true
+    const { key, entries } = part
     const cursor = this.#cursor
     const prefix = partStart(key, position.incarnation, PART_ENTRY)
     const end = sequenceKey(prefix, position.tail + 1)
     const bindings = isGroupStart(key) ? this.#bindingsOf(key, position) : null
     let found = this.#seek(sequenceKey(prefix, Math.max(position.sequence, queue.head)))
     for (; found && compareBytes(cursor.key, end) < 0; found = cursor.next()) {
-      const { value } = cursor
+      if (dead !== null && !this.#readDeadLetters(part, position, dead, sequenceOf(cursor.key))) return false
+      // In a backup, only dead letters have a failure record.
+      const value = failureOf(cursor.value) === undefined ? cursor.value : withFailure(cursor.value, undefined)
       const sequence = (position.sequence = sequenceOf(cursor.key))
       const isSent = sequence <= position.sentUpTo && qosOf(value) > 0
       const binding = isSent ? bindings?.get(sequence) : undefined

@@ -6,11 +6,12 @@
  * never dropped to meet a queue's limits.
  */
 import { within } from '../../kv/engine/bytes.ts'
+import { putDeadLetter } from './dead-letters.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { Response, RestoreCommand, RestoredEntry, RestoredSession, RestoreOutcome } from './command.ts'
 import { assignAll } from './group-assign.ts'
 import { assignedTo, assignmentsOf, type GroupContext, orderingKeyIn, putReturned } from './group-entries.ts'
-import { decodeEntry, isReleased, packetIdOf, qosOf, SEQUENCES_MAX } from './queue-entry-codec.ts'
+import { decodeEntry, isReleased, packetIdOf, qosOf, SEQUENCES_MAX, failureOf } from './queue-entry-codec.ts'
 import {
   countSession,
   decodeRestoreMark,
@@ -233,6 +234,10 @@ function appendToGroup(txn: InboxTxn, opened: GroupContext, entries: readonly Re
   const { inbox, queue, group } = opened
   const idsInUse = new Map<string, Set<number>>()
   for (const { member: name, packetId, value } of entries) {
+    if (failureOf(value) !== undefined) {
+      putDeadLetter(txn, opened, ++queue.tail, Buffer.from(value))
+      continue
+    }
     const member = packetId === 0 ? undefined : group.members.find((each) => each.inbox === name)
     if (member?.connection === '' && !idsInUse.has(name)) {
       idsInUse.set(name, new Set(assignedTo(opened, member).map((each) => each.packetId)))

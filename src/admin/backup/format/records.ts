@@ -28,7 +28,11 @@ export type SubscriptionRecord = Typed<
 >
 export type GroupRecord = Typed<'group', proto.Group>
 export type ConnectorQueueRecord = Typed<'connectorQueue', proto.ConnectorQueue>
-export type QueuedRecord = Typed<'queued', proto.Queued, { message: Message | null; qos: QoS }>
+export type QueuedRecord = Typed<
+  'queued',
+  proto.Queued,
+  { message: Message | null; qos: QoS; deadLetter?: proto.DeadLetter }
+>
 export type RetainedRecord = Typed<'retained', proto.Retained, { tenant: TenantId; message: Message }>
 
 /**

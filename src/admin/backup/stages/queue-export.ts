@@ -5,7 +5,7 @@ import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../../connectors
 import { type ExportedInbox, type ExportPosition, ownerNameOf } from '../../../inbox/index.ts'
 import type { MetaState } from '../../../kv/meta/index.ts'
 import { predatesSessionOwners } from '../../tenants/prefix-gates.ts'
-import type { BackupRecord, QueueOwner } from '../format/index.ts'
+import type { BackupRecord, QueuedRecord, QueueOwner } from '../format/index.ts'
 import { hasAny } from '../restore/times.ts'
 import type { ExportParts, ExportStep } from '../stage.ts'
 
@@ -55,7 +55,22 @@ function* recordsOfInbox(exported: ExportedInbox, predatesOwners: true | null): 
   }
   for (const { entry, member } of entries) {
     const { sequence, message, qos, retain, standing, subscriptionIds, packetId } = entry
-    yield { type: 'queued', sequence, message, qos, retain, standing, subscriptionIds, packetId, member }
+    const record: QueuedRecord = {
+      type: 'queued',
+      sequence,
+      message,
+      qos,
+      retain,
+      standing,
+      subscriptionIds,
+      packetId,
+      member,
+    }
+    if (entry.failure !== undefined) {
+      const { attempts, reason, client, failedAtMs } = entry.failure
+      record.deadLetter = { attempts, reason, client, failedAtMs }
+    }
+    yield record
   }
 }
 

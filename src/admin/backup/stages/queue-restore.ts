@@ -16,10 +16,12 @@ import {
   type RestoredSession,
   type RestorePart,
   SESSION_OWNERS,
+  DECLARED_GROUPS,
+  type FailureReason,
 } from '../../../inbox/index.ts'
 import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
 import { QUEUE_LIMITS_GATE } from '../../../tenant/index.ts'
-import type { BackupRecord, QueueOwner, SessionRecord } from '../format/index.ts'
+import type { BackupRecord, QueuedRecord, QueueOwner, SessionRecord } from '../format/index.ts'
 import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from '../restore/report.ts'
 import type { RestoreParts, RestoreStep } from '../stage.ts'
 import { admission, findConnector } from './connectors.ts'
@@ -150,7 +152,7 @@ function queuesOf(parts: RestoreParts, records: readonly BackupRecord[], options
   for (const record of records) {
     if (record.type === 'queued') {
       const { sequence, packetId, member, message } = record
-      const value = message === null ? RELEASED_VALUE : encodeEntry(message, record)
+      const value = message === null ? RELEASED_VALUE : encodeEntry(message, deliveryOf(record, parts))
       queues.at(-1)!.entries.push({ sequence, packetId, member, value })
     } else if (record.type === 'subscription') {
       const { filter, qos, noLocal, retainAsPublished, subscriptionId, position } = record
@@ -164,6 +166,16 @@ function queuesOf(parts: RestoreParts, records: readonly BackupRecord[], options
   }
   if (options.unfinished && queues.length > 0) queues.at(-1)!.isLast = false
   return queues
+}
+
+/** A cluster that cannot store dead letters yet gets them as ordinary messages. */
+function deliveryOf(record: QueuedRecord, { meta }: RestoreParts): Parameters<typeof encodeEntry>[1] {
+  if (record.deadLetter === undefined || !meta.state.isOpen(DECLARED_GROUPS)) return record
+  const { attempts, client } = record.deadLetter
+  const reason = record.deadLetter.reason as FailureReason
+  const failedAtMs = Math.floor(record.deadLetter.failedAtMs)
+  const history = { deliveries: attempts, needsNewConnection: false, sentAtMs: failedAtMs }
+  return { failure: { attempts, reason, client, failedAtMs, ...history }, ...record }
 }
 
 function sessionOf(record: SessionRecord, { settings, meta }: RestoreParts): RestoredSession {

@@ -1,5 +1,6 @@
 /** The stages and record types of sessions, and of the queues of shared groups and connectors. */
 import type { QoS } from '../../../base/message.ts'
+import { FAILURE_REASONS } from '../../../inbox/index.ts'
 import { isShared, isValidTopicFilter } from '../../../base/topic.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 import {
@@ -111,7 +112,12 @@ const QUEUED: RecordType<QueuedRecord> = {
   decode: queuedOf,
   label: 'queued messages',
   describe: () => 'a queued message',
-  problemOf: queuedProblem,
+  problemOf: (record) => queuedProblem(record) ?? deadLetterProblem(record),
+  withTimes(record, convertMs) {
+    const { deadLetter } = record
+    if (deadLetter === undefined) return record
+    return { ...record, deadLetter: { ...deadLetter, failedAtMs: Math.max(0, convertMs(deadLetter.failedAtMs)) } }
+  },
   orderProblem: queuedOrderProblem,
 }
 
@@ -136,7 +142,7 @@ export const SHARED_STAGE: BackupStage = {
 
 function queuedOf(fields: proto.Queued): QueuedRecord {
   const { sequence, message, qos, retain, standing, subscriptionIds, packetId, member } = fields
-  return {
+  const record: QueuedRecord = {
     type: 'queued',
     sequence,
     message: message ? messageOf('queued', message) : null,
@@ -147,6 +153,11 @@ function queuedOf(fields: proto.Queued): QueuedRecord {
     packetId,
     member,
   }
+  if (fields.deadLetter) {
+    const { attempts, reason, client, failedAtMs } = fields.deadLetter
+    record.deadLetter = { attempts, reason, client, failedAtMs }
+  }
+  return record
 }
 
 function sessionProblem(session: SessionRecord): string | null {
@@ -177,14 +188,22 @@ function queuedProblem({ sequence, message, qos, subscriptionIds, packetId, memb
   return qos === 2 && packetId !== 0 ? null : 'no message'
 }
 
+function deadLetterProblem({ deadLetter, packetId }: QueuedRecord): string | null {
+  if (deadLetter === undefined) return null
+  const { reason, client, failedAtMs } = deadLetter
+  const isValid = FAILURE_REASONS.some((each) => each === reason) && isShort(client) && isTime(failedAtMs)
+  return isValid && packetId === 0 ? null : 'an invalid dead letter'
+}
+
 function queuedOrderProblem(
-  { sequence, packetId, member }: QueuedRecord,
+  { sequence, packetId, member, deadLetter }: QueuedRecord,
   { parent, sibling }: Preceding,
 ): string | null {
   if (parent?.type !== 'session' && parent?.type !== 'group' && parent?.type !== 'connectorQueue') {
     return 'a queued message is not preceded by its session, shared subscription or connector queue'
   }
   if (sibling?.type === 'queued' && sequence <= sibling.sequence) return 'the messages of a queue are out of order'
+  if (deadLetter !== undefined && parent.type !== 'group') return 'a dead letter does not belong to a group'
   const fits =
     parent.type === 'group'
       ? (packetId === 0) === (member === '')
