@@ -5,6 +5,7 @@ import type { Message, QoS } from '../base/message.ts'
 import type { OfflineReason, PresenceState } from '../base/presence.ts'
 import type { SharedFilter } from '../base/topic.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
+import type { Isolation } from './feed/core/isolation.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { Failure } from './store/failure-record.ts'
 
@@ -542,6 +543,15 @@ export interface DeclaredGroups {
   filterOf(tenant: TenantId, name: string): string | undefined
 }
 
+/** What the feeds of one connection's declared groups share. */
+export interface WorkerConnection {
+  readonly isolation: Isolation
+  /** True if the connection has ended without a DISCONNECT, and the broker did not cause that. */
+  readonly isLost: boolean
+  /** Closes the connection because of acknowledgement timeouts. */
+  disconnect(): void
+}
+
 export interface FeedOptions {
   /** Maximum number of queue entries that are sent to the client and not yet acknowledged. At most 32,767. */
   credit: number
@@ -557,6 +567,8 @@ export interface FeedOptions {
   blocked?: (packetId: number) => void
   /** For an unordered group: after how many ms an unacknowledged QoS 1 message returns to the queue. 0 means never. */
   readonly ackTimeoutMs?: number
+  /** Read only for a declared group. */
+  readonly worker?: WorkerConnection
   /**
    * Allocates packet ids for the messages of shared subscriptions, from the ids above 32,767. An id stays in use until
    * `free` is called; an acknowledgement alone does not free it.
@@ -639,6 +651,8 @@ export interface Feed {
    * the background.
    */
   acknowledge(sequence: number): void
+  /** If present, takes the place of {@link acknowledge} for a PUBACK with an error code. */
+  reject?(sequence: number): void
   /**
    * Stores that the client sent a successful PUBREC. PUBREL may be sent only after this write commits, which `done`
    * reports. The write is retried until it succeeds or delivery to this connection stops.

@@ -118,6 +118,11 @@ export class GroupFeed extends FeedDriver<GroupEffect, GroupMachine> {
     this.flush()
   }
 
+  reject(sequence: number): void {
+    this.machine.reject(sequence, this.scheduler.nowMs())
+    this.flush()
+  }
+
   fallSilent(): void {
     this.machine.fallSilent()
     this.flush()
@@ -145,6 +150,8 @@ export class GroupFeed extends FeedDriver<GroupEffect, GroupMachine> {
         return membership.options.denied?.(effect.entry.message!.topic, effect.entry.qos, effect.reason)
       case 'timed-out':
         return scheduler.timedOut(this, effect.count)
+      case 'disconnect':
+        return membership.options.worker!.disconnect()
       case 'silent':
         // The batch may hold QoS 0 messages, which no other member would get.
         this.run()

@@ -64,6 +64,10 @@ export class MemberFeeds implements Feed, RunningFeed, Membership {
     this.#feedOf(sequence).acknowledge(sequence - sequenceBase(partitionOfSequence(sequence)))
   }
 
+  reject(sequence: number): void {
+    this.#feedOf(sequence).reject(sequence - sequenceBase(partitionOfSequence(sequence)))
+  }
+
   received(sequence: number, packetId: number, done: (error: Error | null) => void): void {
     this.#feedOf(sequence).received(sequence - sequenceBase(partitionOfSequence(sequence)), packetId, done)
   }

@@ -42,6 +42,7 @@ export function reconcileGroup(inbox: Inbox, hasLoss: boolean): void {
     const placed = countPlacements(inbox, queue, group, hasLoss || records.group === null)
     const { handover } = group
     if (handover?.dueMs) inbox.expectTimer('handover', handover.dueMs)
+    for (const { dueMs, sequence } of group.pins ?? []) if (dueMs > 0) inbox.expectTimer('handover', dueMs, sequence)
     if (!pass.isViolated) return
     if (handover !== undefined) handover.needsReview = handover.needsPlacement = true
     const prefixOf = (part: number) => partStart(inbox.start, queue.incarnation, part)

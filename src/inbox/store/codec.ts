@@ -10,6 +10,7 @@
  */
 
 import { assert, unreachable } from '../../base/assert.ts'
+import { readFailureReason, writeFailureReason } from './failure-record.ts'
 import { BinaryWriter } from '../../base/binary.ts'
 import type { InboxId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
@@ -19,7 +20,9 @@ import type {
   AttachCommand,
   Command,
   DetachCommand,
+  FailedDelivery,
   InsertCommand,
+  MemberFailCommand,
   JoinCommand,
   MemberOpenCommand,
   MemberTrimCommand,
@@ -84,6 +87,7 @@ const TYPES: readonly Command['type'][] = [
   'member-timeout',
   'declare',
   'undeclare',
+  'member-fail',
 ]
 /**
  * The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). Its depth is
@@ -313,6 +317,8 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
     case 'member-close':
     case 'member-timeout':
       return
+    case 'member-fail':
+      return writeMemberFail(writer, command)
     case 'member-trim':
       return writeMemberTrim(writer, command)
     case 'member-decline':
@@ -337,6 +343,15 @@ function writeMemberTrim(writer: BinaryWriter, { sequences, demand }: MemberTrim
   writer.varint(demand.credit)
   writeProgress(writer, demand.progress)
   writer.varints(demand.returned)
+}
+
+function writeMemberFail(writer: BinaryWriter, { reason, deliveries }: MemberFailCommand): void {
+  writeFailureReason(writer, reason)
+  writer.varint(deliveries.length)
+  for (const { sequence, earlier, ageMs, wasIsolated } of deliveries) {
+    for (const value of [sequence, earlier, ageMs]) writer.varint(value)
+    writer.u8(wasIsolated ? 1 : 0)
+  }
 }
 
 function writeInsert(writer: BinaryWriter, command: InsertCommand, messageIndex: number): void {
@@ -597,6 +612,8 @@ function readMemberCommand(reader: RecordReader, type: MemberCommand['type'], ke
     case 'member-close':
     case 'member-timeout':
       return { type, key, member, connection }
+    case 'member-fail':
+      return { type, key, member, connection, reason: readFailureReason(reader), deliveries: reader.list(readFailed) }
     case 'member-trim':
       return { type, key, member, connection, ...readMemberTrim(reader) }
     case 'member-decline': {
@@ -668,6 +685,10 @@ function readMemberTrim(reader: RecordReader): Pick<MemberTrimCommand, 'sequence
   const { sequences, isExtended } = readSequences(reader)
   if (!isExtended) return { sequences }
   return { sequences, demand: { credit: reader.varint(), progress: readProgress(reader), returned: reader.varints() } }
+}
+
+function readFailed(reader: RecordReader): FailedDelivery {
+  return { sequence: reader.varint(), earlier: reader.varint(), ageMs: reader.varint(), wasIsolated: reader.u8() === 1 }
 }
 
 function readCredit(

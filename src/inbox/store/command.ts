@@ -26,7 +26,7 @@ import type {
 } from '../contract.ts'
 import type { FillingResult } from '../filling/ranking.ts'
 import type { ExportQuery, ExportResult } from './export-types.ts'
-import type { Failure } from './failure-record.ts'
+import type { Failure, FailureReason } from './failure-record.ts'
 import type { Declaration, MemberProgress } from './group-record.ts'
 import type { QueueLoad } from './queue-load.ts'
 import type { Holder } from './holders.ts'
@@ -77,6 +77,7 @@ export type Command =
   /** Closes a member that has been silent for its group's timeout, so it holds no key (feature gate `key-handover`). */
   | (Member & { type: 'member-timeout' })
   | MemberTrimCommand
+  | MemberFailCommand
   | (Member & { type: 'member-bind'; sequence: number; packetId: number; released: boolean })
   /** The member may not receive this entry, which goes to another one (feature gate `group-selection`). */
   | (Member & { type: 'member-decline'; sequence: number; isTooLarge?: true })
@@ -413,6 +414,23 @@ export interface MemberTrimCommand extends Member {
   demand?: MemberDemand
 }
 
+/** Returns entries that a member has failed to process, or makes them dead letters (feature gate `declared-groups`). */
+export interface MemberFailCommand extends Member {
+  type: 'member-fail'
+  reason: FailureReason
+  deliveries: readonly FailedDelivery[]
+}
+
+export interface FailedDelivery {
+  sequence: number
+  /** The number of the entry's earlier failed deliveries. With it, a repeated command counts once. */
+  earlier: number
+  /** The time since the entry was sent. */
+  ageMs: number
+  /** True if the entry was a suspect, and no other one can have caused the failure. */
+  wasIsolated: boolean
+}
+
 /** What a member's node reports about the member's speed. */
 export interface MemberDemand {
   /** Maximum entries assigned to the member: those in flight, and the node's read-ahead. */
@@ -478,6 +496,8 @@ export type Response =
   | { type: 'discarded'; messages: number; more: boolean }
   /** `next` is the `from` of the next step, or null after the last one. */
   | { type: 'dead-letters'; messages: number; next: number | null }
+  /** `isComplete` is false if a listed entry stays assigned. `hasOthers` is true if another member is connected. */
+  | { type: 'failed'; isComplete: boolean; hasOthers: boolean }
   | { type: 'subscribed'; outcomes: SubscribeOutcome[] }
   | { type: 'unsubscribed'; existed: boolean[] }
   | (PublishNumber & { type: 'number' })

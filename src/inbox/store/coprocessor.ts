@@ -18,6 +18,7 @@ import {
   openMember,
   setShare,
   trimMember,
+  failEntries,
 } from './group.ts'
 import { declare, undeclare } from './group-declaration.ts'
 import { presencePublished } from './presence.ts'
@@ -148,6 +149,8 @@ function apply(txn: InboxTxn, command: Command): Response {
       return closeMember(txn, command)
     case 'member-trim':
       return explainConflict(txn, command, trimMember(txn, command))
+    case 'member-fail':
+      return failEntries(txn, command)
     case 'member-bind':
       return bind(txn, command)
     case 'member-decline':

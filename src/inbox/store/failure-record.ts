@@ -54,3 +54,30 @@ export function readFailure(reader: RecordReader): Failure {
     failedAtMs: reader.varint(),
   }
 }
+
+/** Reserves a suspect for one member: see `suspect-pins.ts`. */
+export interface Pin {
+  sequence: number
+  keyHash: number
+  /** The member must have connected at this time or later. */
+  openedFromMs: number
+  /** Until when the suspect waits for such a member, or 0. */
+  dueMs: number
+  /** Empty while it waits. */
+  connection: string
+}
+
+export function writePin(writer: BinaryWriter, pin: Pin): void {
+  for (const value of [pin.sequence, pin.keyHash, pin.openedFromMs, pin.dueMs]) writer.varint(value)
+  writer.text(pin.connection)
+}
+
+export function readPin(reader: RecordReader): Pin {
+  return {
+    sequence: reader.varint(),
+    keyHash: reader.varint(),
+    openedFromMs: reader.varint(),
+    dueMs: reader.varint(),
+    connection: reader.text(),
+  }
+}

@@ -4,6 +4,7 @@
  */
 
 import type { OrderBy } from '../../base/group-order.ts'
+import { pinnedMember, updatePins } from './suspect-pins.ts'
 import { chooseLeastLoaded, totalCapacity } from './group-demand.ts'
 import { releaseChildIfDue } from './group-division.ts'
 import {
@@ -59,6 +60,7 @@ export function assign(txn: InboxTxn, inbox: InboxState, queue: QueueState): voi
  */
 export function assignAll(txn: InboxTxn, opened: GroupContext): void {
   const online = onlineMembers(opened.group)
+  updatePins(txn, opened, online)
   if (opened.group.handover !== undefined) handOver(txn, opened, online)
   else if (online.length > 0) {
     endJoiningIfDone(online)
@@ -75,10 +77,16 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   let left = ASSIGN_MAX
   const capacity = Math.min(left, totalCapacity(opened, online))
   if (capacity === 0) return
-  const limit = Math.min(unplacedCount(group), group.followsDemand ? capacity : left)
+  const limit = Math.min(unplacedCount(group), group.followsDemand ? capacity + (group.pins?.length ?? 0) : left)
   const returned = limit === 0 ? [] : returnedEntries(txn, opened, limit)
+  let pinned = 0
   for (const { key } of returned) {
-    const member = choose(opened, online)
+    const pin = group.pins?.find(({ sequence }) => sequence === sequenceOf(key))
+    const member = pin === undefined ? choose(opened, online) : pinnedMember(pin, online)
+    if (member === undefined || (pin !== undefined && capacityOf(opened, member!, online.length) <= 0)) {
+      pinned++
+      continue
+    }
     if (member === null) return
     txn.delete(key)
     group.returned--
@@ -86,7 +94,7 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   }
   // Messages that a member of the shared subscription left unacknowledged must be redelivered before any new message,
   // to keep the order.
-  if (unplacedCount(group) > 0 || group.returned >= BACKLOGS_MAX) return
+  if (unplacedCount(group) > pinned || group.returned >= BACKLOGS_MAX) return
   if (queue.tail - queue.window > 1) loadBacklog(opened, capacity)
   while (left > 0 && queue.window < queue.tail) {
     const sequence = queue.window + 1

@@ -100,7 +100,7 @@ function review(txn: InboxTxn, opened: GroupContext, online: readonly GroupMembe
     for (const row of member.waiting === 0 ? [] : waitingFor(txn, opened, member)) {
       if (isDeclined(row.value)) continue
       const keyHash = hashKey(row.value)
-      if (owners(keyHash) !== member || isHeld(handover, keyHash)) returnFromBacklog(txn, opened, member, row)
+      if (owners(keyHash) !== member || isHeld(group, keyHash)) returnFromBacklog(txn, opened, member, row)
     }
   }
   handover.needsReview = false
@@ -114,7 +114,7 @@ function placeReturned(txn: InboxTxn, opened: GroupContext, online: readonly Gro
   for (const row of unplaced === 0 ? [] : returnedEntries(txn, opened, unplaced)) {
     const key = returnedKeyOf(txn, opened, row)
     const keyHash = hashKey(key)
-    if (isHeld(handover, keyHash)) continue
+    if (isHeld(group, keyHash)) continue
     txn.delete(row.key)
     group.returned--
     addToBacklog(txn, opened, owners(keyHash), sequenceOf(row.key), Buffer.from(key))
@@ -149,7 +149,7 @@ function placeNew(
 ): void {
   const handover = opened.group.handover!
   const keyHash = hashKey(key)
-  if (isHeld(handover, keyHash)) {
+  if (isHeld(opened.group, keyHash)) {
     putReturned(txn, opened, sequence, key)
     handover.needsPlacement = false
     return

@@ -122,7 +122,7 @@ export function dropNewestFromBacklog(txn: InboxTxn, opened: GroupContext, messa
   const keyHash = hashKey(orderingKey(group.orderBy ?? BY_PUBLISHER, message))
   // The entries of all held keys count as one more backlog.
   const held = group.handover === undefined ? 0 : unplacedCount(group)
-  const own = held > 0 && isHeld(group.handover!, keyHash) ? held : ownerOf(group, online, keyHash).waiting
+  const own = held > 0 && isHeld(group, keyHash) ? held : ownerOf(group, online, keyHash).waiting
   if (own + 1 >= Math.max(held, longest.waiting)) return false
   if (held > longest.waiting) return dropNewestReturned(txn, opened)
   const backlog = backlogPrefix(opened, longest)

@@ -1,4 +1,5 @@
 import { BinaryWriter } from '../../base/binary.ts'
+import { type Pin, readPin, writePin } from './failure-record.ts'
 import type { OrderBy } from '../../base/group-order.ts'
 import type { GroupSettings } from '../../base/group-settings.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
@@ -35,6 +36,8 @@ export interface SharedGroupRecord {
   orderBy?: OrderBy
   /** Set in every partition of a divided queue (feature gate `group-partitions`). */
   division?: Division
+  /** Never empty (feature gate `declared-groups`). */
+  pins?: Pin[]
   /** Set while the group is ordered (feature gate `key-handover`). */
   handover?: Handover
   /** Set in every partition of a declared group (feature gate `declared-groups`). */
@@ -113,6 +116,8 @@ export interface GroupMember {
   node: string
   /** The incarnation of the node to which this subscriber is connected. It changes when that node restarts. */
   nodeIncarnation: number
+  /** In a declared group: when the connection joined. Absent if that was before the declaration. */
+  openedAtMs?: number
   credit: number
   /** Number of queued messages assigned to this shared subscription member and not yet acknowledged. */
   assigned: number
@@ -144,6 +149,7 @@ const HAS_ORDER_BY = 4
 const DIVIDED = 8
 const DECLARED = 16
 const HANDOVER = 32
+const ATTEMPTS = 128
 
 export function writeDeclaration(writer: BinaryWriter, declared: Declaration): void {
   for (const field of DECLARATION_FIELDS) writer.varint(declared[field])
@@ -188,6 +194,7 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
     (group.followsDemand ? FOLLOWS_DEMAND : 0) |
     (orderBy ? HAS_ORDER_BY : 0) |
     (division ? DIVIDED : 0) |
+    (group.pins || group.members.some(({ openedAtMs }) => openedAtMs) ? ATTEMPTS : 0) |
     (group.handover ? HANDOVER : 0) |
     (declared ? DECLARED : 0)
   if (flags === 0 && group.members.every(({ waiting }) => waiting === 0)) return writer.finish()
@@ -202,6 +209,11 @@ export function encodeGroup(group: SharedGroupRecord): Buffer {
   if (group.handover) {
     writeHandover(writer, group.handover)
     for (const { packetBytesMax = 0 } of group.members) writer.varint(packetBytesMax)
+  }
+  if ((flags & ATTEMPTS) !== 0) {
+    for (const { openedAtMs = 0 } of group.members) writer.varint(openedAtMs)
+    writer.varint(group.pins?.length ?? 0)
+    for (const pin of group.pins ?? []) writePin(writer, pin)
   }
   if (!group.followsDemand) return writer.finish()
   for (const { progress = 'steady', stalledCredit = 0, awaitedAcks = 0 } of group.members) {
@@ -250,6 +262,11 @@ export function decodeGroup(bytes: Uint8Array): SharedGroupRecord {
   if ((flags & HANDOVER) !== 0) {
     group.handover = readHandover(reader)
     for (const member of group.members) member.packetBytesMax = reader.varint()
+  }
+  if ((flags & ATTEMPTS) !== 0) {
+    for (const member of group.members) member.openedAtMs = reader.varint()
+    const pins = reader.list(readPin)
+    if (pins.length > 0) group.pins = pins
   }
   if ((flags & FOLLOWS_DEMAND) === 0) return group
   group.followsDemand = true

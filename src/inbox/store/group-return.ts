@@ -1,5 +1,6 @@
 /** Entries that a connected member gives back to its group (feature gate `delivery-windows`). */
 import { assignedTo, assignmentsOf, type GroupContext, isOrdered, unassign } from './group-entries.ts'
+import { deleteDeadLetter } from './dead-letters.ts'
 import { returnFrom } from './group-legacy-order.ts'
 import { backlogPrefix, removeFromBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
@@ -34,10 +35,10 @@ export function returnListed(
   unassign(txn, opened, member, entries)
 }
 
-/** Deletes an entry that a member has acknowledged after the group unassigned it. */
+/** Deletes an entry that a member has acknowledged after the group unassigned it, even if it is a dead letter by now. */
 export function endReturned(txn: InboxTxn, opened: GroupContext, sequence: number): void {
   const { inbox, queue, group } = opened
-  if (txn.entry(inbox, queue.incarnation, sequence) === undefined) return
+  if (txn.entry(inbox, queue.incarnation, sequence) === undefined) return deleteDeadLetter(txn, opened, sequence)
   const key = sequenceKey(partStart(inbox.key, queue.incarnation, PART_RETURNED), sequence)
   if (txn.get(key) !== undefined) {
     txn.delete(key)

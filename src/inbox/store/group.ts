@@ -20,6 +20,7 @@
  */
 
 import type { FeedEntry, InboxLimits } from '../contract.ts'
+import { recordFailures } from './group-attempts.ts'
 import type { Assigned } from './assignments.ts'
 import type {
   Command,
@@ -28,6 +29,7 @@ import type {
   DueCommand,
   JoinCommand,
   Member,
+  MemberFailCommand,
   MemberOpenCommand,
   MemberTrimCommand,
   OpenedResponse,
@@ -248,6 +250,7 @@ export function openMember(txn: InboxTxn, command: MemberOpenCommand): Response 
   const isUpToDate = command.isUpToDate === true && member.connection === command.connection
   const held = new Set(member.connection === command.connection ? command.held : [])
   if (member.connection !== command.connection) {
+    if (opened.group.declared !== undefined) member.openedAtMs = Math.floor(txn.nowMs)
     returnEntries(txn, opened, member)
     if (opened.group.followsDemand) {
       member.progress = 'steady'
@@ -328,14 +331,25 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
   return { type: 'member-trimmed', load: loadOf(found.opened.queue, hasSpareMember(found.opened, found.member)) }
 }
 
-/** Moves the keys whose holds have timed out. */
+/** Moves the keys whose holds have timed out. A timer with a number ends the wait of that suspect instead. */
 export function handoverDue(txn: InboxTxn, command: DueCommand): Response {
   disarm(txn, { start: command.key, ...command })
   const opened = isHere(txn, command.key) ? openGroup(txn, command.key) : null
-  if (opened?.group.handover?.dueMs !== command.dueMs) return 'none'
-  opened.group.handover.dueMs = 0
+  if (opened === null) return 'none'
+  const { handover, pins } = opened.group
+  const timed = command.number === 0 ? handover : pins?.find(({ sequence }) => sequence === command.number)
+  if (timed?.dueMs !== command.dueMs) return 'none'
+  timed.dueMs = 0
   assignAll(txn, opened)
   return 'done'
+}
+
+export function failEntries(txn: InboxTxn, command: MemberFailCommand): Response {
+  const found = findMember(txn, command)
+  if (found === null) return 'conflict'
+  const response = recordFailures(txn, found.opened, found.member, command)
+  assignAll(txn, found.opened)
+  return response
 }
 
 export function declineEntry(txn: InboxTxn, command: Extract<Command, { type: 'member-decline' }>): Response {

@@ -3,8 +3,9 @@
  * by reading the assigned entries when owners change, so a stable group tracks no keys.
  */
 import { assignedTo, assignmentsOf, type GroupContext, orderingKeyIn, unassign } from './group-entries.ts'
+import { pinOfKey } from './suspect-pins.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
-import type { Handover, Hold } from './handover-record.ts'
+import type { Hold } from './handover-record.ts'
 import { isReleased } from './queue-entry-codec.ts'
 import { hashKey } from './rendezvous.ts'
 import { arm, disarm } from './timers.ts'
@@ -12,8 +13,10 @@ import type { InboxTxn } from './transaction.ts'
 
 const cachedKeys = new WeakMap<readonly Hold[], ReadonlySet<number>>()
 
-export function isHeld({ holds }: Handover, keyHash: number): boolean {
-  return holds.length > 0 && keysOf(holds).has(keyHash)
+/** A key also waits with a suspect that has no member yet. */
+export function isHeld(group: SharedGroupRecord, keyHash: number): boolean {
+  const { holds } = group.handover!
+  return (holds.length > 0 && keysOf(holds).has(keyHash)) || pinOfKey(group, keyHash)?.connection === ''
 }
 
 export function keysOf(holds: readonly Hold[]): ReadonlySet<number> {

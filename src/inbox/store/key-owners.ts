@@ -3,6 +3,7 @@
  * must set `needsReview`, unless it only moves the keys of a member that has left.
  */
 import type { GroupContext } from './group-entries.ts'
+import { pinnedMember, pinOfKey } from './suspect-pins.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { hashKey, rendezvousByHash } from './rendezvous.ts'
 import type { InboxTxn } from './transaction.ts'
@@ -13,13 +14,18 @@ const BUCKET_SHIFT = 28
 const LARGE_ENTRY_MS = 30_000
 
 /** @param online must not be empty */
-export function ownerOf({ handover }: SharedGroupRecord, online: readonly GroupMember[], keyHash: number): GroupMember {
-  if (handover === undefined || handover.largeEntries.length === 0) return rendezvousByHash(keyHash, online)
+export function ownerOf(group: SharedGroupRecord, online: readonly GroupMember[], keyHash: number): GroupMember {
+  const { handover } = group
+  if (handover === undefined || handover.largeEntries.length === 0) return chooseOwner(group, online, keyHash)
   const large = handover.largeEntries.find(({ bucket }) => bucket === keyHash >>> BUCKET_SHIFT)
-  if (large === undefined) return rendezvousByHash(keyHash, online)
+  if (large === undefined) return chooseOwner(group, online, keyHash)
   const bytes = Math.min(large.bytes, largestLimit(online))
   const fitting = online.filter((member) => limitOf(member) >= bytes)
-  return rendezvousByHash(keyHash, fitting)
+  return chooseOwner(group, fitting, keyHash)
+}
+
+function chooseOwner(group: SharedGroupRecord, candidates: readonly GroupMember[], keyHash: number): GroupMember {
+  return pinnedMember(pinOfKey(group, keyHash), candidates) ?? rendezvousByHash(keyHash, candidates)
 }
 
 /**

@@ -240,7 +240,7 @@ export interface Timer {
   kind: TimerKind
   /**
    * For a timer that retries publishing a will (kind `firing`), the number that identifies the will within its session.
-   * 0 for other timers.
+   * For the `handover` timer of a pinned suspect, its sequence number. 0 for other timers.
    */
   number: number
   /** The key prefix ({@link inboxStart}) of the stored session that the timer belongs to. */

@@ -123,6 +123,9 @@ function armAll(txn: InboxTxn, start: Buffer): void {
   const group = txn.get(withKind(start, KIND_GROUP))
   const record = group === undefined ? undefined : decodeGroup(group)
   if (record?.handover?.dueMs) arm(txn, { dueMs: record.handover.dueMs, kind: 'handover', number: 0, start })
+  for (const { dueMs, sequence } of record?.pins ?? []) {
+    if (dueMs > 0) arm(txn, { dueMs, kind: 'handover', number: sequence, start })
+  }
   for (const member of record?.members ?? []) {
     if (member.connection !== '') recordHolder(txn, member.node, member.nodeIncarnation)
   }

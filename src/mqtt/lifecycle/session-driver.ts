@@ -614,7 +614,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (this.#arrival?.isWaiting !== true) this.#reportClose(effect)
     this.#arrival?.end()
     if (this.#departure !== null) this.#departure.item = null
-    this.#sender?.retained?.stop()
+    this.#sender?.closing(effect)
     this.#subscriptionHandler?.subscriptions.close()
     this.#inbound?.close()
     this.#connection.closed()

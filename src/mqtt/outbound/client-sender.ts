@@ -6,6 +6,8 @@
  * of them, to avoid lookups through other objects (bench: `fan-out`).
  */
 import { type QoS, remainingExpirySeconds } from '../../base/message.ts'
+import type { Effect } from '../session/effects.ts'
+import { GroupWorker } from './group-worker.ts'
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
 import { type AckView, PACKET, type ProtocolVersion, packetName, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -51,6 +53,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   filtersDeliveries = false
   load: WindowedDeliveries | undefined
   #lostMessages = 0
+  #worker: GroupWorker | null = null
   /** Sends retained messages. It exists only from a SUBSCRIBE until its retained messages are sent. */
   #retained: RetainedStream | null = null
   /** Sends the records of stream subscriptions. Null until the client names a stream. */
@@ -100,6 +103,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   get window(): WindowedDeliveries {
     const { isWindowStated } = this.#client.session.agreement!
     return (this.load ??= new WindowedDeliveries(this.#services.clock, isWindowStated, () => this.onDrained()))
+  }
+
+  get worker(): GroupWorker {
+    return (this.#worker ??= new GroupWorker(this.#client))
   }
 
   get backlog(): number {
@@ -218,7 +225,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       const received = type === PACKET.PUBREC ? 'deliver.received' : 'deliver.acknowledged'
       events.report(failed ? 'deliver.refused' : received, this.#client.tenant, this.clientId, reasonCode, { packetId })
     }
-    if (type === PACKET.PUBACK) outbound.onPuback(packetId)
+    if (type === PACKET.PUBACK) outbound.onPuback(packetId, failed)
     else if (type === PACKET.PUBCOMP) outbound.onPubcomp(packetId)
     else {
       // [MQTT-4.3.3-4]: an unknown PUBREC still gets a PUBREL, so that the client can finish the exchange.
@@ -256,6 +263,12 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
    */
   withoutStaleRetained(feed: Feed, entries: readonly FeedEntry[]): readonly FeedEntry[] {
     return this.#retained?.filterEntries(feed, entries) ?? entries
+  }
+
+  /** Called before the connection's subscriptions close. */
+  closing(effect: Extract<Effect, { type: 'close' }>): void {
+    this.#retained?.stop()
+    this.#worker?.closing(effect)
   }
 
   /** Called when the connection has closed. Hands unacknowledged shared-subscription messages to other group members. */

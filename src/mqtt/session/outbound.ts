@@ -117,7 +117,7 @@ interface Queued {
 }
 
 /** Receives the acknowledgements of a stored message. Only QoS 2 needs `received`. */
-type Acknowledged = Pick<Feed, 'acknowledge'> & Partial<Pick<Feed, 'received'>>
+type Acknowledged = Pick<Feed, 'acknowledge' | 'reject'> & Partial<Pick<Feed, 'received'>>
 
 interface Outstanding {
   feed: Acknowledged
@@ -381,12 +381,12 @@ export class Outbound {
   }
 
   /** Handles a PUBACK. Returns false if the packet id does not await one. */
-  onPuback(id: number): boolean {
+  onPuback(id: number, failed = false): boolean {
     if (id === this.#timedId) this.#timed()
     const entry = this.#entries.get(id)
     if (entry !== undefined) {
       if (entry.state !== AWAITS_PUBACK) return false
-      this.#finish(id, entry)
+      this.#finish(id, entry, failed)
       return true
     }
     if (this.#ids.state(id) !== AWAITS_PUBACK) return false
@@ -466,7 +466,7 @@ export class Outbound {
     return true
   }
 
-  #finish(id: number, entry: Outstanding): void {
+  #finish(id: number, entry: Outstanding, isRejected = false): void {
     this.#entries.delete(id)
     this.#window?.acknowledged(id)
     this.inFlight--
@@ -475,7 +475,8 @@ export class Outbound {
     // Do not reuse the packet id of this acknowledged shared subscription message until the message is deleted from
     // storage. After a crash, it could still be resent with that id.
     else if (this.#ids.state(id) !== 0) this.#ids.set(id, AWAITS_TRIM)
-    entry.feed.acknowledge(entry.sequence)
+    if (isRejected && entry.feed.reject !== undefined) entry.feed.reject(entry.sequence)
+    else entry.feed.acknowledge(entry.sequence)
     this.resume()
   }
 

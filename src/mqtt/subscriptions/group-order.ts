@@ -9,7 +9,7 @@ export function withGroupOrder(
   options: FeedOptions,
   group: GroupKey,
   { session }: Pick<ClientInfo, 'session'>,
-  sender: Pick<ClientSender, 'dropped' | 'mayReceive' | 'reportDenied'>,
+  sender: Pick<ClientSender, 'dropped' | 'mayReceive' | 'reportDenied' | 'worker'>,
   inbox: Pick<Inbox, 'acceptsSubscriptionSettings' | 'declared'>,
 ): FeedOptions {
   const declared = () => inbox.declared.of(group.tenant, group)
@@ -18,6 +18,9 @@ export function withGroupOrder(
     ...options,
     get declared() {
       return declared()
+    },
+    get worker() {
+      return sender.worker
     },
     get isListedOrdered() {
       return !group.ordered && isOrdered() && inbox.acceptsSubscriptionSettings === true

@@ -188,6 +188,18 @@ export interface Queued {
   packetId: number
   /** In a group: the client id of the member to which the QoS 2 delivery under `packet_id` has begun. */
   member: string
+  /** Set if the entry is a dead letter of a declared group. */
+  deadLetter: DeadLetter | null
+}
+
+/** The attempts of a dead letter, and how the last one failed. */
+export interface DeadLetter {
+  attempts: number
+  /** connection-lost, ack-timeout, rejected, too-large or not-authorized. */
+  reason: string
+  client: string
+  /** As Unix time in ms. */
+  failedAtMs: number
 }
 
 /** The retained message of a topic. */

@@ -3,7 +3,7 @@ import type { Command } from '../../store/command.ts'
 
 export type LossReason = Parameters<FeedSink['lost']>[0]
 
-const TIMER_BITS = { check: 1, silence: 2, hold: 4, relist: 8 } as const
+const TIMER_BITS = { check: 1, silence: 2, hold: 4, relist: 8, pause: 16 } as const
 export type Timer = keyof typeof TIMER_BITS
 
 /** A command for the queue's range. The driver passes this object back with the outcome. */

@@ -19,7 +19,15 @@ import type { Message, QoS } from '../../../base/message.ts'
 import type { DeclineReason, FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
 import { GROUP_SELECTION, KEY_HANDOVER } from '../../features.ts'
-import type { Member, MemberOpenCommand, MemberTrimCommand, OpenedResponse, Response } from '../../store/command.ts'
+import type {
+  FailedDelivery,
+  Member,
+  MemberOpenCommand,
+  MemberTrimCommand,
+  OpenedResponse,
+  Response,
+} from '../../store/command.ts'
+import type { FailureReason } from '../../store/failure-record.ts'
 import { forMember } from '../../store/group-entries.ts'
 import { isOrderedGroup, isTransientMember, nameOf } from '../../store/schema.ts'
 import { NO_TIMEOUT } from '../ack-timeout.ts'
@@ -36,6 +44,7 @@ import {
   type Transitions,
   transition,
 } from './machine.ts'
+import { Attempts, type Overdue } from './member-attempts.ts'
 import { MemberBatch } from './member-batch.ts'
 import { Demand } from './member-demand.ts'
 
@@ -72,6 +81,8 @@ export type GroupEffect =
   | { type: 'free-packet-ids'; packetIds: number[] }
   | { type: 'denied'; entry: FeedEntry; reason: DeclineReason }
   | { type: 'timed-out'; count: number }
+  /** The client hangs, or its timed-out deliveries fill its Receive Maximum. */
+  | { type: 'disconnect' }
   /** The driver calls `fallSilent` for all partitions. */
   | { type: 'silent'; held: number }
   /** The partition has ended, or does not list the member. */
@@ -117,6 +128,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   #openedTimeoutMs: number | undefined
   /** The `member-close` command of the state `left`. */
   #departure: Proposal | null = null
+  /** Null unless the group is declared. */
+  #attempts: Attempts | null = null
 
   constructor(config: GroupMachineConfig) {
     const { environment, options, consumer } = config
@@ -193,6 +206,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
         if (command.released) this.#receiptCompleted(proposal, outcome)
         else if (entry !== undefined) this.#bindCompleted(proposal, command.packetId, outcome)
         return
+      case 'member-fail':
+        return this.#failCompleted(outcome, nowMs)
       case 'member-decline':
         if (outcome.response === 'dropped') {
           this.outbox.push({
@@ -225,6 +240,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   timeout(timer: Timer, nowMs: number): void {
     this.outbox.timerEnded(timer)
     if (timer === 'relist') return this.resync(nowMs)
+    if (timer === 'pause') return this.#endPause(nowMs)
     if (!this.isOnline) return
     if (timer === 'check') this.#checkDemand(nowMs)
     else if (timer === 'silence') this.#checkSilence()
@@ -372,12 +388,17 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (this.#state === 'parked' && consumer.held < this.#demand.limit) this.#reopen(nowMs)
     if (!this.isOnline) return false
     this.#fillBatch(nowMs, clusterMs)
-    const limit = this.#demand.isReported ? this.#options.credit : Number.POSITIVE_INFINITY
+    const attempts = this.#attempts ?? this.#followDeclaration(nowMs)
+    const limit = this.#demand.isReported
+      ? this.#options.credit - (attempts?.lostPlaces ?? 0)
+      : Number.POSITIVE_INFINITY
     let count = 0
     for (const entry of this.#batch.entries) {
       // A resent entry does not wait here, because the connection must reserve its packet id.
       if (this.#bindings.has(entry) || (entry.qos > 0 && !entry.dup && consumer.held >= limit)) break
-      if (entry.qos > 0) consumer.sent(entry.sequence, entry.qos === 1 ? nowMs : NO_TIMEOUT, nowMs)
+      const sentMs = attempts === null ? nowMs : attempts.send(entry, nowMs)
+      if (sentMs === null) break
+      if (entry.qos > 0) consumer.sent(entry.sequence, entry.qos === 1 ? sentMs : NO_TIMEOUT, nowMs)
       else if (entry.sequence > 0) this.#skip(entry.sequence, nowMs)
       count++
     }
@@ -498,8 +519,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
 
   acknowledge(sequence: number, nowMs: number, isSkipped: boolean): void {
     const sentMs = this.#consumer.acknowledged(sequence, nowMs, isSkipped)
-    if (sentMs === undefined) return
-    this.#demand.ackTimeout.acknowledged(sentMs)
+    const isKnown = this.#attempts?.acknowledged(sequence, sentMs, isSkipped, nowMs) ?? sentMs !== undefined
+    if (!isKnown) return
+    if (sentMs === undefined) this.#cancelRedelivery(sequence)
+    else this.#demand.ackTimeout.acknowledged(sentMs)
     this.recordActivity(nowMs)
     if (this.isClosed) return this.#free([sequence])
     // An entry that has timed out is deleted too. Otherwise a job that takes longer than the timeout would never end.
@@ -525,7 +548,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   }
 
   #wantedCredit(nowMs: number): number {
-    return this.#state === 'parked' || this.isClosed ? 0 : this.#demand.wanted(nowMs)
+    return this.#state === 'parked' || this.isClosed || this.outbox.isRunning('pause') ? 0 : this.#demand.wanted(nowMs)
   }
 
   /** Reports a change of the client's speed that no acknowledgement has shown, and returns entries to the group. */
@@ -534,7 +557,11 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.outbox.wantsRun = true
     this.#consumer.probe(nowMs)
     const isOrdered = this.orderBy !== undefined
-    const overdue = isOrdered ? [] : demand.ackTimeout.takeOverdue(this.#options.ackTimeoutMs ?? 0, nowMs)
+    const attempts = this.#followDeclaration(nowMs)
+    const failed = attempts?.takeOverdue(isOrdered, nowMs)
+    if (failed) return this.#timedOut(attempts!, failed, nowMs)
+    const overdue =
+      isOrdered || attempts !== null ? [] : demand.ackTimeout.takeOverdue(this.#options.ackTimeoutMs ?? 0, nowMs)
     if (overdue.length > 0) {
       this.outbox.push({ type: 'timed-out', count: overdue.length })
       // The credit is 0 for a moment, so that other members get these entries.
@@ -593,6 +620,65 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (packetIds.length > 0) this.outbox.push({ type: 'free-packet-ids', packetIds })
   }
 
+  // Failures in a declared group
+
+  #followDeclaration(nowMs: number): Attempts | null {
+    const { declared } = this.#options
+    const worker = declared && this.#options.worker
+    if (worker === undefined) return this.#attempts
+    this.#attempts ??= new Attempts(worker.isolation, this.#consumer.inFlight, nowMs)
+    this.#attempts.timeoutMs = declared!.ackTimeoutSeconds * 1_000
+    return this.#attempts
+  }
+
+  /** Handles a PUBACK with an error code. No other member may get the message [MQTT-4.8.2-6]. */
+  reject(sequence: number, nowMs: number): void {
+    if (this.#attempts === null) return this.acknowledge(sequence, nowMs, false)
+    const sentMs = this.#consumer.acknowledged(sequence, nowMs, false)
+    if (!this.#attempts.acknowledged(sequence, sentMs, false, nowMs) || this.isClosed) return
+    this.recordActivity(nowMs)
+    if (sentMs !== undefined) this.#fail('rejected', [{ sequence, earlier: 0, ageMs: 0, wasIsolated: false }])
+    this.outbox.wantsRun = true
+  }
+
+  /** A silent member pauses until it acknowledges or the timeout has passed again, unless it is the only one. */
+  #timedOut(attempts: Attempts, { deliveries, isSilent }: Overdue, nowMs: number): void {
+    this.outbox.push({ type: 'timed-out', count: deliveries.length })
+    this.tick(nowMs)
+    this.#fail('ack-timeout', deliveries)
+    this.#demand.credit = 0
+    if (isSilent) this.outbox.startTimer('pause', attempts.timeoutMs)
+    if (isSilent && this.orderBy !== undefined) {
+      this.fallSilent()
+      for (const [sequence, packetId] of this.#assigned) if (packetId === 0) this.#assigned.delete(sequence)
+    }
+    if (attempts.needsReconnect(this.#options.credit)) this.outbox.push({ type: 'disconnect' })
+  }
+
+  #fail(reason: FailureReason, deliveries: FailedDelivery[]): void {
+    if (deliveries.length === 0) return
+    for (const { sequence } of deliveries) this.#assigned.delete(sequence)
+    this.outbox.propose({ type: 'member-fail', ...this.#member, reason, deliveries })
+  }
+
+  /** The command is not repeated. Entries that are still assigned are listed, and then sent again. */
+  #failCompleted({ response }: Outcome, nowMs: number): void {
+    const failed = typeof response === 'object' && response?.type === 'failed' ? response : null
+    if (!failed?.isComplete) this.resync(nowMs)
+    if (!failed?.hasOthers && this.outbox.isRunning('pause')) this.#endPause(nowMs)
+  }
+
+  #endPause(nowMs: number): void {
+    this.outbox.stopTimer('pause')
+    if (this.#state === 'silent') this.#reopen(nowMs)
+  }
+
+  /** The client has acknowledged an entry after its timeout. */
+  #cancelRedelivery(sequence: number): void {
+    const at = this.#batch.entries.findIndex((entry) => entry.sequence === sequence)
+    if (at >= 0) this.#batch.entries.splice(at, 1)
+  }
+
   // Silence
 
   /** In an ordered group, a client that has stopped acknowledging would hold up its keys indefinitely. */
@@ -607,7 +693,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   #checkSilence(): void {
     if (this.#consumer.inFlight.size === 0 || this.#options.silenceMs === 0) return
     const awaitsCommit = this.#bindings.size + this.#acknowledged.length + this.#proposals > this.#emptyTrims
-    const isSilent = !this.#hasAcknowledged && !awaitsCommit
+    const isSilent = !this.#hasAcknowledged && !awaitsCommit && !this.#attempts?.handlesSilence
     this.#watchSilence()
     if (isSilent) this.outbox.push({ type: 'silent', held: this.#consumer.held })
   }
@@ -626,7 +712,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   /** Records that the client has acknowledged a message of any partition. A silent member then rejoins. */
   recordActivity(nowMs: number): void {
     this.#hasAcknowledged = true
-    if (this.#state === 'silent') this.#reopen(nowMs)
+    this.#endPause(nowMs)
   }
 
   // Closing
@@ -634,9 +720,11 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   /** Leaves the group. The command is retried until it is committed, or until the connection has joined again. */
   close(nowMs: number): void {
     if (this.isClosed) return
+    const failed = this.#attempts !== null && this.#options.worker!.isLost ? this.#attempts.lost(nowMs) : []
     this.#unbindUnsent()
     this.#end('left')
     if (this.#acknowledged.length > 0) this.#trim(nowMs)
+    this.#fail('connection-lost', failed)
     this.outbox.push({ type: 'departing', count: 1 })
     this.#departure = this.outbox.propose({ type: 'member-close', ...this.#member })
   }
@@ -673,6 +761,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   /** Removes the unsent entries from memory, and returns their sequence numbers. */
   #dropUnsent(): number[] {
     this.#bindings.clear()
+    this.#attempts?.wentOffline(this.isClosed)
     const batched = this.#batch.entries.splice(0).map(({ sequence }) => sequence)
     return batched.concat(this.#demand.window.fetched.truncate(0))
   }

@@ -1,0 +1,68 @@
+/**
+ * Records failed deliveries in a declared group (feature gate `declared-groups`). The first failure makes an entry a
+ * *suspect*, which a node sends alone: see `feed/core/isolation.ts`. Only a failure in isolation is an attempt, and a lost
+ * connection only if it began after the previous delivery. A rolling deployment ends older connections only.
+ */
+import type { FailedDelivery, MemberFailCommand, Response } from './command.ts'
+import { moveToDeadLetters, newFailure } from './dead-letters.ts'
+import type { Failure, FailureReason } from './failure-record.ts'
+import { assignmentsOf, type GroupContext, isOnline, orderingKeyIn, putReturned } from './group-entries.ts'
+import type { GroupMember } from './group-record.ts'
+import { failureOf, withFailure } from './queue-entry-codec.ts'
+import { pinSuspect } from './suspect-pins.ts'
+import type { InboxTxn } from './transaction.ts'
+
+export function recordFailures(
+  txn: InboxTxn,
+  opened: GroupContext,
+  member: GroupMember,
+  { reason, deliveries }: MemberFailCommand,
+): Response {
+  const { inbox, queue, group } = opened
+  const attemptsMax = group.declared?.attemptsMax || Number.POSITIVE_INFINITY
+  const assignments = assignmentsOf(opened, member)
+  let isComplete = true
+  // Other members get the entries first. The member's next trim restores its credit.
+  if (reason !== 'rejected') member.credit = 0
+  for (const delivery of deliveries) {
+    const { sequence } = delivery
+    if (assignments.packetId(sequence) !== 0) continue
+    const value = txn.entry(inbox, queue.incarnation, sequence)!
+    const previous = failureOf(value)
+    if (reason !== 'rejected' && delivery.earlier !== (previous?.deliveries ?? 0)) {
+      isComplete = false
+      continue
+    }
+    assignments.delete(sequence)
+    member.assigned--
+    const failure = nextFailure(txn, member, reason, delivery, previous)
+    if (reason === 'rejected' || (delivery.wasIsolated && failure.attempts >= attemptsMax)) {
+      moveToDeadLetters(txn, opened, sequence, failure)
+      continue
+    }
+    const suspect = withFailure(value, failure)
+    const key = orderingKeyIn(group, value)
+    txn.putEntry(inbox, queue.incarnation, sequence, suspect)
+    txn.addUsage(queue, 0, suspect.length - value.length)
+    putReturned(txn, opened, sequence, key)
+    if (reason === 'connection-lost' && delivery.wasIsolated) pinSuspect(txn, opened, sequence, key, failure)
+  }
+  return { type: 'failed', isComplete, hasOthers: group.members.some((other) => other !== member && isOnline(other)) }
+}
+
+function nextFailure(
+  txn: InboxTxn,
+  member: GroupMember,
+  reason: FailureReason,
+  { ageMs, wasIsolated }: FailedDelivery,
+  previous: Failure | undefined,
+): Failure {
+  const failure = newFailure(txn, member, reason)
+  const mayBeRestart = reason === 'connection-lost' && (member.openedAtMs ?? 0) < (previous?.sentAtMs ?? 0)
+  const isAttempt = reason === 'rejected' || (wasIsolated && !mayBeRestart)
+  failure.deliveries += previous?.deliveries ?? 0
+  failure.attempts = (previous?.attempts ?? 0) + Number(isAttempt)
+  failure.needsNewConnection = previous?.needsNewConnection === true || (wasIsolated && mayBeRestart)
+  failure.sentAtMs = Math.max(0, failure.failedAtMs - ageMs)
+  return failure
+}
