@@ -120,7 +120,7 @@ export const TENANT_SETTINGS = {
     unit: 'count',
     live: true,
     sentence:
-      'Maximum persistent sessions in one shared subscription. Large groups are slow, because the member list is written with each message; 0 = no limit.',
+      'Maximum persistent sessions in one shared subscription. Idle offline ones make room for new ones, and join again when they connect. Large groups are slow, because the member list is written with each message; 0 = no limit.',
   },
   groupQueueMessagesMax: {
     ...CLIENT_SETTINGS.queueMessagesMax,

@@ -58,6 +58,7 @@ export const GROUP_BACKUP: BackupStage<{ groups: GroupCatalog }> = {
   requiredGates: (records) => (ofType(records, 'declaredGroup').length > 0 ? [gate] : []),
   async restore(step, { groups }) {
     for (const record of ofType(step.records, 'declaredGroup')) await restoreGroup(step, groups, record)
+    if (step.options.replace && !step.options.dryRun) await admitBacklogs(step, groups)
   },
 }
 
@@ -77,6 +78,15 @@ async function restoreGroup(
   if (options.dryRun || (stored?.id === group.id && !options.replace)) return
   await groups.whenCollecting(tenant, name)
   await parts.inbox.restore({ tenant, inbox: groupInbox(groupKeyOf(group)) }, admission(options))
+}
+
+/** Lets declared groups take the messages of a backup that lacks their definitions, such as a salvaged one. */
+async function admitBacklogs({ parts, records, options }: RestoreStep, groups: GroupCatalog): Promise<void> {
+  for (const { tenant, filter } of ofType(records, 'group')) {
+    const group = groups.list(tenant).find((each) => filter === `$share/${each.name}/${each.filter}`)
+    if (group !== undefined)
+      await parts.inbox.restore({ tenant, inbox: groupInbox(groupKeyOf(group)) }, admission(options))
+  }
 }
 
 function outcomeOf(group: DeclaredGroup, stored: DeclaredGroup | null, replace: boolean): Outcome {

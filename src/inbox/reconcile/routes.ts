@@ -70,6 +70,7 @@ export function checkRoutes({ pass, start, owner, parts }: Inbox, incarnation: n
     pass.check(textKey(partStart(start, incarnation, PART_FILTER), filter), () => {
       const route = routeOf(owner, incarnation, subscription)
       const found = findRoute(routes, route)
+      if (found === null && hasEnded(pass.scope.reader, route)) return
       const noun = route.receiver.kind === 'group' ? 'shared subscription' : 'subscription'
       pass.expect(found !== null, `The stored ${noun} is missing from the routing table`)
       if (found?.receiver.kind !== 'inbox') return
@@ -83,6 +84,12 @@ export function checkRoutes({ pass, start, owner, parts }: Inbox, incarnation: n
       )
     })
   }
+}
+
+/** A session that has made room in a full group stays subscribed, also after the group has ended. */
+function hasEnded(reader: Reader, { tenant, receiver }: Route): boolean {
+  if (receiver.kind !== 'group' || receiver.member.kind !== 'inbox') return false
+  return storedIncarnation(reader, inboxStart(tenant, receiver.member.inbox)) === null
 }
 
 export function restoreRoutes(mend: Mend): void {

@@ -53,7 +53,10 @@ export async function restoreQueues({ parts, records, options, report }: Restore
       const outcome = options.dryRun ? 'restored' : await restoreShared(parts, owner, queue)
       if (isFirst) report.counts[outcome][owner.type]++
       if (outcome === 'skipped' && queue.entries.length > 0) {
-        const reason = owner.type === 'group' ? 'none of its members was restored' : 'its connector was not restored'
+        const reason =
+          owner.type === 'group'
+            ? 'none of its members was restored, nor a definition'
+            : 'its connector was not restored'
         report.warn(`Skipped the messages of ${parts.format.describe(owner)}: ${reason}`)
       }
       countContent(queue, outcome, report)
