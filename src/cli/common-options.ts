@@ -99,8 +99,12 @@ export function tenantVerbsOf(
   const add: AddVerb = (verb, description, ...usage) =>
     withTenant(parent.command(verb, { isDefault: verb === defaultVerb }), help.tenant)
       .description(description)
-      .addHelpText('after', examples(...usage.map((line) => `flockmq ${parent.name()} ${verb} ${line}`)))
+      .addHelpText('after', examples(...usage.map((line) => `${pathOf(parent)} ${verb} ${line}`)))
   return { add, addNamed: (...parts) => add(...parts).argument('<name>', help.name) }
+}
+
+function pathOf(command: Command): string {
+  return command.parent === null ? 'flockmq' : `${pathOf(command.parent)} ${command.name()}`
 }
 
 /** Prefixes formatted output with the tenant's name, because an empty result often means the wrong tenant. */

@@ -22,7 +22,9 @@ export function completionScript(program: Command, shell: Shell): string {
 }
 
 function commandPathsOf(command: Command, path: string): CommandPath[] {
-  const below = command.commands.flatMap((each) => commandPathsOf(each, `${path} ${each.name()}`.trim()))
+  const below = command.commands.flatMap((each) =>
+    [each.name(), ...each.aliases()].flatMap((name) => commandPathsOf(each, `${path} ${name}`.trim())),
+  )
   return [{ path, command }, ...below]
 }
 
@@ -111,6 +113,7 @@ function fishOption(option: Option): string {
 function valuesOf({ argChoices, flags }: Option): readonly string[] {
   if (flags.endsWith('<zone>')) return ['local', 'UTC', ...Intl.supportedValuesOf('timeZone')]
   if (flags.endsWith('<interval>')) return ['1m', '5m', '15m', '1h', '6h', '1d', '1w']
+  if (flags.endsWith('<order>')) return ['none', 'publisher', 'topic', 'level1', 'level2', 'level3']
   return argChoices ?? []
 }
 

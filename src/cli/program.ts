@@ -31,6 +31,7 @@ import { addInit } from './init/command.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
 import type { ShowFlags } from './output.ts'
+import { addGroups } from './groups/command.ts'
 import { addQueues } from './queues/command.ts'
 import { addRules } from './rules/command.ts'
 import { addSalvage } from './salvage/command.ts'
@@ -56,7 +57,7 @@ Exit codes:
 const COMMAND_GROUPS = {
   'Node:': ['init', 'start', 'stop', 'status', 'log-level', 'drain', 'safe-to-stop'],
   'Messages:': ['pub', 'sub', 'request', 'retained', 'delayed', 'rules', 'streams', 'connectors', 'bench'],
-  'Clients:': ['sessions', 'queues', 'presence', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
+  'Clients:': ['sessions', 'queues', 'groups', 'presence', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': [
     'tenants',
     'settings',
@@ -92,6 +93,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addMembers(program, finish)
   addClients(program, finish)
   addQueues(program, finish)
+  addGroups(program, finish)
   addPresence(program, finish)
   addMessages(program, finish)
   addRules(program, finish)

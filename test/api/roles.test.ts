@@ -48,6 +48,7 @@ const STORED_TOKENS = ['', '/tenants/{tenant}'].flatMap((scope) => {
 const STREAMS = ['post streams', 'put streams/{name}', 'delete streams/{name}'].map((route) =>
   route.replace(' ', ' /tenants/{tenant}/'),
 )
+const GROUPS = STREAMS.map((route) => route.replace('streams', 'declared-groups'))
 const RULES = ['put rules', 'put rules/{name}', 'delete rules/{name}'].map((route) =>
   route.replace(' ', ' /tenants/{tenant}/'),
 )
@@ -68,6 +69,7 @@ test('changing the cluster, connectors or tenant settings requires the role admi
       ...SETTINGS,
       ...CONNECTORS,
       ...STREAMS,
+      ...GROUPS,
       ...RULES,
       ...USERS,
       ...STORED_TOKENS,

@@ -24,6 +24,8 @@ test('bash completes commands, subcommands, options and their choices', () => {
   expect(offered('completion', '')).toEqual(['bash', 'zsh', 'fish', '--help'])
   expect(offered('streams', 'read', 's', '--f')).toEqual(['--filter', '--from', '--fields'])
   expect(offered('streams', 'read', 's', '--every', '1')).toEqual(['1m', '15m', '1h', '1d', '1w'])
+  expect(offered('groups', 'set', 'g', '--order-key', 'p')).toEqual(['publisher'])
+  expect(offered('groups', 'dead-letters', 'r')).toEqual(['retry'])
   expect(offered('streams', 'purge', 's', '--time-zone', 'Europe/Ber')).toEqual(['Europe/Berlin'])
   // File names are left to the shell.
   expect(offered('start', '--config', '')).toEqual([])

@@ -9,6 +9,7 @@ import { connectorsTests } from './screens/connectors.ts'
 import { delayedTests } from './screens/delayed.ts'
 import { eventsTests } from './screens/events.ts'
 import { formsTests } from './screens/forms.ts'
+import { groupsTests } from './screens/groups.ts'
 import { overviewTests } from './screens/overview.ts'
 import { queuesTests } from './screens/queues.ts'
 import { rulesTests } from './screens/rules.ts'
@@ -29,6 +30,7 @@ describe('shell', () => shellTests(harness))
 describe('overview', () => overviewTests(harness))
 describe('clients', { tags: 'long' }, () => clientsTests(harness))
 describe('queues', { tags: 'long' }, () => queuesTests(harness))
+describe('groups', { tags: 'long' }, () => groupsTests(harness))
 describe('topics', () => topicsTests(harness))
 describe('delayed', { tags: 'long' }, () => delayedTests(harness))
 describe('rules', { tags: 'long' }, () => rulesTests(harness))

@@ -1,12 +1,15 @@
-import { describe, expect, test } from 'vitest'
-import type { InboxId } from '../../src/base/ids.ts'
+import { describe, expect, test, vi } from 'vitest'
+import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import type { QoS } from '../../src/base/message.ts'
 import type { MetricLabels } from '../../src/base/metrics.ts'
 import { KEPT_MAX } from '../../src/inbox/backlog/backlog-index.ts'
+import { EndedGroups } from '../../src/inbox/backlog/ended-groups.ts'
+import { wholeQueue } from '../../src/inbox/partitions/reports.ts'
 import type { SessionFeed } from '../../src/inbox/feed/session-feed.ts'
 import {
   type createInbox,
   type GroupKey,
+  groupInbox,
   type InboxKey,
   inboxStart,
   type QueueSelection,
@@ -43,14 +46,16 @@ function setUp(world = new World(lastingEngine())) {
     queues.list(TENANT, { kind: null, sort: 'messages', limit: 10, ...selection })
   const names = async (selection: Partial<QueueSelection> = {}) =>
     (await list(selection)).queues.map(({ name }) => name)
-  const depths = () => {
+  const gauges = (metric: string) => {
     const found: Record<string, number> = {}
     const gauge = (name: string, _help: string, value: number, labels?: MetricLabels) => {
-      if (name === 'flockmq_queue_messages') found[labels!.queue!] = value
+      if (name === metric) found[labels!.queue!] = value
     }
     for (const portion of queueMetrics.portions()) portion.collect({ gauge, counter() {}, histogram() {} })
     return found
   }
+  const depths = () => gauges('flockmq_queue_messages')
+  const troubled = async () => (await queues.problems(null)).queues.map(({ queue }) => queue.name)
   /** Closes the store, and returns what `flockmq check` would report. */
   const damage = async () => {
     const ranges = world.led
@@ -63,7 +68,7 @@ function setUp(world = new World(lastingEngine())) {
     }
     return found
   }
-  return { world, queues, put, offline, join, list, names, depths, damage }
+  return { world, queues, put, offline, join, list, names, gauges, depths, troubled, damage }
 }
 
 describe('a session', () => {
@@ -277,6 +282,105 @@ describe('the list', () => {
     await world.settle()
     expect(await names()).toEqual(['shallow'])
     expect(await list()).toMatchObject({ more: false, indexing: false })
+  })
+})
+
+describe('problems', () => {
+  const group: GroupKey = { tenant: TENANT, group: 'g', filter: 'a/#', ordered: false }
+  const GROUP = '$share/g/a/#'
+
+  test('a sleeping device is not stuck, nor when it wakes, but a consumer that hangs is', async () => {
+    const { world, put, offline, troubled } = setUp()
+    await put(await offline('a'), 'xyz')
+    await world.advance(90_000)
+    expect(await troubled()).toEqual([])
+    const client = world.open(await world.owner('a'))
+    await world.advance(59_000)
+    expect(await troubled()).toEqual([])
+    await world.advance(1_000)
+    expect(await troubled()).toEqual(['a'])
+    client.feed.acknowledge(1)
+    await world.advance(1_000)
+    expect(await troubled()).toEqual([])
+  })
+
+  test('a group is stuck a minute after its first message, until a member acknowledges', async () => {
+    const { world, queues, put, join, gauges, troubled } = setUp()
+    const { owner, queue } = await join(group, 'a')
+    await world.advance(90_000)
+    await put(queue, 'xy')
+    await world.advance(59_000)
+    await put(queue, 'z')
+    await queues.discard(queue, 1)
+    expect(gauges('flockmq_queue_stuck')).toEqual({ [GROUP]: 0 })
+    await world.advance(1_000)
+    expect(gauges('flockmq_queue_stuck')).toEqual({ [GROUP]: 1 })
+    expect(await queues.problems('other' as TenantId)).toEqual({ queues: [], more: false, incomplete: false })
+    const client = world.openGroup(group, owner)
+    await world.settle()
+    expect(await troubled()).toEqual([GROUP])
+    client.feed.acknowledge(2)
+    await world.advance(1_000)
+    expect(await troubled()).toEqual([])
+  })
+
+  test('a group is still stuck after a restart, but not while one of its partitions is consumed', async () => {
+    const { world, put, join } = setUp()
+    const { queue } = await join(group, 'a')
+    await put(queue, 'x')
+    const restarted = setUp(await world.restart())
+    await restarted.world.advance(60_000)
+    expect(await restarted.troubled()).toEqual([GROUP])
+    const stuck = (await restarted.queues.report(queue))!.partitions[0]!
+    expect(wholeQueue([stuck, { ...stuck, stuck: false }]).stuck).toBe(false)
+    expect(wholeQueue([stuck, { ...stuck, stuck: false, messages: 0 }]).stuck).toBe(true)
+  })
+
+  test('a refusing queue and a group come before any number of hung sessions', async () => {
+    const { world, queues, put, offline, join, gauges, troubled } = setUp()
+    for (let i = 0; i < 25; i++) await put(await world.owner(`hung${i}`), 'xyz')
+    await put((await join(group, 'a')).queue, 'x')
+    await put(await offline('z', { ...LIMITS, messagesMax: 1, dropPolicy: 'refuse' }), 'x')
+    expect(await troubled()).toEqual(['z'])
+    expect(gauges('flockmq_queue_refusing')).toMatchObject({ z: 1, [GROUP]: 0 })
+    await world.advance(60_000)
+    expect((await troubled()).slice(0, 2)).toEqual(['z', GROUP])
+    expect(await queues.problems(TENANT)).toMatchObject({ queues: { length: 20 }, more: true })
+    world.openGates.delete('queue-upkeep')
+    expect(await queues.problems(null)).toEqual({ queues: [], more: false, incomplete: true })
+  })
+
+  test('an idle connected member is listed before offline ones', async () => {
+    const { world, queues, join } = setUp()
+    const { queue } = await join(group, 'a')
+    world.openGroup(group, (await join(group, 'b')).owner)
+    await world.settle()
+    expect((await queues.report(queue))!.members.map(({ client }) => client)).toEqual(['b', 'a'])
+  })
+
+  test('a group that ends has a series for 15 minutes, if it had a backlog', async () => {
+    const { world, put, join, gauges } = setUp()
+    const abandoned = () => gauges('flockmq_queue_abandoned_messages')
+    await world.inbox.leaveGroup(group, (await join(group, 'a')).owner)
+    expect(abandoned()).toEqual({})
+    const { owner, queue } = await join(group, 'b')
+    await put(queue, 'xyz')
+    await world.inbox.leaveGroup(group, owner)
+    expect(abandoned()).toEqual({ [GROUP]: 3 })
+    await world.advance(15 * 60_000)
+    expect(abandoned()).toEqual({})
+  })
+
+  test('the series and log lines of ended groups are bounded', () => {
+    const [warn, gauge] = [vi.fn(), vi.fn()]
+    const ended = new EndedGroups({ monotonic: () => 0 }, { warn })
+    for (let i = 0; i < 300; i++) ended.record(inboxStart(TENANT, groupInbox({ ...group, group: `g${i}` })), 7)
+    ended.collect({ gauge, counter() {}, histogram() {} })
+    expect(warn.mock.calls[0]).toEqual([
+      { tenant: TENANT, queue: '$share/g0/a/#', count: 7 },
+      expect.stringContaining('Group ended with a backlog'),
+    ])
+    expect([warn.mock.calls.length, gauge.mock.calls.length]).toEqual([100, 100])
   })
 })
 

@@ -1,7 +1,7 @@
 import { Type } from '@sinclair/typebox'
 import type { QueueAdmin } from '../../admin/queues/queue-admin.ts'
 import { PROBLEMS_MAX, QUEUE_KINDS, QUEUE_SORTS, STUCK_SECONDS } from '../../inbox/index.ts'
-import { route } from '../define-route.ts'
+import { type QueryOf, route } from '../define-route.ts'
 import { choice, field, list, object, orNull } from '../schema.ts'
 import { QUEUED } from './clients.ts'
 import { PAYLOAD } from './message-schemas.ts'
@@ -21,7 +21,7 @@ const KIND = {
     description: 'Needed only for a client id that starts with `$share/` or `$oshare/`.',
   }),
 }
-const QUEUE = object({
+export const QUEUE = object({
   name: field('string', 'The client id, or the shared subscription.'),
   kind: choice(QUEUE_KINDS, { type: 'string' }),
   stored: field(
@@ -56,6 +56,10 @@ const MEMBER = object({
   persistent: field('boolean'),
   node: orNull('string', 'null while the member is offline.'),
   unacknowledged: orNull('integer'),
+})
+export const QUEUE_DETAILS = object({
+  ...QUEUE.properties,
+  members: list(MEMBER, 'Connected members come first, ordered by their unacknowledged messages.'),
 })
 const PROBLEMS = object({
   queues: list(
@@ -103,10 +107,7 @@ export function queueRoutes(queues: QueueAdmin) {
       summary: "Show a queue, with each member's unacknowledged messages.",
       params: NAME,
       query: KIND,
-      result: object({
-        ...QUEUE.properties,
-        members: list(MEMBER, 'Connected members come first, ordered by their unacknowledged messages.'),
-      }),
+      result: QUEUE_DETAILS,
       handle: ({ params, query }) => queues.show({ ...params, kind: query.kind }),
     }),
     route('GET /tenants/{tenant}/queues/{queue}/messages', {
@@ -117,9 +118,7 @@ export function queueRoutes(queues: QueueAdmin) {
       result: QUEUED,
       handle: (request) => {
         const { params, query } = request
-        const { after, limit } = pageOf(query)
-        if (!/^\d{0,15}$/.test(after)) throw invalid('after', 'the `next` cursor of the previous page')
-        return queues.peek({ ...params, kind: query.kind }, { after: Number(after), limit }, withPayload(request))
+        return queues.peek({ ...params, kind: query.kind }, sequencePageOf(query), withPayload(request))
       },
     }),
     route('DELETE /tenants/{tenant}/queues/{queue}/messages/{sequence}', {
@@ -128,10 +127,7 @@ export function queueRoutes(queues: QueueAdmin) {
       params: { ...NAME, sequence: field('string', "The message's `sequence`, from the list of messages.") },
       query: KIND,
       result: object({ deleted: field('integer') }),
-      handle: ({ params, query }) => {
-        if (!/^\d{1,15}$/.test(params.sequence)) throw invalid('sequence', 'the number of a queued message')
-        return queues.delete({ ...params, kind: query.kind }, Number(params.sequence))
-      },
+      handle: ({ params, query }) => queues.delete({ ...params, kind: query.kind }, parseSequence(params.sequence)),
     }),
     route('POST /tenants/{tenant}/queues/{queue}/purge', {
       tag,
@@ -143,4 +139,15 @@ export function queueRoutes(queues: QueueAdmin) {
       handle: ({ params, query }) => queues.purge({ ...params, kind: query.kind }),
     }),
   ]
+}
+
+export function sequencePageOf(query: QueryOf<typeof PAGE>): { after: number; limit: number } {
+  const { after, limit } = pageOf(query)
+  if (!/^\d{0,15}$/.test(after)) throw invalid('after', 'the `next` cursor of the previous page')
+  return { after: Number(after), limit }
+}
+
+export function parseSequence(text: string): number {
+  if (!/^\d{1,15}$/.test(text)) throw invalid('sequence', 'the number of a queued message')
+  return Number(text)
 }

@@ -28,7 +28,11 @@ export function formatQueues({ queues, more, indexing, silent }: QueueList, tena
   ].join('')
 }
 
-export function formatQueue(queue: Result<'GET /tenants/{tenant}/queues/{queue}'>): string {
+/** @param heading the rows above the statistics */
+export function formatQueue(
+  queue: Result<'GET /tenants/{tenant}/queues/{queue}'>,
+  heading: string[][] = [[queue.kind, markStray(queue.name)]],
+): string {
   const { messages, messagesMax, bytes, bytesMax, inPerSecond, outPerSecond, droppedPerSecond } = queue
   const contents = queue.stored
     ? [
@@ -49,8 +53,10 @@ export function formatQueue(queue: Result<'GET /tenants/{tenant}/queues/{queue}'
   const members = queue.members.map(({ client, persistent, node, unacknowledged }) => {
     return [markStray(client), persistent ? 'persistent' : 'clean', node ?? '(offline)', formatNumber(unacknowledged)]
   })
+  const summary = formatTable([...heading, ...contents, ['consumers', `${queue.consumers} connected`]])
+  if (members.length === 0) return summary
   return [
-    formatTable([[queue.kind, markStray(queue.name)], ...contents, ['consumers', `${queue.consumers} connected`]]),
+    summary,
     formatTable([['CLIENT', 'SESSION', 'NODE', 'UNACKNOWLEDGED'], ...members], new Set(['UNACKNOWLEDGED'])),
   ].join('\n')
 }
@@ -59,9 +65,7 @@ export function formatMessages({ messages, next }: MessagePage, nowMs: number): 
   if (messages.length === 0) return 'No queued messages found.\n'
   const rows = messages.map(({ sequence, message }) => {
     if (message === null) return [String(sequence), '-', '(waiting for PUBCOMP)', '2', '-', '-', '-']
-    const { time, topic, qos, bytes, clientId = '-', payload, payloadBase64 } = message
-    const text = payload ?? (payloadBase64 === undefined ? '-' : `base64:${payloadBase64}`)
-    const preview = text.length > PREVIEW_CHARACTERS ? `${text.slice(0, PREVIEW_CHARACTERS)}...` : text
+    const { time, topic, qos, bytes, clientId = '-' } = message
     return [
       String(sequence),
       formatAge(nowMs - Date.parse(time)),
@@ -69,12 +73,17 @@ export function formatMessages({ messages, next }: MessagePage, nowMs: number): 
       String(qos),
       formatBytes(bytes),
       clientId,
-      preview,
+      formatPreview(message),
     ]
   })
   const header = ['SEQUENCE', 'AGE', 'TOPIC', 'QOS', 'SIZE', 'PUBLISHER', 'PAYLOAD']
   const table = formatTable([header, ...rows], new Set(['SEQUENCE', 'AGE', 'QOS', 'SIZE']))
   return next === null ? table : `${table}More messages follow: use --after ${next}\n`
+}
+
+export function formatPreview({ payload, payloadBase64 }: { payload?: string; payloadBase64?: string }): string {
+  const text = payload ?? (payloadBase64 === undefined ? '-' : `base64:${payloadBase64}`)
+  return text.length > PREVIEW_CHARACTERS ? `${text.slice(0, PREVIEW_CHARACTERS)}...` : text
 }
 
 export function formatMessageCount(count: number): string {
@@ -85,7 +94,7 @@ function formatFill({ fill }: Queue): string {
   return formatNumber(fill, (share) => `${Math.round(share * 100)}%`)
 }
 
-function formatOldest({ messages, oldestAgeSeconds }: Queue): string {
+export function formatOldest({ messages, oldestAgeSeconds }: Queue): string {
   return formatNumber(messages === 0 ? null : oldestAgeSeconds, (seconds) => formatAge(seconds * 1_000))
 }
 

@@ -5,6 +5,7 @@ import { ClientsScreen } from '../screens/clients/index.tsx'
 import { ClusterScreen } from '../screens/cluster/index.tsx'
 import { ConnectorsScreen } from '../screens/connectors/index.tsx'
 import { EventsScreen } from '../screens/events/index.tsx'
+import { GroupsScreen } from '../screens/groups/index.tsx'
 import { OverviewScreen } from '../screens/overview/index.tsx'
 import { QueuesScreen } from '../screens/queues/index.tsx'
 import { RulesScreen } from '../screens/rules/index.tsx'
@@ -70,6 +71,14 @@ export const SCREENS: readonly Screen[] = [
     needs: 'GET /tenants/{tenant}/queues',
     perTenant: true,
     View: QueuesScreen,
+  },
+  {
+    id: 'groups',
+    title: 'Groups',
+    group: 'Messaging',
+    needs: 'GET /tenants/{tenant}/declared-groups',
+    perTenant: true,
+    View: GroupsScreen,
   },
   {
     id: 'topics',

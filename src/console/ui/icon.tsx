@@ -6,6 +6,7 @@ const PATHS = {
   cluster: 'M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01',
   clients: 'M7 7h10v10H7zM10 3v4M14 3v4M10 17v4M14 17v4M3 10h4M3 14h4M17 10h4M17 14h4',
   queues: 'M3 6v12M7 6v12M11 6v12M15 12h6M18 9l3 3-3 3',
+  groups: 'M3 12h18M9 12l5-7h7M9 12l5 7h7',
   topics: 'M10 4 8 20M16 4l-2 16M4 9h16M4 15h16',
   streams: 'M3 12a9 9 0 1 0 3-6.7L3 8M3 3v5h5M12 7v5l3 2',
   rules: 'M3 5h18l-7 8v6l-4 2v-8z',

@@ -1,3 +1,4 @@
+import { DeadLetterAdmin } from '../../admin/queues/dead-letter-admin.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../../services/descriptor.ts'
 import { GroupCatalog } from '../catalog.ts'
@@ -5,17 +6,27 @@ import { configuredGroups } from '../configured.ts'
 import { GROUP_KIND } from '../records.ts'
 import { GROUP_BACKUP } from './backup.ts'
 import { restoreDefinitions, restoreQueues } from './mend.ts'
+import { groupRoutes } from './routes.ts'
+import { GroupViews } from './views.ts'
 
 export const groupsService = {
   sections: [{ name: GROUP_KIND.section, verify }],
   backup: GROUP_BACKUP,
   mend: { before: restoreDefinitions, after: restoreQueues },
   open(context) {
+    const { inbox, settings, clock } = context
     const groups = new GroupCatalog(context)
     return {
       parts: { groups },
       start: () => groups.start(),
       configuration: configurationOf(groups),
+      routes: ({ names }) =>
+        groupRoutes({
+          groups,
+          settings,
+          views: new GroupViews({ queues: inbox.queues, names, clock }),
+          deadLetters: new DeadLetterAdmin(inbox.deadLetters, clock),
+        }),
       collect: () => {},
       stop: () => groups.stop(),
     } satisfies RunningService

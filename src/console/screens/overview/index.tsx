@@ -5,6 +5,7 @@ import { href, useQueryParam } from '../../router.ts'
 import { Chart } from '../../ui/chart.tsx'
 import { Card, Loaded, Page, Segmented, Select, SilentNodes, Stat, Text } from '../../ui/index.ts'
 import { HealthBanner, type Overview } from '../cluster/health.tsx'
+import { QueueProblems } from '../queues/problems.tsx'
 import { Fleets, largestFirst } from './fleets.tsx'
 import { type History, HOUR_SECONDS, lastSeconds, useHistory } from './history.ts'
 
@@ -61,6 +62,7 @@ export function OverviewScreen(): VNode {
           {(data) => <HealthBanner overview={data} isStale={overview.error !== null} withNodes />}
         </Loaded>
       )}
+      <QueueProblems tenant={tenant} />
       {fleets && <Fleets key={tenant} tenants={fleets} />}
       <Loaded resource={overview.error !== null && history.data ? { ...history, error: null } : history}>
         {(data) => <Traffic history={lastSeconds(data, SPANS[span] ?? HOUR_SECONDS)} tenant={tenant} />}

@@ -15,7 +15,9 @@ import {
   Table,
   Text,
 } from '../../ui/index.ts'
+import { useDeclaring } from '../groups/declaring.tsx'
 import { Fill, formatOldest, type Queue } from './common.tsx'
+import { ProblemBadges, QueueProblems } from './problems.tsx'
 import { QueuePage } from './queue.tsx'
 
 const KINDS = ['session', 'group'] as const
@@ -29,10 +31,13 @@ const SORTS = [
 const COLUMNS: Column<Queue>[] = [
   {
     header: 'Queue',
-    cell: ({ name, kind }) => (
-      <a href={href(['queues', name], { kind })}>
-        <Text mono value={name} />
-      </a>
+    cell: (queue) => (
+      <>
+        <a href={href(['queues', queue.name], { kind: queue.kind })}>
+          <Text mono value={queue.name} />
+        </a>{' '}
+        <ProblemBadges queue={queue} />
+      </>
     ),
   },
   {
@@ -64,12 +69,10 @@ export function QueuesScreen(): VNode {
 
 function QueueList({ kind }: { kind: Queue['kind'] | undefined }): VNode {
   const { query } = useRoute()
+  const tenant = useTenant()
+  const declaring = useDeclaring()
   const [sort] = SORTS.find(([each]) => each === query.sort) ?? SORTS[0]
-  const list = usePoll(
-    'GET /tenants/{tenant}/queues',
-    { params: { tenant: useTenant() }, query: { kind, sort } },
-    { keep: true },
-  )
+  const list = usePoll('GET /tenants/{tenant}/queues', { params: { tenant }, query: { kind, sort } }, { keep: true })
   const empty = (
     <Empty icon="ok" title="No queue is behind">
       Shared groups appear here, and so do persistent sessions while messages wait for them.
@@ -78,6 +81,7 @@ function QueueList({ kind }: { kind: Queue['kind'] | undefined }): VNode {
   return (
     <Page title="Queues" description="The sessions and shared groups that are furthest behind.">
       {list.data?.indexing && <Notice>A node is still indexing its queues, so some may be missing.</Notice>}
+      <QueueProblems tenant={tenant} />
       <Card flush>
         <div class="toolbar">
           <Select
@@ -100,7 +104,15 @@ function QueueList({ kind }: { kind: Queue['kind'] | undefined }): VNode {
                 label="Queues"
                 rows={queues}
                 rowKey={(row) => `${row.kind} ${row.name}`}
-                columns={COLUMNS}
+                columns={[
+                  ...COLUMNS,
+                  {
+                    header: 'Actions',
+                    kind: 'actions',
+                    wide: true,
+                    cell: (row) => row.kind === 'group' && declaring.action(row.name),
+                  },
+                ]}
                 empty={empty}
               />
             </>
@@ -108,6 +120,7 @@ function QueueList({ kind }: { kind: Queue['kind'] | undefined }): VNode {
         </Loaded>
       </Card>
       {list.data?.more && <p class="muted">Further queues are not shown. Find a session’s queue under Clients.</p>}
+      {declaring.dialog}
     </Page>
   )
 }

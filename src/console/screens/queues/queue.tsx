@@ -17,9 +17,11 @@ import {
   Text,
   toast,
 } from '../../ui/index.ts'
+import { useDeclaring } from '../groups/declaring.tsx'
 import { ClientLink } from '../topics/receivers.tsx'
 import { Fill, formatOldest, type Queue, type QueueKey } from './common.tsx'
 import { QueuedMessages } from './messages.tsx'
+import { ProblemNotices } from './problems.tsx'
 
 type Member = Result<'GET /tenants/{tenant}/queues/{queue}'>['members'][number]
 
@@ -33,6 +35,7 @@ const MEMBER_COLUMNS: Column<Member>[] = [
 export function QueuePage({ of }: { of: QueueKey }): VNode {
   const details = usePoll('GET /tenants/{tenant}/queues/{queue}', of)
   const { data } = details
+  const declaring = useDeclaring()
   const purge = data?.stored && can('POST /tenants/{tenant}/queues/{queue}/purge') && (
     <Button disabled={data.messages === 0} onClick={() => confirmPurge(of, data)}>
       Purge
@@ -42,11 +45,23 @@ export function QueuePage({ of }: { of: QueueKey }): VNode {
     <Page
       title={<Text mono value={of.params.queue} />}
       back={{ href: href(['queues']), label: 'Queues' }}
-      actions={purge}
+      actions={
+        <>
+          {data?.kind === 'group' && declaring.action(data.name)}
+          {purge}
+        </>
+      }
     >
       <Loaded resource={details}>
         {(queue) => (
           <>
+            <ProblemNotices queue={queue} />
+            {queue.deadLetters > 0 && (
+              <Notice tone="warn">
+                This group has{' '}
+                <a href={href(['groups', queue.name.split('/')[1]!])}>{plural(queue.deadLetters, 'dead letter')}</a>.
+              </Notice>
+            )}
             {queue.stored ? (
               <Statistics queue={queue} />
             ) : (
@@ -54,24 +69,31 @@ export function QueuePage({ of }: { of: QueueKey }): VNode {
                 No member has a persistent session, so messages wait only in the memory of the members’ nodes.
               </Notice>
             )}
-            <Card flush title="Consumers">
-              <Table
-                label="Consumers"
-                rows={queue.members}
-                rowKey={(row) => `${row.persistent} ${row.client}`}
-                columns={MEMBER_COLUMNS}
-                empty={<Empty title="No consumers" />}
-              />
-            </Card>
+            <Consumers members={queue.members} />
             {queue.stored && <QueuedMessages of={of} total={queue.messages} />}
           </>
         )}
       </Loaded>
+      {declaring.dialog}
     </Page>
   )
 }
 
-function Statistics({ queue }: { queue: Queue }): VNode {
+export function Consumers({ members }: { members: readonly Member[] }): VNode {
+  return (
+    <Card flush title="Consumers">
+      <Table
+        label="Consumers"
+        rows={members}
+        rowKey={(row) => `${row.persistent} ${row.client}`}
+        columns={MEMBER_COLUMNS}
+        empty={<Empty title="No consumers" />}
+      />
+    </Card>
+  )
+}
+
+export function Statistics({ queue }: { queue: Queue }): VNode {
   return (
     <div class="stats">
       <Stat label="Messages" value={formatCount(queue.messages)} hint={<Fill queue={queue} />} />

@@ -3,6 +3,7 @@ import { type Result, usePoll, useTenant } from '../../api/index.ts'
 import { formatBytes, formatCount } from '../../format.ts'
 import { useRoute } from '../../router.ts'
 import { Badge, Card, Empty, Loaded, Pager, SilentNodes, Table, Text } from '../../ui/index.ts'
+import { useDeclaring } from '../groups/declaring.tsx'
 import { ClientLink } from './receivers.tsx'
 
 type Group = Result<'GET /tenants/{tenant}/groups'>['groups'][number]
@@ -11,6 +12,7 @@ export function Groups(): VNode {
   const tenant = useTenant()
   const { after } = useRoute().query
   const page = usePoll('GET /tenants/{tenant}/groups', { params: { tenant }, query: { after } }, { keep: true })
+  const declaring = useDeclaring()
   const empty = (
     <Empty icon="users" title="No shared groups">
       Clients that subscribe to <code>$share/GROUP/FILTER</code> divide its messages among themselves, and appear here.
@@ -32,12 +34,14 @@ export function Groups(): VNode {
                 { header: 'State', wide: true, cell: (row) => <State group={row} /> },
                 { header: 'Members', cell: (row) => <Members group={row} /> },
                 { header: 'Backlog', kind: 'number', cell: (row) => <Backlog group={row} /> },
+                { header: 'Actions', kind: 'actions', wide: true, cell: (row) => declaring.action(row.subscription) },
               ]}
             />
             <Pager next={next} />
           </div>
         )}
       </Loaded>
+      {declaring.dialog}
     </Card>
   )
 }

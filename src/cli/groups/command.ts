@@ -1,0 +1,191 @@
+import { type Command, Option } from 'commander'
+import { GROUP_OPTIONS } from '../../groups/definition.ts'
+import { apiRequest } from '../api-client.ts'
+import {
+  examples,
+  integerBetween,
+  type TenantFlags,
+  tenantVerbsOf,
+  WATCH,
+  withTenantTitle,
+  YES,
+} from '../common-options.ts'
+import { CommandError, EXIT } from '../exit.ts'
+import { show, type WatchFlags, watch } from '../output.ts'
+import { confirmLoss } from '../prompt.ts'
+import { formatBytes, formatLine } from '../table.ts'
+import { EXACT } from '../typed-names.ts'
+import { addDeadLetters } from './dead-letters.ts'
+import { CHANGE_MS_MAX, fetchGroup, type Group, type GroupList, HELP } from './requests.ts'
+import { formatContents, formatCreated, formatGroup, formatGroups, formatSettings } from './tables.ts'
+
+interface SettingFlags extends TenantFlags {
+  orderKey?: string
+  window?: number
+  attempts?: number
+  ackTimeout?: number
+  maxMessages?: number
+  maxSize?: number
+  dropPolicy?: Group['dropPolicy']
+  yes?: boolean
+}
+
+export function addGroups(program: Command, finish: (exitCode: number) => void): void {
+  const parent = program
+    .command('groups')
+    .description('Declare shared groups that keep their jobs while no worker runs.')
+    .addHelpText(
+      'after',
+      examples(
+        "flockmq groups create workers 'jobs/#'",
+        "flockmq sub -t '$share/workers/jobs/#' -q 1",
+        'flockmq groups dead-letters list workers',
+      ),
+    )
+  const { add, addNamed } = tenantVerbsOf(parent, HELP, 'list')
+
+  add('list', 'List the declared groups with their backlogs.', '--tenant acme', '--all-tenants --watch')
+    .addOption(new Option('--all-tenants', 'list the groups of all tenants').conflicts('tenant'))
+    .option(...WATCH)
+    .action(async (flags) => finish(await list(flags)))
+  addNamed('show', 'Show a group with its settings, queue and members.', 'workers', 'workers --json')
+    .option(...WATCH)
+    .action(async (name, flags) => finish(await showGroup(name, flags)))
+  withSettings(
+    addNamed(
+      'create',
+      'Declare a group, which collects matching messages from now on. An existing group keeps its backlog.',
+      "workers 'jobs/#'",
+      "billing 'meters/+/reading' --order-key level2 --attempts 3 --ack-timeout 2m",
+    ),
+  )
+    .argument('<filter>', 'topic filter of the messages; cannot be changed later')
+    .option(...EXACT)
+    .action(async (name, filter, flags) => finish(await create(name, filter, flags)))
+  withSettings(
+    addNamed(
+      'update',
+      "Change a group's settings. Asks for confirmation if its backlog exceeds the new limits.",
+      'workers --window 8',
+      'workers --max-size 4Gi --drop-policy refuse',
+    ),
+  )
+    .alias('set')
+    .option(...YES)
+    .action(async (name, flags) => finish(await update(name, flags)))
+  addNamed('delete', 'Delete a group. Asks for confirmation if it has messages.', 'workers', 'workers --yes')
+    .option(...YES)
+    .action(async (name, flags) => finish(await deleteGroup(name, flags)))
+  addDeadLetters(parent, finish)
+}
+
+function withSettings(command: Command): Command {
+  const { window, attemptsMax, ackTimeoutSeconds, messagesMax, bytesMax, dropPolicy } = GROUP_OPTIONS
+  const help = (text: string, value: number | null): string =>
+    command.name() === 'create' ? `${text} (default: ${value ?? "the tenant's setting"})` : text
+  const integer = (flags: string, text: string, option: { min: number; max: number; default: number | null }): Option =>
+    new Option(flags, help(text, option.default)).argParser(integerBetween(option.min, option.max))
+  return command
+    .option(
+      '--order-key <order>',
+      help('keep messages in order by none, publisher, topic, or a topic level such as level2', null),
+    )
+    .addOption(integer('--window <n>', 'maximum unacknowledged messages of one worker', window))
+    .addOption(
+      integer('--attempts <n>', 'failed deliveries that make a message a dead letter; 0 is no limit', attemptsMax),
+    )
+    .addOption(
+      integer(
+        '--ack-timeout <seconds>',
+        'redeliver an unacknowledged message after this time, such as 2m; 0 is never',
+        ackTimeoutSeconds,
+      ),
+    )
+    .addOption(integer('--max-messages <n>', 'maximum queued messages', messagesMax))
+    .addOption(integer('--max-size <bytes>', 'maximum size of the queue, such as 1Gi', bytesMax))
+    .addOption(new Option('--drop-policy <policy>', help('what the full queue does', null)).choices(dropPolicy.choices))
+}
+
+function settingsOf({ orderKey, window, attempts, ackTimeout, maxMessages, maxSize, dropPolicy }: SettingFlags) {
+  return {
+    orderKey,
+    window,
+    attemptsMax: attempts,
+    ackTimeoutSeconds: ackTimeout,
+    messagesMax: maxMessages,
+    bytesMax: maxSize,
+    dropPolicy,
+  }
+}
+
+async function list(flags: TenantFlags & WatchFlags & { allTenants?: boolean }): Promise<number> {
+  const all = flags.allTenants === true
+  const query = () => apiRequest(flags, 'GET /declared-groups', { to: 'list groups', scope: all ? null : flags.tenant })
+  const format = (found: GroupList) => formatGroups(found, all)
+  await watch(flags, { query, format: all ? format : withTenantTitle(flags, format) })
+  return EXIT.ok
+}
+
+async function showGroup(name: string, flags: TenantFlags & WatchFlags): Promise<number> {
+  await watch(flags, { query: () => fetchGroup(name, flags), format: formatGroup })
+  return EXIT.ok
+}
+
+async function create(name: string, filter: string, flags: SettingFlags): Promise<number> {
+  const group = await apiRequest(flags, 'POST /tenants/{tenant}/declared-groups', {
+    to: 'create a group',
+    params: { tenant: flags.tenant },
+    body: { name, filter, ...settingsOf(flags) },
+    msMax: CHANGE_MS_MAX,
+  })
+  return show(flags, group, formatCreated)
+}
+
+async function update(name: string, flags: SettingFlags): Promise<number> {
+  const body = settingsOf(flags)
+  if (Object.values(body).every((value) => value === undefined)) {
+    throw new CommandError(
+      EXIT.usage,
+      'Nothing to change: give a setting such as --window, --attempts or --max-messages',
+    )
+  }
+  if (!flags.yes && (body.messagesMax ?? body.bytesMax ?? body.dropPolicy) !== undefined)
+    await confirmLimits(name, flags)
+  const group = await apiRequest(flags, 'PUT /tenants/{tenant}/declared-groups/{name}', {
+    to: 'update a group',
+    params: { tenant: flags.tenant, name },
+    body,
+    msMax: CHANGE_MS_MAX,
+  })
+  return show(flags, group, () =>
+    formatLine(`updated group ${name} of tenant ${group.tenant}: ${formatSettings(group)}`),
+  )
+}
+
+async function confirmLimits(name: string, flags: SettingFlags): Promise<void> {
+  const group = await fetchGroup(name, flags)
+  const { maxMessages = group.messagesMax, maxSize = group.bytesMax, dropPolicy = group.dropPolicy } = flags
+  const { queue } = group
+  if (queue === null || dropPolicy === 'refuse' || group.declaredBy.length > 0) return
+  if (queue.messages + queue.deadLetters <= maxMessages && queue.bytes! <= maxSize) return
+  await confirmLoss(
+    `Group ${name} has ${formatContents(group)} (${formatBytes(queue.bytes!)}), so the new limits will drop its ${dropPolicy} messages`,
+  )
+}
+
+async function deleteGroup(name: string, flags: TenantFlags & { yes?: boolean }): Promise<number> {
+  const { tenant } = flags
+  if (!flags.yes) {
+    const group = await fetchGroup(name, flags)
+    const isEmpty = group.queue?.messages === 0 && group.queue.deadLetters === 0
+    // The node refuses to delete a group that a file defines, so there is nothing to confirm.
+    if (!isEmpty && group.declaredBy.length === 0)
+      await confirmLoss(`Deleting group ${name} discards ${formatContents(group)}`)
+  }
+  const deleted = await apiRequest(flags, 'DELETE /tenants/{tenant}/declared-groups/{name}', {
+    to: 'delete a group',
+    params: { tenant, name },
+    msMax: CHANGE_MS_MAX,
+  })
+  return show(flags, deleted, () => formatLine(`deleted group ${name} of tenant ${tenant}`))
+}

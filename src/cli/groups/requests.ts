@@ -1,0 +1,16 @@
+import type { Result } from '../../api-client/client.ts'
+import { apiRequest } from '../api-client.ts'
+import type { TenantFlags } from '../common-options.ts'
+
+export type Group = Result<'GET /tenants/{tenant}/declared-groups/{name}'>
+export type GroupList = Result<'GET /declared-groups'>
+export type DeadLetterPage = Result<'GET /tenants/{tenant}/declared-groups/{name}/dead-letters'>
+
+export const HELP = { tenant: 'tenant of the group', name: 'group name: the NAME in $share/NAME/FILTER' }
+/** The timeout of a change, which waits for all nodes or works through many messages. */
+export const CHANGE_MS_MAX = 60_000
+
+export function fetchGroup(name: string, flags: TenantFlags): Promise<Group> {
+  const params = { tenant: flags.tenant, name }
+  return apiRequest(flags, 'GET /tenants/{tenant}/declared-groups/{name}', { to: 'show a group', params })
+}
