@@ -15,6 +15,7 @@ import { FileWatch, fingerprint } from './file-watch.ts'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused, userNameReader } from './identity.ts'
 import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from './passwords/checker.ts'
 import { isLineFormat, parseAclFile, parseUsersFile, userKey } from './users-file.ts'
+import type { UserDirectory } from './offline-limits.ts'
 
 export interface FileAuthOptions extends PasswordProviderOptions {
   /** Path of the users file, which may also contain the ACL. */
@@ -49,6 +50,10 @@ const BAD_CREDENTIALS: AuthResult = refused(0x86, 'bad user name or password')
  */
 export class FileAuth implements AuthPlugin, MetricSource {
   readonly name = 'file'
+  readonly directory: UserDirectory = {
+    revision: () => this.#generation,
+    limitsOf: (tenant, user) => this.#current.rules.users.get(userKey(tenant, user))?.limits,
+  }
   readonly #passwords: PasswordChecker
   #options: FileAuthOptions
   /** The current users and ACL. All connections share this object, so that a reload only has to replace `rules`. */

@@ -23,6 +23,7 @@ import { parseUserLimits } from '../tenant/user-limits.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import { isTenantName, UNAVAILABLE } from './identity.ts'
 import { LoginOwners } from './login-owners.ts'
+import type { OfflineLimits, UserDirectory } from './offline-limits.ts'
 
 /** Maximum different warnings about rules that one provider logs until the node restarts. */
 const WARNINGS_MAX = 1_000
@@ -37,6 +38,8 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation'>, Met
   readonly marksSessions?: boolean
   /** True if any listener has another provider than `none`. */
   readonly verifiesUsers?: boolean
+  /** Absent if no client has limits of its own. */
+  readonly offlineLimits?: OfflineLimits
   authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult>
   authenticateExtended?(request: ExtendedAuthRequest): Promise<ExtendedAuthResult>
   /** Returns the `listener` to store with a will or a delayed message for {@link mayPublishWill}, or '' for none. */
@@ -48,6 +51,7 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation'>, Met
 interface BuiltInAuth {
   /** False if the provider's options rule out {@link Identity.ownsClientId}. */
   readonly bindsClientIds?: boolean
+  readonly directory?: UserDirectory
   authenticate(request: AuthRequest, owner: string, wait?: LoginWait): AuthResult | Promise<AuthResult>
 }
 
@@ -65,6 +69,7 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
   readonly name: string
   /** True if the provider may set {@link Identity.ownsClientId}. */
   readonly bindsClientIds: boolean
+  readonly directory: UserDirectory | undefined
   /**
    * Handles MQTT 5 enhanced authentication. Absent if the plugin does not implement it: clients then get 0x8C (bad
    * authentication method).
@@ -81,6 +86,7 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
     this.name = plugin.name
     const declared = options.trusted ? (plugin as BuiltInAuth).bindsClientIds : undefined
     this.bindsClientIds = declared ?? !['none', 'file', 'builtin'].includes(plugin.name)
+    this.directory = options.trusted ? (plugin as BuiltInAuth).directory : undefined
     this.#plugin = plugin
     this.#guard = new PluginGuard(plugin.name, options)
     this.#trusted = options.trusted

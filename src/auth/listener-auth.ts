@@ -13,6 +13,7 @@ import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import type { ClientAuth, GuardedAuth } from './guard.ts'
 import { NO_ENHANCED_AUTH } from './identity.ts'
 import type { PasswordChecker } from './passwords/checker.ts'
+import { OfflineLimits } from './offline-limits.ts'
 
 export interface ListenerAuthOptions {
   /** The provider that `plugins.auth` selects. */
@@ -24,6 +25,8 @@ export interface ListenerAuthOptions {
   tenantFromUser: boolean
   /** True if a listener takes client ids from certificates. */
   certificateClientIds?: boolean | undefined
+  /** True if a listener gives a role to certificates without a stored user. */
+  certificateRoles?: boolean | undefined
 }
 
 /** Passes each authentication request to the provider of the client's listener. */
@@ -33,6 +36,7 @@ export class ListenerAuth implements ClientAuth {
   readonly providers: readonly GuardedAuth[]
   readonly marksSessions: boolean
   readonly verifiesUsers: boolean
+  readonly offlineLimits: OfflineLimits
   bindings: ClientIdBindings | null = null
   readonly #options: ListenerAuthOptions
 
@@ -44,6 +48,7 @@ export class ListenerAuth implements ClientAuth {
     this.marksSessions =
       options.certificateClientIds === true || this.providers.some(({ bindsClientIds }) => bindsClientIds)
     this.verifiesUsers = this.providers.some(({ name }) => name !== 'none')
+    this.offlineLimits = new OfflineLimits(options.fallback, options.own, options.certificateRoles === true)
   }
 
   /** Increases when the generation of any provider does. Hot path: it is read for each batch of publishes. */

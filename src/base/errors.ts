@@ -72,14 +72,18 @@ export class MessageOverQuota extends BrokerError {
   }
 }
 
-/** A queue with the drop policy `refuse` has no space for a message. */
+/** A queue with backpressure has no space for a message. */
 export class QueueFull extends BrokerError {
   /** True if the refusal came before any receiver had the message. */
   readonly isUndelivered: boolean
+  /** The client id of the session, or the filter of the shared subscription. */
+  readonly owner: string
+  /** Set if the publisher should wait instead of failing. It calls `retry` once, and returns a function that cancels that. */
+  wait: ((retry: () => void) => () => void) | null = null
 
-  /** @param owner the client id of the session, or the filter of the shared subscription */
-  constructor(owner: string, isUndelivered = false) {
-    super('OVERLOADED', `Cannot queue a message: the queue of ${JSON.stringify(owner)} is full; retry later`)
+  constructor(owner: string, isUndelivered = false, queue = `the queue of ${JSON.stringify(owner)}`) {
+    super('OVERLOADED', `Cannot queue a message: ${queue} is full; retry later`)
+    this.owner = owner
     this.isUndelivered = isUndelivered
   }
 }

@@ -1,4 +1,3 @@
-import type { Clock } from '../base/clock.ts'
 import type {
   ConnectorBacklog,
   ConnectorInboxes,
@@ -9,7 +8,6 @@ import type {
   SessionHandle,
 } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
-import { FullQueues } from './full-queues.ts'
 import type { SessionOwnership } from './session-ownership.ts'
 import type { Response } from './store/command.ts'
 import { NEVER_SECONDS } from './store/records.ts'
@@ -23,18 +21,16 @@ const UNUSED_LIMITS = { messagesMax: 0, bytesMax: 0, dropPolicy: 'newest', filte
 
 /**
  * The client for the stored queues of connectors. It sends each operation as a command to the range that stores the
- * queue, and remembers which queues are full.
+ * queue.
  */
 export class ConnectorInboxClient implements ConnectorInboxes {
   readonly #ranges: InboxRanges
   readonly #ownership: SessionOwnership
   readonly #node: string
-  readonly #full: FullQueues
 
-  constructor(parts: { ranges: InboxRanges; ownership: SessionOwnership; clock: Clock; node: string }) {
+  constructor(parts: { ranges: InboxRanges; ownership: SessionOwnership; node: string }) {
     this.#ranges = parts.ranges
     this.#ownership = parts.ownership
-    this.#full = new FullQueues(parts.ranges, parts.clock)
     this.#node = parts.node
   }
 
@@ -72,18 +68,6 @@ export class ConnectorInboxClient implements ConnectorInboxes {
   async backlog({ tenant, inbox }: InboxKey): Promise<ConnectorBacklog | null> {
     const key = inboxStart(tenant, inbox)
     return (await this.#ranges.query(key, { type: 'backlog', key })) as ConnectorBacklog | null
-  }
-
-  isFull(key: InboxKey): boolean {
-    return this.#full.has(key)
-  }
-
-  markFull(key: InboxKey): void {
-    this.#full.add(key)
-  }
-
-  close(): void {
-    this.#full.close()
   }
 }
 

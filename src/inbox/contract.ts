@@ -8,6 +8,7 @@ import type { SubscriptionOptions } from '../dist/index.ts'
 import type { Isolation } from './feed/core/isolation.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { Failure } from './store/failure-record.ts'
+import type { QueueFull } from '../base/errors.ts'
 
 /**
  * The `inbox` service stores persistent sessions: their subscriptions, queues, in-flight state and wills.
@@ -76,8 +77,9 @@ export interface Inbox {
 
   /** True once the feature gate `queue-limits` is open. */
   readonly acceptsQueueLimits: boolean
-  /** The queues that have refused a message from this node, and still refuse. */
-  readonly fullQueues: { readonly size: number; has(key: InboxKey): boolean; add(key: InboxKey): void }
+  /** True once the feature gate `queue-upkeep` is open. */
+  readonly acceptsQueueUpkeep?: boolean
+  readonly fullQueues: QueueBackpressure
   /**
    * Changes the limits of an existing queue, unless another connection has attached to its session since. A group has
    * the connection ''. It needs {@link acceptsQueueLimits}.
@@ -229,12 +231,6 @@ export interface ConnectorInboxes {
    */
   attach(request: ConnectorOwnerRequest): Promise<SessionHandle>
   backlog(key: InboxKey): Promise<ConnectorBacklog | null>
-  /**
-   * Records that a connector's queue refused a message because it was full. {@link isFull} is then true until the queue
-   * accepts messages again.
-   */
-  markFull(key: InboxKey): void
-  isFull(key: InboxKey): boolean
 }
 
 export interface ConnectorInboxSetup {
@@ -357,6 +353,11 @@ export interface Will {
 }
 
 export interface InboxLimits {
+  /**
+   * For a session: the source of its user's limits, as text that only `auth` reads, and the time up to which the limits
+   * reflect all changes (feature gate `queue-upkeep`).
+   */
+  origin?: { source: string; atMs: number }
   /** Maximum number of queued messages. */
   messagesMax: number
   /** Maximum size of the queue in bytes. */
@@ -471,6 +472,65 @@ export interface Insert {
   refused?: ((target: InsertTarget) => void) | undefined
   /** True if the commands may wait a few ms to share a write with others. */
   mayLinger?: boolean | undefined
+  /**
+   * Set for a message that has passed {@link QueueBackpressure.refusal}, or is exempt from it. A full queue then stores it
+   * in its reserve, because other subscribers have it too (feature gate `queue-upkeep`).
+   */
+  isAdmitted?: boolean
+  /** Lets the queues of an admitted message follow changed limits. */
+  limits?: LimitsProvider
+}
+
+/**
+ * What a publish does while its queue is full but draining: it fails, waits, or exceeds the limits. A stuck queue
+ * refuses all three.
+ */
+export type WhenFull = 'refuse' | 'wait' | 'overfill'
+
+/** What this process knows about queues with backpressure: those of connectors, and those with the policy `refuse`. */
+export interface QueueBackpressure {
+  /** False if none of the tenant's queues is known to be near its limits. */
+  watches(tenant: TenantId): boolean
+  /** Whether a queue is known to be full. */
+  has(key: InboxKey): boolean
+  /** Records that a queue has responded `full` or `overfull`. */
+  add(key: InboxKey, provider?: LimitsProvider): void
+  /** Returns null if a publish may be routed to this queue now. */
+  refusal(key: InboxKey, whenFull?: WhenFull): QueueFull | null
+}
+
+/** The free space of a queue with backpressure. It is negative above the limits. */
+export interface QueueSpace {
+  messages: number
+  bytes: number
+  /** How many entries have ever left the queue. A change shows progress. */
+  removed: number
+  /** True if space may appear soon: a consumer is connected, entries are expiring, or the limits are being reviewed. */
+  mayDrain: boolean
+}
+
+/** What a node needs to find the current limits of an offline session. */
+export interface OfflineQueue {
+  incarnation: number
+  attachment: number
+  user: string
+  /** Null if the session was stored without {@link InboxLimits.origin}. */
+  limitsSource: string | null
+  limits: InboxLimits
+  limitsAtMs: number
+  messages: number
+  bytes: number
+  tail: number
+}
+
+/** This node's view of the settings and users from which queues get their limits. */
+export interface LimitsProvider {
+  /** Returns the time at which that view last changed for a tenant. */
+  changedAtMs(tenant: TenantId): number
+  /** Returns null if this node cannot know the limits yet. */
+  limitsOf(tenant: TenantId, queue: OfflineQueue): InboxLimits | null
+  /** Gives a group's queue the current limits, unless this node has done so. */
+  updateGroup(key: InboxKey, incarnation: number): void
 }
 
 /**

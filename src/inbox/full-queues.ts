@@ -1,88 +1,217 @@
-import type { Clock } from '../base/clock.ts'
-import type { ConnectorBacklog, InboxKey } from './contract.ts'
+import type { Clock, Random } from '../base/clock.ts'
+import { isConnectorInbox, parseConnectorInbox } from '../base/connector-inbox.ts'
+import { QueueFull } from '../base/errors.ts'
+import type { InboxId, TenantId } from '../base/ids.ts'
+import type { Logger } from '../base/logging.ts'
+import type { InboxKey, LimitsProvider, QueueBackpressure, QueueSpace, WhenFull } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
+import type { LimitReviews } from './limit-reviews.ts'
 import { throughPartitions } from './partitions/tree.ts'
-import { inboxStart } from './store/schema.ts'
+import { QueueCredit } from './queue-credit.ts'
+import type { BacklogState } from './store/command.ts'
+import { GROUP_MARK, inboxStart, ownerNameOf } from './store/schema.ts'
 
-/** Interval in ms between the probes that check whether full queues accept messages again. */
+/** Publishers wait this long for a connected consumer that finishes no message. A connector has no long jobs. */
+const STUCK_MS = 30_000
+const CONNECTOR_STUCK_MS = 5_000
+/** The interval between the probes of a queue without credit grows from the first to the second while it stalls. */
+const PROBE_MS_MIN = 10
 const PROBE_MS = 100
-/** Maximum probes in flight. If more queues are full, they take turns. */
+/** The interval for any other queue. One that is not full is forgotten after a whole interval without a message. */
+const IDLE_PROBE_MS = 1_000
+/** Maximum probes in flight. If more are due, they take turns. */
 const PROBES_MAX = 256
-/** A queue is forgotten when no message has been published to it for this long. */
+/** A full queue is idle when no message has been published to it for this long. */
 const IDLE_MS = 60_000
+/**
+ * Above this many queues of a tenant, idle ones are forgotten and only full ones are added. A forgotten queue takes one
+ * more burst.
+ */
+const QUEUES_MAX = 256
 
-interface FullQueue {
+interface WatchedQueue {
   readonly key: InboxKey
+  readonly credit: QueueCredit
+  /** The callbacks of the waiting publishers, in the order of their turns. */
+  readonly waiters: Set<() => void>
+  provider: LimitsProvider | undefined
   usedAtMs: number
+  isLogged: boolean
+  /** Null while a probe is due or in flight. */
+  timer: { atMs: number; cancel: () => void } | null
+}
+
+interface Parts {
+  ranges: Pick<InboxRanges, 'query' | 'mutate'>
+  reviews: LimitReviews
+  clock: Clock
+  random: Random
+  log: Logger
+  /** Whether the feature gate `queue-upkeep` is open. Until then, no publisher waits. */
+  hasUpkeep(): boolean
 }
 
 /**
- * The queues that have refused a message from this node. The node refuses their publishers before any subscriber gets
- * the message, until a query shows that the queue accepts messages again.
+ * Watches the queues with backpressure that are full or nearly so. Their publishers wait, or are refused, before any
+ * subscriber gets the message. A full queue gets no inserts, so its probes also renew its limits and expire its entries.
  */
-export class FullQueues {
-  readonly #ranges: Pick<InboxRanges, 'query'>
-  readonly #clock: Clock
-  readonly #queues = new Map<string, FullQueue>()
-  /** The queues that have no probe in flight, in the order of their turns. */
-  readonly #waiting = new Set<FullQueue>()
-  #cancelTimer: (() => void) | null = null
+export class FullQueues implements QueueBackpressure {
+  readonly #parts: Parts
+  readonly #queues = new Map<TenantId, Map<InboxId, WatchedQueue>>()
+  readonly #due = new Set<WatchedQueue>()
+  #probes = 0
   #isClosed = false
 
-  constructor(ranges: Pick<InboxRanges, 'query'>, clock: Clock) {
-    this.#ranges = ranges
-    this.#clock = clock
+  constructor(parts: Parts) {
+    this.#parts = parts
   }
 
-  get size(): number {
-    return this.#queues.size
+  watches(tenant: TenantId): boolean {
+    return this.#queues.size > 0 && this.#queues.has(tenant)
   }
 
   has(key: InboxKey): boolean {
-    const queue = this.#queues.size === 0 ? undefined : this.#queues.get(nameOf(key))
-    if (queue !== undefined) queue.usedAtMs = this.#clock.monotonic()
-    return queue !== undefined
+    return this.#use(key)?.credit.isFull === true
   }
 
-  add(key: InboxKey): void {
-    if (this.has(key)) return
-    const queue = { key, usedAtMs: this.#clock.monotonic() }
-    this.#queues.set(nameOf(key), queue)
-    this.#waiting.add(queue)
-    this.#schedule()
+  add(key: InboxKey, provider?: LimitsProvider): void {
+    this.report(key, { messages: 0, bytes: 0, removed: 0, mayDrain: this.#parts.hasUpkeep() }, provider)
+  }
+
+  refusal(key: InboxKey, whenFull: WhenFull = 'refuse'): QueueFull | null {
+    const queue = this.#use(key)
+    if (queue === undefined || !queue.credit.isSpent) return null
+    this.#schedule(queue)
+    const isRefused = whenFull === 'refuse' ? queue.credit.isFull : queue.credit.isStuck(queue.usedAtMs)
+    if (!isRefused && whenFull !== 'wait') return null
+    const error = queueFull(key.inbox, true)
+    if (!isRefused) {
+      error.wait = (retry) => {
+        queue.waiters.add(retry)
+        return () => void queue.waiters.delete(retry)
+      }
+    } else if (!queue.isLogged) {
+      queue.isLogged = true
+      this.#parts.log.warn({ tenant: key.tenant, queue: error.owner }, 'Queue full: refusing publishers')
+    }
+    return error
+  }
+
+  /** Returns the credit of a watched queue. */
+  creditOf(key: InboxKey): QueueCredit | undefined {
+    return this.#use(key)?.credit
+  }
+
+  /** Records the space that an insert has left in a queue. */
+  report(key: InboxKey, space: QueueSpace, provider: LimitsProvider | undefined): void {
+    const nowMs = this.#parts.clock.monotonic()
+    let queue = this.#use(key)
+    if (queue === undefined) {
+      const queues = this.#queues.get(key.tenant) ?? new Map<InboxId, WatchedQueue>()
+      if (this.#isClosed || (queues.size >= QUEUES_MAX && space.messages > 0 && space.bytes > 0)) return
+      const credit = new QueueCredit(isConnectorInbox(key.inbox) ? CONNECTOR_STUCK_MS : STUCK_MS, nowMs)
+      queue = { key, credit, waiters: new Set(), provider, usedAtMs: nowMs, isLogged: false, timer: UNSCHEDULED }
+      this.#queues.set(key.tenant, queues.set(key.inbox, queue))
+    }
+    queue.provider ??= provider
+    queue.credit.reported(space, nowMs)
+    this.#schedule(queue)
   }
 
   close(): void {
     this.#isClosed = true
-    this.#cancelTimer?.()
+    this.#due.clear()
+    for (const queues of this.#queues.values()) for (const { timer } of queues.values()) timer?.cancel()
   }
 
-  #schedule(): void {
-    if (this.#isClosed || this.#waiting.size === 0) return
-    this.#cancelTimer ??= this.#clock.after(PROBE_MS, () => {
-      this.#cancelTimer = null
-      for (const queue of this.#waiting) {
-        if (this.#queues.size - this.#waiting.size >= PROBES_MAX) break
-        void this.#probe(queue)
-      }
+  #use({ tenant, inbox }: InboxKey): WatchedQueue | undefined {
+    const queue = this.#queues.get(tenant)?.get(inbox)
+    if (queue !== undefined) queue.usedAtMs = this.#parts.clock.monotonic()
+    return queue
+  }
+
+  /** Schedules a queue's next probe, or brings it forward. */
+  #schedule(queue: WatchedQueue): void {
+    const { clock, random } = this.#parts
+    const { credit, timer } = queue
+    const nowMs = clock.monotonic()
+    const isUrgent = credit.isSpent && nowMs - queue.usedAtMs < IDLE_MS
+    const intervalMs = isUrgent ? Math.min(PROBE_MS, PROBE_MS_MIN + credit.stalledMs(nowMs)) : IDLE_PROBE_MS
+    if (this.#isClosed || timer === null || timer.atMs <= nowMs + intervalMs) return
+    timer.cancel()
+    // Without jitter, the same node would always be the first to see free space.
+    const delayMs = intervalMs * (1 - random.float() / 2)
+    const cancel = clock.after(delayMs, () => {
+      queue.timer = null
+      this.#due.add(queue)
+      if (this.#probes < PROBES_MAX) void this.#probeDue()
     })
+    queue.timer = { atMs: nowMs + delayMs, cancel }
   }
 
-  async #probe(queue: FullQueue): Promise<void> {
-    this.#waiting.delete(queue)
-    const root = inboxStart(queue.key.tenant, queue.key.inbox)
-    // If the queue cannot be read, stop treating it as full. The next insert then goes to storage, so that its caller
-    // gets the real error.
-    const backlogs = await throughPartitions(root, (key) => this.#ranges.query(key, { type: 'backlog', key })).catch(
-      () => [],
-    )
-    const isUsed = this.#clock.monotonic() - queue.usedAtMs < IDLE_MS
-    if (isUsed && backlogs.some(({ result }) => (result as ConnectorBacklog | null)?.refuses)) this.#waiting.add(queue)
-    else this.#queues.delete(nameOf(queue.key))
-    this.#schedule()
+  async #probeDue(): Promise<void> {
+    this.#probes++
+    for (const queue of this.#due) {
+      this.#due.delete(queue)
+      queue.credit.probeBegan()
+      const root = inboxStart(queue.key.tenant, queue.key.inbox)
+      // A queue that cannot be read is forgotten. The next insert then goes to storage, and gets the real error.
+      const states = await throughPartitions(root, (key) => this.#read(queue, key)).catch(() => [])
+      const spaces = states.flatMap(({ result }) => result?.space ?? [])
+      if (!this.#isClosed) this.#probed(queue, spaces)
+    }
+    this.#probes--
+  }
+
+  /** Reads one partition, and starts the upkeep that it needs. */
+  async #read({ key: name, provider }: WatchedQueue, key: Uint8Array): Promise<BacklogState | null> {
+    const { ranges, reviews } = this.#parts
+    if (!this.#parts.hasUpkeep()) {
+      const state = (await ranges.query(key, { type: 'backlog', key })) as BacklogState | null
+      if (state?.refuses) state.space = { messages: 0, bytes: 0, removed: 0, mayDrain: false }
+      return state
+    }
+    const query = { type: 'backlog', key, withSpace: true } as const
+    let state = (await ranges.query(key, query)) as BacklogState | null
+    if (state?.mayHaveExpired) {
+      await ranges.mutate(key, { type: 'drop-expired', key })
+      state = (await ranges.query(key, query)) as BacklogState | null
+    }
+    if (state?.space === undefined || provider === undefined) return state
+    if (name.inbox.startsWith(GROUP_MARK)) provider.updateGroup(name, state.incarnation!)
+    else if (state.offline !== undefined && state.offline.limitsAtMs < provider.changedAtMs(name.tenant))
+      reviews.request(name, state.offline, provider)
+    return state
+  }
+
+  #probed(queue: WatchedQueue, spaces: readonly QueueSpace[]): void {
+    const { key, credit, waiters } = queue
+    const nowMs = this.#parts.clock.monotonic()
+    const queues = this.#queues.get(key.tenant)!
+    credit.probed(spaces, nowMs)
+    if (waiters.size > 0) queue.usedAtMs = nowMs
+    if (!credit.isFull) queue.isLogged = false
+    const idleMs = nowMs - queue.usedAtMs
+    const isIdle = credit.isFull ? idleMs >= IDLE_MS && queues.size > QUEUES_MAX : idleMs >= IDLE_PROBE_MS
+    if (spaces.length === 0 || isIdle) {
+      queues.delete(key.inbox)
+      if (queues.size === 0) this.#queues.delete(key.tenant)
+    } else {
+      queue.timer = UNSCHEDULED
+      this.#schedule(queue)
+    }
+    for (const retry of waiters) {
+      if (credit.isSpent && !credit.isStuck(nowMs)) break
+      waiters.delete(retry)
+      retry()
+    }
   }
 }
 
-function nameOf({ tenant, inbox }: InboxKey): string {
-  return `${tenant}\0${inbox}`
+const UNSCHEDULED = { atMs: Number.POSITIVE_INFINITY, cancel(): void {} }
+
+/** Returns the error for a publish that a session's, group's or connector's queue has no space for. */
+export function queueFull(inbox: InboxId, isUndelivered = false): QueueFull {
+  const what = isConnectorInbox(inbox) ? `the backlog of connector "${parseConnectorInbox(inbox).name}"` : undefined
+  return new QueueFull(ownerNameOf(inbox), isUndelivered, what)
 }

@@ -6,7 +6,7 @@ import type { InboxId, TenantId } from '../base/ids.ts'
 import type { Message } from '../base/message.ts'
 import type { Done, MutateOptions } from '../kv/client/client.ts'
 import type { Insert, InsertResult, InsertTarget } from './contract.ts'
-import type { InsertCommand, Response } from './store/command.ts'
+import type { InsertCommand, InsertedResponse, Response } from './store/command.ts'
 import { inboxStart } from './store/schema.ts'
 
 export type InsertDone = (error: Error | null, results: InsertResult[] | null) => void
@@ -33,6 +33,14 @@ export interface InsertLog {
   /** Confirms a refusal to the queue, after the publisher has been notified of it. See `store/refusal.ts`. */
   confirmRefusal?(tenant: TenantId, command: InsertCommand): void
 }
+
+/** An insert with what the feature gate `queue-upkeep` adds to it. */
+export interface UpkeptInsert extends Insert {
+  limitsAtMs?: number
+}
+
+/** A target's response, which `insert-feedback.ts` turns into its result. */
+export type InsertResponse = InsertResult | InsertedResponse
 
 const LINGERING: MutateOptions = { mayLinger: true }
 
@@ -119,7 +127,7 @@ function keyOf(tenant: TenantId, inbox: InboxId): Buffer {
 
 export function toCommand(
   tenant: TenantId,
-  { message, dedup, allowance }: Insert,
+  { message, dedup, allowance, limitsAtMs }: UpkeptInsert,
   target: InsertTarget,
 ): InsertCommand {
   const command: InsertCommand = {
@@ -133,6 +141,7 @@ export function toCommand(
     message,
     dedup: target.isCopy === true ? null : dedup,
     countsDrops: undefined,
+    limitsAtMs,
   }
   if (target.copies !== undefined) command.copies = target.copies
   if (target.orderBy !== undefined) command.orderBy = target.orderBy

@@ -179,7 +179,7 @@ export class Qos0Router implements InsertLog {
 
   #store(command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag = 0): void {
     const { ranges, partitions, isOpen } = this.#options
-    if (isOpen(QUEUE_ADMIN)) command.countsDrops = true
+    if (command.limitsAtMs !== undefined || isOpen(QUEUE_ADMIN)) command.countsDrops = true
     if (isGroupStart(command.key)) partitions.insert(command, done, options, tag)
     else ranges.mutateWith(command.key, command, done, options, tag)
   }

@@ -68,7 +68,7 @@ import { DeclaredQueues } from './declared-queues.ts'
 import { QUEUE_UPKEEP } from './features.ts'
 import { FullQueues } from './full-queues.ts'
 import { GroupMemberGc } from './group-member-gc.ts'
-import { type InsertDone, insertAll } from './insert.ts'
+import { type InsertDone, insertAll, type UpkeptInsert } from './insert.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { NodeLeases } from './leases/node-leases.ts'
 import { groupsOf, type InboxObserver } from './observer.ts'
@@ -96,6 +96,8 @@ import {
   transientMember,
 } from './store/schema.ts'
 import { SubscriptionConfirmer } from './subscription-confirmer.ts'
+import { InsertFeedback } from './insert-feedback.ts'
+import { LimitReviews } from './limit-reviews.ts'
 
 /** An upper bound of all sequence numbers in a queue. */
 const SEQUENCE_MAX = Number.MAX_SAFE_INTEGER - 1
@@ -154,6 +156,7 @@ export class InboxStoreClient implements Inbox {
   readonly #log: Logger
   readonly #scheduler: FeedScheduler
   readonly #qos0: Qos0Router
+  readonly #feedback: InsertFeedback
   readonly #watchServer: FeedWatchServer
   readonly #isOpen: (gate: Gate) => boolean
   /**
@@ -188,11 +191,13 @@ export class InboxStoreClient implements Inbox {
     this.#leases = leases
     this.lease = leases.holder
     this.#ownership = new SessionOwnership({ ranges, clock, random, scheduler, leases: leases.holder })
-    this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, clock, node })
+    this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, node })
     this.declared = new DeclaredQueues(ranges, (name) => {
       for (const feed of [...(observer.groups.get(name) ?? [])]) feed.membership.renew?.()
     })
-    this.fullQueues = new FullQueues(ranges, clock)
+    const reviews = new LimitReviews(ranges)
+    this.fullQueues = new FullQueues({ ranges, reviews, clock, random, log, hasUpkeep: () => this.acceptsQueueUpkeep })
+    this.#feedback = new InsertFeedback(this.fullQueues, reviews)
     this.#lookups = new SessionLookups(ranges, clock)
     this.#ranges = ranges
     this.#observer = observer
@@ -400,14 +405,20 @@ export class InboxStoreClient implements Inbox {
 
   insert(tenant: TenantId, given: Insert, done: InsertDone): void {
     const keepsRecent = given.dedup !== null && this.#isOpen(RECENT_PUBLISHERS)
-    const insert: Insert = keepsRecent ? { ...given, dedup: { keepsRecent, ...given.dedup! } } : given
+    const insert: UpkeptInsert = keepsRecent ? { ...given, dedup: { keepsRecent, ...given.dedup! } } : given
+    const hasUpkeep = insert.isAdmitted === true && this.acceptsQueueUpkeep
+    if (hasUpkeep) insert.limitsAtMs = insert.limits?.changedAtMs(tenant) ?? 0
     insertAll(
       this.#qos0,
       tenant,
       insert,
       (target, later) => this.#qos0.deliverQos0(tenant, insert, target, later),
-      done,
+      hasUpkeep ? this.#feedback.track(tenant, insert, done) : done,
     )
+  }
+
+  get acceptsQueueUpkeep(): boolean {
+    return this.#isOpen(QUEUE_UPKEEP)
   }
 
   get acceptsQueueLimits(): boolean {
@@ -656,7 +667,6 @@ export class InboxStoreClient implements Inbox {
   }
 
   async close(): Promise<void> {
-    this.connectors.close()
     this.fullQueues.close()
     this.#memberGc.stop()
     this.#scheduler.stop()

@@ -16,6 +16,8 @@ export interface AuthProvidersOptions extends AuthChoice {
   listeners?: readonly { listener: string | null; auth: string; authFile: AuthFiles | null }[]
   /** True if a listener takes client ids from certificates. */
   certificateClientIds?: boolean
+  /** True if a listener gives a role to certificates without a stored user. */
+  certificateRoles?: boolean
 }
 
 export interface AuthProviders {
@@ -82,6 +84,7 @@ export async function startAuthProviders(
     passwords: checksPasswords ? passwords : null,
     tenantFromUser,
     certificateClientIds: options.certificateClientIds,
+    certificateRoles: options.certificateRoles,
   })
   return {
     auth,

@@ -116,6 +116,9 @@ function loadPlugins(
       roleFrom: certificates(name).roleFromCert,
       role: certificates(name).certRole,
     }),
+    certificateRoles: Object.values(config.mqtt.listeners).some(
+      ({ tls }) => tls.roleFromCert !== 'none' || tls.certRole !== null,
+    ),
     certificateClientIds: Object.values(config.mqtt.listeners).some(({ tls }) => tls.clientIdFromCert !== 'none'),
     // Whether users can log in with a client certificate, without being in the users file. A node without the mqtt role
     // has no listeners that would show this, so it assumes that other nodes allow it.

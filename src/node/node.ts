@@ -19,7 +19,6 @@ import type { MetricSource } from '../base/metrics.ts'
 import { hasMatchingRole } from '../cluster/roles.ts'
 import { usesAuth } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
-import { MetadataCopy } from '../kv/controller/metadata-copy.ts'
 import type { Replication } from '../kv/controller/rules.ts'
 import { type MqttParts, MqttServer, NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Listener } from '../mqtt/listener/contract.ts'
@@ -176,7 +175,6 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
     const stopPolling = followSplitPoints(plugins.splitPoints, ranges, clock)
     stops.push(async () => stopPolling())
   }
-  const current = new MetadataCopy(ranges.meta, cluster.underlay.self.id, clock, cluster.incarnation)
   ranges.start()
   lastCopy?.attach(ranges)
   watchDamage(assembly, core)
@@ -209,7 +207,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
 
   await startVerifiers(core, stops, budget)
   const { balancer, routes: trafficRoutes } = openTraffic(serving)
-  const mqtt = createMqttServer(serving, current, {
+  const mqtt = createMqttServer(serving, {
     bans,
     balancer,
     log: clientsLog,
@@ -351,13 +349,9 @@ function watchDamage({ served: { engine, files }, restarts, stops }: Assembly, c
   stops.push(async () => watch.stop())
 }
 
-/**
- * Returns null if this node has no mqtt role.
- * @param current a CONNECT waits briefly for this copy, because a restore may have begun while the node was down
- */
+/** Returns null if this node has no mqtt role. */
 function createMqttServer(
   { config, services, ranges, plugins, clock }: Omit<NodeParts, 'mqtt'>,
-  current: MetadataCopy,
   own: Pick<
     MqttParts,
     'bans' | 'balancer' | 'log' | 'node' | 'handoff' | 'certificatesInUse' | 'ticketSecrets' | 'connectionsFitting'
@@ -369,7 +363,8 @@ function createMqttServer(
     get missing() {
       return ranges.metadata.missing
     },
-    arrival: () => current.arrival(),
+    // A restore may have begun while the node was down.
+    arrival: () => ranges.currentMetadata.arrival(),
   }
   return new MqttServer({ ...services.parts, ...plugins, metadata, clients, clock, ...own }, mqttOptions(config))
 }

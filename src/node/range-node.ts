@@ -110,6 +110,8 @@ export class RangeNode implements MetricSource {
   readonly readiness: Readiness
   readonly slowNodes: SlowNodes
   readonly metadata: MetadataCopy
+  /** Like `metadata`, but a restarted node's copy counts only once it has the changes from before this start. */
+  readonly currentMetadata: MetadataCopy
   readonly timeline: TimelineKeeper
   /**
    * Carries lease requests and responses between nodes. Range leaders grant two kinds of lease: to serve stored
@@ -153,6 +155,7 @@ export class RangeNode implements MetricSource {
     this.#sizes = new SizeEstimator(engine, clock, (service, key) => this.splitKeyNear(service, key))
     this.#mayBootstrap = mayBootstrap(cluster)
     this.metadata = new MetadataCopy(this.meta, id, clock)
+    this.currentMetadata = new MetadataCopy(this.meta, id, clock, cluster.incarnation)
     this.metaRanges = this.#serveMeta()
     this.timeline = this.#createTimelineKeeper()
     this.records = new MetaRecordStore({
@@ -194,6 +197,10 @@ export class RangeNode implements MetricSource {
 
   keySpace(name: KeySpaceName): KeySpace {
     return this.#keySpaces.get(name)!
+  }
+
+  isCaughtUp(): boolean {
+    return !this.currentMetadata.missing
   }
 
   /** True once the cluster has recorded this incarnation of the node. */

@@ -184,6 +184,8 @@ export interface RangeLayer extends MetricSource, ServiceRanges {
   rules?(): { spreadLoad: number }
   /** Whether this node refuses clients because it is slow. Default false. */
   isEvicted?(): boolean
+  /** Whether this node's copy of the cluster metadata has all changes from before its start. Default true. */
+  isCaughtUp?(): boolean
   metadata: MqttParts['metadata']
   close(): Promise<void>
   /** Stops serving the ranges that are already open, without further disk writes. Used when node startup fails. */
@@ -292,6 +294,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
     barriers,
     scheduler,
     isEvicted: () => ranges.isEvicted?.() === true,
+    isCaughtUp: () => ranges.isCaughtUp?.() !== false,
     packetBytesMax: options.packetBytesMax,
     auth: plugins.auth,
     table,

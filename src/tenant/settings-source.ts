@@ -50,6 +50,8 @@ export class SettingsSource {
   readonly #options: SettingsSourceOptions
   readonly #tenantsMax: number
   readonly #byTenant = new Map<TenantId, TenantSettings>()
+  /** The cached tenants for which the settings plugin has only failed so far. */
+  readonly #incomplete = new Set<TenantId>()
   readonly #listeners = new Set<SettingsListener>()
   #defaults = defaultSettings()
   #configured: ConfiguredSettings
@@ -82,6 +84,11 @@ export class SettingsSource {
 
   of(tenant: TenantId): TenantSettings {
     return this.#byTenant.get(tenant) ?? this.#load(tenant)
+  }
+
+  /** Whether the result of {@link of} lacks the plugin's values, because the plugin failed. */
+  isIncomplete(tenant: TenantId): boolean {
+    return this.#incomplete.size > 0 && this.#incomplete.has(tenant)
   }
 
   /** Calls `listener` when the settings of a cached tenant change. Returns a function that unsubscribes. */
@@ -211,6 +218,7 @@ export class SettingsSource {
     const before = this.#byTenant.get(tenant)!
     const overrides = this.#provided(tenant)
     if (overrides === 'failed') return
+    this.#incomplete.delete(tenant)
     const now = this.#merge(tenant, overrides)
     if (now !== before && !sameSettings(now, before)) this.#replace(tenant, now)
   }
@@ -225,11 +233,15 @@ export class SettingsSource {
   #load(tenant: TenantId): TenantSettings {
     if (this.#byTenant.size >= this.#tenantsMax) {
       const oldest = this.#byTenant.keys().next()
-      if (!oldest.done) this.#byTenant.delete(oldest.value)
+      if (!oldest.done) {
+        this.#byTenant.delete(oldest.value)
+        this.#incomplete.delete(oldest.value)
+      }
       // A change of the evicted tenant's settings would go unnoticed.
       this.revision++
     }
     const overrides = this.#provided(tenant)
+    if (overrides === 'failed') this.#incomplete.add(tenant)
     const settings = this.#merge(tenant, overrides === 'failed' ? null : overrides)
     this.#byTenant.set(tenant, settings)
     return settings

@@ -116,6 +116,9 @@ export class Accounts {
   readonly #policies = new Map<string, TenantPolicies>()
   /** The roles by tenant that certificates have named. A user has one account for each role of its certificates. */
   readonly #certificateRoles = new Map<string, Set<string>>()
+  /** How often each tenant's users or roles have changed, and how often all records were replaced. */
+  readonly #changes = new Map<string, number>()
+  #replacements = 0
   readonly #unwatch: () => void
 
   constructor(records: RecordReader) {
@@ -127,6 +130,16 @@ export class Accounts {
   find(tenant: string, name: string): User | null {
     const record = this.records.get({ table: 'users', tenant, name })
     return record && decodeUser(record)
+  }
+
+  /** Rises with every change of the tenant's users and roles, connected or not. */
+  revision(tenant: string): number {
+    return this.#replacements + (this.#changes.get(tenant) ?? 0)
+  }
+
+  limitsOf(tenant: string, name: string, certificateRole?: string): ClientLimits | undefined | 'no-user' {
+    const user = this.find(tenant, name) ?? (certificateRole === undefined ? null : { roles: [certificateRole] })
+    return user === null ? 'no-user' : this.policiesOf(tenant).limitsOf(user)
   }
 
   hasRole(tenant: string, name: string): boolean {
@@ -164,11 +177,13 @@ export class Accounts {
 
   #changed(changed: readonly RecordKey[] | null): void {
     if (changed === null) {
+      this.#replacements++
       for (const tenant of [...this.#policies.keys()]) this.#expire(tenant)
       this.generation++
       return
     }
     for (const { table, tenant, name } of changed) {
+      if (table === 'roles' || table === 'users') this.#changes.set(tenant, (this.#changes.get(tenant) ?? 0) + 1)
       if (table === 'roles') this.#expire(tenant)
       if (table !== 'users') continue
       this.#reload(accountKey(tenant, name))

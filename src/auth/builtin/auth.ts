@@ -12,6 +12,7 @@ import { Accounts } from './accounts.ts'
 import { BoundClientIds, type ClientIdBindings } from './bound-client-ids.ts'
 import { admitByCertificate } from './certificate-login.ts'
 import type { User } from './records.ts'
+import type { UserDirectory } from '../offline-limits.ts'
 
 export interface BuiltinAuthOptions extends PasswordProviderOptions {
   /** Returns how a listener maps client certificates to tenants and users. */
@@ -27,6 +28,10 @@ const NOT_LOADED = refused(0x88, 'this node has not received the users of the cl
  */
 export class BuiltinAuth implements AuthPlugin, MetricSource {
   readonly name = 'builtin'
+  readonly directory: UserDirectory = {
+    revision: (tenant) => this.#accounts?.revision(tenant) ?? 0,
+    limitsOf: (...user) => (this.#accounts?.records.loaded ? this.#accounts.limitsOf(...user) : 'unavailable'),
+  }
   readonly #options: BuiltinAuthOptions
   readonly #passwords: PasswordChecker
   #accounts: Accounts | null = null

@@ -120,7 +120,7 @@ export class ClientEventFeed {
   /** Appends one client event to a connector's queue. Resolves to false if that must be retried. */
   #insert(key: InboxKey, message: Message, number: number, floor: number): Promise<boolean> {
     const { inbox } = this.#parts
-    if (inbox.connectors.isFull(key)) return Promise.resolve(false)
+    if (inbox.fullQueues.has(key)) return Promise.resolve(false)
     // In a connector's queue, `standing: true` means that the entry is a client event, not a published message. The
     // flag is free for this use because only session queues need it to mark retained messages.
     const target: InsertTarget = {
@@ -135,7 +135,7 @@ export class ClientEventFeed {
     return new Promise((resolve) => {
       inbox.insert(key.tenant, { message, targets: [target], dedup }, (_error, results) => {
         const result = results?.[0]
-        if (result === 'full') inbox.connectors.markFull(key)
+        if (result === 'full') inbox.fullQueues.add(key)
         else if (result === 'dropped') this.#drop('queue-full', key, message.topic)
         resolve(result === 'ok' || result === 'repeated' || result === 'dropped')
       })

@@ -2,14 +2,13 @@
  * Appends messages to the queues of connectors. Unlike a session's queue, such a queue stores messages of every QoS,
  * is limited by the connector's backlog instead of the tenant's storage quota, and can refuse the publisher when it is full.
  */
-import { parseConnectorInbox } from '../../base/connector-inbox.ts'
-import { BrokerError } from '../../base/errors.ts'
+import type { BrokerError } from '../../base/errors.ts'
 import type { InboxId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { type Message, messageBytes } from '../../base/message.ts'
 import type { Dist, MatchedInbox, TopicEntry } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
-import { type Inbox, type InsertTarget, ownerNameOf } from '../../inbox/index.ts'
+import { type Inbox, type InsertTarget, ownerNameOf, queueFull } from '../../inbox/index.ts'
 import {
   type Publication,
   type PublishCompletion,
@@ -22,7 +21,7 @@ import type { QuotaIndex } from '../../tenant/index.ts'
 interface Parts {
   quotas: QuotaIndex
   dist: Pick<Dist, 'changeWith'>
-  inbox: Pick<Inbox, 'insert' | 'connectors'>
+  inbox: Pick<Inbox, 'insert' | 'fullQueues'>
   events: Pick<EventBus, 'drop' | 'report'>
   log: Logger
 }
@@ -50,7 +49,8 @@ export class ConnectorReceiver implements Receiver {
     for (const queue of connectors) {
       const { inbox } = queue
       if (isOwnQueue(inbox, completion) || !holdsBack(queue, qos, completion)) continue
-      if (this.#parts.inbox.connectors.isFull({ tenant, inbox })) return backlogFull(inbox)
+      const refusal = this.#parts.inbox.fullQueues.refusal({ tenant, inbox }, completion.context.whenFull)
+      if (refusal !== null) return refusal
     }
     return null
   }
@@ -60,7 +60,7 @@ export class ConnectorReceiver implements Receiver {
       const { inbox } = queue
       if (isOwnQueue(inbox, completion)) continue
       completion.matched++
-      if (this.#parts.inbox.connectors.isFull({ tenant, inbox })) {
+      if (!holdsBack(queue, publication.qos, completion) && this.#parts.inbox.fullQueues.has({ tenant, inbox })) {
         completion.isPartial = true
         this.#dropped(tenant, inbox, publication)
       } else this.#insert(tenant, publication.message(), queue, completion)
@@ -80,17 +80,22 @@ export class ConnectorReceiver implements Receiver {
     use.charge(use.rates.persistentFanoutBytesPerSecond, message.payload.length)
     const settle = completion.expect()
     const stored = completion.storing(tenant, 1, messageBytes(message))
-    this.#parts.inbox.insert(tenant, { message, targets: [target], dedup: completion.dedup }, (error, results) => {
-      const result = results?.[0]
-      if (result === 'full') this.#parts.inbox.connectors.markFull({ tenant, inbox })
-      else if (result === 'absent') removeStaleRoutes(this.#parts, tenant, target, { inboxes: [queue], groups: [] })
-      completion.isPartial ||= result === 'full'
-      const isRefused = result === 'full' && holdsBack(queue, message.qos, completion)
-      const publisherWaits = settle(isRefused ? backlogFull(inbox) : error)
-      if (error !== null) reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits)
-      else if (result === 'dropped' || (result === 'full' && !isRefused)) this.#dropped(tenant, inbox, message)
-      stored()
-    })
+    const isAdmitted = holdsBack(queue, message.qos, completion)
+    this.#parts.inbox.insert(
+      tenant,
+      { message, targets: [target], dedup: completion.dedup, isAdmitted },
+      (error, results) => {
+        const result = results?.[0]
+        if (result === 'full') this.#parts.inbox.fullQueues.add({ tenant, inbox })
+        else if (result === 'absent') removeStaleRoutes(this.#parts, tenant, target, { inboxes: [queue], groups: [] })
+        completion.isPartial ||= result === 'full'
+        const isRefused = result === 'full' && isAdmitted
+        const publisherWaits = settle(isRefused ? queueFull(inbox) : error)
+        if (error !== null) reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits)
+        else if (result === 'dropped' || (result === 'full' && !isRefused)) this.#dropped(tenant, inbox, message)
+        stored()
+      },
+    )
   }
 
   #dropped(tenant: TenantId, inbox: InboxId, { topic, qos }: Pick<Message, 'topic' | 'qos'>): void {
@@ -108,12 +113,4 @@ function isOwnQueue(inbox: InboxId, { context: { ownQueues } }: PublishCompletio
  */
 function holdsBack(queue: MatchedInbox, qos: number, completion: PublishCompletion): boolean {
   return queue.qos > 0 && qos > 0 && completion.isRefusable
-}
-
-function backlogFull(inbox: InboxId): BrokerError {
-  const { name } = parseConnectorInbox(inbox)
-  return new BrokerError(
-    'OVERLOADED',
-    `Cannot queue a message: the backlog of connector "${name}" is full; retry later`,
-  )
 }

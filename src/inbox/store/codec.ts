@@ -88,13 +88,24 @@ const TYPES: readonly Command['type'][] = [
   'declare',
   'undeclare',
   'member-fail',
+  'review-limits',
+  'drop-expired',
 ]
 /**
  * The type code of an `insert` with `countsDrops`, whose flags have no bit left (feature gate `queue-admin`). Its depth is
  * added to the code (feature gate `group-partitions`).
  */
 const COUNTING_INSERT = 128
-const DEEPEST_INSERT = COUNTING_INSERT + Math.log2(PARTITIONS_MAX)
+/**
+ * The same for an `insert` with `limitsAtMs` (feature gate `queue-upkeep`). That time follows the second code. With the
+ * first, it is the latest one in the batch, or else 0.
+ */
+const ADMITTED_INSERT = 160
+const TIMED_INSERT = 192
+const DEPTH_BITS = 31
+const DEPTH_MAX = Math.log2(PARTITIONS_MAX)
+/** A flag of limits that end with their origin (feature gate `queue-upkeep`). */
+const HAS_ORIGIN = 8
 const TYPE_NUMBERS = new Map(TYPES.map((type, i) => [type, i]))
 
 const RETAIN = 4
@@ -151,14 +162,18 @@ export function encodeCommands(commands: readonly Command[]): Uint8Array {
   for (const message of messages) writer.message(message)
   writer.varint(commands.length)
   let messageIndex = 0
+  let limitsAtMs = 0
   for (const command of commands) {
     const message = messageOf(command)
     if (message !== null && message !== messages[messageIndex]) messageIndex++
-    writer.u8(
-      command.type === 'insert' && command.countsDrops
-        ? COUNTING_INSERT + (command.depth ?? 0)
-        : TYPE_NUMBERS.get(command.type)!,
-    )
+    if (command.type !== 'insert' || !command.countsDrops) writer.u8(TYPE_NUMBERS.get(command.type)!)
+    else if (command.limitsAtMs === undefined) writer.u8(COUNTING_INSERT + (command.depth ?? 0))
+    else if (command.limitsAtMs === limitsAtMs) writer.u8(ADMITTED_INSERT + (command.depth ?? 0))
+    else {
+      limitsAtMs = command.limitsAtMs
+      writer.u8(TIMED_INSERT + (command.depth ?? 0))
+      writer.varint(limitsAtMs)
+    }
     writer.bytes(command.key)
     writeCommand(writer, command, messageIndex)
   }
@@ -231,6 +246,10 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
       return writer.varint(command.number)
     case 'configure':
       return writeConfigure(writer, command)
+    case 'review-limits':
+      for (const field of [command.incarnation, command.attachment, command.tail, command.limitsAtMs])
+        writer.varint(field)
+      return writeLimits(writer, command.limits)
     case 'set-limits':
       writeFence(writer, command)
       return writeLimits(writer, command.limits)
@@ -262,6 +281,7 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
     case 'index':
     case 'sweep':
     case 'sweep-inbox':
+    case 'drop-expired':
     case 'retire':
       return
     case 'enter':
@@ -447,8 +467,11 @@ function writeFence(writer: BinaryWriter, command: { incarnation: number; connec
 function writeLimits(writer: BinaryWriter, limits: InboxLimits): void {
   writer.varint(limits.messagesMax)
   writer.varint(limits.bytesMax)
-  writer.u8(DROP_POLICY_FLAGS[limits.dropPolicy] | (limits.queueQos0 ? 2 : 0))
+  writer.u8(DROP_POLICY_FLAGS[limits.dropPolicy] | (limits.queueQos0 ? 2 : 0) | (limits.origin ? HAS_ORIGIN : 0))
   writer.varint(limits.filtersMax)
+  if (limits.origin === undefined) return
+  writer.text(limits.origin.source)
+  writer.varint(limits.origin.atMs)
 }
 
 function writeSubscription(writer: BinaryWriter, { filter, options, pending, position }: InboxSubscription): void {
@@ -468,13 +491,20 @@ export function decodeCommands(entry: Uint8Array): Command[] {
   const messages: Message[] = []
   for (let left = reader.varint(); left > 0; left--) messages.push(reader.message())
   const commands: Command[] = []
+  let limitsAtMs = 0
   for (let left = reader.varint(); left > 0; left--) {
     const code = reader.u8()
-    const type = code >= COUNTING_INSERT && code <= DEEPEST_INSERT ? 'insert' : TYPES[code]
+    const depth = code & DEPTH_BITS
+    const isInsert = code >= COUNTING_INSERT && code - depth <= TIMED_INSERT && depth <= DEPTH_MAX
+    const type = isInsert ? 'insert' : TYPES[code]
     if (type === undefined) throw damaged('a command in the log entry has an unknown type code')
+    if (code >= TIMED_INSERT) limitsAtMs = reader.varint()
     const command = readCommand(reader, type, reader.bytes(), messages)
-    if (code >= COUNTING_INSERT) (command as InsertCommand).countsDrops = true
-    if (code > COUNTING_INSERT) (command as InsertCommand).depth = code - COUNTING_INSERT
+    if (isInsert && command.type === 'insert') {
+      command.countsDrops = true
+      if (code >= ADMITTED_INSERT) command.limitsAtMs = limitsAtMs
+      if (depth > 0) command.depth = depth
+    }
     commands.push(command)
   }
   reader.end()
@@ -534,6 +564,10 @@ function readCommand(
       assert(kind !== undefined, 'A timer in the log must have a known kind')
       return { type, key, kind, dueMs: reader.varint(), number: reader.varint() }
     }
+    case 'review-limits': {
+      const session = { incarnation: reader.varint(), attachment: reader.varint(), tail: reader.varint() }
+      return { type, key, ...session, limitsAtMs: reader.varint(), limits: readLimits(reader) }
+    }
     case 'set-limits':
       return { type, key, ...readFence(reader), limits: readLimits(reader) }
     case 'discard':
@@ -563,6 +597,7 @@ function readCommand(
     case 'index':
     case 'sweep':
     case 'sweep-inbox':
+    case 'drop-expired':
     case 'retire':
       return { type, key }
     case 'enter':
@@ -655,6 +690,7 @@ function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Me
     message,
     dedup,
     countsDrops: undefined,
+    limitsAtMs: undefined,
   }
   if (!hasCopies) return command
   const copies = reader.list(readCopy)
@@ -777,7 +813,15 @@ function readLimits(reader: RecordReader): InboxLimits {
   const bytesMax = reader.varint()
   const flags = reader.u8()
   const dropPolicy = (flags & DROP_POLICY_FLAGS.refuse) !== 0 ? 'refuse' : (flags & 1) !== 0 ? 'newest' : 'oldest'
-  return { messagesMax, bytesMax, dropPolicy, queueQos0: (flags & 2) !== 0, filtersMax: reader.varint() }
+  const limits: InboxLimits = {
+    messagesMax,
+    bytesMax,
+    dropPolicy,
+    queueQos0: (flags & 2) !== 0,
+    filtersMax: reader.varint(),
+  }
+  if ((flags & HAS_ORIGIN) !== 0) limits.origin = { source: reader.text(), atMs: reader.varint() }
+  return limits
 }
 
 function readOptions(reader: RecordReader): SubscriptionOptions {

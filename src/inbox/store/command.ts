@@ -17,6 +17,8 @@ import type {
   InboxUsage,
   InsertCopy,
   InsertResult,
+  OfflineQueue,
+  QueueSpace,
   PublishNumber,
   QueueSize,
   StreamPosition,
@@ -100,6 +102,9 @@ export type Command =
   | (Fenced & { type: 'set-limits'; limits: InboxLimits })
   /** Confirms that a node has seen one refusal, and has stopped its publisher (feature gate `queue-limits`). */
   | { type: 'confirm-refusal'; key: Uint8Array; incarnation: number }
+  | ReviewLimitsCommand
+  /** Deletes some of a queue's expired entries (feature gate `queue-upkeep`). */
+  | { type: 'drop-expired'; key: Uint8Array }
   /** Deletes the queue of a connector's partition. */
   | { type: 'retire'; key: Uint8Array }
   | DiscardCommand
@@ -110,6 +115,35 @@ export type Command =
    * routing table.
    */
   | { type: 'finish-restore'; key: Uint8Array; incarnation: number }
+
+/** Gives an offline session its current limits, unless it has connected since `attachment` (feature gate `queue-upkeep`). */
+export interface ReviewLimitsCommand extends InboxRef {
+  type: 'review-limits'
+  attachment: number
+  /** The queue's last entry before it postponed its drops. */
+  tail: number
+  limits: InboxLimits
+  limitsAtMs: number
+}
+
+/** The response to an insert whose node must act on the queue's state (feature gate `queue-upkeep`). */
+export interface InsertedResponse {
+  type: 'inserted'
+  result: InsertResult
+  /** Set if the queue has backpressure, and is near its limits. */
+  space?: QueueSpace
+  /** Set if the queue's limits need a review. */
+  offline?: OfflineQueue
+}
+
+/** The optional fields are set only for a query `withSpace`, and a queue with backpressure that is near its limits. */
+export interface BacklogState extends ConnectorBacklog, HasChildren {
+  type: 'backlog'
+  space?: QueueSpace
+  incarnation?: number
+  offline?: OfflineQueue
+  mayHaveExpired?: boolean
+}
 
 /** Deletes one message of a queue, or all if `sequence` is null (feature gate `queue-admin`). */
 export interface DiscardCommand extends InboxRef {
@@ -294,6 +328,11 @@ export interface InsertCommand {
   dedup: Dedup | null
   /** Whether drops are added to `QueueState.dropped` (feature gate `queue-admin`). */
   countsDrops?: true | undefined
+  /**
+   * Set for an admitted message, with `countsDrops`: when its node last saw the limits change, or 0 (feature gate
+   * `queue-upkeep`).
+   */
+  limitsAtMs?: number | undefined
   /** Further copies of the message (feature gate `subscription-settings`). */
   copies?: readonly InsertCopy[]
   /** Used only once the feature gate `queue-limits` is open. */
@@ -471,6 +510,7 @@ export interface DueCommand {
 
 export type Response =
   | InsertResult
+  | InsertedResponse
   /**
    * The command succeeded. A command that deletes (`release`, `remove`) returns this only if there was something to
    * delete.
@@ -616,8 +656,8 @@ export type Query =
    * persistent sessions. Nodes of older releases ignore `membersMax`.
    */
   | { type: 'queue'; key: Uint8Array; membersMax?: number }
-  /** Reads the state of a connector's queue. */
-  | { type: 'backlog'; key: Uint8Array }
+  /** Reads the state of a queue with backpressure. `withSpace` needs the feature gate `queue-upkeep`. */
+  | { type: 'backlog'; key: Uint8Array; withSpace?: true }
   | BacklogQuery
   /** Lists the consumers of the range's filling queues (feature gate `filling-queues`). */
   | { type: 'filling' }
@@ -659,7 +699,7 @@ export type InboxQueryResult =
   | { type: 'will'; value: Uint8Array | null }
   | { type: 'filters'; subscriptions: InboxSubscription[] }
   | (QueueSize & HasChildren & { type: 'queue' })
-  | (ConnectorBacklog & HasChildren & { type: 'backlog' })
+  | BacklogState
   | BacklogResult
   | ProblemsResult
   | FillingResult
@@ -717,7 +757,12 @@ export type Effect =
    * Messages were dropped from a queue. `full-newest`: a full queue rejected the new message. `full-oldest`: it dropped
    * older messages to make space. `session-ended`: the last member left the shared subscription that owned the queue.
    */
-  | { type: 'dropped'; key: Uint8Array; reason: 'full-oldest' | 'full-newest' | 'session-ended'; count: number }
+  | {
+      type: 'dropped'
+      key: Uint8Array
+      reason: 'full-oldest' | 'full-newest' | 'expired' | 'session-ended'
+      count: number
+    }
   /** The last member has left an undeclared group, whose queue had `count` messages. */
   | { type: 'abandoned'; key: Uint8Array; count: number }
   /** The changes that a batch of commands made to a tenant's usage counters. */

@@ -24,7 +24,7 @@ import { declare, undeclare } from './group-declaration.ts'
 import { presencePublished } from './presence.ts'
 import { receive, refuse, release } from './qos2.ts'
 import { query, scanOf } from './query.ts'
-import { insert, received, setLimits, trim } from './queue.ts'
+import { expireEntries, insert, received, reviewLimits, setLimits, trim } from './queue.ts'
 import { confirmRefusal } from './refusal.ts'
 import { finishRestore, restore } from './restore.ts'
 import { alignSplitKey } from './schema.ts'
@@ -187,6 +187,10 @@ function apply(txn: InboxTxn, command: Command): Response {
       return expire(txn, command)
     case 'confirm-refusal':
       return confirmRefusal(txn, command.key, command.incarnation)
+    case 'review-limits':
+      return reviewLimits(txn, command)
+    case 'drop-expired':
+      return expireEntries(txn, command.key)
     case 'set-limits':
       return setLimits(txn, command)
     case 'configure':

@@ -10,6 +10,7 @@ import { withFailure } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
 import { isTransientMember, PART_DEAD, partStart, sequenceKey, sequenceOf, transientClientOf } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
+import { trackStored } from './queue-expiry.ts'
 
 /** One command retries or deletes at most this many dead letters, and about this many bytes. */
 const STEP_ENTRIES_MAX = 1_024
@@ -77,6 +78,7 @@ function requeue(txn: InboxTxn, opened: GroupContext, sequence: number, deadLett
   const value = withFailure(deadLetter, undefined)
   txn.putEntry(inbox, queue.incarnation, sequence, value)
   txn.addUsage(queue, 1, value.length)
+  trackStored(queue, sequence, value)
   queue.head = Math.min(queue.head, sequence)
   inbox.hasRetried = true
   // A restored dead letter can be above the window, also among dropped entries.

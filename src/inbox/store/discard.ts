@@ -10,11 +10,11 @@ import type { Assigned } from './assignments.ts'
 import type { DiscardCommand, Member, Response } from './command.ts'
 import { assignAll, takeOffline } from './group-assign.ts'
 import { assignedTo, assignmentsOf, type GroupContext, isOnline } from './group-entries.ts'
-import { backlogPrefix } from './group-ordered.ts'
+import { removeWaiting, waitingLists } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
 import { isReleased, qosOf, RELEASED_VALUE } from './queue-entry-codec.ts'
 import type { QueueState } from './records.ts'
-import { isTransientMember, PART_RETURNED, partStart, sequenceKey } from './schema.ts'
+import { isTransientMember, sequenceKey } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 
 /** One command of a purge reads at most this many entries in flight, and about this many bytes. It reads no others. */
@@ -104,14 +104,7 @@ class Deletion {
       if (packetId === undefined) continue
       return this.#unassign(opened, member, { sequence, packetId })
     }
-    if (!this.#remove(sequence)) return
-    for (const { prefix, member } of waitingLists(opened)) {
-      const key = sequenceKey(prefix, sequence)
-      if (this.#txn.get(key) === undefined) continue
-      this.#txn.delete(key)
-      opened.group.returned--
-      if (member !== null) member.waiting--
-    }
+    if (this.#remove(sequence)) removeWaiting(this.#txn, opened, sequence)
   }
 
   #purgeGroup(opened: GroupContext): void {
@@ -182,15 +175,4 @@ function revokeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
   if (isTransientMember(member)) return
   takeOffline(txn, opened, member)
   member.credit = REVOKED
-}
-
-/** Returns the key prefixes of a group's returned entries, and of each member's backlog. */
-function waitingLists(opened: GroupContext): { prefix: Buffer; member: GroupMember | null }[] {
-  const { inbox, queue, group } = opened
-  if (group.returned === 0) return []
-  const waiting = group.members.filter((member) => member.waiting > 0)
-  return [
-    { prefix: partStart(inbox.key, queue.incarnation, PART_RETURNED), member: null },
-    ...waiting.map((member) => ({ prefix: backlogPrefix(opened, member), member })),
-  ]
 }

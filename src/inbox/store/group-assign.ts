@@ -26,6 +26,7 @@ import type { GroupMember } from './group-record.ts'
 import type { QueueState } from './records.ts'
 import { sequenceOf } from './schema.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
+import { crossGap } from './queue-gaps.ts'
 
 /** Turns the order of a `$share` group on or off, and sets its key. Messages in flight stay with their members. */
 export function setOrder(txn: InboxTxn, opened: GroupContext, isListed: boolean, orderBy?: OrderBy): void {
@@ -102,6 +103,7 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
     const member = exists ? choose(opened, online) : null
     if (exists && member === null) return
     queue.window = sequence
+    if (!exists) crossGap(inbox, queue)
     if (member === null) continue
     assignEntry(txn, opened, member, sequence)
     left--

@@ -37,6 +37,7 @@ import { divertIfTooLarge, forgetLargeEntries, ownerOf } from './key-owners.ts'
 import { hashKey } from './rendezvous.ts'
 import { sequenceOf } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
+import { crossGap } from './queue-gaps.ts'
 
 /** Applies the terms of a `member-open`. The first ones convert a group that has been ordered without the gate. */
 export function applyTerms(
@@ -134,6 +135,7 @@ export function placeQueued(txn: InboxTxn, opened: GroupContext, online: readonl
   for (let count = 1; queue.window < queue.tail && group.returned < BACKLOGS_MAX; count++) {
     const value = txn.entry(inbox, queue.incarnation, ++queue.window)
     if (value !== undefined) placeNew(txn, opened, online, queue.window, orderingKeyIn(group, value))
+    else crossGap(inbox, queue)
     if (handover.needsReview) return false
     if (count % ASSIGN_MAX === 0 && online.every(({ assigned }) => assigned > 0)) break
   }

@@ -173,3 +173,28 @@ export function returnFromBacklog(txn: InboxTxn, opened: GroupContext, member: G
 export function backlogPrefix({ inbox, queue }: GroupContext, member: GroupMember): Buffer {
   return textKey(partStart(inbox.key, queue.incarnation, PART_RETURNED), `${member.inbox}\0`)
 }
+
+/** Returns the key prefixes of a group's returned entries, and of each member's backlog. */
+export function waitingLists(opened: GroupContext): { prefix: Buffer; member: GroupMember | null }[] {
+  const { inbox, queue, group } = opened
+  if (group.returned === 0) return []
+  const waiting = group.members.filter((member) => member.waiting > 0)
+  return [
+    { prefix: partStart(inbox.key, queue.incarnation, PART_RETURNED), member: null },
+    ...waiting.map((member) => ({ prefix: backlogPrefix(opened, member), member })),
+  ]
+}
+
+/** Takes an entry off the returned ones or off a backlog. Returns false if it is in neither. */
+export function removeWaiting(txn: InboxTxn, opened: GroupContext, sequence: number): boolean {
+  for (const { prefix, member } of waitingLists(opened)) {
+    const key = sequenceKey(prefix, sequence)
+    if (txn.get(key) === undefined) continue
+    txn.delete(key)
+    opened.inbox.group.set(opened.group)
+    opened.group.returned--
+    if (member !== null) member.waiting--
+    return true
+  }
+  return false
+}

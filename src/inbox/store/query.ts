@@ -10,7 +10,7 @@ import { getMany } from '../../kv/range/boundary.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { InboxHead, InboxSubscription, PersistentMembers } from '../contract.ts'
 import { lastAssigned } from './assignments.ts'
-import type { HasChildren, InboxQueryResult, InboxRef, Location, Query } from './command.ts'
+import type { BacklogState, HasChildren, InboxQueryResult, InboxRef, Location, Query } from './command.ts'
 import { isFeedRevoked } from './discard.ts'
 import { exportPage, exportScan } from './export.ts'
 import { childrenField } from './group-division.ts'
@@ -27,7 +27,7 @@ import {
   type Session,
   sessionEndMs,
 } from './records.ts'
-import { refusesMessages } from './refusal.ts'
+import { refusesMessages, spaceOf } from './refusal.ts'
 import { previewRestore } from './restore.ts'
 import { scanInboxes } from './scan.ts'
 import {
@@ -53,6 +53,9 @@ import {
   textOf,
   withKind,
 } from './schema.ts'
+import { isOnline } from './group-entries.ts'
+import { describeOffline } from './limit-review.ts'
+import { isExpiryDue, isPassRunning } from './queue-expiry.ts'
 
 export function query(request: Query, reader: Reader, context: QueryContext): InboxQueryResult {
   switch (request.type) {
@@ -98,7 +101,7 @@ export function query(request: Query, reader: Reader, context: QueryContext): In
       return membersMax === undefined ? size : { ...size, members: readMembers(key, reader, membersMax) }
     }
     case 'backlog':
-      return readBacklog(request.key, reader, context.nowMs)
+      return readBacklog(request, reader, context.nowMs)
     case 'preview-restore':
       return { type: 'preview-restore', outcomes: previewRestore(request, reader, context) }
     case 'filling':
@@ -125,7 +128,11 @@ function readMembers(key: Uint8Array, reader: Reader, listedMax: number): Persis
   return { total: members.length, online: members.filter(({ connection }) => connection !== '').length, listed }
 }
 
-function readBacklog(key: Uint8Array, reader: Reader, nowMs: number): InboxQueryResult {
+function readBacklog(
+  { key, withSpace }: Extract<Query, { type: 'backlog' }>,
+  reader: Reader,
+  nowMs: number,
+): InboxQueryResult {
   const queue = readQueueState(reader, key)
   const stored = reader.get(withKind(key, KIND_CONNECTOR))
   if (queue === null) return null
@@ -133,7 +140,7 @@ function readBacklog(key: Uint8Array, reader: Reader, nowMs: number): InboxQuery
   const { messages, bytes } = queue
   const oldestTimestamp = messages === 0 || record === null ? null : readOldestTimestamp(key, queue, reader)
   const refuses = refusesMessages(queue, record, nowMs)
-  return {
+  const state: BacklogState = {
     type: 'backlog',
     messages,
     bytes,
@@ -142,6 +149,17 @@ function readBacklog(key: Uint8Array, reader: Reader, nowMs: number): InboxQuery
     refuses,
     ...readChildren(key, reader),
   }
+  const space = withSpace ? spaceOf(queue, record !== null) : null
+  if (space === null) return state
+  // A queue with space may still be waiting for the confirmations of its refusals.
+  if (nowMs < (queue.refusingUntilMs ?? 0)) space.messages = Math.min(0, space.messages)
+  space.mayDrain ||= isPassRunning(queue) || readGroup(reader, key)?.members.some(isOnline) === true
+  state.space = space
+  state.incarnation = queue.incarnation
+  state.mayHaveExpired = refuses && (queue.upkeep === undefined || isExpiryDue(queue, nowMs))
+  const session = queue.attached || record !== null ? null : readSession(reader, key)
+  if (session !== null) state.offline = describeOffline(session, queue)
+  return state
 }
 
 export function readGroup(reader: Reader, key: Uint8Array): SharedGroupRecord | null {

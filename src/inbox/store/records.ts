@@ -4,6 +4,7 @@ import { shortLived } from '../../base/slab.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { InboxLimits, InboxSubscription, StreamPosition, Will } from '../contract.ts'
 import { createRecordReader, damaged, type RecordReader } from './wire.ts'
+import { readUpkeep, UPKEEP_BYTES, UPKEEP_BYTES_MAX, type Upkeep, writeUpkeep } from './upkeep-record.ts'
 
 /**
  * Format version of the session store's records. It is the first byte of every value stored under the keys in
@@ -51,6 +52,8 @@ export interface Session {
   filtersMax: number
   /** True while the session's connection is recorded as online: see `presence.ts`. */
   hasPresence?: boolean
+  /** See `InboxLimits.origin` (feature gate `queue-upkeep`). */
+  limitsSource?: string
 }
 
 /** Returns the Unix time in ms at which the session expires, or Infinity if it is attached or never expires. */
@@ -90,6 +93,7 @@ export function encodeSession(session: Session): Buffer {
   writer.varint(session.filtersMax)
   writer.varint(session.attachment)
   writer.varint(session.nodeIncarnation)
+  if (session.limitsSource !== undefined) writer.text(session.limitsSource)
   return writer.finish()
 }
 
@@ -113,6 +117,7 @@ export function decodeSession(bytes: Uint8Array): Session {
     // Records written by earlier releases lack this last field, so it defaults to 0 (unknown).
     nodeIncarnation: reader.left > 0 ? reader.varint() : 0,
   }
+  if (reader.left > 0) session.limitsSource = reader.text()
   if ((flags & 4) !== 0) session.hasPresence = true
   if ((flags & 64) !== 0) session.ownsClientId = true
   return session
@@ -166,6 +171,8 @@ export interface QueueState {
   /** A declared group's dead letters, which `messages` and `bytes` do not include. */
   deadLetters?: number
   deadLetterBytes?: number
+  /** Set from the first command that needs the feature gate `queue-upkeep`. */
+  upkeep?: Upkeep
 }
 
 /** Returns the number of messages that count against a queue's limit and in its tenant's usage. */
@@ -194,6 +201,8 @@ const KEEPS_UP = 16
 const HAS_EXCUSED = 32
 /** Flags a state whose last fields are the counts of its dead letters (feature gate `declared-groups`). */
 const HAS_DEAD = 128
+/** Flags a state that is followed by the fields of `upkeep-record.ts`. */
+const HAS_UPKEEP = 64
 
 function queueStateLength(flags: number): number {
   return QUEUE_STATE_BYTES + (flags & REFUSES ? 12 : 0) + (flags & HAS_EXCUSED ? 8 : 0) + (flags & HAS_DEAD ? 16 : 0)
@@ -231,8 +240,9 @@ export function toQueueLimits(limits: InboxLimits): QueueLimits {
  * Reused buffer for the queue state record, which is decoded and encoded for every queued message. A DataView is much
  * faster than Buffer's methods.
  */
-const queueStateBytes = new Uint8Array(queueStateLength(REFUSES | HAS_EXCUSED | HAS_DEAD))
-const plainStateBytes = queueStateBytes.subarray(0, QUEUE_STATE_BYTES)
+const queueStateBytes = new Uint8Array(queueStateLength(REFUSES | HAS_EXCUSED | HAS_DEAD) + UPKEEP_BYTES_MAX)
+/** Its first bytes, by their number. */
+const queueStatePrefixes: Uint8Array[] = []
 const queueStateView = new DataView(queueStateBytes.buffer)
 
 export function encodeQueueState(queue: QueueState): Uint8Array {
@@ -253,7 +263,6 @@ export function encodeQueueState(queue: QueueState): Uint8Array {
   queueStateView.setFloat64(90, queue.publishers)
   queueStateView.setUint32(98, Math.min(queue.dropped, 0xffff_ffff))
   if (queue.keepsUp) queueStateBytes[1] |= KEEPS_UP
-  if (!limits.refuses && !queue.excused && !queue.deadLetters) return shortLived.copy(plainStateBytes)
   queueStateBytes[1] |= (limits.refuses ? REFUSES : 0) | (queue.excused ? HAS_EXCUSED : 0)
   const length = queueStateLength(queueStateBytes[1])
   if (limits.refuses) {
@@ -266,11 +275,18 @@ export function encodeQueueState(queue: QueueState): Uint8Array {
     queueStateView.setFloat64(length, queue.deadLetters)
     queueStateView.setFloat64(length + 8, queue.deadLetterBytes!)
   }
-  return shortLived.copy(queueStateBytes.subarray(0, queueStateLength(queueStateBytes[1])))
+  let end = queueStateLength(queueStateBytes[1])
+  if (queue.upkeep !== undefined) {
+    queueStateBytes[1] |= HAS_UPKEEP
+    end += writeUpkeep(queueStateView, end, queue.upkeep)
+  }
+  return shortLived.copy((queueStatePrefixes[end] ??= queueStateBytes.subarray(0, end)))
 }
 
 export function decodeQueueState(bytes: Uint8Array): QueueState {
-  if (bytes.length !== queueStateLength(bytes[1]!) || bytes[0] !== VERSION)
+  const rest = bytes.length - queueStateLength(bytes[1]!)
+  const isWhole = bytes[1]! & HAS_UPKEEP ? rest === UPKEEP_BYTES || rest === UPKEEP_BYTES_MAX : rest === 0
+  if (!isWhole || bytes[0] !== VERSION)
     throw damaged(`a queue state record has the wrong length or an unsupported format version (${bytes[0]})`)
   queueStateBytes.set(bytes)
   const flags = queueStateBytes[1]!
@@ -294,6 +310,7 @@ export function decodeQueueState(bytes: Uint8Array): QueueState {
     publishers: queueStateView.getFloat64(90),
     dropped: queueStateView.getUint32(98),
   }
+  if (rest > 0) queue.upkeep = readUpkeep(queueStateView, bytes.length - rest, rest)
   if ((flags & KEEPS_UP) !== 0) queue.keepsUp = true
   const length = queueStateLength(flags & ~HAS_DEAD)
   if ((flags & HAS_EXCUSED) !== 0) queue.excused = queueStateView.getFloat64(length - 8)

@@ -25,6 +25,7 @@ import { KIND_RESTORE, KIND_SESSION, PART_FILTER, partStart, textKey, withKind }
 import { armExpiry, create, remove, subscriptionsOf } from './session.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { numbersOf } from './will.ts'
+import { trackStored } from './queue-expiry.ts'
 
 /**
  * A session is restored from a backup in several parts, and its client cannot connect until the last part is stored. If
@@ -205,6 +206,7 @@ function store(txn: InboxTxn, inbox: InboxState, queue: QueueState, value: Uint8
   const copy = Buffer.from(value)
   txn.putEntry(inbox, queue.incarnation, ++queue.tail, copy)
   txn.addUsage(queue, 1, copy.length)
+  trackStored(queue, queue.tail, copy)
   inbox.queue.set(queue)
   return copy
 }

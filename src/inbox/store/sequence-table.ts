@@ -95,6 +95,23 @@ export class SequenceTable {
     }
   }
 
+  /** Yields the rows in [first, last] in order, and caches none. The caller may delete the current row. */
+  *ascending(first: number, last: number): Generator<{ sequence: number; value: Uint8Array }> {
+    const known: { sequence: number; value: Uint8Array }[] = []
+    for (const [sequence, value] of this.#known) {
+      if (value !== null && sequence >= first && sequence <= last) known.push({ sequence, value })
+    }
+    known.sort((a, b) => b.sequence - a.sequence)
+    const from = Math.max(first, this.#clearedTo + 1)
+    for (const row of from > last ? [] : rowsOf(this.#reader.cursor(this.#bounds(from, last + 1)))) {
+      const sequence = sequenceOf(row.key)
+      const value = this.#known.has(sequence) ? null : Buffer.from(row.value)
+      while (known.length > 0 && known.at(-1)!.sequence <= sequence) yield known.pop()!
+      if (value !== null) yield { sequence, value }
+    }
+    yield* known.reverse()
+  }
+
   #bounds(from: number, to: number): { start: Buffer; end: Buffer } {
     return { start: sequenceKey(this.#prefix, from), end: sequenceKey(this.#prefix, to) }
   }

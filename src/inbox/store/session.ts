@@ -26,6 +26,7 @@ import { after, PART_FILTER, partStart, partsBounds, textOf } from './schema.ts'
 import { arm, disarm, isHere, nextIncarnation } from './timers.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
+import { recordOrigin } from './limit-review.ts'
 
 /** The number of entries that an attach reserves for sending. */
 export const FIRST_WINDOW = 64
@@ -174,6 +175,7 @@ function setOwner(txn: InboxTxn, inbox: InboxState, session: Session, command: A
   queue.trim = 0
   if (command.reportsLag) queue.keepsUp = true
   if (!inbox.isConnector) applyLimits(queue, command.limits)
+  recordOrigin(txn, inbox, session, command.limits)
   queue.window =
     Math.max(queue.sentUpTo, queue.droppedTo, queue.head - 1) +
     Math.min(FIRST_WINDOW, reservableOf(queue.limits.messagesMax))

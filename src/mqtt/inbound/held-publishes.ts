@@ -2,15 +2,15 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Message } from '../../base/message.ts'
 import type { PublishDecision } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
-import type { Client } from '../connection/client-info.ts'
 import { pauseUntil } from '../connection/read-control.ts'
 import type { DedupKey, Published, Source } from '../routing/publish-completion.ts'
 import { senderOf } from '../routing/sender.ts'
 import type { Services } from '../services.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import type { HeldPublish } from './packet-loader.ts'
-import { type AckServices, type PublishAcks, reportOnly } from './publish-acks.ts'
+import { type AckServices, type PublishAcks, type Publisher, reportOnly } from './publish-acks.ts'
 import { Qos2Inbound } from './qos2-inbound.ts'
+import { WaitingPublishes } from './waiting-publishes.ts'
 
 /**
  * Before a publish is routed, it may have to wait for confirmation that this node's routing table is current (a lease).
@@ -27,27 +27,34 @@ export type HeldServices = AckServices & Services<'auth' | 'dist' | 'scheduler'>
 export class HeldPublishes {
   /** True once a held publish has entered the publish stage, which may forward it to other nodes. */
   hasForwarded = false
-  readonly #client: Client
+  readonly #client: Publisher
   readonly #link: Source
   readonly #acks: PublishAcks
   readonly #services: HeldServices
   /** Handles the QoS 2 publishes of a persistent session. Null until the client sends its first QoS 2 publish. */
   #qos2: Qos2Inbound | null = null
+  #waiting: WaitingPublishes | null = null
   /**
    * Set if a publish timed out waiting for this node's routing table to be confirmed as current. Until `untilMs`, later
    * publishes fail immediately with the same `error` instead of waiting too.
    */
   #noLease: { error: Error; untilMs: number } | null = null
 
-  constructor(client: Client, link: Source, acks: PublishAcks, services: HeldServices) {
+  constructor(client: Publisher, link: Source, acks: PublishAcks, services: HeldServices) {
     this.#client = client
     this.#link = link
     this.#acks = acks
     this.#services = services
   }
 
-  /** Called when the connection closes. Fails the QoS 2 publishes that have not been routed yet. */
+  /** The size of the publishes that wait for space in a queue. */
+  get waitingBytes(): number {
+    return this.#waiting?.bytes ?? 0
+  }
+
+  /** Called when the connection closes. Fails the publishes that have not been routed yet. */
   close(): void {
+    this.#waiting?.failAll()
     this.#qos2?.close()
   }
 
@@ -130,26 +137,44 @@ export class HeldPublishes {
     const acks = this.#acks
     if (qos === 2 && this.#client.persistent) return this.receiveQos2(held)
     if (qos === 0)
-      return this.#pass(message, null, reportOnly(this.#services, this.#client, topic, payload.length), this.#link)
+      return this.#pass(
+        message,
+        null,
+        reportOnly(this.#services, this.#client, topic, payload.length),
+        null,
+        this.#link,
+      )
+    const position = acks.nextPosition
     const settle = acks.expect(qos, packetId, topic, payload.length)
     if (qos === 2 && !acks.receiveOnce(packetId)) return settle(null, 1)
     const pass = (error: Error | null) => {
       const refusal = error ?? acks.refusalFor(packetId, topic, acks.nextPosition)
-      if (refusal === null) this.#pass(message, null, settle, this.#link)
+      if (refusal === null)
+        this.#pass(message, null, settle, () => acks.refusalFor(packetId, topic, position), this.#link)
       else settle(refusal, 0)
     }
     if (hasLease) pass(null)
     else this.#services.router.awaitMatchLease(this.#client.tenant, message, pass)
   }
 
-  #pass(message: Message, dedup: DedupKey, done: Published, source?: Source): void {
+  /** @param blockedBy null for QoS 0, which never waits for a queue */
+  #pass(
+    message: Message,
+    dedup: DedupKey,
+    done: Published,
+    blockedBy: (() => Error | null) | null,
+    source?: Source,
+  ): void {
     this.hasForwarded = true
     const client = this.#client
     const identity = client.session.identity!
     const { user } = identity
     const context = { dedup, source, sender: () => senderOf(this.#services.auth, identity, client.socket), user }
-    const { router, scheduler } = this.#services
-    router.pass('client', client.tenant, message, context, done)
+    const { router, scheduler, inbox } = this.#services
+    if (blockedBy !== null && (this.waitingBytes > 0 || inbox.fullQueues.watches(client.tenant))) {
+      this.#acks.waiting = this.#waiting ??= new WaitingPublishes(client, this.#link, this.#acks, router)
+      this.#waiting.pass({ message, context, blockedBy, done })
+    } else router.pass('client', client.tenant, message, context, done)
     // Each held publish ends a run of parsing, so the connection never reaches its own check of the budget.
     if (!scheduler.exhausted() || !router.topics.hasRules(client.tenant, message.topic)) return
     this.#link.pause()

@@ -76,6 +76,10 @@ export class Inbound implements PublishHandler {
     return this.#hasForwarded || this.#heldOrNull?.hasForwarded === true
   }
 
+  get waitingBytes(): number {
+    return this.#heldOrNull?.waitingBytes ?? 0
+  }
+
   get hasPendingPublishes(): boolean {
     return this.#acksOrNull?.hasPendingPublishes ?? false
   }
@@ -224,9 +228,19 @@ export class Inbound implements PublishHandler {
     if (needsLease && !this.#hasLease) this.#held.awaitLease(this.#loader.copy(slot))
     else if (this.#acks.refusals?.affects(packetId, slot.entry.topic)) this.#held.publish(this.#loader.copy(slot), true)
     else if (qos === 2 && persistent && owner !== null) this.#held.receiveQos2(this.#loader.copy(slot))
-    else if (qos === 2 && !this.#acks.receiveOnce(packetId)) this.#acks.ready(qos, packetId, 0)
+    else if (this.#mayWaitForQueue(slot)) {
+      this.#held.publish(this.#loader.copy(slot), true)
+      this.#link.yieldIfExhausted()
+    } else if (qos === 2 && !this.#acks.receiveOnce(packetId)) this.#acks.ready(qos, packetId, 0)
     else return true
     return false
+  }
+
+  #mayWaitForQueue(slot: TopicSlot): boolean {
+    if (this.waitingBytes > 0) return true
+    const { inbox, router } = this.#services
+    if (!inbox.fullQueues.watches(this.#client.tenant)) return false
+    return !router.topics.isPlain(slot) || !router.topics.fanout(slot.entry).transientOnly
   }
 
   /** Counts the current publish and copies it, so that it can wait behind the earlier ones. */

@@ -30,6 +30,14 @@ const NODE_BACKLOG_FACTOR = 4
 const CLOSE_DELAY_MS = 500
 const CLOSE_DELAYS_MAX = 10
 
+/**
+ * A burst pauses after this many publishes until the first has its outcome, or for `BURST_WAIT_MS`. That outcome shows
+ * whether their queue has space for the rest. A burst begins after `BURST_GAP_MS` without an outcome.
+ */
+const BURST_PUBLISHES = 32
+const BURST_WAIT_MS = 1_000
+const BURST_GAP_MS = 1_000
+
 export type AckServices = Services<'clock' | 'counters' | 'events' | 'inbox' | 'limits' | 'router'> & {
   clientEvents: Pick<ClientEvents, 'published'>
 }
@@ -46,7 +54,11 @@ const SPORADIC_MS = 10 * LINGER_MS
  * A client that publishes. `lastInputAtMs` is the monotonic time at which its socket was last read. The latency of a
  * publish is measured from that time until its acknowledgement.
  */
-export type Publisher = Client & { readonly session: { readonly lastInputAtMs: number }; readonly inFlight: number }
+export type Publisher = Client & {
+  readonly session: { readonly lastInputAtMs: number }
+  readonly inFlight: number
+  consumes(queueOwner: string): boolean
+}
 
 /** Acknowledges one client's QoS 1 and 2 publishes in order, and limits how many of them are in flight. */
 export class PublishAcks {
@@ -54,6 +66,8 @@ export class PublishAcks {
   refusals: RefusedPublishes | null = null
   /** Is notified of each negative PUBREC. Set when a persistent session sends its first QoS 2 publish. */
   qos2: { refusalSent(owner: SessionHandle, packetId: number): void } | null = null
+  /** The publishes that wait for space in a queue. Set when the first one may have to. */
+  waiting: { readonly isEmpty: boolean; readsPaused(): void } | null = null
   readonly #client: Publisher
   readonly #link: AckLink
   readonly #services: AckServices
@@ -78,6 +92,9 @@ export class PublishAcks {
   /** The reason strings of refused publishes that are not acknowledged yet, by packet id. */
   #reasonStrings: Map<number, string> | null = null
   readonly #inFlightMax: number
+  /** True from the first publish of a burst until an outcome or the end of its pause. */
+  #isBurstNew = false
+  #cancelBurstWait: (() => void) | null = null
 
   constructor(client: Publisher, link: AckLink, services: AckServices) {
     this.#client = client
@@ -86,6 +103,23 @@ export class PublishAcks {
     this.#acks = new AckOrder((type, packetId, reason) => this.#writeAck(type, packetId, reason))
     const agreement = client.session.agreement!
     this.#inFlightMax = agreement.version === 5 ? agreement.receiveMaximum : this.#services.limits.inFlight3Max
+  }
+
+  /** True while reads are paused at the in-flight limits. */
+  get isAtLimit(): boolean {
+    return this.#pausedForAcks
+  }
+
+  /** True once no further publish of this connection can be acknowledged. */
+  get isRefusingAll(): boolean {
+    return this.#queueFull !== null
+  }
+
+  /** A client that ignores its Receive Maximum is read further while its publishes wait, to reach its pings. */
+  get #countMax(): number {
+    return this.waiting?.isEmpty === false
+      ? Math.max(this.#inFlightMax, this.#services.limits.inFlight3Max)
+      : this.#inFlightMax
   }
 
   get hasPendingPublishes(): boolean {
@@ -112,7 +146,7 @@ export class PublishAcks {
    * reads may resume.
    */
   #mayResumeReads(): boolean {
-    return this.#acks.waiting < this.#inFlightMax / 2 && this.#pendingBytes <= this.#pendingBytesMax() / 2
+    return this.#acks.waiting < this.#countMax / 2 && this.#pendingBytes <= this.#pendingBytesMax() / 2
   }
 
   /**
@@ -131,21 +165,42 @@ export class PublishAcks {
    */
   isOverLimit(reader: FrameReader): boolean {
     if (this.#queueFull !== null) return true
+    if (this.#isBurstNew && this.#pendingPublishes >= BURST_PUBLISHES && this.waiting?.isEmpty !== false) {
+      reader.unread()
+      this.#link.pause()
+      this.#cancelBurstWait = this.#services.clock.after(BURST_WAIT_MS, () => this.#continueBurst())
+      return true
+    }
     const inFlight = this.#acks.waiting + this.#recorded.size
     const bytes = this.#pendingBytes + view.end - view.payloadStart
     const heavy = this.#pendingBytes > 0 && bytes > this.#pendingBytesMax()
-    if (!heavy && (inFlight < this.#inFlightMax || this.#recorded.has(view.packetId))) return false
+    if (!heavy && (inFlight < this.#countMax || this.#recorded.has(view.packetId))) return false
     if (this.#acks.waiting > 0) {
       // Pause reads instead of disconnecting a client with too many unacknowledged publishes: MQTT 3.x has no Receive
       // Maximum, and many MQTT 5 clients ignore it.
       reader.unread()
       if (!this.#pausedForAcks) this.#link.pause()
       this.#pausedForAcks = true
+      this.waiting?.readsPaused()
       return true
     }
     if (this.#client.version < 5) return false
     this.#client.fail(REASON.RECEIVE_MAXIMUM_EXCEEDED, 'Too many unacknowledged publishes: Receive Maximum exceeded')
     return true
+  }
+
+  #continueBurst(): void {
+    this.#isBurstNew = false
+    if (this.#cancelBurstWait === null) return
+    this.#cancelBurstWait()
+    this.#cancelBurstWait = null
+    this.#link.resume()
+  }
+
+  resumeIfBelowLimits(): void {
+    if (!this.#pausedForAcks || !this.#mayResumeReads()) return
+    this.#pausedForAcks = false
+    this.#link.resume()
   }
 
   /** Records a QoS 1 or 2 PUBLISH that was just read, so that a retransmission of a refused one is recognized. */
@@ -191,6 +246,8 @@ export class PublishAcks {
     const ticket = this.#acks.open(qos === 1 ? PACKET.PUBACK : PACKET.PUBREC, packetId)
     const { session, traffic } = this.#client
     const readAtMs = session.lastInputAtMs
+    if (this.#pendingPublishes === 0 && Math.abs(readAtMs - this.#settledMs) >= BURST_GAP_MS)
+      this.#isBurstNew = this.#services.inbox.acceptsQueueUpkeep === true
     this.#pendingPublishes++
     this.#pendingBytes += bytes
     this.#services.counters.pendingPublishBytes += bytes
@@ -214,6 +271,7 @@ export class PublishAcks {
         this.#services.clientEvents.published(this.#client, { topic, qos, bytes }, error, matched)
       }
       this.#acks.settle(ticket, reason)
+      if (this.#isBurstNew) this.#continueBurst()
     }
   }
 
@@ -295,10 +353,7 @@ export class PublishAcks {
       if (reasonCode < 0x80) this.#link.writeAck(type, packetId, reasonCode)
       else this.#writeRefusal(type, packetId, reasonCode)
     }
-    if (this.#pausedForAcks && this.#mayResumeReads()) {
-      this.#pausedForAcks = false
-      this.#link.resume()
-    }
+    this.resumeIfBelowLimits()
     if (this.#onSettled !== null && this.#pendingPublishes === 0) this.#onSettled()
   }
 

@@ -10,7 +10,7 @@ import type { PublishAcks } from './publish-acks.ts'
 type PublishOrder = Pick<PublishAcks, 'nextPosition' | 'expect' | 'refusalFor'>
 
 /** Passes a numbered publish to the publish stage. */
-type Pass = (message: Message, dedup: DedupKey, done: Published) => void
+type Pass = (message: Message, dedup: DedupKey, done: Published, blockedBy: () => Error | null) => void
 
 /** An incoming QoS 2 publish that is being processed. */
 interface PendingPublish {
@@ -103,6 +103,7 @@ export class Qos2Inbound {
               if (error !== null) fail(error, true)
               else settle(null, matched)
             },
+            () => this.#failedBefore(publish),
           )
         })
       },

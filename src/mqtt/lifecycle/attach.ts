@@ -14,7 +14,7 @@ import type { Services } from '../services.ts'
 import type { Attachment, Refusal } from '../session/effects.ts'
 import type { Agreement } from '../session/negotiate.ts'
 import { deniedShares, reportDenied } from '../subscriptions/acl-checks.ts'
-import { queueLimitsOf } from '../subscriptions/session-routes.ts'
+import { sessionLimitsOf } from './queue-limit-updates.ts'
 import type { DeferredCleanStarts } from './deferred-clean-start.ts'
 import type { LocalClient, LocalClients } from './local-clients.ts'
 import { type Access, isRefusal, SessionAccess, STORE_UNAVAILABLE } from './session-access.ts'
@@ -292,7 +292,7 @@ async function attachSession(
     will: connect.will === null ? null : toWill(services, client, agreement, connect.will),
     client: { user: identity!.user, address: client.socket.remoteAddress, protocol: agreement.version },
     ownsClientId: identity!.ownsClientId === true,
-    limits: queueLimitsOf(settings!),
+    limits: sessionLimitsOf(services, client, services.router.limits.knownUpToMs(key.tenant)),
     suspend: (isSuspended) => client.suspend(isSuspended),
     // Called if this node's right to serve the session (its lease) expires. The client should then reconnect, to this
     // node or another.

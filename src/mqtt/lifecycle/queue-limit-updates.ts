@@ -3,6 +3,7 @@ import type { TenantSettings } from '../../plugin/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
 import { queueLimitsOf } from '../subscriptions/session-routes.ts'
+import type { InboxLimits } from '../../inbox/index.ts'
 
 /** Maximum updates in flight, so that a change for a million sessions does not delay messages. */
 const IN_FLIGHT_MAX = 64
@@ -10,13 +11,28 @@ const RETRY_MS = 1_000
 
 const STORED = ['queueMessagesMax', 'queueBytesMax', 'queueDropPolicy'] as const
 
+/**
+ * Returns the limits of a client's queue, with what it needs to follow changes while the client is offline.
+ * @param atMs the time up to which the client's settings are known to be current
+ */
+export function sessionLimitsOf(
+  { auth, inbox }: Services<'auth' | 'inbox'>,
+  { session, socket }: ClientInfo,
+  atMs: number,
+): InboxLimits {
+  const limits = queueLimitsOf(session.settings!)
+  if (inbox.acceptsQueueUpkeep && session.agreement!.expirySeconds > 0)
+    limits.origin = { source: auth.offlineLimits?.sourceOf(socket.listener, session.identity!) ?? '', atMs }
+  return limits
+}
+
 /** Stores changed limits in the queues of connected sessions. A queue that is enlarged before a deployment needs no reconnect. */
 export class QueueLimitUpdates {
-  readonly #services: Services<'inbox' | 'clock'>
+  readonly #services: Services<'auth' | 'inbox' | 'clock'>
   readonly #waiting = new Set<ClientInfo>()
   #inFlight = 0
 
-  constructor(services: Services<'inbox' | 'clock'>) {
+  constructor(services: Services<'auth' | 'inbox' | 'clock'>) {
     this.#services = services
   }
 
@@ -35,7 +51,7 @@ export class QueueLimitUpdates {
     for (const client of this.#waiting) {
       this.#waiting.delete(client)
       try {
-        await inbox.setLimits(client.owner!, queueLimitsOf(client.session.settings!))
+        await inbox.setLimits(client.owner!, sessionLimitsOf(this.#services, client, 0))
       } catch (error) {
         if (!isTemporary(error) || client.session.state !== 'open') continue
         await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve))

@@ -207,9 +207,14 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     return this.#sender?.outbound.inFlight ?? 0
   }
 
+  /** Whether this client reads the queue of `owner`, which is a client id or a shared filter. */
+  consumes(owner: string): boolean {
+    return owner === this.clientId || this.#subscriptionHandler?.subscriptions.has(owner) === true
+  }
+
   /** Bytes buffered for this client: unprocessed input, unsent output and messages queued in memory. */
   get heldBytes(): number {
-    return this.#connection.heldBytes + (this.#sender?.outbound.queuedBytes ?? 0)
+    return this.#connection.heldBytes + (this.#sender?.outbound.queuedBytes ?? 0) + (this.#inbound?.waitingBytes ?? 0)
   }
 
   /**

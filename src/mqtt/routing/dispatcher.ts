@@ -17,6 +17,7 @@ import type { Receiver } from './rows.ts'
 import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
 import { TenantBackpressure } from './tenant-backpressure.ts'
 import type { Topics } from './topics.ts'
+import type { CurrentLimits } from './current-limits.ts'
 
 const NO_RECEIVERS: readonly Receiver[] = []
 
@@ -42,6 +43,7 @@ interface Stage {
   readonly tap: MessageTap | null
   readonly topics: Topics
   readonly retainer: Retainer
+  readonly limits: CurrentLimits
 }
 
 interface Redelivery {
@@ -66,7 +68,7 @@ export class Dispatcher {
     this.#parts = parts
     this.#stage = stage
     this.#topics = stage.topics
-    this.#sessions = new SessionReceiver(parts, stage.topics)
+    this.#sessions = new SessionReceiver(parts, stage.topics, stage.limits)
     this.#receivers = [this.#sessions, ...parts.receivers]
   }
 

@@ -20,7 +20,11 @@ export class GroupLimitUpdates {
     this.#inbox = inbox
   }
 
-  beforeInsert(tenant: TenantId, { inbox, incarnation }: InsertTarget, settings: TenantSettings): void {
+  beforeInsert(
+    tenant: TenantId,
+    { inbox, incarnation }: Pick<InsertTarget, 'inbox' | 'incarnation'>,
+    settings: TenantSettings,
+  ): void {
     if (this.#applied.get(tenant)?.get(inbox) === settings || !this.#inbox.acceptsQueueLimits) return
     if (++this.#updates % GROUPS_MAX === 0) this.#applied.clear()
     const groups = this.#applied.get(tenant) ?? new Map<InboxId, TenantSettings>()

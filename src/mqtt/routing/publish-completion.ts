@@ -1,5 +1,5 @@
 import type { TenantId } from '../../base/ids.ts'
-import type { Dedup } from '../../inbox/index.ts'
+import type { Dedup, WhenFull } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainReservation } from '../../retain/index.ts'
 import { LIGHT_WRITES_MAX } from './heavy-publishes.ts'
@@ -46,6 +46,8 @@ export interface PublishContext {
   user?: string
   /** True if the publisher is not slowed down if the message waits a few ms to share a write with others. */
   mayLinger?: boolean
+  /** By default `refuse`. With `wait`, the origin passes the same message and context again: see `QueueFull.wait`. */
+  whenFull?: WhenFull
 }
 
 /** The quotas on stored bytes that the publisher's node enforces. */

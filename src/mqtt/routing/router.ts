@@ -41,12 +41,16 @@ import { RuleRunner, type RuleRunnerParts } from './rule-runner.ts'
 import { RulingRouter } from './ruling-router.ts'
 import type { TopicSlot } from './topic-cache.ts'
 import { Topics } from './topics.ts'
+import { CurrentLimits, type CurrentLimitsParts } from './current-limits.ts'
 
-export interface RouterParts extends DispatcherParts, Pick<RuleRunnerParts, 'packetBytesMax'> {
+export interface RouterParts
+  extends DispatcherParts,
+    Pick<CurrentLimitsParts, 'isCaughtUp'>,
+    Pick<RuleRunnerParts, 'packetBytesMax'> {
   scheduler: Scheduler
   retain: Retain
   /** Authorizes the senders of wills and delayed messages. Without it, they are all allowed. */
-  auth?: Pick<ClientAuth, 'mayPublishWill'> | undefined
+  auth?: Pick<ClientAuth, 'mayPublishWill' | 'offlineLimits'> | undefined
   /** The time that the cluster's nodes share. Message timestamps are corrected when it jumps. */
   clock: Clock
   /** Whether this node refuses clients because it is slow. Default: never. */
@@ -68,6 +72,7 @@ export class Router {
   tap: MessageTap | null = null
   readonly topics: Topics
   readonly retainer: Retainer
+  readonly limits: CurrentLimits
   /** Checks a message that a rule made against the tenant's settings. */
   readonly checkRuled: RuleRunner['check']
   readonly #parts: RouterParts
@@ -79,6 +84,7 @@ export class Router {
   constructor(parts: RouterParts) {
     this.#parts = parts
     this.topics = new Topics(parts)
+    this.limits = new CurrentLimits(parts)
     this.#rules = new RuleRunner(parts, this.topics)
     this.#heavy = new WriteWindow(parts.clock, parts.scheduler, SURPLUS_LIMIT)
     this.checkRuled = this.#rules.check

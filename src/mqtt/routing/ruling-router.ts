@@ -27,12 +27,16 @@ interface Result extends Keyed {
   skipsQueues: boolean
 }
 
+const OVERFILL: PublishContext = { whenFull: 'overfill' }
+
 export class RulingRouter {
   readonly #rules: RuleRunner
   readonly #dispatcher: Dispatcher
   readonly #topics: Topics
   readonly #retainer: Retainer
   readonly #stage: Stage
+  /** The rulings of the publishes that may have to wait for a queue, so that their rules run and count once. */
+  readonly #waiting = new WeakMap<PublishContext, Ruling>()
 
   constructor(rules: RuleRunner, dispatcher: Dispatcher, stage: Stage) {
     this.#rules = rules
@@ -44,8 +48,9 @@ export class RulingRouter {
 
   /** Routes what the rules make of a message. All results share one acknowledgement, and meet no further rule. */
   pass(origin: Origin, tenant: TenantId, input: Message, context: PublishContext, done: Published): void {
-    const ruling = this.#rules.run(tenant, input, context)
+    const ruling = (context.whenFull && this.#waiting.get(context)) ?? this.#rules.run(tenant, input, context)
     if (ruling instanceof Error) return done(ruling, 0)
+    if (context.whenFull === 'wait') this.#waiting.set(context, ruling)
     const barred = this.#barred(origin, tenant, input, ruling)
     if (barred !== null) return done(barred, 0)
     if (ruling.hold !== null) return this.#passHeld(origin, tenant, input, ruling, context, done)
@@ -143,14 +148,20 @@ export class RulingRouter {
       awaitMatchLease: () => new Promise((resolve) => this.#stage.awaitMatchLease(tenant, { ...input }, resolve)),
       route: (isWanted, routed) => {
         endReservation()
-        second = this.#dispatcher.begin(origin, tenant, input, context, (error, matched) => {
-          whole.matched += matched
-          routed(error)
-        })
+        second = this.#dispatcher.begin(
+          origin,
+          tenant,
+          input,
+          Object.assign({}, context, OVERFILL),
+          (error, matched) => {
+            whole.matched += matched
+            routed(error)
+          },
+        )
         second.fits = first.fits
         second.isWatched = true
         const wanted = this.#release(tenant, later, isWanted)
-        // A queue may have filled up meanwhile. The message itself has been delivered by now.
+        // A queue may have become stuck meanwhile. The message itself has been delivered by now.
         const full = this.#check(tenant, wanted, second)
         if (full === null) this.#deliver(origin, tenant, wanted, second)
         else second.fail(full instanceof QueueFull ? Object.assign(full, { isUndelivered: false }) : full)

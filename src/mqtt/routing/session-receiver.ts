@@ -15,7 +15,7 @@ import { CongestedQueues } from './congested-queues.ts'
 import { addCopyTargets, countCopies } from './copies.ts'
 import { hasOverlap } from './fanout.ts'
 import { queueExcess, queueQuotaError } from './fanout-limits.ts'
-import { GroupLimitUpdates } from './group-limit-updates.ts'
+import type { CurrentLimits } from './current-limits.ts'
 import { Publication } from './publication.ts'
 import type { DedupKey, PublishCompletion } from './publish-completion.ts'
 import type { DeliveryReceipts } from './remote-route.ts'
@@ -54,14 +54,14 @@ export class SessionReceiver implements Receiver {
   readonly #parts: SessionReceiverParts
   readonly #topics: Topics
   readonly #groups: GroupDelivery
-  readonly #groupLimits: GroupLimitUpdates
+  readonly #limits: CurrentLimits
   readonly #congested: CongestedQueues
 
-  constructor(parts: SessionReceiverParts, topics: Topics) {
+  constructor(parts: SessionReceiverParts, topics: Topics, limits: CurrentLimits) {
     this.#parts = parts
     this.#topics = topics
     this.#congested = new CongestedQueues(parts.clock)
-    this.#groupLimits = new GroupLimitUpdates(parts.inbox)
+    this.#limits = limits
     const { table, node, settings, receipts, others, random = systemRandom } = parts
     const queuesServeAll = () => parts.inbox.acceptsTransientMembers
     this.#groups = new GroupDelivery({ table, node, settings, others, random, receipts, queuesServeAll })
@@ -89,16 +89,17 @@ export class SessionReceiver implements Receiver {
       return queueQuotaError(tenant)
     }
     const { fullQueues } = this.#parts.inbox
-    if (publication.qos === 0 || fullQueues.size === 0 || !completion.hasPublisher) return null
+    if (publication.qos === 0 || !fullQueues.watches(tenant) || !completion.hasPublisher) return null
+    const { whenFull } = completion.context
     for (const matched of entry.inboxes) {
-      const { inbox } = matched
-      if (fullQueues.has({ tenant, inbox }) && toInsertTarget(matched, publication)?.qos)
-        return new QueueFull(inbox, true)
+      const qos = matched.noLocal ? toInsertTarget(matched, publication)?.qos : matched.qos
+      const refusal = qos ? fullQueues.refusal({ tenant, inbox: matched.inbox }, whenFull) : null
+      if (refusal !== null) return refusal
     }
     for (const { members } of entry.groups) {
       for (const member of members) {
-        if (member.kind !== 'inbox' || !fullQueues.has({ tenant, inbox: member.inbox })) continue
-        return new QueueFull(ownerNameOf(member.inbox), true)
+        const refusal = member.kind === 'inbox' ? fullQueues.refusal({ tenant, inbox: member.inbox }, whenFull) : null
+        if (refusal !== null) return refusal
       }
     }
     return null
@@ -142,7 +143,8 @@ export class SessionReceiver implements Receiver {
     const declared = this.#parts.inbox.declared.of(tenant, group)
     const target = groupTarget(group, publication, settings, declared)
     if (declared !== undefined) return target
-    if (target.qos > 0 || settings.queueQos0) this.#groupLimits.beforeInsert(tenant, target, settings)
+    if (target.qos > 0 || settings.queueQos0)
+      this.#limits.updateGroup({ tenant, inbox: target.inbox }, target.incarnation)
     return target
   }
 
@@ -208,6 +210,7 @@ export class SessionReceiver implements Receiver {
     // wait, because those nodes may not be known yet.
     const confirms = completion.waits && !completion.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, completion.expect()) : undefined
+    const { mayLinger } = completion.context
     let watched = 0
     const refused = ({ inbox }: InsertTarget) => {
       if (watched++ >= WATCHED_MAX) return
@@ -216,7 +219,18 @@ export class SessionReceiver implements Receiver {
     }
     this.#parts.inbox.insert(
       tenant,
-      { message, targets, dedup, received, sentTo, allowance, refused, mayLinger: completion.context.mayLinger },
+      {
+        message,
+        targets,
+        dedup,
+        received,
+        sentTo,
+        allowance,
+        refused,
+        mayLinger,
+        isAdmitted: true,
+        limits: this.#limits,
+      },
       (error, results) => {
         if (reserved > 0) use.totals.persistentSessionBytes.reserve(-reserved)
         for (let i = 0; i < (results?.length ?? 0); i++) {
@@ -248,10 +262,7 @@ export class SessionReceiver implements Receiver {
   }
 
   #watchFull(tenant: TenantId, inbox: InboxId): void {
-    const { fullQueues } = this.#parts.inbox
-    if (fullQueues.has({ tenant, inbox })) return
-    fullQueues.add({ tenant, inbox })
-    this.#parts.log.warn({ tenant, queue: ownerNameOf(inbox) }, 'Queue full: refusing publishers')
+    this.#parts.inbox.fullQueues.add({ tenant, inbox }, this.#limits)
   }
 
   /**

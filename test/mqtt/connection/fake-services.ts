@@ -72,7 +72,7 @@ export class FakeInbox implements Inbox {
   acceptsSubscriptionSettings = true
   acceptsTransientMembers = true
   readonly declared = { of: () => undefined, filterOf: () => undefined }
-  readonly fullQueues = new Set<InboxKey>()
+  readonly fullQueues = { watches: () => false, has: () => false, add(): void {}, refusal: () => null }
   async setLimits(): Promise<void> {}
   recordsPresence = true
   get connectors(): never {

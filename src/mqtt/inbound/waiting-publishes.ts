@@ -1,0 +1,145 @@
+import { QueueFull } from '../../base/errors.ts'
+import { Fifo } from '../../base/fifo.ts'
+import { type Message, messageBytes } from '../../base/message.ts'
+import type { PublishContext, Published, Source } from '../routing/publish-completion.ts'
+import type { Router } from '../routing/router.ts'
+import type { PublishAcks, Publisher } from './publish-acks.ts'
+
+export interface WaitingPublish {
+  message: Message
+  context: PublishContext
+  /** Returns the error of an earlier publish whose retry this one must not overtake. */
+  blockedBy(): Error | null
+  done: Published
+}
+
+/**
+ * Holds one client's QoS 1 and 2 publishes, in order, while the first waits for space in a queue. No subscriber has them
+ * yet, and the missing acknowledgements slow the client. Its socket is still read, up to the in-flight limits of
+ * {@link PublishAcks}, so that its pings and its own acknowledgements are handled.
+ */
+export class WaitingPublishes implements Source {
+  bytes = 0
+  readonly #client: Publisher
+  readonly #link: Source
+  readonly #acks: PublishAcks
+  readonly #router: Router
+  readonly #publishes = new Fifo<WaitingPublish>()
+  /** The queue that was last waited for. */
+  #full: QueueFull | null = null
+  #cancelWait: (() => void) | null = null
+  /** Nothing is released while this is above 0: storage is slow, or the first publish waits for its turn. */
+  #pauses = 0
+  #isReleasing = false
+
+  constructor(client: Publisher, link: Source, acks: PublishAcks, router: Router) {
+    this.#client = client
+    this.#link = link
+    this.#acks = acks
+    this.#router = router
+  }
+
+  get isEmpty(): boolean {
+    return this.#publishes.length === 0
+  }
+
+  /** Passes a publish to the publish stage, now or after those that wait. The caller has confirmed the match lease. */
+  pass(publish: WaitingPublish): void {
+    if (this.isEmpty && this.#tryPass(publish)) return
+    publish.context.source = this
+    this.#publishes.push(publish)
+    this.bytes += messageBytes(publish.message)
+    if (this.#client.session.state === 'closed') return this.failAll()
+    // The in-flight limit is higher now.
+    if (this.#publishes.length === 1) queueMicrotask(() => this.#acks.resumeIfBelowLimits())
+    this.readsPaused()
+  }
+
+  /** Called when the client has reached its in-flight limits. */
+  readsPaused(): void {
+    if (this.#cancelWait !== null && this.#blocksItself) queueMicrotask(this.#retry)
+  }
+
+  /** Refuses all waiting publishes. The error shows that no subscriber has them. */
+  failAll(): void {
+    this.#cancelWait?.()
+    this.#cancelWait = null
+    while (!this.isEmpty) this.#shift().done(this.#full, 0)
+  }
+
+  pause(): void {
+    this.#pauses++
+  }
+
+  resume(): void {
+    this.#pauses--
+    this.#release()
+  }
+
+  requestBegan(size: number): void {
+    this.#link.requestBegan(size)
+  }
+
+  requestEnded(size: number): void {
+    this.#link.requestEnded(size)
+  }
+
+  /** True if the client consumes the full queue, and its acknowledgements are unread behind further publishes. */
+  get #blocksItself(): boolean {
+    return this.#full !== null && this.#acks.isAtLimit && this.#client.consumes(this.#full.owner)
+  }
+
+  readonly #retry = (): void => {
+    this.#cancelWait?.()
+    this.#cancelWait = null
+    this.#release()
+  }
+
+  #release(): void {
+    if (this.#isReleasing) return
+    this.#isReleasing = true
+    while (!this.isEmpty && this.#pauses === 0 && this.#cancelWait === null) {
+      const publish = this.#publishes.peek()!
+      this.pause()
+      this.#router.awaitTurn(this.#client.tenant, publish.message, (error) => {
+        if (this.#publishes.peek() === publish) this.#passFirst(publish, error)
+        this.resume()
+      })
+    }
+    this.#isReleasing = false
+  }
+
+  #passFirst(publish: WaitingPublish, error: Error | null): void {
+    // An MQTT 3.x client gets no acknowledgement after a refusal, so it will send all of these again.
+    if (this.#acks.isRefusingAll) return this.failAll()
+    if ((error ?? publish.blockedBy()) !== null) return this.#shift().done(this.#full, 0)
+    // The outcome can close the connection, which must not fail this publish a second time.
+    const { done } = publish
+    publish.done = ignore
+    if (!this.#tryPass(publish, done)) publish.done = done
+    else if (this.#publishes.peek() === publish) this.#shift()
+  }
+
+  /** Returns false if the publish must wait. */
+  #tryPass(publish: WaitingPublish, done = publish.done): boolean {
+    const { message, context } = publish
+    let waits = false
+    context.whenFull = !this.isEmpty && this.#blocksItself ? 'overfill' : 'wait'
+    this.#router.pass('client', this.#client.tenant, message, context, (error, matched) => {
+      if (!(error instanceof QueueFull) || error.wait === null) return done(error, matched)
+      waits = true
+      this.#full = error
+      this.#cancelWait = error.wait(this.#retry)
+      this.readsPaused()
+    })
+    return !waits
+  }
+
+  #shift(): WaitingPublish {
+    const publish = this.#publishes.shift()!
+    this.bytes -= messageBytes(publish.message)
+    return publish
+  }
+}
+
+function ignore(): void {}
