@@ -482,6 +482,54 @@ frozen<SharedGroupRecord>(
     ],
   },
 )
+frozen<SharedGroupRecord>(
+  'a group behind the gate key-handover',
+  { encode: encodeGroup, decode: decodeGroup },
+  {
+    'with a moving key': [
+      {
+        turn: 1,
+        returned: 300,
+        members: [{ ...groupMember, waiting: 0, waitsFrom: 0, packetBytesMax: 400 }],
+        handover: {
+          needsReview: false,
+          needsPlacement: true,
+          timeoutMs: 300,
+          dueMs: 400,
+          holds: [{ member: 'c2', cut: 9, progressAtMs: 100, entries: [{ sequence: 7, keyHash: 0xf1020304 }] }],
+          largeEntries: [{ bucket: 15, bytes: 300, sequence: 8, atMs: 5 }],
+        },
+      },
+      '0101ac0201026332ac0206010e0000000502783202026e3190030503 0000 20 02 ac02 9003 01 026332 09 64 01 02 f1020304 01 0f ac02 08 05 9003',
+    ],
+  },
+)
+frozen<Command>(
+  'a command behind the gate key-handover',
+  { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },
+  {
+    'member-open': [
+      {
+        type: 'member-open',
+        ...member,
+        incarnation: 300,
+        attachment: 2,
+        node: 'n1',
+        nodeIncarnation: 3,
+        credit: 1,
+        held: [5],
+        handover: { timeoutMs: 300, packetBytesMax: 400 },
+      },
+      '010001 0e 057400633100 026332 027832 ac02 02 026e31 03 8180808080808006 0105 ac02 9003',
+    ],
+    'member-timeout': [{ type: 'member-timeout', ...member }, '010001 2b 057400633100 026332 027832'],
+    'member-decline': [
+      { type: 'member-decline', ...member, sequence: 3, isTooLarge: true },
+      '010001 27 057400633100 026332 027832 8380808080808008',
+    ],
+    due: [{ type: 'due', key, kind: 'handover', dueMs: 300, number: 0 }, '010001 12 057400633100 04 ac02 00'],
+  },
+)
 frozen<Command>(
   'a command behind the gate delivery-windows',
   { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },

@@ -16,7 +16,11 @@ export const GUARANTEES: Tests = {
   'A consumer is limited only by its own speed': ['world/consumers-speed: drains a backlog'],
   'A SUBACK means routed': ['cluster/node/delivery: after its SUBACK', 'world/delivery: holds for random nodes'],
   'Shared subscriptions': ['world/delivery: the clean members of', 'cluster/node/groups: a member that may receive it'],
-  Order: ['world/world: the guarantees hold under faults', 'cluster/node/delivery: QoS 0 never overtakes'],
+  Order: [
+    'world/world: the guarantees hold under faults',
+    'cluster/node/delivery: QoS 0 never overtakes',
+    'world/key-handover: the old one leaves cleanly',
+  ],
   'The last retained message wins': ['world/clocks: the last acknowledged retained message wins'],
   'One owner per session': ['world/leases: sessions have one owner', 'auth/session-owners'],
   'A connector loses no acknowledged message': ['connectors/takeover: another node continues after kill -9'],

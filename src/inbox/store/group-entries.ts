@@ -162,7 +162,11 @@ export function putReturned(txn: InboxTxn, opened: GroupContext, sequence: numbe
   opened.inbox.returnedFrom = Math.min(opened.inbox.returnedFrom, sequence)
   opened.inbox.returnedBefore = null
   opened.group.returned++
-  if (opened.group.handover !== undefined) opened.group.handover.needsPlacement = true
+  const { handover, division } = opened.group
+  if (handover === undefined) return
+  handover.needsPlacement = true
+  // The next member gets the whole timeout before a child may overtake the entry.
+  if (division !== undefined && sequence <= division.cut) division.assignedAtMs = 0
 }
 
 /** Returns the ordering key of a returned entry. Its row lacks the key if it was declined, or the group was not ordered. */

@@ -2,14 +2,12 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { FeedOptions } from '../../inbox/index.ts'
 import { publishSize } from '../codec/index.ts'
+import { PACKET_BYTES_CEILING } from '../session/negotiate.ts'
 import { packetBytes, type Publication } from './publication.ts'
 import type { LocalTarget, Subscriber } from './subscriber.ts'
 
-/** The size in bytes of the largest packet that MQTT can encode. It is the limit of a client that states none. */
-const NO_LIMIT = 268_435_460
-
 export function fitsMember(publication: Publication, { subscriber, qos, subscriptionIds }: LocalTarget): boolean {
-  if (subscriber.clientPacketBytesMax >= NO_LIMIT) return true
+  if (subscriber.clientPacketBytesMax >= PACKET_BYTES_CEILING) return true
   const out = publication.prepare(subscriber.version)
   out.qos = Math.min(qos, publication.qos)
   out.subscriptionIds = subscriptionIds
@@ -21,6 +19,6 @@ export function packetLimitOf(
   { clientPacketBytesMax: bytesMax }: Pick<Subscriber, 'clientPacketBytesMax'>,
   subscription: () => SubscriptionOptions | undefined,
 ): FeedOptions['packetLimit'] {
-  if (bytesMax >= NO_LIMIT) return undefined
+  if (bytesMax >= PACKET_BYTES_CEILING) return undefined
   return { bytesMax, fits: (message, qos) => packetBytes(message, qos, subscription()?.subscriptionId) <= bytesMax }
 }

@@ -2,7 +2,7 @@ import type { TenantSettings } from '../../plugin/index.ts'
 import { type Connack, type Connect, hasControlCharacters, type ProtocolVersion, REASON } from '../codec/index.ts'
 
 /** The largest packet that MQTT can encode. It applies if the client sets no Maximum Packet Size. */
-const PACKET_BYTES_CEILING = 268_435_460
+export const PACKET_BYTES_CEILING = 268_435_460
 /** Longer client ids are refused, because client ids are part of storage keys. */
 export const CLIENT_ID_BYTES_MAX = 1024
 
