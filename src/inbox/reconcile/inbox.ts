@@ -156,6 +156,6 @@ function count({ pass: { report }, start, owner: { tenant }, records, parts }: I
   }
   if (records.will !== null) report.count?.(tenant, 'wills')
   report.count?.(tenant, 'subscriptions', parts.subscriptions.length)
-  report.count?.(tenant, 'queued', parts.counts.messages)
-  report.count?.(tenant, 'queuedBytes', parts.counts.bytes)
+  report.count?.(tenant, 'queued', storedMessages(parts.counts))
+  report.count?.(tenant, 'queuedBytes', storedBytes(parts.counts))
 }

@@ -1,0 +1,201 @@
+/** Attempts and dead letters in the coprocessor. */
+import { describe, expect, test } from 'vitest'
+import type { GroupSettings } from '../../src/base/group-settings.ts'
+import { declareCommand, rootOf } from '../../src/inbox/declared-queues.ts'
+import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
+import type { Command, DeadLettersCommand, InboxQueryResult, MemberFailCommand } from '../../src/inbox/store/command.ts'
+import type { ExportPosition, ExportResult } from '../../src/inbox/store/export-types.ts'
+import type { FailureReason } from '../../src/inbox/store/failure-record.ts'
+import { readQueueState } from '../../src/inbox/store/query.ts'
+import { failureOf } from '../../src/inbox/store/queue-entry-codec.ts'
+import { inboxEnd, transientConnection, transientMember } from '../../src/inbox/store/schema.ts'
+import { dueCommands } from '../../src/inbox/store/timers.ts'
+import { message, TENANT, text } from './harness.ts'
+import { Lone } from './lone.ts'
+
+const key = rootOf({ tenant: TENANT, group: 'g', filter: 't', ordered: false })
+const SETTINGS: GroupSettings = {
+  messagesMax: 100_000,
+  bytesMax: 2 ** 30,
+  dropPolicy: 'oldest',
+  orderKey: 'none',
+  window: 32,
+  ackTimeoutSeconds: 0,
+  attemptsMax: 2,
+}
+
+const memberOf = (id: string) => ({ key, member: transientMember(id), connection: transientConnection(id, id) })
+
+class Group extends Lone {
+  /** The assignments as `member:payload`. */
+  readonly assigned: string[] = []
+
+  constructor(settings: Partial<GroupSettings> = {}) {
+    super()
+    this.run(declareCommand(key, { ...SETTINGS, ...settings }, 1))
+  }
+
+  get queue() {
+    return readQueueState(this.reader, key)!
+  }
+
+  run(...commands: Command[]) {
+    this.nowMs += 10
+    const responses = this.apply(...decodeCommands(encodeCommands(commands)))
+    for (const each of this.effects) {
+      if (each.type === 'assigned') this.assigned.push(`${each.member.slice(1)}:${text(each.entry.message)}`)
+    }
+    return responses.at(-1)
+  }
+
+  /** A payload's first letter is its publisher. */
+  put(...payloads: string[]) {
+    const { incarnation } = this.queue
+    const fields = {
+      key,
+      incarnation,
+      qos: 1,
+      retain: false,
+      standing: false,
+      subscriptionIds: [],
+      dedup: null,
+    } as const
+    return this.run(
+      ...payloads.map(
+        (each): Command => ({ type: 'insert', message: message(each, { publisher: each[0]! }), ...fields }),
+      ),
+    )
+  }
+
+  open(id: string): void {
+    const fields = { incarnation: 0, attachment: 0, node: 'n', nodeIncarnation: 1, credit: 2_000 }
+    this.run({ type: 'member-open', ...memberOf(id), ...fields, handover: { timeoutMs: 0, packetBytesMax: 0 } })
+  }
+
+  /** The member fails these entries and leaves. */
+  fail(id: string, reason: FailureReason, sequences: number[], earlier = 0): void {
+    this.run(failure(id, reason, sequences, earlier), { type: 'member-close', ...memberOf(id) })
+  }
+
+  edit(action: DeadLettersCommand['action'], from = 1, to = this.queue.tail) {
+    return this.run({ type: 'dead-letters', key, incarnation: this.queue.incarnation, action, from, to })
+  }
+
+  failures(isDead = false) {
+    const page = { key, incarnation: this.queue.incarnation, from: 1, to: 9_999, limit: 9_999, bytesMax: 2 ** 30 }
+    const result = this.query({ type: 'entries', ...page, ...(isDead && { isDead }) })
+    return (result as Extract<InboxQueryResult, { type: 'entries' }>).values.map(failureOf)
+  }
+}
+
+function failure(id: string, reason: FailureReason, sequences: number[], earlier: number): MemberFailCommand {
+  const deliveries = sequences.map((sequence) => ({ sequence, earlier, ageMs: 1, wasIsolated: earlier > 0 }))
+  return { type: 'member-fail', ...memberOf(id), reason, deliveries }
+}
+
+function withRejected(payloads: string[], sequences: number[], settings: Partial<GroupSettings> = {}): Group {
+  const group = new Group(settings)
+  group.open('w')
+  group.put(...payloads)
+  group.fail('w', 'rejected', sequences)
+  group.assigned.length = 0
+  return group
+}
+
+describe('attempts', () => {
+  test('count a repeated command once', () => {
+    const group = new Group()
+    group.put('a')
+    for (const earlier of [0, 1, 1]) {
+      group.open('w')
+      group.run(failure('w', 'ack-timeout', [1], earlier))
+    }
+    expect(group.failures()).toMatchObject([{ deliveries: 2, attempts: 1 }])
+  })
+
+  test('have no limit with attemptsMax 0', () => {
+    const group = new Group({ attemptsMax: 0 })
+    group.put('a')
+    for (let n = 0; n < 20; n++) {
+      group.open(`w${n}`)
+      group.fail(`w${n}`, 'connection-lost', [1], n)
+    }
+    expect(group.failures()).toMatchObject([{ attempts: 19, client: 'w19' }])
+  })
+
+  test.each([
+    ['none', ['a2', 'b1'], ['a1']],
+    ['publisher', ['b1'], ['a1', 'a2']],
+  ] as const)('wait a minute for a new connection, while other jobs continue: %s', (orderKey, meanwhile, later) => {
+    const group = new Group({ orderKey })
+    const take = () => group.assigned.splice(0).map((each) => each.slice(2))
+    for (const id of 'xyz') group.open(id)
+    group.put('a1')
+    for (const earlier of [0, 1]) group.fail(group.assigned.pop()![0]!, 'connection-lost', [1], earlier)
+    group.put('a2', 'b1')
+    expect(take()).toEqual(meanwhile)
+    expect(group.failures()[0]).toMatchObject({ deliveries: 2, attempts: 0 })
+    group.nowMs += 60_000
+    for (let round = 0; round < 2; round++) {
+      group.run(...dueCommands(group.reader, { nowMs: group.nowMs, boundary: {} }, 10))
+    }
+    expect(take()).toEqual(later)
+  })
+})
+
+describe('dead letters', () => {
+  test.each([
+    ['refuse', 'full'],
+    ['newest', 'dropped'],
+    ['oldest', 'ok'],
+  ] as const)('count against the limits, and the policy %s never drops them', (dropPolicy, response) => {
+    const group = withRejected([...'abcd'], [1, 2], { messagesMax: 4, dropPolicy })
+    expect(group.put('e')).toBe(response)
+    expect(group.queue).toMatchObject({ messages: 2, deadLetters: 2 })
+  })
+
+  test('outlast a purge, and are retried with new attempts', () => {
+    const group = withRejected([...'abc'], [2])
+    group.run({ type: 'discard', key, incarnation: group.queue.incarnation, sequence: null })
+    group.put('d')
+    group.edit('return')
+    group.open('w')
+    expect(group.assigned).toEqual(['w:b', 'w:d'])
+    expect(group.failures()).toEqual([undefined, undefined])
+  })
+
+  test('are appended in their order, in bounded steps', () => {
+    const sequences = Array.from({ length: 1_100 }, (_, i) => i + 1)
+    const group = withRejected(sequences.map(String), sequences)
+    group.open('w')
+    expect(group.edit('append', 1, 1_100)).toMatchObject({ messages: 1_024, next: 1_025 })
+    expect(group.edit('append', 1_025, 1_100)).toMatchObject({ messages: 76, next: null })
+    expect(group.assigned).toEqual(sequences.map((each) => `w:${each}`))
+  })
+
+  test('are exported once among the queued messages, and restored at their places', () => {
+    const payloads = [...'abcdef'].map((each) => each.repeat(400_000))
+    const group = withRejected(payloads, [1, 3, 4, 6])
+    group.open('w')
+    group.fail('w', 'connection-lost', [2])
+    const copy = new Group()
+    for (let at: ExportPosition | null = { from: key, inside: null }; at !== null; ) {
+      const { parts, next } = group.query({ type: 'export', kind: 'shared', to: inboxEnd(key), ...at }) as ExportResult
+      const entries = parts[0]!.entries.map(([sequence, packetId, member, value]) => ({
+        sequence,
+        packetId,
+        member,
+        value,
+      }))
+      const part = { backup: 'b', replace: false, isFirst: true, isLast: false, session: null, subscriptions: [] }
+      copy.run({ type: 'restore', key, entries, ...part })
+      group.edit('return', 4, 4)
+      at = next
+    }
+    expect(copy.queue).toMatchObject({ messages: 3, deadLetters: 3 })
+    expect(copy.failures(true)).toEqual(group.failures(true))
+    copy.edit('return')
+    copy.open('w')
+    expect(copy.assigned.map((each) => each[2]).join('')).toBe('abcdef')
+  })
+})
