@@ -137,7 +137,7 @@ describe('attempts', () => {
     expect(group.failures()[0]).toMatchObject({ deliveries: 2, attempts: 0 })
     group.nowMs += 60_000
     for (let round = 0; round < 2; round++) {
-      group.run(...dueCommands(group.reader, { nowMs: group.nowMs, boundary: {} }, 10))
+      group.run(...dueCommands(group.reader, group.nowMs, 10, {}))
     }
     expect(take()).toEqual(later)
   })

@@ -51,6 +51,19 @@ const position = { id: 's1', offsets: [0, 300] }
 
 const commands: EachType<Command> = {
   divide: [{ type: 'divide', key, step: 'cut', depth: 2 }, '010001 28 057400633100 01 02'],
+  'dead-letters': [
+    { type: 'dead-letters', key, incarnation: 300, action: 'return', from: 2, to: 9 },
+    '010001 2a 057400633100 01 ac02 02 09',
+  ],
+  'member-fail': [
+    {
+      type: 'member-fail',
+      ...member,
+      reason: 'ack-timeout',
+      deliveries: [{ sequence: 3, earlier: 2, ageMs: 300, wasIsolated: true }],
+    },
+    '010001 2e 057400633100 026332 027832 01 01 03 02 ac02 01',
+  ],
   'set-share': [{ type: 'set-share', key, share: 300 }, '010001 29 057400633100 ac02'],
   'member-decline': [{ type: 'member-decline', ...member, sequence: 3 }, '010001 27 057400633100 026332 027832 03'],
   insert: [
