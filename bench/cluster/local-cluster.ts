@@ -8,6 +8,7 @@ import { freePort } from '../../test/support/free-ports.ts'
 import { type Child, startPinned } from '../brokers/child.ts'
 import { flockmqProgram } from '../brokers/flockmq.ts'
 import { removeDirectory, temporaryDirectory } from '../brokers/index.ts'
+import type { Api } from '../connectors/api.ts'
 import { Ranges, SERVICES } from './ranges.ts'
 import { until } from './until.ts'
 
@@ -153,9 +154,13 @@ export class LocalCluster {
     )
   }
 
-  get ranges(): Ranges {
+  get api(): Api {
     const { host, apiPort } = this.running[0]!.target
-    return new Ranges({ url: `http://${host}:${apiPort}`, token: this.#options.token })
+    return { url: `http://${host}:${apiPort}`, token: this.#options.token }
+  }
+
+  get ranges(): Ranges {
+    return new Ranges(this.api)
   }
 
   /** Returns a metric summed over the nodes, counting only the series whose labels contain `labels`. */

@@ -67,6 +67,15 @@ function inGroup(base: Case): Case {
   return { ...base, about: `${base.about}, in a $share group`, isShared: true }
 }
 
+/** Mosquitto runs the case with an ordinary group. */
+function inDeclaredGroup(base: Case): Case {
+  const run: Case['run'] = async (trial, load) => {
+    await trial.site.declare?.(trial.subscription)
+    return await base.run(trial, load)
+  }
+  return { ...base, about: `${base.about}, in a declared group`, isShared: true, run }
+}
+
 function forEachClient(name: string, victim?: Victim): Record<string, Case> {
   return Object.fromEntries(Object.entries(CLIENTS).map(([suffix, client]) => [name + suffix, steady(client, victim)]))
 }
@@ -190,6 +199,7 @@ function drains(name: string, apartMs: number): Record<string, Case> {
   return Object.fromEntries([
     ...variants.map(([suffix, base]) => [name + suffix, base]),
     ...variants.map(([suffix, base]) => [`${name}-group${suffix}`, inGroup(base)]),
+    [`${name}-declared`, inDeclaredGroup(drain('mosquitto_sub -V 5', SUB))],
   ])
 }
 

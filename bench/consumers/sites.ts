@@ -1,10 +1,12 @@
 /** The brokers against which the consumer cases run. */
 import { randomUUID } from 'node:crypto'
+import { parseSharedFilter } from '../../src/base/topic.ts'
 import { Network } from '../../test/support/network.ts'
 import { SlowDisk } from '../../test/support/slow-disk.ts'
 import { startBroker } from '../brokers/index.ts'
 import { LocalCluster, type LocalClusterOptions } from '../cluster/local-cluster.ts'
 import { until } from '../cluster/until.ts'
+import { request } from '../connectors/api.ts'
 
 export interface Address {
   host: string
@@ -27,6 +29,8 @@ export interface Site {
   listeners(): Address[]
   /** Returns the address for a consumer. In a cluster, it belongs to a node that does not lead the queue's range. */
   place(subscription: Subscription): Promise<Address>
+  /** Declares the group of a shared subscription, with the default settings. */
+  declare?(subscription: Subscription): Promise<void>
   /** Kills a node with SIGKILL. If it had the consumer's address, that moves to another node. */
   kill?(victim: Victim, subscription: Subscription): Promise<void>
   /** Returns the end of each node's log. */
@@ -59,6 +63,7 @@ export async function startSingleNode(build: Build): Promise<Site> {
   return {
     listeners: () => [target],
     place: async () => target,
+    declare: (subscription) => declareGroup(cluster, subscription),
     logs: () => logsOf(cluster),
     stop: () => cluster.stop(),
   }
@@ -116,6 +121,10 @@ export class Cloud implements Site {
     return { host: this.#network.moveVirtualAddress(this.#consumerNode), port: MQTT_PORT }
   }
 
+  declare(subscription: Subscription): Promise<void> {
+    return declareGroup(this.cluster, subscription)
+  }
+
   async kill(victim: Victim, subscription: Subscription): Promise<void> {
     const leader = await this.#leaderOf(subscription)
     const killed = victim === 'leader' ? leader : this.#consumerNode
@@ -153,6 +162,13 @@ export class Cloud implements Site {
     })
     return leader
   }
+}
+
+async function declareGroup({ api }: LocalCluster, subscription: Subscription): Promise<void> {
+  const { group: name, filter } = parseSharedFilter(subscription.filter)!
+  const response = await request(api, '/api/v1/tenants/default/declared-groups', { name, filter })
+  const text = await response.text()
+  if (!response.ok) throw new Error(`Cannot declare group "${name}": ${text}`)
 }
 
 function logsOf(cluster: LocalCluster): string {

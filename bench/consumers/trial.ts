@@ -29,7 +29,7 @@ export class Trial {
   constructor(site: Site, name: string, { isShared = false, qos = 1 }: Queue) {
     this.site = site
     this.#name = name
-    this.subscription = { clientId: `${name}-consumer0`, filter: `${isShared ? '$share/g/' : ''}${name}/#`, qos }
+    this.subscription = { clientId: `${name}-consumer0`, filter: `${isShared ? `$share/${name}/` : ''}${name}/#`, qos }
   }
 
   /** Creates the first consumer's session, and queues `count` messages while it is offline. */

@@ -15,7 +15,13 @@ import {
 import { decodeCommands, encodeCommands } from '../../src/inbox/store/codec.ts'
 import type { Command, InboxQueryResult, InsertCommand, Query, Response } from '../../src/inbox/store/command.ts'
 import { decodeNode, encodeNode, type NodeRecord } from '../../src/inbox/store/fencing.ts'
-import { decodeGroup, encodeGroup, type SharedGroupRecord } from '../../src/inbox/store/group-record.ts'
+import {
+  decodeGroup,
+  decodeGroupTombstone,
+  encodeGroup,
+  encodeGroupTombstone,
+  type SharedGroupRecord,
+} from '../../src/inbox/store/group-record.ts'
 import { partitionInbox } from '../../src/inbox/store/partitions.ts'
 import {
   decodePresenceRecord,
@@ -45,6 +51,7 @@ const owner = { key, incarnation: 300, connection: 'x1' }
 const member = { key, member: 'c2', connection: 'x2' }
 const limits = { messagesMax: 300, bytesMax: 4_000, dropPolicy: 'newest', queueQos0: true, filtersMax: 9 } as const
 const options = { qos: 2, noLocal: true, retainAsPublished: true, subscriptionId: 5 } as const
+const declared = { version: 2, window: 32, ackTimeoutSeconds: 300, attemptsMax: 5 }
 const position = { id: 's1', offsets: [0, 300] }
 
 // --- the log
@@ -64,6 +71,11 @@ const commands: EachType<Command> = {
     },
     '010001 2e 057400633100 026332 027832 01 01 03 02 ac02 01',
   ],
+  declare: [
+    { type: 'declare', key, declared, limits, orderBy: 3 },
+    '010001 2c 057400633100 0220ac0205 ac02a01f0309 04',
+  ],
+  undeclare: [{ type: 'undeclare', key, version: 3, limits }, '010001 2d 057400633100 03 ac02a01f0309'],
   'set-share': [{ type: 'set-share', key, share: 300 }, '010001 29 057400633100 ac02'],
   'member-decline': [{ type: 'member-decline', ...member, sequence: 3 }, '010001 27 057400633100 026332 027832 03'],
   insert: [
@@ -628,6 +640,26 @@ frozen<NodeRecord>(
   { encode: encodeNode, decode: decodeNode },
   { node: [{ present: 4, fenced: 3, swept: key, owesRoutes: true }, '01040303057400633100'] },
 )
+frozen<SharedGroupRecord>(
+  'a declared group',
+  { encode: encodeGroup, decode: decodeGroup },
+  { unused: [{ members: [], turn: 0, returned: 0, declared }, '01000000 10 0220ac0205'] },
+)
+frozen(
+  "a declared group's tombstone",
+  { encode: encodeGroupTombstone, decode: decodeGroupTombstone },
+  { divided: [{ version: 3, incarnation: 300, depth: 1 }, '01 03 ac02 01'] },
+)
+frozen<Command[]>(
+  'a join that makes room',
+  { encode: encodeCommands, decode: decodeCommands },
+  {
+    connected: [
+      [{ ...commands.join[0], evicts: true, isConnected: true }],
+      `${commands.join[1].slice(0, -2)} 8980808030`,
+    ],
+  },
+)
 frozen(
   'the head of the time index',
   { encode: encodeHead, decode: decodeHead },
@@ -742,6 +774,15 @@ const responses: EachType<Extract<Response, { type: string }>> = {
   opened: [
     { type: 'opened', owed: [entry] },
     '01010902047479706506066f70656e6564046f776564080109090873657175656e636504ac02087061636b65744964040003716f73040103647570020872656c656173656402076d657373616765090805746f7069630603612f62077061796c6f61640702686903716f7304010672657461696e030a70726f70657274696573070201010d6578706972795365636f6e647304ac020974696d657374616d7004808080adf9e78b03097075626c6973686572060270310672657461696e03087374616e64696e67030f737562736372697074696f6e4964730802040504ac02',
+  ],
+  declared: [
+    { type: 'declared', incarnation: 3 },
+    '01010902047479706506086465636c617265640b696e6361726e6174696f6e0403',
+  ],
+  outdated: [{ type: 'outdated', versionMin: 3 }, '01010902047479706506086f757464617465640a76657273696f6e4d696e0403'],
+  undeclared: [
+    { type: 'undeclared', endedIncarnation: 3, incarnation: 4 },
+    '010109030474797065060a756e6465636c6172656410656e646564496e6361726e6174696f6e04030b696e6361726e6174696f6e0404',
   ],
   configured: [
     { type: 'configured', version: 2, incarnation: 300, subscriptions: [] },

@@ -8,12 +8,16 @@ import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, onTestFinished, test, vi } from 'vitest'
+import { groupKeyOf } from '../../../src/groups/contract.ts'
+import { GROUP_KIND } from '../../../src/groups/records.ts'
+import { storedDeclaration } from '../../../src/inbox/index.ts'
 import { keyAfter, within } from '../../../src/kv/engine/bytes.ts'
 import { type Damage, DamageLog, damagedRecord } from '../../../src/kv/engine/damage.ts'
 import { type Batch, type Engine, FAMILIES, type Family } from '../../../src/kv/engine/engine.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { type Row, rowsOf } from '../../../src/kv/engine/scan.ts'
 import { MendingEngine } from '../../../src/kv/mend/engine.ts'
+import { readRecord } from '../../../src/kv/meta/schema.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
 import { engineReader } from '../../../src/kv/range/boundary.ts'
 import { Pass, type PassReport, type Reconciler } from '../../../src/kv/range/reconcile.ts'
@@ -90,6 +94,30 @@ function damageAt(records: Stored[], at: number, count: number): Damage {
   return { family, start: before && keyAfter(before), end, reason: 'test' }
 }
 
+/** Loads the records with the damage, mends them, and returns the damage that was replaced. */
+async function mendAround(records: Stored[], damage: Damage): Promise<Damage[]> {
+  await load(records)
+  await engine.break(damage)
+  const replaced: Damage[] = []
+  const sources = {
+    storeId: hostId,
+    nowMs: Date.now(),
+    cluster: null,
+    remembered: new MetaState(),
+    running: null,
+    emptyTables: [],
+  }
+  const mending = new MendingEngine(engine, {
+    isLastCopy: () => true,
+    mend: (mend) => mendNode(mend, sources),
+    replaced: (lost) => replaced.push(...lost),
+  })
+  recordsOf(mending)
+  await mending.write({ writes: [], sync: true })
+  engine.damage = new DamageLog()
+  return replaced
+}
+
 const USER_DATA =
   /^(queued message|retained message|delayed message|block of|subscription .* "[^$]\w+" of|user|role|ban|token|setting)/
 
@@ -100,26 +128,7 @@ test.for([0, 1, 4, 1_000])(
     for (const records of [stopped, crashed]) {
       for (const [at, { name }] of records.entries()) {
         const damage = damageAt(records, at, count)
-        await load(records)
-        await engine.break(damage)
-        const replaced: Damage[] = []
-        const sources = {
-          storeId: hostId,
-          nowMs: Date.now(),
-          cluster: null,
-          remembered: new MetaState(),
-          running: null,
-          emptyTables: [],
-        }
-        const mending = new MendingEngine(engine, {
-          isLastCopy: () => true,
-          mend: (mend) => mendNode(mend, sources),
-          replaced: (lost) => replaced.push(...lost),
-        })
-        recordsOf(mending)
-        await mending.write({ writes: [], sync: true })
-        expect(replaced, name).toEqual([damage])
-        engine.damage = new DamageLog()
+        expect(await mendAround(records, damage), name).toEqual([damage])
         expect.soft(verify(engine).problems, name).toEqual([])
         const intact = records.filter(
           (each) => USER_DATA.test(each.name) && !(each.family === damage.family && within(each.key, damage)),
@@ -137,6 +146,30 @@ test.for([0, 1, 4, 1_000])(
     }
   },
 )
+
+test("a declared group's definition, queue and route are rebuilt from each other", async () => {
+  await load(stopped)
+  const node = await startCopy()
+  const settings = { messagesMax: 77, dropPolicy: 'refuse', orderKey: 'level2', window: 3 }
+  for (const name of ['jobs', 'jobs-deleted'])
+    await call(node, 'POST', `${TENANT}/declared-groups`, { name, filter: 'jobs', ...settings })
+  await call(node, 'DELETE', `${TENANT}/declared-groups/jobs-deleted`)
+  await (await node.connect('writer')).publishAsync('jobs', '', { qos: 1 })
+  await node.stop()
+  const records = recordsOf(engine)
+  const own = records.filter(({ name }) => name.includes('jobs') && !name.includes('jobs-deleted'))
+  expect(own.map(({ family }) => family).sort()).toEqual(['cluster', 'dist', 'inbox', 'inbox', 'inbox'])
+  for (const lost of own.filter(({ name }) => !name.startsWith('queued message'))) {
+    await mendAround(records, damagedRecord(lost.family, lost.key, 'test'))
+    expect(verify(engine).problems, lost.name).toEqual([])
+    expect(own.filter(({ family, key }) => engine.get(family, key) === undefined)).toEqual([])
+    const { key } = own.find(({ family }) => family === 'cluster')!
+    const change = readRecord(key, engine.get('cluster', key)!)
+    const group = change.type === 'setting' ? GROUP_KIND.decode(change.setting.value) : null
+    expect(group, lost.name).toMatchObject(settings)
+    expect(storedDeclaration(engineReader(engine, 'inbox'), groupKeyOf(group!)), lost.name).toMatchObject(settings)
+  }
+})
 
 /** Runs all reconcilers over all records, applies their corrections, and returns them. */
 async function reconcileAll(mode: 'mend' | 'salvage'): Promise<Batch['writes']> {
