@@ -8,6 +8,7 @@ import { parseStoredPassword, verifyPassword } from '../../src/auth/password.ts'
 import { type InitFlags, init } from '../../src/cli/init/init.ts'
 import { loadFlags } from '../../src/cli/load-config.ts'
 import { checkFiles } from '../../src/node/check-files.ts'
+import { repeatCommand } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { endAll, runCli } from './run-cli.ts'
 import { flockmqOnPath, spawnShell } from './shell.ts'
@@ -116,7 +117,7 @@ test.skipIf(!hasNamespaces && !process.env.CI).each([
     for (const node of nodes) await node.waitFor(/^ready /m)
     // Without a terminal, -P cannot prompt for the password.
     const publish = `${printed(/^ {2}(flockmq pub .*)$/gm)} ${printed(/^password +(\S+)/gm)}`
-    await until(async () => expect(await shell(publish).finished).toMatchObject({ code: 0 }))
+    await repeatCommand('pub', () => shell(publish).finished)
 
     const [page] = printed(/^ {2}(http\S+)$/gm)
     const token = readFileSync(printed(/^Sign in .*\n {2}(.*)$/gm)[0]!, 'utf8').trim()

@@ -19,6 +19,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { builtMain } from '../build.ts'
 import { endAll, runCli } from '../cli/run-cli.ts'
 import { smallDisk } from '../kv/engine/small-disk.ts'
+import { repeatIfAllowed, repeatWhile } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
 import { ProcessNode } from './process-node.ts'
 import { TestClient } from './test-client.ts'
@@ -133,14 +134,14 @@ describe('a write that the disk refuses', () => {
     expect(await takeAll(node, 'kept')).toEqual(['kept'])
   })
 
-  test('ends the process if the write-ahead log cannot grow', async () => {
+  test('ends the process if the write-ahead log cannot grow', async ({ skip }) => {
     const node = new ProcessNode(newPath(), ['store.engine=rocksdb'])
     const talker = await withQueue(node)
     expect(await publish(talker, 1, 'kept')).toBe(0)
     try {
       execFileSync('prlimit', [`--pid=${node.pid}`, `--fsize=${MIB}`])
     } catch {
-      return
+      skip('prlimit is not available')
     }
     for (let id = 2; id < 100; id++) send(talker, id, 'x'.repeat(50_000))
     expect((await node.ended).code).toBe(1)
@@ -275,9 +276,10 @@ describe('a disk that has lost data', () => {
 })
 
 describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
-  test('refuses growth but not acks or deletes, and recovers without a restart once space is freed', async () => {
-    const path = smallDisk(800)
-    if (path === null) return
+  test('refuses growth but not acks or deletes, and recovers without a restart once space is freed', async ({
+    skip,
+  }) => {
+    const path = smallDisk(800) ?? skip('This user may not mount a tmpfs')
     const node = new ProcessNode(path, [`store.engine=${engine}`])
     const talker = await withQueue(node)
     const { talker: busy } = await talk(node, 'busy')
@@ -317,14 +319,13 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
     await until(async () => expect(await node.readiness()).toMatchObject({ ready: true, degraded: false }))
     // Publishes within a second of a refusal fail too, because their client may not have seen the refusal yet.
     let id = 10
-    await until(async () => expect(await publish(talker, ++id, 'again')).toBe(0))
+    expect(await repeatWhile([0x83, 0x97], () => publish(talker, ++id, 'again'))).toBe(0)
     expect(await takeAll(node, 'again')).toEqual(['again'])
     await node.stop()
   })
 
-  test('accepts writes again after the queue that filled the disk is consumed', async () => {
-    const path = smallDisk(160)
-    if (path === null) return
+  test('accepts writes again after the queue that filled the disk is consumed', async ({ skip }) => {
+    const path = smallDisk(160) ?? skip('This user may not mount a tmpfs')
     const settings = [`store.engine=${engine}`, 'store.memtableBytes=16MiB', 'tenants.default.queueBytesMax=1GiB']
     const node = new ProcessNode(path, [...settings, 'tenants.default.queueMessagesMax=10000'])
     const talker = await withQueue(node)
@@ -350,7 +351,7 @@ describe.each(['rocksdb', 'lmdb'])('little space for %s', (engine) => {
       return consumed
     }
     await until(async () => expect(await consume()).toBe(payloads.length))
-    await until(async () => expect(await publish(talker, ++id, 'again')).toBe(0))
+    expect(await repeatWhile([0x83, 0x97], () => publish(talker, ++id, 'again'))).toBe(0)
     // The LMDB file does not shrink while the node runs.
     const freeBytes = () => statfsSync(path).bavail * statfsSync(path).bsize
     if (engine === 'rocksdb') await until(async () => expect(await freeBytes()).toBeGreaterThan(120 * MIB))
@@ -365,9 +366,9 @@ test('a stream that fills the disk of LMDB survives kill -9, and deleting it fre
   const node = new ProcessNode(path, ['store.engine=lmdb'])
   const streams = '/api/v1/tenants/default/streams'
   const marker = 'a payload to erase '
-  const create = (name: string) => async () => (await node.fetch('POST', streams, { name, filters: ['t'] })).ok
+  const create = (name: string) => repeatIfAllowed(() => node.fetch('POST', streams, { name, filters: ['t'] }))
   await node.start()
-  await until(async () => expect(await create('first')()).toBe(true))
+  expect((await create('first')).ok).toBe(true)
   const { talker } = await talk(node, 'publisher')
   let acknowledged = 0
   let reasonCode = 0
@@ -381,10 +382,10 @@ test('a stream that fills the disk of LMDB survives kill -9, and deleting it fre
   const status = async () => (await node.fetch('GET', `${streams}/first`)).json()
   await until(async () => expect(await status()).toMatchObject({ messages: acknowledged }))
   expect((await node.fetch('DELETE', `${streams}/first`)).ok).toBe(true)
-  await until(async () => expect(await create('second')()).toBe(true))
+  expect((await create('second')).ok).toBe(true)
   const { talker: next } = await talk(node, 'publisher')
   let id = 0
-  await until(async () => expect(await publish(next, ++id, 'again')).toBeLessThan(0x80))
+  expect(await repeatWhile([0x83, 0x97], () => publish(next, ++id, 'again'))).toBeLessThan(0x80)
 
   const file = join(path, 'store', 'lmdb', 'data.mdb')
   await until(() => expect(readFileSync(file).includes(marker)).toBe(false))

@@ -47,6 +47,16 @@ export async function repeatIfAllowed<Result>(
   return (await until(() => `the request is no longer refused: ${refusal}`, attempt)).result
 }
 
+/** Repeats a request while its HTTP status or MQTT reason code is one of `refusals`, and returns the first other one. */
+export async function repeatWhile(refusals: readonly number[], request: () => Promise<number>): Promise<number> {
+  let code = 0
+  await until(
+    () => `the request is no longer refused with ${code}`,
+    async () => !refusals.includes((code = await request())),
+  )
+  return code
+}
+
 /**
  * Runs an idempotent CLI command until it succeeds. It is repeated only after a temporary error, or one that matches
  * `expected`. Any other failure is thrown.

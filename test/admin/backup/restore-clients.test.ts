@@ -11,6 +11,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
 import { runCli, spawnCli } from '../../cli/run-cli.ts'
 import { using } from '../../support/fleet.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
+import { repeatWhile } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 
 const DEVICES = Array.from({ length: 10 }, (_, index) => index)
@@ -146,7 +147,7 @@ test('devices that retry from the start of an empty cluster get all their messag
     })()
     await succeed(first, 'restore', clusterFile).finally(() => (isRestored = true))
     await publishing
-    await until(async () => expect(await publish(second, 'cmd', 'new')).toBe(200))
+    expect(await repeatWhile([503], () => publish(second, 'cmd', 'new'))).toBe(200)
     for (const [index, device] of devices.entries()) {
       await until(() => expect([...new Set(device.got)]).toEqual([...QUEUED, 'new']))
       expect(device.present).not.toContain(false)
@@ -162,7 +163,7 @@ test('devices that retry from the start of an empty cluster get all their messag
     await second.kill('SIGTERM')
     await Promise.all([second.start(), fleet.add([...AWAIT, '--seed', first.address]).start()])
     for (const node of fleet.nodes) {
-      await until(async () => expect(await connack(node, 'other/u')).toBe(0))
+      expect(await repeatWhile([0x88, 0x89], () => connack(node, 'other/u'))).toBe(0)
       expect(await node.metric('flockmq_barriers')).toBe(0)
     }
   }))
@@ -175,7 +176,7 @@ test('a killed restore refuses only its tenant, also after a restart, until it i
     await node.kill()
     await node.start()
     const device = startDevice(node, 1)
-    await until(async () => expect(await publish(node, 'cmd', 'x', 'other')).toBe(200))
+    expect(await repeatWhile([503], () => publish(node, 'cmd', 'x', 'other'))).toBe(200)
     expect(await connack(node, 'other/u')).toBe(0)
     expect(await connack(node, 'acme/u')).toBe(0x88)
     expect(await publish(node, 'cmd', 'x')).toBe(503)
@@ -204,7 +205,7 @@ test('a check disturbs no connected client, and its barrier ends with it; --canc
 
     const killed = await stuckRestore(node, tenantFile, 'checking')
     killed.kill('SIGKILL')
-    await until(async () => expect(await connack(node, 'acme/u')).toBe(0))
+    expect(await repeatWhile([0x88, 0x89], () => connack(node, 'acme/u'))).toBe(0)
 
     const writing = await stuckRestore(node, tenantFile, 'writing')
     writing.kill('SIGINT')

@@ -91,10 +91,10 @@ test("a new cluster keeps the lost one's backups, and its schedule continues", a
   expect(await run(fresh, 'flockmq backup - | flockmq backup verify - --record')).toMatchObject({ code: 0 })
   expect(await timesOf(fresh)).toEqual({ success: expect.any(Number) })
 
-  await until(async () => {
+  await until('a later backup replaces the first', async () => {
     const { stdout, stderr } = await run(fresh, 'flockmq backup backups --keep 1')
     expect(stderr).toContain(`Kept all backups of other clusters (1). The newest is "${lost}"`)
-    expect(stdout).toMatch(/^Deleted backups\/flockmq-/m)
+    return /^Deleted backups\/flockmq-/m.test(stdout)
   })
   expect(readdirSync(join(directory, 'backups'))).toHaveLength(2)
   expect((await run(fresh, 'flockmq backup list backups')).stdout.split('\n')[2]).toContain(lost)
