@@ -1,5 +1,6 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
+import { existsSync } from 'node:fs'
 
 /** Longest time that a program may take for one step. */
 const STEP_MS_MAX = 60_000
@@ -11,6 +12,15 @@ export const hasMosquitto: boolean = ['mosquitto_pub', 'mosquitto_sub', 'mosquit
 
 /** True if the Mosquitto broker is installed. Debian packages it separately from the clients. */
 export const hasMosquittoBroker: boolean = spawnSync('which', ['mosquitto']).status === 0
+
+export const PAHO = process.env.PAHO_DIR ?? '/missing'
+
+/** Whether a test is skipped because its program is not at `path`. It never is in CI. */
+export function skips(name: string, path: string, variable: string): boolean {
+  if (process.env.CI || existsSync(path)) return false
+  console.warn(`The ${name} test is skipped. It needs ${name} in $${variable} (see docs/contributing.md)`)
+  return true
+}
 
 /** A program under test, and the lines that it wrote. */
 export class Program {

@@ -1,5 +1,5 @@
 /** Runs the code of docs/recipes.md with the real Node-RED, paho-mqtt and mqtt.js. */
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync, type MqttClient } from 'mqtt'
@@ -7,11 +7,10 @@ import { expect, onTestFinished, test } from 'vitest'
 import { runCli } from '../cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../support/broker.ts'
 import { until } from '../support/wait.ts'
-import { Program } from './programs.ts'
+import { PAHO, Program, skips } from './programs.ts'
 
 const PAGE = readFileSync('docs/recipes.md', 'utf8')
 const NODE_RED = join(process.env.NODE_RED_DIR ?? '/missing', 'node_modules/node-red/red.js')
-const PAHO = process.env.PAHO_DIR ?? '/missing'
 const HISTORY = '$stream/t@earliest;prefix/'
 
 /** Node-RED runs without an editor, an HTTP server, telemetry or module downloads, and prints what each node receives. */
@@ -41,12 +40,6 @@ function codeOf(language: string, { port }: TestBroker, instance: number): strin
   const code = blockOf(language)
   expect(code).toMatch(/127\.0\.0\.1.{1,12}1883/)
   return code.replace('1883', String(port)).replace(/-1(?=["'])/, `-${instance}`)
-}
-
-function skips(name: string, path: string, variable: string): boolean {
-  if (process.env.CI || existsSync(path)) return false
-  console.warn(`The ${name} test is skipped. It needs ${name} in $${variable} (see docs/contributing.md)`)
-  return true
 }
 
 const APPLICATIONS: Application[] = [

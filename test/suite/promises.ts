@@ -55,6 +55,7 @@ export const FEATURES: Tests = {
   Durability: ['kv/engine/rocksdb', 'kv/engine/lmdb', 'kv/sim/simulation', 'kv/raft/simulation'],
   Failover: ['world/takeover', 'node/workers: a killed worker'],
   Overload: ['mqtt/admission/server'],
+  'Work queues': ['clients/work-queues: mqtt.js workers survive'],
   Connectors: [
     'connectors/mqtt/bridge',
     'connectors/kafka/producer',
