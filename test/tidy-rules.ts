@@ -30,7 +30,6 @@ export const LAYERS: readonly (readonly string[])[] = [
 ]
 /** The broker's modules that the console may import. At run time they import only each other. */
 const SHARED_WITH_CONSOLE = [
-  'src/base/quantity.ts',
   'src/api-client/client.ts',
   'src/base/api-roles.ts',
   'src/base/field-path.ts',

@@ -87,7 +87,6 @@ test('the commands change and delete, and confirm each loss', { tags: 'long' }, 
   await failJobs('edit')
   expect(await groups('list')).toMatch(/^g +\$share\/g\/jobs\/# +none +0 +0 +- +3 +dead-letters$/m)
   expect(await groups('update g')).toMatch(/^exit 2: .*Nothing to change/)
-  expect(await groups('update g --max-messages 2')).toMatch(/^exit 2: .*will drop/)
   expect(await groups('set g --window 8')).toContain('window 8, attempts 1')
   expect(await groups('show g')).toMatch(/^window +8$/m)
   expect(await groups('dead-letters delete g')).toMatch(/^exit 2: .*or --all/)

@@ -13,7 +13,7 @@ import {
 import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
-import { formatBytes, formatLine } from '../table.ts'
+import { formatLine } from '../table.ts'
 import { EXACT } from '../typed-names.ts'
 import { addDeadLetters } from './dead-letters.ts'
 import { CHANGE_MS_MAX, fetchGroup, type Group, type GroupList, HELP } from './requests.ts'
@@ -27,7 +27,6 @@ interface SettingFlags extends TenantFlags {
   maxMessages?: number
   maxSize?: number
   dropPolicy?: Group['dropPolicy']
-  yes?: boolean
 }
 
 export function addGroups(program: Command, finish: (exitCode: number) => void): void {
@@ -65,13 +64,12 @@ export function addGroups(program: Command, finish: (exitCode: number) => void):
   withSettings(
     addNamed(
       'update',
-      "Change a group's settings. Asks for confirmation if its backlog exceeds the new limits.",
+      "Change a group's settings.",
       'workers --window 8',
       'workers --max-size 4Gi --drop-policy refuse',
     ),
   )
     .alias('set')
-    .option(...YES)
     .action(async (name, flags) => finish(await update(name, flags)))
   addNamed('delete', 'Delete a group. Asks for confirmation if it has messages.', 'workers', 'workers --yes')
     .option(...YES)
@@ -149,8 +147,6 @@ async function update(name: string, flags: SettingFlags): Promise<number> {
       'Nothing to change: give a setting such as --window, --attempts or --max-messages',
     )
   }
-  if (!flags.yes && (body.messagesMax ?? body.bytesMax ?? body.dropPolicy) !== undefined)
-    await confirmLimits(name, flags)
   const group = await apiRequest(flags, 'PUT /tenants/{tenant}/declared-groups/{name}', {
     to: 'update a group',
     params: { tenant: flags.tenant, name },
@@ -159,17 +155,6 @@ async function update(name: string, flags: SettingFlags): Promise<number> {
   })
   return show(flags, group, () =>
     formatLine(`updated group ${name} of tenant ${group.tenant}: ${formatSettings(group)}`),
-  )
-}
-
-async function confirmLimits(name: string, flags: SettingFlags): Promise<void> {
-  const group = await fetchGroup(name, flags)
-  const { maxMessages = group.messagesMax, maxSize = group.bytesMax, dropPolicy = group.dropPolicy } = flags
-  const { queue } = group
-  if (queue === null || dropPolicy === 'refuse' || group.declaredBy.length > 0) return
-  if (queue.messages + queue.deadLetters <= maxMessages && queue.bytes! <= maxSize) return
-  await confirmLoss(
-    `Group ${name} has ${formatContents(group)} (${formatBytes(queue.bytes!)}), so the new limits will drop its ${dropPolicy} messages`,
   )
 }
 

@@ -55,6 +55,10 @@ async function list(
     to: 'list dead letters',
     params: { tenant, name },
     query: { limit, after: String(after), payload },
+  }).catch((error: unknown) => {
+    if (error instanceof CommandError && error.message.startsWith('Cannot show payloads'))
+      error.message += '. Add --no-payload'
+    throw error
   })
   return show(flags, page, () => formatDeadLetters(page, Date.now()))
 }

@@ -25,7 +25,8 @@ export function groupsTests(harness: Harness): void {
 
     await button('Edit').click()
     await page.getByLabel('Maximum messages').fill('2')
-    await page.getByText('The backlog exceeds this limit').waitFor()
+    await button('Save').click()
+    await page.locator('.field-error', { hasText: 'would drop' }).waitFor()
     await page.getByLabel('When full').selectOption('refuse')
     await button('Save').click()
     await page.getByText('This queue is full and refuses publishers.').waitFor()

@@ -1,7 +1,6 @@
 /** The dialogs that declare and change a group. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { parseQuantity } from '../../../base/quantity.ts'
 import { call, type Result, useTenant } from '../../api/index.ts'
 import { formatOption } from '../../options.ts'
 import { navigate } from '../../router.ts'
@@ -102,10 +101,6 @@ function Fields({
     value: changes[key] ?? formatOption({ unit }, group?.[key]),
     onChange: (text: string) => onChange({ ...changes, [key]: text }),
   })
-  const doubt = (key: 'messagesMax' | 'bytesMax', unit: 'count' | 'bytes', used: number | null | undefined) =>
-    dropPolicy !== 'refuse' &&
-    (parseQuantity(changes[key] ?? '', unit) ?? Number.POSITIVE_INFINITY) < (used ?? 0) &&
-    'The backlog exceeds this limit, so messages will be dropped.'
   return (
     <>
       <div class="fields">
@@ -133,19 +128,8 @@ function Fields({
         />
       </div>
       <div class="fields">
-        <TextField
-          label="Maximum messages"
-          placeholder={OF_TENANT}
-          doubt={doubt('messagesMax', 'count', group?.queue?.messages)}
-          {...bind('messagesMax')}
-        />
-        <TextField
-          label="Maximum size"
-          placeholder={OF_TENANT}
-          hint="Such as 512MiB."
-          doubt={doubt('bytesMax', 'bytes', group?.queue?.bytes)}
-          {...bind('bytesMax', 'bytes')}
-        />
+        <TextField label="Maximum messages" placeholder={OF_TENANT} {...bind('messagesMax')} />
+        <TextField label="Maximum size" placeholder={OF_TENANT} hint="Such as 512MiB." {...bind('bytesMax', 'bytes')} />
       </div>
       <Select<string>
         label="When full"
