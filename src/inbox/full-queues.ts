@@ -21,6 +21,8 @@ const PROBE_MS = 100
 const IDLE_PROBE_MS = 1_000
 /** Maximum probes in flight. If more are due, they take turns. */
 const PROBES_MAX = 256
+/** A queue keeps its last known state for this long, which outlasts an election. */
+const UNREADABLE_MS = 10_000
 /** A full queue is idle when no message has been published to it for this long. */
 const IDLE_MS = 60_000
 /**
@@ -36,6 +38,7 @@ interface WatchedQueue {
   readonly waiters: Set<() => void>
   provider: LimitsProvider | undefined
   usedAtMs: number
+  seenAtMs: number
   isLogged: boolean
   /** Null while a probe is due or in flight. */
   timer: { atMs: number; cancel: () => void } | null
@@ -110,7 +113,16 @@ export class FullQueues implements QueueBackpressure {
       const queues = this.#queues.get(key.tenant) ?? new Map<InboxId, WatchedQueue>()
       if (this.#isClosed || (queues.size >= QUEUES_MAX && space.messages > 0 && space.bytes > 0)) return
       const credit = new QueueCredit(isConnectorInbox(key.inbox) ? CONNECTOR_STUCK_MS : STUCK_MS, nowMs)
-      queue = { key, credit, waiters: new Set(), provider, usedAtMs: nowMs, isLogged: false, timer: UNSCHEDULED }
+      queue = {
+        key,
+        credit,
+        waiters: new Set(),
+        provider,
+        usedAtMs: nowMs,
+        seenAtMs: nowMs,
+        isLogged: false,
+        timer: UNSCHEDULED,
+      }
       this.#queues.set(key.tenant, queues.set(key.inbox, queue))
     }
     queue.provider ??= provider
@@ -149,16 +161,22 @@ export class FullQueues implements QueueBackpressure {
     queue.timer = { atMs: nowMs + delayMs, cancel }
   }
 
+  #reschedule(queue: WatchedQueue): void {
+    queue.timer = UNSCHEDULED
+    this.#schedule(queue)
+  }
+
   async #probeDue(): Promise<void> {
     this.#probes++
     for (const queue of this.#due) {
       this.#due.delete(queue)
       queue.credit.probeBegan()
       const root = inboxStart(queue.key.tenant, queue.key.inbox)
-      // A queue that cannot be read is forgotten. The next insert then goes to storage, and gets the real error.
-      const states = await throughPartitions(root, (key) => this.#read(queue, key)).catch(() => [])
-      const spaces = states.flatMap(({ result }) => result?.space ?? [])
-      if (!this.#isClosed) this.#probed(queue, spaces)
+      const states = await throughPartitions(root, (key) => this.#read(queue, key)).catch(() => null)
+      if (this.#isClosed) break
+      // A queue that stays unreadable is forgotten. The next insert then goes to storage, and gets the real error.
+      if (states === null && this.#parts.clock.monotonic() - queue.seenAtMs < UNREADABLE_MS) this.#reschedule(queue)
+      else this.#probed(queue, states?.flatMap(({ result }) => result?.space ?? []) ?? [])
     }
     this.#probes--
   }
@@ -189,6 +207,7 @@ export class FullQueues implements QueueBackpressure {
     const nowMs = this.#parts.clock.monotonic()
     const queues = this.#queues.get(key.tenant)!
     credit.probed(spaces, nowMs)
+    queue.seenAtMs = nowMs
     if (waiters.size > 0) queue.usedAtMs = nowMs
     if (!credit.isFull) queue.isLogged = false
     const idleMs = nowMs - queue.usedAtMs
@@ -196,10 +215,7 @@ export class FullQueues implements QueueBackpressure {
     if (spaces.length === 0 || isIdle) {
       queues.delete(key.inbox)
       if (queues.size === 0) this.#queues.delete(key.tenant)
-    } else {
-      queue.timer = UNSCHEDULED
-      this.#schedule(queue)
-    }
+    } else this.#reschedule(queue)
     for (const retry of waiters) {
       if (credit.isSpent && !credit.isStuck(nowMs)) break
       waiters.delete(retry)

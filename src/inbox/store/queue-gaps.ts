@@ -5,12 +5,19 @@ import type { InboxState } from './transaction.ts'
 /** Extending a window across gaps reads about this many bytes at most. */
 const READ_BYTES_MAX = 4 * 1024 * 1024
 
+/** A gap up to this long is crossed with point reads, which a group has cached, instead of a cursor. */
+const SHORT_GAP_MAX = 16
+
 /** Moves `droppedTo` to just before the first unsent entry. */
 export function skipGap(inbox: InboxState, queue: QueueState): void {
-  const first = Math.max(queue.window, queue.droppedTo) + 1
+  let first = Math.max(queue.window, queue.droppedTo) + 1
   const last = queue.upkeep?.gapsTo ?? 0
-  if (first > last || inbox.entries(queue.incarnation).get(first) !== undefined) return
-  const [next] = inbox.entries(queue.incarnation).ascending(first, last)
+  const entries = inbox.entries(queue.incarnation)
+  for (let i = 0; i < SHORT_GAP_MAX; i++) {
+    if (first > last || entries.get(first) !== undefined) return
+    queue.droppedTo = first++
+  }
+  const [next] = entries.ascending(first, last)
   queue.droppedTo = next === undefined ? last : next.sequence - 1
 }
 

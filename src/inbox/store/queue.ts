@@ -189,6 +189,8 @@ export function expireEntries(txn: InboxTxn, key: Uint8Array): Response {
   if (queue === null) return 'none'
   beginUpkeep(inbox, queue)
   dropExpired(txn, inbox, queue)
+  inbox.queue.set(queue)
+  if (inbox.isGroup) assign(txn, inbox, queue)
   return 'done'
 }
 
