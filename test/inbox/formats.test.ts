@@ -371,6 +371,15 @@ frozen<records.QueueState>(
   'the state of a queue on disk',
   { encode: records.encodeQueueState, decode: records.decodeQueueState },
   {
+    'with dead letters, behind the gate declared-groups': [
+      {
+        ...records.newQueueState(0, { messagesMax: 0, bytesMax: 0, dropNewest: false, queueQos0: false }),
+        head: 0,
+        deadLetters: 2,
+        deadLetterBytes: 300,
+      },
+      `01 80 ${'00'.repeat(100)} 4000000000000000 4072c00000000000`,
+    ],
     tally: [
       {
         incarnation: 300,
@@ -478,6 +487,15 @@ frozen<SharedGroupRecord>(
     group: [
       { turn: 1, returned: 300, members: [{ ...groupMember, waiting: 0, waitsFrom: 0 }] },
       '0101ac0201026332ac0206010e0000000502783202026e3190030503',
+    ],
+    'group with a pinned suspect, behind the gate declared-groups': [
+      {
+        turn: 1,
+        returned: 300,
+        members: [{ ...groupMember, waiting: 0, waitsFrom: 0, openedAtMs: 9 }],
+        pins: [{ sequence: 3, keyHash: 4, openedFromMs: 5, dueMs: 300, connection: 'x2' }],
+      },
+      '0101ac0201026332ac0206010e0000000502783202026e3190030503 0000 80 09 01 03 04 05 ac02 027832',
     ],
     'group with a backlog': [
       { turn: 1, returned: 300, members: [{ ...groupMember, waiting: 7, waitsFrom: 301 }] },
@@ -696,6 +714,21 @@ frozen<FeedEntry>(
   {
     message: [entry, '2d0205ac0201054318bcfe568000000000012c00030002000000020000612f62703101016869'],
     released: [{ ...released, subscriptionIds: [] }, '12'],
+    'with a failure, behind the gate declared-groups': [
+      {
+        ...entry,
+        failure: {
+          deliveries: 3,
+          attempts: 2,
+          needsNewConnection: true,
+          reason: 'rejected',
+          client: 'c2',
+          sentAtMs: 5,
+          failedAtMs: 300,
+        },
+      },
+      '6d0205ac02 03 02 01 02 026332 05 ac02 01054318bcfe568000000000012c00030002000000020000612f62703101016869',
+    ],
   },
 )
 
@@ -706,6 +739,7 @@ frozen('keys', KEY, {
   session: [schema.withKind(key, schema.KIND_SESSION), '740063310001'],
   tally: [schema.withKind(key, schema.KIND_QUEUE_STATE), '740063310002'],
   will: [schema.withKind(key, schema.KIND_WILL), '740063310003'],
+  deadLetters: [schema.partStart(key, 300, schema.PART_DEAD), '740063310010000000000000012c08'],
   restoreMark: [schema.withKind(key, schema.KIND_RESTORE), '740063310008'],
   numbers: [schema.withKind(key, schema.KIND_NUMBERS), '740063310004'],
   group: [schema.withKind(key, schema.KIND_GROUP), '740063310005'],

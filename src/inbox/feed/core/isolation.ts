@@ -72,17 +72,23 @@ export class Isolation {
       const silenceMs = Math.min(timeoutMs || SILENCE_MS_MAX, FIRST_SILENCE_MS * SILENCE_FACTOR ** (failures - 1))
       state = this.#state = { name: 'draining', owner, sequence, failures, sinceMs: nowMs, silenceMs, withholds: true }
     }
-    const participants = [...this.participants]
-    if (isJob(state, owner, sequence) && participants.every(({ inFlight }) => inFlight.size === 0)) {
+    if (isJob(state, owner, sequence) && [...this.participants].every(({ inFlight }) => inFlight.size === 0)) {
       this.#state = { ...state, name: 'alone', sinceMs: nowMs, withholds: false }
       return true
     }
     state.withholds = true
+    return this.liftIfDue(nowMs) && this.admits(owner, sequence, failures, timeoutMs, nowMs)
+  }
+
+  /** Returns true if it has lifted the isolation. A client that skips entries does not wait for a batch. */
+  liftIfDue(nowMs: number): boolean {
+    const state = this.#state
+    if (!('withholds' in state) || !state.withholds) return false
     const isSilent = nowMs - Math.max(state.sinceMs, this.activeMs) >= state.silenceMs
-    if (!isSilent || participants.some(({ awaitsTimeout }) => awaitsTimeout)) return false
+    if (!isSilent || [...this.participants].some(({ awaitsTimeout }) => awaitsTimeout)) return false
     this.#state = { name: 'lifted', failures: state.failures }
     this.activeMs = nowMs
-    return this.admits(owner, sequence, failures, timeoutMs, nowMs)
+    return true
   }
 
   isAlone(owner: Participant, sequence: number): boolean {

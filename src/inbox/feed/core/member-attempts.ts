@@ -95,6 +95,7 @@ export class Attempts implements Participant {
   /** Removes the entries that have timed out from the window. A silent member of an ordered group loses all of them. */
   takeOverdue(isOrdered: boolean, nowMs: number): Overdue | null {
     const overdue = this.timeoutMs === 0 ? [] : this.#movable().filter((sequence) => this.#isOverdue(sequence, nowMs))
+    this.#isolation.liftIfDue(nowMs)
     if (overdue.length === 0) return null
     const isSilent = overdue.some((sequence) => !this.#skippedMs.has(sequence))
     const deliveries = overdue.map((sequence) => this.#describe(sequence, this.#isToBlame(sequence), nowMs))
