@@ -26,8 +26,8 @@ export function recordFailures(
   if (reason !== 'rejected') member.credit = 0
   for (const delivery of deliveries) {
     const { sequence } = delivery
-    if (assignments.packetId(sequence) !== 0) continue
-    const value = txn.entry(inbox, queue.incarnation, sequence)!
+    const value = assignments.packetId(sequence) === 0 ? txn.entry(inbox, queue.incarnation, sequence) : undefined
+    if (value === undefined) continue
     const previous = failureOf(value)
     if (reason !== 'rejected' && delivery.earlier !== (previous?.deliveries ?? 0)) {
       isComplete = false

@@ -675,7 +675,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
 
   /** The client has acknowledged an entry after its timeout. */
   #cancelRedelivery(sequence: number): void {
-    const at = this.#batch.entries.findIndex((entry) => entry.sequence === sequence)
+    const at = this.#batch.entries.findIndex((entry) => entry.sequence === sequence && entry.qos === 1)
     if (at >= 0) this.#batch.entries.splice(at, 1)
   }
 
