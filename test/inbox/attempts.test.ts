@@ -154,6 +154,14 @@ describe('dead letters', () => {
     expect(group.queue).toMatchObject({ messages: 2, deadLetters: 2 })
   })
 
+  test('can fill a group that has no member, which then reports its drops', () => {
+    const group = withRejected([...'abcd'], [1, 2], { messagesMax: 4 })
+    group.open('w')
+    group.fail('w', 'rejected', [3, 4])
+    expect(group.put('e')).toBe('dropped')
+    expect(group.effects).toContainEqual(expect.objectContaining({ type: 'dropped', count: 1 }))
+  })
+
   test('outlast a purge, and are retried with new attempts', () => {
     const group = withRejected([...'abc'], [2])
     group.run({ type: 'discard', key, incarnation: group.queue.incarnation, sequence: null })

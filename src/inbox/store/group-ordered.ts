@@ -100,6 +100,7 @@ export function returnBacklog(txn: InboxTxn, opened: GroupContext, member: Group
  * longest backlog. Returns false if all backlogs are empty.
  */
 export function dropOldestFromBacklog(txn: InboxTxn, opened: GroupContext): boolean {
+  if (opened.group.members.length === 0) return false
   const longest = longestBacklog(opened.group)
   const [first] = longest.waiting === 0 ? [] : waitingFor(txn, opened, longest, 1)
   if (first === undefined) return false
