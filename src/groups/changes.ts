@@ -10,7 +10,7 @@ import { BrokerError } from '../base/errors.ts'
 import { orderKeyOf, orderOf } from '../base/group-order.ts'
 import { invalidOptions, quoted } from '../base/option-mapping.ts'
 import type { Dist } from '../dist/index.ts'
-import { type DeclaredQueues, groupInbox, groupRoute, type Inbox } from '../inbox/index.ts'
+import { type DeclaredQueues, groupInbox, groupRoute, type QueueClient } from '../inbox/index.ts'
 import { ATTEMPTS_MAX, CatalogChanges, ID_LENGTH } from '../kv/catalog/changes.ts'
 import type { CatalogCopy } from '../kv/catalog/copy.ts'
 import { keyOf, type Named } from '../kv/catalog/kind.ts'
@@ -21,7 +21,7 @@ import { type InheritedSettings, parseGroupDefinition } from './definition.ts'
 import type { GroupRecord } from './records.ts'
 
 export interface ChangeParts {
-  inbox: Pick<Inbox, 'queued'> & { declared: DeclaredQueues }
+  inbox: { declared: DeclaredQueues; queues: Pick<QueueClient, 'report'> }
   dist: Pick<Dist, 'change'>
   settings: Pick<SettingsSource, 'of'>
   clock: Clock
@@ -122,9 +122,11 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     for (const unit of ['messages', 'bytes'] as const) {
       const key = `${unit}Max` as const
       if (before.dropPolicy === 'oldest' && next[key] >= before[key]) continue
-      const size = await this.#parts.inbox.queued({ tenant: next.tenant, inbox: groupInbox(groupKeyOf(next)) })
-      if (size === null || size[unit] <= next[key]) continue
-      const problem = `${next[key]} would drop a part of the ${size[unit]} ${unit} that are queued; give a higher limit, or drain or purge the queue first`
+      const queue = await this.#parts.inbox.queues.report({ tenant: next.tenant, inbox: groupInbox(groupKeyOf(next)) })
+      if (queue === null) return
+      const size = queue[unit] + (unit === 'messages' ? queue.deadLetters : (queue.deadLetterBytes ?? 0))
+      if (size <= next[key]) continue
+      const problem = `${next[key]} would drop a part of the ${size} ${unit} that are stored; give a higher limit, or drain or purge the queue first`
       throw invalidOptions('group', [{ key, problem }])
     }
   }
