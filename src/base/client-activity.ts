@@ -2,8 +2,9 @@
 export const STALL_MS = 600
 /** A client that acknowledges this many messages together after a stall works in batches. */
 const BATCH_MIN = 32
-/** Acknowledgements that are at most this many ms apart arrive together. */
-const TOGETHER_MS = 5
+/** Acknowledgements arrive together if each takes at most this many ms, apart from one delay as by Nagle's algorithm. */
+const TOGETHER_MS = 2
+const DELAY_MS = 60
 
 /** Observes when a client is silent, and whether it acknowledges in batches. Groups choose their members by that. */
 export class ClientActivity {
@@ -17,7 +18,7 @@ export class ClientActivity {
   /** The messages in flight during the latest stall, and how many of them were then acknowledged together. */
   #held = 0
   #together = 0
-  #isCounting = false
+  #togetherUntilMs = Number.NEGATIVE_INFINITY
 
   get isBatching(): boolean {
     return this.#together >= BATCH_MIN
@@ -25,7 +26,7 @@ export class ClientActivity {
 
   /** The number of messages that the client may need before it acknowledges any. */
   get batch(): number {
-    return this.isBatching ? this.#held : this.#together
+    return Math.min(this.#held, 2 * this.#together)
   }
 
   /** For how many ms the client has acknowledged nothing. Valid only while messages are in flight. */
@@ -47,10 +48,7 @@ export class ClientActivity {
 
   /** @param inFlight includes this message */
   sent(id: number, inFlight: number, nowMs: number): void {
-    if (inFlight === 1 || this.#newest === null) {
-      this.#activeMs = nowMs
-      this.#isCounting = false
-    }
+    if (inFlight === 1 || this.#newest === null) this.#activeMs = nowMs
     this.#newest = id
     this.#wasIdle = inFlight === 1 || (this.#wasIdle && inFlight < BATCH_MIN)
   }
@@ -67,11 +65,14 @@ export class ClientActivity {
       this.stallMs = silenceMs
       this.#held = inFlight
       this.#together = 0
-      this.#isCounting = true
-    } else if (silenceMs > TOGETHER_MS || this.#together === this.#held) this.#isCounting = false
-    if (this.#isCounting) this.#together++
+      this.#togetherUntilMs = nowMs + DELAY_MS
+    }
+    if (this.#together < this.#held && nowMs <= this.#togetherUntilMs + TOGETHER_MS * this.#together) {
+      this.#together++
+      return this.stallMs
+    }
     // A client that promptly acknowledges a few messages does not wait for batches.
-    else if (this.#wasIdle) this.#together = this.stallMs = 0
-    return this.#isCounting ? this.stallMs : silenceMs
+    if (this.#wasIdle) this.#held = this.#together = this.stallMs = 0
+    return silenceMs
   }
 }

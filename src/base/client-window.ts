@@ -76,7 +76,7 @@ export class ClientWindow {
     const latencyMs = Math.max(1, nowMs - timed.sentMs)
     // If even the smallest window has this latency, the jobs have become longer.
     this.#jobMs = timed.inFlight <= LIMIT_MIN ? latencyMs : Math.min(this.#jobMs, latencyMs)
-    const limit = Math.floor(timed.inFlight * this.#factor(latencyMs, Math.max(this.#jobMs, silenceMs)))
+    const limit = Math.floor(timed.inFlight * this.#factor(timed.inFlight, latencyMs, Math.max(this.#jobMs, silenceMs)))
     this.#limit = Math.max(LIMIT_MIN, this.opening === null ? Math.min(this.#limit, limit) : limit)
   }
 
@@ -94,11 +94,12 @@ export class ClientWindow {
     this.#probedMs = nowMs
   }
 
-  #factor(latencyMs: number, jobMs: number): number {
+  #factor(inFlight: number, latencyMs: number, jobMs: number): number {
     // Long jobs vary by more than `WAIT_MS`, and that must not count as waiting.
     const targetMs = Math.max(WAIT_MS, jobMs)
     const waitMs = Math.max(1, latencyMs - jobMs)
     if (waitMs > targetMs) return (jobMs + targetMs) / latencyMs
-    return Math.min(targetMs / waitMs, latencyMs < WAIT_MS / 2 ? GROWTH_MAX : (this.opening?.growth ?? 1))
+    const growth = 2 * inFlight <= FIRST_LIMIT ? 2 : (this.opening?.growth ?? 1)
+    return Math.min(targetMs / waitMs, latencyMs < WAIT_MS / 2 ? GROWTH_MAX : growth)
   }
 }

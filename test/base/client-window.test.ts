@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { ClientWindow } from '../../src/base/client-window.ts'
+import { ClientWindow, OPENING } from '../../src/base/client-window.ts'
 import { seededRandom } from '../../src/base/clock.ts'
 
 interface Model {
@@ -7,11 +7,12 @@ interface Model {
   lanes: number
   jobMs: (nowMs: number) => number
   batch?: number
+  opening?: typeof OPENING.alone
 }
 
 /** Feeds a client from an endless backlog for 5 minutes. Returns its rate and its longest wait in the last 2. */
-function run({ lanes, jobMs, batch = 1 }: Model) {
-  const window = new ClientWindow()
+function run({ lanes, jobMs, batch = 1, opening }: Model) {
+  const window = new ClientWindow(opening)
   const sentMs: number[] = []
   const due = new Map<number, number[]>()
   const finished: number[] = []
@@ -55,9 +56,25 @@ test.each<[string, Model, number, number]>([
   ],
   ['a pool with jobs of 1 to 10 s', { lanes: 1_100, jobMs: () => 1_000 + random.below(9_000) }, 200, 20_000],
   ['a pool with equal long jobs', { lanes: 500, jobMs: () => 5_000 }, 100, 20_000],
+  [
+    'a pool in a group, whose first jobs are quick',
+    { lanes: 30, jobMs: (nowMs) => (nowMs === 0 ? 10 : 8_000 + random.below(4_000)), opening: OPENING.shallow },
+    3,
+    30_000,
+  ],
+  ['batches in a group', { lanes: 100, jobMs: () => 100, batch: 100, opening: OPENING.shallow }, 1_000, 2_500],
   ['slow batches', { lanes: 1, jobMs: () => 10, batch: 1_000 }, 100, 60_000],
 ])('a client with %s keeps its rate, and its messages wait for a bounded time', (_name, model, perSecond, waitMs) => {
   const result = run(model)
   expect(result.perSecond).toBeGreaterThan(0.9 * perSecond)
   expect(result.waitMs).toBeLessThan(waitMs)
+})
+
+test("a batch is recognized although Nagle's algorithm delays all but its first acknowledgement", () => {
+  const window = new ClientWindow()
+  for (let id = 1; id <= 32; id++) window.sent(id, id, 0)
+  window.probe(32, 600)
+  for (let id = 33; id <= window.limit; id++) window.sent(id, id, 600)
+  for (let id = 1; id <= 1_000; id++) window.acknowledged(id, 1_025 - id, id === 1 ? 610 : 650)
+  expect([window.limit, window.activity.isBatching]).toEqual([1_024, true])
 })
