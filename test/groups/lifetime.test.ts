@@ -141,6 +141,8 @@ test("a node's file declares a group, but neither drops its backlog nor brings i
   const cluster = await GroupCluster.start()
   const { trial } = cluster
   const catalog = cluster.catalogOf(trial.follower)
+  const errors: string[] = []
+  trial.it.onErrorLine = (_, { message }) => errors.push(message)
   const inherited = { messagesMax: null, bytesMax: null, dropPolicy: null, orderKey: null }
   const jobs = { tenant: TENANT, filter: 'data', window: 32, ackTimeoutSeconds: 0, attemptsMax: 5, ...inherited }
   const problemsOf = async (options: object | null): Promise<string> => {
@@ -166,6 +168,7 @@ test("a node's file declares a group, but neither drops its backlog nor brings i
   await cluster.create()
   await trial.wait(2_000)
   expect(catalog.list(TENANT)).toMatchObject([{ declaredBy: [trial.follower.hostId] }])
+  expect(errors).toEqual(Array(3).fill(expect.stringContaining('Cannot apply a group definition')))
 })
 
 test('a tenant has at most 100 declared groups', { tags: 'long' }, async () => {

@@ -51,7 +51,7 @@ export class TrialConsumer {
     this.client.onPublish = ({ qos, messageId, payload }) => {
       const job = Number(String(payload))
       this.worker.receive(job, qos, () => {
-        this.client.send({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: messageId! })
+        if (qos > 0) this.client.send({ cmd: qos === 1 ? 'puback' : 'pubrec', messageId: messageId! })
         this.done.push(job)
         trial.done.add(job)
       })
