@@ -180,7 +180,7 @@ async function followRecipe(fleet: Fleet, { language, command, placeholder, job 
   await publish(TOPICS[0]!, 'bad')
   await publishRounds(3)
   await expectAllInOrder()
-  expect(await deadLetters()).toMatchObject({ deadLetters: [{ topic: TOPICS[0], attempts: 3 }] })
+  expect(await deadLetters()).toMatchObject({ deadLetters: [{ message: { topic: TOPICS[0] }, attempts: 3 }] })
   for (const output of workers.crashes.splice(0)) expect(output).toContain('Error: bad job')
 
   // A corrected worker on each node, of which one dies.
