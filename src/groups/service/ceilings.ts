@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { GroupSettings } from '../../base/group-settings.ts'
 import { parseOption } from '../../base/option-value.ts'
-import type { TenantSettings } from '../../tenant/index.ts'
+import type { TenantSettings } from '../../tenant/settings.ts'
 import { GROUP_OPTIONS } from '../definition.ts'
 
 const CEILINGS = [
