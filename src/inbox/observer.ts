@@ -370,6 +370,8 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       case 'assigned':
         for (const feed of this.groups.get(effect.name) ?? []) {
           if (feed.member.inbox === effect.member && feed.member.connection === effect.connection) {
+            // Only a local replica gives a time. The leader's updates can still arrive after that has replaced it.
+            if (nowMs === undefined && !feed.remote) continue
             feed.assigned(effect.entry, nowMs)
             this.#scheduler!.touch(feed)
           }

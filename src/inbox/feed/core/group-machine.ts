@@ -321,8 +321,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.#proposals--
     if (this.isClosed) return
     if (error !== null) return this.outbox.push({ type: 'retry', proposal, error })
-    this.#listing.responded(proposal.command)
-    if (typeof response === 'object' && response?.type === 'opened') this.#opened(response)
+    if (typeof response === 'object' && response?.type === 'opened') this.#opened(proposal, response)
     else if (response === 'conflict') this.lost('taken-over', nowMs)
     else if (response === 'edited') this.lost(response, nowMs)
     else if (response === 'quota') this.lost('removed', nowMs)
@@ -332,7 +331,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     }
   }
 
-  #opened(response: OpenedResponse): void {
+  #opened({ command }: Proposal, response: OpenedResponse): void {
+    this.#listing.responded(command, response)
     // The `member-close` of a silent member follows this command in the log.
     if (this.#state === 'silent') return
     if (this.#state === 'opening') this.#become('open')
@@ -347,10 +347,13 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   }
 
   /** Takes the remaining entries of an `opened` effect. */
-  listed({ owed, listedAtMs }: OpenedResponse, nowMs: number): void {
+  listed({ owed }: OpenedResponse, nowMs: number): void {
     if (!this.isOnline) return
     for (const entry of owed) this.#add(entry, nowMs)
-    for (const { entry, atMs } of this.#listing.listed(listedAtMs)) this.assigned(entry, atMs, nowMs)
+    for (const { entry, atMs } of this.#listing.takeEarly()) {
+      // If one of them requests another list, that covers the rest.
+      if (!this.#listing.isPending) this.assigned(entry, atMs, nowMs)
+    }
     this.#batch.release()
     if (this.#acknowledged.length > 0) this.outbox.wantsTick = true
   }
@@ -359,7 +362,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
 
   /** @param atMs the time of the log entry, or infinity if the assignment comes from another node */
   assigned(entry: FeedEntry, atMs: number, nowMs: number): void {
-    if (!this.isClosed && this.#listing.admits(entry, atMs)) this.#add(entry, nowMs)
+    if (this.isClosed) return
+    const kind = this.#listing.classify(entry, atMs)
+    if (kind === 'new') this.#add(entry, nowMs)
+    else if (kind === 'ambiguous' && this.#state === 'open' && !this.#assigned.has(entry.sequence)) this.resync(nowMs)
   }
 
   #add(entry: FeedEntry, nowMs: number): void {
