@@ -1,4 +1,4 @@
-import { beforeEach, expect, test } from 'vitest'
+import { beforeEach, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { InboxId } from '../../../src/base/ids.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
@@ -467,3 +467,28 @@ test.each([false, true])(
     expect([client.lostBy, client.seen]).toEqual([null, numbers(3)])
   },
 )
+
+test('a member gets no duplicate when a new replica on its node replays the log', async () => {
+  const group: GroupKey = { tenant: TENANT, group: 'g', filter: 'f', ordered: false }
+  const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
+  const owner = await apart.attach('c')
+  const { inbox, incarnation } = await apart.mqttNode.joinGroup(group, owner, options, LIMITS)
+  const target = { inbox, incarnation, qos: 1, retain: false, subscriptionIds: [] } as const
+  const member = Object.assign(new Client(), { auto: true })
+  member.feed = apart.mqttNode.openGroup(group, owner, { isClient: true, ...OPTIONS }, member)
+  await apart.settle()
+  const log = vi.spyOn(apart.store.observer, 'applied')
+  await apart.store.insert('a', [target])
+  await apart.settle()
+  // The leader still sends updates, because the request to stop them is delayed.
+  const deliver = apart.links.hold()
+  const [range, { reader }] = log.mock.calls[0]!
+  apart.observer.opened(range, reader)
+  await apart.pass(200)
+  await apart.store.insert('b', [target])
+  deliver()
+  await apart.pass(300)
+  for (const [each, applied] of [...log.mock.calls]) apart.observer.applied(each, { ...applied, leader: false })
+  await apart.pass(200)
+  expect(member.seen).toEqual(['a', 'b'])
+})

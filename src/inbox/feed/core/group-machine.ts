@@ -518,7 +518,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (error !== null && !this.isClosed) return this.outbox.push({ type: 'retry', proposal, error })
     // A clean session needs no record of its PUBREC, because the entry is deleted when the member leaves.
     const failure = response === 'conflict' && !this.#isTransient ? conflict(this.#config.owner) : error
-    this.outbox.push({ type: 'receipt', proposal, error: this.#state === 'left' ? null : failure })
+    // The group also refuses a silent member until it has opened again. If it was taken over, that command shows it.
+    if (failure !== null && !this.isOnline && !this.isClosed)
+      this.outbox.push({ type: 'retry', proposal, error: failure })
+    else this.outbox.push({ type: 'receipt', proposal, error: this.#state === 'left' ? null : failure })
   }
 
   // Trimming
