@@ -37,6 +37,13 @@ describe('the source tree', () => {
     expect(checkCycles(new Map(code.map((path) => [path, readFileSync(path, 'utf8')])))).toEqual([])
   })
 
+  test("the feeds' machines reach no clock, scheduler or range client", () => {
+    const allowed =
+      /^\.\/|\/store\/|\/base\/(?!clock|scheduler|logging|io\/)|^\.\.\/\.\.\/(contract|errors|features)\.ts$/
+    const imports = filesOf('src/inbox/feed/core').flatMap((path) => importsOf(readFileSync(path, 'utf8')))
+    expect(imports.filter((specifier) => !allowed.test(specifier))).toEqual([])
+  })
+
   test('src has no JavaScript files', () => {
     expect(sources.filter((path) => /\.[cm]?js$/.test(path))).toEqual([])
   })

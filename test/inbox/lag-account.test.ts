@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { LagAccount } from '../../src/inbox/feed/lag-account.ts'
+import { LagAccount } from '../../src/inbox/feed/core/lag-account.ts'
 
 /** A client with a window of 1, on a node that is sampled every 10 ms while 2,000 messages a second arrive. */
 function setup() {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { InboxId } from '../../src/base/ids.ts'
 import type { SessionHandle } from '../../src/inbox/contract.ts'
-import { ReadAheadBudget } from '../../src/inbox/feed/read-ahead.ts'
+import { ReadAheadBudget } from '../../src/inbox/feed/core/read-ahead.ts'
 import { QueueReadScheduler } from '../../src/inbox/feed/read-scheduler.ts'
 import type { FeedScheduler } from '../../src/inbox/feed/scheduler.ts'
 import { type Grown, SessionFeed } from '../../src/inbox/feed/session-feed.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { AckTimeout } from '../../src/inbox/feed/ack-timeout.ts'
-import { Consumer } from '../../src/inbox/feed/consumer.ts'
+import { AckTimeout } from '../../src/inbox/feed/core/ack-timeout.ts'
+import { Consumer } from '../../src/inbox/feed/core/consumer.ts'
 import { onCommand } from './bugs.ts'
 import { type ConsumerRunOptions, runConsumers } from './drop-check.ts'
 

@@ -3,7 +3,7 @@ import type { Feed, FeedEntry, FeedOptions, FeedSink, SessionHandle } from '../c
 import type { OpenedResponse } from '../store/command.ts'
 import { partitionOfSequence, partitionStart, sequenceBase } from '../store/partitions.ts'
 import { isTransientMember, nameOf } from '../store/schema.ts'
-import { Consumer, type SharedWindow } from './consumer.ts'
+import { Consumer, type SharedWindow } from './core/consumer.ts'
 import { GroupFeed, type Membership } from './group-feed.ts'
 import type { PacketIdBarrier } from './packet-id-barrier.ts'
 import type { FeedScheduler } from './scheduler.ts'

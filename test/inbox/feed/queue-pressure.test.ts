@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { QueuePressure } from '../../../src/inbox/feed/queue-pressure.ts'
+import { QueuePressure } from '../../../src/inbox/feed/core/queue-pressure.ts'
 
 const LIMIT = 1_000
 const load = (tail: number, messages: number) => ({ tail, messages, fill: messages / LIMIT, hasSpareMember: false })

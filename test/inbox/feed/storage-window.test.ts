@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { StorageWindow } from '../../../src/inbox/feed/storage-window.ts'
+import { StorageWindow } from '../../../src/inbox/feed/core/storage-window.ts'
 
 test.each([
   [0, 1_016],

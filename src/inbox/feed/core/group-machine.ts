@@ -30,9 +30,9 @@ import type {
 import type { FailureReason } from '../../store/failure-record.ts'
 import { forMember } from '../../store/group-entries.ts'
 import { isOrderedGroup, isTransientMember, nameOf } from '../../store/schema.ts'
-import { NO_TIMEOUT } from '../ack-timeout.ts'
-import type { Consumer } from '../consumer.ts'
+import { NO_TIMEOUT } from './ack-timeout.ts'
 import { Bindings } from './bindings.ts'
+import type { Consumer } from './consumer.ts'
 import { type LossReason, Outbox, type Proposal, type Timer } from './effects.ts'
 import { Listing } from './listing.ts'
 import {

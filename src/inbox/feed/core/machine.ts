@@ -3,8 +3,8 @@ import type { Gate } from '../../../base/feature-gates.ts'
 import { type Message, remainingExpirySeconds } from '../../../base/message.ts'
 import type { FeedEntry, FeedOptions } from '../../contract.ts'
 import type { Response } from '../../store/command.ts'
-import type { ReadAheadBudget } from '../read-ahead.ts'
 import type { LossReason, Outbox, Proposal, Timer } from './effects.ts'
+import type { ReadAheadBudget } from './read-ahead.ts'
 
 /** The options that a machine may read. The others have side effects, so only the driver calls them. */
 export type FeedSettings = Omit<FeedOptions, 'blocked' | 'denied' | 'absent' | 'packetIds'>

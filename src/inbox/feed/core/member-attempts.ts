@@ -6,7 +6,7 @@
  */
 import type { FeedEntry } from '../../contract.ts'
 import type { FailedDelivery } from '../../store/command.ts'
-import { NO_TIMEOUT } from '../ack-timeout.ts'
+import { NO_TIMEOUT } from './ack-timeout.ts'
 import type { Isolation, Participant } from './isolation.ts'
 
 /** A silent client is disconnected after this many timeouts in a row that are no attempt of any job. */

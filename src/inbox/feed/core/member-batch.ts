@@ -1,6 +1,6 @@
 import type { FeedEntry } from '../../contract.ts'
-import { HeldQos0 } from '../../held-qos0.ts'
 import type { Outbox } from './effects.ts'
+import { HeldQos0 } from './held-qos0.ts'
 
 /**
  * Maximum time in ms that a QoS 0 message waits for an earlier queued message to be delivered. The wait is bounded

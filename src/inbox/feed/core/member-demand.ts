@@ -1,10 +1,10 @@
 import { DELIVERY_WINDOWS } from '../../features.ts'
 import type { MemberDemand } from '../../store/command.ts'
 import { ASSIGN_MAX } from '../../store/group-entries.ts'
-import { AckTimeout } from '../ack-timeout.ts'
-import type { Consumer } from '../consumer.ts'
-import { MemberWindow } from '../member-window.ts'
+import { AckTimeout } from './ack-timeout.ts'
+import type { Consumer } from './consumer.ts'
 import type { FeedEnvironment, FeedSettings } from './machine.ts'
+import { MemberWindow } from './member-window.ts'
 
 /**
  * The number of acknowledged messages at which they are deleted from the queue without waiting for the timer, unless

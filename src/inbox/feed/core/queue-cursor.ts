@@ -1,7 +1,7 @@
 import type { InboxQueryResult } from '../../store/command.ts'
 import { decodeEntry, packetIdOf } from '../../store/queue-entry-codec.ts'
-import type { ReadAheadBudget, SizedEntry } from '../read-ahead.ts'
-import { SessionBuffer } from '../session-buffer.ts'
+import type { ReadAheadBudget, SizedEntry } from './read-ahead.ts'
+import { SessionBuffer } from './session-buffer.ts'
 
 type QueuePosition = Extract<InboxQueryResult, { type: 'feed' }>
 

@@ -18,14 +18,12 @@ import { STALL_MS } from '../../../base/client-activity.ts'
 import type { FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
 import { DELIVERY_WINDOWS } from '../../features.ts'
-import { HeldQos0 } from '../../held-qos0.ts'
 import type { Fenced, InboxQueryResult, TrimCommand } from '../../store/command.ts'
 import { keyOf } from '../../store/schema.ts'
 import { FIRST_WINDOW, reservableOf } from '../../store/session.ts'
-import { LagAccount } from '../lag-account.ts'
-import { ENTRY_BYTES, type SizedEntry } from '../read-ahead.ts'
-import { STORAGE_WINDOW_MAX } from '../storage-window.ts'
 import { type LossReason, Outbox, type Proposal, type Timer } from './effects.ts'
+import { HeldQos0 } from './held-qos0.ts'
+import { LagAccount } from './lag-account.ts'
 import {
   type FeedEnvironment,
   type FeedMachine,
@@ -36,7 +34,9 @@ import {
   transition,
 } from './machine.ts'
 import { QueueCursor } from './queue-cursor.ts'
+import { ENTRY_BYTES, type SizedEntry } from './read-ahead.ts'
 import { SentEntries } from './sent-entries.ts'
+import { STORAGE_WINDOW_MAX } from './storage-window.ts'
 
 /** Maximum number of entries and of bytes in one read from a session's stored queue. */
 const PAGE_ENTRIES = 1_024

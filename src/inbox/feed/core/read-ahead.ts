@@ -1,5 +1,5 @@
-import { Fifo } from '../../base/fifo.ts'
-import type { FeedEntry } from '../contract.ts'
+import { Fifo } from '../../../base/fifo.ts'
+import type { FeedEntry } from '../../contract.ts'
 
 /** Memory for the entries that all feeds of a process hold ahead of their consumers, and for those of one feed. */
 const BUDGET_BYTES = 64 * 1024 * 1024

@@ -1,5 +1,5 @@
-import { Fifo } from '../base/fifo.ts'
-import type { FeedEntry } from './contract.ts'
+import { Fifo } from '../../../base/fifo.ts'
+import type { FeedEntry } from '../../contract.ts'
 
 /** Approximate bytes of memory of a waiting QoS 0 message, without its payload. */
 const ENTRY_BYTES = 300
