@@ -632,6 +632,10 @@ describe('an ordered group', () => {
     a.client.feed.acknowledge(1)
     await team.world.advance(100)
     await team.put('5', 1, publisher)
+    // The key returns only once the other member has finished its messages.
+    expect(payloads(a)).toEqual(['1', '2'])
+    for (const { sequence } of b.client.got) b.client.feed.acknowledge(sequence)
+    await team.world.advance(100)
     expect([payloads(a), payloads(b)]).toEqual([
       ['1', '2', '5'],
       ['1', '2', '3', '4'],
@@ -768,4 +772,21 @@ describe.each([GROUP, ORDERED])('a message that a member may not receive (ordere
     expect(dropped).toHaveLength(1)
     expect(await team.world.inbox.queued({ tenant: TENANT, inbox: team.target!.inbox })).toMatchObject({ messages: 0 })
   })
+})
+
+test('a connected member turns on the key handover when its gate opens', async () => {
+  const team = new Team(ORDERED)
+  team.world.openGates.delete('key-handover')
+  const a = await team.join('a', { isClient: true })
+  const b = await team.join('b', { isClient: true, packetIds: { take: () => 40_000, free: () => {} } })
+  const [ofA, ofB] = ['a', 'b'].map((member) => publisherOf(member, ['a', 'b']))
+  await team.put('1', 1, ofA)
+  await team.put('2', 2, ofB)
+  team.world.openGates.add('key-handover')
+  a.client.feed.acknowledge(1)
+  await team.world.advance(100)
+  b.client.feed.close()
+  await team.put('3', 2, ofB)
+  await team.put('4', 1, ofA)
+  expect([payloads(a), payloads(b)]).toEqual([['1', '4'], ['2']])
 })

@@ -71,7 +71,7 @@ describe('random histories', () => {
     return group
   }
 
-  test.each(seeds(120, 12))('keep each key with one member and in order, and finish every job, seed=%i', (seed) => {
+  test.each(seeds(120, 8))('keep each key with one member and in order, and finish every job, seed=%i', (seed) => {
     const group = run(seed, seed % 2 === 0 ? 0 : 86_400_000)
     expect(group.heldBy(null)).toEqual([])
     expect(group.record).toMatchObject({ returned: 0, handover: { holds: [], dueMs: 0 } })

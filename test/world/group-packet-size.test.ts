@@ -1,8 +1,10 @@
 /** A group's message that exceeds the Maximum Packet Size of some members, on three simulated nodes. */
 import type { QoS } from 'mqtt-packet'
 import { beforeAll, describe, expect, test } from 'vitest'
+import { DeadLetterAdmin } from '../../src/admin/queues/dead-letter-admin.ts'
+import type { TenantId } from '../../src/base/ids.ts'
 import { ConsumerTrial } from './consumer-trial.ts'
-import { connected, type ScriptedClient } from './scripted-client.ts'
+import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
 
 let trial: ConsumerTrial
 let groups = 0
@@ -35,7 +37,7 @@ describe.each([
     await trial.wait(200)
     const drops: string[] = []
     it.onEvent = (_, event) => {
-      if (event.type === 'message.dropped') drops.push(event.reason)
+      if (event.type === 'message.dropped') drops.push(event.detail.reason)
     }
     for (const payload of [100, 101, 100].map((bytes) => 'x'.repeat(bytes))) {
       for (const publisher of publishers) {
@@ -58,3 +60,20 @@ test('large and small jobs of an ordered group keep their order', async () => {
   expect([trial.done.size, trial.disorder()]).toEqual([104, []])
   expect(small.done.length).toBeGreaterThan(0)
 })
+
+test.each(['none', 'publisher'])(
+  'a declared group with the key %s keeps a job that fits no member',
+  async (orderKey) => {
+    const { world } = trial.it
+    const { parts } = trial.leader.node!.services
+    const group = { tenant: TENANT as TenantId, group: orderKey, filter: orderKey, ordered: false }
+    await world.resolve(parts.groups.create(group.tenant, orderKey, { filter: orderKey, orderKey }))
+    const member = await connected(trial.it, trial.follower, { id: orderKey, properties: { maximumPacketSize: 100 } })
+    await world.resolve(member.subscribe(`$share/${orderKey}/${orderKey}`))
+    for (const payload of ['x'.repeat(100), 'small']) await world.resolve(publishers[0]!.publish(orderKey, payload))
+    await trial.wait(300)
+    const admin = new DeadLetterAdmin(parts.inbox.deadLetters, world.clock)
+    const { deadLetters } = await world.resolve(admin.list(group, { after: 0, limit: 10 }, false))
+    expect([member.got, deadLetters]).toMatchObject([['small'], [{ sequence: 1, reason: 'too-large' }]])
+  },
+)

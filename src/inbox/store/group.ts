@@ -369,9 +369,11 @@ export function bind(txn: InboxTxn, command: Extract<Command, { type: 'member-bi
   if (found === null) return 'conflict'
   const { opened, member } = found
   const assignments = assignmentsOf(opened, member)
-  if (assignments.packetId(command.sequence) === undefined) return 'none'
+  const boundTo = assignments.packetId(command.sequence)
+  if (boundTo === undefined) return 'none'
   // The release deletes the message, but many clients process it only after the PUBREL, so its key must stay known.
-  const keepsKey = command.released && opened.group.handover !== undefined
+  const isRepeat = boundTo > 0 && boundTo === command.packetId
+  const keepsKey = (command.released || isRepeat) && opened.group.handover !== undefined
   const keyHash = keepsKey ? assignedKeyHash(txn, opened, member, command.sequence) : undefined
   assignments.bind(command.sequence, command.packetId, keyHash)
   if (command.released) txn.releaseEntry(opened.inbox, opened.queue, command.sequence)
