@@ -72,7 +72,8 @@ export class ClientWindow {
     this.#probed = 0
     const timed = this.#timed?.get(id)
     if (timed === undefined) return
-    this.#timed = null
+    // Only the messages of a much larger window, as after a probe, can still show something new.
+    for (const [other, each] of this.#timed!) if (each.inFlight < 2 * timed.inFlight) this.#timed!.delete(other)
     const latencyMs = Math.max(1, nowMs - timed.sentMs)
     // If even the smallest window has this latency, the jobs have become longer.
     this.#jobMs = timed.inFlight <= LIMIT_MIN ? latencyMs : Math.min(this.#jobMs, latencyMs)
@@ -86,11 +87,11 @@ export class ClientWindow {
     const { firstProbeMs, stepMs, step, probeMs } = this.opening
     const silenceMs = this.activity.silenceMs(nowMs)
     const isNew = this.#jobMs === null
-    const isOpening = isNew && inFlight < BATCH_LIMIT
-    const usualMs = Math.max(probeMs, 2 * Math.min(this.activity.stallMs, JOB_MS_MAX))
+    const isOpening = isNew && this.limit < BATCH_LIMIT
+    const usualMs = Math.max(probeMs, 2 * Math.min(Math.max(this.activity.stallMs, this.#jobMs ?? 0), JOB_MS_MAX))
     if (silenceMs < (isNew ? firstProbeMs : usualMs)) return
     if (nowMs - this.#probedMs < (isOpening ? stepMs : silenceMs / 2)) return
-    this.#probed = isOpening ? Math.min(step * inFlight, BATCH_LIMIT) : 2 * inFlight
+    this.#probed = isOpening ? Math.min(step * this.limit, BATCH_LIMIT) : 2 * this.limit
     this.#probedMs = nowMs
   }
 

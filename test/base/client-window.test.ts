@@ -26,7 +26,7 @@ function run({ lanes, jobMs, batch = 1, opening }: Model) {
       for (const each of finished.splice(0)) window.acknowledged(each, sentMs.length - acknowledged++, nowMs)
     }
     window.probe(sentMs.length - acknowledged, nowMs)
-    while (sentMs.length - acknowledged < window.limit)
+    while (sentMs.length - acknowledged < Math.min(window.limit, 32_766))
       window.sent(sentMs.length, sentMs.push(nowMs) - acknowledged, nowMs)
     for (; busy < lanes && started < sentMs.length; busy++) {
       const atMs = nowMs + 10 * Math.ceil(jobMs(nowMs) / 10)
@@ -76,5 +76,5 @@ test("a batch is recognized although Nagle's algorithm delays all but its first 
   window.probe(32, 600)
   for (let id = 33; id <= window.limit; id++) window.sent(id, id, 600)
   for (let id = 1; id <= 1_000; id++) window.acknowledged(id, 1_025 - id, id === 1 ? 610 : 650)
-  expect([window.limit, window.activity.isBatching]).toEqual([1_024, true])
+  expect([window.activity.batch, window.activity.isBatching]).toEqual([1_024, true])
 })

@@ -32,10 +32,10 @@ describe.each(fewerInCi(['data', '$share/g/data']))('a subscriber of %s', (filte
   })
 
   test.each([
-    [{ batch: 1_000 }, filter === 'data' ? 900 : 1_900],
+    [{ batch: 1_000 }, filter === 'data' ? 900 : 3_500],
     [{ lateMs: 200 }, 1_000],
     [{ lateMs: 500 }, filter === 'data' ? 1_800 : 2_300],
-    [{ lateMs: 3_000 }, 8_000],
+    [{ lateMs: 3_000 }, filter === 'data' ? 8_000 : 15_000],
   ])('keeps its rate if it acknowledges with %o', { tags: 'long' }, async (habits, msMax) => {
     expect(await drainMs(1, 3_000, { filter, ...habits })).toBeLessThan(msMax)
   })

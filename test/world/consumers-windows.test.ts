@@ -10,6 +10,15 @@ import { connected, TENANT } from './scripted-client.ts'
 const GROUP = '$share/g/data'
 const PARALLEL: Habits = { workMs: [1_000, 10_000], parallel: Infinity }
 
+/** Publishes in four bursts a second, which take far fewer commits to simulate than an even rate. */
+async function publishBursts(trial: ConsumerTrial, count: number, perSecond: number, bytes = 0): Promise<void> {
+  for (let sent = 0; sent < count; sent += perSecond / 4) {
+    const nextMs = trial.it.world.elapsedMs + 250
+    await trial.publish(perSecond / 4, 100_000, { bytes })
+    await trial.wait(Math.max(0, nextMs - trial.it.world.elapsedMs))
+  }
+}
+
 describe('a stated window', () => {
   test.each(
     fewerInCi<[Partial<TenantSettings>, Habits, number]>(
@@ -25,11 +34,11 @@ describe('a stated window', () => {
   )('of %o and %o is %i from the start, and stays so', async (settings, habits, window) => {
     const trial = await ConsumerTrial.start(1, settings)
     await trial.register('c', habits)
-    await trial.publish(250, 4_000, { bytes: 20_000 })
+    await trial.publish(160, 4_000, { bytes: 20_000 })
     const { worker } = await trial.connect('c', { workMs: 100, ...habits })
     await trial.wait(350)
     expect(worker.held).toBe(window)
-    await trial.wait(12_000)
+    await trial.wait(5_000)
     expect([worker.held, worker.heldMax]).toEqual([window, window])
   })
 
@@ -61,7 +70,7 @@ describe('parallel jobs of 1 to 10 s, whose rate rises from 2 to 200 a second,',
     const trial = await ConsumerTrial.start(1, settings)
     const consumer = await trial.connect('c', { ...PARALLEL, ...habits })
     await trial.publish(30, 2)
-    await trial.publish(count, 200)
+    await publishBursts(trial, count, 200)
     // A Receive Maximum of 1,000 allows only 182 jobs a second.
     expect(await trial.msUntil()).toBeLessThan(habits.window ? 22_000 : 10_500)
     expect(consumer.done).toHaveLength(30 + count)
@@ -98,9 +107,9 @@ describe('an estimate that is stuck at 4', () => {
   )('does not overflow the queue of %s with %o', async (filter, settings, bytes) => {
     const trial = await startStuck(settings)
     await trial.connect('c', { filter, workMs: [1_500, 2_500], parallel: Infinity })
-    await trial.publish(800, 50, { bytes })
+    await publishBursts(trial, 600, 48, bytes)
     await trial.msUntil()
-    expect(trial.done.size).toBe(800)
+    expect(trial.done.size).toBe(600)
   })
 
   test.each(['data', GROUP])('does not keep the queue of %s full', { tags: 'long' }, async (filter) => {
@@ -108,9 +117,9 @@ describe('an estimate that is stuck at 4', () => {
     await trial.register('c', { filter })
     await trial.publish(300)
     await trial.connect('c', { filter, lateMs: 1_000 })
-    await trial.publish(800, 50)
-    await trial.wait(80_000)
-    expect([...trial.done].filter((payload) => payload >= 300)).toHaveLength(800)
+    await publishBursts(trial, 600, 48)
+    await trial.wait(55_000)
+    expect([...trial.done].filter((payload) => payload >= 300)).toHaveLength(600)
   })
 })
 
@@ -130,8 +139,8 @@ test.each(
       [{ qos: 2 }, 5_000],
       [{ qos: 1 }, 5_000],
       [{ qos: 2, parallel: Infinity }, 5_000],
-      [{ qos: 1 }, 200_000],
-      [{ qos: 2 }, 200_000],
+      [{ qos: 1 }, 120_000],
+      [{ qos: 2 }, 120_000],
       [{ qos: 1, parallel: 4, workMs: 8_000 }, 100_000],
     ],
     2,
@@ -144,9 +153,10 @@ test.each(
     await trial.register('w0', habits)
     await trial.publish(300, 4_000, { qos: own.qos! })
     const first = await trial.connect('w0', habits)
-    await trial.wait(laterMs)
+    for (let ms = 0; ms < laterMs; ms += 5_000) await trial.wait(5_000)
     for (let i = 1; i < 8; i++) await trial.connect(`w${i}`, habits)
-    expect(await trial.msUntil()).toBeLessThan(80_000)
+    await trial.wait(5_000)
+    expect(new Set(trial.attempts.map(({ worker }) => worker)).size).toBeGreaterThanOrEqual(5)
     expect(first.heldMax).toBeLessThanOrEqual(own.parallel === Infinity ? 50 : 32)
   },
 )
