@@ -171,6 +171,25 @@ test("a node's file declares a group, but neither drops its backlog nor brings i
   expect(errors).toEqual(Array(3).fill(expect.stringContaining('Cannot apply a group definition')))
 })
 
+test("a group's messages count against the storage quota until it is deleted", { tags: 'long' }, async () => {
+  const cluster = await GroupCluster.start({ persistentSessionBytesMax: 100_000 })
+  const { trial } = cluster
+  for (const { node } of trial.it.up) node!.quotas.start()
+  await cluster.create()
+  const client = await connected(trial.it, trial.leader, { id: 'sensor' })
+  const payload = 'x'.repeat(10_000)
+  for (let i = 0; i < 15; i++) {
+    void client.publish('data', payload, { qos: 0 })
+    await trial.wait(1_000)
+  }
+  expect([9, 10]).toContain(await cluster.queued())
+  expect((await cluster.run(client.publish('data', payload))).code).toBe(0x97)
+  await cluster.delete()
+  await cluster.create()
+  await trial.wait(2_000)
+  expect((await cluster.run(client.publish('data', payload))).code).toBe(0)
+})
+
 test('a tenant has at most 100 declared groups', { tags: 'long' }, async () => {
   const cluster = await GroupCluster.start()
   for (let i = 0; i < 100; i++) await cluster.run(cluster.parts.groups.create(TENANT, `g${i}`, { filter: 'a' }))
