@@ -594,6 +594,35 @@ streams:
   #   # partition. The number cannot be changed later. (an integer from 1 to 64)
   #   partitions: 1
 
+# Declared groups, which collect messages for $share/NAME/FILTER whatever their workers do. They are stored in
+# the cluster at start-up. Removing one from the file deletes no data.
+groups:
+  # One key for each group, such as:
+  # name:
+  #   # Tenant whose messages the group collects.
+  #   tenant: default
+  #   # Topic filter of the messages. Workers subscribe to $share/NAME/FILTER. It cannot be changed later.
+  #   filter:
+  #   # Maximum queued messages. (an integer from 1 to 10000000) If unset: the tenant's groupQueueMessagesMax when
+  #   # the group is created.
+  #   messagesMax:
+  #   # Maximum size of the queued messages. (bytes from 64KiB to 64GiB) If unset: the tenant's groupQueueBytesMax
+  #   # when the group is created.
+  #   bytesMax:
+  #   # What the full queue does: drop its 'oldest' or 'newest' message, or 'refuse' QoS 1 and 2 publishes. (one
+  #   # of oldest, newest, refuse) If unset: the tenant's groupQueueDropPolicy when the group is created.
+  #   dropPolicy:
+  #   # What the group orders by. Messages with one key go to one worker, in order. If unset: none, unless the
+  #   # tenant's settings order the group when it is created.
+  #   orderKey:
+  #   # Maximum unacknowledged messages of one worker. (an integer from 1 to 32766)
+  #   window: 32
+  #   # Time after which an unacknowledged message goes to another worker. Set it above your longest job; 0 = no
+  #   # limit. (an integer from 0 to 86400 seconds)
+  #   ackTimeoutSeconds: 0
+  #   # Failed deliveries after which a message becomes a dead letter; 0 = no limit. (an integer from 0 to 100)
+  #   attemptsMax: 5
+
 # Rules that change, check or react to messages, in their running order. See docs/rules.md.
 #rules: []
 
@@ -662,6 +691,9 @@ tenants:
     # Maximum unacknowledged QoS 1 and 2 messages sent to a client. An MQTT 5 client can lower it with its own
     # Receive Maximum. (an integer from 1 to 65535)
     #sendMaximum: 65535
+    # Unacknowledged messages that a client is sent, like a Receive Maximum, from its next connection. With 0,
+    # its Receive Maximum or the broker's estimate applies. (an integer from 0 to 65535)
+    #sendWindow: 0
     # Maximum publish rate of one client, with bursts of up to one second of messages; 0 = no limit. (an
     # integer from 0 to 1000000 per second)
     #publishesPerSecondMax: 0
@@ -751,8 +783,9 @@ tenants:
     # Maximum shared subscriptions that one message may be delivered to. Above it, a QoS 1 or 2 message is
     # rejected (0x97) and a QoS 0 message is not queued; 0 = no limit. (an integer from 0 to 1000000)
     #groupFanoutMax: 0
-    # Maximum persistent sessions in one shared subscription. Large groups are slow, because the member list
-    # is written with each message; 0 = no limit. (an integer from 0 to 100000)
+    # Maximum persistent sessions in one shared subscription. Idle offline ones make room for new ones, and
+    # join again when they connect. Large groups are slow, because the member list is written with each
+    # message; 0 = no limit. (an integer from 0 to 100000)
     #groupMembersMax: 1000
     # Maximum messages queued for one shared subscription. If only queueMessagesMax is set, that applies. (an
     # integer from 1 to 10000000)
