@@ -16,7 +16,7 @@ async function deadLettersOf({ addresses }: Broker): Promise<DeadLetterView[]> {
   return ((await response.json()) as { deadLetters: DeadLetterView[] }).deadLetters
 }
 
-test('a job that mqtt.js has rejected is restored as a dead letter, once', async () => {
+test('a job that mqtt.js has rejected is restored as a dead letter, once', { tags: 'long' }, async () => {
   const directory = mkdtempSync(join(tmpdir(), 'flockmq-dead-letters-'))
   onTestFinished(() => rmSync(directory, { recursive: true }))
   const start = async (name: string, groups: Record<string, { filter: string }>): Promise<Broker> => {

@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest'
 import { DeadLetterAdmin } from '../../src/admin/queues/dead-letter-admin.ts'
 import type { GroupSettings } from '../../src/base/group-settings.ts'
 import type { TenantId } from '../../src/base/ids.ts'
+import { seeds } from '../sim/seeds.ts'
 import { fewerInCi } from '../suite/long.ts'
 import { ConsumerTrial, type Habits, type TrialConsumer } from './consumer-trial.ts'
 import { checkDisk } from './disks.ts'
@@ -81,6 +82,7 @@ describe('a job that crashes its worker', () => {
       const worker = await trial.connect('w', { filter: FILTER, workMs: 30, parallel: 64, crashesOn: isBad })
       if (start === 0) await world.resolve(worker.client.subscribe('$share/more/other', 1))
       if (start < 2) await world.resolve(worker.ended)
+      await trial.wait(50)
     }
     await trial.msUntil(239)
     expect(await dead()).toEqual([BAD])
@@ -142,7 +144,7 @@ describe('no job becomes a dead letter', () => {
     expect(await dead()).toEqual([])
   })
 
-  test.each(fewerInCi(ORDERS))('when one of two workers crashes on every job: %s', async (orderKey) => {
+  test.each(ORDERS)('when one of two workers crashes on every job: %s', { tags: 'long' }, async (orderKey) => {
     const { trial, dead } = await setUp({ orderKey, window: 2 })
     await trial.connect('sound', { ...WORKER, workMs: 100 })
     trial.supervise(() => 'broken', { ...WORKER, crashesOn: () => true }, 20)
@@ -218,7 +220,7 @@ describe('the acknowledgement timeout', () => {
     expect(await dead()).toEqual([])
   })
 
-  test('disconnects a worker whose Receive Maximum is used up by jobs that timed out', async () => {
+  test('disconnects a worker whose Receive Maximum is used up by jobs that timed out', { tags: 'long' }, async () => {
     const { trial, dead } = await setUp({ ackTimeoutSeconds: 1, attemptsMax: 1 })
     await trial.publish(10, 100)
     const starts = trial.supervise(() => 'w', { ...WORKER, window: 1, omits: isBad })
@@ -227,7 +229,7 @@ describe('the acknowledgement timeout', () => {
     expect(starts).toHaveLength(3)
   })
 
-  test('deletes a dead letter whose acknowledgement arrives late', async () => {
+  test('deletes a dead letter whose acknowledgement arrives late', { tags: 'long' }, async () => {
     const { trial, dead, untilDead } = await setUp({ ackTimeoutSeconds: 1, attemptsMax: 1 })
     await trial.connect('w', { ...WORKER, workMs: 4_000 })
     await trial.publish(1)
@@ -298,3 +300,43 @@ describe('dead letters', () => {
     expect(parts().inbox.stats()).toMatchObject({ queuedMessages: 0, queuedBytes: 0 })
   })
 })
+
+test.each(seeds(12))(
+  'with random workers, exactly the bad jobs become dead letters: seed %i',
+  { tags: 'long' },
+  async (seed) => {
+    const orderKey = ORDERS[seed % 2]!
+    const { trial, world, dead, untilDead, damage } = await setUp({
+      orderKey,
+      ackTimeoutSeconds: 2,
+      window: [32, 4, 1][seed % 3]!,
+    })
+    const { random } = world
+    for (const _ of upTo(seed * 7)) random.float()
+    const bad = upTo(4).map((n) => n * 60 + random.below(60))
+    const pods = upTo(1 + (seed % 5)).map((n) => {
+      const habits: Habits = {
+        filter: FILTER,
+        clean: random.below(2) === 0,
+        machine: trial.it.up[n % 3]!,
+        workMs: [1, 40],
+        parallel: 1 + random.below(4),
+        lateMs: random.below(10),
+        batch: 1 + random.below(3),
+        batchMs: 30,
+        crashesOn: (job) => job === bad[0] || job === bad[2],
+        omits: (job) => job === bad[1] || job === bad[3],
+      }
+      return trial.supervise(() => `w${n}`, habits, 50 + random.below(500))
+    })
+    for (const step of upTo(6)) {
+      await trial.publish(50, 100)
+      if (step === 2) await world.resolve(divide(trial.leader.node!, TENANT, FILTER, 0, 0))
+      pods[random.below(pods.length)]!.at(-1)!.client.leave('cut')
+    }
+    await trial.msUntil(300 - bad.length)
+    await untilDead(bad.length)
+    expect((await dead()).sort((a, b) => a - b)).toEqual(bad)
+    expect(await damage()).toEqual([])
+  },
+)
