@@ -229,6 +229,15 @@ describe('the acknowledgement timeout', () => {
     expect(starts).toHaveLength(3)
   })
 
+  test('ends an omitted job although the next one crashes the worker', async () => {
+    const { trial, dead, untilDead } = await setUp({ ackTimeoutSeconds: 1, attemptsMax: 1 })
+    await trial.publish(3, 100)
+    trial.supervise(() => 'w', { ...WORKER, omits: (job) => job === 0, crashesOn: (job) => job === 1 })
+    await untilDead(2)
+    await trial.msUntil(1)
+    expect(await dead()).toEqual([0, 1])
+  })
+
   test('deletes a dead letter whose acknowledgement arrives late', { tags: 'long' }, async () => {
     const { trial, dead, untilDead } = await setUp({ ackTimeoutSeconds: 1, attemptsMax: 1 })
     await trial.connect('w', { ...WORKER, workMs: 4_000 })

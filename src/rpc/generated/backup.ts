@@ -29,7 +29,7 @@ export interface RecordBlock {
 
 /**
  * One item of a backup. A service may declare further field numbers in its backup stage: 13 is a Definition with
- * the rules of one tenant.
+ * the rules of one tenant, and 14 one with a declared group.
  */
 export interface Record {
   setting: Setting | null

@@ -6,7 +6,7 @@
  *                    └──────────┴──► lifted ──► normal (at the next acknowledgement)
  *
  * A worker that waits for a full batch would never acknowledge, so a silence *lifts* the isolation. A lost connection
- * is then no attempt, and the next isolation of that suspect lasts longer.
+ * may then be due to another job, so the next isolation of that suspect lasts longer.
  */
 
 /** The silence that lifts a suspect's first isolation, its factor for each further failure, and its maximum. */

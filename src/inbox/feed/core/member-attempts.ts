@@ -87,9 +87,16 @@ export class Attempts implements Participant {
     return true
   }
 
-  /** Describes the entries in flight on a connection that was lost. */
+  /**
+   * Describes the entries in flight on a connection that was lost. A suspect that was sent alone a whole timeout ago has
+   * failed even after a lift. Otherwise a crashing job behind it would keep both from ever using an attempt.
+   */
   lost(nowMs: number): FailedDelivery[] {
-    return this.#movable().map((sequence) => this.#describe(sequence, this.#isolation.isAlone(this, sequence), nowMs))
+    return this.#movable().map((sequence) => {
+      const isLate = this.timeoutMs > 0 && nowMs - this.inFlight.get(sequence)! >= this.timeoutMs
+      const wasIsolated = isLate ? this.#isToBlame(sequence) : this.#isolation.isAlone(this, sequence)
+      return this.#describe(sequence, wasIsolated, nowMs)
+    })
   }
 
   /** Removes the entries that have timed out from the window. A silent member of an ordered group loses all of them. */
