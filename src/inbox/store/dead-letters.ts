@@ -7,10 +7,10 @@ import { FAILURE_CLIENT_LENGTH_MAX, type Failure, type FailureReason } from './f
 import { type GroupContext, orderingKeyIn, putReturned } from './group-entries.ts'
 import type { GroupMember } from './group-record.ts'
 import { withFailure } from './queue-entry-codec.ts'
+import { trackStored } from './queue-expiry.ts'
 import type { QueueState } from './records.ts'
 import { isTransientMember, PART_DEAD, partStart, sequenceKey, sequenceOf, transientClientOf } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
-import { trackStored } from './queue-expiry.ts'
 
 /** One command retries or deletes at most this many dead letters, and about this many bytes. */
 const STEP_ENTRIES_MAX = 1_024

@@ -8,7 +8,7 @@ import type { Cursor, Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { ExportPosition, ExportQuery, ExportResult, InboxPart, InboxPosition } from './export-types.ts'
 import { decodeGroup } from './group-record.ts'
-import { isReleased, packetIdOf, qosOf, failureOf, withFailure } from './queue-entry-codec.ts'
+import { failureOf, isReleased, packetIdOf, qosOf, withFailure } from './queue-entry-codec.ts'
 import {
   decodeNumbers,
   decodeQueueState,

@@ -4,7 +4,9 @@ import { connectorInbox } from '../../../base/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../../base/ids.ts'
 import { parseSharedFilter } from '../../../base/topic.ts'
 import {
+  DECLARED_GROUPS,
   encodeEntry,
+  type FailureReason,
   groupInbox,
   hasExpired,
   type InboxKey,
@@ -16,8 +18,6 @@ import {
   type RestoredSession,
   type RestorePart,
   SESSION_OWNERS,
-  DECLARED_GROUPS,
-  type FailureReason,
 } from '../../../inbox/index.ts'
 import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
 import { QUEUE_LIMITS_GATE } from '../../../tenant/index.ts'

@@ -1,7 +1,7 @@
 /** The stages and record types of sessions, and of the queues of shared groups and connectors. */
 import type { QoS } from '../../../base/message.ts'
-import { FAILURE_REASONS } from '../../../inbox/index.ts'
 import { isShared, isValidTopicFilter } from '../../../base/topic.ts'
+import { FAILURE_REASONS } from '../../../inbox/index.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
 import {
   type BackupLimits,
