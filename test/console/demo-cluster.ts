@@ -74,7 +74,7 @@ export class DemoCluster {
       this.api('POST', `/tenants/${tenant}/users`, { name: user, passwordHash: cheapHash(), roles: ['all'] }),
     )
     const login = { clientId, username: `${tenant}/${user}`, password: PASSWORD }
-    // The node may not have received the new user yet.
+    // The node may not have received the new user yet. MQTT 3.x reports that with the codes 4 and 5.
     const client = await repeatIfAllowed(
       () =>
         connectAsync(
@@ -82,7 +82,7 @@ export class DemoCluster {
           { protocolVersion: 5, reconnectPeriod: this.#reconnectMs, ...login, ...rest },
           false,
         ),
-      [0x86, 0x87, 'DISCONNECTED'],
+      [4, 5, 0x86, 0x87, 'DISCONNECTED'],
     )
     client.on('error', () => {})
     this.#clients.push(client)
