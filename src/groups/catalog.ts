@@ -89,7 +89,7 @@ export class GroupCatalog implements GroupAdmin {
   create(tenant: TenantId, name: string, input: unknown): Promise<DeclaredGroup> {
     return this.#store(tenant, name, input, (stored) => {
       if (stored === null) return
-      const text = `Group "${name}" already exists in tenant "${tenant}": change it with \`flockmq groups set\``
+      const text = `Group "${name}" already exists in tenant "${tenant}": change it with \`flockmq groups update\``
       throw new BrokerError('CONFLICT', text)
     })
   }
@@ -153,5 +153,6 @@ export class GroupCatalog implements GroupAdmin {
 }
 
 function notFound(tenant: TenantId, name: string): never {
-  throw new BrokerError('NOT_FOUND', `There is no declared group ${quoted(name)} in tenant "${tenant}"`)
+  const hint = name.startsWith('$share/') ? ': give only the NAME of $share/NAME/FILTER' : ''
+  throw new BrokerError('NOT_FOUND', `There is no declared group ${quoted(name)} in tenant "${tenant}"${hint}`)
 }

@@ -4,7 +4,7 @@ import type { QoS } from '../../src/base/message.ts'
 import type { MetricLabels } from '../../src/base/metrics.ts'
 import { KEPT_MAX } from '../../src/inbox/backlog/backlog-index.ts'
 import { EndedGroups } from '../../src/inbox/backlog/ended-groups.ts'
-import { wholeQueue } from '../../src/inbox/partitions/reports.ts'
+import { declareCommand } from '../../src/inbox/declared-queues.ts'
 import type { SessionFeed } from '../../src/inbox/feed/session-feed.ts'
 import {
   type createInbox,
@@ -14,6 +14,7 @@ import {
   inboxStart,
   type QueueSelection,
 } from '../../src/inbox/index.ts'
+import { wholeQueue } from '../../src/inbox/partitions/reports.ts'
 import { reconcileInboxes } from '../../src/inbox/reconcile/inbox.ts'
 import type { Command } from '../../src/inbox/store/command.ts'
 import { STEP_ENTRIES_MAX } from '../../src/inbox/store/discard.ts'
@@ -322,6 +323,22 @@ describe('problems', () => {
     client.feed.acknowledge(2)
     await world.advance(1_000)
     expect(await troubled()).toEqual([])
+  })
+
+  test("a declared group's workers may take as long as its acknowledgement timeout", async () => {
+    const { world, put, join, troubled } = setUp()
+    const { owner, queue } = await join(group, 'a')
+    const key = inboxStart(TENANT, queue.inbox)
+    const settings = { orderKey: 'none', window: 32, ackTimeoutSeconds: 120, attemptsMax: 5, ...LARGE } as const
+    await world.ranges.mutate(key, declareCommand(key, settings, 1))
+    await put(queue, 'x')
+    await world.advance(60_000)
+    expect(await troubled()).toEqual([GROUP])
+    world.openGroup(group, owner)
+    await world.advance(59_000)
+    expect(await troubled()).toEqual([])
+    await world.advance(1_000)
+    expect(await troubled()).toEqual([GROUP])
   })
 
   test('a group is still stuck after a restart, but not while one of its partitions is consumed', async () => {

@@ -12,9 +12,9 @@ export interface QueueKey {
 }
 
 /** Shows how full a queue is, and names the limit that it will reach first. */
-export function Fill({ queue: { fill, messages, messagesMax, bytesMax } }: { queue: Queue }): VNode {
+export function Fill({ queue: { fill, messages, deadLetters, messagesMax, bytesMax } }: { queue: Queue }): VNode {
   if (fill === null) return <span class="muted">Not stored</span>
-  const limit = fill > messages / messagesMax! ? formatBytes(bytesMax) : formatCount(messagesMax)
+  const limit = fill > (messages + deadLetters) / messagesMax! ? formatBytes(bytesMax) : formatCount(messagesMax)
   return (
     <>
       <span class="nowrap">{`${Math.round(fill * 100)}% of ${limit}`}</span>
