@@ -45,11 +45,12 @@ test('a message in flight cannot overtake a refused one, and the queue accepts a
   expect(await send()).toBe('ok')
 })
 
-test('a node stops probing a full queue that has no publisher', async () => {
-  await fill()
-  world.inbox.fullQueues.add(owner)
+test('a node remembers at most 256 full queues of a tenant that have no publisher', async () => {
+  const owners = await Promise.all(Array.from({ length: 300 }, (_, i) => world.owner(`c${i}`, { limits })))
+  await world.insert('x'.repeat(1_000), owners)
+  for (const each of owners) world.inbox.fullQueues.add(each)
   await world.advance(61_000)
-  expect(world.inbox.fullQueues.size).toBe(0)
+  expect(owners.filter((each) => world.inbox.fullQueues.has(each))).toHaveLength(256)
 })
 
 test('a large message and its copies are stored whole, and a lower limit drops nothing', async () => {

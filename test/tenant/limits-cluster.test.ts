@@ -36,7 +36,7 @@ async function tenantWith(settings: object, limits: object = {}) {
     const response = await fetch(`${nodes[node]!.api}/api/v1/tenants/${name}/${path}`, { method, ...content })
     const text = await response.text()
     if (!response.ok) throw new Error(text)
-    return path.startsWith('user-export') ? text : JSON.parse(text)
+    return path.startsWith('user-export') || text === '' ? text : JSON.parse(text)
   }
   const connect = async (options: IClientOptions = {}, node = 0) => {
     const login = { username: `${name}/u`, password: 'secret', protocolVersion: 5, reconnectPeriod: 0 } as const
@@ -137,6 +137,25 @@ test("a role's new limits reach a connected client and its queue", async () => {
   expect(await fill(await connect())).toHaveLength(5)
 })
 
+test('an offline session follows its role and its user, and stops refusing when the user is deleted', async () => {
+  const { api, connect, subscribeOffline } = await tenantWith({}, { queueDropPolicy: 'refuse' })
+  await api('POST', 'users', { name: 'p', passwordHash })
+  await api('PUT', 'roles/default', { limits: { queueMessagesMax: 3 } })
+  await subscribeOffline()
+  const publisher = await connect({ username: `t${tenants}/p` })
+  const accepted = () => until('a publish is accepted', () => publisher.publishAsync('t', 'x', { qos: 1 }))
+  expect(await fill(publisher)).toHaveLength(3)
+  await api('PUT', 'roles/default', { limits: { queueMessagesMax: 6 } })
+  await accepted()
+  expect(await fill(publisher)).toHaveLength(2)
+  await api('PUT', 'users/u', { limits: { ...REFUSING, queueMessagesMax: 10 } })
+  await accepted()
+  expect(await fill(publisher)).toHaveLength(3)
+  await api('DELETE', 'users/u')
+  await accepted()
+  expect(await api('GET', 'sessions/consumer')).toMatchObject({ queuedMessages: 11 })
+})
+
 test('a group whose members are offline gets new limits', async () => {
   const { api, connect, subscribeOffline } = await tenantWith({}, { queueMessagesMax: 1 })
   await subscribeOffline('$share/g/t')
@@ -195,7 +214,7 @@ test.concurrent.each([1, 2] as const)(
     await Promise.all([client, watcher].map((each) => each.subscribeAsync('t', { qos })))
     await Promise.all(numbers(14).map((each) => client.publishAsync('t', each, { qos })))
     for (const { got } of [client, watcher]) {
-      await until(() => expect(qos === 2 ? got : [...new Set(got)]).toEqual(numbers(14)))
+      await until(() => expect(got).toEqual(numbers(14)))
     }
   },
 )
