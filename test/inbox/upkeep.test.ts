@@ -194,7 +194,7 @@ describe('a review of the limits', () => {
   })
 })
 
-test('admitted messages end at the reserve', async () => {
+test('admitted messages end at the reserve', { tags: 'long' }, async () => {
   await create('session', { bytesMax: 1_000, dropPolicy: 'refuse' })
   await world.insert('x'.repeat(64 * 1024 * 1024 + 950), [target])
   expect(await send(2)).toEqual(['ok', 'full'])

@@ -143,7 +143,7 @@ test('an offline session follows its role and its user, and stops refusing when 
   await api('PUT', 'roles/default', { limits: { queueMessagesMax: 3 } })
   await subscribeOffline()
   const publisher = await connect({ username: `t${tenants}/p` })
-  const accepted = () => until('a publish is accepted', () => publisher.publishAsync('t', 'x', { qos: 1 }))
+  const accepted = () => until(() => publisher.publishAsync('t', 'x', { qos: 1 }))
   expect(await fill(publisher)).toHaveLength(3)
   await api('PUT', 'roles/default', { limits: { queueMessagesMax: 6 } })
   await accepted()

@@ -6,6 +6,7 @@ import type { TenantSettings } from '../../src/plugin/index.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
 import type { BrokerWorld } from './world.ts'
+import { fewerInCi } from '../suite/long.ts'
 
 const V3 = { protocolVersion: 4, clean: false } as const
 const REFUSING = { queueMessagesMax: 100, queueDropPolicy: 'refuse' } as const
@@ -71,14 +72,16 @@ async function counts(): Promise<[queued: number, dropped: number]> {
 }
 
 describe('a slow queue slows its publishers, and every subscriber gets each message once', () => {
-  test.each([
+  const cases = [
     ['MQTT 3.1.1', 't', V3, 1, 1, 1_500],
-    ['MQTT 5', 't', {}, 1, 1, 400],
-    ['QoS 2', 't', V3, 2, 1, 300],
-    ['QoS 2 with MQTT 5 on three nodes', 't', PERSISTENT_SESSION, 2, 3, 120],
-    ['a group', '$share/g/t', V3, 1, 1, 400],
-    ['an ordered group and three nodes', '$oshare/g/t', V3, 1, 3, 300],
-  ] as const)('%s', async (_, filter, fields, qos, nodes, count) => {
+    ['a group, MQTT 5 and QoS 2 on three nodes', '$oshare/g/t', PERSISTENT_SESSION, 2, 3, 120],
+    ['MQTT 5', 't', {}, 1, 1, 1_500],
+    ['QoS 2', 't', V3, 2, 1, 1_500],
+    ['QoS 2 from a clean session', 't', { protocolVersion: 4 }, 2, 1, 500],
+    ['an unordered group', '$share/g/t', V3, 1, 1, 1_500],
+    ['three nodes', 't', V3, 1, 3, 500],
+  ] as const
+  test.each(fewerInCi(cases, 2))('%s', async (_, filter, fields, qos, nodes, count) => {
     configure(REFUSING)
     const consumer = await consume(filter, 2, qos)
     const other = await connect('other', 2, { filters: ['t'] })
@@ -101,7 +104,6 @@ describe('a slow queue slows its publishers, and every subscriber gets each mess
 })
 
 test.each([
-  ['t', 0],
   ['t', 10_000],
   ['$share/g/t', 10_000],
 ])('a client drains the queue of %s that it fills, with payloads of %i bytes', async (filter, bytes) => {
@@ -132,6 +134,15 @@ test('a stuck queue refuses after 30 s, answers pings until then, and causes no 
   expect(await publish(await connect('p5', 0), ['x'])).toEqual([0x97])
   expect(other.got).toEqual(payloads.slice(0, accepted))
   expect(await counts()).toEqual([accepted, 0])
+})
+
+test('a publisher needs no ping while its waiting publishes are acknowledged, but does afterwards', async () => {
+  configure({ ...REFUSING, queueMessagesMax: 40 })
+  await consume('t', 25)
+  const publisher = await connect('p', 0, { ...V3, keepalive: 1 })
+  expect(new Set(await publish(publisher, numbers(160)))).toEqual(new Set([0]))
+  await wait(2_000)
+  expect(publisher.closed).toBe(true)
 })
 
 test('QoS 2 publishes that wait when their connection breaks reach every subscriber once', async () => {

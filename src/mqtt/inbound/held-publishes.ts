@@ -172,7 +172,7 @@ export class HeldPublishes {
     const context = { dedup, source, sender: () => senderOf(this.#services.auth, identity, client.socket), user }
     const { router, scheduler, inbox } = this.#services
     if (blockedBy !== null && (this.waitingBytes > 0 || inbox.fullQueues.watches(client.tenant))) {
-      this.#acks.waiting = this.#waiting ??= new WaitingPublishes(client, this.#link, this.#acks, router)
+      this.#acks.waiting = this.#waiting ??= new WaitingPublishes(client, this.#link, this.#acks, this.#services)
       this.#waiting.pass({ message, context, blockedBy, done })
     } else router.pass('client', client.tenant, message, context, done)
     // Each held publish ends a run of parsing, so the connection never reaches its own check of the budget.

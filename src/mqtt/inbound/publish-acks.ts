@@ -58,6 +58,8 @@ export type Publisher = Client & {
   readonly session: { readonly lastInputAtMs: number }
   readonly inFlight: number
   consumes(queueOwner: string): boolean
+  /** Restarts the keep-alive interval. */
+  onActivity(nowMs: number): void
 }
 
 /** Acknowledges one client's QoS 1 and 2 publishes in order, and limits how many of them are in flight. */

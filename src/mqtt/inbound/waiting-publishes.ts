@@ -2,7 +2,7 @@ import { QueueFull } from '../../base/errors.ts'
 import { Fifo } from '../../base/fifo.ts'
 import { type Message, messageBytes } from '../../base/message.ts'
 import type { PublishContext, Published, Source } from '../routing/publish-completion.ts'
-import type { Router } from '../routing/router.ts'
+import type { Services } from '../services.ts'
 import type { PublishAcks, Publisher } from './publish-acks.ts'
 
 export interface WaitingPublish {
@@ -23,7 +23,7 @@ export class WaitingPublishes implements Source {
   readonly #client: Publisher
   readonly #link: Source
   readonly #acks: PublishAcks
-  readonly #router: Router
+  readonly #services: Services<'clock' | 'router'>
   readonly #publishes = new Fifo<WaitingPublish>()
   /** The queue that was last waited for. */
   #full: QueueFull | null = null
@@ -32,11 +32,11 @@ export class WaitingPublishes implements Source {
   #pauses = 0
   #isReleasing = false
 
-  constructor(client: Publisher, link: Source, acks: PublishAcks, router: Router) {
+  constructor(client: Publisher, link: Source, acks: PublishAcks, services: Services<'clock' | 'router'>) {
     this.#client = client
     this.#link = link
     this.#acks = acks
-    this.#router = router
+    this.#services = services
   }
 
   get isEmpty(): boolean {
@@ -101,7 +101,7 @@ export class WaitingPublishes implements Source {
     while (!this.isEmpty && this.#pauses === 0 && this.#cancelWait === null) {
       const publish = this.#publishes.peek()!
       this.pause()
-      this.#router.awaitTurn(this.#client.tenant, publish.message, (error) => {
+      this.#services.router.awaitTurn(this.#client.tenant, publish.message, (error) => {
         if (this.#publishes.peek() === publish) this.#passFirst(publish, error)
         this.resume()
       })
@@ -125,7 +125,7 @@ export class WaitingPublishes implements Source {
     const { message, context } = publish
     let waits = false
     context.whenFull = !this.isEmpty && this.#blocksItself ? 'overfill' : 'wait'
-    this.#router.pass('client', this.#client.tenant, message, context, (error, matched) => {
+    this.#services.router.pass('client', this.#client.tenant, message, context, (error, matched) => {
       if (!(error instanceof QueueFull) || error.wait === null) return done(error, matched)
       waits = true
       this.#full = error
@@ -138,6 +138,8 @@ export class WaitingPublishes implements Source {
   #shift(): WaitingPublish {
     const publish = this.#publishes.shift()!
     this.bytes -= messageBytes(publish.message)
+    // The publish counts as read now. mqtt.js sends no ping for as long as it receives acknowledgements.
+    this.#client.onActivity(this.#services.clock.monotonic())
     return publish
   }
 }

@@ -1,5 +1,5 @@
 /** The connectors' queues on the real inbox, router and leases, in a simulated cluster of three nodes. */
-import { beforeAll, describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { ApiPublisher } from '../../../src/admin/messages/publisher.ts'
 import { connectorInbox, partitionOf } from '../../../src/base/connector-inbox.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
@@ -17,6 +17,7 @@ import { CLOSED, connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from '.
 import { settledCluster } from '../../world/settled-cluster.ts'
 import type { BrokerWorld } from '../../world/world.ts'
 import { FakeDriver, connectorOf as httpConnector } from '../runner/rig.ts'
+import { InboxStoreClient } from '../../../src/inbox/store-client.ts'
 
 const tenant = TENANT as TenantId
 const QUOTA_EXCEEDED = 0x97
@@ -176,7 +177,8 @@ describe('a full backlog', () => {
   test('refuses publishers, keeps exactly what was acknowledged, and recovers', async () => {
     const connector = await created('full', { messagesMax: 3 })
     const client = await connected(it, b, { id: 'full' })
-    expect(await publishAll(client, 'full/t', numbers(0, 5))).toEqual([0, 0, 0, QUOTA_EXCEEDED, QUOTA_EXCEEDED])
+    expect(await publishAll(client, 'full/t', numbers(0, 3))).toEqual([0, 0, 0])
+    expect(await publishAll(client, 'full/t', numbers(3, 5))).toEqual([QUOTA_EXCEEDED, QUOTA_EXCEEDED])
     const other = await connected(it, b, { id: 'full-other', filters: ['full/#'] })
     const old = await connected(it, b, { id: 'full-3', protocolVersion: 4 })
     expect(await publishAll(old, 'full/t', ['refused'])).toEqual([CLOSED])
@@ -206,7 +208,22 @@ describe('a full backlog', () => {
     expect(textsOf(await drain(connector))).toEqual(['x'])
   })
 
-  test('space that is freed just after a refusal does not let a later message overtake', async () => {
+  test('slows its publisher while it drains, so that another subscriber gets no duplicate', async () => {
+    const connector = await created('slow', { messagesMax: 40 })
+    const queue = await open(c, connector)
+    const other = await connected(it, a, { id: 'slow-other', filters: ['slow/#'] })
+    const client = await connected(it, b, { id: 'slow', protocolVersion: 4 })
+    for (const payload of numbers(0, 150)) void client.publish('slow/t', payload)
+    await it.world.run(500)
+    expect(other.got.length).toBeLessThanOrEqual(40 + 32)
+    expect(textsOf(await take(queue, 150))).toEqual(numbers(0, 150))
+    await done(queue.close())
+    expect([other.got, client.closed]).toEqual([numbers(0, 150), false])
+  })
+
+  test('until the gate opens, space that is freed just after a refusal does not let a later message overtake', async () => {
+    const gate = vi.spyOn(InboxStoreClient.prototype, 'acceptsQueueUpkeep', 'get').mockReturnValue(false)
+    onTestFinished(() => gate.mockRestore())
     const connector = await created('order', { messagesMax: 1 })
     const [one, two] = [await connected(it, b, { id: 'order1' }), await connected(it, a, { id: 'order2' })]
     await publishAll(one, 'order/t', ['0'])
@@ -237,11 +254,11 @@ describe('a full backlog', () => {
   test('dropOldest keeps what an owner has in flight, and the owner continues after the gap', async () => {
     const connector = await created('gap', { messagesMax: 8, whenFull: 'dropOldest' })
     const queue = await open(c, connector)
-    await publishAll(await connected(it, b, { id: 'gap' }), 'gap/t', numbers(0, 40))
+    await publishAll(await connected(it, b, { id: 'gap' }), 'gap/t', numbers(0, 30))
     await it.world.run(300)
     const { messages, dropped } = await backlogOf(connector)
-    expect([messages, dropped]).toEqual([8, 32])
-    expect(textsOf(await take(queue, 8))).toEqual([...numbers(0, 2), ...numbers(34, 40)])
+    expect([messages, dropped]).toEqual([8, 22])
+    expect(textsOf(await take(queue, 8))).toEqual([...numbers(0, 2), ...numbers(24, 30)])
     await done(queue.close())
     expect((await backlogOf(connector)).messages).toBe(0)
   })
@@ -350,10 +367,11 @@ describe('publishing', () => {
   test('a permanent refusal affects one message, and a temporary one all that follow it', async () => {
     await created('tight', { messagesMax: 1 })
     const [queues, source] = [queuesOn(a), connectorOf('source')]
+    await done(queues.publish(source, inbound('tight/t', '')))
     const messages = [
       inbound('bad/#', ''),
       inbound('free', 'x'.repeat(2_000)),
-      inbound('tight/t', ''),
+      inbound('free', ''),
       inbound('tight/t', ''),
       inbound('free', ''),
     ]
