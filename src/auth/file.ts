@@ -13,9 +13,9 @@ import { FileRuleSet } from './file-rules.ts'
 import { fileWarnings } from './file-warnings.ts'
 import { FileWatch, fingerprint } from './file-watch.ts'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused, userNameReader } from './identity.ts'
+import type { UserDirectory } from './offline-limits.ts'
 import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from './passwords/checker.ts'
 import { isLineFormat, parseAclFile, parseUsersFile, userKey } from './users-file.ts'
-import type { UserDirectory } from './offline-limits.ts'
 
 export interface FileAuthOptions extends PasswordProviderOptions {
   /** Path of the users file, which may also contain the ACL. */

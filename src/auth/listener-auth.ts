@@ -12,8 +12,8 @@ import type { LoginWait } from '../plugin/login-wait.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import type { ClientAuth, GuardedAuth } from './guard.ts'
 import { NO_ENHANCED_AUTH } from './identity.ts'
-import type { PasswordChecker } from './passwords/checker.ts'
 import { OfflineLimits } from './offline-limits.ts'
+import type { PasswordChecker } from './passwords/checker.ts'
 
 export interface ListenerAuthOptions {
   /** The provider that `plugins.auth` selects. */

@@ -1,3 +1,4 @@
+import type { QueueFull } from '../base/errors.ts'
 import type { OrderBy } from '../base/group-order.ts'
 import type { GroupSettings } from '../base/group-settings.ts'
 import type { InboxId, TenantId } from '../base/ids.ts'
@@ -8,7 +9,6 @@ import type { SubscriptionOptions } from '../dist/index.ts'
 import type { Isolation } from './feed/core/isolation.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { Failure } from './store/failure-record.ts'
-import type { QueueFull } from '../base/errors.ts'
 
 /**
  * The `inbox` service stores persistent sessions: their subscriptions, queues, in-flight state and wills.

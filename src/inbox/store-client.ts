@@ -43,9 +43,11 @@ import type {
   Will,
   WillPublisher,
 } from './contract.ts'
+import { DeclaredQueues } from './declared-queues.ts'
 import { conflict } from './errors.ts'
 import {
   DELIVERY_WINDOWS,
+  QUEUE_UPKEEP,
   RECENT_PUBLISHERS,
   SESSION_LOOKUPS,
   SESSION_OWNERS,
@@ -64,13 +66,13 @@ import { FeedWatchServer } from './feed/remote/watch-server.ts'
 import { FeedScheduler } from './feed/scheduler.ts'
 import { SessionFeed } from './feed/session-feed.ts'
 import type { InboxRanges, RunningFeed } from './feed/types.ts'
-import { DeclaredQueues } from './declared-queues.ts'
-import { QUEUE_UPKEEP } from './features.ts'
 import { FullQueues } from './full-queues.ts'
 import { GroupMemberGc } from './group-member-gc.ts'
 import { type InsertDone, insertAll, type UpkeptInsert } from './insert.ts'
+import { InsertFeedback } from './insert-feedback.ts'
 import type { LeaseWatch } from './leases/contract.ts'
 import type { NodeLeases } from './leases/node-leases.ts'
+import { LimitReviews } from './limit-reviews.ts'
 import { groupsOf, type InboxObserver } from './observer.ts'
 import { PartitionRouter } from './partitions/router.ts'
 import { throughPartitions } from './partitions/tree.ts'
@@ -96,8 +98,6 @@ import {
   transientMember,
 } from './store/schema.ts'
 import { SubscriptionConfirmer } from './subscription-confirmer.ts'
-import { InsertFeedback } from './insert-feedback.ts'
-import { LimitReviews } from './limit-reviews.ts'
 
 /** An upper bound of all sequence numbers in a queue. */
 const SEQUENCE_MAX = Number.MAX_SAFE_INTEGER - 1

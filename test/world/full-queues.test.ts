@@ -3,10 +3,10 @@ import type { IConnectPacket } from 'mqtt-packet'
 import { beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { InboxId, TenantId } from '../../src/base/ids.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
+import { fewerInCi } from '../suite/long.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
 import type { BrokerWorld } from './world.ts'
-import { fewerInCi } from '../suite/long.ts'
 
 const V3 = { protocolVersion: 4, clean: false } as const
 const REFUSING = { queueMessagesMax: 100, queueDropPolicy: 'refuse' } as const

@@ -6,13 +6,13 @@ import type { AuthPlugin, AuthRequest, AuthResult, AwayClient } from '../../plug
 import type { LoginWait } from '../../plugin/login-wait.ts'
 import { FilePermissions, type FileSubject } from '../file-permissions.ts'
 import { BAD_CREDENTIALS, type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim, refused } from '../identity.ts'
+import type { UserDirectory } from '../offline-limits.ts'
 import { DEFAULT_COST_MS, parseStoredPassword } from '../password.ts'
 import { collectUserCount, PasswordChecker, type PasswordProviderOptions } from '../passwords/checker.ts'
 import { Accounts } from './accounts.ts'
 import { BoundClientIds, type ClientIdBindings } from './bound-client-ids.ts'
 import { admitByCertificate } from './certificate-login.ts'
 import type { User } from './records.ts'
-import type { UserDirectory } from '../offline-limits.ts'
 
 export interface BuiltinAuthOptions extends PasswordProviderOptions {
   /** Returns how a listener maps client certificates to tenants and users. */

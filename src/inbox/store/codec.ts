@@ -10,7 +10,6 @@
  */
 
 import { assert, unreachable } from '../../base/assert.ts'
-import { readFailureReason, writeFailureReason } from './failure-record.ts'
 import { BinaryWriter } from '../../base/binary.ts'
 import type { InboxId } from '../../base/ids.ts'
 import type { Message, QoS } from '../../base/message.ts'
@@ -22,14 +21,15 @@ import type {
   DetachCommand,
   FailedDelivery,
   InsertCommand,
-  MemberFailCommand,
   JoinCommand,
+  MemberFailCommand,
   MemberOpenCommand,
   MemberTrimCommand,
   RestoreCommand,
   RestoredSession,
   TrimCommand,
 } from './command.ts'
+import { readFailureReason, writeFailureReason } from './failure-record.ts'
 import { readDeclaration, readProgress, writeDeclaration, writeProgress } from './group-record.ts'
 import { PARTITIONS_MAX } from './partitions.ts'
 import { readReason, writeReason } from './presence-record.ts'

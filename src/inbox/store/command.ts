@@ -18,9 +18,9 @@ import type {
   InsertCopy,
   InsertResult,
   OfflineQueue,
-  QueueSpace,
   PublishNumber,
   QueueSize,
+  QueueSpace,
   StreamPosition,
   SubscribeOutcome,
   Will,
@@ -30,9 +30,9 @@ import type { FillingResult } from '../filling/ranking.ts'
 import type { ExportQuery, ExportResult } from './export-types.ts'
 import type { Failure, FailureReason } from './failure-record.ts'
 import type { Declaration, MemberProgress } from './group-record.ts'
-import type { QueueLoad } from './queue-load.ts'
 import type { Holder } from './holders.ts'
 import type { PresenceRecord } from './presence-record.ts'
+import type { QueueLoad } from './queue-load.ts'
 import type { QueueState } from './records.ts'
 import type { TimerKind } from './schema.ts'
 

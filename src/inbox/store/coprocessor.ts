@@ -12,13 +12,13 @@ import {
   declineEntry,
   divideGroup,
   editGroupDeadLetters,
+  failEntries,
   handoverDue,
   join,
   leave,
   openMember,
   setShare,
   trimMember,
-  failEntries,
 } from './group.ts'
 import { declare, undeclare } from './group-declaration.ts'
 import { presencePublished } from './presence.ts'

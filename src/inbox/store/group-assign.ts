@@ -4,7 +4,6 @@
  */
 
 import type { OrderBy } from '../../base/group-order.ts'
-import { pinnedMember, updatePins } from './suspect-pins.ts'
 import { chooseLeastLoaded, totalCapacity } from './group-demand.ts'
 import { releaseChildIfDue } from './group-division.ts'
 import {
@@ -23,10 +22,11 @@ import { handOver, placeQueued, recordDeparture } from './group-handover.ts'
 import { endJoiningIfDone, place } from './group-legacy-order.ts'
 import { assignBacklogs, BACKLOGS_MAX, returnBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'
+import { crossGap } from './queue-gaps.ts'
 import type { QueueState } from './records.ts'
 import { sequenceOf } from './schema.ts'
+import { pinnedMember, updatePins } from './suspect-pins.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
-import { crossGap } from './queue-gaps.ts'
 
 /** Turns the order of a `$share` group on or off, and sets its key. Messages in flight stay with their members. */
 export function setOrder(txn: InboxTxn, opened: GroupContext, isListed: boolean, orderBy?: OrderBy): void {

@@ -34,10 +34,10 @@ import {
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { addHold, isHeld, keysOf, releaseFinished, releaseWhere, scheduleTimeout } from './key-holds.ts'
 import { divertIfTooLarge, forgetLargeEntries, ownerOf } from './key-owners.ts'
+import { crossGap } from './queue-gaps.ts'
 import { hashKey } from './rendezvous.ts'
 import { sequenceOf } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'
-import { crossGap } from './queue-gaps.ts'
 
 /** Applies the terms of a `member-open`. The first ones convert a group that has been ordered without the gate. */
 export function applyTerms(

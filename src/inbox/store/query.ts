@@ -14,9 +14,12 @@ import type { BacklogState, HasChildren, InboxQueryResult, InboxRef, Location, Q
 import { isFeedRevoked } from './discard.ts'
 import { exportPage, exportScan } from './export.ts'
 import { childrenField } from './group-division.ts'
+import { isOnline } from './group-entries.ts'
 import { decodeGroup, type SharedGroupRecord } from './group-record.ts'
+import { describeOffline } from './limit-review.ts'
 import { partitionIn } from './partitions.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
+import { isExpiryDue, isPassRunning } from './queue-expiry.ts'
 import {
   decodeConnector,
   decodeNumbers,
@@ -53,9 +56,6 @@ import {
   textOf,
   withKind,
 } from './schema.ts'
-import { isOnline } from './group-entries.ts'
-import { describeOffline } from './limit-review.ts'
-import { isExpiryDue, isPassRunning } from './queue-expiry.ts'
 
 export function query(request: Query, reader: Reader, context: QueryContext): InboxQueryResult {
   switch (request.type) {

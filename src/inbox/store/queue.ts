@@ -7,22 +7,22 @@
  */
 
 import { type Message, messageBytes } from '../../base/message.ts'
+import type { InsertResult } from '../contract.ts'
 import type { Command, InsertCommand, InsertedResponse, Response, ReviewLimitsCommand, TrimCommand } from './command.ts'
 import { isRepeated, remember } from './dedup.ts'
 import { setGroupLimits } from './group.ts'
 import { assign } from './group-assign.ts'
 import { dropReturned, isOnline } from './group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from './group-ordered.ts'
+import { describeOffline, isOutdated, recordLimitsTime, recordOrigin } from './limit-review.ts'
 import { packetIdOf, SHORT_LIVED_BYTES_MAX } from './queue-entry-codec.ts'
+import { beginUpkeep, dropExpired, isExpiryDue, isPassRunning, trackExpiry } from './queue-expiry.ts'
+import { countGaps, skipGap } from './queue-gaps.ts'
 import { endGrace, isCongested, messagesMaxOf, recordLag } from './queue-grace.ts'
 import { loadOf } from './queue-load.ts'
 import { type QueueState, storedBytes, storedMessages } from './records.ts'
 import { admitMessage, applyLimits, hasBackpressure, isFull, spaceOf } from './refusal.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
-import type { InsertResult } from '../contract.ts'
-import { describeOffline, isOutdated, recordLimitsTime, recordOrigin } from './limit-review.ts'
-import { beginUpkeep, dropExpired, isExpiryDue, isPassRunning, trackExpiry } from './queue-expiry.ts'
-import { countGaps, skipGap } from './queue-gaps.ts'
 
 /**
  * Maximum number of messages dropped from a full queue to make space for one new message. It bounds the work per Raft

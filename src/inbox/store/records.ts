@@ -3,8 +3,8 @@ import { NO_BYTES, type QoS } from '../../base/message.ts'
 import { shortLived } from '../../base/slab.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { InboxLimits, InboxSubscription, StreamPosition, Will } from '../contract.ts'
-import { createRecordReader, damaged, type RecordReader } from './wire.ts'
 import { readUpkeep, UPKEEP_BYTES, UPKEEP_BYTES_MAX, type Upkeep, writeUpkeep } from './upkeep-record.ts'
+import { createRecordReader, damaged, type RecordReader } from './wire.ts'
 
 /**
  * Format version of the session store's records. It is the first byte of every value stored under the keys in

@@ -6,12 +6,13 @@
  * never dropped to meet a queue's limits.
  */
 import { within } from '../../kv/engine/bytes.ts'
-import { putDeadLetter } from './dead-letters.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import type { Response, RestoreCommand, RestoredEntry, RestoredSession, RestoreOutcome } from './command.ts'
+import { putDeadLetter } from './dead-letters.ts'
 import { assignAll } from './group-assign.ts'
 import { assignedTo, assignmentsOf, type GroupContext, orderingKeyIn, putReturned } from './group-entries.ts'
-import { decodeEntry, isReleased, packetIdOf, qosOf, SEQUENCES_MAX, failureOf } from './queue-entry-codec.ts'
+import { decodeEntry, failureOf, isReleased, packetIdOf, qosOf, SEQUENCES_MAX } from './queue-entry-codec.ts'
+import { trackStored } from './queue-expiry.ts'
 import {
   countSession,
   decodeRestoreMark,
@@ -25,7 +26,6 @@ import { KIND_RESTORE, KIND_SESSION, PART_FILTER, partStart, textKey, withKind }
 import { armExpiry, create, remove, subscriptionsOf } from './session.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { numbersOf } from './will.ts'
-import { trackStored } from './queue-expiry.ts'
 
 /**
  * A session is restored from a backup in several parts, and its client cannot connect until the last part is stored. If

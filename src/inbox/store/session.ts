@@ -11,6 +11,7 @@ import type {
   Response,
 } from './command.ts'
 import { admit, isFenced } from './fencing.ts'
+import { recordOrigin } from './limit-review.ts'
 import { presenceDue, recordOffline, recordOnline } from './presence.ts'
 import { endGrace } from './queue-grace.ts'
 import {
@@ -26,7 +27,6 @@ import { after, PART_FILTER, partStart, partsBounds, textOf } from './schema.ts'
 import { arm, disarm, isHere, nextIncarnation } from './timers.ts'
 import type { InboxState, InboxTxn } from './transaction.ts'
 import { fireAgain, numbersOf, settleWill, type WillMoment } from './will.ts'
-import { recordOrigin } from './limit-review.ts'
 
 /** The number of entries that an attach reserves for sending. */
 export const FIRST_WINDOW = 64

@@ -1,9 +1,9 @@
 import { isTemporary } from '../../base/errors.ts'
+import type { InboxLimits } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
 import { queueLimitsOf } from '../subscriptions/session-routes.ts'
-import type { InboxLimits } from '../../inbox/index.ts'
 
 /** Maximum updates in flight, so that a change for a million sessions does not delay messages. */
 const IN_FLIGHT_MAX = 64

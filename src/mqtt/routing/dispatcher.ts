@@ -6,6 +6,7 @@ import { type Message, messageBytes } from '../../base/message.ts'
 import type { WriteWindow } from '../../base/write-window.ts'
 import type { MatchedGroup, MatchedPlugin, TopicEntry } from '../../dist/index.ts'
 import type { SubBrokerDispatcher } from '../../plugin/index.ts'
+import type { CurrentLimits } from './current-limits.ts'
 import { deliverLocal } from './deliver.ts'
 import type { Fanout } from './fanout.ts'
 import { fanoutExcess } from './fanout-limits.ts'
@@ -17,7 +18,6 @@ import type { Receiver } from './rows.ts'
 import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
 import { TenantBackpressure } from './tenant-backpressure.ts'
 import type { Topics } from './topics.ts'
-import type { CurrentLimits } from './current-limits.ts'
 
 const NO_RECEIVERS: readonly Receiver[] = []
 

@@ -26,6 +26,7 @@ import type { Retain, RetainResult } from '../../retain/index.ts'
 import { publishRates, storageRates } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { UnackedSharedMessage } from '../session/shared-inflight.ts'
+import { CurrentLimits, type CurrentLimitsParts } from './current-limits.ts'
 import { deliverLocal } from './deliver.ts'
 import { Dispatcher, type DispatcherParts, type MessageTap } from './dispatcher.ts'
 import type { Fanout } from './fanout.ts'
@@ -41,7 +42,6 @@ import { RuleRunner, type RuleRunnerParts } from './rule-runner.ts'
 import { RulingRouter } from './ruling-router.ts'
 import type { TopicSlot } from './topic-cache.ts'
 import { Topics } from './topics.ts'
-import { CurrentLimits, type CurrentLimitsParts } from './current-limits.ts'
 
 export interface RouterParts
   extends DispatcherParts,

@@ -10,6 +10,7 @@ import type { Connector, InboundMessage, OutboundMessage, PartitionQueue } from 
 import { InboxConnectorQueues, type QueueParts } from '../../../src/connectors/queue/index.ts'
 import { startRunner } from '../../../src/connectors/runner/index.ts'
 import { DistServer } from '../../../src/dist/index.ts'
+import { InboxStoreClient } from '../../../src/inbox/store-client.ts'
 import { verifyNode } from '../../../src/node/verify.ts'
 import type { CallContext } from '../../../src/rpc/index.ts'
 import type { Machine } from '../../world/node.ts'
@@ -17,7 +18,6 @@ import { CLOSED, connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from '.
 import { settledCluster } from '../../world/settled-cluster.ts'
 import type { BrokerWorld } from '../../world/world.ts'
 import { FakeDriver, connectorOf as httpConnector } from '../runner/rig.ts'
-import { InboxStoreClient } from '../../../src/inbox/store-client.ts'
 
 const tenant = TENANT as TenantId
 const QUOTA_EXCEEDED = 0x97
