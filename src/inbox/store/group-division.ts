@@ -6,7 +6,6 @@
  * 3. Release: members are notified to read the child, once the entries from before the cut cannot be overtaken.
  */
 import { BY_PUBLISHER, type OrderBy } from '../../base/group-order.ts'
-import type { QueueState } from './records.ts'
 import type { InboxLimits } from '../contract.ts'
 import type { DivideCommand, Response } from './command.ts'
 import {
@@ -21,6 +20,7 @@ import { awaitsAcknowledgement } from './group-legacy-order.ts'
 import { waitingFor } from './group-ordered.ts'
 import { type Division, type SharedGroupRecord, WHOLE_SHARE } from './group-record.ts'
 import { childrenOf, firstDepth } from './partitions.ts'
+import type { QueueState } from './records.ts'
 import { applyLimits } from './refusal.ts'
 import { isTransientMember, sequenceOf } from './schema.ts'
 import type { InboxTxn } from './transaction.ts'

@@ -1,6 +1,7 @@
 /** Entries that a connected member gives back to its group (feature gate `delivery-windows`). */
-import { assignedTo, assignmentsOf, type GroupContext, isOrdered, unassign } from './group-entries.ts'
+
 import { deleteDeadLetter } from './dead-letters.ts'
+import { assignedTo, assignmentsOf, type GroupContext, isOrdered, unassign } from './group-entries.ts'
 import { returnFrom } from './group-legacy-order.ts'
 import { backlogPrefix, removeFromBacklog } from './group-ordered.ts'
 import type { GroupMember } from './group-record.ts'

@@ -3,11 +3,11 @@
  * by reading the assigned entries when owners change, so a stable group tracks no keys.
  */
 import { assignedTo, assignmentsOf, type GroupContext, orderingKeyIn, unassign } from './group-entries.ts'
-import { pinOfKey } from './suspect-pins.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import type { Hold } from './handover-record.ts'
 import { isReleased } from './queue-entry-codec.ts'
 import { hashKey } from './rendezvous.ts'
+import { pinOfKey } from './suspect-pins.ts'
 import { arm, disarm } from './timers.ts'
 import type { InboxTxn } from './transaction.ts'
 

@@ -3,9 +3,9 @@
  * must set `needsReview`, unless it only moves the keys of a member that has left.
  */
 import type { GroupContext } from './group-entries.ts'
-import { pinnedMember, pinOfKey } from './suspect-pins.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import { hashKey, rendezvousByHash } from './rendezvous.ts'
+import { pinnedMember, pinOfKey } from './suspect-pins.ts'
 import type { InboxTxn } from './transaction.ts'
 
 /** Keys avoid a member with a small Maximum Packet Size in 16 buckets, which bounds the record and the number of reviews. */

@@ -3,7 +3,7 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { FeedOptions } from '../../inbox/index.ts'
 import { publishSize } from '../codec/index.ts'
 import { PACKET_BYTES_CEILING } from '../session/negotiate.ts'
-import { packetBytes, type Publication } from './publication.ts'
+import { type Publication, packetBytes } from './publication.ts'
 import type { LocalTarget, Subscriber } from './subscriber.ts'
 
 export function fitsMember(publication: Publication, { subscriber, qos, subscriptionIds }: LocalTarget): boolean {
