@@ -191,17 +191,7 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
     case 'insert':
       return writeInsert(writer, command, messageIndex)
     case 'trim':
-      writeFence(writer, command)
-      writer.varint(command.number)
-      writeSequences(writer, command.ranges, command.lag !== undefined)
-      if (command.lag !== undefined) {
-        writer.u8(command.lag.keepsUp ? 1 : 0)
-        writer.varint(command.lag.excused)
-      }
-      writer.varint(command.messages)
-      writer.varint(command.bytes)
-      writer.varint(command.floor)
-      return writer.varint(command.window)
+      return writeTrim(writer, command)
     case 'received':
       writeFence(writer, command)
       return writer.varint(command.sequence)
@@ -256,25 +246,8 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
     case 'discard':
       writer.varint(command.incarnation)
       return writeOptional(writer, command.sequence)
-    case 'dead-letters':
-      writer.u8(DEAD_LETTER_ACTIONS.indexOf(command.action))
-      writer.varint(command.incarnation)
-      writer.varint(command.from)
-      return writer.varint(command.to)
     case 'restore':
       return writeRestore(writer, command)
-    case 'divide':
-      writer.u8(command.step === 'cut' ? 1 : 0)
-      return writer.u8(command.depth)
-    case 'declare':
-      writeDeclaration(writer, command.declared)
-      writeLimits(writer, command.limits)
-      return writeOptional(writer, command.orderBy)
-    case 'undeclare':
-      writer.varint(command.version)
-      return writeLimits(writer, command.limits)
-    case 'set-share':
-      return writer.varint(command.share)
     case 'confirm-refusal':
     case 'finish-restore':
       return writer.varint(command.incarnation)
@@ -292,8 +265,22 @@ function writeCommand(writer: BinaryWriter, command: Command, messageIndex: numb
       writer.text(command.node)
       return writer.varint(command.incarnation)
     default:
-      return writeMemberCommand(writer, command)
+      return writeGroupCommand(writer, command)
   }
+}
+
+function writeTrim(writer: BinaryWriter, command: TrimCommand): void {
+  writeFence(writer, command)
+  writer.varint(command.number)
+  writeSequences(writer, command.ranges, command.lag !== undefined)
+  if (command.lag !== undefined) {
+    writer.u8(command.lag.keepsUp ? 1 : 0)
+    writer.varint(command.lag.excused)
+  }
+  writer.varint(command.messages)
+  writer.varint(command.bytes)
+  writer.varint(command.floor)
+  writer.varint(command.window)
 }
 
 function writeConfigure(writer: BinaryWriter, command: Extract<Command, { type: 'configure' }>): void {
@@ -305,6 +292,32 @@ function writeConfigure(writer: BinaryWriter, command: Extract<Command, { type: 
 }
 
 type MemberCommand = Extract<Command, { member: string }>
+
+type GroupCommand = Extract<Command, { type: 'dead-letters' | 'divide' | 'declare' | 'undeclare' | 'set-share' }>
+
+function writeGroupCommand(writer: BinaryWriter, command: GroupCommand | MemberCommand): void {
+  switch (command.type) {
+    case 'dead-letters':
+      writer.u8(DEAD_LETTER_ACTIONS.indexOf(command.action))
+      writer.varint(command.incarnation)
+      writer.varint(command.from)
+      return writer.varint(command.to)
+    case 'divide':
+      writer.u8(command.step === 'cut' ? 1 : 0)
+      return writer.u8(command.depth)
+    case 'declare':
+      writeDeclaration(writer, command.declared)
+      writeLimits(writer, command.limits)
+      return writeOptional(writer, command.orderBy)
+    case 'undeclare':
+      writer.varint(command.version)
+      return writeLimits(writer, command.limits)
+    case 'set-share':
+      return writer.varint(command.share)
+    default:
+      return writeMemberCommand(writer, command)
+  }
+}
 
 function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void {
   writer.text(command.member)

@@ -138,23 +138,6 @@ function apply(txn: InboxTxn, command: Command): Response {
       return fired(txn, txn.inbox(command.key), command.number)
     case 'presence-published':
       return presencePublished(txn, txn.inbox(command.key), command.version)
-    case 'join':
-      return join(txn, command)
-    case 'leave':
-      return leave(txn, command)
-    case 'member-open':
-      return explainConflict(txn, command, openMember(txn, command))
-    case 'member-close':
-    case 'member-timeout':
-      return closeMember(txn, command)
-    case 'member-trim':
-      return explainConflict(txn, command, trimMember(txn, command))
-    case 'member-fail':
-      return failEntries(txn, command)
-    case 'member-bind':
-      return bind(txn, command)
-    case 'member-decline':
-      return declineEntry(txn, command)
     case 'dead-letters':
       return editGroupDeadLetters(txn, command)
     case 'divide':
@@ -201,6 +184,30 @@ function apply(txn: InboxTxn, command: Command): Response {
       return restore(txn, command)
     case 'finish-restore':
       return finishRestore(txn, command.key, command.incarnation)
+    default:
+      return applyToMember(txn, command)
+  }
+}
+
+function applyToMember(txn: InboxTxn, command: Extract<Command, { member: string }>): Response {
+  switch (command.type) {
+    case 'join':
+      return join(txn, command)
+    case 'leave':
+      return leave(txn, command)
+    case 'member-open':
+      return explainConflict(txn, command, openMember(txn, command))
+    case 'member-close':
+    case 'member-timeout':
+      return closeMember(txn, command)
+    case 'member-trim':
+      return explainConflict(txn, command, trimMember(txn, command))
+    case 'member-fail':
+      return failEntries(txn, command)
+    case 'member-bind':
+      return bind(txn, command)
+    case 'member-decline':
+      return declineEntry(txn, command)
     default:
       return unreachable(command)
   }
