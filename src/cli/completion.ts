@@ -109,11 +109,11 @@ function fishOption(option: Option): string {
   return `${names}${takesValue(option) ? ` -r${choices}` : ''} -d ${quote(description)}`
 }
 
-/** Returns the allowed values of an option or, by its placeholder, the usual ones. */
+/** Returns the allowed values of an option or, by its name or placeholder, the usual ones. */
 function valuesOf({ argChoices, flags }: Option): readonly string[] {
   if (flags.endsWith('<zone>')) return ['local', 'UTC', ...Intl.supportedValuesOf('timeZone')]
   if (flags.endsWith('<interval>')) return ['1m', '5m', '15m', '1h', '6h', '1d', '1w']
-  if (flags.endsWith('<order>')) return ['none', 'publisher', 'topic', 'level1', 'level2', 'level3']
+  if (flags.startsWith('--order-key ')) return ['none', 'publisher', 'topic', 'level1', 'level2', 'level3']
   return argChoices ?? []
 }
 

@@ -25,6 +25,7 @@ test('bash completes commands, subcommands, options and their choices', () => {
   expect(offered('streams', 'read', 's', '--f')).toEqual(['--filter', '--from', '--fields'])
   expect(offered('streams', 'read', 's', '--every', '1')).toEqual(['1m', '15m', '1h', '1d', '1w'])
   expect(offered('groups', 'set', 'g', '--order-key', 'p')).toEqual(['publisher'])
+  expect(offered('presence', '--sort', '')).toEqual(['longest-offline', 'recently-offline'])
   expect(offered('groups', 'dead-letters', 'r')).toEqual(['retry'])
   expect(offered('streams', 'purge', 's', '--time-zone', 'Europe/Ber')).toEqual(['Europe/Berlin'])
   // File names are left to the shell.

@@ -12,6 +12,8 @@ export function groupsTests(harness: Harness): void {
     const device = await cluster.connect('device', { tenant, node: 2 })
     for (const job of [1, 2, 3]) await device.publishAsync(`jobs/${job}`, 'x', { qos: 1 })
 
+    // Two inputs are invalid, and a poll may follow the deletion.
+    harness.allowFailedRequest(/40[04].*\/declared-groups/)
     const page = await harness.open(`/queues?tenant=${tenant}`)
     const button = (name: string) => page.getByRole('button', { name, exact: true })
     await button('Declare $share/workers/jobs/#').click()
