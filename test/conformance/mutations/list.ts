@@ -238,8 +238,8 @@ const OUTBOUND: readonly Mutation[] = [
 const INBOUND: readonly Mutation[] = [
   {
     file: 'mqtt/inbound/publish-acks.ts',
-    before: 'if (!heavy && (inFlight < this.#inFlightMax || this.#recorded.has(view.packetId))) return false',
-    after: 'if (!heavy && (inFlight <= this.#inFlightMax || this.#recorded.has(view.packetId))) return false',
+    before: 'if (!heavy && (inFlight < this.#countMax || this.#recorded.has(view.packetId))) return false',
+    after: 'if (!heavy && (inFlight <= this.#countMax || this.#recorded.has(view.packetId))) return false',
     caughtBy: 'more publishes than the receive maximum end the connection with 0x93',
   },
   {
