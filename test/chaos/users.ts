@@ -15,7 +15,7 @@ const ROLES = [
     name: 'device',
     rules: [allow('publish', 'status/%c', 'w/#'), allow('subscribe', 'command/%c/#')],
   },
-  { tenant: CONSUMERS, name: 'worker', rules: [allow('both', '+/jobs')] },
+  { tenant: CONSUMERS, name: 'worker', rules: [allow('both', '+/jobs/#')] },
 ]
 
 const USERS = {

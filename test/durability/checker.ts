@@ -164,13 +164,14 @@ function findRepeated(
   for (const delivery of deliveries) {
     const { id, qos, dup } = delivery
     const before = first.get(id)
-    if (before === undefined) {
+    // A member with QoS 2 may get a message that a member with QoS 1 did not acknowledge, but not the reverse.
+    if (before === undefined || (session.members !== undefined && before.qos < qos)) {
       first.set(id, delivery)
       continue
     }
     const detail = `${id}, ${at(before)}, then ${at(delivery)}`
     const { sends, qos: publishQos } = published.get(id)!
-    if (qos === 2) violations.push({ kind: 'doubled', session: session.name, detail })
+    if (qos === 2 || before.qos === 2) violations.push({ kind: 'doubled', session: session.name, detail })
     // A message that one member did not acknowledge may go to another, for which it is not a duplicate.
     else if (session.members !== undefined) continue
     // A resent QoS 2 publish is deduplicated by the broker, however often it was sent.

@@ -6,6 +6,8 @@ import { idOf, Peer, type PeerOptions, reasonOf } from './peer.ts'
 export interface SubscriberOptions extends PeerOptions {
   filter: string
   qos: 1 | 2
+  /** The QoS that the SUBACK must grant. Default: `qos`. */
+  grantedQos?: 1 | 2
   /** The maximum delay of an acknowledgement in ms, so that a kill catches messages at every stage of delivery. */
   ackMsMax: number
   /** The SUBSCRIBE may be refused, as by a node without a quorum. It is then retried on the next connection. */
@@ -74,9 +76,9 @@ export class Subscriber extends Peer {
   }
 
   #admit(granted: readonly number[]): void {
-    const { filter, qos, refusable } = this.#options
+    const { filter, qos, grantedQos = qos, refusable } = this.#options
     if (refusable && granted[0]! >= 0x80) return this.drop()
-    if (granted[0] !== qos) return this.notice('protocol', `"${filter}" was granted ${granted[0]}`)
+    if (granted[0] !== grantedQos) return this.notice('protocol', `"${filter}" was granted ${granted[0]}`)
     this.#subscribed = true
     const { sessions } = this.around.history
     // A client that lost its session keeps its record, because earlier messages are still owed to it.

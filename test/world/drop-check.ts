@@ -1,5 +1,8 @@
-import type { QueueLimits } from '../chaos/consumers/checker.ts'
-import { ConsumerWorkload, QUEUE_MESSAGES_MAX, type QueueName, TENANT } from '../chaos/consumers/workload.ts'
+import type { TenantId } from '../../src/base/ids.ts'
+import { isStored, type QueuePlan } from '../chaos/consumers/plan.ts'
+import { ConsumerWorkload, filterOf, TENANT as TENANT_NAME } from '../chaos/consumers/workload.ts'
+import { idOf } from '../durability/peer.ts'
+import { drawScenario, LARGE_QUEUE, type Scenario } from './consumer-scenario.ts'
 import { checkDisk } from './disks.ts'
 import { Faults } from './faults.ts'
 import { Violation } from './history.ts'
@@ -7,72 +10,119 @@ import { oneOf, type Plan, planOf } from './plan.ts'
 import type { Counts } from './run.ts'
 import { settledCluster } from './settled-cluster.ts'
 import { clusterOf, type StreamRunOptions } from './stream-check.ts'
+import type { BrokerWorld } from './world.ts'
 
-/** Odd seeds have only these, which excuse nothing. */
-const RANGE_OPERATIONS: Plan['meanMs'] = { transfer: 2_000, move: 3_000 }
-const POLICIES = ['oldest', 'newest', 'refuse'] as const
-/** Two seeds in five have this timeout. It is shorter than most pauses, and longer than the wait for a batch. */
-const ACK_TIMEOUT_SECONDS = 2
+const TENANT = TENANT_NAME as TenantId
+const PREFIX = 'c'
 /** Clients are much closer to their node than a commit takes, so a feed that waits for storage falls behind. */
 const CLIENT_DELAY_MS_MAX = 0.5
-/** Publishes per second. */
-const RATE = 200
-/**
- * Every fourth seed has distant nodes, and multiplies the rate and the size of its few queues. Only then does more than a
- * window of 20 arrive during a commit.
- */
-const DISTANT = { apartMs: 20, scale: 5, queues: ['window-20', 'pausing', 'batching', '$share/pausing'] } as const
 const SETTLE_MS_MAX = 120_000
 const POLL_MS = 500
-const SHOWN_MAX = 20
+/** Of each kind of violation. */
+const SHOWN_MAX = 5
 
-export interface ConsumerRunOptions extends StreamRunOptions {
-  /** By default the seed decides this and the policy. */
-  queues?: readonly QueueName[]
-  policy?: QueueLimits['queueDropPolicy']
-}
+/** The seed decides whatever is not given. */
+export type ConsumerRunOptions = StreamRunOptions & Partial<Scenario>
 
 /** Runs one seed of the consumer workload, and checks guarantee M16. Throws if it is violated. */
 export async function runConsumers(seed: number, options: ConsumerRunOptions = {}): Promise<Counts> {
-  const distant = seed % 4 === 3 ? DISTANT : null
-  const scale = distant?.scale ?? 1
-  const {
-    settleMsMax = SETTLE_MS_MAX,
-    policy = POLICIES[seed % POLICIES.length]!,
-    queues = distant?.queues,
-    tell,
-    ...given
-  } = options
-  const plan = planOf(seed, {
-    delayMsMax: CLIENT_DELAY_MS_MAX,
-    ...(seed % 2 === 1 && { meanMs: RANGE_OPERATIONS }),
-    ...given,
-  })
+  const { settleMsMax = SETTLE_MS_MAX, tell, ...given } = options
+  const scenario = { ...drawScenario(seed), ...given, ...(given.divides && { queueMessagesMax: LARGE_QUEUE }) }
+  const plan = planOf(seed, { delayMsMax: CLIENT_DELAY_MS_MAX, ...faultsOf(seed, scenario.durationMs), ...scenario })
   const it = await settledCluster(seed, plan.nodes)
   const { world } = it
   if (tell !== undefined) it.onLogLine = tell
-  // Only large queues are divided, so no drop is excused then.
-  const limits = { queueMessagesMax: plan.divides ? 100_000 : QUEUE_MESSAGES_MAX * scale, queueDropPolicy: policy }
-  const hasAckTimeout = seed % 5 < 2
-  const settings = { ...limits, ackTimeoutSeconds: hasAckTimeout ? ACK_TIMEOUT_SECONDS : 0 }
+  await prepare(it, scenario)
+  const workload = new ConsumerWorkload({
+    ...clusterOf(it, (fromMs, untilMs) => faults.broken(fromMs, untilMs)),
+    ...scenario,
+    limits: scenario,
+    prefix: PREFIX,
+    deadLetters: (queue) => deadLettersOf(it, queue),
+  })
+  await world.resolve(workload.start())
+  const faults = new Faults(plan, it)
+  const startMs = world.elapsedMs
+  await world.resolve(workload.load(scenario.rates, plan.durationMs), Number.POSITIVE_INFINITY)
+  faults.calm()
+  const violations = await world.resolve(workload.drain(settleMsMax), Number.POSITIVE_INFINITY)
+  for (const endMs = world.elapsedMs + settleMsMax; violations.length === 0; await world.run(POLL_MS)) {
+    const problem = (await findBacklog(it)) ?? it.up.map(checkDisk).find((what) => what !== null)
+    if (problem === undefined) break
+    if (world.elapsedMs > endMs) violations.push(problem)
+  }
+  for (const { text, excuse } of workload.checkJobs()) {
+    if (excuse === null) violations.push(text)
+    else it.count(`excused: ${excuse}`)
+  }
+  if (violations.length === 0) return { ...it.counts, ...workload.counts }
+  const context = `The load began at ${startMs.toFixed(0)} ms: ${JSON.stringify(scenario)}`
+  throw new Violation(`M16: ${[...firstOfEachKind(violations), context].join('\n')}`)
+}
+
+/** Odd seeds have only range operations, which excuse nothing. In half of the others, nodes die for longer than their lease. */
+function faultsOf(seed: number, durationMs: number): Partial<Plan> {
+  if (seed % 2 === 1) return { meanMs: { transfer: durationMs / 3, move: durationMs / 2 } }
+  if (seed % 4 === 2) return { meanMs: { crash: durationMs / 2 }, patience: 10 }
+  const usual = planOf(seed)
+  const stretch = Math.max(1, durationMs / usual.durationMs)
+  return { meanMs: Object.fromEntries(Object.entries(usual.meanMs).map(([fault, ms]) => [fault, ms * stretch])) }
+}
+
+async function prepare(it: BrokerWorld, scenario: Scenario): Promise<void> {
+  const { queues, queueMessagesMax, queueDropPolicy, ackTimeoutSeconds, sendMaximum } = scenario
+  const groupOrderKeys = queues
+    .filter(
+      ({ name, orderKey, declared }) =>
+        orderKey && !declared && !(orderKey === 'publisher' && name.startsWith('$oshare')),
+    )
+    .map((queue) => `${groupOf(queue)}:${queue.orderKey}`)
+  const settings = { queueMessagesMax, queueDropPolicy, ackTimeoutSeconds, sendMaximum, groupOrderKeys }
   it.onStart = (node) => node.settings.configure({ [TENANT]: settings })
-  it.wires.delayMs = distant?.apartMs ?? null
-  const writeMsMax = oneOf(world.random, [5, 20])
+  it.wires.delayMs = scenario.apartMs
+  const writeMsMax = oneOf(it.world.random, [5, 20])
   for (const { node, process } of it.machines) {
     it.onStart(node!)
     process.writeMsMax = writeMsMax
   }
-  const cluster = clusterOf(it, (fromMs, untilMs) => faults.broken(fromMs, untilMs))
-  const workload = new ConsumerWorkload({ ...cluster, limits, hasAckTimeout, queues, prefix: 'c' })
-  await world.resolve(workload.start())
-  const faults = new Faults(plan, it)
-  await world.resolve(workload.load(RATE * scale, plan.durationMs))
-  faults.calm()
-  const violations = await world.resolve(workload.drain(settleMsMax), Number.POSITIVE_INFINITY)
-  if (violations.length > 0) throw new Violation(`M16: ${violations.slice(0, SHOWN_MAX).join('\n')}`)
-  for (const endMs = world.elapsedMs + settleMsMax; ; await world.run(POLL_MS)) {
-    const damage = it.up.map(checkDisk).find((what) => what !== null)
-    if (damage === undefined) return { ...it.counts, ...workload.counts }
-    if (world.elapsedMs > endMs) throw new Violation(`M16: ${damage}`)
+  for (const queue of queues) {
+    const { declared, orderKey = 'none' } = queue
+    it.count(`queues: ${declared ? 'declared' : isStored(queue) ? 'stored' : 'in memory'}`)
+    if (declared === undefined) continue
+    const definition = { filter: filterOf(PREFIX), orderKey, ackTimeoutSeconds, ...declared }
+    await it.world.resolve(it.up[0]!.node!.services.parts.groups.create(TENANT, groupOf(queue), definition))
   }
+}
+
+/** Returns none while the range is unavailable. The workload calls again for as long as a message is missing. */
+async function deadLettersOf({ up }: BrokerWorld, queue: QueuePlan): Promise<string[]> {
+  const group = { tenant: TENANT, group: groupOf(queue), filter: filterOf(PREFIX), ordered: false }
+  const page = await up[0]!
+    .node!.services.parts.inbox.deadLetters.list(group, { after: 0, limit: 1_000 })
+    .catch(() => null)
+  return page?.entries.map(({ message }) => idOf({ payload: Buffer.from(message!.payload) })) ?? []
+}
+
+/** Describes a queue that still stores messages. */
+async function findBacklog({ world, up }: BrokerWorld): Promise<string | undefined> {
+  const listed = up[0]!.node!.services.parts.inbox.queues.list(TENANT, { kind: null, sort: 'messages', limit: 1 })
+  const described = listed.then(
+    ({ queues: [deepest] }) =>
+      deepest?.messages ? `stuck: ${deepest.name} keeps ${deepest.messages} messages` : undefined,
+    (error) => `stuck: the queues cannot be listed: ${error}`,
+  )
+  return await world.resolve(described)
+}
+
+function groupOf({ name }: QueuePlan): string {
+  return name.split('/')[1]!
+}
+
+function firstOfEachKind(violations: readonly string[]): string[] {
+  const counts = new Map<string, number>()
+  return violations.filter((violation) => {
+    const kind = violation.split(':', 1)[0]!
+    counts.set(kind, (counts.get(kind) ?? 0) + 1)
+    return counts.get(kind)! <= SHOWN_MAX
+  })
 }

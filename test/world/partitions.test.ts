@@ -7,6 +7,7 @@ import { PartitionRouter } from '../../src/inbox/partitions/router.ts'
 import { parseStart } from '../../src/inbox/store/schema.ts'
 import type { TenantSettings } from '../../src/plugin/index.ts'
 import { seeds } from '../sim/seeds.ts'
+import { fixedScenario } from './consumer-scenario.ts'
 import { checkDisk } from './disks.ts'
 import { runConsumers } from './drop-check.ts'
 import { divide, partitionKey, splitAt } from './partitions.ts'
@@ -351,7 +352,7 @@ test('sustained load divides a large queue once for each set of voters, and no o
 
 test.each(seeds(1))('the guarantees hold while groups are divided under faults, seed=%i', async (seed) => {
   expect((await run(seed, { divides: true })).counts.divisions).toBeGreaterThan(0)
-  const queues = ['$share/qos2', '$oshare/ordered'] as const
-  const plan = { divides: true, nodes: 4, durationMs: 4_000, meanMs: { crash: 3_000, transfer: 2_000 }, queues }
+  const scenario = fixedScenario(['$share/qos2', '$oshare/ordered'])
+  const plan = { ...scenario, divides: true, nodes: 4, patience: 1, meanMs: { crash: 3_000, transfer: 2_000 } }
   expect((await runConsumers(2 * seed, plan)).divisions).toBeGreaterThan(0)
 })

@@ -10,10 +10,14 @@ const SPEED_SHARE = 0.75
 /** The model holds this share of the limit. A real queue also holds messages that are in flight or not yet trimmed. */
 const LIMIT_SHARE = 0.7
 
-/** In the short interval that ended at `atMs`, a consumer was connected and could have taken this many messages. */
+export const CAPACITY_MS = 100
+
+/** In the {@link CAPACITY_MS} that ended at `atMs`, a consumer was connected and could have taken this many messages. */
 export interface Capacity {
   atMs: number
   messages: number
+  /** How long those messages stay in the queue, if the consumer runs them in parallel. */
+  runMs?: number
 }
 
 export interface ConsumerRecord {
@@ -33,6 +37,10 @@ export interface QueueLimits {
 export interface QueueRecord {
   name: string
   isGroup: boolean
+  /** Whether it is an ordered group. All busy keys may then belong to its slowest member. */
+  isOrdered?: boolean
+  /** The messages that it need not deliver, although they took space. */
+  exempt?: ReadonlySet<string>
   consumers: readonly ConsumerRecord[]
 }
 
@@ -51,13 +59,15 @@ type Arrival = Pick<Publish, 'id' | 'qos' | 'sends' | 'sentMs' | 'answeredMs' | 
 
 /** Checks a drained queue that was subscribed to all the publishes. */
 export function checkDrops(
-  { name, isGroup, consumers }: QueueRecord,
+  { name, isGroup, isOrdered, exempt, consumers }: QueueRecord,
   publishes: readonly Arrival[],
   { queueMessagesMax: limit, queueDropPolicy: policy }: QueueLimits,
   failed: Failed,
 ): DropVerdict {
   const arrivals = publishes.toSorted((a, b) => arrivalMs(a) - arrivalMs(b))
-  const capacities = consumers.flatMap((consumer) => consumer.capacities).sort((a, b) => a.atMs - b.atMs)
+  const isKeyed = isOrdered === true && consumers.length > 1
+  const all = consumers.flatMap((consumer) => consumer.capacities).sort((a, b) => a.atMs - b.atMs)
+  const capacities = isKeyed ? slowestOf(all) : all
   const withoutFailures = capacities.filter(({ atMs }) => !failed(atMs, atMs))
   const models = {
     tooSlow: modelDrops(arrivals, capacities, limit),
@@ -67,9 +77,10 @@ export function checkDrops(
   const lost = new Map<string, Arrival[]>()
   for (const [index, arrival] of arrivals.entries()) {
     if (arrival.outcome !== 'ok' || consumers.some(({ consumed }) => consumed.has(arrival.id))) continue
+    if (exempt?.has(arrival.id)) continue
     const wasSent = consumers.some(({ got }) => got.has(arrival.id))
-    // A message is dropped before `limit` others follow it, unless a member returns it to its group later.
-    const until = wasSent ? arrivals.length : Math.min(arrivals.length, index + limit + 1)
+    // A message is dropped before `limit` others follow it, unless a member returns it to its group later, or other keys pass it.
+    const until = wasSent || isKeyed ? arrivals.length : Math.min(arrivals.length, index + limit + 1)
     // Capacity is recorded in steps, so a full model does not drop at every arrival.
     const from = Math.max(0, index - Math.ceil(limit * (1 - LIMIT_SHARE)))
     const excuse = (['tooSlow', 'cutOff'] as const).find((kind) => {
@@ -89,18 +100,39 @@ export function checkDrops(
   return { violations, ...excused }
 }
 
+/** Returns the lowest capacity in each interval. */
+function slowestOf(capacities: readonly Capacity[]): Capacity[] {
+  const slowest = new Map<number, Capacity>()
+  for (const { atMs, messages, runMs = 0 } of capacities) {
+    const interval = Math.floor(atMs / CAPACITY_MS)
+    const before = slowest.get(interval)
+    slowest.set(interval, {
+      atMs,
+      messages: Math.min(messages, before?.messages ?? messages),
+      runMs: Math.max(runMs, before?.runMs ?? 0),
+    })
+  }
+  return [...slowest.values()]
+}
+
 /** Returns how many messages the model has dropped before each arrival, and finally their total. */
 function modelDrops(arrivals: readonly Arrival[], capacities: readonly Capacity[], limit: number): number[] {
   const drops = [0]
   let depth = 0
   let next = 0
+  let running: { untilMs: number; messages: number }[] = []
   for (const arrival of arrivals) {
     for (; next < capacities.length && capacities[next]!.atMs <= arrivalMs(arrival); next++) {
-      depth = Math.max(0, depth - capacities[next]!.messages * SPEED_SHARE)
+      const { atMs, messages, runMs = 0 } = capacities[next]!
+      const taken = Math.min(depth, messages * SPEED_SHARE)
+      depth -= taken
+      if (taken > 0) running.push({ untilMs: atMs + runMs, messages: taken })
     }
+    running = running.filter(({ untilMs }) => untilMs > arrivalMs(arrival))
+    const space = limit * LIMIT_SHARE - running.reduce((sum, { messages }) => sum + messages, 0)
     // Each transmission of a QoS 1 message may have been stored.
     depth += arrival.qos === 1 ? arrival.sends : 1
-    const excess = Math.max(0, depth - limit * LIMIT_SHARE)
+    const excess = Math.max(0, depth - space)
     depth -= excess
     drops.push(drops.at(-1)! + excess)
   }

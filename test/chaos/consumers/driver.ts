@@ -4,6 +4,7 @@ import type { ChaosChecker } from '../checker.ts'
 import type { Cluster } from '../cluster.ts'
 import { isOverload } from '../plan.ts'
 import type { QueueLimits } from './checker.ts'
+import { fixedQueues } from './plan.ts'
 import { ConsumerWorkload, QUEUE_MESSAGES_MAX, TENANT } from './workload.ts'
 
 const LIMITS: QueueLimits = { queueMessagesMax: QUEUE_MESSAGES_MAX, queueDropPolicy: 'oldest' }
@@ -36,6 +37,7 @@ export class ConsumerDriver {
     this.#workload = new ConsumerWorkload({
       prefix: `round${round}`,
       limits: LIMITS,
+      queues: fixedQueues(),
       random: this.#random,
       dial: (handlers) => cluster.dial(this.#random.below(cluster.size), 'consumer')(handlers),
       now: () => performance.now(),
@@ -49,14 +51,14 @@ export class ConsumerDriver {
 
   /** Publishes during the faults of a round. */
   load(ms: number): Promise<void> {
-    return this.#workload!.load(FAULT_RATE, ms)
+    return this.#workload!.load([FAULT_RATE], ms)
   }
 
   /** Loads the recovered cluster, drains the queues, and reports each violation. */
   async verify(silenceMs: number): Promise<void> {
     const workload = this.#workload!
     this.#recoveredMs = performance.now()
-    await workload.load(HEALTHY.rate, HEALTHY.ms)
+    await workload.load([HEALTHY.rate], HEALTHY.ms)
     for (const violation of await workload.drain(silenceMs)) this.#checker.report('consumers', '-', violation)
     for (const [name, count] of Object.entries(workload.counts)) this.counts[name] = (this.counts[name] ?? 0) + count
     this.end()

@@ -15,6 +15,8 @@ export interface WorkHabits<Id> {
   batchMs?: number
   /** Selects jobs that it neither runs nor acknowledges. `nth` counts the jobs of the connection from 1. */
   omits?: (id: Id, nth: number) => boolean
+  /** It runs this job of each connection, counted from 1, but omits its acknowledgement. */
+  forgets?: number
   /** Selects jobs that crash it at the end of their time. */
   crashesOn?: (id: Id) => boolean
 }
@@ -56,7 +58,7 @@ export const NEVER = Number.POSITIVE_INFINITY
 /** Runs the jobs of one connection. */
 export class Worker<Id> implements WorkerRecord {
   readonly name: string
-  habits: WorkHabits<Id>
+  readonly habits: WorkHabits<Id>
   endedMs = NEVER
   /** The number of jobs that it has received and not acknowledged, and the peak of that number. */
   held = 0
@@ -66,6 +68,7 @@ export class Worker<Id> implements WorkerRecord {
   readonly #waiting: Job<Id>[] = []
   readonly #batch: Job<Id>[] = []
   #received = 0
+  #finished = 0
   #running = 0
   /** Finished jobs that wait for `lateMs`. */
   #late = 0
@@ -89,8 +92,7 @@ export class Worker<Id> implements WorkerRecord {
     const attempt = { id, qos, worker: this, receivedMs, startedMs: NEVER, finishedMs: NEVER, acknowledgedMs: NEVER }
     this.#options.attempts.push(attempt)
     this.heldMax = Math.max(this.heldMax, ++this.held)
-    this.#received++
-    if (this.habits.omits?.(id, this.#received)) this.omitted++
+    if (this.habits.omits?.(id, ++this.#received)) this.omitted++
     else this.#waiting.push({ attempt, acknowledge })
     this.#work()
   }
@@ -133,13 +135,14 @@ export class Worker<Id> implements WorkerRecord {
   }
 
   #finish(job: Job<Id>): void {
-    const { crashesOn, lateMs = 0 } = this.habits
+    const { crashesOn, forgets, lateMs = 0 } = this.habits
     if (crashesOn?.(job.attempt.id)) {
       this.end()
       return this.#options.crash()
     }
     job.attempt.finishedMs = this.#options.around.now()
     this.#running--
+    if (++this.#finished === forgets) return void this.omitted++
     this.#late++
     this.#after(lateMs, () => this.#collect(job))
   }

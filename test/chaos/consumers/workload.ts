@@ -1,71 +1,53 @@
 /** Ordinary consumers on queues that are small enough to overflow. The chaos test and the simulator both run this workload. */
-import { check, newHistory } from '../../durability/checker.ts'
+import { check, newHistory, type Publish } from '../../durability/checker.ts'
 import type { ClientEnvironment, PeerOptions } from '../../durability/peer.ts'
 import { Publisher } from '../../durability/publisher.ts'
 import { checkDrops, type Failed, type QueueLimits } from './checker.ts'
-import { Consumer, type ConsumerOptions, type Habits } from './consumer.ts'
+import { Consumer } from './consumer.ts'
+import { checkJobs, type Finding } from './jobs.ts'
+import { isGroup, isStored, joinsLater, type QueuePlan } from './plan.ts'
+import { type Attempt, NEVER } from './worker.ts'
 
 export const TENANT = 'consumers'
 export const QUEUE_MESSAGES_MAX = 300
 
-interface Profile extends Habits, Pick<ConsumerOptions, 'version' | 'qos' | 'receiveMaximum'> {
-  /** What it does in each {@link ConsumerWorkload.load}: pause or go offline until its queue overflows, hang, or reconnect often. */
-  upset?: 'pauses' | 'leaves' | 'hangs' | 'roams'
-}
-
-const V3 = { version: 4, qos: 1 } as const
-const WINDOW_1 = { version: 5, qos: 1, receiveMaximum: 1 } as const
-const WINDOW_20 = { version: 5, qos: 1, receiveMaximum: 20 } as const
-
-/** The consumer of each session, and the members of each group. */
-const QUEUES = {
-  'window-1': [WINDOW_1],
-  'window-20': [WINDOW_20],
-  'window-1-qos2': [{ ...WINDOW_1, qos: 2 }],
-  'roaming-qos2': [{ ...WINDOW_20, qos: 2, upset: 'roams' }],
-  slow: [{ ...V3, workMs: 20 }],
-  pausing: [{ ...WINDOW_20, upset: 'pauses' }],
-  'leaving-qos2': [{ ...V3, qos: 2, upset: 'leaves' }],
-  batching: [{ ...V3, batch: 50 }],
-  forgetful: [{ ...V3, forgets: 7 }],
-  '$share/window-1': [WINDOW_1],
-  '$share/pausing': [{ ...WINDOW_20, upset: 'pauses' }],
-  '$share/hanging': [
-    { ...V3, upset: 'hangs' },
-    { ...WINDOW_20, forgets: 3 },
-    { ...WINDOW_20, batch: 10 },
-  ],
-  '$share/slow': [
-    { ...V3, workMs: 40, upset: 'roams' },
-    { ...WINDOW_1, workMs: 40 },
-  ],
-  '$share/qos2': [
-    { ...WINDOW_1, qos: 2 },
-    { ...WINDOW_20, qos: 2, upset: 'roams' },
-    { ...V3, qos: 2, upset: 'leaves' },
-  ],
-  '$oshare/ordered': [WINDOW_1, { ...WINDOW_20, upset: 'roams' }],
-  '$oshare/alone': [{ ...WINDOW_20, upset: 'pauses' }],
-} satisfies Record<string, Profile[]>
-export type QueueName = keyof typeof QUEUES
-
 /** Each publisher has at most this share of a queue in flight, so that one slow commit cannot fill the queue. */
 const IN_FLIGHT_SHARE = 1 / 40
-const PACE_MS = 20
-const ROAM_MS = 1_500
+/** The default of `groupSilenceSecondsMax`. */
+const ORDERED_TIMEOUT_MS = 60_000
+/** A healthy node notices a broken connection within this time. */
+const BREAK_MS = 50
 const POLL_MS = 500
 const SUBSCRIBE_MS_MAX = 60_000
 
 export interface ConsumerCluster extends Omit<ClientEnvironment, 'history'> {
   /** The limits that {@link TENANT} has. */
   limits: QueueLimits
-  /** Whether it has `ackTimeoutSeconds`. Members that hang or omit a PUBACK then never make up for it. Default false. */
-  hasAckTimeout?: boolean
+  /** Its setting, and that of the declared groups. With one, members that hang or omit a PUBACK never make up for it. */
+  ackTimeoutSeconds?: number
+  sendMaximum?: number
+  /** The interval at which the publishers send what is due. Default 20. */
+  burstMs?: number
   failed: Failed
   /** Distinguishes the client ids and topics from those of earlier workloads on the cluster. */
   prefix: string
-  /** Default: all. */
-  queues?: readonly QueueName[] | undefined
+  queues: readonly QueuePlan[]
+  /** Each publisher is a gateway for this many devices with two topics each, and uses one QoS. By default, all share one topic. */
+  devices?: number
+  /** Returns the ids of a declared group's dead letters. */
+  deadLetters?: (plan: QueuePlan) => Promise<string[]>
+}
+
+interface Queue {
+  plan: QueuePlan
+  consumers: Consumer[]
+  attempts: Attempt<string>[]
+  badJob: string | null
+  deadLetters: string[]
+}
+
+export function filterOf(prefix: string): string {
+  return `${prefix}/jobs/#`
 }
 
 export class ConsumerWorkload {
@@ -76,17 +58,17 @@ export class ConsumerWorkload {
     consumersOmittedPubacks: 0,
     droppedTooSlow: 0,
     droppedCutOff: 0,
+    droppedWithCleanSession: 0,
+    deadLetters: 0,
   }
   readonly #cluster: ConsumerCluster
   readonly #history = newHistory()
   readonly #publishers: Publisher[]
-  readonly #profiles = new Map<Consumer, Profile>()
-  readonly #queues: { name: string; isGroup: boolean; consumers: Consumer[] }[]
+  readonly #queues: Queue[]
 
   constructor(cluster: ConsumerCluster) {
-    const { prefix, queues = Object.keys(QUEUES) as QueueName[] } = cluster
+    const { prefix, queues, devices = 0, sendMaximum = NEVER } = cluster
     this.#cluster = cluster
-    const topic = `${prefix}/jobs`
     const optionsOf = (name: string): Omit<PeerOptions, 'version'> => ({
       clientId: `${prefix}-${name.replace(/^\$\w+\//, 'member-')}`,
       username: `${TENANT}/user`,
@@ -94,68 +76,83 @@ export class ConsumerWorkload {
       redialMsMax: 200,
     })
     const window = Math.ceil(cluster.limits.queueMessagesMax * IN_FLIGHT_SHARE)
-    this.#publishers = ([5, 4, 5, 5] as const).map(
-      (version, i) => new Publisher({ ...optionsOf(`device${i + 1}`), version, topics: [topic], window }),
-    )
-    this.#queues = queues.map((name) => {
-      const isGroup = name.startsWith('$')
-      const filter = isGroup ? `${name}/${topic}` : topic
-      const consumers = QUEUES[name].map((profile: Profile, i) => {
-        const consumer = new Consumer({ ...optionsOf(isGroup ? `${name}-${i + 1}` : name), ...profile, filter })
-        this.#profiles.set(consumer, profile)
-        return consumer
-      })
+    this.#publishers = ([5, 4, 5, 5] as const).map((version, i) => {
+      const options = { ...optionsOf(`device${i + 1}`), version, window }
+      if (devices === 0) return new Publisher({ ...options, topics: [`${prefix}/jobs`] })
+      const topics = Array.from({ length: 2 * devices }, (_, n) => `${prefix}/jobs/${i + 1}-${n >> 1}/${n % 2}`)
+      return new Publisher({ ...options, topics, qos: i < 2 ? 1 : 2 })
+    })
+    this.#queues = queues.map((plan) => {
+      const { name, declared } = plan
+      const attempts: Attempt<string>[] = []
+      const badJob = plan.badJob === undefined ? null : `${this.#publishers[0]!.clientId}-${plan.badJob}`
+      const filter = filterOf(prefix)
+      const consumers = plan.consumers.map(
+        (each, i) =>
+          new Consumer({
+            ...optionsOf(isGroup(plan) ? `${name}-${i + 1}` : name),
+            plan: each,
+            filter: isGroup(plan) ? `${name}/${filter}` : filter,
+            grantedQos: declared === undefined ? each.qos : 1,
+            windowMax: Math.min(sendMaximum, declared?.window ?? NEVER),
+            attempts,
+            badJob,
+          }),
+      )
       const members = consumers.map(({ clientId }) => clientId)
-      if (isGroup) this.#history.sessions.push({ name, filter: topic, sinceMs: 0, members })
-      return { name, isGroup, consumers }
+      if (isGroup(plan)) this.#history.sessions.push({ name, filter, sinceMs: 0, members })
+      return { plan, consumers, attempts, badJob, deadLetters: [] }
     })
   }
 
   get #consumers(): Consumer[] {
-    return [...this.#profiles.keys()]
+    return this.#queues.flatMap(({ consumers }) => consumers)
   }
 
-  /** Connects all clients, and waits for their subscriptions. */
+  /** Connects the clients that do not join later, and waits for their subscriptions. */
   async start(): Promise<void> {
-    for (const peer of [...this.#publishers, ...this.#consumers]) peer.join()
-    for (let ms = 0; !this.#consumers.every(({ subscribed }) => subscribed); ms += POLL_MS) {
+    const consumers = this.#consumers.filter(({ plan }) => !joinsLater(plan))
+    for (const peer of [...this.#publishers, ...consumers]) peer.join()
+    for (let ms = 0; !consumers.every(({ subscribed }) => subscribed); ms += POLL_MS) {
       if (ms > SUBSCRIBE_MS_MAX) throw new Error('Not all consumers could subscribe')
       await this.#sleep(POLL_MS)
     }
   }
 
-  /** Publishes `rate` messages per second for `ms`. Consumers that pause or leave do so for a third of that time. */
-  async load(rate: number, ms: number): Promise<void> {
-    const { random, later, now } = this.#cluster
-    for (const [consumer, { upset }] of this.#profiles) {
-      if (upset === undefined || upset === 'roams') continue
-      const fromMs = (random.float() * ms) / 8
-      later(fromMs, () => (upset === 'leaves' ? consumer.leave(random.below(2) === 0) : consumer.pause()))
-      if (upset !== 'hangs') later(fromMs + ms / 3, () => (upset === 'leaves' ? consumer.join() : consumer.resume()))
+  /** Publishes for `ms`, at each of the rates per second for an equal time. The consumers follow their scripts meanwhile. */
+  async load(rates: readonly number[], ms: number): Promise<void> {
+    const { random, later, now, burstMs = 20 } = this.#cluster
+    const consumers = this.#consumers
+    for (const consumer of consumers) {
+      for (const [at, action] of consumer.plan.script ?? []) later(at * ms, () => consumer.act(action))
     }
     let due = 0
-    for (const endMs = now() + ms; now() < endMs; await this.#sleep(PACE_MS)) {
-      for (due += (rate * PACE_MS) / 1_000; due >= 1; due--) {
+    for (let startMs = now(), share = 0; share < 1; share = (now() - startMs) / ms) {
+      for (due += (rates[Math.floor(share * rates.length)]! * burstMs) / 1_000; due >= 1; due--) {
         const publisher = this.#publishers[random.below(this.#publishers.length)]!
         if (publisher.budget === 0) publisher.produce(1)
       }
-      for (const [consumer, { upset }] of this.#profiles) {
-        if (upset === 'roams' && consumer.online && random.below(ROAM_MS / PACE_MS) === 0) consumer.drop()
+      for (const consumer of consumers) {
+        const { roamMs } = consumer.plan
+        if (roamMs !== undefined && consumer.online && random.float() < burstMs / roamMs) consumer.drop()
       }
+      await this.#sleep(burstMs)
     }
   }
 
   /** Waits until the queues are empty, or none has delivered a message of the load for `silenceMs`. Returns the violations. */
   async drain(silenceMs: number): Promise<string[]> {
-    const { hasAckTimeout } = this.#cluster
+    const { ackTimeoutSeconds = 0, deadLetters } = this.#cluster
     const { publishes, deliveries } = this.#history
-    for (const { isGroup, consumers } of this.#queues) {
+    for (const { plan, consumers } of this.#queues) {
       for (const consumer of consumers) {
-        const timesOut = isGroup && hasAckTimeout
-        if (timesOut && this.#profiles.get(consumer)!.upset === 'hangs') continue
+        const timesOut = isGroup(plan) && ackTimeoutSeconds > 0
+        if (timesOut && consumer.paused) continue
         consumer.hurry()
         // MQTT resends a message to the same client only on a new connection.
-        if (!timesOut && consumer.omitted.length > 0) consumer.drop()
+        if (!timesOut && consumer.omitted > 0) consumer.drop()
+        // Only this session can finish the QoS 2 deliveries that it has begun.
+        if (consumer.plan.qos === 2 && !consumer.plan.transient && !plan.declared) consumer.act('join')
       }
     }
     const loaded = publishes.map(({ id }) => id)
@@ -170,11 +167,13 @@ export class ConsumerWorkload {
       const last = publishes.slice(loaded.length)
       const stuck = this.#queues
         .filter(({ consumers }) => !last.some(({ id }) => consumers.some(({ consumed }) => consumed.has(id))))
-        .map(({ name }) => `stuck: ${name} receives no new message`)
+        .map(({ plan }) => `stuck: ${plan.name} receives no new message`)
       const needsMessage = stuck.length > 0
       for (const { idle, clientId, waitsFor } of this.#publishers) {
         if (!idle) stuck.push(`stuck: ${clientId} waits for ${waitsFor}`)
       }
+      for (const { busy, clientId } of this.#consumers) if (busy) stuck.push(`stuck: ${clientId} still gets jobs`)
+      for (const queue of this.#queues) if (queue.plan.declared) queue.deadLetters = await deadLetters!(queue.plan)
       if (silentMs > silenceMs) return [...this.#verify(), ...stuck]
       if (needsMessage && this.#publishers[0]!.idle) this.#publishers[0]!.produce(1)
       if (stuck.length > 0 || deliveries.length > delivered) continue
@@ -184,6 +183,19 @@ export class ConsumerWorkload {
     }
   }
 
+  /** Checks the windows, the order of processing, the repeats and the dead letters. That needs a clock that never stalls. */
+  checkJobs(): Finding[] {
+    const { ackTimeoutSeconds, limits, failed } = this.#cluster
+    const { publishes } = this.#history
+    return this.#queues.flatMap(({ consumers, ...queue }) => {
+      const { plan } = queue
+      const defaultMs = plan.orderKey !== undefined && !plan.declared ? ORDERED_TIMEOUT_MS : NEVER
+      const timeoutMs = ackTimeoutSeconds && isGroup(plan) ? ackTimeoutSeconds * 1_000 : defaultMs
+      const shifts = consumers.flatMap((consumer) => consumer.shifts)
+      return checkJobs({ ...queue, queueMessagesMax: limits.queueMessagesMax, shifts, publishes, timeoutMs, failed })
+    })
+  }
+
   end(): void {
     for (const peer of [...this.#publishers, ...this.#consumers]) peer.leave(true)
   }
@@ -191,12 +203,26 @@ export class ConsumerWorkload {
   #verify(): string[] {
     const { limits, failed } = this.#cluster
     const { publishes, deliveries } = this.#history
-    const verdicts = this.#queues.map((queue) => checkDrops(queue, publishes, limits, failed))
+    const verdicts = this.#queues.map((queue) => {
+      const { plan, consumers, deadLetters } = queue
+      const ended = publishes.filter((publish) => this.#endedWithCleanSession(queue, publish)).map(({ id }) => id)
+      const exempt = new Set([...ended, ...deadLetters])
+      const record = {
+        name: plan.name,
+        isGroup: isGroup(plan),
+        isOrdered: plan.orderKey !== undefined,
+        consumers,
+        exempt,
+      }
+      return { ended: ended.length, ...checkDrops(record, publishes, limits, failed) }
+    })
     Object.assign(this.counts, {
       consumersAcknowledged: publishes.filter(({ outcome }) => outcome === 'ok').length,
       consumersRefused: publishes.filter(({ outcome }) => outcome === 'failed').length,
       consumersDeliveries: deliveries.length,
-      consumersOmittedPubacks: this.#consumers.flatMap(({ omitted }) => omitted).length,
+      consumersOmittedPubacks: this.#consumers.reduce((sum, { omitted }) => sum + omitted, 0),
+      deadLetters: this.#queues.flatMap(({ deadLetters }) => deadLetters).length,
+      droppedWithCleanSession: verdicts.reduce((sum, { ended }) => sum + ended, 0),
       droppedTooSlow: verdicts.reduce((sum, { tooSlow }) => sum + tooSlow, 0),
       droppedCutOff: verdicts.reduce((sum, { cutOff }) => sum + cutOff, 0),
     })
@@ -206,13 +232,33 @@ export class ConsumerWorkload {
     )
     // Each member of an ordered group receives a publisher's messages in order, unless another member returns some.
     const sessions = this.#queues
-      .filter(({ name, consumers }) => name.startsWith('$oshare') && consumers.length === 1)
+      .filter(({ plan, consumers }) => plan.orderKey !== undefined && isStored(plan) && consumers.length === 1)
       .map(({ consumers }) => ({ name: consumers[0]!.clientId, filter: '#', sinceMs: 0 }))
     const disorder = check({ ...this.#history, sessions }).filter(({ kind }) => kind === 'order')
     const others = [...check(this.#history), ...disorder]
       .filter(({ kind }) => kind !== 'lost')
       .map(({ kind, session, detail }) => `${kind}: ${detail} (${session})`)
     return [...verdicts.flatMap(({ violations }) => violations), ...disconnects, ...others]
+  }
+
+  /** Whether a missing message may have ended with a clean session, or with a node that held it only in memory. */
+  #endedWithCleanSession({ plan, consumers }: Queue, { id, qos, outcome, sentMs, answeredMs }: Publish): boolean {
+    if (outcome !== 'ok' || plan.declared || consumers.some(({ consumed }) => consumed.has(id))) return false
+    const { failed } = this.#cluster
+    if (!isStored(plan) && failed(sentMs, answeredMs!)) return true
+    return consumers.some(({ plan: member, shifts, got }) => {
+      if (!member.transient) return false
+      if (!isGroup(plan)) return sentMs < shifts.at(-1)!.subscribedMs
+      return shifts.some(({ worker: { endedMs }, stopped }) => {
+        if (endedMs === NEVER) return false
+        if (!isStored(plan) && endedMs > sentMs && failed(endedMs, endedMs)) return true
+        // The broker may have sent it into a connection that was already broken.
+        const mayBeSent =
+          got.has(id) ||
+          ((!stopped || failed(endedMs, endedMs)) && (sentMs < endedMs + BREAK_MS || failed(endedMs, sentMs)))
+        return qos === 2 && member.qos === 2 && mayBeSent
+      })
+    })
   }
 
   #sleep(ms: number): Promise<void> {
