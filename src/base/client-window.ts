@@ -97,10 +97,10 @@ export class ClientWindow {
 
   #factor(inFlight: number, latencyMs: number, jobMs: number): number {
     // Long jobs vary by more than `WAIT_MS`, and that must not count as waiting.
-    const targetMs = Math.max(WAIT_MS, jobMs)
-    const waitMs = Math.max(1, latencyMs - jobMs)
-    if (waitMs > targetMs) return (jobMs + targetMs) / latencyMs
+    const targetMs = jobMs + Math.max(WAIT_MS, jobMs)
     const growth = 2 * inFlight <= FIRST_LIMIT ? 2 : (this.opening?.growth ?? 1)
-    return Math.min(targetMs / waitMs, latencyMs < WAIT_MS / 2 ? GROWTH_MAX : growth)
+    const factorMax = latencyMs < WAIT_MS / 2 ? GROWTH_MAX : growth
+    // If the message has hardly waited, the client works on its whole window at a time, and its capacity is unknown.
+    return jobMs >= 0.9 * latencyMs ? factorMax : Math.min(factorMax, targetMs / latencyMs)
   }
 }

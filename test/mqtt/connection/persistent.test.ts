@@ -140,7 +140,12 @@ describe('feeds', () => {
     const properties = { sessionExpiryInterval: 60, receiveMaximum: 7 }
     const client = await harness.subscriber('$share/g/a', 1, { clientId: 'p', properties })
     await harness.subscriber('$share/h/a', 1, { clientId: 'q', ...KEPT })
-    expect(harness.inbox.feedOptions.get('p')).toEqual({ credit: 7, bytesMax: 1 << 20, isClient: true })
+    expect(harness.inbox.feedOptions.get('p')).toEqual({
+      credit: 7,
+      bytesMax: 1 << 20,
+      isClient: true,
+      isWindowStated: true,
+    })
     expect(harness.inbox.feedOptions.get('p g')!.credit).toBe(7)
     expect(harness.inbox.feedOptions.get('q')!.credit).toBe(32_766)
     client.transport.close()
