@@ -24,6 +24,13 @@ export const OPENING = {
   shallow: { firstProbeMs: 10_000, stepMs: 10_000, step: 2, probeMs: 10_000, growth: 1.25 },
 }
 
+/** A message that filled the window, with the counts at that time. */
+interface Timed {
+  sentMs: number
+  inFlight: number
+  acknowledged: number
+}
+
 /**
  * Estimates the window of a client that states none. Surplus messages would wait in its socket, where they delay its
  * pings and no other member of its group can take them.
@@ -42,7 +49,8 @@ export class ClientWindow {
   #probedMs = 0
   /** The lowest latency, which stands for the time of a job. Null before the first acknowledgement. */
   #jobMs: number | null = null
-  #timed: Map<number, { sentMs: number; inFlight: number }> | null = null
+  #timed: Map<number, Timed> | null = null
+  #acknowledged = 0
 
   constructor(opening = OPENING.alone) {
     this.opening = opening
@@ -57,7 +65,7 @@ export class ClientWindow {
     this.activity.sent(id, inFlight, nowMs)
     if (inFlight < Math.max(this.#limit, this.activity.batch)) return
     this.#timed ??= new Map()
-    this.#timed.set(id, { sentMs: nowMs, inFlight })
+    this.#timed.set(id, { sentMs: nowMs, inFlight, acknowledged: this.#acknowledged })
   }
 
   /** Records that the broker dropped a message after {@link sent}. That says nothing about the client's speed. */
@@ -70,6 +78,7 @@ export class ClientWindow {
     const silenceMs = this.activity.acknowledged(id, inFlight, nowMs)
     this.#jobMs ??= silenceMs
     this.#probed = 0
+    this.#acknowledged++
     const timed = this.#timed?.get(id)
     if (timed === undefined) return
     // Only the messages of a much larger window, as after a probe, can still show something new.
@@ -77,7 +86,7 @@ export class ClientWindow {
     const latencyMs = Math.max(1, nowMs - timed.sentMs)
     // If even the smallest window has this latency, the jobs have become longer.
     this.#jobMs = timed.inFlight <= LIMIT_MIN ? latencyMs : Math.min(this.#jobMs, latencyMs)
-    const limit = Math.floor(timed.inFlight * this.#factor(timed.inFlight, latencyMs, Math.max(this.#jobMs, silenceMs)))
+    const limit = Math.floor(timed.inFlight * this.#factor(timed, latencyMs, Math.max(this.#jobMs, silenceMs)))
     this.#limit = Math.max(LIMIT_MIN, this.opening === null ? Math.min(this.#limit, limit) : limit)
   }
 
@@ -95,11 +104,13 @@ export class ClientWindow {
     this.#probedMs = nowMs
   }
 
-  #factor(inFlight: number, latencyMs: number, jobMs: number): number {
+  #factor({ inFlight, acknowledged }: Timed, latencyMs: number, jobMs: number): number {
     // Long jobs vary by more than `WAIT_MS`, and that must not count as waiting.
     const targetMs = jobMs + Math.max(WAIT_MS, jobMs)
     const growth = 2 * inFlight <= FIRST_LIMIT ? 2 : (this.opening?.growth ?? 1)
-    const factorMax = latencyMs < WAIT_MS / 2 ? GROWTH_MAX : growth
+    // One short job that has overtaken most of the window does not make the client fast.
+    const isFast = latencyMs < WAIT_MS / 2 && this.#acknowledged - acknowledged >= inFlight / 2
+    const factorMax = isFast ? GROWTH_MAX : growth
     // If the message has hardly waited, the client works on its whole window at a time, and its capacity is unknown.
     return jobMs >= 0.9 * latencyMs ? factorMax : Math.min(factorMax, targetMs / latencyMs)
   }
