@@ -207,7 +207,7 @@ test('mqtt.js workers survive a deployment, scaling to zero, a bad job and the d
   using((fleet) => followRecipe(fleet, MQTT_JS), { engine: 'rocksdb' }))
 
 test.skipIf(skips('paho-mqtt', join(PAHO, 'paho'), 'PAHO_DIR'))(
-  'paho-mqtt workers survive the same',
+  'paho-mqtt workers survive the same, on nodes with worker processes',
   { tags: 'long' },
-  () => using((fleet) => followRecipe(fleet, PAHO_MQTT), { engine: 'rocksdb' }),
+  () => using((fleet) => followRecipe(fleet, PAHO_MQTT), { engine: 'rocksdb', workers: 2 }),
 )
