@@ -50,13 +50,13 @@ describe('a job that crashes its worker', () => {
     expect((await list()).deadLetters).toMatchObject([
       { attempts: 3, reason: 'connection-lost', client: 'w', message: { payload: '5' } },
     ])
-    expect(starts).toHaveLength(5)
+    expect(starts).toHaveLength(6)
     const ofItsKey = [...trial.done].filter((job) => job % 10 === BAD)
     expect(ofItsKey).toEqual([15, 25, 35, 45, 55, 65, 75, 85, 95])
     expect(await damage()).toEqual([])
   })
 
-  test.each(fewerInCi(VARIANTS))('crashes 5 of 12 workers: %o', async ({ orderKey, clean }) => {
+  test.each(fewerInCi(VARIANTS))('crashes 6 of 12 workers: %o', async ({ orderKey, clean }) => {
     const { trial, dead, untilDead, deliveriesOf } = await setUp({ orderKey })
     for (const n of upTo(12)) {
       const habits = { ...WORKER, clean, workMs: 10, crashesOn: isBad, machine: trial.it.up[n % 3]! }
@@ -67,7 +67,7 @@ describe('a job that crashes its worker', () => {
     await untilDead(1)
     await trial.msUntil(299)
     expect(await dead()).toEqual([BAD])
-    expect(deliveriesOf(BAD)).toHaveLength(5)
+    expect(deliveriesOf(BAD)).toHaveLength(6)
     if (orderKey === 'none') return
     expect(deliveriesOf(15).at(-1)!.startedMs).toBeGreaterThan(deliveriesOf(BAD).at(-1)!.worker.endedMs)
   })
@@ -78,10 +78,10 @@ describe('a job that crashes its worker', () => {
     await world.resolve(divide(trial.leader.node!, TENANT, FILTER, 0, 0))
     await trial.publish(40)
     await trial.publish(200, 4_000, { topicOf: () => 'other' })
-    for (const start of upTo(3)) {
+    for (const start of upTo(4)) {
       const worker = await trial.connect('w', { filter: FILTER, workMs: 30, parallel: 64, crashesOn: isBad })
       if (start === 0) await world.resolve(worker.client.subscribe('$share/more/other', 1))
-      if (start < 2) await world.resolve(worker.ended)
+      if (start < 3) await world.resolve(worker.ended)
       await trial.wait(50)
     }
     await trial.msUntil(239)
@@ -99,6 +99,18 @@ describe('a job that crashes its worker', () => {
     await trial.msUntil(2)
     expect(await dead()).toEqual([0])
   })
+})
+
+test('the jobs of a killed worker run in parallel on the next one', async () => {
+  const { trial } = await setUp()
+  const habits = { ...WORKER, workMs: 2_000, parallel: 32 }
+  const killed = await trial.connect('killed', habits)
+  await trial.publish(32)
+  await trial.wait(100)
+  expect(killed.heldMax).toBe(32)
+  killed.client.leave('cut')
+  await trial.connect('next', habits)
+  expect(await trial.msUntil()).toBeLessThan(2_500)
 })
 
 describe('no job becomes a dead letter', () => {
@@ -125,6 +137,7 @@ describe('no job becomes a dead letter', () => {
     const { it, follower } = trial
     await trial.publish(1)
     const ends: ((worker: TrialConsumer) => unknown)[] = [
+      ({ client }) => client.leave('cut'),
       ({ client }) => client.leave('cut'),
       ({ client }) => client.leave('disconnect'),
       async () => {
@@ -161,9 +174,13 @@ describe('no job becomes a dead letter', () => {
     ]),
   )('when a worker that acknowledges in batches gets suspects: %o', async ({ ackTimeoutSeconds, habits }) => {
     const { trial, dead } = await setUp({ ackTimeoutSeconds, attemptsMax: 1 })
-    const killed = await trial.connect('killed', { ...WORKER, omits: () => true })
     await trial.publish(100)
-    killed.client.leave('cut')
+    for (const id of ['first', 'second']) {
+      const killed = await trial.connect(id, { ...WORKER, omits: () => true })
+      await trial.wait(100)
+      killed.client.leave('cut')
+      await trial.wait(100)
+    }
     const worker = await trial.connect('w', { ...WORKER, ...habits })
     expect(await trial.msUntil()).toBeLessThan(12_000)
     expect(worker.done).toHaveLength(100)
@@ -256,7 +273,7 @@ describe('dead letters', () => {
     async (orderKey) => {
       const { trial, world, admin, dead } = await setUp({ orderKey, attemptsMax: 1 })
       await trial.publish(50, 100)
-      for (const n of upTo(6)) {
+      for (const n of upTo(7)) {
         await world.resolve((await trial.connect(`w${n}`, { ...WORKER, workMs: 20, crashesOn: () => true })).ended)
         await trial.wait(50)
       }

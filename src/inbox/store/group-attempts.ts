@@ -1,7 +1,8 @@
 /**
- * Records failed deliveries in a declared group (feature gate `declared-groups`). The first failure makes an entry a
- * *suspect*, which a node sends alone: see `feed/core/isolation.ts`. Only a failure in isolation is an attempt, and a lost
- * connection only if it began after the previous delivery. A rolling deployment ends older connections only.
+ * Records failed deliveries in a declared group (feature gate `declared-groups`). A timeout or a second lost connection
+ * makes an entry a *suspect*, which a node sends alone: see `feed/core/isolation.ts`. Only a failure in isolation is an
+ * attempt, and a lost connection only if it began after the previous delivery.
+ * A rolling deployment ends older connections only.
  */
 import type { FailedDelivery, MemberFailCommand, Response } from './command.ts'
 import { moveToDeadLetters, newFailure } from './dead-letters.ts'

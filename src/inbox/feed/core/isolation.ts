@@ -62,7 +62,7 @@ export class Isolation {
 
   /**
    * Whether an entry may be sent. If so, the caller must send it.
-   * @param failures the number of its earlier deliveries that have failed
+   * @param failures the number of its failed deliveries that make it a suspect
    * @param timeoutMs its group's acknowledgement timeout, or 0
    */
   admits(owner: Participant, sequence: number, failures: number, timeoutMs: number, nowMs: number): boolean {

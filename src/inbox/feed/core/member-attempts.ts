@@ -23,7 +23,7 @@ export class Attempts implements Participant {
   /** The group's acknowledgement timeout, or 0. */
   timeoutMs = 0
   readonly #isolation: Isolation
-  /** The suspects in flight. */
+  /** The entries in flight that have failed before. */
   readonly #suspects = new Map<number, { failures: number; wasSentAlone: boolean }>()
   /** Since when each skipped entry in flight has been skipped. */
   readonly #skippedMs = new Map<number, number>()
@@ -62,7 +62,9 @@ export class Attempts implements Participant {
   send({ sequence, qos, dup, failure }: FeedEntry, nowMs: number): number | null {
     const isolation = this.#isolation
     const failures = qos === 1 && failure !== undefined ? failure.deliveries : 0
-    if (!dup && !isolation.admits(this, sequence, failures, this.timeoutMs, nowMs)) return null
+    // One lost connection is usually a killed worker. Isolating its whole window would make all other workers serial.
+    const suspicious = failures > 0 && failure?.reason === 'connection-lost' ? failures - 1 : failures
+    if (!dup && !isolation.admits(this, sequence, suspicious, this.timeoutMs, nowMs)) return null
     if (failures > 0) this.#suspects.set(sequence, { failures, wasSentAlone: isolation.isAlone(this, sequence) })
     return isolation.stamp(nowMs)
   }
