@@ -20,7 +20,6 @@
  */
 
 import type { FeedEntry, InboxLimits } from '../contract.ts'
-import { recordFailures } from './group-attempts.ts'
 import type { Assigned } from './assignments.ts'
 import type {
   Command,
@@ -38,6 +37,7 @@ import type {
 import { editDeadLetters } from './dead-letters.ts'
 import { admit } from './fencing.ts'
 import { assignAll, returnEntries, setOrder, takeOffline } from './group-assign.ts'
+import { recordFailures } from './group-attempts.ts'
 import { decline } from './group-decline.ts'
 import { hasSpareMember, recordDemand } from './group-demand.ts'
 import { applyGroupLimits, applyShare, childrenField, divide, newDivision } from './group-division.ts'

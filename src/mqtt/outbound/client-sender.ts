@@ -6,8 +6,6 @@
  * of them, to avoid lookups through other objects (bench: `fan-out`).
  */
 import { type QoS, remainingExpirySeconds } from '../../base/message.ts'
-import type { Effect } from '../session/effects.ts'
-import { GroupWorker } from './group-worker.ts'
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
 import { type AckView, PACKET, type ProtocolVersion, packetName, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
@@ -18,8 +16,10 @@ import { splitTarget } from '../routing/copies.ts'
 import type { Publication } from '../routing/publication.ts'
 import type { LocalTarget, Subscriber } from '../routing/subscriber.ts'
 import type { Services } from '../services.ts'
+import type { Effect } from '../session/effects.ts'
 import { type DropReason, Outbound, type SentPacket } from '../session/outbound.ts'
 import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight.ts'
+import { GroupWorker } from './group-worker.ts'
 import {
   type RetainedServices,
   RetainedStream,

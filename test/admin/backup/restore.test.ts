@@ -154,12 +154,12 @@ describe.each(['memory', 'rocksdb'] as const)('with the engine %s', (engine) => 
     client.drop()
   })
 
-  test("a group's QoS 2 delivery stays with its member, and the other messages go to any member", async () => {
+  test("a group's QoS 2 delivery stays with its member and holds its key, and other keys go to any member", async () => {
     const filter = '$oshare/g/job'
     const records: BackupRecord[] = [
       ...['first', 'second'].flatMap((client) => session(client, [filter])),
       { type: 'group', tenant, filter, limits: null },
-      queued(5),
+      queued(5, { message: { ...MESSAGE, topic: 'm/5', publisher: 'other' } }),
       queued(6, { qos: 2, packetId: 40_000, member: 'second' }),
       queued(7, { qos: 2, packetId: 40_001, member: 'second', message: null }),
       queued(8),
@@ -167,11 +167,14 @@ describe.each(['memory', 'rocksdb'] as const)('with the engine %s', (engine) => 
     await run(await fileOf('group', records))
     await broker.publish('job', '', { qos: 1 })
     const first = await connect('first')
-    for (const topic of ['m/5', 'm/8', 'job']) await first.receive({ topic })
+    for (const topic of ['m/5', 'job']) await first.receive({ topic })
+    expect(await first.drain()).toEqual([])
+    await first.disconnect()
     const second = await connect('second')
     await second.expect('publish', { topic: 'm/6', packetId: 40_000, dup: true })
     await second.expect('pubrel', { packetId: 40_001 })
-    for (const client of [first, second]) client.drop()
+    await second.expect('publish', { topic: 'm/8' })
+    second.drop()
   })
 
   test('a client waits for its half restored session, which a rerun completes', async () => {
