@@ -158,17 +158,6 @@ describe('a member', () => {
     expect(run()).toEqual(['retry', 'retry'])
   })
 
-  test('delays a small trim for at most 400 ms while it drains a backlog', () => {
-    const { machine, run } = member(Array.from({ length: 2_000 }, (_, i) => entry(i + 1)))
-    run()
-    const trims = [0, 100, 399, 400].map((nowMs, i) => {
-      machine.acknowledge(i + 1, nowMs, false)
-      machine.tick(nowMs)
-      return run().includes('member-trim')
-    })
-    expect(trims).toEqual([true, false, false, true])
-  })
-
   test('trims before it leaves, and repeats its departure until that is committed', () => {
     const { machine, run, complete } = member([entry(1)])
     run()

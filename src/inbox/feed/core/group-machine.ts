@@ -553,9 +553,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   }
 
   tick(nowMs: number): void {
-    if (this.#acknowledged.length === 0 || !this.isOnline) return
-    if (this.#demand.defersTrim(nowMs)) this.outbox.wantsTick = true
-    else this.#trim(nowMs)
+    if (this.#acknowledged.length > 0 && this.isOnline) this.#trim(nowMs)
   }
 
   #wantedCredit(nowMs: number): number {
@@ -655,7 +653,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   /** A silent member pauses until it acknowledges or the timeout has passed again, unless it is the only one. */
   #timedOut(attempts: Attempts, { deliveries, isSilent }: Overdue, nowMs: number): void {
     this.outbox.push({ type: 'timed-out', count: deliveries.length })
-    if (this.#acknowledged.length > 0) this.#trim(nowMs)
+    this.tick(nowMs)
     this.#fail('ack-timeout', deliveries)
     this.#demand.credit = 0
     if (isSilent) this.outbox.startTimer('pause', attempts.timeoutMs)
@@ -742,8 +740,6 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
 
   lost(reason: LossReason, nowMs: number): void {
     if (this.isClosed) return
-    // The node is stopping, so a deferred trim gets no further tick.
-    if (reason === 'closed' && this.isOnline && this.#acknowledged.length > 0) this.#trim(nowMs)
     // A clean session stays connected, so its messages in flight can complete.
     if (this.#isTransient && reason !== 'closed') this.close(nowMs)
     else this.#end('lost')

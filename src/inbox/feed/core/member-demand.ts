@@ -13,8 +13,6 @@ import { MemberWindow } from './member-window.ts'
 const TRIM_MIN = 64
 /** A trim assigns a bounded number of new entries, so it never waits for more than this many acknowledgements. */
 const TRIM_MAX = 512
-/** The least time in ms between the timed trims of a member that is draining a backlog. */
-const DRAINING_TRIM_MS = 400
 /** Interval in ms at which a member that holds messages is checked for a change of speed. */
 const CHECK_MS = 100
 /** A member that has been silent for this many ms is checked ten times less often. */
@@ -84,13 +82,8 @@ export class Demand {
       this.#progress !== this.window.progress(nowMs, isOrdered) ||
       (credit > this.credit && this.#assigned.size >= this.credit && this.#progress !== 'steady') ||
       credit > 2 * this.credit ||
-      (credit < this.credit && this.window.fetched.length > 0 && !this.defersTrim(nowMs))
+      (credit < this.credit && this.window.fetched.length > 0)
     )
-  }
-
-  /** Whether a timed trim can wait for a fuller batch, because the member has plenty of entries left to send. */
-  defersTrim(nowMs: number): boolean {
-    return this.window.fetched.length >= TRIM_MAX && nowMs - this.#reportedMs < DRAINING_TRIM_MS
   }
 
   needsLoad(nowMs: number): boolean {
