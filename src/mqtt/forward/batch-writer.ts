@@ -103,7 +103,7 @@ export class BatchWriter {
   /**
    * Appends a message to the batch for another node.
    * @param force true if every member of the message's shared subscription is at capacity. The receiving node then
-   * delivers to one of its members anyway, and never passes the message on to a third node.
+   * delivers to one of its members anyway.
    */
   add(topic: BatchTopic, publication: Publication, force = false): void {
     this.#reserve(this.sizeOf(topic, publication))

@@ -174,7 +174,7 @@ export class PeerSender {
       }
     }
     this.#makeSpace(size)
-    this.#batch.add(topic, publication, publication.redirected)
+    this.#batch.add(topic, publication)
     this.sent++
     return 'accepted'
   }

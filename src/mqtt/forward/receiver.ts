@@ -254,8 +254,7 @@ export class Receiver {
    * happens when the sending node has not yet learned that the last member left. A declined message is offered to the other nodes.
    */
   #redeliver({ tenant, names }: ReceivedTopic, wasDeclined: boolean): void {
-    const { qos, force } = reader
-    if (!wasDeclined && (qos === 0 || force)) return this.#parts.dropped('unroutable', tenant, names.topic, qos, 1)
+    if (!wasDeclined && reader.qos === 0) return this.#parts.dropped('unroutable', tenant, names.topic, 0, 1)
     const { name: group, ordered } = names.group!
     const key = { tenant, group, filter: names.filters[0]!, ordered }
     this.#parts.redeliver({ group: key, message: publication.message(), redirected: true })

@@ -3,7 +3,6 @@ import { type BrokerError, ERRORS } from '../../base/errors.ts'
 import type { MatchedGroup } from '../../dist/index.ts'
 import { pickMember } from '../../dist/index.ts'
 import type { DropReason } from '../../events/index.ts'
-import type { DeclineReason } from '../../inbox/index.ts'
 import { Publication } from '../routing/publication.ts'
 import type { GroupMessage } from '../routing/remote-route.ts'
 import { type BatchTopic, BatchWriter, topicBlock } from './batch-writer.ts'
@@ -64,8 +63,8 @@ interface Offer {
    * for it.
    */
   force: boolean
-  /** Set if the members of some process cannot take it. */
-  declined: DeclineReason | undefined
+  /** The drop reason if no node takes the message. */
+  reason: DropReason
 }
 
 interface Batch {
@@ -81,7 +80,7 @@ const scratch = new Publication()
 /**
  * Sends QoS 1 and 2 messages of unordered shared subscriptions to group members on other nodes. A message is offered to
  * one node at a time, until a node has a member with free capacity. If all members are full, one is forced to take the
- * message.
+ * message. Each node gets at most one ordinary offer and one forced offer.
  *
  * The outcome of an offer is unknown if the node dies or times out. A QoS 1 message is then offered to another node,
  * because duplicates are allowed. A QoS 2 message is dropped and counted [MQTT-4.8.2-5].
@@ -143,7 +142,14 @@ export class SharedDispatcher {
     }
     this.#messages++
     this.#bytes += bytes
-    this.#next({ groupMessage, bytes, tried: [], full: [], force: false, declined: groupMessage.declinedHere })
+    this.#next({
+      groupMessage,
+      bytes,
+      tried: [],
+      full: [],
+      force: false,
+      reason: groupMessage.declinedHere ?? 'unroutable',
+    })
     return true
   }
 
@@ -176,7 +182,7 @@ export class SharedDispatcher {
     this.#done(offer)
     const fullNode = this.#findFullNode(offer)
     if ((fullNode === null || !groupMessage.isStalledHere) && groupMessage.takeHere(message, true)) return
-    if (fullNode === null) return this.#link.lost(offer.declined ?? 'unroutable', groupMessage)
+    if (fullNode === null) return this.#link.lost(offer.reason, groupMessage)
     this.#messages++
     this.#bytes += offer.bytes
     this.#add(fullNode, { ...offer, force: true })
@@ -196,7 +202,7 @@ export class SharedDispatcher {
     })
     if (member?.kind === 'node') return this.#add(member.node, { ...offer, force: true })
     this.#done(offer)
-    this.#link.lost(offer.declined ?? 'unroutable', groupMessage)
+    if (!groupMessage.takeHere(groupMessage.message, true)) this.#link.lost(offer.reason, groupMessage)
   }
 
   /**
@@ -252,23 +258,24 @@ export class SharedDispatcher {
     for (let i = 0; i < batch.length; i++) {
       const offer = batch[i]!
       const outcome = outcomes?.[i]
+      const mayRepeat =
+        offer.groupMessage.message.qos === 1 || (error !== null && ERRORS[error.code].retry === 'always')
       if (outcome === OUTCOME.taken) this.#done(offer)
-      else if (outcome === OUTCOME.denied || outcome === OUTCOME.tooLarge) {
-        const declined = outcome === OUTCOME.denied ? 'not-authorized' : 'too-large'
-        this.#offerAgain({ ...offer, full: offer.full.filter((each) => each !== node), force: false, declined })
-      } else if (outcome === OUTCOME.absent && offer.groupMessage.key !== undefined) this.#offerAgain(offer)
-      else if (offer.force) this.#drop(offer)
+      else if (outcome === OUTCOME.denied) this.#offerAgain(offer, node, 'not-authorized')
+      else if (outcome === OUTCOME.tooLarge) this.#offerAgain(offer, node, 'too-large')
       else if (outcome === OUTCOME.full || outcome === OUTCOME.absent) {
         this.#skip(node, offer.groupMessage.group)
         if (outcome === OUTCOME.full) offer.full.push(node)
-        this.#offerAgain(offer)
-      } else if (offer.groupMessage.message.qos === 1 || (error !== null && ERRORS[error.code].retry === 'always')) {
-        this.#offerAgain(offer)
-      } else this.#drop(offer)
+        this.#offerAgain(offer, node, offer.reason)
+      } else if (mayRepeat) this.#offerAgain(offer, node, offer.force ? 'link-lost' : offer.reason)
+      else this.#drop(offer)
     }
   }
 
-  #offerAgain(offer: Offer): void {
+  #offerAgain(offer: Offer, failedNode: string, reason: DropReason): void {
+    if (offer.force) offer.full = offer.full.filter((node) => node !== failedNode)
+    offer.force = false
+    offer.reason = reason
     this.reoffered++
     this.#next(offer)
   }

@@ -60,8 +60,8 @@ export class Publication implements PublicationSource {
   timestamp = 0
   publisher = ''
   /**
-   * True if this shared subscription message was rerouted because it reached a node without a group member. A message
-   * is rerouted only once; the second time it is dropped.
+   * True if this shared subscription message was rerouted because it reached a node without a group member. Other
+   * nodes then get it as an offer, which they do not reroute.
    */
   redirected = false
   readonly #templates = [new Template(), new Template(), new Template(), new Template()]

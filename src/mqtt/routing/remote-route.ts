@@ -38,8 +38,8 @@ export interface NodeRoute {
 }
 
 /**
- * A QoS 1 or 2 message that must be delivered to one member of a shared subscription. It is used only for `$share`
- * groups that have no stored queue.
+ * A QoS 1 or 2 message that must be delivered to one member of a shared subscription. It is used only for groups that
+ * have no stored queue, and in an ordered one only after the key's node could not take the message.
  */
 export interface GroupMessage {
   tenant: TenantId
@@ -49,7 +49,7 @@ export interface GroupMessage {
   siblings: ReadonlySet<string> | undefined
   /** True if the members of this process have stopped acknowledging, so that full members elsewhere come first. */
   isStalledHere?: boolean
-  /** Set if no member of this process can take the message. It can then have any QoS, and an ordered group. */
+  /** Set if no member of this process can take the message. It can then have any QoS. */
   declinedHere?: DeclineReason
   /** The ordering key, which decides the order in which the nodes are tried. They must then take it even if full. */
   key?: string | undefined

@@ -164,6 +164,13 @@ export class GroupDelivery {
     if (member === null || member.node === node) {
       return deliverToLocalMember(local, publication, true, orderBy) ? 'taken' : hasInbox(group) ? 'inbox' : 'nobody'
     }
+    if (publication.redirected) {
+      // The routes are changing, so the next node may have no member either. Offers visit each node at most once.
+      const takeHere = (message: Message) => this.#takeHere(tenant, group, message, true, orderBy)
+      const offer = { tenant, group, message: publication.message(), siblings: undefined, key, takeHere }
+      if (!this.#parts.others.dispatchShared(offer)) expect()(tooManyPending(group))
+      return 'taken'
+    }
     const route = this.#route(member.node, tenant, publication.topic, group)
     const sent = route.send(publication)
     if (sent === 'full') route.wait(publication.message(), expect())
@@ -194,10 +201,16 @@ export class GroupDelivery {
     return 'taken'
   }
 
-  #takeHere(tenant: TenantId, group: MatchedGroup, message: Message, ignoreCapacity: boolean): boolean {
+  #takeHere(
+    tenant: TenantId,
+    group: MatchedGroup,
+    message: Message,
+    ignoreCapacity: boolean,
+    orderBy?: OrderBy,
+  ): boolean {
     const local = this.#parts.table.group(tenant, group.group, group.filter, group.ordered)
     late.fromMessage(message)
-    return deliverToLocalMember(local, late, ignoreCapacity)
+    return deliverToLocalMember(local, late, ignoreCapacity, orderBy)
   }
 
   #pick(

@@ -290,7 +290,25 @@ test('messages in flight to a node whose last ordered member has left are redire
   expect([leaves.delivered, b.drops, c.drops]).toEqual([[], [], []])
 })
 
-test('a redirected message that finds no member on the second node is dropped and counted', () => {
+test.each([true, false])(
+  'a full member gets all messages after those of three nodes have left, ordered=%s',
+  (ordered) => {
+    const nodes = new Nodes(5)
+    const [a, b, ...left] = nodes.all as [DeliveryNode, DeliveryNode, ...DeliveryNode[]]
+    const stays = b.join('g', 't/1', 'stays', ordered)
+    stays.capacity = 0
+    for (const { name } of left) {
+      const receiver = { kind: 'group', group: 'g', ordered, member: { kind: 'node', node: name, count: 1 } } as const
+      a.dist.changeWith({ op: 'add', tenant: TENANT, filter: 't/1', incarnation: 4, receiver }, () => {})
+    }
+    for (let i = 0; i < 60; i++) a.publish('t/1', `${i}`, { qos: (1 + (i % 2)) as QoS, publisher: `p${i}` })
+    nodes.run(500)
+    expect(nodes.all.flatMap(({ drops }) => drops)).toEqual([])
+    expect(stays.delivered).toHaveLength(60)
+  },
+)
+
+test('a redirected message that finds no member on any node is dropped and counted', () => {
   const { nodes, a, b, c } = three()
   for (const { name } of [b, c]) {
     const receiver = {
