@@ -2,6 +2,11 @@ import { ClientActivity, STALL_MS } from './client-activity.ts'
 
 /** A message should wait about this many ms at the client before its job begins. */
 const WAIT_MS = 2_000
+/**
+ * Even a window that must not open holds what its client finishes in this many ms. Other members would gain nothing from
+ * those messages, and a smaller window costs a fast client's node a third of its throughput.
+ */
+const BRIEF_MS = 100
 /** The limit of a new connection. */
 export const FIRST_LIMIT = 32
 const LIMIT_MIN = 4
@@ -87,7 +92,8 @@ export class ClientWindow {
     // If even the smallest window has this latency, the jobs have become longer.
     this.#jobMs = timed.inFlight <= LIMIT_MIN ? latencyMs : Math.min(this.#jobMs, latencyMs)
     const limit = Math.floor(timed.inFlight * this.#factor(timed, latencyMs, Math.max(this.#jobMs, silenceMs)))
-    this.#limit = Math.max(LIMIT_MIN, this.opening === null ? Math.min(this.#limit, limit) : limit)
+    const closedMax = Math.max(this.#limit, Math.floor((timed.inFlight * BRIEF_MS) / latencyMs))
+    this.#limit = Math.max(LIMIT_MIN, this.opening === null ? Math.min(closedMax, limit) : limit)
   }
 
   /** Raises the limit if the window is full and the client has been silent for long enough. */
