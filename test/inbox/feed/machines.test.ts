@@ -137,6 +137,45 @@ describe('a member', () => {
     expect(run()).toEqual(['deliver 2,3'])
   })
 
+  describe.each([
+    ['succeeds', 'done'],
+    ['is refused', 'none'],
+    ['fails', TIMEOUT],
+  ] as const)('during a bind that %s,', (_name, result) => {
+    function binding() {
+      const script = member([entry(1), entry(2, 2)])
+      script.run()
+      script.machine.bind(40_000)
+      script.run()
+      return script
+    }
+
+    test.each([
+      ['frees the packet id once its group lists no such entry', [], ['free-packet-ids', 'opened']],
+      ['keeps a packet id that is still stored', [decodeEntry(2, 40_000, true, stored(2))], ['opened', 'deliver 2']],
+    ])('falls silent, and %s', (_case, owed, effects) => {
+      const { machine, run, complete } = binding()
+      machine.rejoin(0)
+      machine.fallSilent()
+      machine.recordActivity(0)
+      expect(run()).toEqual(['member-open', 'member-bind', 'member-timeout', 'member-open'])
+      complete(result)
+      complete({ type: 'opened', owed: [] })
+      complete(TIMEOUT)
+      complete('done')
+      expect([run(), machine.state]).toEqual([[], 'opening'])
+      complete({ type: 'opened', owed })
+      expect(run()).toEqual(effects)
+    })
+
+    test('leaves, and frees the packet id once', () => {
+      const { machine, run, complete } = binding()
+      machine.close(0)
+      complete(result)
+      expect(run()).toEqual(['member-bind', 'free-packet-ids', 'closed', 'departing', 'member-close'])
+    })
+  })
+
   test('stays silent despite a late response, and rejoins when its client acknowledges', () => {
     const { machine, run, complete } = member([entry(1)])
     expect(run()).toEqual(['deliver 1'])

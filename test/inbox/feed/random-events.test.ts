@@ -119,7 +119,7 @@ class Trial implements FeedSink {
     const { tail, messages } = this.queue
     if (!this.#isClosed) expect([messages, this.#acknowledged.size]).toEqual([0, tail])
     this.#close()
-    await this.#settle(() => this.#departures + this.#receipts === 0)
+    await this.#settle(() => this.#departures + this.#receipts + this.#held.length === 0)
     expect(this.queue.messages).toBeGreaterThanOrEqual(tail - this.#acknowledged.size)
     expect([this.#departures, this.#receipts, this.scheduler.budget.usedBytes]).toEqual([0, 0, 0])
   }
@@ -236,7 +236,14 @@ test.each(seeds(200, 40))('a member gets each entry once, and QoS 2 with a store
   const timeoutMs = trial.pick([0, 1_000])
   const isRemote = trial.pick([false, true])
   let packetId = 32_768
-  const packetIds = { take: () => packetId++, free: () => {} }
+  const taken = new Set<number>()
+  const packetIds = {
+    take: () => {
+      taken.add(packetId)
+      return packetId++
+    },
+    free: (id: number) => expect(taken.delete(id)).toBe(true),
+  }
   const options = { packetIds, silenceMs: ordered ? timeoutMs : 0, ackTimeoutMs: timeoutMs, ...trial.options }
   const register = (feed: GroupFeed): void => {
     trial.feed = feed
@@ -251,7 +258,8 @@ test.each(seeds(200, 40))('a member gets each entry once, and QoS 2 with a store
     if (command.type === 'member-bind') storedIds.set(command.sequence, command.packetId)
   }
   trial.onEntry = (entry) => {
-    if (entry.qos === 2) expect(entry.packetId).toBe(storedIds.get(entry.sequence))
+    if (entry.qos === 2)
+      expect([entry.packetId, taken.has(entry.packetId)]).toEqual([storedIds.get(entry.sequence), true])
     if (timeoutMs > 0) return
     expect(trial.delivered).not.toContain(entry.sequence)
     if (ordered) expect(entry.sequence).toBe(trial.delivered.length + 1)
@@ -264,4 +272,5 @@ test.each(seeds(200, 40))('a member gets each entry once, and QoS 2 with a store
     register,
   })
   await trial.run()
+  expect([...taken]).toEqual([])
 })

@@ -10,10 +10,13 @@ import type { Outbox, Proposal } from './effects.ts'
  *                  └─► retrying ◄─┘
  *
  * After an error, the id stays reserved. That proposal and all later ones are then sent one at a time, in order.
+ * The id of an entry that is dropped unsent is *abandoned*: it stays reserved for as long as the group may store it.
  */
 export class Bindings {
   readonly #outbox: Pick<Outbox, 'push'>
-  readonly #unbound = new Set<FeedEntry>()
+  /** The values are the proposed ids, or 0. */
+  readonly #unbound = new Map<FeedEntry, number>()
+  readonly #abandoned = new Set<number>()
   #withoutId = new Fifo<FeedEntry>()
   #retrying: Proposal[] = []
 
@@ -34,13 +37,14 @@ export class Bindings {
   }
 
   add(entry: FeedEntry): void {
-    this.#unbound.add(entry)
+    this.#unbound.set(entry, 0)
     this.#withoutId.push(entry)
   }
 
   /** Gives an id to the oldest entry that needs one. */
   bind(member: Member, packetId: number): void {
     const entry = this.#withoutId.shift()!
+    this.#unbound.set(entry, packetId)
     const command = { type: 'member-bind', ...member, sequence: entry.sequence, packetId, released: false } as const
     const proposal: Proposal = { type: 'propose', command, entry }
     if (this.#retrying.length > 0) this.#retrying.push(proposal)
@@ -63,9 +67,21 @@ export class Bindings {
     if (this.#retrying.length > 0) this.#outbox.push(this.#retrying[0]!)
   }
 
-  clear(): void {
+  abandon(unsent: readonly FeedEntry[]): void {
+    for (const entry of unsent) {
+      const packetId = this.#unbound.get(entry) ?? entry.packetId
+      if (packetId > 0) this.#abandoned.add(packetId)
+    }
     this.#unbound.clear()
     this.#withoutId = new Fifo()
     this.#retrying = []
+  }
+
+  /** Returns the abandoned ids that can be freed. The others belong to the `stored` entries again. */
+  takeAbandoned(stored: readonly FeedEntry[]): number[] {
+    for (const { packetId } of stored) this.#abandoned.delete(packetId)
+    const packetIds = [...this.#abandoned]
+    this.#abandoned.clear()
+    return packetIds
   }
 }

@@ -8,7 +8,7 @@
  * - Entries are sent in the order of their assignment, and none is sent while it is in flight.
  * - A QoS 2 entry, and every entry behind it, waits in the batch until its packet id is committed.
  * - An entry is trimmed only after it was acknowledged, has expired, or was sent at QoS 0.
- * - A silent or closed member holds no unsent entry.
+ * - A silent or closed member holds no unsent entry. Their packet ids are freed with its next list, or when it closes.
  *
  * Hot path (benchmark: `consumers drain-group`): `assigned` and `acknowledge` allocate no effect.
  */
@@ -123,6 +123,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   #receiving = 0
   /** Whether the client has acknowledged a message since the `silence` timer started. */
   #hasAcknowledged = false
+  /** The `member-open` commands in flight that no `member-timeout` follows in the log. */
+  readonly #opens = new Set<Proposal>()
   /** The {@link orderBy} of the latest `member-open` command, or null before the first. */
   #openedOrder: OrderBy | undefined | null = null
   #openedTimeoutMs: number | undefined
@@ -301,7 +303,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
       if (held.length > 0) command.held = held
     }
     this.#proposals++
-    this.outbox.propose(command)
+    this.#opens.add(this.outbox.propose(command))
   }
 
   /**
@@ -319,9 +321,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
 
   #openCompleted(proposal: Proposal, { error, response }: Outcome, nowMs: number): void {
     this.#proposals--
+    const isCurrent = this.#opens.delete(proposal)
     if (this.isClosed) return
     if (error !== null) return this.outbox.push({ type: 'retry', proposal, error })
-    if (typeof response === 'object' && response?.type === 'opened') this.#opened(proposal, response)
+    if (typeof response === 'object' && response?.type === 'opened') this.#opened(proposal, response, isCurrent)
     else if (response === 'conflict') this.lost('taken-over', nowMs)
     else if (response === 'edited') this.lost(response, nowMs)
     else if (response === 'quota') this.lost('removed', nowMs)
@@ -331,10 +334,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     }
   }
 
-  #opened({ command }: Proposal, response: OpenedResponse): void {
+  #opened({ command }: Proposal, response: OpenedResponse, isCurrent: boolean): void {
     this.#listing.responded(command, response)
-    // The `member-close` of a silent member follows this command in the log.
-    if (this.#state === 'silent') return
+    if (!isCurrent) return
+    this.#freeIds(this.#bindings.takeAbandoned(response.owed))
     if (this.#state === 'opening') this.#become('open')
     // Entries with a packet id go first, so that the connection reserves their ids before it allocates new ones.
     for (const entry of response.owed) {
@@ -484,7 +487,6 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
 
   #bindCompleted(proposal: Proposal, packetId: number, { error, response }: Outcome): void {
     const entry = proposal.entry!
-    if (error === null && response !== 'done') this.outbox.push({ type: 'free-packet-ids', packetIds: [packetId] })
     if (!this.#bindings.has(entry)) return
     if (error !== null) return this.#bindings.failed(proposal, error)
     if (response === 'done') {
@@ -492,6 +494,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
       this.#assigned.set(entry.sequence, packetId)
     } else {
       this.#batch.entries.splice(this.#batch.entries.indexOf(entry), 1)
+      this.#freeIds([packetId])
       this.#assigned.delete(entry.sequence)
     }
     this.#bindings.settled(proposal)
@@ -626,6 +629,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
       this.#assigned.delete(sequence)
       if (packetId > 0) packetIds.push(packetId)
     }
+    this.#freeIds(packetIds)
+  }
+
+  #freeIds(packetIds: number[]): void {
     if (packetIds.length > 0) this.outbox.push({ type: 'free-packet-ids', packetIds })
   }
 
@@ -713,7 +720,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.outbox.stopTimer('silence')
     this.#demand.invalidate()
     this.#unbindUnsent()
-    this.#free(this.#dropUnsent())
+    this.#dropUnsent()
+    this.#opens.clear()
     const type = this.#config.environment.isOpen(KEY_HANDOVER) ? 'member-timeout' : 'member-close'
     this.outbox.propose({ type, ...this.#member })
   }
@@ -767,17 +775,17 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     }
   }
 
-  /** Removes the unsent entries from memory, and returns their sequence numbers. */
-  #dropUnsent(): number[] {
-    this.#bindings.clear()
+  #dropUnsent(): void {
+    this.#bindings.abandon(this.#batch.entries)
     this.#attempts?.wentOffline(this.isClosed)
-    const batched = this.#batch.entries.splice(0).map(({ sequence }) => sequence)
-    return batched.concat(this.#demand.window.fetched.truncate(0))
+    for (const { sequence } of this.#batch.entries.splice(0)) this.#assigned.delete(sequence)
+    for (const sequence of this.#demand.window.fetched.truncate(0)) this.#assigned.delete(sequence)
   }
 
   #end(state: 'left' | 'lost'): void {
     this.#become(state)
     this.#dropUnsent()
+    this.#freeIds(this.#bindings.takeAbandoned([]))
     this.outbox.push({ type: 'closed', undelivered: this.#batch.qos0.length })
     this.#batch.qos0.release(Number.POSITIVE_INFINITY, [])
   }
