@@ -1,9 +1,10 @@
 import type { Command } from 'commander'
 import { KIND_LABELS } from '../../connectors/kinds.ts'
 import { apiRequest } from '../api-client.ts'
-import { examples, type TenantFlags, tenantVerbsOf, WATCH, withTenant, withTenantTitle } from '../common-options.ts'
+import { examples, type TenantFlags, tenantVerbsOf, WATCH, withTenant } from '../common-options.ts'
 import { readDefinition } from '../connector-file.ts'
 import { type ConnectorDetail, type ConnectorList, formatConnector, formatConnectors } from '../connector-tables.ts'
+import { CHANGE_MS_MAX, listDefinitions } from '../definitions.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
@@ -22,11 +23,6 @@ interface Flags extends TenantFlags, WatchFlags {
 const TENANT_HELP = 'tenant of the connector'
 const ALL_TENANTS = ['--all-tenants', 'list the connectors of all tenants'] as const
 const FILE_HELP = 'definition in YAML or JSON, or - for standard input'
-/**
- * Timeout for changing a connector. It is long because a change writes to the cluster metadata and to each partition's
- * queue, and then reads the connector's status.
- */
-const CHANGE_MS_MAX = 60_000
 
 /** Adds the commands that manage connectors. */
 export function addConnectors(program: Command, finish: (exitCode: number) => void): void {
@@ -77,12 +73,9 @@ export function addConnectors(program: Command, finish: (exitCode: number) => vo
     .action(async (name, file, _flags, own) => finish(await test(name, file, flagsOf(own))))
 }
 
-async function list(flags: Flags): Promise<number> {
-  const scope = flags.allTenants ? null : flags.tenant
-  const query = () => apiRequest(flags, 'GET /connectors', { to: 'list connectors', scope })
-  const format = (found: ConnectorList) => formatConnectors(found, Date.now())
-  await watch(flags, { query, format: flags.allTenants ? format : withTenantTitle(flags, format) })
-  return EXIT.ok
+function list(flags: Flags): Promise<number> {
+  const query = (scope: string | null) => apiRequest(flags, 'GET /connectors', { to: 'list connectors', scope })
+  return listDefinitions(flags, query, (found: ConnectorList) => formatConnectors(found, Date.now()))
 }
 
 async function showConnector(name: string, flags: Flags): Promise<number> {

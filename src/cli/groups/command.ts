@@ -1,22 +1,21 @@
 import { type Command, Option } from 'commander'
 import { GROUP_OPTIONS } from '../../groups/definition.ts'
 import { apiRequest } from '../api-client.ts'
+import { examples, integerBetween, type TenantFlags, tenantVerbsOf, WATCH, YES } from '../common-options.ts'
 import {
-  examples,
-  integerBetween,
-  type TenantFlags,
-  tenantVerbsOf,
-  WATCH,
-  withTenantTitle,
-  YES,
-} from '../common-options.ts'
-import { CommandError, EXIT } from '../exit.ts'
-import { show, type WatchFlags, watch } from '../output.ts'
+  CHANGE_MS_MAX,
+  type ListFlags,
+  listDefinitions,
+  requireChange,
+  showDefinition,
+  withListOptions,
+} from '../definitions.ts'
+import { show } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
 import { formatLine } from '../table.ts'
 import { EXACT } from '../typed-names.ts'
 import { addDeadLetters } from './dead-letters.ts'
-import { CHANGE_MS_MAX, fetchGroup, type Group, type GroupList, HELP } from './requests.ts'
+import { fetchGroup, type Group, HELP } from './requests.ts'
 import { formatContents, formatCreated, formatGroup, formatGroups, formatSettings } from './tables.ts'
 
 interface SettingFlags extends TenantFlags {
@@ -43,13 +42,13 @@ export function addGroups(program: Command, finish: (exitCode: number) => void):
     )
   const { add, addNamed } = tenantVerbsOf(parent, HELP, 'list')
 
-  add('list', 'List the declared groups with their backlogs.', '--tenant acme', '--all-tenants --watch')
-    .addOption(new Option('--all-tenants', 'list the groups of all tenants').conflicts('tenant'))
-    .option(...WATCH)
-    .action(async (flags) => finish(await list(flags)))
+  withListOptions(
+    add('list', 'List the declared groups with their backlogs.', '--tenant acme', '--all-tenants --watch'),
+    'groups',
+  ).action(async (flags) => finish(await list(flags)))
   addNamed('show', 'Show a group with its settings, queue and members.', 'workers', 'workers --json')
     .option(...WATCH)
-    .action(async (name, flags) => finish(await showGroup(name, flags)))
+    .action(async (name, flags) => finish(await showDefinition(flags, () => fetchGroup(name, flags), formatGroup)))
   withSettings(
     addNamed(
       'create',
@@ -116,17 +115,12 @@ function settingsOf({ orderKey, window, attempts, ackTimeout, maxMessages, maxSi
   }
 }
 
-async function list(flags: TenantFlags & WatchFlags & { allTenants?: boolean }): Promise<number> {
-  const all = flags.allTenants === true
-  const query = () => apiRequest(flags, 'GET /declared-groups', { to: 'list groups', scope: all ? null : flags.tenant })
-  const format = (found: GroupList) => formatGroups(found, all)
-  await watch(flags, { query, format: all ? format : withTenantTitle(flags, format) })
-  return EXIT.ok
-}
-
-async function showGroup(name: string, flags: TenantFlags & WatchFlags): Promise<number> {
-  await watch(flags, { query: () => fetchGroup(name, flags), format: formatGroup })
-  return EXIT.ok
+function list(flags: ListFlags): Promise<number> {
+  return listDefinitions(
+    flags,
+    (scope) => apiRequest(flags, 'GET /declared-groups', { to: 'list groups', scope }),
+    formatGroups,
+  )
 }
 
 async function create(name: string, filter: string, flags: SettingFlags): Promise<number> {
@@ -141,12 +135,7 @@ async function create(name: string, filter: string, flags: SettingFlags): Promis
 
 async function update(name: string, flags: SettingFlags): Promise<number> {
   const body = settingsOf(flags)
-  if (Object.values(body).every((value) => value === undefined)) {
-    throw new CommandError(
-      EXIT.usage,
-      'Nothing to change: give a setting such as --window, --attempts or --max-messages',
-    )
-  }
+  requireChange(body, 'a setting such as --window, --attempts or --max-messages')
   const group = await apiRequest(flags, 'PUT /tenants/{tenant}/declared-groups/{name}', {
     to: 'update a group',
     params: { tenant: flags.tenant, name },

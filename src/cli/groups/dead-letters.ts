@@ -1,12 +1,13 @@
 import type { Command } from 'commander'
 import { apiRequest } from '../api-client.ts'
 import { examples, integerBetween, integerFrom, type TenantFlags, tenantVerbsOf, YES } from '../common-options.ts'
+import { CHANGE_MS_MAX } from '../definitions.ts'
 import { CommandError, EXIT } from '../exit.ts'
 import { show } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
 import { formatDeadLetterCount } from '../queues/problems.ts'
 import { formatLine } from '../table.ts'
-import { CHANGE_MS_MAX, fetchGroup, HELP } from './requests.ts'
+import { fetchGroup, HELP } from './requests.ts'
 import { formatDeadLetters } from './tables.ts'
 
 type EditFlags = TenantFlags & { all?: boolean; yes?: boolean }

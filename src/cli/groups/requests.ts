@@ -7,8 +7,6 @@ export type GroupList = Result<'GET /declared-groups'>
 export type DeadLetterPage = Result<'GET /tenants/{tenant}/declared-groups/{name}/dead-letters'>
 
 export const HELP = { tenant: 'tenant of the group', name: 'group name: the NAME in $share/NAME/FILTER' }
-/** The timeout of a change, which waits for all nodes or works through many messages. */
-export const CHANGE_MS_MAX = 60_000
 
 export function fetchGroup(name: string, flags: TenantFlags): Promise<Group> {
   const params = { tenant: flags.tenant, name }

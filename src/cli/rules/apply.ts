@@ -1,13 +1,14 @@
 import { describeWarning, type RuleWarning } from '../../rules/contract.ts'
 import { apiRequest } from '../api-client.ts'
 import type { TenantFlags } from '../common-options.ts'
+import { CHANGE_MS_MAX } from '../definitions.ts'
 import { show } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
 import { printFailure } from '../report-error.ts'
 import { formatLine } from '../table.ts'
 import { readRuleFile, type TenantChoice } from './file.ts'
 import { type Plan, planApply } from './plan.ts'
-import { CHANGE_MS_MAX, fetchRules, SOURCES, storedRules, warnOfUnreachable } from './stored.ts'
+import { fetchRules, SOURCES, storedRules, warnOfUnreachable } from './stored.ts'
 
 export interface ApplyFlags extends TenantFlags, TenantChoice {
   dryRun?: boolean

@@ -11,12 +11,13 @@ import {
   withTenantTitle,
   YES,
 } from '../common-options.ts'
+import { CHANGE_MS_MAX } from '../definitions.ts'
 import { EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
 import { formatLine } from '../table.ts'
 import { exportRules } from './export.ts'
-import { CHANGE_MS_MAX, fetchRule, fetchRules, storedRules, warnOfUnreachable } from './stored.ts'
+import { fetchRule, fetchRules, storedRules, warnOfUnreachable } from './stored.ts'
 import { formatRule, formatRules } from './tables.ts'
 
 /** Adds the commands for rules. `apply` and `test` are imported lazily, so that other commands start faster. */

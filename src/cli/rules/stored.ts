@@ -7,9 +7,6 @@ import { printFailure } from '../report-error.ts'
 export type RuleList = Result<'GET /tenants/{tenant}/rules'>
 export type RuleDetail = Result<'GET /tenants/{tenant}/rules/{name}'>
 
-/** The timeout of a change, which writes to the cluster metadata and then waits for all nodes. */
-export const CHANGE_MS_MAX = 60_000
-
 export const SOURCES = {
   api: 'the CLI, the console or the API',
   file: 'the configuration file',

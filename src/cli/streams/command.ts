@@ -3,17 +3,16 @@ import { BrokerError } from '../../base/errors.ts'
 import { findAmbiguity, parseQuantity } from '../../base/quantity.ts'
 import { parseEvery, parseFields } from '../../stream/index.ts'
 import { apiRequest } from '../api-client.ts'
+import { collect, examples, integerFrom, type TenantFlags, tenantVerbsOf, WATCH, YES } from '../common-options.ts'
 import {
-  collect,
-  examples,
-  integerFrom,
-  type TenantFlags,
-  tenantVerbsOf,
-  WATCH,
-  withTenantTitle,
-  YES,
-} from '../common-options.ts'
-import { CommandError, EXIT } from '../exit.ts'
+  CHANGE_MS_MAX,
+  type ListFlags,
+  listDefinitions,
+  requireChange,
+  showDefinition,
+  withListOptions,
+} from '../definitions.ts'
+import { EXIT } from '../exit.ts'
 import { show, type WatchFlags, watch } from '../output.ts'
 import { confirmLoss } from '../prompt.ts'
 import { formatLine } from '../table.ts'
@@ -41,8 +40,6 @@ interface DefinitionFlags extends TenantFlags {
   partitions?: number
 }
 
-/** The timeout of a change, which waits for all nodes and may have to create the first range. */
-const CHANGE_MS_MAX = 60_000
 const PAGE_READERS = 1_000
 const TIME_HELP = 'an ISO date or time (in --time-zone unless it has an offset), or a duration ago such as -15m'
 
@@ -60,13 +57,13 @@ export function addStreams(program: Command, finish: (exitCode: number) => void)
     )
   const { add, addNamed } = tenantVerbsOf(parent, { tenant: 'tenant of the stream', name: 'stream name' }, 'list')
 
-  add('list', 'List streams with their size and oldest message.', '--tenant acme', '--all-tenants --watch')
-    .addOption(new Option('--all-tenants', 'list the streams of all tenants').conflicts('tenant'))
-    .option(...WATCH)
-    .action(async (flags) => finish(await list(flags)))
+  withListOptions(
+    add('list', 'List streams with their size and oldest message.', '--tenant acme', '--all-tenants --watch'),
+    'streams',
+  ).action(async (flags) => finish(await list(flags)))
   addNamed('show', 'Show a stream and its partitions.', 'telemetry', 'telemetry --json')
     .option(...WATCH)
-    .action(async (name, flags) => finish(await showStream(name, flags)))
+    .action(async (name, flags) => finish(await showDefinition(flags, () => fetchStream(name, flags), formatStream)))
   addNamed(
     'create',
     'Create a stream, which records matching messages from now on.',
@@ -213,17 +210,12 @@ function fetchStream(name: string, flags: TenantFlags): Promise<StreamDetail> {
   return apiRequest(flags, 'GET /tenants/{tenant}/streams/{name}', { to: 'show a stream', params })
 }
 
-async function list(flags: TenantFlags & WatchFlags & { allTenants?: boolean }): Promise<number> {
-  const all = flags.allTenants === true
-  const query = () => apiRequest(flags, 'GET /streams', { to: 'list streams', scope: all ? null : flags.tenant })
-  const format = (found: StreamList) => formatStreams(found, all)
-  await watch(flags, { query, format: all ? format : withTenantTitle(flags, format) })
-  return EXIT.ok
-}
-
-async function showStream(name: string, flags: TenantFlags & WatchFlags): Promise<number> {
-  await watch(flags, { query: () => fetchStream(name, flags), format: formatStream })
-  return EXIT.ok
+function list(flags: ListFlags): Promise<number> {
+  return listDefinitions(
+    flags,
+    (scope) => apiRequest(flags, 'GET /streams', { to: 'list streams', scope }),
+    formatStreams,
+  )
 }
 
 async function create(name: string, flags: DefinitionFlags & { filter: string[] }): Promise<number> {
@@ -238,9 +230,7 @@ async function create(name: string, flags: DefinitionFlags & { filter: string[] 
 
 async function update(name: string, flags: DefinitionFlags & Confirmed): Promise<number> {
   const body = definitionOf(flags)
-  if (Object.values(body).every((value) => value === undefined)) {
-    throw new CommandError(EXIT.usage, 'Nothing to change: give --filter, --retention or --max-size')
-  }
+  requireChange(body, '--filter, --retention or --max-size')
   const send = (dryRun: boolean) =>
     apiRequest(flags, 'PUT /tenants/{tenant}/streams/{name}', {
       to: 'update a stream',
