@@ -74,8 +74,9 @@ import type { LeaseWatch } from './leases/contract.ts'
 import type { NodeLeases } from './leases/node-leases.ts'
 import { LimitReviews } from './limit-reviews.ts'
 import { groupsOf, type InboxObserver } from './observer.ts'
+import { joinPartitions } from './partitions/join.ts'
 import { PartitionRouter } from './partitions/router.ts'
-import { throughPartitions } from './partitions/tree.ts'
+import { mutatePartitions, throughPartitions } from './partitions/tree.ts'
 import { Qos0Router } from './qos0-router.ts'
 import { SessionLookups } from './session-lookups.ts'
 import { SessionOwnership } from './session-ownership.ts'
@@ -167,6 +168,7 @@ export class InboxStoreClient implements Inbox {
   #publisher: WillPublisher | null = null
   #presence: PresencePublisher | undefined
   readonly #leases: NodeLeases
+  readonly #random: Random
   readonly #ownership: SessionOwnership
   readonly #lookups: SessionLookups
   readonly #confirmer: SubscriptionConfirmer
@@ -190,6 +192,7 @@ export class InboxStoreClient implements Inbox {
     this.#isOpen = isOpen
     this.#leases = leases
     this.lease = leases.holder
+    this.#random = random
     this.#ownership = new SessionOwnership({ ranges, clock, random, scheduler, leases: leases.holder })
     this.connectors = new ConnectorInboxClient({ ranges, ownership: this.#ownership, node })
     this.declared = new DeclaredQueues(ranges, (name) => {
@@ -427,7 +430,7 @@ export class InboxStoreClient implements Inbox {
 
   async setLimits(queue: SessionHandle, limits: InboxLimits): Promise<void> {
     const fence = fenceOf(queue)
-    await this.#mutateAll({ type: 'set-limits', ...fence, limits })
+    await mutatePartitions(this.#ranges, { type: 'set-limits', ...fence, limits })
   }
 
   #storable(limits: InboxLimits): InboxLimits {
@@ -488,7 +491,7 @@ export class InboxStoreClient implements Inbox {
     }
     if (this.#isOpen(QUEUE_UPKEEP)) command.evicts = true
     if (command.evicts && member.connection !== NO_CONNECTION) command.isConnected = true
-    const response = await this.#mutateAll(command)
+    const response = await joinPartitions(this.#ranges, this.#random, command)
     if (response === 'quota') {
       const text = `Cannot join shared group "${group.group}": it has reached its limit of ${own.groupMembersMax} sessions (groupMembersMax)`
       throw new BrokerError('QUOTA_EXCEEDED', text)
@@ -510,12 +513,6 @@ export class InboxStoreClient implements Inbox {
       await this.#ranges.mutate(start, { ...command, key: start, member: NO_MEMBER })
     }
     return { ended: endedIncarnation === null ? null : { inbox, incarnation: endedIncarnation } }
-  }
-
-  /** Proposes a command to every partition of a queue. Returns the root's response. */
-  async #mutateAll(command: Command): Promise<Response> {
-    const [root] = await throughPartitions(command.key, (key) => this.#ranges.mutate(key, { ...command, key }))
-    return root!.result
   }
 
   openGroup(group: GroupKey, member: SessionHandle, options: FeedOptions, sink: FeedSink): Feed {

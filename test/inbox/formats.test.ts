@@ -676,6 +676,10 @@ frozen<Command[]>(
       [{ ...commands.join[0], evicts: true, isConnected: true }],
       `${commands.join[1].slice(0, -2)} 8980808030`,
     ],
+    divided: [
+      [{ ...commands.join[0], evicts: true, replaces: ['a'] }],
+      `${commands.join[1].slice(0, -2)} 8980808050 01 0161`,
+    ],
   },
 )
 frozen(

@@ -350,6 +350,67 @@ test('sustained load divides a large queue once for each set of voters, and no o
   expect(partitions).toEqual([2, 1, 1, 1])
 })
 
+describe('a full divided group', () => {
+  async function membersOf(group: Group): Promise<string[][]> {
+    return (await group.report())!.partitions.map(({ members }) => members.map(({ client }) => client).sort())
+  }
+
+  test('keeps an offline member whose only QoS 2 delivery is in a child', async () => {
+    const group = new Group('$share/g/j/#', { groupMembersMax: 2 })
+    const owing = await group.join('owing', PERSISTENT_SESSION, 2)
+    ;(await group.join('idle')).leave('disconnect')
+    await it.world.resolve(group.divide(0, 0))
+    owing.acknowledges = false
+    const packets: IPublishPacket[] = []
+    owing.onPublish = (packet) => void packets.push(packet)
+    const device = await group.connect('device')
+    for (let i = 0; ; i++) {
+      await it.world.resolve(device.publish(`j/${i}`, 'job', { qos: 2 }))
+      await until(it, () => packets.length > i)
+      if ((await group.report())!.partitions[1]!.messages > 0) break
+      owing.send({ cmd: 'pubrec', messageId: packets[i]!.messageId! })
+    }
+    await it.world.run(500)
+    owing.leave('cut')
+    await it.world.run(500)
+
+    await group.join('new')
+    expect(await membersOf(group)).toEqual(upTo(2).map(() => ['new', 'owing']))
+    const surplus = await group.connect('surplus', PERSISTENT_SESSION)
+    expect((await it.world.resolve(surplus.subscribe(group.name))).code).toBe(0x97)
+    await group.join('owing', PERSISTENT_SESSION, 2)
+    await it.world.run(1_000)
+    expect(group.arrivals).toEqual([[packets.at(-1)!.topic, 'job', 'owing']])
+    expect((await group.report())!.messages).toBe(0)
+  })
+
+  test('replaces all its idle members by concurrent new ones, and a replaced session restarts the ended group', async () => {
+    const group = new Group('$share/g/j/#', { groupMembersMax: 8 })
+    for (const i of upTo(8)) (await group.join(`old${i}`)).leave('disconnect')
+    await it.world.resolve(group.divide(0, 0))
+    const names = upTo(8).map((i) => `new${i}`)
+    const clients: ScriptedClient[] = []
+    for (const name of names) clients.push(await group.connect(name, PERSISTENT_SESSION))
+    await it.world.resolve(Promise.all(clients.map((client) => client.subscribe(group.name))))
+    expect(await membersOf(group)).toEqual([names, names])
+
+    for (const client of clients) await it.world.resolve(client.unsubscribe(group.name))
+    await it.world.run(500)
+    expect([await group.report(), await group.report(1)]).toEqual([null, null])
+    expect(it.up.map(checkDisk)).toEqual(it.up.map(() => null))
+    const device = await group.connect('device')
+    // One returns to each node. New settings make that node renew the group's limits too.
+    for (const i of upTo(it.up.length)) {
+      group.configure({ groupMembersMax: 9 + i })
+      const returned = await group.connect(`old${i}`, PERSISTENT_SESSION)
+      await it.world.resolve(device.publish('j/0', 'job'))
+      await it.world.run(300)
+      expect(returned.got).toEqual(['job'])
+      await it.world.resolve(returned.unsubscribe(group.name))
+    }
+  })
+})
+
 test.each(seeds(1))('the guarantees hold while groups are divided under faults, seed=%i', async (seed) => {
   expect((await run(seed, { divides: true })).counts.divisions).toBeGreaterThan(0)
   const scenario = fixedScenario(['$share/qos2', '$oshare/ordered'])

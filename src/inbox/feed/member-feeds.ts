@@ -121,10 +121,10 @@ export class MemberFeeds implements Feed, RunningFeed, Membership {
   }
 
   absent({ parent }: GroupFeed): void {
-    // A member that joins again gets new feeds.
-    if (parent === null) this.close()
     // For a clean member, the caller removes the group's route, which only the root has.
     if (parent === null || !isTransientMember(this.owner)) this.options.absent?.()
+    // A member that joins again gets new feeds. Closing ends `whenOpen`, so the caller is notified first.
+    if (parent === null) this.close()
     if (parent !== null && !this.#isClosed) this.#scheduler.options.clock.after(REOPEN_MS, () => parent.rejoin())
   }
 

@@ -1,4 +1,5 @@
-import type { HasChildren } from '../store/command.ts'
+import type { InboxRanges } from '../feed/types.ts'
+import type { Command, HasChildren, Response } from '../store/command.ts'
 import { partitionStart } from '../store/partitions.ts'
 
 export interface PartitionResult<Result> {
@@ -20,4 +21,10 @@ export async function throughPartitions<Result>(
   if (children === undefined) return [{ partition, result }]
   const below = await Promise.all(children.map((child) => throughPartitions(root, request, child)))
   return [{ partition, result }, ...below.flat()].sort((a, b) => a.partition - b.partition)
+}
+
+/** Proposes a command to every partition of a queue. Returns the root's response. */
+export async function mutatePartitions(ranges: InboxRanges, command: Command): Promise<Response> {
+  const [root] = await throughPartitions(command.key, (key) => ranges.mutate(key, { ...command, key }))
+  return root!.result
 }

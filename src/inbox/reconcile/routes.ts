@@ -70,7 +70,8 @@ export function checkRoutes({ pass, start, owner, parts }: Inbox, incarnation: n
     pass.check(textKey(partStart(start, incarnation, PART_FILTER), filter), () => {
       const route = routeOf(owner, incarnation, subscription)
       const found = findRoute(routes, route)
-      if (found === null && hasEnded(pass.scope.reader, route)) return
+      if (found === null && hasEnded(pass.scope.reader, route))
+        return pass.report.count?.(owner.tenant, 'endedGroupSubscriptions')
       const noun = route.receiver.kind === 'group' ? 'shared subscription' : 'subscription'
       pass.expect(found !== null, `The stored ${noun} is missing from the routing table`)
       if (found?.receiver.kind !== 'inbox') return

@@ -145,6 +145,7 @@ const EXTENDED = 2 ** 32
 /** These are added to the member limit of a `join` (feature gate `queue-upkeep`). */
 const JOIN_EVICTS = 2 ** 32
 const JOIN_CONNECTED = 2 ** 33
+const JOIN_REPLACES = 2 ** 34
 
 export function encodeCommands(commands: readonly Command[]): Uint8Array {
   const messages: Message[] = []
@@ -325,7 +326,14 @@ function writeMemberCommand(writer: BinaryWriter, command: MemberCommand): void 
     writer.varint(command.incarnation)
     writer.bytes(encodeSubscription(command.options, false))
     const flags = (command.evicts ? JOIN_EVICTS : 0) + (command.isConnected ? JOIN_CONNECTED : 0)
-    return writeLimits(writer, { ...command.limits, filtersMax: command.limits.filtersMax + flags })
+    const { limits, replaces = [] } = command
+    writeLimits(writer, {
+      ...limits,
+      filtersMax: limits.filtersMax + flags + (replaces.length > 0 ? JOIN_REPLACES : 0),
+    })
+    if (replaces.length > 0) writer.varint(replaces.length)
+    for (const name of replaces) writer.text(name)
+    return
   }
   if (command.type === 'leave') return writeOptional(writer, command.incarnation)
   writer.text(command.connection)
@@ -638,7 +646,8 @@ function readMemberCommand(reader: RecordReader, type: MemberCommand['type'], ke
     }
     const { filtersMax: flagged } = command.limits
     if (flagged % JOIN_CONNECTED >= JOIN_EVICTS) command.evicts = true
-    if (flagged >= JOIN_CONNECTED) command.isConnected = true
+    if (flagged % JOIN_REPLACES >= JOIN_CONNECTED) command.isConnected = true
+    if (flagged >= JOIN_REPLACES) command.replaces = reader.list((each) => each.text())
     command.limits.filtersMax = flagged % JOIN_EVICTS
     return command
   }

@@ -492,6 +492,8 @@ export interface JoinCommand {
   limits: InboxLimits
   /** In a full group, the member takes the place of an idle offline one (feature gate `queue-upkeep`). */
   evicts?: true
+  /** A divided group evicts only these members, which are idle in all partitions (feature gate `queue-upkeep`). */
+  replaces?: string[]
   /** The member is about to open its feed, so it is not idle (feature gate `queue-upkeep`). */
   isConnected?: true
 }

@@ -91,7 +91,7 @@ const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptio
 export function join(txn: InboxTxn, command: JoinCommand): Response {
   const inbox = txn.inbox(command.key)
   const isRoot = inbox.partition === 0
-  if (!makeRoom(txn, command) && isRoot) return 'quota'
+  if (!makeRoom(txn, command)) return 'quota'
   const created = inbox.queue.get() === null
   const opened = openOrCreateGroup(txn, command.key, command.limits)
   const { queue, group } = opened
@@ -120,19 +120,24 @@ export function offlineMember(inbox: string, incarnation: number, options: Group
 
 /**
  * Returns whether a joining member fits into the group's limit, after removing the idle members that joined first if
- * necessary. Such a member keeps its subscription, and joins again when its client connects.
+ * necessary. Such a member keeps its subscription, and joins again when its client connects. The partitions of a divided
+ * group must keep the same members, so they remove those that the command names.
  */
-function makeRoom(txn: InboxTxn, { key, member, limits, evicts }: JoinCommand): boolean {
+function makeRoom(txn: InboxTxn, { key, member, limits, evicts, replaces }: JoinCommand): boolean {
   const inbox = txn.inbox(key)
   const group = inbox.group.get()
   if (group === null || limits.filtersMax === 0 || group.members.some((each) => each.inbox === member)) return true
   const persistent = group.members.filter((each) => !isTransientMember(each))
   const excess = persistent.length + 1 - limits.filtersMax
-  if (excess <= 0) return true
-  const evicted = new Set(evicts ? persistent.filter(isIdle).slice(0, excess) : [])
-  if (evicted.size < excess) return false
+  const isRoot = inbox.partition === 0
+  const idle = evicts ? persistent.filter(isIdle) : []
+  const named = new Set(replaces)
+  const evicted = new Set(
+    group.division === undefined ? idle.slice(0, Math.max(0, excess)) : idle.filter((each) => named.has(each.inbox)),
+  )
+  if (isRoot && evicted.size < excess) return false
   group.members = group.members.filter((each) => !evicted.has(each))
-  if (inbox.partition === 0) txn.count.members -= excess
+  if (isRoot) txn.count.members -= evicted.size
   return true
 }
 

@@ -272,7 +272,12 @@ export class PersistentSubscriptions implements Subscriptions {
     // ids are still unacknowledged, and the resumed connection cannot allocate new ids until it knows them.
     this.#openGroup(filter)
     if (!pending) {
-      if (isShared(filter)) void this.#services.routes.renewLimits(this.#owner, filter, options)
+      // The renewal is a join. If it came first, it would hide from the feed that the group has ended and lacks its route.
+      this.#groups?.get(filter)?.whenOpen?.(() => {
+        const { state = 'changed' } = this.#filters.get(filter) ?? {}
+        if (this.#client.session.state === 'open' && state !== 'changed')
+          void this.#services.routes.renewLimits(this.#owner, filter, options)
+      })
       return
     }
     const retained = options.qos > 0 && !isShared(filter) ? this.#sender.expectRetained(this) : null
@@ -381,15 +386,24 @@ export class PersistentSubscriptions implements Subscriptions {
 
   /**
    * Rejoins a shared subscription whose queue no longer lists this client as a member. That can happen when a delayed
-   * UNSUBSCRIBE from an earlier connection is applied after the new SUBSCRIBE.
+   * UNSUBSCRIBE from an earlier connection is applied after the new SUBSCRIBE, or the session has made room in a full group.
+   * The group may have ended since, so the CONNACK waits for its route.
    */
   #rejoin(filter: string): void {
     const { session } = this.#client
     const options = this.#filters.get(filter)?.options
     if (options === undefined || session.state !== 'open') return
+    const { output } = this.#sender
+    output.cork()
     this.#track(this.#services.routes.add(this.#owner, filter, options)).then(
-      () => this.#openGroup(filter),
-      (error: unknown) => this.#resumeFailed(error),
+      () => {
+        this.#openGroup(filter)
+        output.uncork()
+      },
+      (error: unknown) => {
+        output.uncork()
+        this.#resumeFailed(error)
+      },
     )
   }
 

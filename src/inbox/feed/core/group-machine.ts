@@ -329,8 +329,9 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     else if (response === 'edited') this.lost(response, nowMs)
     else if (response === 'quota') this.lost('removed', nowMs)
     else {
-      this.#end('lost')
+      // The session must begin to rejoin before `closed` releases its CONNACK.
       this.outbox.push({ type: 'absent', isUnexpected: !this.#isTransient })
+      this.#end('lost')
     }
   }
 
