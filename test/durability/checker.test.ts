@@ -125,6 +125,21 @@ test('each message of a shared subscription must reach one member', () => {
   expect(kinds(given)).toEqual(['lost p3', 'doubled p2'])
 })
 
+test.each([
+  ['m1 n2', ['passed-on p1']],
+  ['m1 n2 o2', ['passed-on p1', 'doubled p1']],
+  ['m1 m2', ['doubled p1']],
+  ['m0 n2', ['doubled p1']],
+  ['m2 n1', ['doubled p1']],
+])('a message that a group delivers to the members and at the QoS %s is %s', (steps, expected) => {
+  const deliveries = steps
+    .split(' ')
+    .map((step) => ({ id: 'p1', session: step[0]!, qos: Number(step[1]) as 0 | 1 | 2 }))
+  const given = history([{ qos: 2 }], deliveries)
+  given.sessions = [{ name: 'g', filter: 'a/b', sinceMs: 0, members: ['m', 'n', 'o'] }]
+  expect(kinds(given)).toEqual(expected)
+})
+
 test('a new connection must resend messages in their original order', () => {
   const first = [
     { id: 'p1', packetId: 1 },

@@ -82,13 +82,15 @@ export interface Anomaly {
 /**
  * - `lost`: acknowledged but never delivered.
  * - `doubled`: a QoS 2 message was delivered twice.
+ * - `passed-on`: one member got a message at QoS 1, and then another at QoS 2. Only a caller that knows of a missing
+ *   acknowledgement or a failure may excuse it.
  * - `order`: two messages of the same publisher, topic and QoS arrived out of order.
  * - `ghost`: never published, or delivered with another topic.
  * - `unmarked`: a QoS 1 message that was sent once was redelivered without DUP [MQTT-3.3.1-1].
  * - `resend-order`: messages were resent in a different order than they were first sent [MQTT-4.6.0-1].
  */
 export interface Violation {
-  kind: 'lost' | 'doubled' | 'order' | 'ghost' | 'unmarked' | 'resend-order' | Anomaly['kind']
+  kind: 'lost' | 'doubled' | 'passed-on' | 'order' | 'ghost' | 'unmarked' | 'resend-order' | Anomaly['kind']
   session: string
   detail: string
   /** The details of an `order` violation. */
@@ -164,14 +166,16 @@ function findRepeated(
   for (const delivery of deliveries) {
     const { id, qos, dup } = delivery
     const before = first.get(id)
-    // A member with QoS 2 may get a message that a member with QoS 1 did not acknowledge, but not the reverse.
-    if (before === undefined || (session.members !== undefined && before.qos < qos)) {
+    if (before === undefined) {
       first.set(id, delivery)
       continue
     }
     const detail = `${id}, ${at(before)}, then ${at(delivery)}`
     const { sends, qos: publishQos } = published.get(id)!
-    if (qos === 2 || before.qos === 2) violations.push({ kind: 'doubled', session: session.name, detail })
+    if (before.qos === 1 && qos === 2 && before.session !== delivery.session) {
+      violations.push({ kind: 'passed-on', session: session.name, detail })
+      first.set(id, delivery)
+    } else if (qos === 2 || before.qos === 2) violations.push({ kind: 'doubled', session: session.name, detail })
     // A message that one member did not acknowledge may go to another, for which it is not a duplicate.
     else if (session.members !== undefined) continue
     // A resent QoS 2 publish is deduplicated by the broker, however often it was sent.

@@ -63,9 +63,10 @@ export function fixedScenario(names?: readonly QueueName[]): Scenario {
   }
 }
 
-export function drawScenario(seed: number): Scenario {
+/** @param isLong whether the caller extends the run, so that only the two lowest rates are affordable */
+export function drawScenario(seed: number, isLong = false): Scenario {
   const random = seededRandom(seed * 104_729 + 17)
-  const { jobMsMax, rate, durationMs, queueMessagesMax } = oneOf(random, TEMPOS)
+  const { jobMsMax, rate, durationMs, queueMessagesMax } = oneOf(random, isLong ? TEMPOS.slice(-2) : TEMPOS)
   const isLarge = chance(random, 0.4)
   const rates = Array.from({ length: 4 }, () => rate * oneOf(random, [0.02, 0.3, 1, 1, 1]))
   return {

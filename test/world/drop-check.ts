@@ -8,15 +8,18 @@ import { Faults } from './faults.ts'
 import { Violation } from './history.ts'
 import { oneOf, type Plan, planOf } from './plan.ts'
 import type { Counts } from './run.ts'
-import { settledCluster } from './settled-cluster.ts'
+import { settle } from './settled-cluster.ts'
+import { costsOf } from './slowness.ts'
 import { clusterOf, type StreamRunOptions } from './stream-check.ts'
-import type { BrokerWorld } from './world.ts'
+import { BrokerWorld } from './world.ts'
 
 const TENANT = TENANT_NAME as TenantId
 const PREFIX = 'c'
 /** Clients are much closer to their node than a commit takes, so a feed that waits for storage falls behind. */
 const CLIENT_DELAY_MS_MAX = 0.5
 const SETTLE_MS_MAX = 120_000
+/** A slow node closes a connection within this time of its event. */
+const MOVE_MS = 1_000
 const POLL_MS = 500
 /** Of each kind of violation. */
 const SHOWN_MAX = 5
@@ -27,9 +30,13 @@ export type ConsumerRunOptions = StreamRunOptions & Partial<Scenario>
 /** Runs one seed of the consumer workload, and checks guarantee M16. Throws if it is violated. */
 export async function runConsumers(seed: number, options: ConsumerRunOptions = {}): Promise<Counts> {
   const { settleMsMax = SETTLE_MS_MAX, tell, ...given } = options
-  const scenario = { ...drawScenario(seed), ...given, ...(given.divides && { queueMessagesMax: LARGE_QUEUE }) }
+  const scenario = {
+    ...drawScenario(seed, given.meanMs?.['slow node'] !== undefined),
+    ...given,
+    ...(given.divides && { queueMessagesMax: LARGE_QUEUE }),
+  }
   const plan = planOf(seed, { delayMsMax: CLIENT_DELAY_MS_MAX, ...faultsOf(seed, scenario.durationMs), ...scenario })
-  const it = await settledCluster(seed, plan.nodes)
+  const it = await settle(new BrokerWorld({ seed, nodes: plan.nodes, ...costsOf(plan) }))
   const { world } = it
   if (tell !== undefined) it.onLogLine = tell
   await prepare(it, scenario)
@@ -38,6 +45,7 @@ export async function runConsumers(seed: number, options: ConsumerRunOptions = {
     ...scenario,
     limits: scenario,
     prefix: PREFIX,
+    wasMoved: recordMoves(it),
     deadLetters: (queue) => deadLettersOf(it, queue),
   })
   await world.resolve(workload.start())
@@ -92,6 +100,16 @@ async function prepare(it: BrokerWorld, scenario: Scenario): Promise<void> {
     const definition = { filter: filterOf(PREFIX), orderKey, ackTimeoutSeconds, ...declared }
     await it.world.resolve(it.up[0]!.node!.services.parts.groups.create(TENANT, groupOf(queue), definition))
   }
+}
+
+function recordMoves(it: BrokerWorld): (clientId: string, atMs: number) => boolean {
+  const moves: { clientId: string; atMs: number }[] = []
+  it.onEvent = (_node, event) => {
+    if (event.type !== 'client.disconnected' || !event.detail.text.includes('slower than its peers')) return
+    moves.push({ clientId: event.clientId, atMs: it.world.elapsedMs })
+    it.count('excused: client moved by a slow node')
+  }
+  return (clientId, atMs) => moves.some((move) => move.clientId === clientId && Math.abs(move.atMs - atMs) < MOVE_MS)
 }
 
 /** Returns none while the range is unavailable. The workload calls again for as long as a message is missing. */

@@ -1,5 +1,4 @@
 import { ALL_GATES, type GateRelease, gatesOfRelease } from '../../src/base/feature-gates.ts'
-import { slowedBy } from './budget.ts'
 import { Checks } from './checks.ts'
 import { Device } from './device.ts'
 import { checkDisk } from './disks.ts'
@@ -9,6 +8,7 @@ import { people } from './personas.ts'
 import { type Plan, planOf } from './plan.ts'
 import { PresenceCheck } from './presence-check.ts'
 import { Probes } from './probes.ts'
+import { costsOf } from './slowness.ts'
 import { TimeCheck } from './time-check.ts'
 import { BrokerWorld } from './world.ts'
 
@@ -17,8 +17,6 @@ const SETTLE_MS_MAX = 120_000
 const LOOK_MS = 250
 /** Retained messages arrive within this time. */
 const RETAINED_MS = 500
-/** In a plan with slow nodes, work costs this many times its real CPU time, so that a tenth of a core is too little. */
-const SLOWDOWN = 5
 
 export interface RunOptions extends Partial<Plan> {
   /** Opens only the feature gates of this release, as in a cluster that was upgraded from it with its gates held. */
@@ -44,8 +42,7 @@ export async function run(seed: number, options: RunOptions = {}): Promise<Outco
   const { tell, release, settleMsMax = SETTLE_MS_MAX, ...given } = options
   const gates = release === undefined ? ALL_GATES : gatesOfRelease(release)
   const plan = planOf(seed, given)
-  const hasSlowNodes = plan.meanMs['slow node'] !== undefined
-  const it = new BrokerWorld({ seed, nodes: plan.nodes, gates, ...(hasSlowNodes && { costs: slowedBy(SLOWDOWN) }) })
+  const it = new BrokerWorld({ seed, nodes: plan.nodes, gates, ...costsOf(plan) })
   if (tell !== undefined) it.onLogLine = tell
   const others = process.listeners('unhandledRejection')
   process.removeAllListeners('unhandledRejection')

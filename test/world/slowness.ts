@@ -1,5 +1,15 @@
+import { slowedBy } from './budget.ts'
 import type { Machine } from './node.ts'
+import type { Plan } from './plan.ts'
 import type { BrokerWorld } from './world.ts'
+
+/** In a plan with slow nodes, work costs this many times its real CPU time, so that a tenth of a core is too little. */
+const SLOWDOWN = 5
+
+/** Returns the world's option that gives its machines a finite CPU, if the plan needs one. */
+export function costsOf({ meanMs }: Plan): { costs?: ReturnType<typeof slowedBy> } {
+  return meanMs['slow node'] === undefined ? {} : { costs: slowedBy(SLOWDOWN) }
+}
 
 /** Makes a machine slow, and returns the function that ends this. The machine must have a finite CPU. */
 type Slowness = (it: BrokerWorld, machine: Machine) => () => void

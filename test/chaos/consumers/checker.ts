@@ -33,12 +33,18 @@ export interface QueueLimits {
   queueDropPolicy: 'oldest' | 'newest' | 'refuse'
 }
 
+/** An ordering key, with its share of the publishes and its deliveries in the order of their arrival. */
+export interface KeyRecord {
+  share: number
+  deliveries: { consumer: ConsumerRecord; atMs: number }[]
+}
+
 /** The queue of a session, with its one consumer, or of a group, with its members. */
 export interface QueueRecord {
   name: string
   isGroup: boolean
-  /** Whether it is an ordered group. All busy keys may then belong to its slowest member. */
-  isOrdered?: boolean
+  /** Empty unless it is an ordered group. */
+  keys?: readonly KeyRecord[]
   /** The messages that it need not deliver, although they took space. */
   exempt?: ReadonlySet<string>
   consumers: readonly ConsumerRecord[]
@@ -51,6 +57,8 @@ export interface DropVerdict {
   violations: string[]
   /** Drops that are excused because the consumers were too slow, paused or offline. */
   tooSlow: number
+  /** Further drops that are excused because one member of an ordered group was too slow for its own keys. */
+  slowMember: number
   /** Further drops that are excused because a node's failure may have cut the consumers off from their queue. */
   cutOff: number
 }
@@ -59,21 +67,22 @@ type Arrival = Pick<Publish, 'id' | 'qos' | 'sends' | 'sentMs' | 'answeredMs' | 
 
 /** Checks a drained queue that was subscribed to all the publishes. */
 export function checkDrops(
-  { name, isGroup, isOrdered, exempt, consumers }: QueueRecord,
+  { name, isGroup, keys = [], exempt, consumers }: QueueRecord,
   publishes: readonly Arrival[],
   { queueMessagesMax: limit, queueDropPolicy: policy }: QueueLimits,
   failed: Failed,
 ): DropVerdict {
   const arrivals = publishes.toSorted((a, b) => arrivalMs(a) - arrivalMs(b))
-  const isKeyed = isOrdered === true && consumers.length > 1
+  const isKeyed = keys.length > 0 && consumers.length > 1
   const all = consumers.flatMap((consumer) => consumer.capacities).sort((a, b) => a.atMs - b.atMs)
-  const capacities = isKeyed ? slowestOf(all) : all
+  const capacities = isKeyed ? keyedCapacities(consumers, keys) : all
   const withoutFailures = capacities.filter(({ atMs }) => !failed(atMs, atMs))
   const models = {
-    tooSlow: modelDrops(arrivals, capacities, limit),
+    tooSlow: modelDrops(arrivals, all, limit),
+    slowMember: modelDrops(arrivals, capacities, limit),
     cutOff: modelDrops(arrivals, withoutFailures, limit),
   }
-  const excused = { tooSlow: 0, cutOff: 0 }
+  const excused = { tooSlow: 0, slowMember: 0, cutOff: 0 }
   const lost = new Map<string, Arrival[]>()
   for (const [index, arrival] of arrivals.entries()) {
     if (arrival.outcome !== 'ok' || consumers.some(({ consumed }) => consumed.has(arrival.id))) continue
@@ -83,9 +92,9 @@ export function checkDrops(
     const until = wasSent || isKeyed ? arrivals.length : Math.min(arrivals.length, index + limit + 1)
     // Capacity is recorded in steps, so a full model does not drop at every arrival.
     const from = Math.max(0, index - Math.ceil(limit * (1 - LIMIT_SHARE)))
-    const excuse = (['tooSlow', 'cutOff'] as const).find((kind) => {
+    const excuse = (['tooSlow', 'slowMember', 'cutOff'] as const).find((kind) => {
       const drops = models[kind]
-      return drops[until]! > drops[from]! && excused.tooSlow + excused.cutOff < drops.at(-1)!
+      return drops[until]! > drops[from]! && excused.tooSlow + excused.slowMember + excused.cutOff < drops.at(-1)!
     })
     const report = (why: string) => void (lost.get(why)?.push(arrival) ?? lost.set(why, [arrival]))
     if (policy === 'refuse') report('its policy is "refuse"')
@@ -100,19 +109,31 @@ export function checkDrops(
   return { violations, ...excused }
 }
 
-/** Returns the lowest capacity in each interval. */
-function slowestOf(capacities: readonly Capacity[]): Capacity[] {
-  const slowest = new Map<number, Capacity>()
-  for (const { atMs, messages, runMs = 0 } of capacities) {
-    const interval = Math.floor(atMs / CAPACITY_MS)
-    const before = slowest.get(interval)
-    slowest.set(interval, {
-      atMs,
-      messages: Math.min(messages, before?.messages ?? messages),
-      runMs: Math.max(runMs, before?.runMs ?? 0),
-    })
+/** Returns the highest load of an ordered group in each interval at which every member keeps up with its keys. */
+function keyedCapacities(consumers: readonly ConsumerRecord[], keys: readonly KeyRecord[]): Capacity[] {
+  const lowest = new Map<number, Capacity>()
+  for (const consumer of consumers) {
+    for (const { atMs, messages, runMs = 0 } of consumer.capacities) {
+      const share = keys.reduce((sum, key) => sum + (mayOwn(consumer, key, atMs) ? key.share : 0), 0)
+      if (share === 0) continue
+      const interval = Math.floor(atMs / CAPACITY_MS)
+      const before = lowest.get(interval)
+      lowest.set(interval, {
+        atMs,
+        messages: Math.min(messages / share, before?.messages ?? Number.POSITIVE_INFINITY),
+        runMs: Math.max(runMs, before?.runMs ?? 0),
+      })
+    }
   }
-  return [...slowest.values()]
+  return [...lowest.values()].sort((a, b) => a.atMs - b.atMs)
+}
+
+/** Between two deliveries to the same member, a key belongs to that member. At other times, its owner is unknown. */
+function mayOwn(consumer: ConsumerRecord, { deliveries }: KeyRecord, atMs: number): boolean {
+  const next = deliveries.findIndex((delivery) => delivery.atMs > atMs)
+  if (next <= 0) return true
+  const owner = deliveries[next]!.consumer
+  return owner === consumer || owner !== deliveries[next - 1]!.consumer
 }
 
 /** Returns how many messages the model has dropped before each arrival, and finally their total. */

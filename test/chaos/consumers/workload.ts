@@ -2,7 +2,7 @@
 import { check, newHistory, type Publish } from '../../durability/checker.ts'
 import type { ClientEnvironment, PeerOptions } from '../../durability/peer.ts'
 import { Publisher } from '../../durability/publisher.ts'
-import { checkDrops, type Failed, type QueueLimits } from './checker.ts'
+import { checkDrops, type Failed, type KeyRecord, type QueueLimits } from './checker.ts'
 import { Consumer } from './consumer.ts'
 import { checkJobs, type Finding } from './jobs.ts'
 import { isGroup, isStored, joinsLater, type QueuePlan } from './plan.ts'
@@ -29,6 +29,8 @@ export interface ConsumerCluster extends Omit<ClientEnvironment, 'history'> {
   /** The interval at which the publishers send what is due. Default 20. */
   burstMs?: number
   failed: Failed
+  /** Whether a slow node has moved this client to another node at about that time. */
+  wasMoved?: (clientId: string, atMs: number) => boolean
   /** Distinguishes the client ids and topics from those of earlier workloads on the cluster. */
   prefix: string
   queues: readonly QueuePlan[]
@@ -57,6 +59,7 @@ export class ConsumerWorkload {
     consumersDeliveries: 0,
     consumersOmittedPubacks: 0,
     droppedTooSlow: 0,
+    droppedSlowMember: 0,
     droppedCutOff: 0,
     droppedWithCleanSession: 0,
     deadLetters: 0,
@@ -201,7 +204,7 @@ export class ConsumerWorkload {
   }
 
   #verify(): string[] {
-    const { limits, failed } = this.#cluster
+    const { limits, failed, wasMoved } = this.#cluster
     const { publishes, deliveries } = this.#history
     const verdicts = this.#queues.map((queue) => {
       const { plan, consumers, deadLetters } = queue
@@ -210,7 +213,7 @@ export class ConsumerWorkload {
       const record = {
         name: plan.name,
         isGroup: isGroup(plan),
-        isOrdered: plan.orderKey !== undefined,
+        keys: this.#keysOf(queue),
         consumers,
         exempt,
       }
@@ -224,11 +227,14 @@ export class ConsumerWorkload {
       deadLetters: this.#queues.flatMap(({ deadLetters }) => deadLetters).length,
       droppedWithCleanSession: verdicts.reduce((sum, { ended }) => sum + ended, 0),
       droppedTooSlow: verdicts.reduce((sum, { tooSlow }) => sum + tooSlow, 0),
+      droppedSlowMember: verdicts.reduce((sum, { slowMember }) => sum + slowMember, 0),
       droppedCutOff: verdicts.reduce((sum, { cutOff }) => sum + cutOff, 0),
     })
     // Being offline excuses drops, so the broker must not be the cause of it.
     const disconnects = this.#consumers.flatMap(({ clientId, disconnectsMs }) =>
-      disconnectsMs.filter((ms) => !failed(ms, ms)).map((ms) => `disconnected: ${clientId} at ${ms.toFixed(0)} ms`),
+      disconnectsMs
+        .filter((ms) => !failed(ms, ms) && !wasMoved?.(clientId, ms))
+        .map((ms) => `disconnected: ${clientId} at ${ms.toFixed(0)} ms`),
     )
     // Each member of an ordered group receives a publisher's messages in order, unless another member returns some.
     const sessions = this.#queues
@@ -236,9 +242,29 @@ export class ConsumerWorkload {
       .map(({ consumers }) => ({ name: consumers[0]!.clientId, filter: '#', sinceMs: 0 }))
     const disorder = check({ ...this.#history, sessions }).filter(({ kind }) => kind === 'order')
     const others = [...check(this.#history), ...disorder]
-      .filter(({ kind }) => kind !== 'lost')
+      // `checkDrops` and `checkJobs` require a reason for each of these, and count them.
+      .filter(({ kind }) => kind !== 'lost' && kind !== 'passed-on')
       .map(({ kind, session, detail }) => `${kind}: ${detail} (${session})`)
     return [...verdicts.flatMap(({ violations }) => violations), ...disconnects, ...others]
+  }
+
+  #keysOf({ plan: { orderKey }, consumers }: Queue): KeyRecord[] {
+    if (orderKey === undefined) return []
+    const { publishes, deliveries } = this.#history
+    const byName = new Map<string, KeyRecord>()
+    const byId = new Map<string, KeyRecord>()
+    for (const { id, publisher, topic } of publishes) {
+      const name = { publisher, topic, level3: topic.split('/')[2] ?? topic }[orderKey]
+      const key = byName.get(name) ?? { share: 0, deliveries: [] }
+      key.share += 1 / publishes.length
+      byName.set(name, key)
+      byId.set(id, key)
+    }
+    for (const { id, session, atMs } of deliveries) {
+      const consumer = consumers.find(({ clientId }) => clientId === session)
+      if (consumer !== undefined) byId.get(id)?.deliveries.push({ consumer, atMs })
+    }
+    return [...byName.values()]
   }
 
   /** Whether a missing message may have ended with a clean session, or with a node that held it only in memory. */

@@ -62,7 +62,10 @@ const command = new Command('sim')
     '--long',
     'broker, streams, rules, changed and consumers only: keep nodes offline for longer than a node lease',
   )
-  .option('--slow-nodes', 'broker only: make one node at a time slow, or cut one link, for long enough to demote it')
+  .option(
+    '--slow-nodes',
+    'broker and consumers only: make one node at a time slow, or cut one link, for long enough to demote it',
+  )
   .addOption(
     new Option('--release <name>', 'broker and stores only: open only the feature gates of this release').choices(
       GATE_RELEASES,
@@ -104,7 +107,8 @@ const {
 const world = command.processedArgs[0] as Task['world'] | 'scale' | 'overload'
 if (long && !['broker', 'streams', 'rules', 'changed', 'consumers'].includes(world))
   command.error('error: --long is for the worlds "broker", "streams", "rules", "changed" and "consumers"')
-if (slowNodes && world !== 'broker') command.error('error: --slow-nodes is for the world "broker"')
+if (slowNodes && world !== 'broker' && world !== 'consumers')
+  command.error('error: --slow-nodes is for the worlds "broker" and "consumers"')
 if (release && world !== 'broker' && world !== 'stores')
   command.error('error: --release is for the worlds "broker" and "stores"')
 for (const [name, value] of Object.entries({
