@@ -105,7 +105,7 @@ async function prepare(it: BrokerWorld, scenario: Scenario): Promise<void> {
 function recordMoves(it: BrokerWorld): (clientId: string, atMs: number) => boolean {
   const moves: { clientId: string; atMs: number }[] = []
   it.onEvent = (_node, event) => {
-    if (event.type !== 'client.disconnected' || !event.detail.text.includes('slower than its peers')) return
+    if (event.type !== 'client.disconnected' || !event.detail.message.includes('slower than its peers')) return
     moves.push({ clientId: event.clientId, atMs: it.world.elapsedMs })
     it.count('excused: client moved by a slow node')
   }

@@ -272,12 +272,7 @@ export class PersistentSubscriptions implements Subscriptions {
     // ids are still unacknowledged, and the resumed connection cannot allocate new ids until it knows them.
     this.#openGroup(filter)
     if (!pending) {
-      // The renewal is a join. If it came first, it would hide from the feed that the group has ended and lacks its route.
-      this.#groups?.get(filter)?.whenOpen?.(() => {
-        const { state = 'changed' } = this.#filters.get(filter) ?? {}
-        if (this.#client.session.state === 'open' && state !== 'changed')
-          void this.#services.routes.renewLimits(this.#owner, filter, options)
-      })
+      if (isShared(filter)) this.#renewLimitsWhenOpen(filter)
       return
     }
     const retained = options.qos > 0 && !isShared(filter) ? this.#sender.expectRetained(this) : null
@@ -294,6 +289,18 @@ export class PersistentSubscriptions implements Subscriptions {
       // tries again.
       (error: unknown) => this.#resumeFailed(error),
     )
+  }
+
+  /** The renewal is a join. If it came first, it would hide from the feed that the group has ended and lacks its route. */
+  #renewLimitsWhenOpen(filter: string): void {
+    const renew = (): void => {
+      const entry = this.#filters.get(filter)
+      if (entry === undefined || entry.state === 'changed' || this.#client.session.state !== 'open') return
+      void this.#services.routes.renewLimits(this.#owner, filter, entry.options)
+    }
+    const feed = this.#groups?.get(filter)
+    if (feed?.whenOpen === undefined) renew()
+    else feed.whenOpen(renew)
   }
 
   /**
