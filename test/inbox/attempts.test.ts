@@ -89,7 +89,14 @@ class Group extends Lone {
 }
 
 function failure(id: string, reason: FailureReason, sequences: number[], earlier: number): MemberFailCommand {
-  const deliveries = sequences.map((sequence) => ({ sequence, earlier, ageMs: 1, wasIsolated: earlier > 0 }))
+  const deliveries = sequences.map((sequence) => ({
+    sequence,
+    earlier,
+    ageMs: 1,
+    wasIsolated: earlier > 0,
+    hasStalled: false,
+    isSingledOut: false,
+  }))
   return { type: 'member-fail', ...memberOf(id), reason, deliveries }
 }
 

@@ -67,9 +67,9 @@ const commands: EachType<Command> = {
       type: 'member-fail',
       ...member,
       reason: 'ack-timeout',
-      deliveries: [{ sequence: 3, earlier: 2, ageMs: 300, wasIsolated: true }],
+      deliveries: [{ sequence: 3, earlier: 2, ageMs: 300, wasIsolated: true, hasStalled: false, isSingledOut: true }],
     },
-    '010001 2e 057400633100 026332 027832 01 01 03 02 ac02 01',
+    '010001 2e 057400633100 026332 027832 01 01 03 02 ac02 01 00 01',
   ],
   declare: [
     { type: 'declare', key, declared, limits, orderBy: 3 },
@@ -724,6 +724,8 @@ frozen<FeedEntry>(
         failure: {
           deliveries: 3,
           attempts: 2,
+          stalls: 4,
+          isSingledOut: false,
           needsNewConnection: true,
           reason: 'rejected',
           client: 'c2',
@@ -731,7 +733,7 @@ frozen<FeedEntry>(
           failedAtMs: 300,
         },
       },
-      '6d0205ac02 03 02 01 02 026332 05 ac02 01054318bcfe568000000000012c00030002000000020000612f62703101016869',
+      '6d0205ac02 03 02 04 00 01 02 026332 05 ac02 01054318bcfe568000000000012c00030002000000020000612f62703101016869',
     ],
   },
 )

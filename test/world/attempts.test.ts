@@ -19,6 +19,12 @@ const BAD = 5
 const isBad = (job: number) => job === BAD
 const upTo = (length: number) => Array.from({ length }, (_, i) => i)
 
+/** For `omits`: each connection hangs from the bad job on. */
+function hangsOn(bad: number): (job: number, nth: number) => boolean {
+  let isHung = false
+  return (job, nth) => (isHung = job === bad || (isHung && nth > 1))
+}
+
 async function setUp(settings: Partial<GroupSettings> = {}) {
   const trial = await ConsumerTrial.start()
   const { world } = trial.it
@@ -111,6 +117,70 @@ test('the jobs of a killed worker run in parallel on the next one', async () => 
   killed.client.leave('cut')
   await trial.connect('next', habits)
   expect(await trial.msUntil()).toBeLessThan(2_500)
+})
+
+describe('with workers that acknowledge only full batches', () => {
+  test.each(
+    fewerInCi([
+      { orderKey: 'publisher', ackTimeoutSeconds: 1, fault: 'crashesOn', workers: 1 },
+      { orderKey: 'none', ackTimeoutSeconds: 0, fault: 'crashesOn', workers: 1 },
+      { orderKey: 'none', ackTimeoutSeconds: 1, fault: 'crashesOn', workers: 3 },
+      { orderKey: 'none', ackTimeoutSeconds: 0, fault: 'crashesOn', workers: 3 },
+      { orderKey: 'none', ackTimeoutSeconds: 1, fault: 'omits', workers: 1 },
+    ] as const),
+  )('the bad job is the only dead letter: %o', async ({ orderKey, ackTimeoutSeconds, fault, workers }) => {
+    const { trial, dead } = await setUp({ orderKey, ackTimeoutSeconds, attemptsMax: 2 })
+    await trial.publish(100)
+    for (const n of upTo(workers))
+      trial.supervise(() => `w${n}`, { ...WORKER, batch: 10, workMs: 2, [fault]: (job: number) => job === 2 })
+    for (let n = 0; n < 200 && (await dead()).length === 0; n++) await trial.publish(10, ackTimeoutSeconds ? 10 : 2)
+    await trial.msUntil(trial.published - 1 - 9 * workers)
+    expect(await dead()).toEqual([2])
+    const ofOneKey = [...trial.done].filter((job) => job % 10 === 0)
+    if (orderKey !== 'none') expect(ofOneKey).toEqual(ofOneKey.toSorted((a, b) => a - b))
+  })
+
+  test.each(
+    fewerInCi([
+      { when: 'one hangs the worker', jobs: 40, orderKey: 'none', habits: { omits: hangsOn(BAD) } },
+      { when: 'the bad one cannot go first', jobs: 40, orderKey: 'topic', habits: { crashesOn: isBad } },
+      { when: 'the last batch is incomplete', jobs: 11, orderKey: 'none', habits: { parallel: 8, workMs: [1, 90] } },
+    ] as const),
+  )('all jobs are kept if $when', async ({ jobs, orderKey, habits }) => {
+    const { trial, dead } = await setUp({ orderKey, ackTimeoutSeconds: 1, attemptsMax: 1 })
+    await trial.publish(jobs)
+    const starts = trial.supervise(() => 'w', { ...WORKER, batch: 10, ...habits })
+    await trial.wait(20_000)
+    expect(starts.length).toBeGreaterThan(2)
+    expect(await dead()).toEqual([])
+  })
+})
+
+describe('a queue under pressure', () => {
+  test.each(fewerInCi([2, 5]))('drops nothing after a window of jobs has lost %i connections', async (losses) => {
+    const { trial } = await setUp({ orderKey: 'none', messagesMax: 200, dropPolicy: 'oldest' })
+    const habits = { ...WORKER, workMs: 1_000, parallel: 32 }
+    await trial.publish(32)
+    for (const n of upTo(losses)) {
+      const killed = await trial.connect(`killed${n}`, { ...WORKER, omits: () => true })
+      await trial.it.world.runUntil(() => killed.heldMax === 32, 100_000)
+      killed.client.leave('cut')
+      await trial.wait(100)
+    }
+    await trial.connect('w', habits)
+    await trial.publish(250, 25)
+    await trial.msUntil()
+    expect(trial.done.size).toBe(282)
+  })
+
+  test.each(fewerInCi([1, 3]))('still sets aside a job that crashes its %i workers', async (workers) => {
+    const { trial, dead } = await setUp({ orderKey: 'none', messagesMax: 100, dropPolicy: 'newest' })
+    await trial.publish(100)
+    const habits = { ...WORKER, workMs: 600, lateMs: 50, parallel: 32, crashesOn: isBad }
+    for (const n of upTo(workers)) trial.supervise(() => `w${n}`, habits)
+    for (let n = 0; n < 30 && (await dead()).length === 0; n++) await trial.publish(40 * workers, 40 * workers)
+    expect(await dead()).toEqual([BAD])
+  })
 })
 
 describe('no job becomes a dead letter', () => {
@@ -214,18 +284,22 @@ describe('the acknowledgement timeout', () => {
     },
   )
 
-  test.each(fewerInCi(ORDERS))(
-    'blames only the job on which a worker hangs, and disconnects it: %s',
-    async (orderKey) => {
-      const { trial, world, dead } = await setUp({ orderKey, ackTimeoutSeconds: 1, attemptsMax: 1, window: 8 })
-      await trial.publish(20, 100)
-      const hung = await trial.connect('hung', { ...WORKER, omits: (_, nth) => nth > BAD })
-      await world.resolve(hung.ended)
-      await trial.connect('next', WORKER)
-      await trial.msUntil(19)
-      expect(await dead()).toEqual([BAD])
-    },
-  )
+  test.each(
+    fewerInCi([
+      { orderKey: 'publisher', bad: 0, batch: 1 },
+      { orderKey: 'none', bad: 0, batch: 1 },
+      { orderKey: 'none', bad: BAD, batch: 3 },
+      { orderKey: 'none', bad: 19, batch: 1 },
+      { orderKey: 'topic', bad: BAD, batch: 1 },
+    ] as const),
+  )('blames only the job on which a worker hangs, and disconnects it: %o', async ({ orderKey, bad, batch }) => {
+    const { trial, dead, untilDead } = await setUp({ orderKey, ackTimeoutSeconds: 1, attemptsMax: 1, window: 8 })
+    await trial.publish(20, 100)
+    trial.supervise(() => 'w', { ...WORKER, batch, batchMs: 50, omits: hangsOn(bad) })
+    await trial.msUntil(19)
+    await untilDead(1)
+    expect(await dead()).toEqual([bad])
+  })
 
   test.each(fewerInCi(VARIANTS))("gives a hung worker's jobs to another one: %o", async ({ orderKey, clean }) => {
     const { trial, dead } = await setUp({ orderKey, ackTimeoutSeconds: 1, attemptsMax: 1 })
@@ -256,7 +330,7 @@ describe('the acknowledgement timeout', () => {
   })
 
   test('deletes a dead letter whose acknowledgement arrives late', { tags: 'long' }, async () => {
-    const { trial, dead, untilDead } = await setUp({ ackTimeoutSeconds: 1, attemptsMax: 1 })
+    const { trial, dead, untilDead } = await setUp({ ackTimeoutSeconds: 1, attemptsMax: 1, window: 1 })
     await trial.connect('w', { ...WORKER, workMs: 4_000 })
     await trial.publish(1)
     await untilDead(1)

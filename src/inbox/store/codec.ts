@@ -389,9 +389,9 @@ function writeMemberTrim(writer: BinaryWriter, { sequences, demand }: MemberTrim
 function writeMemberFail(writer: BinaryWriter, { reason, deliveries }: MemberFailCommand): void {
   writeFailureReason(writer, reason)
   writer.varint(deliveries.length)
-  for (const { sequence, earlier, ageMs, wasIsolated } of deliveries) {
+  for (const { sequence, earlier, ageMs, wasIsolated, hasStalled, isSingledOut } of deliveries) {
     for (const value of [sequence, earlier, ageMs]) writer.varint(value)
-    writer.u8(wasIsolated ? 1 : 0)
+    for (const flag of [wasIsolated, hasStalled, isSingledOut]) writer.u8(flag ? 1 : 0)
   }
 }
 
@@ -746,7 +746,14 @@ function readMemberTrim(reader: RecordReader): Pick<MemberTrimCommand, 'sequence
 }
 
 function readFailed(reader: RecordReader): FailedDelivery {
-  return { sequence: reader.varint(), earlier: reader.varint(), ageMs: reader.varint(), wasIsolated: reader.u8() === 1 }
+  return {
+    sequence: reader.varint(),
+    earlier: reader.varint(),
+    ageMs: reader.varint(),
+    wasIsolated: reader.u8() === 1,
+    hasStalled: reader.u8() === 1,
+    isSingledOut: reader.u8() === 1,
+  }
 }
 
 function readCredit(

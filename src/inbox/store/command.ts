@@ -468,6 +468,9 @@ export interface FailedDelivery {
   ageMs: number
   /** True if the entry was a suspect, and no other one can have caused the failure. */
   wasIsolated: boolean
+  /** These two update `stalls` and `isSingledOut` in the entry's failure record. */
+  hasStalled: boolean
+  isSingledOut: boolean
 }
 
 /** What a member's node reports about the member's speed. */

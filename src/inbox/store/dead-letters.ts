@@ -23,7 +23,17 @@ export function newFailure(txn: InboxTxn, member: GroupMember, reason: FailureRe
   const clientId = isTransientMember(member) ? transientClientOf(member.connection) : member.inbox
   const client = clientId.slice(0, FAILURE_CLIENT_LENGTH_MAX)
   const nowMs = Math.floor(txn.nowMs)
-  return { deliveries: 1, attempts: 1, needsNewConnection: false, reason, client, sentAtMs: nowMs, failedAtMs: nowMs }
+  return {
+    deliveries: 1,
+    attempts: 1,
+    stalls: 0,
+    isSingledOut: false,
+    needsNewConnection: false,
+    reason,
+    client,
+    sentAtMs: nowMs,
+    failedAtMs: nowMs,
+  }
 }
 
 /** The entry must exist, and be neither assigned nor returned. */

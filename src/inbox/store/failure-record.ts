@@ -9,12 +9,19 @@ export type FailureReason = (typeof FAILURE_REASONS)[number]
 /** A longer client id is truncated, because it is stored with every message of a window. */
 export const FAILURE_CLIENT_LENGTH_MAX = 256
 
+/** A good message can fail this many deliveries by chance, as when a deployment kills its workers. */
+export const CHANCE_FAILURES_MAX = 3
+
 export interface Failure {
   /** The deliveries that have failed, whatever the cause. */
   deliveries: number
   /** Those of them that count against the group's `attemptsMax`. */
   attempts: number
-  /** True once the message, alone in flight, has lost a connection that was older than its previous delivery. */
+  /** Those of them in which the client had reached the message, and left it unacknowledged for too long. */
+  stalls: number
+  /** True once it has stalled a client that was not waiting for a batch. */
+  isSingledOut: boolean
+  /** True once only a new connection can show whether the message is bad: see `suspect-pins.ts`. */
   needsNewConnection: boolean
   /** This field and the following ones describe the latest failure. */
   reason: FailureReason
@@ -36,6 +43,8 @@ export function readFailureReason(reader: RecordReader): FailureReason {
 export function writeFailure(writer: BinaryWriter, failure: Failure): void {
   writer.varint(failure.deliveries)
   writer.varint(failure.attempts)
+  writer.varint(failure.stalls)
+  writer.u8(failure.isSingledOut ? 1 : 0)
   writer.u8(failure.needsNewConnection ? 1 : 0)
   writeFailureReason(writer, failure.reason)
   writer.text(failure.client)
@@ -47,6 +56,8 @@ export function readFailure(reader: RecordReader): Failure {
   return {
     deliveries: reader.varint(),
     attempts: reader.varint(),
+    stalls: reader.varint(),
+    isSingledOut: reader.u8() === 1,
     needsNewConnection: reader.u8() === 1,
     reason: readFailureReason(reader),
     client: reader.text(),

@@ -6,7 +6,7 @@
  */
 import type { FailedDelivery, MemberFailCommand, Response } from './command.ts'
 import { moveToDeadLetters, newFailure } from './dead-letters.ts'
-import type { Failure, FailureReason } from './failure-record.ts'
+import { CHANCE_FAILURES_MAX, type Failure, type FailureReason } from './failure-record.ts'
 import { assignmentsOf, type GroupContext, isOnline, orderingKeyIn, putReturned } from './group-entries.ts'
 import type { GroupMember } from './group-record.ts'
 import { failureOf, withFailure } from './queue-entry-codec.ts'
@@ -46,7 +46,8 @@ export function recordFailures(
     txn.putEntry(inbox, queue.incarnation, sequence, suspect)
     txn.addUsage(queue, 0, suspect.length - value.length)
     putReturned(txn, opened, sequence, key)
-    if (reason === 'connection-lost' && delivery.wasIsolated) pinSuspect(txn, opened, sequence, key, failure)
+    if (reason === 'connection-lost' && (delivery.wasIsolated || failure.needsNewConnection))
+      pinSuspect(txn, opened, sequence, key, failure)
   }
   return { type: 'failed', isComplete, hasOthers: group.members.some((other) => other !== member && isOnline(other)) }
 }
@@ -55,7 +56,7 @@ function nextFailure(
   txn: InboxTxn,
   member: GroupMember,
   reason: FailureReason,
-  { ageMs, wasIsolated }: FailedDelivery,
+  { ageMs, wasIsolated, hasStalled, isSingledOut }: FailedDelivery,
   previous: Failure | undefined,
 ): Failure {
   const failure = newFailure(txn, member, reason)
@@ -63,7 +64,10 @@ function nextFailure(
   const isAttempt = reason === 'rejected' || (wasIsolated && !mayBeRestart)
   failure.deliveries += previous?.deliveries ?? 0
   failure.attempts = (previous?.attempts ?? 0) + Number(isAttempt)
-  failure.needsNewConnection = previous?.needsNewConnection === true || (wasIsolated && mayBeRestart)
+  failure.stalls = (previous?.stalls ?? 0) + Number(hasStalled)
+  failure.isSingledOut = previous?.isSingledOut === true || isSingledOut
+  const keepsFailing = reason === 'connection-lost' && failure.deliveries > CHANCE_FAILURES_MAX
+  failure.needsNewConnection = previous?.needsNewConnection === true || (wasIsolated ? mayBeRestart : keepsFailing)
   failure.sentAtMs = Math.max(0, failure.failedAtMs - ageMs)
   return failure
 }

@@ -1,9 +1,10 @@
 /**
- * Chooses the member for a suspect that has lost a connection in isolation. In an ordered group, its key goes with it.
+ * Chooses the member for a suspect that has lost a connection. In an ordered group, its key goes with it.
  *
- * - It first goes to the oldest connection, so that a worker that crashes on every job cannot use up its attempts.
+ * - After a loss in isolation, it goes to the oldest connection, so that a worker that crashes on every job cannot use up its attempts.
  * - Once an older connection is lost too, it waits for a new one, where a loss counts. Otherwise it would crash every
  *   worker before its first attempt.
+ * - So does one that keeps losing connections without being isolated. A new connection holds no incomplete batch.
  */
 import type { Failure, Pin } from './failure-record.ts'
 import type { GroupContext } from './group-entries.ts'

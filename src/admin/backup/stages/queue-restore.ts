@@ -177,7 +177,13 @@ function deliveryOf(record: QueuedRecord, { meta }: RestoreParts): Parameters<ty
   const { attempts, client } = record.deadLetter
   const reason = record.deadLetter.reason as FailureReason
   const failedAtMs = Math.floor(record.deadLetter.failedAtMs)
-  const history = { deliveries: attempts, needsNewConnection: false, sentAtMs: failedAtMs }
+  const history = {
+    deliveries: attempts,
+    stalls: 0,
+    isSingledOut: false,
+    needsNewConnection: false,
+    sentAtMs: failedAtMs,
+  }
   return { failure: { attempts, reason, client, failedAtMs, ...history }, ...record }
 }
 

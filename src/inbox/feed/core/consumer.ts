@@ -59,6 +59,11 @@ export class Consumer {
     return this.#stated !== null || this.#extra > 0
   }
 
+  /** Whether the queue is growing towards its limits. */
+  get isPressed(): boolean {
+    return this.#pressure.extra > 0
+  }
+
   get #stated(): number | null {
     const { credit, isClient, isWindowStated, declared } = this.#options
     return declared?.window ?? (isClient && !isWindowStated ? null : credit)

@@ -5,7 +5,7 @@
  *     assigned ─► fetched ─► batch ─► in flight ─► acknowledged ─► trimmed
  *
  * Invariants:
- * - Entries are sent in the order of their assignment, and none is sent while it is in flight.
+ * - Entries are sent in the order of their assignment, except by `Attempts.chooseFirst`. None is sent while it is in flight.
  * - A QoS 2 entry, and every entry behind it, waits in the batch until its packet id is committed.
  * - An entry is trimmed only after it was acknowledged, has expired, or was sent at QoS 0.
  * - A silent or closed member holds no unsent entry. Their packet ids are freed with its next list, or when it closes.
@@ -402,6 +402,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const limit = this.#demand.isReported
       ? this.#options.credit - (attempts?.lostPlaces ?? 0)
       : Number.POSITIVE_INFINITY
+    attempts?.chooseFirst(this.#batch.entries, this.orderBy, nowMs)
     let count = 0
     for (const entry of this.#batch.entries) {
       // A resent entry does not wait here, because the connection must reserve its packet id.
@@ -586,7 +587,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const surplus = mayReturn ? demand.window.takeSurplus(nowMs, isOrdered) : []
     if (isOrdered && surplus.length > 0 && this.#state === 'open') this.#become('parked')
     const hasChanged = demand.hasChanged(this.#wantedCredit(nowMs), isOrdered, nowMs)
-    if (surplus.length > 0 || hasChanged || demand.needsLoad(nowMs)) this.#trim(nowMs, surplus)
+    if (surplus.length > 0 || hasChanged || demand.needsLoad(attempts?.withholds === true, nowMs))
+      this.#trim(nowMs, surplus)
   }
 
   #trim(nowMs: number, returned: readonly number[] = [], credit?: number): void {
@@ -643,7 +645,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const { declared } = this.#options
     const worker = declared && this.#options.worker
     if (worker === undefined) return this.#attempts
-    this.#attempts ??= new Attempts(worker.isolation, this.#consumer.inFlight, nowMs)
+    this.#attempts ??= new Attempts(worker.isolation, this.#consumer, nowMs)
     this.#attempts.timeoutMs = declared!.ackTimeoutSeconds * 1_000
     return this.#attempts
   }
@@ -654,7 +656,10 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const sentMs = this.#consumer.acknowledged(sequence, nowMs, false)
     if (!this.#attempts.acknowledged(sequence, sentMs, false, nowMs) || this.isClosed) return
     this.recordActivity(nowMs)
-    if (sentMs !== undefined) this.#fail('rejected', [{ sequence, earlier: 0, ageMs: 0, wasIsolated: false }])
+    if (sentMs !== undefined)
+      this.#fail('rejected', [
+        { sequence, earlier: 0, ageMs: 0, wasIsolated: false, hasStalled: false, isSingledOut: false },
+      ])
     this.outbox.wantsRun = true
   }
 

@@ -5,14 +5,11 @@
  *     normal ──► draining ──► alone ──► normal
  *                    └──────────┴──► lifted ──► normal (at the next acknowledgement)
  *
- * A worker that waits for a full batch would never acknowledge, so a silence *lifts* the isolation. A lost connection
- * may then be due to another job, so the next isolation of that suspect lasts longer.
+ * A worker that waits for a full batch would never acknowledge, so a silence *lifts* the isolation. So does a queue under
+ * pressure, except for an entry that keeps failing: that one costs more work than its isolation.
  */
+import { CHANCE_FAILURES_MAX } from '../../store/failure-record.ts'
 
-/** The silence that lifts a suspect's first isolation, its factor for each further failure, and its maximum. */
-const FIRST_SILENCE_MS = 10_000
-const SILENCE_FACTOR = 6
-const SILENCE_MS_MAX = 3_600_000
 /** The least difference between the stamps of two deliveries, in ms. */
 const STAMP_STEP = 0.001
 
@@ -22,6 +19,8 @@ export interface Participant {
   readonly inFlight: ReadonlyMap<number, number>
   /** True if an entry in flight was skipped by the client, and will time out. */
   readonly awaitsTimeout: boolean
+  /** True if the queue is growing towards its limits. */
+  readonly isPressed: boolean
 }
 
 interface Job {
@@ -45,10 +44,29 @@ export class Isolation {
   reached = Number.NEGATIVE_INFINITY
   /** The deliveries that have timed out. MQTT cannot recall them, so they still count against the Receive Maximum. */
   abandoned = 0
+  /** True once the client has acknowledged an entry without having any other. It does not wait for full batches. */
+  acknowledgesSingly = false
   #state = NORMAL
   #stamp = Number.NEGATIVE_INFINITY
-  /** The job at which the client fell silent. */
-  #stuckOn: Job | null = null
+  /** Whether the client held nothing before the latest delivery. */
+  #wasEmpty = false
+  /** Under pressure, entries with up to this many failures are not isolated. */
+  #tolerated = CHANCE_FAILURES_MAX
+  /** The job at which the client fell silent, and whether no other one can be the cause. */
+  #stuckOn: (Job & { isCertain: boolean }) | null = null
+  /** The stamp of the latest entry that was sent alone. */
+  #aloneStamp = Number.NEGATIVE_INFINITY
+
+  /** True before the connection's first delivery. */
+  get isNew(): boolean {
+    return this.#stamp === Number.NEGATIVE_INFINITY && this.#held === 0
+  }
+
+  get #held(): number {
+    let held = 0
+    for (const { inFlight } of this.participants) held += inFlight.size
+    return held
+  }
 
   /** True while entries wait because of a suspect. The client's silence may be the result of that. */
   get withholds(): boolean {
@@ -57,46 +75,69 @@ export class Isolation {
 
   /** Returns the time of a delivery, made unique so that it also gives the order. */
   stamp(nowMs: number): number {
-    return (this.#stamp = Math.max(nowMs, this.#stamp + STAMP_STEP))
+    this.#wasEmpty = !this.acknowledgesSingly && this.abandoned + this.#held === 0
+    this.#stamp = Math.max(nowMs, this.#stamp + STAMP_STEP)
+    if (this.#state.name === 'alone') this.#aloneStamp = this.#stamp
+    return this.#stamp
   }
 
   /**
-   * Whether an entry may be sent. If so, the caller must send it.
-   * @param failures the number of its failed deliveries that make it a suspect
-   * @param timeoutMs its group's acknowledgement timeout, or 0
+   * Begins to isolate an entry, unless another one is being isolated or a lift applies to it.
+   * @param silenceMs the silence that lifts this isolation
    */
-  admits(owner: Participant, sequence: number, failures: number, timeoutMs: number, nowMs: number): boolean {
-    let state = this.#state
-    if (state.name === 'normal' || state.name === 'lifted') {
-      if (failures <= (state.name === 'lifted' ? state.failures : 0)) return true
-      const silenceMs = Math.min(timeoutMs || SILENCE_MS_MAX, FIRST_SILENCE_MS * SILENCE_FACTOR ** (failures - 1))
-      state = this.#state = { name: 'draining', owner, sequence, failures, sinceMs: nowMs, silenceMs, withholds: true }
-    }
-    if (isJob(state, owner, sequence) && [...this.participants].every(({ inFlight }) => inFlight.size === 0)) {
+  request(owner: Participant, sequence: number, failures: number, silenceMs: number, nowMs: number): void {
+    const state = this.#state
+    const isFree = state.name === 'normal' || (state.name === 'lifted' && failures > state.failures)
+    if (!isFree || this.#yieldsToPressure(failures)) return
+    this.#state = { name: 'draining', owner, sequence, failures, sinceMs: nowMs, silenceMs, withholds: true }
+  }
+
+  /** Whether an entry may be sent. If so, the caller must send it. */
+  admits(owner: Participant, sequence: number, nowMs: number): boolean {
+    const state = this.#state
+    if (state.name === 'normal' || state.name === 'lifted') return true
+    if (isJob(state, owner, sequence) && this.#held === 0) {
       this.#state = { ...state, name: 'alone', sinceMs: nowMs, withholds: false }
       return true
     }
     state.withholds = true
-    return this.liftIfDue(nowMs) && this.admits(owner, sequence, failures, timeoutMs, nowMs)
+    return false
   }
 
-  /** Returns true if it has lifted the isolation. A client that skips entries does not wait for a batch. */
-  liftIfDue(nowMs: number): boolean {
+  /** A client that skips entries does not wait for a batch, so its silence lifts nothing. */
+  liftIfDue(nowMs: number): void {
     const state = this.#state
-    if (!('withholds' in state) || !state.withholds) return false
+    if (!('withholds' in state) || !state.withholds) return
     const isSilent = nowMs - Math.max(state.sinceMs, this.activeMs) >= state.silenceMs
-    if (!isSilent || [...this.participants].some(({ awaitsTimeout }) => awaitsTimeout)) return false
+    const mayAwaitBatch = isSilent && ![...this.participants].some(({ awaitsTimeout }) => awaitsTimeout)
+    if (!mayAwaitBatch && !this.#yieldsToPressure(state.failures)) return
+    if (!mayAwaitBatch) this.#aloneStamp = Number.NEGATIVE_INFINITY
     this.#state = { name: 'lifted', failures: state.failures }
     this.activeMs = nowMs
-    return true
   }
 
+  #yieldsToPressure(failures: number): boolean {
+    return failures <= this.#tolerated && [...this.participants].some(({ isPressed }) => isPressed)
+  }
+
+  /** Whether the client can be working on no other entry, including those that have timed out. */
   isAlone(owner: Participant, sequence: number): boolean {
-    return this.#state.name === 'alone' && isJob(this.#state, owner, sequence)
+    const isIsolated = this.#state.name === 'alone' && isJob(this.#state, owner, sequence)
+    return isIsolated && (this.#stuckOn === null || this.hangsOn(owner, sequence))
   }
 
-  /** @param stamp undefined if the entry had timed out */
-  acknowledged(stamp: number | undefined, nowMs: number): void {
+  /** Unlike {@link isAlone}, this stays true after a silence has lifted the isolation. */
+  wasSentAlone(owner: Participant, sequence: number): boolean {
+    return owner.inFlight.get(sequence) === this.#aloneStamp
+  }
+
+  /**
+   * @param stamp undefined if the entry had timed out
+   * @param failures its failed deliveries. It was good, so others with as many probably are too.
+   */
+  acknowledged(stamp: number | undefined, failures: number, nowMs: number): void {
+    if (this.#wasEmpty && stamp === this.#stamp) this.acknowledgesSingly = true
+    this.#tolerated = Math.max(this.#tolerated, failures)
     this.activeMs = nowMs
     this.#stuckOn = null
     if (stamp !== undefined && stamp > this.reached && stamp <= this.#stamp) this.reached = stamp
@@ -109,10 +150,21 @@ export class Isolation {
     if (state.name === 'lifted' || isJob(state, owner, sequence ?? state.sequence)) this.#state = NORMAL
   }
 
-  /** Whether a silent client hangs on this entry, which must be in flight. Later entries only wait behind that one. */
+  /** Records that entries in flight are timing out because the client acknowledges nothing. */
+  fellSilent(): void {
+    const job = this.#stuckOn === null ? this.#oldestUnreached() : null
+    if (job === null) return
+    this.#stuckOn = { isCertain: this.#held === 1 || this.wasSentAlone(job.owner, job.sequence), ...job }
+  }
+
+  /** Whether this entry was the next to be acknowledged when the client fell silent. */
   isStuckOn(owner: Participant, sequence: number): boolean {
-    this.#stuckOn ??= this.#oldestUnreached()
     return this.#stuckOn !== null && isJob(this.#stuckOn, owner, sequence)
+  }
+
+  /** Whether it also had the client to itself. Otherwise a later entry may have blocked its acknowledgement. */
+  hangsOn(owner: Participant, sequence: number): boolean {
+    return this.isStuckOn(owner, sequence) && this.#stuckOn!.isCertain
   }
 
   #oldestUnreached(): Job | null {

@@ -86,8 +86,9 @@ export class Demand {
     )
   }
 
-  needsLoad(nowMs: number): boolean {
-    return this.#consumer.isHeldBack && nowMs - this.#reportedMs >= LOAD_MS
+  /** @param isIsolating true if entries wait because of a suspect */
+  needsLoad(isIsolating: boolean, nowMs: number): boolean {
+    return (isIsolating || this.#consumer.isHeldBack) && nowMs - this.#reportedMs >= LOAD_MS
   }
 
   /** Whether `count` acknowledged entries are deleted without waiting for the tick, so that the group assigns more. */
