@@ -148,6 +148,8 @@ export interface Inbox {
    * release that supports this.
    */
   readonly acceptsTransientMembers: boolean
+  /** Undefined until all nodes support such queues. */
+  readonly transientQueues?: TransientQueues | undefined
 
   /** True if {@link InsertTarget.copies} and {@link FeedOptions.isListedOrdered} may be used. All nodes must support them. */
   readonly acceptsSubscriptionSettings?: boolean
@@ -959,4 +961,12 @@ export interface InboxStats {
    */
   fences: number
   fencedSessions: number
+}
+
+/** The queues that clean members create for their ordered groups. The caller maintains the routes. */
+export interface TransientQueues {
+  /** Creates the queue unless it exists, and returns its incarnation. */
+  create(group: GroupKey, limits: InboxLimits): Promise<number>
+  /** Ends an undeclared queue that has no member, and returns its incarnation. Otherwise returns null. */
+  endIfUnused(group: GroupKey): Promise<number | null>
 }

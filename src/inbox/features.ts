@@ -86,6 +86,7 @@ export const QUEUE_UPKEEP = 'queue-upkeep'
 
 /**
  * Feature gate that moves an ordering key only when its entries are acknowledged. It adds the command `member-timeout` and
- * the timer `handover`, and extends `member-open`, `member-decline`, a group's record and a QoS 2 assignment.
+ * the timer `handover`, and extends `member-open`, `member-decline`, a group's record and a QoS 2 assignment. It also gives
+ * an ordered group of clean members a queue, through a `join` without a member.
  */
 export const KEY_HANDOVER = 'key-handover'

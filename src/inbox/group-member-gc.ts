@@ -7,8 +7,7 @@ import type { GroupKey, InboxHead, InboxKey } from './contract.ts'
 import type { InboxRanges } from './feed/types.ts'
 import { groupsOf } from './observer.ts'
 import type { InboxQueryResult } from './store/command.ts'
-import { NO_MEMBER } from './store/group.ts'
-import { decodeGroup, type GroupMember } from './store/group-record.ts'
+import { decodeGroup, type GroupMember, NO_MEMBER } from './store/group-record.ts'
 import { partitionIn } from './store/partitions.ts'
 import {
   GROUP_MARK,
@@ -96,8 +95,8 @@ export class GroupMemberGc {
     const stored = reader.get(withKind(start, KIND_GROUP))
     const group = parseGroupInbox(parseStart(start))
     if (stored === undefined || group === null) return
-    const { members, declared } = decodeGroup(stored)
-    if (members.length === 0 && declared === undefined) await this.#endIfOrphaned(start, group)
+    const { members, declared, handover } = decodeGroup(stored)
+    if (members.length === 0 && declared === undefined && !handover?.dueMs) await this.#endIfOrphaned(start, group)
     for (const member of members) {
       if (isTransientMember(member)) continue
       const session = { tenant: group.tenant, inbox: member.inbox as InboxKey['inbox'] }
@@ -112,7 +111,8 @@ export class GroupMemberGc {
   async #endIfOrphaned(key: Uint8Array, group: GroupKey): Promise<void> {
     const { ranges } = this.#options
     const root = inboxStart(group.tenant, groupInbox(group))
-    if ((await ranges.query(root, { type: 'queue', key: root })) !== null) return
+    // A root without members was created for a clean member whose node failed before it joined.
+    if (partitionIn(nameOf(key)) > 0 && (await ranges.query(root, { type: 'queue', key: root })) !== null) return
     await ranges.mutate(key, { type: 'leave', key, member: NO_MEMBER, incarnation: null })
   }
 

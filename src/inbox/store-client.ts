@@ -40,6 +40,7 @@ import type {
   SessionHandle,
   StreamPosition,
   SubscribeOutcome,
+  TransientQueues,
   Will,
   WillPublisher,
 } from './contract.ts'
@@ -47,6 +48,7 @@ import { DeclaredQueues } from './declared-queues.ts'
 import { conflict } from './errors.ts'
 import {
   DELIVERY_WINDOWS,
+  KEY_HANDOVER,
   QUEUE_UPKEEP,
   RECENT_PUBLISHERS,
   SESSION_LOOKUPS,
@@ -81,7 +83,7 @@ import { Qos0Router } from './qos0-router.ts'
 import { SessionLookups } from './session-lookups.ts'
 import { SessionOwnership } from './session-ownership.ts'
 import type { Command, DetachCommand, Fenced, InboxQueryResult, JoinCommand, Response } from './store/command.ts'
-import { NO_MEMBER } from './store/group.ts'
+import { NO_MEMBER } from './store/group-record.ts'
 import { partitionStart } from './store/partitions.ts'
 import type { PresenceRecord } from './store/presence-record.ts'
 import { decodeEntry } from './store/queue-entry-codec.ts'
@@ -99,6 +101,7 @@ import {
   transientMember,
 } from './store/schema.ts'
 import { SubscriptionConfirmer } from './subscription-confirmer.ts'
+import { transientQueuesIn } from './transient-queues.ts'
 
 /** An upper bound of all sequence numbers in a queue. */
 const SEQUENCE_MAX = Number.MAX_SAFE_INTEGER - 1
@@ -532,6 +535,10 @@ export class InboxStoreClient implements Inbox {
 
   get acceptsTransientMembers(): boolean {
     return this.#isOpen(TRANSIENT_MEMBERS)
+  }
+
+  get transientQueues(): TransientQueues | undefined {
+    return this.#isOpen(KEY_HANDOVER) ? transientQueuesIn(this.#ranges) : undefined
   }
 
   openTransient(group: GroupKey, id: string, options: FeedOptions, sink: FeedSink, clientId = ''): Feed {

@@ -147,7 +147,7 @@ describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (f
     expect(sorted([survivor])).toEqual(SENT)
   })
 
-  test('drain the queue after the last persistent session has expired, and then the queue ends', async () => {
+  test('drain the queue after the last persistent session has expired, which then ends unless it is ordered', async () => {
     const it = await cluster(7)
     const [a, b, c] = it.machines as Three
     const brief = { clean: false, properties: { sessionExpiryInterval: 3 } }
@@ -165,7 +165,9 @@ describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (f
     expect(clean.got).toEqual(['0'])
     clean.send = ScriptedClient.prototype.send
     for (const packet of unsent) clean.send(packet)
-    await until(it, () => groupMembers(it).every((kinds) => kinds.join() === 'node'), 5_000)
+    await it.world.run(5_000)
+    for (const kinds of groupMembers(it))
+      expect(kinds.toSorted()).toEqual(filter.startsWith('$oshare') ? ['inbox', 'node'] : ['node'])
     expect(clean.got).toEqual(SENT)
     clean.got.length = 0
     await publishAll(it, c)

@@ -32,20 +32,19 @@ test('a new worker joins a busy group, and the old one leaves cleanly', async ()
   await expectAllInOrder(trial)
 })
 
-test.each(fewerInCi<Habits>([{ window: 10 }, {}, { window: 10, qos: 2 }]))(
-  'workers with jobs of 1 s are added, with %o',
-  async (more) => {
-    const habits = { filter, workMs: 1_000, ...more }
-    const { trial } = await busy(habits, more.window ? 30 : 90)
-    const added = []
-    for (const id of ['w1', 'w2', 'w3']) {
-      added.push(await trial.connect(id, habits))
-      await trial.wait(700)
-    }
-    await expectAllInOrder(trial)
-    expect(added.flatMap(({ done }) => done).length).toBeGreaterThan(5)
-  },
-)
+test.each(
+  fewerInCi<Habits>([{ window: 10 }, {}, { window: 10, qos: 2 }, { clean: true }, { window: 10, qos: 2, clean: true }]),
+)('workers with jobs of 1 s are added, with %o', async (more) => {
+  const habits = { filter, workMs: 1_000, ...more }
+  const { trial } = await busy(habits, more.window ? 30 : 90)
+  const added = []
+  for (const id of ['w1', 'w2', 'w3']) {
+    added.push(await trial.connect(id, habits))
+    await trial.wait(700)
+  }
+  await expectAllInOrder(trial)
+  expect(added.flatMap(({ done }) => done).length).toBeGreaterThan(5)
+})
 
 test.each(fewerInCi(['reconnect', 'are taken over']))('members at QoS 2 %s', async (how) => {
   const habits = { filter, workMs: 20, window: 5, qos: 2 } as const
@@ -104,11 +103,11 @@ test('only the key of an unfinished QoS 2 job waits for the timeout', { tags: 'l
   expect([...trial.done].slice(45)).toEqual([10, 20, 30, 40])
 })
 
-test('a queue is divided while a job takes 20 s', { tags: 'long' }, async () => {
-  const { trial, first } = await busy({ filter, workMs: 20_000, window: 10 }, 10)
+test.each([false, true])('a queue is divided while a job takes 20 s, clean=%s', { tags: 'long' }, async (clean) => {
+  const { trial, first } = await busy({ filter, workMs: 20_000, window: 10, clean }, 10)
   first.worker.habits = {}
   await trial.it.world.resolve(divide(trial.leader.node!, TENANT, filter, 0, 0))
-  await trial.connect('w1', { filter })
+  await trial.connect('w1', { filter, clean })
   await trial.publish(100)
   await expectAllInOrder(trial)
 })

@@ -102,7 +102,9 @@ function sessionMember(key: Uint8Array, reader: Reader): QueueMember {
 }
 
 function groupMembers({ members }: SharedGroupRecord): QueueMember[] {
-  return members.map((member) => ({
+  // The client id of a silent clean member is not stored.
+  const named = members.filter((member) => member.connection !== '' || !isTransientMember(member))
+  return named.map((member) => ({
     client: isTransientMember(member) ? transientClientOf(member.connection) : member.inbox,
     persistent: !isTransientMember(member),
     node: member.connection === '' ? null : member.node,

@@ -1,6 +1,7 @@
 import type { NodeCommand, Response } from './command.ts'
 import { allNodes, isChanging, readNode, recordHolder, reportNode, writeNode } from './fencing.ts'
 import { closeMember } from './group.ts'
+import { hasHolder } from './holders.ts'
 import { scanInboxes } from './scan.ts'
 import { detachSession } from './session.ts'
 import { setSweeping } from './timer-head.ts'
@@ -73,7 +74,7 @@ function detachFenced(txn: InboxTxn, key: Uint8Array, node: string, fenced: numb
   const inbox = txn.inbox(key)
   const group = inbox.isGroup ? inbox.group.get() : null
   for (const member of [...(group?.members ?? [])]) {
-    if (member.connection === '' || member.node !== node || member.nodeIncarnation > fenced) continue
+    if (!hasHolder(member) || member.node !== node || member.nodeIncarnation > fenced) continue
     closeMember(txn, { type: 'member-close', key, member: member.inbox, connection: member.connection })
   }
   const session = inbox.session.get()

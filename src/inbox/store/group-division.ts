@@ -18,7 +18,7 @@ import {
 } from './group-entries.ts'
 import { awaitsAcknowledgement } from './group-legacy-order.ts'
 import { waitingFor } from './group-ordered.ts'
-import { type Division, type SharedGroupRecord, WHOLE_SHARE } from './group-record.ts'
+import { type Division, NO_MEMBER, type SharedGroupRecord, UNCHANGED, WHOLE_SHARE } from './group-record.ts'
 import { childrenOf, firstDepth } from './partitions.ts'
 import type { QueueState } from './records.ts'
 import { applyLimits } from './refusal.ts'
@@ -73,10 +73,15 @@ export function divide(opened: GroupContext, { step, depth }: DivideCommand): Re
     return 'done'
   }
   division.plannedDepth = depth + 1
-  const members = group.members.filter((member) => !isTransientMember(member))
+  const members = group.members
+    .filter((member) => !isTransientMember(member))
+    .map(({ inbox: member, incarnation, options }) => ({ member, incarnation, options }))
+  // Clean members join the child themselves, so it is created without a member.
+  if (members.length === 0 && group.handover !== undefined && group.declared === undefined)
+    members.push({ member: NO_MEMBER, incarnation: 0, options: UNCHANGED })
   return {
     type: 'planned',
-    members: members.map(({ inbox: member, incarnation, options }) => ({ member, incarnation, options })),
+    members,
     limits: wholeLimitsOf(queue, group),
     ...(group.declared && { definition: { declared: group.declared, orderBy: declaredOrderOf(group) } }),
   }

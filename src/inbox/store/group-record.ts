@@ -64,6 +64,14 @@ const DECLARATION_FIELDS = ['version', 'window', 'ackTimeoutSeconds', 'attemptsM
 
 export const WHOLE_SHARE = 65_536
 
+/** A `join` with this name only creates the queue, and a `leave` ends a partition that has no member. */
+export const NO_MEMBER = ''
+/**
+ * Placeholder subscription options for a clean session in a shared subscription, which leave a message's QoS and flags
+ * unchanged. The client's node applies the real options on delivery.
+ */
+export const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
+
 /** The state of one partition. `group-division.ts` describes the steps that raise its three depths. */
 export interface Division {
   /** The depth by which members join and leave children. */

@@ -1,5 +1,5 @@
 /**
- * Shared subscriptions that have persistent sessions as members. Each has one stored queue, whose messages are assigned
+ * Shared subscriptions that are ordered or have persistent members. Each has one stored queue, whose messages are assigned
  * to members that are consuming and below their in-flight limit. The code calls a consuming member's stream of messages
  * its *feed*.
  *
@@ -12,9 +12,9 @@
  * The queue's `window` is the last sequence number considered for assignment. Later messages were never assigned and
  * may be dropped when the queue is full.
  *
- * A client with a clean session is a *transient* member, only while it is consuming and its node is not fenced. It
- * never creates a queue, and keeps one alive only until the queue is empty. Earlier releases do not support such
- * members, so they require the feature gate `transient-members`.
+ * A client with a clean session is a *transient* member, only while it is consuming and its node is not fenced. Such
+ * members require the feature gate `transient-members`. They keep an unordered queue alive only until it is empty, and
+ * an ordered one (feature gate `key-handover`) until the last one has left.
  *
  * A declared group takes its life, limits and order from its definition instead: see `group-declaration.ts`.
  */
@@ -53,9 +53,9 @@ import {
 import { applyTerms } from './group-handover.ts'
 import { beginJoining } from './group-legacy-order.ts'
 import { rebalanceBacklogs, returnBacklog } from './group-ordered.ts'
-import type { GroupMember, SharedGroupRecord } from './group-record.ts'
+import { type GroupMember, NO_MEMBER, type SharedGroupRecord, UNCHANGED } from './group-record.ts'
 import { endReturned, returnListed } from './group-return.ts'
-import { assignedKeyHash, recordProgress } from './key-holds.ts'
+import { assignedKeyHash, recordProgress, setTimer } from './key-holds.ts'
 import { childrenOf } from './partitions.ts'
 import { decodeEntry, isReleased } from './queue-entry-codec.ts'
 import { loadOf } from './queue-load.ts'
@@ -64,8 +64,11 @@ import { isTransientMember, partsBounds } from './schema.ts'
 import { disarm, isHere, nextIncarnation } from './timers.ts'
 import type { InboxTxn } from './transaction.ts'
 
-/** A `leave` with this name ends a partition that has no member. It is sent once the root has ended. */
-export const NO_MEMBER = ''
+/**
+ * How long an ordered queue outlives its last clean member. That client may still be connected and about to join again,
+ * as after an operator has deleted one of its messages. If it has left, its node ends the queue immediately.
+ */
+const REJOIN_MS = 30_000
 
 const OFFLINE = { node: '', nodeIncarnation: 0, credit: 0, assigned: 0, waiting: 0, waitsFrom: 0 }
 /** The credit of a new member whose client is connected, until it opens its feed. */
@@ -82,11 +85,6 @@ const TRANSIENT_MEMBERS_MAX = 1_000
  */
 const READ_ENTRIES_MAX = 256
 const READ_BYTES = 1024 * 1024
-/**
- * Placeholder subscription options for a clean session in a shared subscription, which leave a message's QoS and flags
- * unchanged. The client's node applies the real options on delivery.
- */
-const UNCHANGED = { qos: 2, noLocal: false, retainAsPublished: true, subscriptionId: 0 } as const
 
 export function join(txn: InboxTxn, command: JoinCommand): Response {
   const inbox = txn.inbox(command.key)
@@ -98,10 +96,10 @@ export function join(txn: InboxTxn, command: JoinCommand): Response {
   if (group.declared === undefined) applyGroupLimits(opened, command.limits)
   const { member: name, incarnation, options } = command
   const member = group.members.find((each) => each.inbox === name)
-  if (member === undefined) {
+  if (member === undefined && name !== NO_MEMBER) {
     group.members.push({ ...offlineMember(name, incarnation, options), credit: command.isConnected ? OPENING : 0 })
     if (isRoot) txn.count.members++
-  } else if (member.incarnation <= incarnation) {
+  } else if (member !== undefined && member.incarnation <= incarnation) {
     if (member.incarnation < incarnation) member.attachment = 0
     member.incarnation = incarnation
     member.options = options
@@ -151,7 +149,8 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
   if (opened === null) return { type: 'left', endedIncarnation: null }
   const children = childrenField(opened.inbox.partition, opened.group.division)
   const member = opened.group.members.find((each) => each.inbox === command.member)
-  if (command.member === NO_MEMBER && opened.group.members.length === 0 && !opened.group.declared) endGroup(txn, opened)
+  if (command.member === NO_MEMBER && isAbandoned(opened.group))
+    return { type: 'left', endedIncarnation: endGroup(txn, opened), ...children }
   // Ignore an outdated request to leave the shared subscription: it comes from an old session, and a newer session with
   // the same client id has joined since.
   if (member === undefined || (command.incarnation !== null && member.incarnation > command.incarnation)) {
@@ -159,6 +158,10 @@ export function leave(txn: InboxTxn, command: Extract<Command, { type: 'leave' }
   }
   if (opened.inbox.partition === 0) txn.count.members--
   return { type: 'left', endedIncarnation: removeMember(txn, opened, member), ...children }
+}
+
+function isAbandoned({ members, declared }: SharedGroupRecord): boolean {
+  return members.length === 0 && declared === undefined
 }
 
 /** Takes one step of a division, and releases the child if it is due. */
@@ -201,7 +204,11 @@ function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
   const bound = assignedTo(opened, member).map(({ sequence }) => sequence)
   endEntries(txn, opened, member, bound)
   opened.group.members.splice(opened.group.members.indexOf(member), 1)
-  return assignOrEnd(txn, opened)
+  const mayRejoin = isTransientMember(member) && opened.group.handover !== undefined
+  if (!mayRejoin || !isAbandoned(opened.group)) return assignOrEnd(txn, opened)
+  assignAll(txn, opened)
+  setTimer(txn, opened, Math.ceil(txn.nowMs) + REJOIN_MS)
+  return null
 }
 
 /**
@@ -209,9 +216,9 @@ function removeMember(txn: InboxTxn, opened: GroupContext, member: GroupMember):
  * more, deletes the subscription instead and returns its incarnation number.
  */
 function assignOrEnd(txn: InboxTxn, opened: GroupContext): number | null {
-  const { members, division, declared } = opened.group
-  // An empty partition stays for clean members, because the others may have a backlog.
-  const isDrained = opened.queue.messages === 0 && division === undefined
+  const { members, division, declared, handover } = opened.group
+  // An empty partition stays for clean members, because the others may have a backlog. An ordered one tracks their keys.
+  const isDrained = opened.queue.messages === 0 && division === undefined && handover === undefined
   // Clean members have not joined a child that was never read, so it waits for them until the root has ended.
   const isUnread = opened.inbox.partition > 0 && opened.queue.messages > 0 && !opened.group.followsDemand
   const isUnused = members.length === 0 ? !isUnread : isDrained && members.every(isTransientMember)
@@ -289,11 +296,20 @@ export function closeMember(
   txn: InboxTxn,
   command: Extract<Command, { type: 'member-close' | 'member-timeout' }>,
 ): Response {
-  const found = findMember(txn, command)
+  const isTransient = isTransientMember({ inbox: command.member })
+  const hasTimedOut = command.type === 'member-timeout'
+  const mayBeSilent = isTransient && !hasTimedOut
+  const found = findMember(txn, command) ?? (mayBeSilent ? findMember(txn, { ...command, connection: '' }) : null)
   if (found === null) return 'none'
-  if (isTransientMember(found.member)) return closeTransient(txn, found.opened, found.member)
-  takeOffline(txn, found.opened, found.member, command.type === 'member-timeout')
-  assignAll(txn, found.opened)
+  const { opened, member } = found
+  if (isTransient) {
+    // A silent member stays listed without its connection, because an undeclared queue ends with its last member.
+    if (!hasTimedOut || opened.group.declared !== undefined) return closeTransient(txn, opened, member)
+    // No other member could take its keys, and it may only have omitted a PUBACK.
+    if (onlineMembers(opened.group).length === 1) return 'conflict'
+  }
+  takeOffline(txn, opened, member, hasTimedOut)
+  assignAll(txn, opened)
   return 'done'
 }
 
@@ -336,7 +352,7 @@ export function trimMember(txn: InboxTxn, command: MemberTrimCommand): Response 
   return { type: 'member-trimmed', load: loadOf(found.opened.queue, hasSpareMember(found.opened, found.member)) }
 }
 
-/** Moves the keys whose holds have timed out. A timer with a number ends the wait of that suspect instead. */
+/** Moves the keys whose holds have timed out, or ends a queue that no member has rejoined. A timer with a number ends the wait of that suspect instead. */
 export function handoverDue(txn: InboxTxn, command: DueCommand): Response {
   disarm(txn, { start: command.key, ...command })
   const opened = isHere(txn, command.key) ? openGroup(txn, command.key) : null
@@ -345,7 +361,8 @@ export function handoverDue(txn: InboxTxn, command: DueCommand): Response {
   const timed = command.number === 0 ? handover : pins?.find(({ sequence }) => sequence === command.number)
   if (timed?.dueMs !== command.dueMs) return 'none'
   timed.dueMs = 0
-  assignAll(txn, opened)
+  if (isAbandoned(opened.group)) endGroup(txn, opened)
+  else assignAll(txn, opened)
   return 'done'
 }
 

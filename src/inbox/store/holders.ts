@@ -1,5 +1,6 @@
-import type { SharedGroupRecord } from './group-record.ts'
+import type { GroupMember, SharedGroupRecord } from './group-record.ts'
 import type { Session } from './records.ts'
+import { isTransientMember } from './schema.ts'
 
 /** An incarnation of a node that serves a session, or a member of a shared subscription. */
 export interface Holder {
@@ -13,12 +14,17 @@ export function sessionHolders(session: Session | null): readonly Holder[] {
   return session?.attached ? [{ node: session.node, nodeIncarnation: session.nodeIncarnation }] : NO_HOLDERS
 }
 
+/** Whether a node serves the member. A clean one is listed without a connection while it is silent. */
+export function hasHolder(member: GroupMember): boolean {
+  return member.connection !== '' || isTransientMember(member)
+}
+
 /** Returns each node incarnation once, however many of the group's members it serves. */
 export function groupHolders(group: SharedGroupRecord | null): readonly Holder[] {
   const holders: Holder[] = []
-  for (const { connection, node, nodeIncarnation } of group?.members ?? []) {
+  for (const { node, nodeIncarnation } of group?.members.filter(hasHolder) ?? []) {
     const isListed = holders.some((each) => each.node === node && each.nodeIncarnation === nodeIncarnation)
-    if (connection !== '' && !isListed) holders.push({ node, nodeIncarnation })
+    if (!isListed) holders.push({ node, nodeIncarnation })
   }
   return holders
 }

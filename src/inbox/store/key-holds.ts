@@ -105,14 +105,23 @@ export function releaseFinished(txn: InboxTxn, opened: GroupContext): void {
 }
 
 /** Sets the group's timer for the earliest timeout. Progress leaves it alone, so it may fire early. */
-export function scheduleTimeout(txn: InboxTxn, { inbox, group }: GroupContext): void {
-  const handover = group.handover!
-  const { holds, timeoutMs, dueMs: before } = handover
+export function scheduleTimeout(txn: InboxTxn, opened: GroupContext): void {
+  const { handover, members, declared } = opened.group
+  // The timer of such a queue ends it.
+  if (members.length === 0 && declared === undefined) return
+  const { holds, timeoutMs, dueMs: before } = handover!
   let dueMs = 0
   if (timeoutMs > 0 && holds.length > 0) {
     dueMs = before > txn.nowMs ? before : Number.POSITIVE_INFINITY
     for (const { progressAtMs } of holds) dueMs = Math.min(dueMs, progressAtMs + timeoutMs)
   }
+  setTimer(txn, opened, dueMs)
+}
+
+/** Replaces the group's timer. 0 removes it. */
+export function setTimer(txn: InboxTxn, { inbox, group }: GroupContext, dueMs: number): void {
+  const handover = group.handover!
+  const before = handover.dueMs
   if (dueMs === before) return
   if (before > 0) disarm(txn, { dueMs: before, kind: 'handover', number: 0, start: inbox.key })
   if (dueMs > 0) arm(txn, { dueMs, kind: 'handover', number: 0, start: inbox.key })

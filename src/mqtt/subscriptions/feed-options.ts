@@ -36,3 +36,9 @@ export class ClientFeedOptions implements FeedOptions {
     void this.#client.disconnect(REASON.SERVER_BUSY, reason)
   }
 }
+
+/**
+ * Longest time that a CONNACK or SUBACK is held back while the queue of a shared subscription registers the client as a
+ * member.
+ */
+export const GROUP_OPEN_MS = 1_000

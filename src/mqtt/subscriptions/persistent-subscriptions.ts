@@ -11,17 +11,11 @@ import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { getsRetained } from '../session/subscriptions.ts'
 import { withoutDenied } from './acl-checks.ts'
-import { ClientFeedOptions } from './feed-options.ts'
+import { ClientFeedOptions, GROUP_OPEN_MS } from './feed-options.ts'
 import { FilterMap } from './filter-map.ts'
 import { withGroupOrder } from './group-order.ts'
 import { groupOf } from './session-routes.ts'
 import { claimPersistent, type Subscribed, type Subscriptions } from './subscriptions.ts'
-
-/**
- * Longest time that a CONNACK or SUBACK is held back while the queue of a shared subscription registers the client as a
- * member.
- */
-const GROUP_OPEN_MS = 1_000
 
 const LOST_SESSION_REASONS = {
   'taken-over': REASON.SESSION_TAKEN_OVER,

@@ -1,10 +1,11 @@
+import { keepsOrder } from '../../base/group-order.ts'
 import type { GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import { packetLimitOf } from '../routing/packet-limit.ts'
 import type { Services } from '../services.ts'
-import { FEED_CREDIT_MAX } from './feed-options.ts'
+import { FEED_CREDIT_MAX, GROUP_OPEN_MS } from './feed-options.ts'
 import { withGroupOrder } from './group-order.ts'
 
 /**
@@ -13,7 +14,7 @@ import { withGroupOrder } from './group-order.ts'
  */
 const RETRY_MS = 1_000
 
-export type MembershipServices = Services<'clock' | 'inbox' | 'nextConnectionId' | 'routes'>
+export type MembershipServices = Services<'clock' | 'inbox' | 'log' | 'nextConnectionId' | 'routes'>
 
 /**
  * Lets a clean session consume from the stored queue of a shared subscription.
@@ -21,6 +22,9 @@ export type MembershipServices = Services<'clock' | 'inbox' | 'nextConnectionId'
  * A shared subscription gets a stored queue when a persistent session joins it. From then on, all of its messages go
  * through that queue. Clean sessions must read the queue too. Otherwise messages would wait for an offline member even
  * though a clean session is connected.
+ *
+ * Only a queue can hand over ordering keys, so a clean member of an ordered group creates one. It joins before it adds
+ * the route, so that a failure leaves no queue that collects messages. Until then, it gets its messages directly.
  */
 export class QueueMembership {
   #options: SubscriptionOptions
@@ -30,7 +34,13 @@ export class QueueMembership {
   readonly #group: GroupKey
   readonly #unwatch: () => void
   #feed: Feed | null = null
+  /** The incarnation of the queue in the routing table, and of the one that the feed reads. */
+  #routed: number | null = null
+  #joined: number | null = null
+  #isCreating = false
+  #isClosed = false
   #cancelRetry: (() => void) | null = null
+  readonly #onReady = new Set<() => void>()
 
   constructor(
     client: ClientInfo,
@@ -46,23 +56,99 @@ export class QueueMembership {
     this.#group = group
     this.#options = options
     this.#unwatch = queues.watch(group, (incarnation) => {
-      this.#leave()
-      if (incarnation !== null) this.#join(incarnation)
+      this.#routed = incarnation
+      this.#cancelRetry?.()
+      this.#cancelRetry = null
+      if (incarnation !== this.#joined) this.#leave()
+      this.#advance()
     })
+    this.#advance()
   }
 
   /** Replaces the subscription's options when the client subscribes to the same filter again. */
   setOptions(options: SubscriptionOptions): void {
     this.#options = options
+    this.#advance()
   }
 
   settingsChanged(): void {
     this.#feed?.renew?.()
+    this.#advance()
+  }
+
+  /** Calls `done` once the member reads the queue that its group's order needs, or after {@link GROUP_OPEN_MS}. */
+  whenReady(done: () => void): void {
+    if (!this.#needsQueue || !this.#managesQueue) return done()
+    const finish = () => {
+      cancel()
+      if (this.#onReady.delete(finish)) done()
+    }
+    const cancel = this.#services.clock.after(GROUP_OPEN_MS, finish)
+    this.#onReady.add(finish)
+    this.#advance()
   }
 
   close(): void {
+    this.#isClosed = true
     this.#unwatch()
+    this.#cancelRetry?.()
+    const mayBeLast = (this.#routed ?? this.#joined) !== null && this.#isOrdered && this.#managesQueue
     this.#leave()
+    if (mayBeLast) void this.#services.routes.endUnusedGroupQueue(this.#group)
+    for (const finish of this.#onReady) finish()
+  }
+
+  get #isOrdered(): boolean {
+    return keepsOrder(this.#group, this.#client.session.settings!)
+  }
+
+  /** With `forceTransient`, the operator does not let clients store messages. */
+  get #needsQueue(): boolean {
+    return this.#options.qos > 0 && this.#isOrdered && !this.#client.session.settings!.forceTransient
+  }
+
+  get #managesQueue(): boolean {
+    const { transientQueues, declared } = this.#services.inbox
+    return transientQueues !== undefined && declared.of(this.#group.tenant, this.#group) === undefined
+  }
+
+  /** Takes the next step towards an open feed of a routed queue. */
+  #advance(): void {
+    if (this.#isClosed || this.#cancelRetry !== null) return
+    if (this.#routed === null) {
+      if (this.#needsQueue && !this.#isCreating) void this.#create()
+      return
+    }
+    if (this.#feed === null) this.#join(this.#routed)
+    if (this.#onReady.size > 0) void this.#reportReady()
+  }
+
+  async #reportReady(): Promise<void> {
+    if (await this.#opens()) for (const finish of this.#onReady) finish()
+  }
+
+  /** Resolves to whether the queue has accepted the current feed. */
+  async #opens(): Promise<boolean> {
+    const feed = this.#feed
+    await new Promise<void>((resolve) => (feed?.whenOpen === undefined ? resolve() : feed.whenOpen(resolve)))
+    return feed !== null && feed === this.#feed
+  }
+
+  async #create(): Promise<void> {
+    if (!this.#managesQueue) return this.#retry()
+    const { routes, log } = this.#services
+    const group = this.#group
+    this.#isCreating = true
+    try {
+      const incarnation = await routes.createGroupQueue(group)
+      if (this.#isClosed) return await routes.endUnusedGroupQueue(group)
+      if (this.#feed === null) this.#join(incarnation)
+      if ((await this.#opens()) && this.#routed !== incarnation) await routes.addGroupQueue(group, incarnation)
+    } catch (error) {
+      log.debug({ err: error, ...group }, 'Cannot create the queue of an ordered shared subscription: retrying')
+    }
+    this.#isCreating = false
+    if (this.#routed === null) this.#retry()
   }
 
   /**
@@ -73,7 +159,7 @@ export class QueueMembership {
     const { session } = this.#client
     const { outbound, outputBytesMax } = this.#sender
     const { inbox, routes, nextConnectionId } = this.#services
-    if (!inbox.acceptsTransientMembers) return this.#retry(incarnation)
+    if (!inbox.acceptsTransientMembers) return this.#retry()
     const group = this.#group
     const options = {
       credit: Math.min(session.agreement!.clientReceiveMaximum, FEED_CREDIT_MAX),
@@ -83,7 +169,10 @@ export class QueueMembership {
       packetIds: outbound.groupIds,
       subscription: () => this.#options,
       packetLimit: packetLimitOf(this.#sender, () => this.#options),
-      absent: () => routes.removeGroupQueue(group, incarnation),
+      absent: () => {
+        if (this.#needsQueue) this.#rejoinLater(feed)
+        routes.removeGroupQueue(group, incarnation)
+      },
     }
     const feed: Feed = inbox.openTransient(
       group,
@@ -92,23 +181,32 @@ export class QueueMembership {
       {
         entries: (entries) => this.#deliver(feed, entries),
         lost: (reason) => {
-          if (this.#feed === feed && reason !== 'closed') this.#retry(incarnation)
+          if (reason !== 'closed') this.#rejoinLater(feed)
         },
       },
       this.#client.clientId,
     )
     this.#feed = feed
+    this.#joined = incarnation
   }
 
-  #retry(incarnation: number): void {
-    this.#cancelRetry = this.#services.clock.after(RETRY_MS, () => this.#join(incarnation))
+  #rejoinLater(ended: Feed): void {
+    if (this.#feed !== ended) return
+    this.#feed = this.#joined = null
+    this.#retry()
+  }
+
+  #retry(): void {
+    if (this.#isClosed) return
+    this.#cancelRetry ??= this.#services.clock.after(RETRY_MS, () => {
+      this.#cancelRetry = null
+      this.#advance()
+    })
   }
 
   #leave(): void {
-    this.#cancelRetry?.()
-    this.#cancelRetry = null
     this.#feed?.close()
-    this.#feed = null
+    this.#feed = this.#joined = null
   }
 
   #deliver(feed: Feed, entries: readonly FeedEntry[]): void {

@@ -178,6 +178,21 @@ export class SessionRoutes {
     await this.leave({ tenant, ...shared }, key, incarnation)
   }
 
+  /** Creates the queue of an ordered group for its clean members, and returns its incarnation. It has no route yet. */
+  createGroupQueue(group: GroupKey): Promise<number> {
+    return this.#inbox.transientQueues!.create(group, groupLimitsOf(this.#settings.of(group.tenant)))
+  }
+
+  addGroupQueue(group: GroupKey, incarnation: number): Promise<void> {
+    return this.#dist.change({ op: 'add', ...groupRoute(group, incarnation) })
+  }
+
+  /** Ends a queue that has no member. If this fails, the queue's range ends it later. */
+  async endUnusedGroupQueue(group: GroupKey): Promise<void> {
+    const ended = await this.#inbox.transientQueues?.endIfUnused(group).catch(() => null)
+    if (typeof ended === 'number') this.removeGroupQueue(group, ended)
+  }
+
   /**
    * Removes the route to a shared subscription's queue that no longer exists. If this fails, the route is removed when
    * the next message matches it.

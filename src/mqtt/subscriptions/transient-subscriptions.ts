@@ -1,3 +1,4 @@
+import { BrokerError } from '../../base/errors.ts'
 import { isShared } from '../../base/topic.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { GroupKey } from '../../inbox/index.ts'
@@ -122,13 +123,16 @@ export class TransientSubscriptions implements Subscriptions {
 
   #overQuota(filter: string): number {
     const { filtersPerSessionMax, filterBytesPerSessionMax } = this.#client.session.settings!
-    const { transientSubscriptions, sharedSubscriptions } = this.#client.quota.totals
     const fits =
       this.#filters.size < filtersPerSessionMax &&
       this.#filters.bytes + Buffer.byteLength(filter) <= filterBytesPerSessionMax &&
-      transientSubscriptions.fits() &&
-      (!isShared(filter) || sharedSubscriptions.fits())
+      this.#fitsTenant(filter)
     return fits ? 0 : REASON.QUOTA_EXCEEDED
+  }
+
+  #fitsTenant(filter: string): boolean {
+    const { transientSubscriptions, sharedSubscriptions } = this.#client.quota.totals
+    return transientSubscriptions.fits() && (!isShared(filter) || sharedSubscriptions.fits())
   }
 
   #add(filter: string, options: SubscriptionOptions): Promise<void> {
@@ -138,8 +142,18 @@ export class TransientSubscriptions implements Subscriptions {
     if (group !== null) this.#joinQueue(filter, group, options)
     return new Promise((resolve, reject) => {
       const done = (error: Error | null) => (error === null ? resolve() : reject(error))
-      if (group !== null) this.#services.table.join(group, this.#sender, options, done)
-      else this.#services.table.subscribe(tenant, filter, this.#sender, options, done)
+      const { table } = this.#services
+      const membership = this.#memberships?.get(filter)
+      if (group === null) return table.subscribe(tenant, filter, this.#sender, options, done)
+      if (membership === undefined) return table.join(group, this.#sender, options, done)
+      // The direct route comes second, because the queue cannot hold a key for messages that have bypassed it.
+      membership.whenReady(() => {
+        if (this.#memberships!.get(filter) !== membership) return resolve()
+        // Only the table counts subscriptions, so others may have used up the quota meanwhile.
+        if (this.#fitsTenant(filter) || table.optionsOf(tenant, filter, this.#sender) !== undefined)
+          table.join(group, this.#sender, options, done)
+        else reject(new BrokerError('QUOTA_EXCEEDED', `Tenant "${tenant}" has reached its quota of subscriptions`))
+      })
     })
   }
 
@@ -170,8 +184,9 @@ export class TransientSubscriptions implements Subscriptions {
   #remove(filter: string): void {
     const { tenant, traffic } = this.#client
     traffic.subscriptions--
-    this.#memberships?.get(filter)?.close()
+    const membership = this.#memberships?.get(filter)
     this.#memberships?.delete(filter)
+    membership?.close()
     const group = groupOf(tenant, filter)
     if (group !== null) this.#services.table.leave(group, this.#sender)
     else this.#services.table.unsubscribe(tenant, filter, this.#sender)

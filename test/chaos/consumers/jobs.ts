@@ -12,8 +12,6 @@ const IDLE_MS_MAX = 5_000
 const FIRST = { jobsMax: 100, ms: 5_000, fillMax: 0.1 }
 /** The broker starts a timeout when it sends a message, which is up to this long before the worker has it. */
 const TRANSIT_MS = 50
-/** A member's route changes within this time of its SUBACK or its departure. */
-const ROUTE_MS = 500
 
 export interface JobHistory {
   plan: QueuePlan
@@ -149,15 +147,12 @@ class JobChecker {
   }
 
   #excuseDisorder({ attempt, other }: Disorder<string>): string | null {
-    const { attempts, shifts, plan, failed } = this.#history
+    const { attempts, plan, failed } = this.#history
     const workers = [...this.#attemptsOf(other.id), ...this.#attemptsOf(attempt.id)].map(({ worker }) => worker)
     if (attempts.some((each) => workers.includes(each.worker) && this.#timedOut(each, attempt.startedMs)))
       return 'key moved after a timeout'
     if (isStored(plan)) return null
     const sentMs = Math.min(...[attempt, other].map(({ id }) => this.#publishes.get(id)!.sentMs))
-    const changesMs = isGroup(plan) ? shifts.flatMap(({ subscribedMs, worker }) => [subscribedMs, worker.endedMs]) : []
-    if (changesMs.some((atMs) => atMs > sentMs - ROUTE_MS && atMs < attempt.startedMs + ROUTE_MS))
-      return 'key moved in a group without a queue'
     return failed(sentMs, attempt.startedMs) ? 'order for a clean subscriber in a failure' : null
   }
 

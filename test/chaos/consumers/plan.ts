@@ -46,7 +46,9 @@ export function joinsLater({ script }: ConsumerPlan): boolean {
 }
 
 /** Whether the queue is on disk throughout the load. */
-export function isStored({ declared, consumers }: QueuePlan): boolean {
+export function isStored(plan: QueuePlan): boolean {
+  const { declared, consumers, orderKey } = plan
+  if (isGroup(plan) && orderKey !== undefined) return true
   return declared !== undefined || consumers.some((consumer) => !consumer.transient && !joinsLater(consumer))
 }
 

@@ -203,7 +203,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
         return this.#trimCompleted(command, outcome, nowMs)
       case 'member-close':
       case 'member-timeout':
-        return this.#closeCompleted(proposal, outcome)
+        return this.#closeCompleted(proposal, outcome, nowMs)
       case 'member-bind':
         if (command.released) this.#receiptCompleted(proposal, outcome)
         else if (entry !== undefined) this.#bindCompleted(proposal, command.packetId, outcome)
@@ -359,6 +359,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
       if (!this.#listing.isPending) this.assigned(entry, atMs, nowMs)
     }
     this.#batch.release()
+    this.#watchSilence()
     if (this.#acknowledged.length > 0) this.outbox.wantsTick = true
   }
 
@@ -760,12 +761,14 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     this.outbox.push({ type: 'lost', reason })
   }
 
-  #closeCompleted(proposal: Proposal, { error, response }: Outcome): void {
+  #closeCompleted(proposal: Proposal, { error, response }: Outcome, nowMs: number): void {
     if (proposal === this.#departure) {
       this.#reportIfEnded(response)
       const isFinal = error === null || (error instanceof BrokerError && error.code === 'CLOSED')
       this.outbox.push(isFinal ? { type: 'departing', count: -1 } : { type: 'retry', proposal, error })
     } else if (error !== null && this.#state === 'silent') this.outbox.push({ type: 'retry', proposal, error })
+    // The group refuses the timeout of a clean member that no other could replace.
+    else if (response === 'conflict' && this.#state === 'silent') this.#reopen(nowMs)
   }
 
   #reportIfEnded(response: Response | null): void {
