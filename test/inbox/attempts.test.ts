@@ -131,9 +131,9 @@ describe('attempts', () => {
   })
 
   test.each([
-    ['none', ['a2', 'b1'], ['a1']],
-    ['publisher', ['b1'], ['a1', 'a2']],
-  ] as const)('wait a minute for a new connection, while other jobs continue: %s', (orderKey, meanwhile, later) => {
+    ['none', ['a2', 'b1'], ['a1'], 60_000],
+    ['publisher', ['b1'], ['a1', 'a2'], 3_000],
+  ] as const)('wait for a new connection, while other jobs continue: %s', (orderKey, meanwhile, later, waitMs) => {
     const group = new Group({ orderKey })
     const take = () => group.assigned.splice(0).map((each) => each.slice(2))
     for (const id of 'xyz') group.open(id)
@@ -142,7 +142,7 @@ describe('attempts', () => {
     group.put('a2', 'b1')
     expect(take()).toEqual(meanwhile)
     expect(group.failures()[0]).toMatchObject({ deliveries: 2, attempts: 0 })
-    group.nowMs += 60_000
+    group.nowMs += waitMs
     for (let round = 0; round < 2; round++) {
       group.run(...dueCommands(group.reader, group.nowMs, 10, {}))
     }

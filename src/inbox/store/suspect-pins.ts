@@ -15,6 +15,8 @@ import type { InboxTxn } from './transaction.ts'
 
 /** How long a suspect waits for a new connection. None comes if the workers were scaled down. */
 const WAIT_MS = 60_000
+/** The wait in an ordered group, where the later entries of the key wait too, and could fill the queue. */
+const ORDERED_WAIT_MS = 3_000
 /** Further suspects are assigned like other entries, because the pins are part of the group's record. */
 const PINS_MAX = 64
 
@@ -27,7 +29,8 @@ export function pinSuspect(
 ): void {
   const others = group.pins?.filter((pin) => pin.sequence !== sequence) ?? []
   if (others.length >= PINS_MAX) return
-  const [openedFromMs, dueMs] = needsNewConnection ? [sentAtMs, failedAtMs + WAIT_MS] : [0, 0]
+  const waitMs = group.handover === undefined ? WAIT_MS : ORDERED_WAIT_MS
+  const [openedFromMs, dueMs] = needsNewConnection ? [sentAtMs, failedAtMs + waitMs] : [0, 0]
   group.pins = [...others, { sequence, keyHash: hashKey(key), openedFromMs, dueMs, connection: '' }]
   if (dueMs > 0) arm(txn, { dueMs, kind: 'handover', number: sequence, start: inbox.key })
   reviewKeys(group)
