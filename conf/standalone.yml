@@ -813,6 +813,8 @@ tenants:
     # What groups order by, such as jobs:topic or meters:level2. All messages with one key go to one member,
     # also in a $share group.
     #groupOrderKeys: []
+    # Whether an ordered group of only clean sessions gets a queue, which keeps its order when members change.
+    #queueOrderedGroups: false
     # Maximum partitions into which a busy group's queue is divided. Lowering it merges none. (an integer from
     # 1 to 32)
     #groupPartitionsMax: 32

@@ -191,6 +191,14 @@ export const TENANT_SETTINGS = {
     sentence:
       'What groups order by, such as jobs:topic or meters:level2. All messages with one key go to one member, also in a $share group.',
   },
+  queueOrderedGroups: {
+    type: 'boolean',
+    default: false,
+    gate: 'key-handover',
+    live: true,
+    sentence:
+      'Whether an ordered group of only clean sessions gets a queue, which keeps its order when members change.',
+  },
   groupPartitionsMax: {
     type: 'integer',
     default: 32,

@@ -42,6 +42,7 @@ const SHARED_ONLY: readonly SettingName[] = [
   'groupStrategy',
   'orderedGroups',
   'groupOrderKeys',
+  'queueOrderedGroups',
   'groupPartitionsMax',
   'sharedSubscriptionsMax',
 ]

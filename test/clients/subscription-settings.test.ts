@@ -214,11 +214,6 @@ describe('orderedGroups', () => {
     expect(await widest(1)).toBeGreaterThan(1)
 
     await set({ orderedGroups: ['other', group] })
-    // A group of clean members gets its queue now, and keys move until all of them have joined it.
-    const queue = `${n1.api}/api/v1/tenants/default/queues/${encodeURIComponent(`$share/${group}/${group}/#`)}`
-    await until(async () => {
-      expect(await (await fetch(queue)).json()).toMatchObject({ stored: true, members: members.map(() => ({})) })
-    })
     await until('the window is 1', async () => (await widest(1)) === 1)
     const receivers = () => members.map(({ got }) => got.map(({ payload }) => payload.toString()).sort())
     const atQos1 = receivers()

@@ -122,9 +122,17 @@ test('follows the settings', long, async () => {
     [[], false, false],
   ] as const) {
     for (const { node } of trial.it.up)
-      node!.settings.set(tenant, { orderedGroups: [...orderedGroups], forceTransient })
+      node!.settings.set(tenant, { queueOrderedGroups: true, orderedGroups: [...orderedGroups], forceTransient })
     await trial.publish(30, 10)
     await expectAllDone(trial)
     expect(hasQueue(trial)).toBe(expected)
   }
+})
+
+test('is not created unless the tenant turns it on', async () => {
+  const trial = await ConsumerTrial.start(1, { queueOrderedGroups: false })
+  await trial.connect('w0', clean)
+  await trial.publish(3)
+  await expectAllDone(trial)
+  expect(hasQueue(trial)).toBe(false)
 })

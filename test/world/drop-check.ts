@@ -85,7 +85,14 @@ async function prepare(it: BrokerWorld, scenario: Scenario): Promise<void> {
         orderKey && !declared && !(orderKey === 'publisher' && name.startsWith('$oshare')),
     )
     .map((queue) => `${groupOf(queue)}:${queue.orderKey}`)
-  const settings = { queueMessagesMax, queueDropPolicy, ackTimeoutSeconds, sendMaximum, groupOrderKeys }
+  const settings = {
+    queueMessagesMax,
+    queueDropPolicy,
+    ackTimeoutSeconds,
+    sendMaximum,
+    groupOrderKeys,
+    queueOrderedGroups: true,
+  }
   it.onStart = (node) => node.settings.configure({ [TENANT]: settings })
   it.wires.delayMs = scenario.apartMs
   const writeMsMax = oneOf(it.world.random, [5, 20])

@@ -23,8 +23,9 @@ export type MembershipServices = Services<'clock' | 'inbox' | 'log' | 'nextConne
  * through that queue. Clean sessions must read the queue too. Otherwise messages would wait for an offline member even
  * though a clean session is connected.
  *
- * Only a queue can hand over ordering keys, so a clean member of an ordered group creates one. It joins before it adds
- * the route, so that a failure leaves no queue that collects messages. Until then, it gets its messages directly.
+ * Only a queue can hand over ordering keys, so with `queueOrderedGroups` a clean member of an ordered group creates one.
+ * It joins before it adds the route, so that a failure leaves no queue that collects messages. Until then, it gets its
+ * messages directly.
  */
 export class QueueMembership {
   #options: SubscriptionOptions
@@ -104,7 +105,8 @@ export class QueueMembership {
 
   /** With `forceTransient`, the operator does not let clients store messages. */
   get #needsQueue(): boolean {
-    return this.#options.qos > 0 && this.#isOrdered && !this.#client.session.settings!.forceTransient
+    const { queueOrderedGroups, forceTransient } = this.#client.session.settings!
+    return queueOrderedGroups && !forceTransient && this.#options.qos > 0 && this.#isOrdered
   }
 
   get #managesQueue(): boolean {
