@@ -469,6 +469,8 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const command = { type: 'member-decline', ...this.#member, sequence, ...(isTooLarge && { isTooLarge }) } as const
     this.outbox.push({ type: 'propose', command, entry })
     this.#consumer.storage.consumed(1, nowMs)
+    // A member that declines everything acknowledges nothing, so no other trim would raise its credit.
+    if (this.#wantedCredit(nowMs) > 2 * this.#demand.credit) this.#trim(nowMs)
     return true
   }
 
