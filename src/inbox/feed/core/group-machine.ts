@@ -400,9 +400,9 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     if (!this.isOnline) return false
     this.#fillBatch(nowMs, clusterMs)
     const attempts = this.#attempts ?? this.#followDeclaration(nowMs)
-    const limit = this.#demand.isReported
-      ? this.#options.credit - (attempts?.lostPlaces ?? 0)
-      : Number.POSITIVE_INFINITY
+    const credit = this.#demand.isReported ? this.#options.credit : Number.POSITIVE_INFINITY
+    // During an isolation, every partition fills its batch for the same free places in the window.
+    const limit = attempts === null ? credit : Math.min(credit - attempts.lostPlaces, this.#demand.limit)
     attempts?.chooseFirst(this.#batch.entries, this.orderBy, nowMs)
     let count = 0
     for (const entry of this.#batch.entries) {
