@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 
@@ -9,6 +9,8 @@ const SPACE = 'fmqn'
 /** The number of /24 subnets in 10.64.0.0/10. */
 const SUBNETS = 2 ** 14
 const FORWARDER_SOURCE = resolve('test/support/slow-network.c')
+/** Sets the host name `$1` and the hosts file `$2`, then runs the remaining arguments in the same process. */
+const ENTER_HOST = 'hostname "$1" && mount --bind "$2" /etc/hosts && shift 2 && exec "$@"'
 
 /**
  * Network namespaces on a local bridge, each with one address that this process can also reach. A cut silently drops
@@ -18,6 +20,7 @@ export class Network {
   readonly #run = process.pid % SUBNETS
   readonly #count: number
   #forwarder: ChildProcess | null = null
+  #hosts: { readonly directory: string; readonly names: readonly string[] } | null = null
 
   /** Returns why namespaces are unavailable on this machine, or null if they work. */
   static unavailableReason(): string | null {
@@ -50,7 +53,46 @@ export class Network {
 
   /** Returns the command prefix that runs a program in the namespace. */
   prefix(index: number): string[] {
-    return ['ip', 'netns', 'exec', this.#space(index)]
+    const enter = ['ip', 'netns', 'exec', this.#space(index)]
+    const name = this.#hosts?.names[index]
+    if (name === undefined) return enter
+    const isolate = ['unshare', '--uts', '--mount', '--propagation', 'private']
+    return [...enter, ...isolate, 'sh', '-c', ENTER_HOST, 'sh', name, join(this.#hosts!.directory, name)]
+  }
+
+  /**
+   * Gives the programs that `prefix` starts from now on a host name, and an /etc/hosts that lists all the names. As on
+   * Debian, a host's own name resolves to 127.0.1.1, unless `ownName` is 'address'.
+   */
+  nameHosts(names: readonly string[], ownName: 'loopback' | 'address' = 'loopback'): void {
+    const directory = this.#hosts?.directory ?? mkdtempSync(join(tmpdir(), 'flockmq-hosts-'))
+    this.#hosts = { directory, names }
+    for (const own of names) {
+      const lines = names.map(
+        (name, index) => `${name === own && ownName === 'loopback' ? '127.0.1.1' : this.address(index)} ${name}\n`,
+      )
+      writeFileSync(join(directory, own), `127.0.0.1 localhost\n${lines.join('')}`)
+    }
+  }
+
+  /** Runs iptables inside the namespace. `rule` holds its arguments, separated by spaces. */
+  iptables(index: number, rule: string): void {
+    ip('netns', 'exec', this.#space(index), 'iptables', '-w', ...rule.split(' '))
+  }
+
+  /** Closes a port to the other hosts. DROP is silent, and REJECT looks like a port without a listener. */
+  block(index: number, protocol: 'tcp' | 'udp', port: number, action: 'DROP' | 'REJECT' = 'DROP'): void {
+    this.iptables(index, `-A INPUT -i eth0 -p ${protocol} --dport ${port} -j ${action}`)
+  }
+
+  /** Silently drops the IP packets from `from` to `to` that exceed `maxBytes`, as an MTU black hole does. */
+  dropLargePackets(from: number, to: number, maxBytes: number): void {
+    this.iptables(to, `-A INPUT -s ${this.address(from)} -m length --length ${maxBytes + 1}:65535 -j DROP`)
+  }
+
+  /** Removes the rules of `block` and `dropLargePackets` for the packets that the namespace receives. */
+  unblock(index: number): void {
+    this.iptables(index, '-F INPUT')
   }
 
   address(index: number): string {
@@ -117,6 +159,7 @@ export class Network {
 
   end(): void {
     this.#forwarder?.stdin?.end()
+    if (this.#hosts !== null) rmSync(this.#hosts.directory, { recursive: true, force: true })
     for (let index = 0; index < this.#count; index++) {
       spawnSync('ip', ['link', 'del', this.#near(index)])
       spawnSync('ip', ['netns', 'del', this.#space(index)])
