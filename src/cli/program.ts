@@ -29,6 +29,7 @@ import { normalizeFlagValues } from './flag-values.ts'
 import { addGroups } from './groups/command.ts'
 import { addImport } from './import/command.ts'
 import { addInit } from './init/command.ts'
+import { addInvite } from './invite/command.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
 import type { ShowFlags } from './output.ts'
@@ -55,7 +56,7 @@ Exit codes:
 
 /** The headings of `flockmq --help` with their commands, in display order. */
 const COMMAND_GROUPS = {
-  'Node:': ['init', 'start', 'stop', 'status', 'log-level', 'drain', 'safe-to-stop'],
+  'Node:': ['init', 'invite', 'start', 'stop', 'status', 'log-level', 'drain', 'safe-to-stop'],
   'Messages:': ['pub', 'sub', 'request', 'retained', 'delayed', 'rules', 'streams', 'connectors', 'bench'],
   'Clients:': ['sessions', 'queues', 'groups', 'presence', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': [
@@ -88,6 +89,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
     .exitOverride()
     .addHelpText('after', `${EXIT_CODES}\n${examples('flockmq start', 'flockmq start --help')}`)
   addInit(program, finish)
+  addInvite(program, finish)
   addStart(program, finish)
   addControl(program, finish)
   addMembers(program, finish)
@@ -147,6 +149,10 @@ function addStart(program: Command, finish: (exitCode: number) => void): void {
         'address of a cluster node to join; may be repeated; overrides cluster.seeds',
       ).argParser(collect),
     )
+    .option(
+      '--join <file>',
+      'start from a file of `flockmq invite`, unpacked once into flockmq-HOST beside it, or to -c',
+    )
     .option('--daemon', 'run in the background; wait until the node is ready, then print its pid')
     .option('--accept-loss', 'accept data loss: start even though the disk has lost acknowledged writes')
     .addHelpText(
@@ -156,10 +162,13 @@ function addStart(program: Command, finish: (exitCode: number) => void): void {
         'flockmq start -c /etc/flockmq.yml --data /var/lib/flockmq',
         'flockmq start --set mqtt.listeners.tcp.port=1884 --set log.level=debug',
         'FLOCKMQ_API_PORT=9000 flockmq start --daemon',
+        'flockmq start --join beta.invite --daemon',
         'flockmq start -c conf/cluster.yml --seed 10.0.0.1:7946 --seed 10.0.0.2:7946',
       ),
     )
-    .action(async (flags: ConfigFlags & { daemon?: boolean }) => {
+    .action(async (flags: ConfigFlags & { daemon?: boolean; join?: string }) => {
+      if (flags.join !== undefined)
+        flags.config = (await import('./invite/join.ts')).unpackInvitation(flags.join, flags)
       if (flags.daemon) finish(await startDaemon(flags))
       // Exit without flushing standard output, so that a blocked log pipe cannot delay the shutdown.
       else process.exit(await start(flags))

@@ -19,7 +19,7 @@ import { CommandError, EXIT, usageError } from './exit.ts'
 
 export interface NewFile {
   name: string
-  text: string
+  text: string | Uint8Array
   /** Lets other users read the file. */
   isPublic?: boolean
 }
@@ -75,7 +75,7 @@ export function replaceFile(path: string, text: string): void {
   }
 }
 
-function withTemporary(directory: string, text: string, mode: number, use: (path: string) => void): void {
+function withTemporary(directory: string, text: NewFile['text'], mode: number, use: (path: string) => void): void {
   const path = join(directory, `.flockmq-${randomBytes(6).toString('hex')}.tmp`)
   try {
     writeFileSync(path, text, { flag: 'wx', mode, flush: true })

@@ -176,6 +176,12 @@ export function renewableIn(pem: string): PemCertificate {
   return leaf
 }
 
+/** Returns the DNS names and IP addresses for which a certificate is valid. */
+export function hostsOf({ x509 }: PemCertificate): string[] {
+  const names = new X509Certificate(x509.raw).getExtension(SubjectAlternativeNameExtension)?.names.toJSON() ?? []
+  return [...new Set(names.filter(({ type }) => type === 'dns' || type === 'ip').map(({ value }) => value))]
+}
+
 async function issue(
   signer: Signer,
   template: Omit<Template, 'publicKey'>,

@@ -42,7 +42,8 @@ export function configText(
     node: { name: node?.name, data: pathOf(data) },
     cluster: {
       secretFile: pathOf(FILE_NAMES.secret),
-      ...(isCluster && { host: gossipHost, port: port('gossip'), seeds, expect: seeds.length }),
+      host: gossipHost,
+      ...(isCluster && { port: port('gossip'), seeds, expect: seeds.length }),
     },
     rpc: isCluster && tls ? { port: port('rpc'), tls: { ...pem(), ca: pathOf(FILE_NAMES.cert) } } : onlyPort('rpc'),
     mqtt: {
@@ -63,6 +64,8 @@ export function configText(
     ' Written by `flockmq init`. Omitted keys have their defaults, which `flockmq config example` lists.\n' +
     ' After a change, run `flockmq config reload -c FILE`.'
   const comments = {
+    'cluster.host':
+      'Where the node listens for other nodes, which need the secret. Add one with `flockmq invite HOST`.',
     'cluster.expect':
       'The cluster first forms when this many nodes see each other. Do not change the number when you add nodes.',
     ...(!tls && {
@@ -80,7 +83,7 @@ export function configText(
 }
 
 /** Escapes `${`, so that the configuration loader does not treat it as the start of a variable reference. */
-function literal(text: string): string {
+export function literal(text: string): string {
   return text.replaceAll('${', () => '$${')
 }
 

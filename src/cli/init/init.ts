@@ -35,13 +35,13 @@ interface InitResult {
   tokenFile: string
   /** The nodes that have their own configuration file. Empty if all nodes use the same one. */
   nodes: { name: string; host: string; start: string }[]
-  /** The commands that start the first node and publish a first message. */
-  next: { start: string; publish: string }
+  /** The commands that start the first node, publish a first message and add a node. */
+  next: { start: string; publish: string; invite: string }
 }
 
 const CA_ADVICE = [
   `Give clients ${FILE_NAMES.ca} as their CA file. Every two years, run \`flockmq certs renew ${FILE_NAMES.cert}\`.`,
-  `That needs ${FILE_NAMES.caKey}: back it up, and keep it secret. The nodes do not need it.`,
+  `That and \`flockmq invite\` need ${FILE_NAMES.caKey}: back it up, and keep it secret. The nodes do not need it.`,
 ]
 
 /** Writes a configuration with its secrets into a directory. It writes all files, or none. */
@@ -83,7 +83,11 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
     console: `${tls ? 'https://localhost' : 'http://127.0.0.1'}:${ports.api}/console/`,
     tokenFile: join(directory, FILE_NAMES.token),
     nodes: plans.flatMap(({ node, file }) => (node ? { name: node.name, host: node.host, start: start(file) } : [])),
-    next: { start: start(file), publish: `flockmq pub${broker} -u ${shellWord(user)} -t hello -m world -P` },
+    next: {
+      start: start(file),
+      publish: `flockmq pub${broker} -u ${shellWord(user)} -t hello -m world -P`,
+      invite: `flockmq invite ${nodes.length > 0 && isAllLoopback(nodes) ? 'NAME --local 100' : 'HOST'} -c ${pathOf(file)}`,
+    },
   }
   return show({ json: flags.json === true }, result, () => formatResult(result, isAllLoopback(nodes), tls))
 }
@@ -123,7 +127,7 @@ function parseNodes(lists: readonly string[] | undefined): Endpoint[] {
   return [...nodes.values()]
 }
 
-function checkedHost(flag: string, text: string): string {
+export function checkedHost(flag: string, text: string): string {
   const host = canonicalHost(text)
   if (host === null) throw usageError(`${flag}: "${text}" is not a DNS name or an IP address`)
   return host
@@ -131,12 +135,15 @@ function checkedHost(flag: string, text: string): string {
 
 /** Returns the names and addresses by which clients probably reach this machine. */
 function ownHosts(): string[] {
-  const addresses = Object.values(networkInterfaces())
+  return [hostname(), 'localhost', ...ownAddresses()].flatMap((each) => canonicalHost(each) ?? [])
+}
+
+/** Returns the IP addresses of this machine, except link-local IPv6 ones. */
+export function ownAddresses(): string[] {
+  return Object.values(networkInterfaces())
     .flatMap((each) => each ?? [])
     .filter(({ scopeid }) => !scopeid)
-  return [hostname(), 'localhost', ...addresses.map(({ address }) => address)].flatMap(
-    (each) => canonicalHost(each) ?? [],
-  )
+    .map(({ address }) => address)
 }
 
 /** @param isLocal true if all nodes run on this machine */
@@ -155,7 +162,8 @@ function formatResult(result: InitResult, isLocal: boolean, tls: boolean): strin
     ...formatStart(result, isLocal),
     `Then publish a message from another terminal:\n  ${next.publish}`,
     `Open the console${isLocal ? '' : " on the first node's machine"}:\n  ${result.console}`,
-    `Sign in with the API token in this file:\n  ${tokenFile}\n`,
+    `Sign in with the API token in this file:\n  ${tokenFile}`,
+    `To add a node later:\n  ${next.invite}\n`,
   ].join('\n')
 }
 
@@ -166,7 +174,7 @@ function formatStart({ seeds, nodes, next }: InitResult, isLocal: boolean): stri
 }
 
 /** Quotes text for the shell, so that a printed command works when pasted. */
-function shellWord(text: string): string {
+export function shellWord(text: string): string {
   if (process.platform === 'win32') return /^[\w./:@\\-]+$/.test(text) ? text : `"${text}"`
   return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`
 }

@@ -1,0 +1,60 @@
+import { lookup } from 'node:dns/promises'
+import { basename, dirname, resolve } from 'node:path'
+import { apiRequestTo } from '../api-client.ts'
+import { printWarnings } from '../commands/config-check.ts'
+import { CommandError, EXIT, usageError } from '../exit.ts'
+import { literal } from '../init/config-text.ts'
+import { checkedHost, ownAddresses, shellWord } from '../init/init.ts'
+import { type ConfigFlags, loadFlags } from '../load-config.ts'
+import { show } from '../output.ts'
+import { targetOf } from '../target.ts'
+import { createFiles } from '../write-files.ts'
+import type { CertificateFlags } from './certificates.ts'
+import { encodeInvitation, INVITATION_BYTES_MAX } from './invitation.ts'
+import { planInvitation } from './plan.ts'
+
+interface InviteFlags extends ConfigFlags, CertificateFlags {
+  out?: string
+  local?: number
+  tlsName?: string[]
+  json?: boolean
+}
+
+/** Writes the file from which a new node joins the cluster of the node on this machine. */
+export async function invite(given: string, flags: InviteFlags): Promise<number> {
+  const host = checkedHost('host', given)
+  const tlsNames = (flags.tlsName ?? []).map((name) => checkedHost('--tls-name', name))
+  if (flags.key !== undefined && flags.cert === undefined) throw usageError('--key needs --cert')
+  const loaded = loadFlags(flags)
+  // Naming the data directory overrides FLOCKMQ_API_URL, which may select a node with other files.
+  const target = targetOf(Object.assign({ data: literal(loaded.config.node.data) }, flags))
+  const { cluster, members } = await apiRequestTo(target, 'GET /members', { to: 'list the members' })
+  if (cluster.id === null) throw new CommandError(EXIT.failed, 'This node is in no cluster yet: see `flockmq status`')
+  const running = await apiRequestTo(target, 'GET /config', { to: 'read the configuration' })
+  const portOffset = flags.local ?? null
+  const resolved = portOffset === null ? await lookup(host, { all: true }).catch(() => []) : []
+  const { invitation, warnings } = await planInvitation(
+    { loaded, running, members, addresses: ownAddresses() },
+    { host, addresses: resolved.map(({ address }) => address), tlsNames, portOffset },
+    flags,
+  )
+  const text = encodeInvitation(invitation)
+  if (text.length > INVITATION_BYTES_MAX) {
+    throw usageError(
+      `With the files that the configuration names, the invitation exceeds ${INVITATION_BYTES_MAX} bytes`,
+    )
+  }
+  const file = resolve(flags.out ?? `${host.replaceAll(':', '-')}.invite`)
+  createFiles(dirname(file), [{ name: basename(file), text }], 'delete it, or choose another file with --out')
+  const { seeds, isLocal } = invitation
+  const start = `flockmq start --join ${shellWord(isLocal ? file : basename(file))}`
+  if (!flags.json) printWarnings(warnings)
+  return show(flags, { file, seeds, start, warnings }, () =>
+    [
+      `created   ${file}   (holds the cluster's secrets: keep it private)`,
+      `seeds     ${seeds.join(', ')}`,
+      isLocal ? 'Start the node:' : `Copy it to ${host} securely, as with scp, and start the node there:`,
+      `  ${start}\n`,
+    ].join('\n'),
+  )
+}

@@ -1,0 +1,58 @@
+import { existsSync } from 'node:fs'
+import { basename, dirname, join, resolve } from 'node:path'
+import { stringify } from 'yaml'
+import { describeFileError, readTextFileSync } from '../../base/io/text-file.ts'
+import { parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
+import { usageError } from '../exit.ts'
+import { literal } from '../init/config-text.ts'
+import { ownAddresses, shellWord } from '../init/init.ts'
+import type { ConfigFlags } from '../load-config.ts'
+import { printFailure } from '../report-error.ts'
+import { createFiles, type NewFile } from '../write-files.ts'
+import { readNamedFile } from './attachments.ts'
+import { decodeInvitation, INVITATION_BYTES_MAX, OWN_NAMES, withPaths } from './invitation.ts'
+
+const HEADER =
+  '# Written by `flockmq start --join`, which keeps your changes. After one, run `flockmq config reload -c FILE`.\n\n'
+
+/**
+ * Unpacks an invitation, unless that was done before, and returns the path of the configuration file. Without `-c`, the
+ * directory is beside the invitation, so that the command finds the same node from any working directory.
+ */
+export function unpackInvitation(file: string, flags: ConfigFlags): string {
+  const { id, invitation } = readInvitation(file)
+  const { host, isLocal, seeds, settings } = invitation
+  const config = resolve(flags.config ?? join(dirname(file), `flockmq-${host.replaceAll(':', '-')}`, OWN_NAMES.config))
+  const directory = dirname(config)
+  const idFile = join(directory, OWN_NAMES.id)
+  if (existsSync(idFile) && readNamedFile('--join', idFile).toString().trim() === id) return config
+
+  // A node whose only seed is itself would found a second cluster.
+  const own = ownAddresses()
+  if (!isLocal && seeds.every((seed) => own.includes(parseEndpoint(seed, 1)?.host ?? ''))) {
+    throw usageError(
+      `"${file}" is for another machine, but this one has the address of its seeds (${seeds.join(', ')}).\n` +
+        `For a second node here, run \`flockmq invite ${host} --local 10\`. Behind NAT, set cluster.advertise on the first node.`,
+    )
+  }
+  const content = withPaths(settings, (name) => literal(join(directory, name)))
+  const files: NewFile[] = [
+    ...invitation.files.map(({ name, base64, isPublic }) => ({ name, text: Buffer.from(base64, 'base64'), isPublic })),
+    { name: basename(config), text: HEADER + stringify(content, { lineWidth: 0 }) },
+    // Written last, so that it marks a complete directory.
+    { name: OWN_NAMES.id, text: `${id}\n` },
+  ]
+  createFiles(directory, files, 'start that node with -c instead of --join, or add -c OTHER-DIRECTORY/flockmq.yml')
+  printFailure(`unpacked the invitation. Other commands find this node with -c ${shellWord(config)}`)
+  return config
+}
+
+function readInvitation(file: string): ReturnType<typeof decodeInvitation> {
+  try {
+    return decodeInvitation(readTextFileSync(file, INVITATION_BYTES_MAX))
+  } catch (error) {
+    const isAddress = !existsSync(file) && /:\d+$|^[\d.]+$/.test(file)
+    const advice = isAddress ? '; to join through an address, use --seed' : ''
+    throw usageError(`Cannot read the invitation "${file}": ${describeFileError(error)}${advice}`)
+  }
+}
