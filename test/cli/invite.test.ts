@@ -1,5 +1,14 @@
 import { X509Certificate } from 'node:crypto'
-import { appendFileSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import {
+  appendFileSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { afterAll, afterEach, beforeEach, expect, test, vi } from 'vitest'
@@ -70,15 +79,26 @@ test.each([{}, { cluster: ['alpha,a2,a3'] }])('a node gets its own certificate a
   const { alpha, beta, joined, files, warnings } = await grow(path('flockmq.yml'))
   const problems = await checkFiles(beta, warnings)
   expect([...problems, ...warnings, ...joined.warnings]).toEqual([])
-  expect(beta.cluster).toMatchObject({ host: '0.0.0.0', secret: alpha.cluster.secret, seeds: [ALPHA.address], expect: null })
-  expect([beta.node.name, beta.api.token, beta.plugins, beta.tenants]).toEqual(['beta', alpha.api.token, alpha.plugins, alpha.tenants])
+  expect(beta.cluster).toMatchObject({
+    host: '0.0.0.0',
+    secret: alpha.cluster.secret,
+    seeds: [ALPHA.address],
+    expect: null,
+  })
+  expect([beta.node.name, beta.api.token, beta.plugins, beta.tenants]).toEqual([
+    'beta',
+    alpha.api.token,
+    alpha.plugins,
+    alpha.tenants,
+  ])
   expect(beta.rpc.tls.cert).toBe(alpha.rpc.tls.cert && beta.api.tls.cert)
   const certificate = new X509Certificate(read(beta.mqtt.listeners.tls!.tls.cert!))
   expect(files['tls-ca.pem']).toBe(read(path('tls-ca.pem')))
   expect(certificate.verify(new X509Certificate(files['tls-ca.pem']!).publicKey)).toBe(true)
   for (const name of ['beta', 'mqtt.example', 'localhost']) expect(certificate.checkHost(name)).toBe(name)
   expect(certificate.checkIP('198.51.100.2')).toBeDefined()
-  for (const key of ['tls-key.pem', 'tls-ca-key.pem']) expect(Object.values(files).join()).not.toContain(read(path(key)))
+  for (const key of ['tls-key.pem', 'tls-ca-key.pem'])
+    expect(Object.values(files).join()).not.toContain(read(path(key)))
   for (const name of ['flockmq.yml', 'tls-key.pem', 'cluster-secret', 'api-token']) {
     if (process.platform !== 'win32') expect(statSync(join(beta.node.data, '..', name)).mode & 0o777).toBe(0o600)
   }
@@ -95,7 +115,9 @@ test("without the CA's key, the operator chooses the certificate", async () => {
   expect(read(given.beta.rpc.tls.key!)).toBe(read(path('beta-key.pem')))
   expect(given.warnings).toEqual(['clients will reject the certificate at 198.51.100.2: it is for beta'])
   expect((await grow(config, { flags: { copyKey: true } })).files['tls-key.pem']).toBe(read(path('tls-key.pem')))
-  await expect(grow(config, { flags: { cert: path('beta.pem'), key: path('safe.pem') } })).rejects.toThrow('not the key')
+  await expect(grow(config, { flags: { cert: path('beta.pem'), key: path('safe.pem') } })).rejects.toThrow(
+    'not the key',
+  )
   await expect(grow(config, { flags: { cert: path('tls-ca.pem'), key: path('safe.pem') } })).rejects.toThrow('is a CA')
   // The other nodes would reject a certificate from another CA.
   const other = await initialized()
@@ -140,7 +162,10 @@ const OPEN = 'cluster: { host: 0.0.0.0, secret: 0123456789abcdef0123 }\n'
 test('seeds are never loopback addresses, except for a node on the same machine', async () => {
   const members = [{ name: 'alpha', state: 'alive', address: '127.0.1.1:7946' }]
   const inviter = { members, addresses: ['127.0.0.1', '198.51.100.1', '203.0.113.1', '2001:db8::1'] }
-  expect((await grow(written('a.yml', OPEN), { inviter })).beta.cluster.seeds).toEqual([ALPHA.address, '203.0.113.1:7946'])
+  expect((await grow(written('a.yml', OPEN), { inviter })).beta.cluster.seeds).toEqual([
+    ALPHA.address,
+    '203.0.113.1:7946',
+  ])
   expect((await grow(written('a.yml', ''), { inviter, invitee: { portOffset: 10 } })).beta).toMatchObject({
     cluster: { host: '127.0.0.1', port: 7956, seeds: ['127.0.1.1:7946'] },
     rpc: { port: 7957 },
@@ -159,7 +184,11 @@ test.each<[RegExp, string, Case]>([
   [/need a node with TLS/, OPEN, { invitee: { tlsNames: ['b'] } }],
   [/--set api.host=ADDRESS/, `${OPEN}api: { host: 198.51.100.1, token: t }`, {}],
   [/plugins.authFile.path: cannot read/, `${OPEN}plugins: { authFile: { path: missing } }`, {}],
-  [/other values of inbox.replicas\./, '', { inviter: { running: maskConfig(loadFlags({ set: ['inbox.replicas=5'] })) } }],
+  [
+    /other values of inbox.replicas\./,
+    '',
+    { inviter: { running: maskConfig(loadFlags({ set: ['inbox.replicas=5'] })) } },
+  ],
 ])('invite refuses with %s', async (message, yaml, options) => {
   await expect(grow(written('a.yml', yaml), options)).rejects.toThrow(message)
 })
@@ -207,6 +236,8 @@ test('an invited node joins, and serves a client of the first node over TLS', as
   const [, port] = await beta.waitFor(/^listening +tls .*:(\d+)$/m)
   const publish = `pub --url mqtts://127.0.0.1:${port} --ca tls-ca.pem -u admin -P ${password} -t a -m b -q 1`
   await repeatCommand('pub', () => runCli(publish.split(' '), { cwd }))
-  const { members } = JSON.parse((await runCli(['members', '--json', '-c', 'flockmq-beta/flockmq.yml'], { cwd })).stdout)
+  const { members } = JSON.parse(
+    (await runCli(['members', '--json', '-c', 'flockmq-beta/flockmq.yml'], { cwd })).stdout,
+  )
   expect(members).toMatchObject([{ state: 'alive' }, { state: 'alive' }])
 }, 120_000)
