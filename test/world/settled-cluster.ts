@@ -1,3 +1,4 @@
+import { serviceRules } from '../../src/kv/balance/rules.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import type { Machine } from './node.ts'
 import { balancerAdminOf, setRule, until, votersOf } from './spread-cluster.ts'
@@ -17,7 +18,7 @@ export async function settle(it: BrokerWorld): Promise<BrokerWorld> {
   const isSettled = () => {
     const { ranges } = it.machines[0]!.node!
     const isReplicated = ({ descriptor }: { descriptor: RangeDescriptor }) =>
-      votersOf(descriptor).length === (descriptor.service === 'cluster' && count >= 5 ? 5 : 3)
+      votersOf(descriptor).length === (count >= 5 ? serviceRules(ranges.rules(), descriptor.service).voters : 3)
     const heard = ranges.storeReports.ranges()
     const isQuiet = heard.every(({ changedForMs, ledForMs }) => Math.min(changedForMs, ledForMs) > 1_500)
     const hasPlans = balancerAdminOf(it.machines[0]!.node!).list().plan.length > 0

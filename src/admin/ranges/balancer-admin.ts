@@ -13,6 +13,7 @@ import {
   type RuleText,
   textsFrom,
 } from '../../kv/balance/index.ts'
+import { serviceRules } from '../../kv/balance/rules.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { KEY_SPACES_SECTION } from '../../kv/controller/key-space-record.ts'
 import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
@@ -126,7 +127,12 @@ export class BalancerAdmin {
     const inherited = { ...rules(), services: { ...rules().services } }
     for (const name of keySpaces) inherited.services[name] = {}
     const built = new Map([...textsFrom(inherited, keySpaces), ...textsFrom(defaultRules(state()), SERVICES)])
-    const configured = new Map(configuredTexts(replication))
+    // A default voter count depends on the other rules in effect.
+    for (const service of SERVICES) {
+      const services = Object.assign({}, rules().services, { [service]: {} })
+      built.set(`services.${service}.voters`, String(serviceRules({ ...rules(), services }, service).voters))
+    }
+    const configured = new Map(configuredTexts(replication, textsOf(state())))
     const set = new Map(textsOf(state()))
     const effective = textsFrom(rules(), [...SERVICES, ...keySpaces])
     return effective.map(([name, value]): RuleInfo => {
@@ -177,7 +183,9 @@ export class BalancerAdmin {
     const current = response.type === 'setting' ? response.setting : null
     if (current !== null) await this.#write(name, null, current.version)
     const shown = this.#allRules().find((rule) => rule.name === name)!
-    const source = configuredTexts(replication).some(([other]) => other === name) ? 'configuration' : 'default'
+    const source = configuredTexts(replication, textsOf(state())).some(([other]) => other === name)
+      ? 'configuration'
+      : 'default'
     return { ...shown, value: shown.otherwise, source }
   }
 

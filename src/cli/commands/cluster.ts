@@ -74,7 +74,7 @@ function addRangeActions(command: Command, finish: Finish): void {
   )
   add(
     'move',
-    'Move a replica to another node. The balancers may move other replicas in response.',
+    'Move a replica to another node. The balancer range-spread may move it back. Quiet ranges follow the meta range.',
     'dist-1 --from n1 --to n4',
   )
     .requiredOption('--from <node>', 'source node (name or id)')

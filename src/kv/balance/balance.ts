@@ -6,7 +6,7 @@ import { rightNeighbours } from './neighbours.ts'
 import { membershipStep, responsibleBalancer, type Step } from './replica-balancer.ts'
 import { isEnabled, type Rules } from './rules.ts'
 import { colocateStep, mergeStep, preSplitStep, sizeSplitStep } from './split-merge-balancer.ts'
-import { fullestFirst, spreadStep, zoneStep } from './spread-balancer.ts'
+import { fullestFirst, homeStep, spreadStep, zoneStep } from './spread-balancer.ts'
 
 /**
  * One policy for placing or balancing ranges. It is a pure function, so all stores with the same view of the cluster
@@ -124,6 +124,7 @@ const OPTIONAL: readonly Balancer[] = [
   balancer('zones', zoneStep),
   // Replicas move before leaders, because a move may take the leadership with it.
   balancer('range-spread', copysetStep),
+  balancer('range-spread', homeStep),
   balancer('leader-spread', leaderLoadStep),
   balancer('range-spread', spreadStep, (view, ranges) => fullestFirst(view, ranges, false)),
   balancer('leader-spread', leaderStep, (view, ranges) => fullestFirst(view, ranges, true)),

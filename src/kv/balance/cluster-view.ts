@@ -1,10 +1,13 @@
 import { isBulk, roleOf } from '../../base/key-spaces.ts'
 import type { ClusterState, RangeView, StoreView } from './contract.ts'
+import { chooseHomes, type HomeView } from './home.ts'
 import { type MergeView, mergePairs, peakWrites, votersTowards } from './merge-pairs.ts'
+import { isFullyReported } from './neighbours.ts'
 import { chooseVoters, swapped, type VoterTarget } from './placement.ts'
 import { CopyLimiter, holds, oddAtMost, ReplicaCounts, storesOf } from './replica-counts.ts'
 import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.ts'
 import { ServiceLoads } from './service-loads.ts'
+import { type SpreadCause, spreadCauses } from './spread-causes.ts'
 
 /** The time that gossip may need to report why a range has changed its leader. */
 const ELECTION_CAUSE_MS = 3_000
@@ -17,7 +20,7 @@ const ELECTION_CAUSE_MS = 3_000
  * part. This prevents conflicting decisions, such as the leaders of two ranges each moving a replica to a store because
  * it looks empty.
  */
-export class ClusterView implements MergeView {
+export class ClusterView implements MergeView, HomeView {
   readonly rules: Rules
   readonly nowMs: number
   /** All known stores, sorted by id. */
@@ -67,8 +70,13 @@ export class ClusterView implements MergeView {
   /** The number of live stores, by service. */
   readonly #liveCounts = new Map<string, number>()
   readonly #knownCounts = new Map<string, number>()
-  /** The number of ranges, by service. */
-  readonly #ranges = new Map<string, number>()
+  readonly #byService = new Map<string, RangeView[]>()
+  /** The number of planned splits, by service. */
+  readonly #splits = new Map<string, number>()
+  /** Empty while the feature gate is closed, or the meta range is unknown. */
+  readonly #homes: ReadonlyMap<string, readonly string[]>
+  readonly #spreadCauses: ReadonlyMap<string, SpreadCause>
+  readonly #reported = new Map<string, boolean>()
   readonly #slack = new Map<ReplicaCounts, Map<string, number>>()
 
   constructor(state: ClusterState, nowMs: number, rules: Rules) {
@@ -88,7 +96,8 @@ export class ClusterView implements MergeView {
     for (const store of this.stores) this.#stores.set(store.id, store)
     for (const range of this.ranges) {
       const { service } = range.descriptor
-      this.#ranges.set(service, (this.#ranges.get(service) ?? 0) + 1)
+      if (!this.#byService.has(service)) this.#byService.set(service, [])
+      this.#byService.get(service)!.push(range)
       if (range.leaderStore !== null) this.leaders.add(range.leaderStore, service, 1)
     }
     const limiter = () => new CopyLimiter(rules.copiesMax, rules.copiesPerStoreMax)
@@ -98,6 +107,9 @@ export class ClusterView implements MergeView {
         if (this.alive(id) && !this.caughtUp(range, id)) this.copiesOf(range).add(id)
       }
     }
+    const [meta] = this.rangesOf('cluster')
+    this.#homes = rules.homeAware && meta !== undefined ? chooseHomes(this, meta) : new Map()
+    this.#spreadCauses = spreadCauses(this, [...this.#byService.keys()])
     this.#mergeTargets = mergePairs(this)
     for (const [right, left] of this.#mergeTargets) this.#merging.add(right).add(left.descriptor.id)
     this.#setGoals()
@@ -115,6 +127,40 @@ export class ClusterView implements MergeView {
 
   store(id: string): StoreView | undefined {
     return this.#stores.get(id)
+  }
+
+  rangesOf(service: string): readonly RangeView[] {
+    return this.#byService.get(service) ?? []
+  }
+
+  /** Returns the service's home copyset, or no stores if there is none. */
+  homeOf(service: string): readonly string[] {
+    return this.#homes.get(service) ?? []
+  }
+
+  spreadCause(service: string): SpreadCause | undefined {
+    return this.#spreadCauses.get(service)
+  }
+
+  /** True if the range's voters belong on the home copyset. */
+  belongsHome({ descriptor: { service } }: RangeView): boolean {
+    return this.#homes.has(service) && !this.#spreadCauses.has(service)
+  }
+
+  /** True if the range's vacancies go to the home copyset, because no balancer is spreading its service now. */
+  prefersHome(range: RangeView): boolean {
+    return this.belongsHome(range) || !(this.spreadsByCount(range) || this.loads.isBusy(range.descriptor.service))
+  }
+
+  /** True if the voters of the range's service are spread evenly by their number, as older releases do with all. */
+  spreadsByCount({ descriptor: { service } }: RangeView): boolean {
+    return !this.rules.homeAware || this.spreadCause(service)?.byCount === true
+  }
+
+  /** True if the load and size of all ranges of the service are known. */
+  isReported(service: string): boolean {
+    if (!this.#reported.has(service)) this.#reported.set(service, isFullyReported(this.rangesOf(service)))
+    return this.#reported.get(service)!
   }
 
   alive(id: string): boolean {
@@ -160,8 +206,12 @@ export class ClusterView implements MergeView {
   usable(id: string): boolean {
     const store = this.#stores.get(id)
     if (store === undefined || !store.alive || store.mayStop === true || this.mustShedLeaders(store)) return false
+    return store.freeBytes >= this.freeBytesMin(store)
+  }
+
+  freeBytesMin({ diskBytes }: StoreView): number {
     const { freeBytesMin } = this.rules
-    return store.freeBytes >= (store.diskBytes === 0 ? freeBytesMin : Math.min(freeBytesMin, 0.4 * store.diskBytes))
+    return diskBytes === 0 ? freeBytesMin : Math.min(freeBytesMin, 0.4 * diskBytes)
   }
 
   /** True if the store is usable and not slow. Only such a store gets leaderships, and replicas for balance. */
@@ -325,7 +375,7 @@ export class ClusterView implements MergeView {
     const { service } = range.descriptor
     let share = this.#evenShares.get(service)
     if (share === undefined) {
-      const own = this.ranges.filter(({ descriptor }) => descriptor.service === service)
+      const own = this.rangesOf(service)
       const fraction = Math.min(1, this.service(range).voters / this.#live(service))
       const peak = own.reduce((sum, each) => sum + peakWrites(each), 0)
       this.#evenShares.set(service, (share = { peak: peak * fraction, now: this.loads.total(service) * fraction }))
@@ -402,9 +452,9 @@ export class ClusterView implements MergeView {
    * (`rangesMax`).
    */
   takeRange(service: string): boolean {
-    const count = this.#ranges.get(service) ?? 0
-    if (count >= serviceRules(this.rules, service).rangesMax) return false
-    this.#ranges.set(service, count + 1)
+    const splits = this.#splits.get(service) ?? 0
+    if (this.rangesOf(service).length + splits >= serviceRules(this.rules, service).rangesMax) return false
+    this.#splits.set(service, splits + 1)
     return true
   }
 

@@ -87,6 +87,8 @@ export interface RangeView {
    * rate (`writeLoad`) is used.
    */
   peakWriteLoad?: number
+  /** The same for `queryLoad`. */
+  peakQueryLoad?: number
   /** The split key that would divide the range's load in half; null if there is none or it is not known yet. */
   splitHint: Uint8Array | null
   /** The split key that would divide the range's data roughly in half; null if unknown. */

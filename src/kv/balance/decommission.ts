@@ -102,7 +102,7 @@ function warning(cluster: ClusterView, range: RangeView, store: string): string 
   const voters = storesOf(range, 'voter').length
   const after = cluster.voterCount(range)
   if (!storesOf(range, 'voter').includes(store) || after >= voters) return null
-  // The meta range has five voters only where there are nodes to spare. With three, it is as safe as the data by default.
+  // With three voters, the meta range is as safe as the data by default. Data with more voters has its own warning.
   if (range.descriptor.service === 'cluster' && after >= 3) return null
   const loss = Math.floor(after / 2)
   return `range "${range.descriptor.id}" goes from ${voters} voters to ${after}, and will tolerate ${counted(loss, 'node failure')}`

@@ -18,6 +18,7 @@ export function firstVoters(state: ClusterState, rules: Rules, service: ServiceN
       Number(!view.alive(id)),
       Number(!view.stays(id)),
       Number(!view.usable(id)),
+      Number(!view.homeOf(service).includes(id)),
       Number(!view.preferred(id)),
       crowding(view, [...chosen, id]),
       view.voters.of(id),

@@ -8,6 +8,7 @@ export { canonicalRuleText, type RuleText, rulesFrom, textsFrom } from './rule-p
 export {
   CPU_BALANCING,
   checkRules,
+  HOME_COPYSET,
   isEnabled,
   LOAD_BALANCING,
   RULE_GATES,
@@ -17,3 +18,4 @@ export {
   type ServiceRules,
   SLOW_NODES,
 } from './rules.ts'
+export { type SplitTolerance, splitTolerance } from './split-tolerance.ts'

@@ -51,26 +51,11 @@ export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   // A new leader starts the wait for a failed node's lease again, which would delay that node's clients.
   if (replicas.some(({ store }) => view.store(store)?.suspect)) return null
   const successor = leaderSuccessorOf(view, range)
-  if (successor === null) return null
-  if (!view.uneven(view.leaders, service, leader, successor)) return lighterLeaderStep(view, range, successor)
+  if (successor === null || !view.uneven(view.leaders, service, leader, successor)) return null
   const own = `${leader} leads ${view.leaders.of(leader, service)} ranges of "${service}" and ${view.leaders.of(leader)} in total`
   const reason = `${own}, ${successor} leads ${view.leaders.of(successor, service)} and ${view.leaders.of(successor)}: transferring one leadership`
   view.moveLeader(range, successor)
   return { action: { type: 'transfer', to: successor }, reason }
-}
-
-/**
- * Plans to transfer a store's only leadership to a follower that leads nothing and votes in fewer ranges. In a cluster
- * with few ranges, each leader then has as much of a node to itself as possible when the load comes.
- */
-function lighterLeaderStep(view: ClusterView, range: RangeView, to: string): Step | null {
-  const { leaders, voters, rules } = view
-  const from = range.leaderStore!
-  if (!rules.cpuAware || !leaders.counts(range.descriptor.service)) return null
-  if (leaders.of(from) !== 1 || leaders.of(to) !== 0 || voters.of(to) >= voters.of(from)) return null
-  view.moveLeader(range, to)
-  const reason = `${from} has ${voters.of(from)} voters, ${to} only ${voters.of(to)}: transferring one leadership`
-  return { action: { type: 'transfer', to }, reason }
 }
 
 /**

@@ -146,6 +146,7 @@ function bestMove(view: ClusterView, range: RangeView, pool: readonly string[]):
     }
     const best = least(swaps, ({ from, to }) => [
       load(to) - load(from),
+      Number(view.zone(from) !== view.zone(to)),
       Number(from === range.leaderStore),
       view.voters.of(to),
     ])

@@ -80,6 +80,8 @@ function canFollow(view: MergeView, left: RangeView, right: RangeView): boolean 
   if (view.weight(left) + view.weight(right) > 0 && !isSurplus(view, left, right)) return false
   const [target, now] = [storesOf(left, 'voter'), storesOf(right, 'voter')]
   if (now.length !== target.length || !now.every((id) => view.alive(id) && view.keeps(id, right))) return false
+  // The right range does not follow a left one that is about to move home.
+  if (view.belongsHome(left) && !target.every((id) => view.homeOf(left.descriptor.service).includes(id))) return false
   return target.every((id) => view.usable(id))
 }
 

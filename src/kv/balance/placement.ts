@@ -7,6 +7,9 @@ export interface PlacementView {
   readonly stores: readonly StoreView[]
   readonly voters: ReplicaCounts
   readonly voterLoads: ReplicaCounts
+  homeOf(service: string): readonly string[]
+  belongsHome(range: RangeView): boolean
+  prefersHome(range: RangeView): boolean
   weight(range: RangeView): number
   zone(id: string): string
   alive(id: string): boolean
@@ -59,8 +62,8 @@ export function leastCrowding(voters: number, zones: number): number {
 
 /**
  * Chooses a range's next set of Raft voters. Current voters stay if the placement rules allow them and they are not
- * surplus. Vacancies go to learners first, then to nodes without a replica. When a replica is being moved, its learner
- * replaces a voter.
+ * surplus. Vacancies go to the home copyset first, then to learners, then to other nodes. When a replica is being moved,
+ * its learner replaces a voter.
  */
 export function chooseVoters(view: PlacementView, range: RangeView): VoterTarget {
   const now = storesOf(range, 'voter')
@@ -102,13 +105,14 @@ function keepable(view: PlacementView, range: RangeView, now: readonly string[],
 }
 
 /**
- * Picks the surplus voter to remove: preferably a dead one, then one on an unusable store, then one in a zone with many
- * voters. The leader is picked last.
+ * Picks the surplus voter to remove: preferably a dead one, then one outside the home copyset, then one on an unusable
+ * store, then one in a zone with many voters. A follower is picked before the leader.
  */
 function mostDispensable(view: PlacementView, range: RangeView, voters: readonly string[]): string {
   const { service } = range.descriptor
   const rank = (id: string) => [
     Number(view.alive(id)),
+    Number(isHome(view, range, id)),
     Number(id === range.leaderStore),
     Number(view.usable(id)),
     crowding(
@@ -121,6 +125,10 @@ function mostDispensable(view: PlacementView, range: RangeView, voters: readonly
   return least(voters, rank)!
 }
 
+function isHome(view: PlacementView, range: RangeView, id: string): boolean {
+  return view.prefersHome(range) && view.homeOf(range.descriptor.service).includes(id)
+}
+
 function fill(view: PlacementView, range: RangeView, kept: readonly string[], size: number): string[] {
   const { service } = range.descriptor
   const chosen = [...kept]
@@ -131,6 +139,7 @@ function fill(view: PlacementView, range: RangeView, kept: readonly string[], si
       .filter((id) => !chosen.includes(id) && view.hasRole(id, service) && view.alive(id) && view.stays(id))
       .filter((id) => holds(range, id) || view.usable(id))
     const next = least(pool, (id) => [
+      Number(!isHome(view, range, id)),
       Number(!holds(range, id)),
       Number(!view.caughtUp(range, id)),
       Number(!view.usable(id)),
@@ -148,16 +157,20 @@ function fill(view: PlacementView, range: RangeView, kept: readonly string[], si
 /**
  * A replica is moved to another store by first adding a learner there. This function takes the second step: it picks
  * the voter that the learner replaces. The swap happens only if that voter is dead or the balance improves. Unused
- * learners are removed later. A range that is placed by load can move several replicas in one step.
+ * learners are removed later. A range that moves home or by load can move several replicas in one step.
  */
 function exchange(view: PlacementView, range: RangeView, kept: readonly string[]): readonly string[] {
   const { service } = range.descriptor
   const now = storesOf(range, 'voter')
+  const home = view.belongsHome(range) ? view.homeOf(service) : null
   let chosen = kept
   for (const learner of storesOf(range, 'learner')) {
+    if (chosen.filter((id) => !now.includes(id)).length >= ADDED_VOTERS_MAX) break
     if (chosen.includes(learner) || view.wanted(range, learner)) continue
     if (!view.hasRole(learner, service) || !view.usable(learner)) continue
-    const swaps = chosen.map((voter) => ({ voter, voters: swapped(chosen, voter, learner) }))
+    const leaving = chosen.filter((id) => home === null || (home.includes(learner) && !home.includes(id)))
+    if (leaving.length === 0) continue
+    const swaps = leaving.map((voter) => ({ voter, voters: swapped(chosen, voter, learner) }))
     const { voter, voters } = least(swaps, (swap) => [
       crowding(view, swap.voters),
       Number(view.alive(swap.voter)),
@@ -167,9 +180,10 @@ function exchange(view: PlacementView, range: RangeView, kept: readonly string[]
       Number(swap.voter === range.leaderStore),
     ])!
     const gain = crowding(view, chosen) - crowding(view, voters)
-    if (gain < 0 || (gain === 0 && view.alive(voter) && !isFuller(view, range, voter, learner))) continue
+    const improves = gain > 0 || (gain === 0 && (!view.alive(voter) || isFuller(view, range, voter, learner)))
+    if (home === null && !improves) continue
     chosen = voters
-    if (view.weight(range) === 0 || chosen.filter((id) => !now.includes(id)).length >= ADDED_VOTERS_MAX) break
+    if (home === null && view.weight(range) === 0) break
   }
   return chosen
 }

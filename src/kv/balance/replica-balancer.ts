@@ -75,16 +75,20 @@ function setLearners(
  * Returns the Raft membership change that makes the stores in `goal` the range's voters. Those that are not voters yet
  * must already have caught up as learners.
  */
-function exchangeVoters(
+export function exchangeVoters(
   view: ClusterView,
   range: RangeView,
   now: readonly string[],
   target: readonly string[],
 ): Step | null {
   const leader = range.leaderStore!
-  // A busy range that replaces all its voters keeps its leader for one more change. The leader then has a successor,
+  // A range that replaces all its voters keeps its leader for one more change. The leader then has a successor,
   // and the range needs no election.
-  const keepsLeader = view.weight(range) > 0 && target.length > 1 && !target.some((id) => now.includes(id))
+  const keepsLeader =
+    view.keeps(leader, range) &&
+    now.length === target.length &&
+    target.length > 1 &&
+    !target.some((id) => now.includes(id))
   const goal = keepsLeader ? [leader, ...target.slice(1)] : target
   if (!goal.includes(leader)) {
     const successor = goal.find((id) => now.includes(id) && view.preferred(id) && view.caughtUp(range, id))

@@ -1,6 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Gate } from '../../base/feature-gates.ts'
 import { roleOf } from '../../base/key-spaces.ts'
+import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
 
 /**
@@ -19,11 +20,19 @@ export const CPU_BALANCING = 'cpu-balancing'
 /** Feature gate for demoting slow nodes. Older nodes would move the leaders back, and cannot parse the off switch. */
 export const SLOW_NODES = 'slow-nodes'
 
+/**
+ * Feature gate for keeping ranges on the home copyset. Older nodes spread all ranges by their number, and give the meta
+ * range five voters. This release does the same until the gate opens.
+ */
+export const HOME_COPYSET = 'home-copyset'
+const OLDER_META_VOTERS = 5
+
 /** The rules that older nodes cannot parse, each with the feature gate that must be open before it can be set. */
 export const RULE_GATES: ReadonlyMap<string, Gate> = new Map([
   ['spreadLoad', LOAD_BALANCING],
   ['loadCoolDownMs', LOAD_BALANCING],
   ['enabled.slow-nodes', SLOW_NODES],
+  ['voters', HOME_COPYSET],
 ])
 
 /** The targets and limits of the balancers. They are stored in the cluster's metadata range. */
@@ -41,6 +50,10 @@ export interface Rules {
   loadAware: boolean
   /** True once the feature gate {@link CPU_BALANCING} is open. It cannot be set by operators either. */
   cpuAware: boolean
+  /** The same for {@link HOME_COPYSET}. */
+  homeAware: boolean
+  /** The number of voters of every service that has no rule of its own. With 0, the nodes' configuration decides. */
+  voters: number
   /**
    * The writes per second from which a service other than `dist` counts as busy. Its ranges are then placed by load, and
    * split if a node is short of CPU. 0 disables both.
@@ -129,11 +142,11 @@ export const RULES: Rules = {
   enabled: {},
   loadAware: true,
   cpuAware: true,
+  homeAware: true,
+  voters: 0,
   spreadLoad: 1_000,
   spreadsWithoutPressure: false,
-  // The `cluster` service, which stores the cluster's metadata, gets five voters. That is more than other services get,
-  // but costs almost nothing because it has only one small range.
-  services: { dist: { learnersOn: ['mqtt'] }, cluster: { voters: 5, rangesMax: 1 } },
+  services: { dist: { learnersOn: ['mqtt'] }, cluster: { rangesMax: 1 } },
   replaceDeadAfterMs: 15 * 60_000,
   coolDownMs: 30_000,
   loadCoolDownMs: 5_000,
@@ -152,7 +165,15 @@ export function isEnabled(rules: Rules, name: BalancerName): boolean {
 
 /** Returns a service's rules. A key space inherits those of its role, except the split keys, which it cannot share. */
 export function serviceRules(rules: Rules, service: string): ServiceRules {
-  return { ...SERVICE_RULES, ...rules.services[roleOf(service)], preSplit: [], ...rules.services[service] }
+  const voters = service === 'cluster' ? metaVoters(rules) : rules.voters || SERVICE_RULES.voters
+  return { ...SERVICE_RULES, voters, ...rules.services[roleOf(service)], preSplit: [], ...rules.services[service] }
+}
+
+/** Returns the meta range's default number of voters. Unreplicated data does not make the users and settings so too. */
+function metaVoters(rules: Rules): number {
+  if (!rules.homeAware) return OLDER_META_VOTERS
+  const counts = STATEFUL_ROLES.map((service) => serviceRules(rules, service).voters)
+  return Math.max(rules.voters || SERVICE_RULES.voters, ...counts)
 }
 
 /** Throws CONFIG_INVALID, naming the rule, if a value is invalid or two rules would undo each other's work. */
@@ -167,14 +188,19 @@ export function checkRules(rules: Rules): void {
   for (const name of ['copiesMax', 'copiesPerStoreMax', 'proposalsMax'] as const) {
     if (rules[name] < 1) refuse(name, `is ${rules[name]} and must be 1 or more`)
   }
-  for (const service of Object.keys(rules.services)) checkService(service, serviceRules(rules, service))
+  if (rules.voters !== 0) checkVoters('voters', rules.voters)
+  for (const [service, { voters }] of Object.entries(rules.services)) {
+    if (voters !== undefined) checkVoters(`services.${service}.voters`, voters)
+    checkService(service, serviceRules(rules, service))
+  }
+}
+
+function checkVoters(rule: string, voters: number): void {
+  if (![1, 3, 5, 7, 9].includes(voters)) refuse(rule, `is ${voters} and must be 1, 3, 5, 7 or 9`)
 }
 
 function checkService(service: string, rules: ServiceRules): void {
-  const { voters, rangesMax, splitBytes, mergeBytes, preSplit } = rules
-  if (!Number.isInteger(voters) || voters < 1 || voters % 2 === 0 || voters > 9) {
-    refuse(`services.${service}.voters`, `is ${voters} and must be 1, 3, 5, 7 or 9`)
-  }
+  const { rangesMax, splitBytes, mergeBytes, preSplit } = rules
   if (!(rangesMax >= 1)) refuse(`services.${service}.rangesMax`, `is ${rangesMax} and must be 1 or more`)
   if (!(splitBytes > 0)) refuse(`services.${service}.splitBytes`, `is ${splitBytes} and must be positive`)
   if (!(rules.splitLoad > 0)) refuse(`services.${service}.splitLoad`, `is ${rules.splitLoad} and must be positive`)

@@ -1,8 +1,52 @@
 import type { ClusterView } from './cluster-view.ts'
 import type { RangeView, ReplicaChange } from './contract.ts'
-import { crowding, least, leastCrowding, swapped } from './placement.ts'
-import type { Step } from './replica-balancer.ts'
+import { listed } from './format.ts'
+import { ADDED_VOTERS_MAX, crowding, least, leastCrowding, swapped } from './placement.ts'
+import { exchangeVoters, type Step } from './replica-balancer.ts'
 import { holds, storesOf } from './replica-counts.ts'
+import { isEnabled } from './rules.ts'
+
+/** Plans to move a range's voters to the home copyset. The balancer `catch-up` promotes the learners that this adds. */
+export function homeStep(view: ClusterView, range: RangeView): Step | null {
+  if (!view.isStable(range) || view.mergeTarget(range) !== undefined) return null
+  const { service } = range.descriptor
+  const now = storesOf(range, 'voter')
+  const goal = votersTowardsHome(view, range)
+  const added = goal.filter((id) => !now.includes(id))
+  if (added.length === 0 || !view.isReported(service)) return null
+  const home = listed(view.homeOf(service).toSorted())
+  const reason =
+    service === 'cluster'
+      ? `moving the home copyset to ${home}, for their zones, roles or disk space`
+      : `moving to the home copyset ${home}`
+  const fresh = added.filter((id) => !holds(range, id))
+  if (fresh.length === 0) {
+    const step = added.every((id) => view.caughtUp(range, id)) ? exchangeVoters(view, range, now, goal) : null
+    return step === null ? null : { action: step.action, reason: `${reason}: ${step.reason}` }
+  }
+  const started = fresh.filter((id) => view.copiesOf(range).take(id))
+  if (started.length === 0) return null
+  return { reason, action: { type: 'change', changes: started.map((store) => ({ store, to: 'learner' })) } }
+}
+
+/** Returns the range's voters after its next move towards the home copyset. No move worsens the spread over zones. */
+function votersTowardsHome(view: ClusterView, range: RangeView): readonly string[] {
+  const now = storesOf(range, 'voter')
+  if (!view.belongsHome(range)) return now
+  const home = view.homeOf(range.descriptor.service)
+  // The home copyset may be about to change while the meta range has no leader, or a voter that is down.
+  const meta = view.rangesOf('cluster')[0]!
+  if (!view.ready(meta) || !view.isSettled(meta) || !storesOf(meta, 'voter').every((id) => view.alive(id))) return now
+  let voters = now
+  for (const to of home.filter((id) => !now.includes(id) && view.preferred(id)).slice(0, ADDED_VOTERS_MAX)) {
+    const from = least(
+      voters.filter((id) => !home.includes(id)),
+      (id) => [crowding(view, swapped(voters, id, to)), Number(id === range.leaderStore)],
+    )
+    if (from !== undefined) voters = swapped(voters, from, to)
+  }
+  return isEnabled(view.rules, 'zones') && crowding(view, voters) > crowding(view, now) ? now : voters
+}
 
 /** Spreads a range's voters evenly over zones, by moving one out of a zone that has too many. */
 export function zoneStep(view: ClusterView, range: RangeView): Step | null {
@@ -11,6 +55,8 @@ export function zoneStep(view: ClusterView, range: RangeView): Step | null {
   const voters = storesOf(range, 'voter')
   const before = crowding(view, voters)
   if (before <= leastCrowding(voters.length, view.zonesOf(service))) return null
+  if (view.belongsHome(range))
+    return crowding(view, votersTowardsHome(view, range)) < before ? homeStep(view, range) : null
   const better = (from: string, to: string) => crowding(view, swapped(voters, from, to)) < before
   const best = least(swapsOf(view, range, better), ({ from, to }) => [
     crowding(view, swapped(voters, from, to)),
@@ -25,11 +71,11 @@ export function zoneStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Plans to move a voter of a range without significant write load, to even out the stores' numbers of voters: first
- * among ranges of the same service, then in total. No move worsens the spread over zones.
+ * Plans to move a voter of a cold range whose service has outgrown the home copyset, to even out the stores' numbers of
+ * voters: first among ranges of the same service, then in total. No move worsens the spread over zones.
  */
 export function spreadStep(view: ClusterView, range: RangeView): Step | null {
-  if (!view.movesByCount(range)) return null
+  if (!view.spreadsByCount(range) || !view.movesByCount(range)) return null
   const { service } = range.descriptor
   const voters = storesOf(range, 'voter')
   const before = crowding(view, voters)

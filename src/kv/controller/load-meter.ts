@@ -25,10 +25,10 @@ interface History extends Load {
   seenMs: number
   resizedMs: number
   /**
-   * The range's recent history is divided into time periods. This holds the highest write load of each period, oldest
+   * The range's recent history is divided into time periods. This holds the highest loads of each period, oldest
    * first.
    */
-  peaks: { startMs: number; writeLoad: number }[]
+  peaks: ({ startMs: number } & Load)[]
 }
 
 /** The time constant of the moving average of a range's load. */
@@ -75,24 +75,31 @@ export class LoadMeter {
   }
 
   /**
-   * Records a range's reported load. Returns the peak write load over at least the last `windowMs`, and the time since
+   * Records a range's reported load. Returns the peak loads over at least the last `windowMs`, and the time since
    * the range's boundaries last changed.
    */
   observe(
     { descriptor, writeLoad, queryLoad }: Pick<RangeView, 'descriptor'> & Load,
     nowMs: number,
     windowMs: number,
-  ): { peakWriteLoad: number; resizedForMs: number } {
+  ): { peakWriteLoad: number; peakQueryLoad: number; resizedForMs: number } {
     const before = this.#histories.get(descriptor.id)
     const same = before?.descriptor.epoch.version === descriptor.epoch.version
     const resizedMs = same ? before.resizedMs : nowMs
     const periodMs = windowMs / PEAK_PERIODS
     const peaks = same ? before.peaks.filter(({ startMs }) => nowMs - startMs < windowMs + periodMs) : []
     const latest = peaks.at(-1)
-    if (latest === undefined || nowMs - latest.startMs >= periodMs) peaks.push({ startMs: nowMs, writeLoad })
-    else latest.writeLoad = Math.max(latest.writeLoad, writeLoad)
+    if (latest === undefined || nowMs - latest.startMs >= periodMs) peaks.push({ startMs: nowMs, writeLoad, queryLoad })
+    else {
+      latest.writeLoad = Math.max(latest.writeLoad, writeLoad)
+      latest.queryLoad = Math.max(latest.queryLoad, queryLoad)
+    }
     this.#histories.set(descriptor.id, { descriptor, writeLoad, queryLoad, seenMs: nowMs, resizedMs, peaks })
-    return { peakWriteLoad: Math.max(...peaks.map((peak) => peak.writeLoad)), resizedForMs: nowMs - resizedMs }
+    return {
+      peakWriteLoad: Math.max(...peaks.map((peak) => peak.writeLoad)),
+      peakQueryLoad: Math.max(...peaks.map((peak) => peak.queryLoad)),
+      resizedForMs: nowMs - resizedMs,
+    }
   }
 
   /**

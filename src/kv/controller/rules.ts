@@ -1,5 +1,13 @@
 import { MATCHING, ROLES } from '../../cluster/roles.ts'
-import { CPU_BALANCING, checkRules, LOAD_BALANCING, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
+import {
+  CPU_BALANCING,
+  checkRules,
+  HOME_COPYSET,
+  LOAD_BALANCING,
+  type Rules,
+  type RuleText,
+  rulesFrom,
+} from '../balance/index.ts'
 import type { MetaState } from '../meta/index.ts'
 
 /**
@@ -38,7 +46,13 @@ export function defaultRules(state: MetaState): Rules {
 function gatedRules(replication: Replication | null, texts: readonly RuleText[], state: MetaState): Rules {
   const loadAware = state.isOpen(LOAD_BALANCING)
   const cpuAware = state.isOpen(CPU_BALANCING)
-  return { ...rulesFromTexts(replication, [...(loadAware ? [] : OLDER_DEFAULTS), ...texts]), loadAware, cpuAware }
+  const homeAware = state.isOpen(HOME_COPYSET)
+  return {
+    ...rulesFromTexts(replication, [...(loadAware ? [] : OLDER_DEFAULTS), ...texts]),
+    loadAware,
+    cpuAware,
+    homeAware,
+  }
 }
 
 /**
@@ -46,7 +60,7 @@ function gatedRules(replication: Replication | null, texts: readonly RuleText[],
  * @param replication the configured voter counts, or null to ignore the configuration
  */
 export function rulesFromTexts(replication: Replication | null, texts: readonly RuleText[]): Rules {
-  const configured = replication === null ? [] : configuredTexts(replication)
+  const configured = replication === null ? [] : configuredTexts(replication, texts)
   const own: RuleText[] = [
     // Give every node at least a non-voting replica of the cluster metadata, so that it can read the metadata locally,
     // from memory.
@@ -60,7 +74,9 @@ export function rulesFromTexts(replication: Replication | null, texts: readonly 
   return rules
 }
 
-export function configuredTexts(replication: Replication): RuleText[] {
+/** Returns the configured voter counts as rules, or none if the operators' rules `set` replace them with `voters`. */
+export function configuredTexts(replication: Replication, set: readonly RuleText[]): RuleText[] {
+  if (set.some(([name, text]) => name === 'voters' && Number(text) !== 0)) return []
   return Object.entries(replication).map(
     ([service, voters]): RuleText => [`services.${service}.voters`, String(voters)],
   )

@@ -45,6 +45,7 @@ describe.each([
       const cooling = world.run(3 * 3_600, 60)
       expect(cooling.filter(({ action }) => action.type === 'split')).toEqual([])
       expect(world.ranges).toHaveLength(1)
+      expect([...world.copysets]).toEqual(['n1,n2,n3'])
       expect(world.finished).toBe(true)
     })
   }
@@ -122,6 +123,7 @@ class LoadedWorld {
     const sum = weights.reduce((a, b) => a + b)
     this.#shares = weights.map((each) => each / sum)
     this.cluster.addRange('r', 'inbox', ['n1', 'n2', 'n3'])
+    this.cluster.addRange('meta', 'cluster', ['n1', 'n2', 'n3'])
   }
 
   get finished(): boolean {
@@ -129,7 +131,7 @@ class LoadedWorld {
   }
 
   get ranges(): ModelRange[] {
-    return [...this.cluster.ranges.values()]
+    return [...this.cluster.ranges.values()].filter(({ descriptor }) => descriptor.service === 'inbox')
   }
 
   get copysets(): Set<string> {
@@ -142,14 +144,14 @@ class LoadedWorld {
 
   grow(nodes: number, zones = 1): void {
     for (let i = this.cluster.stores.size + 1; i <= nodes; i++)
-      this.cluster.addStore(`n${i}`, { zone: `z${i % zones}` })
+      this.cluster.addStore(`n${i}`, { zone: `z${i % zones}`, roles: ['cluster', 'inbox'] })
   }
 
   /** Plans and executes a round every `stepSeconds`, and returns all proposals. */
   run(seconds: number, stepSeconds = 2): Proposal[] {
     const all: Proposal[] = []
     for (let passed = 0; passed < seconds; passed += stepSeconds) {
-      for (const range of this.cluster.ranges.values()) this.#report(range)
+      for (const range of this.ranges) this.#report(range)
       this.#reportPressure()
       const plan = balance(this.cluster.clusterState(), this.cluster.nowMs, this.rules)
       for (const proposal of plan) this.cluster.apply(proposal)

@@ -8,6 +8,7 @@ import {
   RULES,
   type Rules,
   type ServiceRules,
+  splitTolerance,
 } from '../../../src/kv/balance/index.ts'
 import { parseCommand } from '../../golden.ts'
 import { Cluster, type ModelRange } from './model.ts'
@@ -61,10 +62,13 @@ export class ScriptedCluster {
       case 'gate':
         this.#rules = {
           ...this.#rules,
-          loadAware: options.open === true || options.older === true,
-          cpuAware: options.open === true,
+          loadAware: options.closed !== true,
+          cpuAware: options.open === true || options['by-count'] === true,
+          homeAware: options.open === true,
         }
         return []
+      case 'splits':
+        return [JSON.stringify(splitTolerance(this.#cluster.clusterState(), this.#rules))]
       case 'progress':
         return [JSON.stringify(balancingProgress(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules))]
       case 'decommission-plan':

@@ -50,22 +50,29 @@ class BalancedWorld {
     const voters = () => [1, 3, 3, 5][this.random.below(4)]!
     this.rules = {
       ...RULES,
+      homeAware: seed % 3 !== 0,
       copiesMax: 1 + this.random.below(8),
       proposalsMax: 4 + this.random.below(16),
       services: {
         dist: { voters: voters(), learnersOn: this.random.below(2) === 0 ? ['mqtt'] : [] },
         inbox: { voters: voters(), splitBytes: 2 ** 30 },
         retain: { voters: voters() },
+        cluster: { voters: 3, learnersOn: ['mqtt'], rangesMax: 1 },
       },
     }
     const count = 1 + this.random.below(8)
     for (let i = 0; i < count; i++) this.addStore()
     for (let i = 1 + this.random.below(14); i > 0; i--) this.addRange(`r${i}`)
+    for (const service of SERVICES) {
+      const own = [...this.cluster.ranges.values()].filter(({ descriptor }) => descriptor.service === service)
+      for (let i = 1; i < own.length; i++) own[i - 1]!.descriptor.end = own[i]!.descriptor.start = Uint8Array.of(16 * i)
+    }
+    this.cluster.addRange('meta', 'cluster', ['n1'])
   }
 
   addStore(): void {
     const roles = this.random.below(4) > 0 ? ['mqtt', ...SERVICES] : ['mqtt', SERVICES[this.random.below(3)]!]
-    this.cluster.addStore(`n${++this.#stores}`, { zone: 'abc'[this.random.below(3)]!, roles })
+    this.cluster.addStore(`n${++this.#stores}`, { zone: 'abc'[this.random.below(3)]!, roles: [...roles, 'cluster'] })
   }
 
   addRange(id: string): void {
