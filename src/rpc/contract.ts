@@ -188,7 +188,7 @@ export type LinkState =
   | 'idle'
   | 'connecting'
   | 'open'
-  /** The RPC link is backing off before its next connection attempt. */
+  /** The RPC link is backing off before its next connection attempt, or its connections carry no data. */
   | 'waiting'
   /**
    * The peer refused the handshake, for example because the secret or the cluster is wrong, or because it knows a newer

@@ -151,7 +151,7 @@ export class Availability {
       const hint =
         starved.length > 0
           ? `too little CPU time on ${this.#list(starved.map(({ id }) => id))}`
-          : 'check the RPC port and the rpc.tls certificates'
+          : 'check the RPC port, the rpc.tls certificates and the MTU of the path'
       reasons.push({ part: 'rpc', message: `RPC links with ${names} are down while gossip works: ${hint}` })
     }
     const ranges = this.#ranges.flatMap((range) => {

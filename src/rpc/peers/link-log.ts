@@ -25,6 +25,7 @@ export class LinkLog {
   #sawStop = false
   #warnedDown = false
   #warnedRefused = false
+  #warnedBlackHole = false
 
   constructor(options: Pick<PeersOptions, 'log' | 'clock' | 'hasStopped'>, host: NodeId, kind: LinkKind) {
     this.#options = options
@@ -42,6 +43,7 @@ export class LinkLog {
       this.#sawStop = false
       this.#warnedDown = false
       this.#warnedRefused = false
+      this.#warnedBlackHole = false
       log.info(fields, `Connected to node ${this.#host}`)
       return
     }
@@ -60,6 +62,15 @@ export class LinkLog {
           "and that no other node has taken that node's address",
       )
     }
+  }
+
+  blackHole(): void {
+    if (this.#warnedBlackHole) return
+    this.#warnedBlackHole = true
+    this.#options.log.warn(
+      { host: this.#host, kind: this.#kind },
+      `Connections to node ${this.#host} open, but carry no data: check the MTU of the path, which may drop large packets`,
+    )
   }
 
   /**

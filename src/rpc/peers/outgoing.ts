@@ -122,6 +122,7 @@ export class OutgoingLink {
     if (ready.clock !== null) clockCompared(this.#peer, ready.clock)
     if (ready.state !== null) {
       this.#log.stateChanged(ready.state)
+      if (this.#machine.isBlackHole) this.#log.blackHole()
       this.#context.stateChanged(this.#peer, this.kind, ready.state)
     }
     this.#wake.at(this.#machine.wakeAtMs)

@@ -27,6 +27,9 @@ interface KeptFrame extends OutFrame {
  */
 const PROBE_MS_MAX = 1_000
 
+/** The body size of a ping that tests the path. It fills at least one IP packet, even with jumbo frames. */
+const PADDING_BYTES = 9_000
+
 /** A link counts as idle while it has received at most this many frames since its last acknowledgement. */
 const IDLE_FRAMES_MAX = 8
 
@@ -221,6 +224,19 @@ export class Flow {
     this.#lastReceivedMs = Math.min(this.#lastReceivedMs, nowMs + PROBE_MS_MAX - this.#options.silenceMsMax)
     this.#pinged = true
     this.take(writes, nowMs, true)
+  }
+
+  /** Sends a ping that arrives only if the path carries full-sized packets. Every release ignores the body of a ping. */
+  probePath(writes: Buffer[]): void {
+    const packet = Buffer.alloc(FRAME_HEADER_BYTES + PADDING_BYTES)
+    this.#stamp(packet, 0, true, false)
+    writes.push(packet)
+  }
+
+  /** True if the peer should have acknowledged a ping or a frame by now. */
+  isOverdue(nowMs: number): boolean {
+    if (this.#pinged || this.isStalled(nowMs)) return true
+    return this.#written >= this.#first && nowMs - this.#kept[this.#head]!.queuedMs >= this.#options.keepaliveMs
   }
 
   /** True if frames are unacknowledged and the peer has been silent for a second or more. */

@@ -10,7 +10,14 @@ import { Flow, type OutFrame } from './flow.ts'
 import { type Authenticator, transcript } from './handshake.ts'
 import type { LinkMetrics } from './metrics.ts'
 import type { LinkOptions } from './options.ts'
-import { type ChallengePacket, LINK_VERSION, type Packet, type PacketCodec, type SealedTerms } from './packet.ts'
+import {
+  type ChallengePacket,
+  type FramePacket,
+  LINK_VERSION,
+  type Packet,
+  type PacketCodec,
+  type SealedTerms,
+} from './packet.ts'
 
 export interface InitiatorOptions extends LinkOptions {
   cluster: string
@@ -101,10 +108,22 @@ interface Session {
   flow: Flow
 }
 
+/** Exists from the loss of a connection with overdue acknowledgements until the peer acknowledges a padded ping. */
+interface PathCheck {
+  /** The connections that have sent such a ping. */
+  attempts: number
+  /** Since when every handshake has succeeded, or null if the last one failed. */
+  sinceMs: number | null
+  isBlackHole: boolean
+}
+
 /**
  * The state machine for the dialling side of an RPC link to one peer. The link's session tracks unacknowledged frames,
  * so that they can be resent after a reconnect. The session is discarded only if the peer has restarted or has lost its
  * side of it.
+ *
+ * A handshake has only small packets, so it also succeeds on a path that drops large ones (an MTU black hole). After a
+ * connection without progress, the link therefore counts as open only once data gets through.
  *
  * The state machine does no I/O and takes time as an argument, so a run can be replayed from its inputs.
  */
@@ -133,6 +152,7 @@ export class Initiator {
   #wallMs = 0
   #time: ClockSample | undefined
   #clock: ClockVerdict = { agree: true, aheadMs: 0, peer: { wallMs: 0 } }
+  #pathCheck: PathCheck | null = null
   #closed = false
   #ready: InitiatorReady = emptyReady()
 
@@ -145,6 +165,11 @@ export class Initiator {
 
   get state(): LinkState {
     return this.#state
+  }
+
+  /** True if handshakes have succeeded for `silenceMsMax` or longer, but no data has got through. */
+  get isBlackHole(): boolean {
+    return this.#pathCheck?.isBlackHole === true
   }
 
   get bufferedBytes(): number {
@@ -188,8 +213,8 @@ export class Initiator {
         break
       case 'hint':
         this.#failures = 0
-        if (this.#state === 'waiting' || this.#state === 'refused') this.#dial(nowMs)
-        else if (this.#phase === 'open') this.#session.flow.probe(this.#ready.writes, nowMs)
+        if (this.#phase === 'open') this.#session.flow.probe(this.#ready.writes, nowMs)
+        else if (this.#state === 'waiting' || this.#state === 'refused') this.#dial(nowMs)
         break
       case 'restarted':
         this.#restarted(input.lastIncarnation, nowMs)
@@ -257,14 +282,33 @@ export class Initiator {
   #packet(packet: Packet | null, bytes: Buffer, nowMs: number): void {
     if (packet?.type === 'refusal' && packet.reason === 'clock') this.#onClockSkew(nowMs)
     else if (packet?.type === 'refusal') this.#refused(nowMs)
-    else if (packet?.type === 'frame' && this.#phase === 'open') {
-      const verdict = this.#session.flow.receive(packet, nowMs)
-      if (verdict === 'deliver') this.#ready.bodies.push(packet.body)
-      else if (verdict === 'violation') this.#violation(nowMs)
-      else if (this.#hasClockJumped(packet.wallMs)) this.#hangUp(nowMs, 'waiting')
-    } else if (packet?.type === 'challenge' && this.#phase === 'hello') this.#onChallenge(packet, bytes, nowMs)
+    else if (packet?.type === 'frame' && this.#phase === 'open') this.#onFrame(packet, nowMs)
+    else if (packet?.type === 'challenge' && this.#phase === 'hello') this.#onChallenge(packet, bytes, nowMs)
     else if (packet?.type === 'welcome' && this.#phase === 'proof') this.#onWelcome(packet, nowMs)
     else this.#violation(nowMs)
+  }
+
+  #onFrame(frame: FramePacket, nowMs: number): void {
+    const { flow } = this.#session
+    const { bufferedBytes } = flow
+    const verdict = flow.receive(frame, nowMs)
+    if (verdict === 'violation') return this.#violation(nowMs)
+    if (verdict === 'deliver') this.#ready.bodies.push(frame.body)
+    else if (this.#hasClockJumped(frame.wallMs)) return this.#hangUp(nowMs, 'waiting')
+    if (this.#pathCheck === null) return
+    // An acknowledgement follows the padded ping and all frames that the peer has resent, so it proves both directions.
+    if (frame.number === 0 || flow.bufferedBytes < bufferedBytes) this.#pathCheck = null
+    // Those frames take long on a slow link, so any of them opens it at the first attempt.
+    if (this.#pathCheck === null || this.#pathCheck.attempts === 1) this.#setState('open')
+  }
+
+  #checkPath(check: PathCheck, nowMs: number): void {
+    this.#session.flow.probePath(this.#ready.writes)
+    check.attempts++
+    check.sinceMs ??= nowMs
+    check.isBlackHole = nowMs - check.sinceMs >= this.#options.silenceMsMax
+    // Callers wait for a link that is connecting, but not for one in this state.
+    if (check.isBlackHole) this.#setState('waiting')
   }
 
   /**
@@ -328,7 +372,8 @@ export class Initiator {
       this.#phase = 'open'
       this.#failures = 0
       this.#options.meters.connectionsOpened++
-      this.#setState('open')
+      if (this.#pathCheck === null) this.#setState('open')
+      else this.#checkPath(this.#pathCheck, nowMs)
     } else this.#violation(nowMs)
   }
 
@@ -368,8 +413,13 @@ export class Initiator {
 
   #broken(nowMs: number, state: 'waiting' | 'refused'): void {
     if (this.#phase === 'none') return
-    if (this.#phase === 'open') this.#options.meters.connectionsBroken++
-    else this.#options.meters.attemptsFailed++
+    if (this.#phase === 'open') {
+      this.#options.meters.connectionsBroken++
+      if (this.#session.flow.isOverdue(nowMs)) this.#pathCheck ??= { attempts: 0, sinceMs: null, isBlackHole: false }
+    } else {
+      this.#options.meters.attemptsFailed++
+      this.#pathCheck &&= { attempts: this.#pathCheck.attempts, sinceMs: null, isBlackHole: false }
+    }
     this.#phase = 'none'
     this.#connection++
     this.#session.flow.detach()
