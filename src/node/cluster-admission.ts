@@ -1,5 +1,6 @@
-import type { Clock } from '../base/clock.ts'
+import { type Clock, within } from '../base/clock.ts'
 import { liveMembers } from '../cluster/member-metadata.ts'
+import { LISTEN_MS } from '../cluster/underlay/core/bootstrap.ts'
 import type { UnderlayPort } from '../cluster/underlay/index.ts'
 
 const POLL_MS = 10
@@ -15,6 +16,20 @@ const CONTACT_MS_MAX = 1_000
 const REGISTRATION_MS_MAX = 8_000
 /** Maximum time that a founder waits until it has written its cluster's metadata, which takes seconds on a busy machine. */
 const FOUNDING_MS_MAX = 30_000
+
+/** Maximum time that the start of a node without seeds waits while the node listens for an existing cluster. */
+const LISTENING_MS_MAX = 2 * LISTEN_MS
+
+/** Waits until a node without seeds has founded a cluster or rejoined its own, so that its first clients are served. */
+export async function waitWhileListening(underlay: UnderlayPort, clock: Clock): Promise<void> {
+  if (underlay.cluster !== null) return
+  let unwatch = () => {}
+  const decided = new Promise<void>((resolve) => {
+    unwatch = underlay.on(() => underlay.cluster !== null && resolve())
+  })
+  await within(clock, LISTENING_MS_MAX, decided)
+  unwatch()
+}
 
 /**
  * Waits until the cluster accepts or rejects a starting node. The cluster rejects a node that was decommissioned while

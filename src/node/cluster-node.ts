@@ -15,6 +15,7 @@ import { hasStopped, identityOf, metadataOf, parentOf, rpcAddressOf, workerName 
 import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
 import { tagsOf } from '../cluster/tags.ts'
+import { isAddress } from '../cluster/underlay/core/member.ts'
 import { type Address, UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
 import { addressOf, isWildcard } from '../cluster/underlay/shell/addresses.ts'
 import { STORAGE_DOWN, STORAGE_LOST } from '../cluster/underlay/shell/event-log.ts'
@@ -26,6 +27,7 @@ import { OverlayRegistry } from '../rpc/registry/overlay-registry.ts'
 import { EVERY_NODE } from '../rpc/services/client.ts'
 import { ServiceHub } from '../rpc/services/hub.ts'
 import { memberNameLogger } from '../telemetry/member-name-logger.ts'
+import { waitWhileListening } from './cluster-admission.ts'
 import { CLUSTER_FILE, type NodeContext } from './contract.ts'
 import { disconnectLostMembers, type NodeRpc, openRpc, syncPeersWithMembership } from './links.ts'
 
@@ -36,6 +38,8 @@ export interface ClusterSetup {
   random: Random
   /** Whether this node has any connections or stored user data. */
   hasUserData: () => boolean
+  /** Whether the range with the cluster's metadata has a quorum. */
+  hasQuorum: () => boolean
   /** Called when this node joins a cluster for the first time. */
   joined: () => void
   /**
@@ -100,7 +104,7 @@ export class ClusterNode {
   }
 
   /**
-   * Opens the gossip and RPC ports and contacts the seeds. It does not wait for a cluster to form: see {@link health}.
+   * Opens the gossip and RPC ports and contacts the seeds. It does not wait for other nodes: see {@link health}.
    */
   static async start(setup: ClusterSetup): Promise<ClusterNode> {
     const { config, context, clock: clusterClock, random, hasUserData } = setup
@@ -115,6 +119,7 @@ export class ClusterNode {
       return record === null ? null : identityOf(record).name
     }
     const log = memberNameLogger(context.log, nameOf)
+    let started: ClusterNode | undefined
     const underlay: UnderlayDriver = new UnderlayDriver({
       clusterName: cluster.name,
       host: cluster.host,
@@ -133,6 +138,10 @@ export class ClusterNode {
       statePath: join(context.dataPath, CLUSTER_FILE),
       metadata: metadataOf({ ...identity, rpc: null }),
       userData: hasUserData(),
+      facts: () => ({
+        hasQuorum: setup.hasQuorum(),
+        hasOtherNodes: started?.members().some(({ self, state }) => !self && state !== 'left') ?? true,
+      }),
       // This node has founded a cluster, but has now discovered an older one. Discard the new cluster so that the node
       // can join the older one, unless that would lose user data. Check for data now, because some may have arrived
       // since start-up.
@@ -170,7 +179,9 @@ export class ClusterNode {
         opened = { rpc, incarnation }
         return metadataOf({ ...identity, rpc: advertisedRpcAddress(config, rpc.port) })
       })
-      return new ClusterNode({ underlay, ...opened!, waiting: () => waiting }, setup)
+      if (cluster.seeds.length === 0 && foundersExpected(config) <= 1) await waitWhileListening(underlay, clock)
+      started = new ClusterNode({ underlay, ...opened!, waiting: () => waiting }, setup)
+      return started
     } catch (error) {
       opened?.rpc.close()
       await underlay.stop('pause')
@@ -284,6 +295,24 @@ export class ClusterNode {
     return this.underlay.cluster === null ? [{ part: 'cluster', message: this.#whyWaiting() }] : []
   }
 
+  /** The address of the older cluster that has recognized this node as its missing member, or null. */
+  get claimedBy(): string | null {
+    return this.underlay.saved.cluster?.claimed?.by ?? null
+  }
+
+  /** Reports the missing nodes that run as a second cluster. They do not make this node unready. */
+  strays(): HealthReason[] {
+    return this.underlay.strays.map(({ name, address }) => ({
+      part: 'members',
+      message: `Node ${name} at ${address} runs a second cluster, as after the loss of its data directory. To rejoin, back it up and restart it with an empty data directory`,
+    }))
+  }
+
+  /** Checks again whether this node has user data, without which it may join an older cluster. */
+  updateUserData(): void {
+    this.underlay.setUserData(this.#setup.hasUserData())
+  }
+
   /**
    * Reports the nodes whose wall clock differs from this node's by more than a minute. Clock skew alone does not make
    * this node unready.
@@ -322,15 +351,19 @@ export class ClusterNode {
     await this.underlay.stop(this.#isLeaving ? 'leave' : 'pause')
   }
 
-  /** Tells gossip to which nodes this one refers others, if it has no storage role. Call it when the members change. */
+  /** Passes the storage nodes to gossip, including those that it has forgotten. Call it when the members change. */
   updateStorageNodes(): void {
-    if (isStateful(this.#setup.config.node.roles)) return
     // A member whose roles are unknown may store data.
     const nodes = this.members().filter(
       ({ state, roles }) => state !== 'left' && (roles.length === 0 || isStateful(roles)),
     )
+    const inUse = new Set(this.members().flatMap(({ state, address }) => (state === 'alive' ? address : [])))
     this.underlay.setStorageNodes(
-      nodes.map(({ name, state, address }) => ({ name, address: state === 'dead' ? null : (address as Address) })),
+      nodes.map(({ name, state, address }) => ({
+        name,
+        address: state === 'dead' ? null : (address as Address),
+        missingAt: isAddress(address) && !inUse.has(address) ? (address as Address) : undefined,
+      })),
     )
   }
 

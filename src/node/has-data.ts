@@ -1,43 +1,73 @@
+import { COMMON_SECTION, TENANT_SECTION } from '../admin/tenants/records.ts'
+import { TRAFFIC_SECTION } from '../admin/traffic-rules/records.ts'
+import { FIRST_USER_MARKER } from '../auth/builtin/first-user.ts'
+import { BrokerError } from '../base/errors.ts'
+import { CONNECTORS_SECTION, decodeRecord } from '../connectors/manager/records.ts'
+import { isDeclared } from '../kv/catalog/kind.ts'
 import { DamageError } from '../kv/engine/damage.ts'
 import type { Bounds, Engine, Family } from '../kv/engine/engine.ts'
-import { settingBounds } from '../kv/meta/schema.ts'
+import { readRecord, settingBounds } from '../kv/meta/schema.ts'
 import { engineReader } from '../kv/range/boundary.ts'
-import { countKey, readNumber } from '../kv/records/schema.ts'
+import { readNumber, recordBounds, recordKey } from '../kv/records/schema.ts'
+import type { StoredKeySpace, StoredSection } from '../services/descriptor.ts'
 import { SERVICES } from '../services/index.ts'
 
 /**
- * The tables whose records count as user data, because an operator created them. Audit entries and internal markers do
- * not count.
+ * The tables whose records count as user data, because an operator created them. Audit entries, verifiers and internal
+ * markers do not count.
  */
 const TABLES = ['users', 'roles', 'tokens', 'bans'] as const
 
+/** The sections with user data that belong to no registered service. */
+const SECTIONS: readonly StoredSection[] = [
+  { name: CONNECTORS_SECTION, isConfigured: (value) => isDeclared(decodeRecord(value)) },
+  { name: TENANT_SECTION },
+  { name: COMMON_SECTION },
+  { name: TRAFFIC_SECTION },
+]
+
+/** Maximum records that one scan reads. More than these count as user data. */
+const SCANNED_MAX = 10_000
+
 /**
- * Whether this node stores any user data: a user, role, API token or ban, or data of a service. A node that has some
- * must not be wiped to join another cluster.
+ * Whether this node stores anything that its configuration would not create again. Such a node must not be wiped to join
+ * another cluster. Unreadable records count.
  */
 export function hasStoredData(engine: Engine): boolean {
   try {
-    return findsData(engine)
+    return (
+      hasRecords(engine) ||
+      [...SECTIONS, ...SERVICES.flatMap(({ sections = [] }) => sections)].some((each) => hasSettings(engine, each)) ||
+      SERVICES.some(({ keySpace }) => keySpace !== undefined && hasAny(engine, keySpace.name, {}, keySpace.isUserData))
+    )
   } catch (error) {
-    if (error instanceof DamageError) return true
+    if (error instanceof DamageError || error instanceof BrokerError) return true
     throw error
   }
 }
 
-function findsData(engine: Engine): boolean {
+function hasRecords(engine: Engine): boolean {
   const meta = engineReader(engine, 'cluster')
-  if (TABLES.some((table) => readNumber(meta, countKey(table)) > 0)) return true
-  return SERVICES.some(
-    ({ keySpace, sections = [] }) =>
-      (keySpace !== undefined && hasKey(engine, keySpace.name, { start: keySpace.userDataStart })) ||
-      sections.some(({ name, isDerived }) => !isDerived && hasKey(engine, 'cluster', settingBounds(name, ''))),
+  // The first user and its role have the version of the marker until they are changed.
+  const configured = readNumber(meta, recordKey(FIRST_USER_MARKER))
+  return TABLES.some((table) =>
+    hasAny(engine, 'cluster', recordBounds(table), (key) => readNumber(meta, key) !== configured),
   )
 }
 
-function hasKey(engine: Engine, family: Family, bounds: Bounds): boolean {
+function hasSettings(engine: Engine, { name, isConfigured }: StoredSection): boolean {
+  return hasAny(engine, 'cluster', settingBounds(name, ''), (key, value) => {
+    const record = readRecord(key, value)
+    return record.type !== 'setting' || !isConfigured?.(record.setting.value)
+  })
+}
+
+function hasAny(engine: Engine, family: Family, bounds: Bounds, isUserData: StoredKeySpace['isUserData']): boolean {
   const cursor = engine.cursor(family, bounds)
   try {
-    return cursor.next()
+    for (let scanned = 0; cursor.next(); scanned++)
+      if (scanned === SCANNED_MAX || (isUserData?.(cursor.key, cursor.value) ?? true)) return true
+    return false
   } finally {
     cursor.close()
   }

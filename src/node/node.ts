@@ -52,6 +52,7 @@ import { ticketSecrets } from './ticket-secrets.ts'
 import { assertTimeouts } from './timeouts.ts'
 import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { backupFreshness } from './wiring/backup.ts'
+import { followClaim } from './wiring/claim.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
 import { evictWhenSlow } from './wiring/maintenance.ts'
 import { explainRemoval, followRegistry, openReplacement } from './wiring/members.ts'
@@ -131,6 +132,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   let connections = () => 0
   let isOverloaded = () => false
   let ownConnections = () => 0
+  let hasQuorum = () => false
   const filesMax = openFilesMax()
   let open: (ranges: RangeNode) => void = () => {}
   const opened = new Promise<RangeNode>((resolve) => (open = resolve))
@@ -141,6 +143,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
     clock,
     random: systemRandom,
     hasUserData: () => connections() > 0 || hasStoredData(engine),
+    hasQuorum: () => hasQuorum(),
     joined: () => {
       if (context.worker === undefined) succession.save({ twins: [], requested: null })
     },
@@ -182,28 +185,18 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
   // after the first synced write, which deletes the affected replicas.
   if (lossy) void ranges.store.flushed().then(settled)
   open(ranges)
+  hasQuorum = () => ranges.readiness.hasQuorum('cluster')
   const base = { config, cluster, ranges, services, plugins, clock, log }
   const { pool: workers, handoff, retired } = openWorkers(base, context, lossy, repair)
   const serving = { ...base, workers }
+  const unfollowClaim = followClaim(serving)
+  stops.push(async () => unfollowClaim())
   const audit = openAudit(serving)
   stops.push(() => audit.stop(budget.msFor('records')))
   const connectors = openConnectors(serving)
   stops.push(() => connectors.close(budget.msFor('records')))
   // Connectors run only in a node's main process. A worker process just adds messages to their queues.
-  const configured = context.worker === undefined ? followConfiguration(serving, connectors) : null
-  if (configured !== null) {
-    const { configurations, pending } = configured
-    stops.push(async () => pending.stop())
-    connectors.manager.start()
-    for (const each of configurations) each.apply(config, context.configSource?.initial.ambiguous)
-    // The listeners open afterwards, so that no early publish or login is refused while there is a quorum.
-    await Promise.all([
-      ...configurations.map((each) => each.applied(CONFIGURED_MS_MAX)),
-      createFirstUser(core, stops),
-      startPrefixCheck(serving, stops, CONFIGURED_MS_MAX),
-    ])
-    pending.enforce()
-  }
+  const configured = context.worker === undefined ? await applyConfiguration(core, serving, connectors, stops) : null
 
   await startVerifiers(core, stops, budget)
   const { balancer, routes: trafficRoutes } = openTraffic(serving)
@@ -331,6 +324,29 @@ async function serve(
     : null
   const reloading = { reload: () => reloader.reload(), configuration: () => reloader.current }
   return { listeners, health, metrics, messagePath, admitted, left, stop, worker, ...reloading }
+}
+
+/** Stores what the configuration file defines in the cluster. */
+async function applyConfiguration(
+  core: NodeCore,
+  serving: Omit<NodeParts, 'mqtt'>,
+  connectors: NodeConnectors,
+  stops: Assembly['stops'],
+): Promise<FollowedConfiguration> {
+  const { config, context } = core
+  const configured = followConfiguration(serving, connectors)
+  const { configurations, pending } = configured
+  stops.push(async () => pending.stop())
+  connectors.manager.start()
+  for (const each of configurations) each.apply(config, context.configSource?.initial.ambiguous)
+  // The listeners open afterwards, so that no early publish or login is refused while there is a quorum.
+  await Promise.all([
+    ...configurations.map((each) => each.applied(CONFIGURED_MS_MAX)),
+    createFirstUser(core, stops),
+    startPrefixCheck(serving, stops, CONFIGURED_MS_MAX),
+  ])
+  pending.enforce()
+  return configured
 }
 
 /** Puts the engine that replaces the damaged records of a last copy between the store and the disk. */
@@ -530,13 +546,15 @@ function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repai
   const all = [
     ...repairs.filter(({ part }) => part !== STANDBY_PART),
     ...cluster.clocks(),
+    ...cluster.strays(),
     ...waiting,
     ...reasons,
     ...(workers?.health() ?? []),
   ]
   all.push(...services.parts.barriers.health())
   all.push(...cluster.rpcAccess.health(), ...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
-  if (!ranges.balanceController.draining) return healthFrom(ready && waiting.length === 0 && !workers?.starting, all)
+  if (!ranges.balanceController.draining)
+    return healthFrom(ready && waiting.length === 0 && cluster.claimedBy === null && !workers?.starting, all)
   const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }
   return { ...healthFrom(false, [drained, ...all]), draining: true }
 }

@@ -60,16 +60,16 @@ export interface StoredKeySpace {
   restore?(mend: Mend): void
   /** With `deferring`: rewrites an encoded batch of commands, so that it is safe to apply after a lost log entry. */
   afterLostEntry?(batch: Uint8Array): Uint8Array
-  /** The lowest key that holds user data. By default, all keys do. */
-  userDataStart?: Uint8Array
+  /** Whether a record is user data, and not just bookkeeping or implied by a definition. By default, all are. */
+  isUserData?(key: Uint8Array, value: Uint8Array): boolean
   /** The state machine, if it defers its writes. `check` then applies the Raft log before it verifies a range. */
   deferring?: ErasedCoprocessor
 }
 
 export interface StoredSection {
   name: string
-  /** True if the nodes rebuild the section from their configuration files, so that it does not count as user data. */
-  isDerived?: true
+  /** Whether a configuration file has created a setting, so that it does not count as user data. */
+  isConfigured?(value: Uint8Array): boolean
   /** True if a setting can restrict its tenant's clients. They are then banned if damage destroys its last copy. */
   restricts?: true
   /** Throws if a setting is damaged. `check` reports the message of the error. */

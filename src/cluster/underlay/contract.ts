@@ -4,6 +4,7 @@ import type { Clock, Random } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type {
+  ClusterFacts,
   ClusterIdentity,
   MemberRecord,
   Metadata,
@@ -98,6 +99,8 @@ export interface UnderlayDriverOptions {
    * alone, in order to join an older one.
    */
   userData: boolean
+  /** Read when two clusters meet, to decide whether one of them is a member of the other that has lost its disk. */
+  facts?: () => ClusterFacts
   /**
    * Called when this node has formed a cluster on its own, and then discovers an older one. Deletes the node's own
    * cluster, so that it can join the older one. If the node holds user data, it deletes nothing and resolves with

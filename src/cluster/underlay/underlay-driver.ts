@@ -55,6 +55,7 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
       const run: UnderlayRun = {
         address: await resolver.first(),
         ephemeralPort: this.#options.port === 0,
+        exposed: !isLoopback(ip),
         metadata,
         connect: (handlers) => {
           this.#transport = new Transport({ clock, counters: this.#counters, sockets, keyring, handlers })

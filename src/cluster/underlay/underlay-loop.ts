@@ -15,6 +15,7 @@ import {
   type Persistent,
   type Ready,
   type StorageNode,
+  type StrayNode,
   type SwimOptions,
   Underlay,
   type UnderlayMember,
@@ -40,6 +41,7 @@ export type UnderlayLoopOptions = Pick<
   | 'expect'
   | 'profile'
   | 'userData'
+  | 'facts'
   | 'statePath'
   | 'dissolve'
   | 'fatal'
@@ -60,6 +62,8 @@ export interface UnderlayRun {
   address: Address
   /** True if the operating system chose the port of `address`. */
   ephemeralPort: boolean
+  /** True if other hosts can reach the gossip port. Default false. */
+  exposed?: boolean | undefined
   metadata: Metadata
   /** Creates the gossip transport, which must pass every packet that it receives to `handlers`. */
   connect(handlers: TransportHandlers): GossipTransport
@@ -206,7 +210,7 @@ export class UnderlayLoop implements UnderlayPort {
     this.step({ type: 'update', metadata })
   }
 
-  /** Sets the storage nodes to which this node, if it has no storage role, refers nodes that want to join. */
+  /** Sets the storage nodes. This node contacts the missing ones and, without a storage role, refers joiners to the others. */
   setStorageNodes(nodes: readonly StorageNode[]): void {
     this.step({ type: 'storage-nodes', nodes })
   }
@@ -214,6 +218,15 @@ export class UnderlayLoop implements UnderlayPort {
   /** True if this node has no storage role, and all storage nodes have come back without their data. */
   get isStorageLost(): boolean {
     return this.#running?.core.isStorageLost(this.#options.clock.monotonic()) ?? false
+  }
+
+  /** The missing storage nodes that run as a second cluster. */
+  get strays(): StrayNode[] {
+    return this.#running?.core.strays(this.#options.clock.monotonic()) ?? []
+  }
+
+  setUserData(present: boolean): void {
+    this.step({ type: 'user-data', present })
   }
 
   probeNext(host: NodeId): void {
@@ -233,7 +246,7 @@ export class UnderlayLoop implements UnderlayPort {
     return this.#running?.core ?? null
   }
 
-  #makeCore({ address, ephemeralPort, metadata, freshClusterId }: UnderlayRun): Underlay {
+  #makeCore({ address, ephemeralPort, exposed, metadata, freshClusterId }: UnderlayRun): Underlay {
     const { clock, random, clusterName, hostId, seeds, expect, profile, userData } = this.#options
     const { incarnation, cluster, peers } = this.#saved!
     return new Underlay(
@@ -246,6 +259,8 @@ export class UnderlayLoop implements UnderlayPort {
         startedMs: clock.now(),
         address,
         ephemeralPort,
+        exposed,
+        facts: this.#options.facts,
         metadata,
         seeded: seeds.length > 0,
         expect,

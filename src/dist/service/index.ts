@@ -2,9 +2,16 @@ import type { MetricSink } from '../../base/metrics.ts'
 import type { ServiceDescriptor } from '../../services/descriptor.ts'
 import type { DistService } from '../index.ts'
 import { nameRoute, reconcileRoutes } from '../store/reconcile.ts'
+import { readRoute } from '../store/schema.ts'
 
 export const distService = {
-  keySpace: { name: 'dist', nameRecord: nameRoute, reconcile: reconcileRoutes },
+  keySpace: {
+    name: 'dist',
+    nameRecord: nameRoute,
+    reconcile: reconcileRoutes,
+    // Every other route is implied by a connection, a session or a definition.
+    isUserData: (key, value) => readRoute(key, value).receiver.kind === 'plugin',
+  },
   open: ({ dist }) => ({ collect: (sink) => collect(sink, dist) }),
 } satisfies ServiceDescriptor
 

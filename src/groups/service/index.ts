@@ -1,5 +1,6 @@
 import { DeadLetterAdmin } from '../../admin/queues/dead-letter-admin.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { isDeclared } from '../../kv/catalog/kind.ts'
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../../services/descriptor.ts'
 import { GroupCatalog } from '../catalog.ts'
 import { configuredGroups } from '../configured.ts'
@@ -10,7 +11,7 @@ import { groupRoutes } from './routes.ts'
 import { GroupViews } from './views.ts'
 
 export const groupsService = {
-  sections: [{ name: GROUP_KIND.section, verify }],
+  sections: [{ name: GROUP_KIND.section, verify, isConfigured: (value) => isDeclared(GROUP_KIND.decode(value)) }],
   backup: GROUP_BACKUP,
   mend: { before: restoreDefinitions, after: restoreQueues },
   open(context) {

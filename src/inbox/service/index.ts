@@ -5,6 +5,7 @@ import { reconcileInboxes } from '../reconcile/inbox.ts'
 import { nameInboxRecord } from '../reconcile/names.ts'
 import { restoreInboxes, withoutAcknowledgements } from '../reconcile/restore.ts'
 import { inboxCoprocessor } from '../store/coprocessor.ts'
+import { isSessionOrMessageKey } from '../store/schema.ts'
 import { INBOX_SALVAGE } from './salvage.ts'
 
 export const inboxService = {
@@ -15,8 +16,7 @@ export const inboxService = {
     afterLostEntry: withoutAcknowledgements,
     reconcile: reconcileInboxes,
     restore: restoreInboxes,
-    // Lower keys hold node records and session deadlines.
-    userDataStart: Uint8Array.of(1),
+    isUserData: isSessionOrMessageKey,
     deferring: inboxCoprocessor,
   },
   open: ({ inbox, ledIds }) => ({ collect: (sink) => collect(sink, inbox.stats(ledIds('inbox'))) }),

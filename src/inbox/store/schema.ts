@@ -178,6 +178,14 @@ export function isEntryKey(key: Uint8Array, start: Uint8Array): boolean {
   return key[start.length] === KIND_PARTS && key[start.length + 9] === PART_ENTRY
 }
 
+/** Whether a key belongs to a client's session, or to a message in the queue of a group or connector. */
+export function isSessionOrMessageKey(key: Uint8Array): boolean {
+  const start = startOf(key)
+  if (start === null || key[start.length] === KIND_INDEX) return false
+  if (!isGroupStart(start) && !isConnectorStart(start)) return true
+  return isEntryKey(key, start) || (key[start.length] === KIND_PARTS && key[start.length + 9] === PART_DEAD)
+}
+
 export function sequenceKey(partStart: Uint8Array, sequence: number): Buffer {
   const key = Buffer.allocUnsafe(partStart.length + 8)
   key.set(partStart)

@@ -43,3 +43,8 @@ export function keyOf({ tenant, name }: Named): string {
 export function titleOf({ noun }: { noun: string }): string {
   return noun[0]!.toUpperCase() + noun.slice(1)
 }
+
+/** Whether a node's configuration file defines a record. False for an unreadable one. */
+export function isDeclared(record: Pick<CatalogEntry, 'declaredBy'> | null): boolean {
+  return record !== null && record.declaredBy.length > 0
+}

@@ -60,11 +60,11 @@ export class Exclusions {
   }
 
   /**
-   * A number that changes when the bans change, the metadata arrives or a listener's CAs or CRLs change. Open connections must
+   * A number that changes when the bans or barriers change, the metadata arrives or a listener's CAs or CRLs change. Open connections must
    * then be checked again.
    */
   get generation(): number {
-    let generation = (this.#bans?.generation ?? 0) + (this.#metadata.missing ? 0 : 1)
+    let generation = (this.#bans?.generation ?? 0) + (this.#barriers?.revision ?? 0) + (this.#metadata.missing ? 0 : 1)
     for (const { trust } of this.#listeners.values()) generation += trust!.generation
     return generation
   }
@@ -112,6 +112,7 @@ export class Exclusions {
    * @param identity null before authentication, when the tenant and the user are unknown
    */
   check({ clientId, socket }: Connecting, identity: Identity | null): Refusal | null {
+    if (this.#barriers?.ofClient(null)?.kind === 'cluster') return this.barred(null)
     const { certificate, remoteAddress: address } = socket
     const distrust =
       certificate && this.#listeners.get(socket.listener)?.trust?.check(certificate, identity?.tenant ?? null)

@@ -6,7 +6,8 @@ const KINDS = ['restore', 'configuration'] as const
 
 /** A temporary refusal of work that would miss data or definitions which are not in place yet. It is plain data. */
 export interface Barrier {
-  kind: (typeof KINDS)[number]
+  /** A `cluster` barrier takes the whole node out of service, and also ends the open connections. */
+  kind: (typeof KINDS)[number] | 'cluster'
   /** The tenants that it applies to, or all but some. */
   tenants: readonly string[] | { except: readonly string[] }
   /** The topic filters of the publishes that it refuses, or null for every topic. */

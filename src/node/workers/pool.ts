@@ -86,7 +86,8 @@ export class WorkerPool {
   readonly #damaged = new Set<number>()
   readonly #options: WorkerPoolOptions
   #config: Config
-  #barriers: DefinitionBarriers | null = null
+  #barriers: DefinitionBarriers = { barriers: [], revision: 0 }
+  #nodeBarriers: DefinitionBarriers['barriers'] = []
   readonly #credits = new Map<string, AcceptCredit>()
   /**
    * Client connections that were accepted during startup and are held until the worker processes have started. Null
@@ -175,7 +176,18 @@ export class WorkerPool {
 
   setBarriers(update: DefinitionBarriers): void {
     this.#barriers = update
-    for (const process of this.processes) process.send({ type: 'barriers', update })
+    for (const process of this.processes) this.#sendBarriers(process)
+  }
+
+  /** Sets the barriers that apply in addition to those of pending definitions. */
+  setNodeBarriers(barriers: DefinitionBarriers['barriers']): void {
+    this.#nodeBarriers = barriers
+    this.setBarriers(this.#barriers)
+  }
+
+  #sendBarriers(process: WorkerProcess): void {
+    const { barriers, revision } = this.#barriers
+    process.send({ type: 'barriers', update: { barriers: [...this.#nodeBarriers, ...barriers], revision } })
   }
 
   /**
@@ -284,7 +296,7 @@ export class WorkerPool {
         duplicated: (listener, handle) => this.#credits.get(listener)!.listener.socket.addSpare(handle),
         exited: (cause, unsent) => this.#onExit(worker, cause, unsent),
       })
-      if (this.#barriers !== null) worker.process.send({ type: 'barriers', update: this.#barriers })
+      this.#sendBarriers(worker.process)
       log.info({ worker: index, pid: worker.process.pid }, 'Worker process started')
     } catch (error) {
       this.#onExit(worker, (error as Error).message, [])

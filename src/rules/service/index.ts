@@ -19,7 +19,7 @@ import { RulesStep, ruleHost } from './step.ts'
 export const rulesService = {
   sections: [
     { name: RULES_SECTION, restricts: true, verify: checkList },
-    { name: CONFIGURED_SECTION, verify: checkList, isDerived: true },
+    { name: CONFIGURED_SECTION, verify: checkList, isConfigured: () => true },
   ],
   backup: RULES_BACKUP,
   open({ ranges, node, settings, retain, ledIds, clock, random, log }) {

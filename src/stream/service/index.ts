@@ -1,7 +1,9 @@
+import { isDeclared } from '../../kv/catalog/kind.ts'
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../../services/descriptor.ts'
-import { STREAMS_SECTION } from '../catalog/records.ts'
+import { decodeRecord, STREAMS_SECTION } from '../catalog/records.ts'
 import { StreamService } from '../node.ts'
 import { nameStreamRecord, reconcileStreams } from '../store/reconcile.ts'
+import { AREA, parseKey } from '../store/schema.ts'
 import { StreamAdmin } from './admin.ts'
 import { STREAM_BACKUP } from './backup.ts'
 import { FieldQueries } from './field-queries.ts'
@@ -21,8 +23,9 @@ export const streamService = {
     salvage: STREAM_SALVAGE,
     reconcile: reconcileStreams,
     restore: restoreStreams,
+    isUserData: (key) => parseKey(key).rest[0] === AREA.segments,
   },
-  sections: [{ name: STREAMS_SECTION }],
+  sections: [{ name: STREAMS_SECTION, isConfigured: (value) => isDeclared(decodeRecord(value)) }],
   backup: STREAM_BACKUP,
   open(context) {
     const { ranges, ledIds, inbox, clock, log } = context

@@ -136,6 +136,8 @@ function show(event: ClusterBootstrap['events'][number]): string {
       return `refuses ${event.clusterId} of ${place(event.address)}`
     case 'ignored-cluster':
       return `ignores ${place(event.address)}`
+    case 'claimed':
+      return `is claimed by ${place(event.address)}`
     case 'storage-lost':
       return 'has lost its storage'
     case 'duplicate-id':

@@ -5,7 +5,7 @@ import type { NodeId } from '../../../base/ids.ts'
 import type { BootstrapEvent } from './effects.ts'
 import type { Address, ClusterId } from './member.ts'
 import { type Header, type Hello, KNOWN_MAX } from './message.ts'
-import { hashName, type StorageNode, StorageWatch } from './storage-watch.ts'
+import { hashName, type StorageNode, StorageWatch, type StrayNode } from './storage-watch.ts'
 
 /** Identifies the cluster that a node belongs to. Stored in the data directory. */
 export interface ClusterIdentity {
@@ -16,6 +16,18 @@ export interface ClusterIdentity {
   readonly lonely: boolean
   /** True if this node founded the cluster and has not finished initializing it. */
   readonly founding: boolean
+  /**
+   * Set once an older cluster, at the address `by`, has recognized this node as its missing member. The node then serves
+   * no clients, until it joins that cluster or starts with another name.
+   */
+  readonly claimed?: { readonly by: Address; readonly name: string } | undefined
+}
+
+/** What the layers above gossip know about this node's cluster. */
+export interface ClusterFacts {
+  hasQuorum: boolean
+  /** Whether any other node is a member, up or down. Workers do not count. */
+  hasOtherNodes: boolean
 }
 
 /** What cluster formation needs to know about a node's roles. */
@@ -31,6 +43,10 @@ export interface BootstrapOptions {
   address: Address
   /** True if the operating system chose the gossip port (`cluster.port` is 0). */
   ephemeralPort: boolean
+  /** True if other hosts can reach the gossip port. Default false. */
+  exposed?: boolean | undefined
+  /** Read when two clusters meet. Without it, this node makes and accepts no claim. */
+  facts?: (() => ClusterFacts) | undefined
   /** Whether any seed address is configured. */
   seeded: boolean
   /**
@@ -103,7 +119,7 @@ export const DISCOVERY_TTL_MS = 5_000
  * process was paused.
  */
 export const ECHO_MS = 3_000
-/** How long a node whose only seed is itself listens for an existing cluster before it founds one. */
+/** How long a node that may found a cluster alone listens for an existing cluster before it founds one. */
 export const LISTEN_MS = 3_000
 const DUPLICATE_CONFIRM_MS = 1_000
 const WAITING_EVENT_MS = 10_000
@@ -116,7 +132,8 @@ const REPLY_INTERVAL_MS = 500
  * The state machine for cluster formation. It decides which node founds a cluster, and what happens when two clusters
  * meet.
  *
- * - A node without seeds founds a cluster immediately. A node whose only seed is itself listens for 3 s first.
+ * - A node without seeds, or whose only seed is itself, founds a cluster. It may be a member that has lost its disk, so it
+ *   listens for 3 s first. Without seeds, it skips that on loopback or on an ephemeral port.
  * - With the option `expect` set to N, a cluster forms when N nodes without a cluster all see each other.
  *   The founder is the node with the lowest id among those that have `expect` set.
  * - A node with other seeds and no `expect` waits, and reports that it is waiting.
@@ -128,6 +145,8 @@ const REPLY_INTERVAL_MS = 500
  *   no cluster while it replies, unless it reports that the storage is lost. It then counts towards `expect`.
  * - A cluster is fresh if it has no user data and never had a second node. When a fresh cluster meets an older or a
  *   non-fresh one, its node wipes it and joins the other. Any other two clusters refuse to merge.
+ * - A cluster with a quorum claims a node that has the name and address of a missing storage node. That node accepts the
+ *   claim if it is alone in a younger cluster: see {@link ClusterIdentity.claimed}.
  *
  * If N is the total number of nodes, two nodes can never both found a cluster. All N nodes must name the founder as
  * their choice, in replies to its recent discovery messages, and no node chooses an id higher than its own.
@@ -174,7 +193,9 @@ export class ClusterBootstrap {
     assert(options.expect >= 0, 'cluster.expect must not be negative')
     this.#options = { ...options, expect: options.expect > 1 ? options.expect : 0 }
     this.#startMs = now
-    this.#cluster = options.cluster
+    const { cluster } = options
+    const isRenamed = cluster?.claimed !== undefined && cluster.claimed.name !== this.#name()
+    this.#cluster = isRenamed ? { ...cluster, claimed: undefined } : cluster
     this.#address = options.address
     this.#userData = options.userData
     this.#listeningSinceMs = now
@@ -206,6 +227,10 @@ export class ClusterBootstrap {
   /** True if this member has no storage role, and all storage nodes have come back without their data. */
   isStorageLost(now: number): boolean {
     return this.#refers() && this.#storage.isLost(now)
+  }
+
+  strays(now: number): StrayNode[] {
+    return this.#storage.strays(now)
   }
 
   deadlineMs(): number {
@@ -263,6 +288,9 @@ export class ClusterBootstrap {
   #discover(now: number): void {
     for (const nodes of [this.#discoveredNodes, this.#referrers])
       for (const [id, { lastSeenMs }] of nodes) if (now - lastSeenMs > DISCOVERY_TTL_MS) nodes.delete(id)
+    // A stalled process has not listened: packets may be unread, because timers run first.
+    if (now - this.#helloAtMs > HELLO_MS)
+      this.#listeningSinceMs += now - Math.max(this.#helloAtMs, this.#listeningSinceMs)
     if (this.#mayFormAlone(now) || this.#mayFormTogether(now)) return this.#found(now)
     if (now < this.#helloAtMs) return
     this.#helloAtMs = now + HELLO_MS
@@ -291,10 +319,13 @@ export class ClusterBootstrap {
   }
 
   #mayFormAlone(now: number): boolean {
-    const { seeded, expect } = this.#options
+    const { seeded, expect, exposed, ephemeralPort } = this.#options
     if (expect > 0) return false
-    if (!seeded) return true
-    if (!this.#onlySeedIsSelf() || this.#mayStorageReturn()) {
+    if (!seeded && (!exposed || ephemeralPort)) return true
+    const mustWait = seeded
+      ? !this.#onlySeedIsSelf() || this.#mayStorageReturn()
+      : [...this.#referrers.values()].some(({ hello }) => hello.known.length > 0)
+    if (mustWait) {
       this.#listeningSinceMs = now
       return false
     }
@@ -363,6 +394,8 @@ export class ClusterBootstrap {
    */
   #onProbe(from: Address, sender: NodeId, now: number): void {
     const { seeded, ephemeralPort } = this.#options
+    // The cluster exists, even if its replies get lost.
+    if (!seeded && this.#referrers.size === 0) this.#listeningSinceMs = now
     const mayJoin = this.#cluster === null || this.#fresh()
     // On an ephemeral port, a node without seeds meets the other cluster only if it is one of the sender's seeds.
     if (!seeded || !mayJoin) return this.#sendHello(from, ephemeralPort ? 'none' : 'wanted', now)
@@ -389,8 +422,10 @@ export class ClusterBootstrap {
       if (this.isStorageLost(now)) this.#report('lost', { type: 'storage-lost' }, now)
     }
     if (cluster !== null && cluster.id !== this.#cluster.id) {
+      const isSeed = this.#seeds.includes(from) || this.#seeds.includes(hello.address)
+      this.#storage.onOtherCluster(from, hello, isSeed, now)
       this.#onOtherCluster(cluster, hello, now)
-      wantsReply ||= this.#seeds.includes(from) || this.#seeds.includes(hello.address)
+      wantsReply ||= isSeed
     }
     if (!wantsReply) return
     if (!hello.onlyIfSeed) this.#sendHello(from, 'none', now)
@@ -445,6 +480,15 @@ export class ClusterBootstrap {
     const own = this.#cluster!
     if (this.#dissolving !== null) return
     const older = other.formedAtMs < own.formedAtMs || (other.formedAtMs === own.formedAtMs && other.id < own.id)
+    if (
+      hello.claimsRecipient &&
+      older &&
+      own.claimed === undefined &&
+      this.#options.facts?.().hasOtherNodes === false
+    ) {
+      this.#cluster = { ...own, claimed: { by: hello.address, name: this.#name() } }
+      this.events.push({ type: 'claimed', address: hello.address })
+    }
     if (this.#fresh() && (!hello.fresh || older) && hello.referral === undefined) {
       this.#dissolving = { into: other, contact: hello.address }
       this.events.push({ type: 'dissolve', clusterId: own.id, into: other.id, contact: hello.address })
@@ -512,12 +556,19 @@ export class ClusterBootstrap {
     const { profile } = this.#options
     if (reply === 'only-if-seed') hello.onlyIfSeed = true
     if (profile?.kind === 'storage') hello.nameHash = hashName(profile.name)
+    if (this.strays(now).some(({ address }) => address === to) && this.#options.facts?.().hasQuorum)
+      hello.claimsRecipient = true
     if (this.#refers()) {
       hello.referral = this.#storage.isLost(now) ? 'storage-lost' : 'storage'
       hello.known = this.#storage.liveAddresses().slice(0, KNOWN_MAX)
       hello.sees = this.#storage.count
     }
     return hello
+  }
+
+  #name(): string {
+    const { profile } = this.#options
+    return profile?.kind === 'storage' ? profile.name : ''
   }
 
   #refers(): boolean {
@@ -550,7 +601,8 @@ export class ClusterBootstrap {
     const isStorageDown = [...this.#referrers.values()].some(
       ({ hello }) => hello.referral === 'storage' && hello.known.length === 0,
     )
-    const otherwise = expect > 1 ? 'expecting' : this.#onlySeedIsSelf() ? 'listening' : 'seeds-silent'
+    const otherwise =
+      expect > 1 ? 'expecting' : !this.#options.seeded || this.#onlySeedIsSelf() ? 'listening' : 'seeds-silent'
     const reason = isStorageDown ? 'storage-down' : otherwise
     const last = this.#lastWaitingEvent
     if (last !== null && last.reason === reason && last.sees === sees && now - last.atMs < WAITING_EVENT_MS) return

@@ -123,6 +123,8 @@ export type BootstrapEvent =
   | { type: 'ignored-cluster'; address: Address }
   /** All storage nodes of this node's cluster have come back without their data. Repeated once a minute. */
   | { type: 'storage-lost' }
+  /** An older cluster has recognized this node as its missing member. See `ClusterIdentity.claimed`. */
+  | { type: 'claimed'; address: Address }
   /** This node founded the cluster. */
   | { type: 'formed'; clusterId: ClusterId; formedAtMs: number }
   /** This node joined an existing cluster. */

@@ -139,6 +139,8 @@ export interface Hello {
   referral?: 'storage' | 'storage-lost'
   /** A hash of the name of a sender that has a storage role. */
   nameHash?: number
+  /** The sender's cluster has a quorum, and misses a storage node with the recipient's name and address. */
+  claimsRecipient?: true
 }
 
 /** Opaque bytes that SWIM carries for the state replication layer above it (the overlay). */

@@ -53,9 +53,9 @@ export interface SwimOptions {
    * it in larger clusters.
    */
   pushPullIntervalMs: number
-  /** Interval between pings to each dead member, and to each seed that is not a live member. */
+  /** Interval between pings to each dead member, and between checks for an absent seed. */
   deadProbeIntervalMs: number
-  /** Interval between pings to seeds and remembered peers while no other member is alive. */
+  /** Interval between pings to absent seeds and storage nodes, and to remembered peers while no other member is alive. */
   aloneProbeIntervalMs: number
   /** How long members that are dead or have left stay in the member list. */
   deadKeepMs: number

@@ -54,6 +54,10 @@ export class Outbox {
     if (packed.length > 0) this.#push(to, packed)
   }
 
+  sendWithoutGossip(to: Address, message: Message): void {
+    this.#push(to, [encodeMessage(message)])
+  }
+
   /** Sends a datagram that holds only gossip. Returns false if there is none to send. */
   sendGossip(to: Address): boolean {
     const packed = this.#gossip.take(this.#bytesMax - this.#header.length, this.retransmits)

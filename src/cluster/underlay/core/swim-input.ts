@@ -19,6 +19,6 @@ export type SwimInput =
    * pinged whenever it is not a live member. `peers` are the members remembered from before a restart, and are pinged
    * only while this node knows no other live member.
    */
-  | { type: 'contacts'; seeds: readonly Address[]; peers: readonly Address[] }
+  | { type: 'contacts'; seeds: readonly Address[]; peers: readonly Address[]; missing?: readonly Address[] }
   /** Starts a full state exchange (push/pull) with this address. */
   | { type: 'visit'; address: Address }

@@ -65,6 +65,7 @@ export class Swim {
   readonly #pushPulledAtMs = new Map<Address, number>()
   #seeds: readonly Address[] = []
   #peers: readonly Address[] = []
+  #missing: readonly Address[] = []
   #gossipAtMs: number
   #pushPullAtMs: number
   #contactAtMs: number
@@ -157,7 +158,8 @@ export class Swim {
       case 'contacts':
         this.#seeds = input.seeds.slice(0, CONTACTS_MAX)
         this.#peers = input.peers.slice(0, CONTACTS_MAX)
-        if (this.alone) this.#contactAtMs = now
+        this.#missing = input.missing?.slice(0, CONTACTS_MAX) ?? []
+        if (this.alone || this.#missing.length > 0) this.#contactAtMs = now
         break
       case 'visit':
         this.#pushPullThrottled(input.address, now)
@@ -258,15 +260,25 @@ export class Swim {
     this.outbox.send(address, { type: 'ping', seq: 0, target: member.id }, accusation)
   }
 
-  /** Pings the seeds and remembered peers. A reply from an unknown node starts a push/pull with it. */
+  /**
+   * Pings the absent seeds, storage nodes and remembered peers. A reply from an unknown node starts a push/pull with it.
+   * A node that has lost its disk must receive such a ping before it founds a cluster.
+   */
   #contact(now: number): void {
     const { options } = this.#context
-    this.#contactAtMs = now + (this.alone ? options.aloneProbeIntervalMs : options.deadProbeIntervalMs)
+    const absent = [...this.#seeds, ...(this.alone ? this.#peers : [])].filter(
+      (address) => !this.#table.isAddressOfLive(address),
+    )
+    const addresses = new Set([...absent, ...this.#missing])
+    addresses.delete(this.own.record.address)
+    this.#contactAtMs =
+      now + (this.alone || addresses.size > 0 ? options.aloneProbeIntervalMs : options.deadProbeIntervalMs)
     if (this.#leaving !== 'no') return
-    const addresses = new Set(this.alone ? [...this.#seeds, ...this.#peers] : this.#seeds)
+    const ping = { type: 'ping', seq: 0, target: '' } as const
     for (const address of addresses) {
-      if (address === this.own.record.address || this.#table.isAddressOfLive(address)) continue
-      this.outbox.send(address, { type: 'ping', seq: 0, target: '' })
+      // An update is gossiped a limited number of times, which the live members need.
+      if (this.alone) this.outbox.send(address, ping)
+      else this.outbox.sendWithoutGossip(address, ping)
     }
   }
 

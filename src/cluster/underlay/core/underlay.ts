@@ -21,7 +21,7 @@ import {
 import { viewOf } from './member-table.ts'
 import type { Packet } from './message.ts'
 import { checkSwimOptions, type SwimOptions } from './options.ts'
-import type { StorageNode } from './storage-watch.ts'
+import type { StorageNode, StrayNode } from './storage-watch.ts'
 import { Swim } from './swim.ts'
 import type { SwimInput } from './swim-input.ts'
 import { decodePacket, encodeHeader, encodeMessage, FRAME_BYTES_MAX, joinPacket } from './wire.ts'
@@ -120,6 +120,8 @@ export class Underlay {
   #answers: ExchangeResponse[] = []
   #seeds: readonly Address[] = []
   #peers: readonly Address[]
+  /** The last addresses of the storage nodes that are suspect or down. They outlast the member table's entries. */
+  #missing: readonly Address[] = []
   #lookupAtMs: number
   #persisted: Persistent
   #peersChanged = false
@@ -201,6 +203,10 @@ export class Underlay {
     return this.#forming.isStorageLost(now)
   }
 
+  strays(now: number): StrayNode[] {
+    return this.#forming.strays(now)
+  }
+
   /** Returns when the next tick is due, or Infinity if none is needed. */
   deadlineMs(): number {
     if (this.silent) return Number.POSITIVE_INFINITY
@@ -226,10 +232,13 @@ export class Underlay {
       case 'seeds':
         this.#seeds = input.addresses.slice(0, PEERS_MAX)
         this.#form({ type: 'seeds', addresses: this.#seeds, complete: input.complete }, now)
-        this.#step({ type: 'contacts', seeds: this.#seeds, peers: this.#peers }, now)
+        this.#updateContacts(now)
+        break
+      case 'storage-nodes':
+        this.#form(input, now)
+        this.#updateMissing(input.nodes, now)
         break
       case 'user-data':
-      case 'storage-nodes':
       case 'founded':
         this.#form(input, now)
         break
@@ -347,6 +356,17 @@ export class Underlay {
     this.#swim?.step(input, now)
   }
 
+  #updateMissing(nodes: readonly StorageNode[], now: number): void {
+    const missing = nodes.flatMap(({ missingAt }) => missingAt ?? [])
+    if (this.#options.profile?.kind === 'worker' || missing.join() === this.#missing.join()) return
+    this.#missing = missing
+    this.#updateContacts(now)
+  }
+
+  #updateContacts(now: number): void {
+    this.#step({ type: 'contacts', seeds: this.#seeds, peers: this.#peers, missing: this.#missing }, now)
+  }
+
   #collectForming(now: number): void {
     const { events } = this.#forming
     for (let event = events.shift(); event !== undefined; event = events.shift()) {
@@ -374,7 +394,7 @@ export class Underlay {
     const { swim: options, random, clusterName } = this.#options
     const clusterId = this.#forming.cluster!.id
     this.#swim = new Swim({ options, random, counters: this.counters, clusterName, clusterId, self: this.#record }, now)
-    this.#swim.step({ type: 'contacts', seeds: this.#seeds, peers: this.#peers }, now)
+    this.#updateContacts(now)
     if (contact !== null) this.#swim.step({ type: 'visit', address: contact }, now)
   }
 
@@ -410,7 +430,11 @@ export class Underlay {
   }
 
   #needsSeeds(): boolean {
-    return this.#options.seeded && (this.#swim === null || this.#swim.alone || this.#forming.needsSeeds)
+    // A missing node may return with a new address under its seed's name.
+    return (
+      this.#options.seeded &&
+      (this.#swim === null || this.#swim.alone || this.#missing.length > 0 || this.#forming.needsSeeds)
+    )
   }
 
   #persist(): Persistent | null {
@@ -448,5 +472,5 @@ export class Underlay {
 
 function sameCluster(a: ClusterIdentity | null, b: ClusterIdentity | null): boolean {
   if (a?.id !== b?.id || a?.formedAtMs !== b?.formedAtMs) return false
-  return a?.lonely === b?.lonely && a?.founding === b?.founding
+  return a?.lonely === b?.lonely && a?.founding === b?.founding && a?.claimed === b?.claimed
 }

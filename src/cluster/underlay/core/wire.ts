@@ -45,7 +45,7 @@ const TYPE = {
 } as const satisfies Record<Message['type'], number>
 
 /** The flags of a hello. */
-const HELLO = { fresh: 1, wantsReply: 2, onlyIfSeed: 4, referral: 8, storageLost: 16, named: 32 } as const
+const HELLO = { fresh: 1, wantsReply: 2, onlyIfSeed: 4, referral: 8, storageLost: 16, named: 32, claims: 128 } as const
 
 const STATES: readonly MemberState[] = ['alive', 'suspect', 'dead', 'left']
 
@@ -234,16 +234,18 @@ function readHello(body: BinaryReader): Message {
     known,
   }
   if (has(HELLO.onlyIfSeed)) hello.onlyIfSeed = true
+  if (has(HELLO.claims)) hello.claimsRecipient = true
   if (has(HELLO.referral)) hello.referral = has(HELLO.storageLost) ? 'storage-lost' : 'storage'
   if (has(HELLO.named)) hello.nameHash = body.u32()
   return hello
 }
 
-function helloFlags({ fresh, wantsReply, onlyIfSeed, referral, nameHash }: Hello): number {
+function helloFlags({ fresh, wantsReply, onlyIfSeed, referral, claimsRecipient, nameHash }: Hello): number {
   return (
     (fresh ? HELLO.fresh : 0) |
     (wantsReply ? HELLO.wantsReply : 0) |
     (onlyIfSeed ? HELLO.onlyIfSeed : 0) |
+    (claimsRecipient ? HELLO.claims : 0) |
     (referral === undefined ? 0 : HELLO.referral) |
     (referral === 'storage-lost' ? HELLO.storageLost : 0) |
     (nameHash === undefined ? 0 : HELLO.named)

@@ -17,6 +17,15 @@ export const STORAGE_LOST =
   "All storage nodes have come back without their data, so this node's cluster no longer exists. " +
   'Restart this node with an empty data directory to join their new cluster, then restore a backup'
 
+/** Why a node that an older cluster has claimed serves no clients. */
+export function describeClaim(address: string): string {
+  return (
+    `Refusing clients: this node belongs to the cluster at ${address}, but founded a second one after it lost its data directory. ` +
+    'It deletes no data to rejoin. If it has stored any, save that with `flockmq backup`, and restart the node with an empty data directory. ' +
+    'To keep it separate, restart it with another node.name'
+  )
+}
+
 /** Writes membership events to the log. */
 export class MembershipLog {
   readonly #log: Logger
@@ -120,6 +129,8 @@ export class MembershipLog {
           `Ignoring a cluster named "${this.#name}" at ${notice.address}: it is not one of this node's seeds. ` +
             'To join it, add it to cluster.seeds. Otherwise give each cluster its own cluster.secret',
         )
+      case 'claimed':
+        return log.error({ address: notice.address }, describeClaim(notice.address))
       case 'storage-lost':
         return log.error({}, STORAGE_LOST)
       case 'duplicate-id':
@@ -148,7 +159,7 @@ export class MembershipLog {
   #waiting({ reason, sees, expect }: Extract<UnderlayNotice, { type: 'waiting' }>): string {
     if (reason === 'storage-down') return STORAGE_DOWN
     if (reason === 'listening')
-      return 'The only seed is this node: waiting briefly to be contacted by an existing cluster before founding a new one'
+      return `${this.#seeds === '' ? 'No seed is set' : 'The only seed is this node'}: waiting briefly to be contacted by an existing cluster before founding a new one`
     if (reason === 'expecting') {
       const waits = `Waiting for ${expect} nodes that all see each other; this node sees ${sees}`
       return sees > 1 ? waits : `${waits} (itself). ${NO_REPLY_ADVICE}`

@@ -1,0 +1,34 @@
+import { describeClaim } from '../../cluster/underlay/shell/event-log.ts'
+import type { Barrier } from '../../mqtt/index.ts'
+import type { NodeParts } from './parts.ts'
+
+const CHECK_MS = 1_000
+const REJOINING = 'Refusing clients until this node has rejoined its cluster'
+
+/**
+ * Disconnects and refuses all clients while an older cluster claims this node: see `ClusterIdentity.claimed`. If they
+ * leave no data behind, the node then joins that cluster. Returns a stop function.
+ */
+export function followClaim({ cluster, ranges, services, workers, clock }: Omit<NodeParts, 'mqtt'>): () => void {
+  let cancel = () => {}
+  const check = () => {
+    const { claimedBy } = cluster
+    const notice = claimedBy !== null ? describeClaim(claimedBy) : ranges.registered ? null : REJOINING
+    const barriers = notice === null ? [] : [barrierOf(notice)]
+    services.parts.barriers.set('cluster', barriers)
+    workers?.setNodeBarriers(barriers)
+    if (claimedBy !== null) cluster.updateUserData()
+    if (notice !== null) cancel = clock.after(CHECK_MS, check)
+  }
+  if (cluster.claimedBy !== null) check()
+  const unwatch = cluster.underlay.on(({ type }) => type === 'claimed' && check())
+  return () => {
+    unwatch()
+    cancel()
+  }
+}
+
+function barrierOf(notice: string): Barrier {
+  const cause = 'this node is separated from its cluster'
+  return { kind: 'cluster', tenants: { except: [] }, filters: null, refusesClients: true, cause, notice }
+}
