@@ -20,6 +20,9 @@ export class SimWire {
   readonly #held: [(() => void)[], (() => void)[]] = [[], []]
   readonly #isBlocked: (side: 0 | 1) => boolean
   #cut = false
+  readonly #stuck = [false, false]
+  /** Returns the largest write that gets through from one side. A larger one holds up all that follow it. */
+  bytesMax: (side: 0 | 1) => number = () => Number.POSITIVE_INFINITY
   /** Returns a fixed delay for each direction, or null for a random one. */
   delayMs: () => number | null = () => null
   /** Returns the further delay of a packet from one side. */
@@ -43,6 +46,8 @@ export class SimWire {
 
   write(side: 0 | 1, bytes: Buffer): void {
     if (!this.#open[side]) return
+    this.#stuck[side] ||= bytes.length > this.bytesMax(side)
+    if (this.#stuck[side]) return
     const copy = Buffer.from(bytes)
     this.#arrive(side, () => this.#ends[1 - side]!.packet(copy))
   }
@@ -112,6 +117,7 @@ export class Wires {
   readonly #wires = new Map<SimWire, { from: string; to: string }>()
   readonly #blocked = new Set<string>()
   readonly #silenced = new Set<string>()
+  readonly #mtus = new Map<string, number>()
   readonly #slowPaths = new Map<string, SlowPath>()
 
   constructor(world: World) {
@@ -191,6 +197,7 @@ export class Wires {
   heal(): void {
     this.#blocked.clear()
     this.#silenced.clear()
+    this.#mtus.clear()
     for (const wire of this.#wires.keys()) wire.release()
   }
 
@@ -203,6 +210,11 @@ export class Wires {
   slow(from: string, to: string, path: SlowPath | null): void {
     if (path === null) this.#slowPaths.delete(`${from}>${to}`)
     else this.#slowPaths.set(`${from}>${to}`, path)
+  }
+
+  /** Makes the path from `from` to `to` an MTU black hole. */
+  dropLargePackets(from: string, to: string, bytesMax: number): void {
+    this.#mtus.set(`${from}>${to}`, bytesMax)
   }
 
   /** Undoes {@link silence}. */
@@ -219,6 +231,8 @@ export class Wires {
     }
     const isBlocked = (side: 0 | 1) => this.#silenced.has(side === 0 ? `${from}>${to}` : `${to}>${from}`)
     const wire: SimWire = new SimWire(this.#world, dialler, listener, isBlocked)
+    const ways = [`${from}>${to}`, `${to}>${from}`] as const
+    wire.bytesMax = (side) => this.#mtus.get(ways[side]) ?? Number.POSITIVE_INFINITY
     wire.delayMs = () => this.delayMs
     wire.extraMs = (side) => this.#extraMs(side === 0 ? `${from}>${to}` : `${to}>${from}`)
     accepted = accept({ write: (bytes) => wire.write(1, bytes), close: () => wire.close(1) })

@@ -219,6 +219,8 @@ export const LONG: readonly string[] = [
   'cluster/node/lost-quorum',
   'cluster/node/match-leases',
   'cluster/node/memory',
+  'cluster/node/lost-founder',
+  'cluster/node/mtu',
   'cluster/node/namespaces',
   'cluster/node/operating',
   'cluster/node/partition',

@@ -30,6 +30,8 @@ export interface SimClusterOptions {
   start?: boolean
   /** Whether the nodes believe that the operating system chose their ports. */
   ephemeralPorts?: boolean
+  /** Whether the nodes believe that other hosts can reach them. */
+  exposed?: boolean
   clusterName?: (index: number) => string
   /** Length of node ids, to get realistic packet sizes. Default: as short as possible. */
   idLength?: number
@@ -151,6 +153,7 @@ export class SimHost {
   /** Wiped together with the id by {@link wipe}. */
   disk: Persistent = { incarnation: 0, cluster: null, peers: [] }
   userData = false
+  hasQuorum = true
   metadata = new Map<string, string>()
   underlay!: Underlay
   events: { atMs: number; event: UnderlayEvent }[] = []
@@ -199,6 +202,7 @@ export class SimHost {
         expect: options.expect ?? 0,
         profile: options.profile?.(this.index),
         userData: this.userData,
+        facts: () => ({ hasQuorum: this.hasQuorum, hasOtherNodes: this.loop.members().length > 0 }),
         statePath: this.id,
         // This simulation runs synchronously, so the reply to a `dissolve` event is injected instead: see below.
         dissolve: () => new Promise(() => {}),
@@ -223,6 +227,7 @@ export class SimHost {
       {
         address: this.address,
         ephemeralPort: options.ephemeralPorts ?? false,
+        exposed: options.exposed,
         metadata: this.metadata,
         connect: (handlers) => this.#connect(handlers),
         lookup: (done) => clock.after(2, () => done({ seeds: seeds(), missing: [], own: null })),

@@ -229,8 +229,10 @@ export class ClusterBootstrap {
     return this.#refers() && this.#storage.isLost(now)
   }
 
+  /** The nodes that this cluster claims. Without a quorum it claims none, because the other cluster may be its successor. */
   strays(now: number): StrayNode[] {
-    return this.#storage.strays(now)
+    const strays = this.#storage.strays(now)
+    return strays.length > 0 && this.#options.facts?.().hasQuorum ? strays : []
   }
 
   deadlineMs(): number {
@@ -423,7 +425,7 @@ export class ClusterBootstrap {
     }
     if (cluster !== null && cluster.id !== this.#cluster.id) {
       const isSeed = this.#seeds.includes(from) || this.#seeds.includes(hello.address)
-      this.#storage.onOtherCluster(from, hello, isSeed, now)
+      if (cluster.formedAtMs > this.#cluster.formedAtMs) this.#storage.onYoungerCluster(from, hello, isSeed, now)
       this.#onOtherCluster(cluster, hello, now)
       wantsReply ||= isSeed
     }
@@ -556,8 +558,7 @@ export class ClusterBootstrap {
     const { profile } = this.#options
     if (reply === 'only-if-seed') hello.onlyIfSeed = true
     if (profile?.kind === 'storage') hello.nameHash = hashName(profile.name)
-    if (this.strays(now).some(({ address }) => address === to) && this.#options.facts?.().hasQuorum)
-      hello.claimsRecipient = true
+    if (this.strays(now).some(({ address }) => address === to)) hello.claimsRecipient = true
     if (this.#refers()) {
       hello.referral = this.#storage.isLost(now) ? 'storage-lost' : 'storage'
       hello.known = this.#storage.liveAddresses().slice(0, KNOWN_MAX)

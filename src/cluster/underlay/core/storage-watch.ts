@@ -51,10 +51,10 @@ export class StorageWatch {
   }
 
   /**
-   * Records a discovery message from another cluster. An address may be inherited, so the name must match too.
+   * Records a discovery message from a younger cluster. An address may be inherited, so the name must match too.
    * @param isSeed whether a seed points to the sender, which may then have a new address
    */
-  onOtherCluster(from: Address, { address, nameHash }: Hello, isSeed: boolean, now: number): void {
+  onYoungerCluster(from: Address, { address, nameHash }: Hello, isSeed: boolean, now: number): void {
     const node = this.#nodes.find(
       ({ name, missingAt }) =>
         missingAt !== undefined &&
