@@ -82,8 +82,8 @@ cluster:
   # each. (an integer from 1 to 256) If unset: a node with seeds waits until one of the seeds belongs to a
   # cluster, and then joins it.
   #expect:
-  # Shared secrets that encrypt gossip and authenticate RPC connections. The first one encrypts and all of
-  # them decrypt, so a secret can be rotated node by node.
+  # Shared secrets that encrypt and authenticate gossip and RPC between nodes. The first one encrypts and all
+  # of them decrypt, so a secret can be rotated node by node.
   #secret: []
   # File to read `secret` from, one item per line.
   #secretFile:
@@ -97,13 +97,17 @@ rpc:
   #host:
   # TCP port (gRPC); 0 picks a free one. (an integer from 0 to 65535)
   #port: 7947
+  # 'auto' requires rpc.tls if it is set, and otherwise encrypts links between hosts with cluster.secret.
+  # 'mixed' also admits nodes and clients without rpc.tls, while a cluster changes over. 'off' does not
+  # encrypt with the secret, as in a service mesh. (one of auto, mixed, off)
+  #encryption: auto
   # Mutual TLS between nodes. Set all three files, or none. Changed files are reloaded without a restart.
   tls:
-    # PEM file: certificate chain of this node. If unset: no TLS.
+    # PEM file: certificate chain of this node. If unset: no certificates.
     #cert:
-    # PEM file: private key. If unset: no TLS.
+    # PEM file: private key. If unset: no certificates.
     #key:
-    # PEM file: CA certificates that sign node certificates. If unset: no TLS.
+    # PEM file: CA certificates that sign node certificates. If unset: no certificates.
     #ca:
 
 # The MQTT server.

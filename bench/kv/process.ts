@@ -49,6 +49,7 @@ const rpc = await startRpc({
   port: 0,
   secrets: ['bench'],
   tls: null,
+  isLocal: () => true,
   ...common,
 })
 const engine = directory === undefined ? null : await RocksEngine.open({ path: directory })

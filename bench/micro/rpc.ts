@@ -2,8 +2,9 @@
  * Measures RPC between two processes over loopback, and within one process: messages per second and CPU microseconds
  * each.
  *
- *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/rpc.js [seconds]
+ *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/rpc.js [seconds] [tls]
  *
+ * With `tls`, the links are encrypted with the cluster secret, as they are between hosts.
  * With the argument `serve`, it runs as the receiving process.
  */
 import { type ChildProcess, fork } from 'node:child_process'
@@ -48,6 +49,7 @@ const start = (node: NodeId) =>
     port: 0,
     secrets: ['bench'],
     tls: null,
+    isLocal: () => process.argv[3] !== 'tls',
     clock: systemClock,
     random: systemRandom,
     log: silentLogger,

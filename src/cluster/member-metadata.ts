@@ -15,18 +15,21 @@ export interface NodeIdentity {
    * then combined with the node's gossip IP address because that may change at run time.
    */
   rpc: string | null
+  /** The protections that the node's RPC port accepts. Releases before 0.5.0 ignore this entry. */
+  protections?: readonly string[] | undefined
   /** Only for a worker: the id of the node that it belongs to. */
   parent?: NodeId | undefined
 }
 
 /** Encodes a node's identity as gossip metadata, which is limited to 512 bytes in total. */
-export function metadataOf({ name, version, zone, roles, rpc, parent }: NodeIdentity): Metadata {
+export function metadataOf({ name, version, zone, roles, rpc, protections, parent }: NodeIdentity): Metadata {
   const entries: [string, string | null][] = [
     ['name', name],
     ['version', version],
     ['zone', zone],
     ['roles', roles.join(',')],
     ['rpc', rpc],
+    ['tls', protections?.join(',') ?? null],
     ['parent', parent ?? null],
   ]
   return new Map(entries.filter((entry): entry is [string, string] => entry[1] !== null))
@@ -46,6 +49,16 @@ export function identityOf({ metadata, id }: MemberRecord): NodeIdentity {
 /** Returns the id of the node that a worker belongs to, or undefined if the member is a node itself. */
 export function parentOf({ metadata }: MemberRecord): NodeId | undefined {
   return metadata.get('parent') as NodeId | undefined
+}
+
+/** Whether two members are processes of one node: its main process or its workers. */
+export function isSameNode(a: MemberRecord, b: MemberRecord): boolean {
+  return (parentOf(a) ?? a.id) === (parentOf(b) ?? b.id)
+}
+
+/** Returns the protections that a member's RPC port accepts, or null if its release announces none. */
+export function announcedProtections({ metadata }: MemberRecord): string[] | null {
+  return metadata.get('tls')?.split(',') ?? null
 }
 
 /** Returns the name under which a worker gossips and appears in logs. */

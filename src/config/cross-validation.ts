@@ -203,7 +203,12 @@ function checkCluster({ cluster, rpc }: Config): string[] {
     problems.push(`cluster.advertise: "${cluster.advertise}" is not allowed; must be host, host:port or [ip6]:port`)
   }
   if (cluster.secret.length > SECRETS_MAX) problems.push(`cluster.secret: must have at most ${SECRETS_MAX} entries`)
-  if (cluster.secret.length > 0 || parts === 3 || cluster.insecure) return problems
+  if (cluster.secret.length > 0 || cluster.insecure) return problems
+  if (parts === 3 && rpc.encryption === 'mixed')
+    problems.push(
+      'rpc.encryption: "mixed" admits nodes without a certificate: set cluster.secret, or cluster.insecure: true',
+    )
+  if (parts === 3) return problems
   for (const name of ['cluster', 'rpc'] as const) {
     const { host } = name === 'cluster' ? cluster : rpc
     if (!isExposed(host) || (name === 'rpc' && host === cluster.host)) continue

@@ -50,7 +50,7 @@ export const CLUSTER_OPTIONS = {
     default: [],
     secret: true,
     sentence:
-      'Shared secrets that encrypt gossip and authenticate RPC connections. The first one encrypts and all of them decrypt, so a secret can be rotated node by node.',
+      'Shared secrets that encrypt and authenticate gossip and RPC between nodes. The first one encrypts and all of them decrypt, so a secret can be rotated node by node.',
   },
   insecure: {
     type: 'boolean',
@@ -64,6 +64,13 @@ export const CLUSTER_OPTIONS = {
 export const RPC_OPTIONS = {
   host: { type: 'string', default: null, absent: 'cluster.host', sentence: 'Address to listen on for RPC.' },
   port: { type: 'integer', default: 7947, min: 0, max: 65_535, sentence: 'TCP port (gRPC); 0 picks a free one.' },
+  encryption: {
+    type: 'choice',
+    default: 'auto',
+    choices: ['auto', 'mixed', 'off'],
+    sentence:
+      "'auto' requires rpc.tls if it is set, and otherwise encrypts links between hosts with cluster.secret. 'mixed' also admits nodes and clients without rpc.tls, while a cluster changes over. 'off' does not encrypt with the secret, as in a service mesh.",
+  },
   tls: {
     type: 'group',
     reload: 'if-set',
@@ -73,15 +80,15 @@ export const RPC_OPTIONS = {
         type: 'string',
         path: true,
         default: null,
-        absent: 'no TLS',
+        absent: 'no certificates',
         sentence: 'PEM file: certificate chain of this node.',
       },
-      key: { type: 'string', path: true, default: null, absent: 'no TLS', sentence: 'PEM file: private key.' },
+      key: { type: 'string', path: true, default: null, absent: 'no certificates', sentence: 'PEM file: private key.' },
       ca: {
         type: 'string',
         path: true,
         default: null,
-        absent: 'no TLS',
+        absent: 'no certificates',
         sentence: 'PEM file: CA certificates that sign node certificates.',
       },
     },

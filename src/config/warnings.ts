@@ -82,7 +82,11 @@ function unusedOfNode({ node, store, cluster, rpc, mqtt, metrics }: Config): Unu
     ])
   }
   if (store.engine === 'memory') unused.push([['store.acceptLoss'], 'with store.engine: memory'])
-  if (cluster.secret.length > 0 || rpc.tls.cert !== null) {
+  const hasCertificate = rpc.tls.cert !== null
+  if (rpc.encryption === 'off' && hasCertificate)
+    unused.push([['rpc.encryption'], 'with rpc.tls, which always encrypts'])
+  if (rpc.encryption === 'mixed' && !hasCertificate) unused.push([['rpc.encryption'], 'without rpc.tls'])
+  if (cluster.secret.length > 0 || (hasCertificate && rpc.encryption !== 'mixed')) {
     unused.push([['cluster.insecure'], 'with cluster.secret or rpc.tls: nodes must still authenticate'])
   }
   return unused

@@ -11,7 +11,15 @@ import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { type Member, MemberDirectory } from '../cluster/member-list.ts'
-import { hasStopped, identityOf, metadataOf, parentOf, rpcAddressOf, workerName } from '../cluster/member-metadata.ts'
+import {
+  hasStopped,
+  identityOf,
+  isSameNode,
+  metadataOf,
+  parentOf,
+  rpcAddressOf,
+  workerName,
+} from '../cluster/member-metadata.ts'
 import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
 import { tagsOf } from '../cluster/tags.ts'
@@ -20,6 +28,8 @@ import { type Address, UnderlayDriver, type UnderlayNotice } from '../cluster/un
 import { addressOf, isWildcard } from '../cluster/underlay/shell/addresses.ts'
 import { STORAGE_DOWN, STORAGE_LOST } from '../cluster/underlay/shell/event-log.ts'
 import type { Config } from '../config/index.ts'
+import type { EncryptionStatus } from '../rpc/generated/node.ts'
+import type { ProbeResult } from '../rpc/grpc/probe.ts'
 import { describeClockSkew, describeRefusedClock, type Peers } from '../rpc/index.ts'
 import { LegacyControl } from '../rpc/legacy-control.ts'
 import { watchAlive } from '../rpc/live-members.ts'
@@ -29,6 +39,7 @@ import { ServiceHub } from '../rpc/services/hub.ts'
 import { memberNameLogger } from '../telemetry/member-name-logger.ts'
 import { waitWhileListening } from './cluster-admission.ts'
 import { CLUSTER_FILE, type NodeContext } from './contract.ts'
+import { announcedBy, encryptionStatus, isLocalConnection } from './link-encryption.ts'
 import { disconnectLostMembers, type NodeRpc, openRpc, syncPeersWithMembership } from './links.ts'
 
 export interface ClusterSetup {
@@ -175,9 +186,11 @@ export class ClusterNode {
           log,
           certificatesInUse: context.certificatesInUse,
           hasStopped: (peer) => hasStopped(underlay, peer),
+          announcedBy: (peer) => announcedBy(underlay, peer),
+          isLocal: (peer, socket) => isLocalConnection(underlay, peer, socket),
         })
         opened = { rpc, incarnation }
-        return metadataOf({ ...identity, rpc: advertisedRpcAddress(config, rpc.port) })
+        return metadataOf({ protections: rpc.protections, ...identity, rpc: advertisedRpcAddress(config, rpc.port) })
       })
       if (cluster.seeds.length === 0 && foundersExpected(config) <= 1) await waitWhileListening(underlay, clock)
       started = new ClusterNode({ underlay, ...opened!, waiting: () => waiting }, setup)
@@ -231,7 +244,7 @@ export class ClusterNode {
   isSibling(id: string): boolean {
     const { self } = this.underlay
     const record = this.underlay.member(id as NodeId)
-    return record !== null && (parentOf(record) ?? id) === (parentOf(self) ?? self.id)
+    return record !== null && isSameNode(record, self)
   }
 
   get peers(): Peers {
@@ -288,6 +301,17 @@ export class ClusterNode {
     const members = listed.filter(({ state }) => state !== 'left')
     const alive = members.filter(({ state }) => state === 'alive').length
     return { ...cluster, members: members.length, alive, stopped: members.filter(({ stopped }) => stopped).length }
+  }
+
+  /** How the links to the other nodes are protected. */
+  encryption(): EncryptionStatus {
+    return encryptionStatus(this.underlay, this.#rpc.protections, this.#setup.config.cluster.secret.length > 0)
+  }
+
+  /** Tests an RPC address with this node's credentials. `id` is the member that is expected there. */
+  probeRpc(address: string, id?: NodeId): Promise<ProbeResult> {
+    const member = id === undefined ? undefined : { id, announced: announcedBy(this.underlay, id) }
+    return this.#rpc.probe({ address, member })
   }
 
   health(): HealthReason[] {

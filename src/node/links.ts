@@ -7,13 +7,14 @@ import type { UnderlayNotice, UnderlayPort } from '../cluster/underlay/index.ts'
 import type { Config } from '../config/index.ts'
 import { CertificateReloader, type CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
 import type { Credentials } from '../mqtt/listener/certificates.ts'
+import type { ProbeOptions, ProbeResult } from '../rpc/grpc/probe.ts'
 import { type Peers, type Rpc, type RpcOptions, startRpc, type TlsOptions } from '../rpc/index.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { apiTokens } from './options.ts'
 
 const REQUEST_MARGIN_BYTES = 2 * 1024 * 1024
 
-type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls'> & {
+type RpcParts = Omit<RpcOptions, 'cluster' | 'host' | 'port' | 'secrets' | 'tls' | 'encryption'> & {
   /** Interval between checks for changed certificate files. Default 10 s. */
   certificateCheckMs?: number
   certificatesInUse?: CertificatesInUse | undefined
@@ -28,6 +29,8 @@ export interface NodeRpc extends Rpc, MetricSource {
   refreshCertificates(files: Config['rpc']['tls']): Promise<boolean>
   /** Reports certificates with which the node could not open new links, now or after a restart. */
   health(): HealthReason[]
+  /** Tests an RPC address with this node's credentials. */
+  probe(target: Pick<ProbeOptions, 'address' | 'member' | 'timeoutMs'>): Promise<ProbeResult>
 }
 
 /**
@@ -35,7 +38,7 @@ export interface NodeRpc extends Rpc, MetricSource {
  * change.
  */
 export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc> {
-  const { host, port, tls: files } = config.rpc
+  const { host, port, tls: files, encryption } = config.rpc
   const { clock, log, certificateCheckMs: everyMs, certificatesInUse: inUse } = parts
   const reloading = { endpoint: 'rpc', files, clock, logger: log, everyMs, inUse, isMutual: true }
   const certificates = files.ca === null ? null : await CertificateReloader.open(reloading)
@@ -51,6 +54,7 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
     // Its HTTP body is less than twice the maximum MQTT packet size.
     requestBytesMax: 2 * config.mqtt.limits.packetBytesMax + REQUEST_MARGIN_BYTES,
     tls: certificates && tlsOptionsOf(certificates.current),
+    encryption,
     handshakeLog: rateLimitedLogger(log, clock),
   }).catch((error: unknown) => {
     throw listenFailure(host, port, error)
@@ -62,6 +66,17 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
     health() {
       const message = certificates?.problem ?? null
       return message === null ? [] : [{ part: CERTIFICATE_PART, message }]
+    },
+    async probe(target) {
+      const { probeRpc } = await import('../rpc/grpc/probe.ts')
+      const tls = certificates && tlsOptionsOf(certificates.current)
+      return await probeRpc({
+        cluster: config.cluster.name,
+        secrets: config.cluster.secret,
+        tls,
+        encryption,
+        ...target,
+      })
     },
     refreshCertificates: async (renewed) => (await certificates?.refresh(renewed)) ?? false,
     close() {
@@ -90,10 +105,14 @@ export function syncPeersWithMembership(underlay: UnderlayPort, peers: Peers): (
 
 /**
  * Watches gossip for nodes that have died, left or restarted, and immediately fails the pending gRPC calls to them.
- * Returns a function that stops watching.
+ * Also closes the connections to a node that now announces another protection. Returns a function that stops watching.
  */
-export function disconnectLostMembers(underlay: UnderlayPort, rpc: Pick<Rpc, 'disconnect'>): () => void {
+export function disconnectLostMembers(
+  underlay: UnderlayPort,
+  rpc: Pick<Rpc, 'disconnect' | 'closeOutdated'>,
+): () => void {
   return underlay.on((notice) => {
+    if ('host' in notice) rpc.closeOutdated(notice.host.id)
     switch (notice.type) {
       case 'dead':
       case 'left':

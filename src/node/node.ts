@@ -262,6 +262,7 @@ async function serve(
     connections: connectionsOf(parts),
     tags: config.node.tags,
     cluster: cluster.summary(),
+    encryption: cluster.encryption(),
     listeners,
     health: health(),
     tolerance: ranges.readiness.tolerance(),

@@ -6,17 +6,21 @@ import type { Logger } from '../base/logging.ts'
 import type { Peers } from './contract.ts'
 import { openAuthenticator, secretAuthenticator } from './grpc/authenticator.ts'
 import type { TlsOptions } from './grpc/credentials.ts'
-import { LINK_OPTIONS } from './link/core/index.ts'
+import type { DialerOptions } from './grpc/dialer.ts'
+import { type Authenticator, LINK_OPTIONS } from './link/core/index.ts'
+import type { LinkTransport } from './link/transport.ts'
 import type { PeersOptions } from './peers/context.ts'
 import { LinkedPeers } from './peers/peers.ts'
+import { type Protection, protectionsOf } from './protection.ts'
 import type { Handler, Method } from './services/method.ts'
 import type { ServiceTransport } from './services/transport.ts'
 
 export interface RpcOptions
-  extends Pick<
-    PeersOptions,
-    'cluster' | 'node' | 'incarnation' | 'clock' | 'clusterClock' | 'random' | 'log' | 'hasStopped'
-  > {
+  extends DialerOptions,
+    Pick<
+      PeersOptions,
+      'cluster' | 'node' | 'incarnation' | 'clock' | 'clusterClock' | 'random' | 'log' | 'hasStopped'
+    > {
   host: string
   /** The RPC port to listen on. 0 picks a free port. */
   port: number
@@ -26,7 +30,6 @@ export interface RpcOptions
    * certificate, if at all.
    */
   secrets: readonly string[]
-  tls: TlsOptions | null
   /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
   handshakeLog?: Logger
   /** The API tokens that may call the gRPC services defined in proto/. Default: none. */
@@ -41,6 +44,8 @@ export interface RpcOptions
 export interface Rpc {
   readonly peers: Peers
   readonly port: number
+  /** What this node accepts on its RPC port, to be announced in gossip. */
+  readonly protections: readonly Protection[]
   /** Sends calls to the gRPC services of other nodes. */
   readonly transport: ServiceTransport
   /** Serves a method of a gRPC service on the RPC port. */
@@ -49,6 +54,8 @@ export interface Rpc {
   stopServices(): void
   /** Closes the connection to the gRPC services of `node`, and fails the calls in flight to it. */
   disconnect(node: NodeId): void
+  /** Closes the connections to `node` whose protection no longer matches what it announces. Links then reconnect. */
+  closeOutdated(node: NodeId): void
   /** Sets whether the gRPC health service reports this node as serving. Initially it does not. */
   setServing(serving: boolean): void
   /** Replaces the certificates for new connections in both directions. Open links stay open. */
@@ -75,14 +82,8 @@ export const BASE_SERVICES: ReadonlyMap<string, string> = new Map([
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024
 const DRAIN_STEP_MS = 10
 
-/** Opens the RPC port. The gRPC modules are imported lazily here, so that CLI commands do not load them. */
-export async function startRpc(options: RpcOptions): Promise<Rpc> {
-  const grpc = await import('./grpc/index.ts')
-  const { secrets, tls, clock } = options
-  const transport = new grpc.GrpcTransport(tls)
-  const authenticator = secrets.length > 0 ? secretAuthenticator(secrets) : openAuthenticator
-  const peers = new LinkedPeers({
-    ...options,
+function createPeers(options: RpcOptions, authenticator: Authenticator, transport: LinkTransport): LinkedPeers {
+  return new LinkedPeers({
     authenticator,
     transport,
     defer: setImmediate,
@@ -92,18 +93,30 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     streamsMax: 64,
     unauthenticatedMax: 256,
     sessionsMax: 1_024,
+    ...options,
   })
+}
+
+/** Opens the RPC port. The gRPC modules are imported lazily here, so that CLI commands do not load them. */
+export async function startRpc(options: RpcOptions): Promise<Rpc> {
+  const grpc = await import('./grpc/index.ts')
+  const { secrets, tls, encryption, clock } = options
+  const dialer = new grpc.Dialer(options)
+  const authenticator = secrets.length > 0 ? secretAuthenticator(secrets) : openAuthenticator
+  const peers = createPeers(options, authenticator, new grpc.GrpcTransport(dialer))
   const { host, port, cluster, node, tokens = [], requestBytesMax = REQUEST_BYTES_MAX } = options
   const identity = { cluster, node, authenticator }
   const callers = new grpc.CallAuthenticator({ ...options, identity, tokens })
   const gateway = new grpc.ServiceGateway({ callers, clock, requestBytesMax, validateTenant: options.validateTenant })
-  const connections = new grpc.ServiceConnections(identity, tls, clock)
+  const connections = new grpc.ServiceConnections(identity, dialer, clock)
   const served = new Map(BASE_SERVICES)
   const health = new grpc.HealthService(() => [...served.keys()])
   const server = await grpc.GrpcServer.listen({
     host,
     port,
     tls,
+    secrets,
+    encryption,
     handshakeLog: options.handshakeLog,
     accept: (wire) => peers.accept(wire),
     methods: new Map([
@@ -122,6 +135,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
   return {
     peers,
     port: server.port,
+    protections: protectionsOf(options),
     transport: connections,
     expose(method, handler) {
       served.set(method.service, method.file)
@@ -129,6 +143,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     },
     stopServices: () => gateway.stop(),
     disconnect: (peer) => connections.disconnect(peer),
+    closeOutdated: (peer) => dialer.closeOutdated(peer),
     setServing: (serving) => {
       gateway.markStarted()
       health.serving = serving
@@ -142,8 +157,8 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     },
     useTls(renewed) {
       server.useTls(renewed)
-      transport.useTls(renewed)
-      connections.useTls(renewed)
+      dialer.useTls(renewed)
+      connections.retireAll()
     },
     async drain(msMax) {
       health.serving = false

@@ -6,6 +6,7 @@ import { type Logger, silentLogger } from '../../src/base/logging.ts'
 import type { LinkKind, MessageChannel, RequestChannel, StreamChannel } from '../../src/rpc/contract.ts'
 import { openAuthenticator, secretAuthenticator } from '../../src/rpc/grpc/authenticator.ts'
 import type { TlsOptions } from '../../src/rpc/grpc/credentials.ts'
+import { Dialer } from '../../src/rpc/grpc/dialer.ts'
 import { GrpcServer } from '../../src/rpc/grpc/server.ts'
 import { GrpcTransport } from '../../src/rpc/grpc/transport.ts'
 import { LINK_OPTIONS, type LinkOptions } from '../../src/rpc/link/core/index.ts'
@@ -74,7 +75,7 @@ export async function startNode(name: string, options: TestNodeOptions = {}): Pr
     node: id,
     incarnation: options.incarnation ?? 1,
     authenticator: secrets.length > 0 ? secretAuthenticator(secrets) : openAuthenticator,
-    transport: new GrpcTransport(options.tls ?? null),
+    transport: new GrpcTransport(new Dialer({ secrets, tls: options.tls ?? null, isLocal: () => true })),
     clock: options.clock ?? systemClock,
     random: systemRandom,
     log: options.log ?? silentLogger,
@@ -89,6 +90,7 @@ export async function startNode(name: string, options: TestNodeOptions = {}): Pr
     host: options.host ?? '127.0.0.1',
     port: options.port ?? 0,
     tls: options.tls ?? null,
+    secrets,
     accept: (wire) => peers.accept(wire),
     methods: new Map(),
     connectionsMax: 256,
@@ -127,6 +129,8 @@ export class Forwarder {
   /** Bytes to forward before cutting all connections, or null for no limit. */
   budget: number | null = null
   cuts = 0
+  /** Receives the bytes of both directions. */
+  onData: ((data: Buffer) => void) | null = null
   /** Number of connections that either end has reset. */
   resets = 0
 
@@ -177,6 +181,7 @@ export class Forwarder {
   #pipe(from: Socket, to: Socket): void {
     this.#sockets.add(from)
     from.on('data', (data) => {
+      this.onData?.(data)
       const passed = this.budget === null ? data.length : Math.min(this.budget, data.length)
       to.write(data.subarray(0, passed))
       if (this.budget === null) return

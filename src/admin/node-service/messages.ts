@@ -21,6 +21,7 @@ export function statusToProto(status: NodeStatus): proto.NodeStatus {
     balancing,
     damage: status.damage ?? null,
     backup: status.backup ?? null,
+    encryption: status.encryption ?? null,
     slowNodes: status.slowNodes ?? [],
   }
 }
@@ -39,6 +40,7 @@ export function statusFromProto(status: proto.NodeStatus): NodeStatus {
     balancing: balancing === null ? undefined : { ...balancing, pending: [...balancing.pending] },
     damage: status.damage ?? undefined,
     backup: status.backup ?? undefined,
+    encryption: status.encryption ?? undefined,
     slowNodes: [...status.slowNodes],
   }
 }

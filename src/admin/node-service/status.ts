@@ -5,7 +5,10 @@ import type * as proto from '../../rpc/generated/node.ts'
 
 /** A node's status, as `GET /status` shows it. Nodes of older releases omit the optional fields. */
 export interface NodeStatus
-  extends Omit<proto.NodeStatus, 'cluster' | 'health' | 'tolerance' | 'balancing' | 'damage' | 'backup' | 'slowNodes'> {
+  extends Omit<
+    proto.NodeStatus,
+    'cluster' | 'health' | 'tolerance' | 'balancing' | 'damage' | 'backup' | 'encryption' | 'slowNodes'
+  > {
   cluster: ClusterSummary
 
   health: Omit<Health, 'degraded'> & { degraded?: boolean | undefined }
@@ -13,6 +16,7 @@ export interface NodeStatus
   balancing?: BalancingProgress | undefined
   damage?: DamageStatus | undefined
   backup?: proto.BackupStatus | undefined
+  encryption?: proto.EncryptionStatus | undefined
   slowNodes?: proto.SlowNode[] | undefined
 }
 

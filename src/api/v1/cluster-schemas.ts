@@ -70,6 +70,16 @@ export const STATUS = partial(
     balancing: BALANCING,
     damage: DAMAGE,
     backup: BACKUP_STATUS,
+    encryption: object({
+      links: list(
+        object({
+          name: TEXT,
+          protection: field('string', '`certificate`, `secret`, `plain`, `local` or `incompatible`.'),
+        }),
+        'How this node protects its links to each live node.',
+      ),
+      warnings: TEXTS,
+    }),
     slowNodes: list(SLOW_NODE, 'The nodes of the cluster that are demoted.'),
   },
 )

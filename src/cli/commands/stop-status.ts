@@ -113,6 +113,7 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
   }
   if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
   if (details.backup !== undefined && cluster?.id !== null) lines.push(`  backup     ${formatBackup(details.backup)}`)
+  for (const text of details.encryption?.warnings ?? []) lines.push(`  encryption ${formatLine(text).trimEnd()}`)
   if (damage !== undefined) {
     lines.push(`  damage     ${damage.state}: ${damage.summary}`)
     for (const { at, kind, detail } of damage.findings)

@@ -119,6 +119,8 @@ export interface NodeStatus {
   backup: BackupStatus | null
   /** The nodes of the cluster that are demoted, as this node sees them. */
   slowNodes: readonly SlowNode[]
+  /** Absent if the node runs an older release that does not report it. */
+  encryption: EncryptionStatus | null
 }
 
 /** A node that leads no ranges because it is much slower than its peers, or has a failed link. */
@@ -131,6 +133,20 @@ export interface SlowNode {
   stage: string
   /** The measurements and their consequence, for an operator to read. */
   message: string
+}
+
+/** How a node protects its RPC connections to the other live nodes. */
+export interface EncryptionStatus {
+  links: readonly EncryptionStatusLink[]
+  /** The links that are weaker than they could be, with the cause or the remedy. */
+  warnings: readonly string[]
+}
+
+export interface EncryptionStatusLink {
+  /** The other node's name. */
+  name: string
+  /** `certificate`, `secret`, `plain`, `local` (plain, on loopback) or `incompatible`. */
+  protection: string
 }
 
 /** When the whole cluster was last backed up. The times are in ISO 8601. */

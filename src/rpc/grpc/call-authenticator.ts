@@ -13,18 +13,16 @@ import { AuthThrottle } from '../../base/io/auth-throttle.ts'
 import { isLoopback } from '../../base/io/loopback.ts'
 import { TokenTable } from '../../base/io/token-table.ts'
 import type { Logger } from '../../base/logging.ts'
+import { type ProtectionSettings, protectionsOf } from '../protection.ts'
 import { Refusal } from './call-status.ts'
-import type { TlsOptions } from './credentials.ts'
 import { status } from './library.ts'
 import { NODE_AUTH, type NodeIdentity, newNonce, prove, verify } from './node-proof.ts'
 
-export interface CallAuthenticatorOptions {
+export interface CallAuthenticatorOptions extends ProtectionSettings {
   identity: NodeIdentity
   /** The address that the RPC port is bound to. */
   host: string
-  secrets: readonly string[]
   tokens: readonly ApiToken[]
-  tls: TlsOptions | null
   clock: Clock
   log: Logger
 }
@@ -58,14 +56,15 @@ export class CallAuthenticator {
 
   /** Replaces the API tokens that come from the configuration. */
   setTokens(tokens: readonly ApiToken[]): void {
-    const { secrets, tls, host } = this.#options
+    const { secrets, host } = this.#options
+    const requiresCertificate = !protectionsOf(this.#options).includes('plain')
     const secretTokens = secrets.map(
       (token): ApiToken => ({ token, name: 'cluster.secret', role: 'admin', tenant: null }),
     )
     this.#tokens = new TokenTable([...tokens, ...secretTokens])
     // If the cluster uses TLS but no shared secret, anyone with a valid certificate can join it as a node and so gain
     // full access. Requiring an API token from such a caller would add no protection.
-    if (tls !== null && secrets.length === 0) this.#withoutToken = CERTIFICATE_HOLDER
+    if (requiresCertificate && secrets.length === 0) this.#withoutToken = CERTIFICATE_HOLDER
     else this.#withoutToken = this.#tokens.isEmpty && isLoopback(host) ? ANONYMOUS : null
     for (const recheck of this.#rechecks) recheck()
   }
@@ -153,6 +152,7 @@ export class CallAuthenticator {
     if (read(NODE_AUTH.challenge) !== challenge) {
       throw new Refusal(status.UNAUTHENTICATED, 'the connection is not authenticated', {
         [NODE_AUTH.challenge]: challenge,
+        [NODE_AUTH.node]: identity.node,
       })
     }
     const claim = { caller: read(NODE_AUTH.node), target: identity.node, challenge }

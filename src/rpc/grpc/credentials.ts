@@ -1,7 +1,6 @@
-import type { TlsOptions as ListenerOptions } from 'node:tls'
-import type { ChannelCredentials } from '@grpc/grpc-js'
+import type { ConnectionOptions, TlsOptions as ListenerOptions } from 'node:tls'
+import { deriveSecretKey } from '../../base/io/secret-keys.ts'
 import { tlsPolicy } from '../../base/tls-policy.ts'
-import { grpc } from './library.ts'
 
 /**
  * PEM files for mutual TLS. The CA must be private to the cluster, because any certificate that it signed grants
@@ -13,28 +12,64 @@ export interface TlsOptions {
   key: Buffer
 }
 
-const HANDSHAKE_MS_MAX = 10_000
+export interface PreSharedKey {
+  identity: string
+  psk: Buffer
+}
 
-export function listenerTls(tls: TlsOptions): ListenerOptions {
-  return {
-    ca: tls.authority,
-    cert: tls.certificate,
-    key: tls.key,
-    requestCert: true,
+export const HANDSHAKE_MS_MAX = 10_000
+
+/** OpenSSL binds a key from `pskCallback` to SHA-256. The maximum version overrides Node's `--tls-max-v1.2`. */
+const PSK_POLICY = {
+  minVersion: 'TLSv1.3',
+  maxVersion: 'TLSv1.3',
+  ciphers: 'TLS_AES_128_GCM_SHA256:TLS_CHACHA20_POLY1305_SHA256',
+} as const
+
+/**
+ * Derives an external pre-shared key for TLS 1.3 (RFC 8446, 2.2) from a cluster secret. It authenticates both sides,
+ * and the ephemeral key exchange adds forward secrecy. Unlike a derived certificate, it has no validity period, and
+ * gives an unauthenticated client nothing to test guesses against. The identity is public: it selects the key during a
+ * rotation.
+ */
+export async function preSharedKeyOf(secret: string): Promise<PreSharedKey> {
+  const identity = await deriveSecretKey(secret, 'rpc tls identity')
+  const key = await deriveSecretKey(secret, 'rpc tls psk')
+  return { identity: identity.export().toString('hex', 0, 16), psk: key.export() }
+}
+
+/** Returns the options of a TLS server that accepts the certificates of `tls`, and each of `keys`. */
+export function listenerTls(tls: TlsOptions | null, keys: readonly PreSharedKey[]): ListenerOptions {
+  const options: ListenerOptions = {
+    // Node.js would demand a certificate even from a client with a key. A port with keys also accepts plain text, and
+    // checks the secret or a token after the handshake.
+    requestCert: keys.length === 0,
     rejectUnauthorized: true,
-    ...tlsPolicy(process.versions.openssl),
     handshakeTimeout: HANDSHAKE_MS_MAX,
     ALPNProtocols: ['h2'],
+    ...tlsPolicy(process.versions.openssl),
+    ...(tls === null ? PSK_POLICY : { ca: tls.authority, cert: tls.certificate, key: tls.key }),
   }
+  if (keys.length > 0) options.pskCallback = (_socket, id) => keys.find(({ identity }) => identity === id)?.psk ?? null
+  return options
 }
 
 /**
- * Returns the gRPC credentials for connecting to other nodes. The certificate's host name is not verified, because
- * nodes are dialled by IP address. The peer's node id is checked instead, in the handshake that follows.
+ * Returns the options for dialling with `rpc.tls`. Nodes are dialled by IP address, so the server name is a placeholder
+ * and is not verified. The peer's node id is checked instead, in the handshake that follows.
  */
-export function channelCredentials(tls: TlsOptions | null): ChannelCredentials {
-  if (tls === null) return grpc().ChannelCredentials.createInsecure()
-  return grpc().ChannelCredentials.createSsl(tls.authority, tls.key, tls.certificate, {
-    checkServerIdentity: () => undefined,
-  })
+export function certificateClientTls({ authority: ca, certificate: cert, key }: TlsOptions): ConnectionOptions {
+  return { ca, cert, key, servername: 'flockmq', checkServerIdentity: () => undefined }
+}
+
+/** Returns the options for dialling with the key of a cluster secret. */
+export function secretClientTls(key: PreSharedKey): ConnectionOptions {
+  return {
+    pskCallback: () => key,
+    // A server may ignore the key and present a certificate instead. None is trusted.
+    ca: [],
+    checkServerIdentity: () => new Error('the server did not prove that it knows cluster.secret'),
+    ...tlsPolicy(process.versions.openssl),
+    ...PSK_POLICY,
+  }
 }

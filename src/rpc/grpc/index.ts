@@ -1,4 +1,5 @@
 export { CallAuthenticator } from './call-authenticator.ts'
+export { Dialer } from './dialer.ts'
 export { HEALTH, HealthService } from './health.ts'
 export { REFLECTION, reflectionMethods } from './reflection.ts'
 export { GrpcServer } from './server.ts'

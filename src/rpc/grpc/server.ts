@@ -1,6 +1,5 @@
 import type { Http2Server, IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream, Settings } from 'node:http2'
 import { type AddressInfo, createServer, type Server as Listener, type Socket } from 'node:net'
-import { createServer as createTlsServer, Server as TlsServer } from 'node:tls'
 import type {
   ChannelOptions,
   ConnectionInjector,
@@ -11,21 +10,17 @@ import type {
 } from '@grpc/grpc-js'
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Logger } from '../../base/logging.ts'
-import { logTlsFailures } from '../../base/tls-failure.ts'
 import type { AcceptWire } from '../link/transport.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
-import { listenerTls, type TlsOptions } from './credentials.ts'
+import { type PreSharedKey, preSharedKeyOf, type TlsOptions } from './credentials.ts'
 import { grpc } from './library.ts'
+import { TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.ts'
 import { UnauthenticatedConnections } from './unauthenticated-connections.ts'
 
-export interface GrpcServerOptions {
+export interface GrpcServerOptions extends TlsAcceptorOptions {
   host: string
   /** The TCP port to listen on. 0 picks a free port. */
   port: number
-  tls: TlsOptions | null
-  /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
-  handshakeLog?: Logger | undefined
   accept: AcceptWire
   /** The gRPC services to serve in addition to the node-to-node links. */
   methods: ReadonlyMap<ServiceDefinition, UntypedServiceImplementation>
@@ -82,6 +77,7 @@ const LINGER_MS = 1_000
  */
 export class GrpcServer {
   readonly #listener: Listener
+  readonly #tls: TlsAcceptor
   readonly #options: GrpcServerOptions
   /** Created by the first connection, so that a node without peers does not load grpc-js. */
   #grpc: { server: Server; injector: ConnectionInjector } | null = null
@@ -95,10 +91,11 @@ export class GrpcServer {
    */
   readonly #linked = new WeakSet<ServerHttp2Session>()
 
-  private constructor(options: GrpcServerOptions, listener: Listener) {
-    const { tls, connectionsMax, unauthenticatedMax } = options
+  private constructor(options: GrpcServerOptions, keys: readonly PreSharedKey[], listener: Listener) {
+    const { connectionsMax, unauthenticatedMax } = options
     this.#options = options
     this.#listener = listener
+    this.#tls = new TlsAcceptor(options, keys, (socket) => this.#inject(socket))
     this.#unauthenticated = new UnauthenticatedConnections(unauthenticatedMax)
     listener.maxConnections = connectionsMax
     listener.on('connection', (socket: Socket) => {
@@ -110,23 +107,23 @@ export class GrpcServer {
       })
       socket.on('error', () => {})
       this.#unauthenticated.add(peer, socket)
+      this.#tls.accept(socket)
     })
-    listener.on(tls === null ? 'connection' : 'secureConnection', (socket: Socket) => this.#inject(socket))
     listener.on('error', () => {})
-    if (listener instanceof TlsServer && options.handshakeLog) logTlsFailures(listener, 'rpc', options.handshakeLog)
   }
 
-  static listen(options: GrpcServerOptions): Promise<GrpcServer> {
-    const { host, port, tls } = options
-    let listener: Listener
+  static async listen(options: GrpcServerOptions): Promise<GrpcServer> {
+    const { host, port } = options
+    const keys = await Promise.all(options.secrets.map(preSharedKeyOf))
+    const listener = createServer()
+    let server: GrpcServer
     try {
-      listener = tls === null ? createServer() : createTlsServer(listenerTls(tls))
+      server = new GrpcServer(options, keys, listener)
     } catch (cause) {
       const text = `Cannot load the RPC certificate: ${String(cause)}; the key, certificate and CA must be in PEM format`
-      return Promise.reject(new BrokerError('CONFIG_INVALID', text, { cause }))
+      throw new BrokerError('CONFIG_INVALID', text, { cause })
     }
-    const server = new GrpcServer(options, listener)
-    return new Promise((resolve, reject) => {
+    return await new Promise((resolve, reject) => {
       listener.once('error', (cause) => {
         const text = `Cannot listen for other nodes on ${host}:${port}: ${cause.message}`
         reject(new BrokerError('UNAVAILABLE', text, { cause }))
@@ -142,8 +139,7 @@ export class GrpcServer {
 
   /** Replaces the TLS certificates for connections that are accepted from now on. */
   useTls(tls: TlsOptions): void {
-    assert(this.#listener instanceof TlsServer, 'Certificates can only be replaced on an RPC port that uses TLS')
-    this.#listener.setSecureContext(listenerTls(tls))
+    this.#tls.useTls(tls)
   }
 
   /** Stops listening and closes all connections. */

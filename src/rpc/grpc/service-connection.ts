@@ -4,10 +4,10 @@ import type { Clock } from '../../base/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { LegacyNodeError, NotExecutedError, UnreachableError } from '../services/transport.ts'
 import { errorOf, isRefusal, RESPONSE_BYTES_MAX } from './call-status.ts'
-import { channelCredentials, type TlsOptions } from './credentials.ts'
+import type { Dialer } from './dialer.ts'
 import { grpc, status } from './library.ts'
 import { type Claim, NODE_AUTH, type NodeIdentity, newNonce, prove, verify } from './node-proof.ts'
-import { captureSocket, DIAL_OPTIONS } from './transport.ts'
+import { DIAL_OPTIONS } from './transport.ts'
 
 const OPTIONS: ChannelOptions = {
   ...DIAL_OPTIONS,
@@ -24,7 +24,7 @@ const IDLE_MS = 12_000
 
 export interface ConnectionParts {
   identity: NodeIdentity
-  tls: TlsOptions | null
+  dialer: Dialer
   clock: Clock
   closed: () => void
 }
@@ -51,8 +51,7 @@ export class ServiceConnection {
   constructor(node: Member, parts: ConnectionParts) {
     this.node = node
     this.#parts = parts
-    const credentials = channelCredentials(parts.tls)
-    captureSocket(credentials, (socket) => {
+    const credentials = parts.dialer.credentialsFor(node.id, (socket) => {
       if (this.closedBecause !== null || this.#socket !== null) return void socket.destroy()
       this.#socket = socket
       socket.once('close', () => this.retire())

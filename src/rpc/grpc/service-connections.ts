@@ -7,7 +7,7 @@ import { RunningCall } from '../services/invoke.ts'
 import type { Method } from '../services/method.ts'
 import { type CallLimits, NotExecutedError, type ServiceTransport, UnreachableError } from '../services/transport.ts'
 import { errorOf } from './call-status.ts'
-import type { TlsOptions } from './credentials.ts'
+import type { Dialer } from './dialer.ts'
 import type { NodeIdentity } from './node-proof.ts'
 import { ServiceConnection } from './service-connection.ts'
 
@@ -20,12 +20,12 @@ export class ServiceConnections implements ServiceTransport {
   readonly #clock: Clock
   /** All open connections. This includes those that take no new calls but are still finishing earlier ones. */
   readonly #open = new Set<ServiceConnection>()
-  #tls: TlsOptions | null
+  readonly #dialer: Dialer
   #closed = false
 
-  constructor(identity: NodeIdentity, tls: TlsOptions | null, clock: Clock) {
+  constructor(identity: NodeIdentity, dialer: Dialer, clock: Clock) {
     this.#identity = identity
-    this.#tls = tls
+    this.#dialer = dialer
     this.#clock = clock
   }
 
@@ -68,12 +68,8 @@ export class ServiceConnections implements ServiceTransport {
     }
   }
 
-  /**
-   * Replaces the TLS certificates. Calls in flight finish on their existing connections. Later calls open new
-   * connections, which use the new certificates.
-   */
-  useTls(tls: TlsOptions): void {
-    this.#tls = tls
+  /** Makes later calls open new connections. Calls in flight finish on their existing ones. */
+  retireAll(): void {
     for (const connection of this.#open) connection.retire()
   }
 
@@ -99,7 +95,7 @@ export class ServiceConnections implements ServiceTransport {
       const closed = () => void this.#open.delete(connection)
       const connection = new ServiceConnection(node, {
         identity: this.#identity,
-        tls: this.#tls,
+        dialer: this.#dialer,
         clock: this.#clock,
         closed,
       })

@@ -1,8 +1,8 @@
 import type { Socket } from 'node:net'
-import type { ChannelCredentials, ChannelOptions, Client, ClientDuplexStream } from '@grpc/grpc-js'
+import type { ChannelOptions, Client, ClientDuplexStream } from '@grpc/grpc-js'
 import type { DialEvents, DialledWire, DialTarget, LinkTransport } from '../link/transport.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
-import { channelCredentials, type TlsOptions } from './credentials.ts'
+import type { Dialer } from './dialer.ts'
 import { grpc } from './library.ts'
 
 /**
@@ -16,27 +16,19 @@ export const DIAL_OPTIONS: ChannelOptions = {
   'grpc.service_config_disable_resolution': 1,
   'grpc.enable_retries': 0,
   'grpc-node.flow_control_window': WINDOW_BYTES,
-  // Peers are dialled by IP address, but TLS does not allow an IP address as the server name. Send this placeholder
-  // instead. It is not checked against the peer's certificate.
-  'grpc.ssl_target_name_override': 'flockmq',
 }
 
 /** Opens link connections as bidirectional gRPC streams. */
 export class GrpcTransport implements LinkTransport {
-  #tls: TlsOptions | null
+  readonly #dialer: Dialer
 
-  constructor(tls: TlsOptions | null) {
-    this.#tls = tls
+  constructor(dialer: Dialer) {
+    this.#dialer = dialer
   }
 
-  /** Replaces the TLS certificates for connections that are opened from now on. */
-  useTls(tls: TlsOptions): void {
-    this.#tls = tls
-  }
-
-  dial({ address }: DialTarget, events: DialEvents): DialledWire {
+  dial(target: DialTarget, events: DialEvents): DialledWire {
     try {
-      return new ClientWire(address, channelCredentials(this.#tls), events)
+      return new ClientWire(target, this.#dialer, events)
     } catch (error) {
       // Dialling can throw, because the address was gossiped by the peer and may be invalid. Report that as a closed
       // connection.
@@ -53,8 +45,8 @@ class ClientWire implements DialledWire {
   #socket: Socket | null = null
   #open = true
 
-  constructor(address: string, credentials: ChannelCredentials, events: DialEvents) {
-    captureSocket(credentials, (socket) => {
+  constructor({ node, address }: DialTarget, dialer: Dialer, events: DialEvents) {
+    const credentials = dialer.credentialsFor(node, (socket) => {
       this.#socket = socket
       if (!this.#open) socket.destroy()
     })
@@ -98,22 +90,5 @@ class ClientWire implements DialledWire {
     if (!this.#open) return
     this.close()
     this.#events.closed(reason)
-  }
-}
-
-/**
- * Captures the channel's socket so that it can be destroyed. grpc-js only closes gracefully, so connections to a frozen
- * peer would accumulate.
- */
-export function captureSocket(credentials: ChannelCredentials, onSocket: (socket: Socket) => void): void {
-  const create = credentials._createSecureConnector.bind(credentials)
-  credentials._createSecureConnector = (...options) => {
-    const connector = create(...options)
-    const connect = connector.connect.bind(connector)
-    connector.connect = (socket) => {
-      onSocket(socket)
-      return connect(socket)
-    }
-    return connector
   }
 }

@@ -5,6 +5,7 @@ import { gzipSync } from 'node:zlib'
 import { afterEach, expect, test } from 'vitest'
 import type { NodeId } from '../../../src/base/ids.ts'
 import { CONNECT, WINDOW_BYTES } from '../../../src/rpc/grpc/connect.ts'
+import { Dialer } from '../../../src/rpc/grpc/dialer.ts'
 import { REFLECTION, reflectionMethods } from '../../../src/rpc/grpc/reflection.ts'
 import { GrpcServer } from '../../../src/rpc/grpc/server.ts'
 import { GrpcTransport } from '../../../src/rpc/grpc/transport.ts'
@@ -28,6 +29,7 @@ async function listen(connectionsMax = 64): Promise<{ server: GrpcServer; packet
     host: '127.0.0.1',
     port: 0,
     tls: null,
+    secrets: ['secret'],
     accept: () => events,
     methods: new Map([[REFLECTION, reflectionMethods(() => BASE_SERVICES, 3)]]),
     connectionsMax,
@@ -171,6 +173,10 @@ test('an abandoned connection to a frozen peer is closed', async () => {
   closers.push(() => peer.close())
   const { port } = peer.address() as AddressInfo
   const target = { node: 'frozen' as NodeId, address: `127.0.0.1:${port}`, kind: 'raft' } as const
-  const wire = new GrpcTransport(null).dial(target, { connected() {}, packet() {}, closed() {} })
+  const wire = new GrpcTransport(new Dialer({ secrets: [], tls: null })).dial(target, {
+    connected() {},
+    packet() {},
+    closed() {},
+  })
   await until('the connection is gone', () => resets === 1)
 })

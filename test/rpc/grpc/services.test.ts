@@ -21,7 +21,6 @@ import {
 import { openAuthenticator } from '../../../src/rpc/grpc/authenticator.ts'
 import { CallAuthenticator } from '../../../src/rpc/grpc/call-authenticator.ts'
 import { errorOf } from '../../../src/rpc/grpc/call-status.ts'
-import { channelCredentials } from '../../../src/rpc/grpc/credentials.ts'
 import { codecOf } from '../../../src/rpc/grpc/message-codec.ts'
 import {
   type RpcOptions,
@@ -86,6 +85,7 @@ async function start(name: string, server: Partial<DistRpc> | null, options: Par
     tls: null,
     log: silentLogger,
     validateTenant,
+    announcedBy: (peer) => (peer === 'old' ? null : []),
     ...options,
   })
   onTestFinished(() => rpc.close())
@@ -115,7 +115,9 @@ async function rawCall(
 ): Promise<StatusObject> {
   const client = new Client(
     `127.0.0.1:${port}`,
-    tls === null ? credentials.createInsecure() : channelCredentials(tls),
+    tls === null
+      ? credentials.createInsecure()
+      : credentials.createSsl(tls.authority, tls.key, tls.certificate, { checkServerIdentity: () => undefined }),
     {
       'grpc.use_local_subchannel_pool': 1,
       'grpc.ssl_target_name_override': 'flockmq',
@@ -341,7 +343,9 @@ describe('authentication of nodes', () => {
     [[], ['two'], 'cluster.secret or cluster.name differs'],
     [['one'], ['two', 'one'], 'Cannot authenticate node b'],
   ])('caller with %j, target with %j', async (callerSecrets, secrets, error) => {
-    const [a, b] = [await start('a', null, { secrets: callerSecrets }), await start('b', {}, { secrets })]
+    // Between hosts, TLS would refuse another secret first.
+    const a = await start('a', null, { secrets: callerSecrets, isLocal: () => true })
+    const b = await start('b', {}, { secrets })
     const call = a.client.on(b.id).match({})
     if (error === null) expect((await call).nodeId).toBe('b')
     else await expect(call).rejects.toThrow(error)

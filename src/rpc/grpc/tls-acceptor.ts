@@ -1,0 +1,74 @@
+import type { Socket } from 'node:net'
+import { createServer, type Server } from 'node:tls'
+import { assert } from '../../base/assert.ts'
+import type { Logger } from '../../base/logging.ts'
+import { logTlsFailures } from '../../base/tls-failure.ts'
+import { type Protection, type ProtectionSettings, protectionsOf } from '../protection.ts'
+import { HANDSHAKE_MS_MAX, listenerTls, type PreSharedKey, type TlsOptions } from './credentials.ts'
+
+export interface TlsAcceptorOptions extends ProtectionSettings {
+  tls: TlsOptions | null
+  /** A rate-limited logger for failed TLS handshakes. Default: they are not logged. */
+  handshakeLog?: Logger | undefined
+}
+
+/** The first byte that a TLS client sends (RFC 8446, 5.1). HTTP/2 in plain text starts with "PRI". */
+const HANDSHAKE_RECORD = 22
+/** OpenSSL's errors when a server has neither a certificate nor the client's pre-shared key. */
+const NO_KEY = /NO_SUITABLE_SIGNATURE_ALGORITHM|NO_SHARED_(CIPHER|SIGNATURE_ALGORITHMS)/
+
+/** Runs the TLS handshake on the connections of the RPC port that need one. TLS and plain text can share the port. */
+export class TlsAcceptor {
+  readonly #options: TlsAcceptorOptions
+  readonly #accepted: readonly Protection[]
+  readonly #keys: readonly PreSharedKey[]
+  readonly #serve: (socket: Socket) => void
+  /** Without certificates, it is created for the first TLS client. It never listens itself. */
+  #server: Server | null
+
+  /** Throws if the certificates cannot be loaded. `serve` receives each connection that is ready for HTTP/2. */
+  constructor(options: TlsAcceptorOptions, keys: readonly PreSharedKey[], serve: (socket: Socket) => void) {
+    this.#options = options
+    this.#accepted = protectionsOf(options)
+    this.#keys = this.#accepted.includes('secret') ? keys : []
+    this.#serve = serve
+    this.#server = options.tls === null ? null : this.#createServer()
+  }
+
+  accept(socket: Socket): void {
+    if (this.#accepted.length === 1) return this.#route(socket, this.#accepted[0] !== 'plain')
+    const timer = setTimeout(() => socket.destroy(), HANDSHAKE_MS_MAX).unref()
+    socket.once('close', () => clearTimeout(timer))
+    socket.once('readable', () => {
+      clearTimeout(timer)
+      const first: Buffer | null = socket.read()
+      if (first === null || socket.destroyed) return void socket.destroy()
+      socket.unshift(first)
+      this.#route(socket, first[0] === HANDSHAKE_RECORD)
+    })
+  }
+
+  /** Replaces the TLS certificates for connections that are accepted from now on. */
+  useTls(tls: TlsOptions): void {
+    assert(this.#options.tls !== null, 'Certificates can only be replaced on an RPC port that has them')
+    this.#server!.setSecureContext(listenerTls(tls, this.#keys))
+  }
+
+  #route(socket: Socket, isTls: boolean): void {
+    if (!isTls) return this.#serve(socket)
+    this.#server ??= this.#createServer()
+    this.#server.emit('connection', socket)
+  }
+
+  #createServer(): Server {
+    const { tls, handshakeLog } = this.#options
+    const server = createServer(listenerTls(tls, this.#keys), this.#serve)
+    server.on('tlsClientError', (error: NodeJS.ErrnoException & { reason?: string }) => {
+      if (tls !== null || !NO_KEY.test(error.code ?? '')) return
+      error.reason = 'the client has another cluster.secret, or expects rpc.tls, which this node does not have'
+    })
+    if (handshakeLog) logTlsFailures(server, 'rpc', handshakeLog)
+    // Node.js reports a handshake that has timed out, but leaves its connection open.
+    return server.on('tlsClientError', (_error, socket) => socket.destroy())
+  }
+}
