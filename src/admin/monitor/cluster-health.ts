@@ -9,7 +9,7 @@ export interface ClusterHealth {
   sentence: string
   /**
    * True if the network appears to be partitioned: some running nodes cannot reach each other, or the node that reports
-   * this cannot reach a majority.
+   * this is cut off from the quorums that clients need.
    */
   partitioned: boolean
 }
@@ -33,26 +33,31 @@ const NAMED_MAX = 4
 
 /**
  * Summarizes the nodes' health reports as the health of the cluster. `tolerance` says how many more node failures the
- * cluster can survive, as computed by the node that handles the request.
+ * cluster can survive, and `isCutOff` whether the quorums are out of reach. Both come from the node that handles the
+ * request.
  */
-export function clusterHealth(nodes: readonly NodeCondition[], tolerance: FailureTolerance): ClusterHealth {
+export function clusterHealth(
+  nodes: readonly NodeCondition[],
+  tolerance: FailureTolerance,
+  isCutOff: boolean,
+): ClusterHealth {
   // A slow node may respond late and lose its links. That is neither a failure nor a partition.
   const slow = nodes.filter((node) => node.slow && node.slow.cause !== 'link' && !node.stopped)
   const up = nodes.filter((node) => node.health !== null || slow.includes(node))
   const down = nodes.filter((node) => !up.includes(node))
   const failed = down.filter(({ stopped }) => !stopped)
   const cut = brokenLinkOf(nodes.filter((node) => !slow.includes(node)))
-  const isMinority = failed.length > 0 && up.length <= failed.length
+  const isIsolated = isCutOff && failed.length > 0
   const lost = tolerance.rangesWithoutQuorum
   const summary = (level: ClusterHealth['level'], sentence: string): ClusterHealth => ({
     level: lost > 0 ? 'unavailable' : level,
     sentence:
       lost > 0 ? `${sentence}, and ${lost} ${lost === 1 ? 'range has' : 'ranges have'} no quorum.` : `${sentence}.`,
-    partitioned: cut !== null || isMinority,
+    partitioned: cut !== null || isIsolated,
   })
 
   if (cut !== null) return summary('degraded', `The network is partitioned: ${cut}`)
-  if (isMinority) {
+  if (isIsolated) {
     const verb = up.length === 1 ? 'is' : 'are'
     return summary(
       'degraded',

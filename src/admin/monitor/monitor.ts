@@ -27,6 +27,7 @@ export interface MonitorOptions {
   diskBytes(node: NodeId): number | null
   slowNodes(): SlowNode[]
   tolerance(): FailureTolerance
+  isCutOff(): boolean
   balancing(): BalancingProgress
   clock: Clock
 }
@@ -84,7 +85,8 @@ export class Monitor {
     )
     const tolerance = this.#options.tolerance()
     const balancing = this.#options.balancing()
-    return { name: cluster.name, ...clusterHealth(nodes, tolerance), tolerance, balancing, nodes }
+    const health = clusterHealth(nodes, tolerance, this.#options.isCutOff())
+    return { name: cluster.name, ...health, tolerance, balancing, nodes }
   }
 
   /** Returns the last `seconds` of a tenant's traffic, or of all traffic. */

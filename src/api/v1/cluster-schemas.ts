@@ -140,7 +140,7 @@ export const OVERVIEW = object({
   name: field('string', "The cluster's name."),
   level: choice(HEALTH_LEVELS, { description: '`unavailable` means that a range has no quorum.' }),
   sentence: field('string', 'The most serious finding, for an operator to read.'),
-  partitioned: field('boolean', 'Running nodes cannot reach each other, or this node cannot reach a majority.'),
+  partitioned: field('boolean', 'Running nodes cannot reach each other, or this node is cut off from the quorums.'),
   tolerance: TOLERANCE,
   balancing: BALANCING,
   nodes: list(

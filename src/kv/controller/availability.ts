@@ -1,6 +1,6 @@
 import type { HealthReason } from '../../base/health.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
-import { hasMajority, isCutOff } from './quorum-check.ts'
+import { hasMajority } from './quorum-check.ts'
 
 /** The health of one cluster node, as the local node sees it. */
 export interface NodeView {
@@ -120,8 +120,22 @@ export class Availability {
     const better = [...this.#view.nodes.values()].filter((node) => this.#isAlternative(node) && this.#score(node) > own)
     if (better.length > 0)
       return `Other nodes can reach more of the data, so clients should connect to them: ${this.#list(better.map(({ id }) => id))}`
-    if (!this.#isMinority()) return null
-    return `This node is in a minority: it cannot reach ${this.#list(this.#down())}`
+    if (!this.isCutOff()) return null
+    const down = this.#down()
+    if (down.every((id) => this.#view.nodes.get(id)?.servesClients === false)) return null
+    return `This node is cut off from the quorums that clients need: it cannot reach ${this.#list(down)}`
+  }
+
+  /**
+   * True if the unreachable nodes could serve more clients than the reachable ones. A node cannot tell a crash from a
+   * partition, so it assumes that they do.
+   *
+   * A client needs one range for its routes and one for its session, so this counts the pairs of such ranges whose
+   * quorums are on each side. It never holds on both sides, on a side that has most pairs, or because of a single range.
+   */
+  isCutOff(): boolean {
+    const [dist, inbox] = [this.#quorums('dist'), this.#quorums('inbox')]
+    return dist.lost * inbox.lost > dist.held * inbox.held
   }
 
   /**
@@ -267,20 +281,13 @@ export class Availability {
     return node.up && !node.draining && !node.blocked && (node.servesClients || !this.#self.servesClients)
   }
 
-  /**
-   * True if some range is unavailable and this node may be on the minority side of a network partition. Such a node
-   * reports that it is not ready for clients. It cannot tell whether the unreachable nodes have crashed or are still
-   * serving clients, so it assumes the latter.
-   */
-  #isMinority(): boolean {
-    const { nodes, members, gaps } = this.#view
-    const lacksRange = gaps.length > 0 || this.#dataRanges.some(({ leaders }) => leaders.length === 0)
-    if (!lacksRange || this.#down().every((id) => nodes.get(id)?.servesClients === false)) return false
+  /** Counts a service's ranges by whether a majority of their voters is up. Keys without a known range count as one. */
+  #quorums(service: ServiceName): { held: number; lost: number } {
+    const { nodes, gaps } = this.#view
     const side = new Set([...nodes.values()].filter(({ up }) => up).map(({ id }) => id))
-    const meta = this.#ranges.find(({ descriptor }) => descriptor.service === 'cluster')
-    if (meta !== undefined && hasMajority(meta.descriptor, side)) return false
-    const data = this.#dataRanges.map(({ descriptor }) => descriptor)
-    return members.filter((id) => side.has(id)).length <= members.length / 2 || isCutOff(data, side)
+    const ranges = this.#ranges.filter(({ descriptor }) => descriptor.service === service)
+    const held = ranges.filter(({ descriptor }) => hasMajority(descriptor, side)).length
+    return { held, lost: ranges.length - held + Number(gaps.includes(service)) }
   }
 
   #down(): string[] {

@@ -8,11 +8,3 @@ export function hasMajority({ replicas }: Pick<RangeDescriptor, 'replicas'>, nea
   const voters = replicas.filter(({ role }) => role === 'voter')
   return voters.length === 0 || voters.filter(({ store }) => near.has(store)).length > voters.length / 2
 }
-
-/**
- * True if every one of the given ranges lacks a reachable quorum. False if no ranges are given.
- * @param near the ids of the reachable nodes
- */
-export function isCutOff(ranges: readonly Pick<RangeDescriptor, 'replicas'>[], near: ReadonlySet<string>): boolean {
-  return ranges.length > 0 && !ranges.some((range) => hasMajority(range, near))
-}

@@ -150,6 +150,10 @@ export class Readiness implements MetricSource {
     return this.#availability().tolerance()
   }
 
+  isCutOff(): boolean {
+    return this.#availability().isCutOff()
+  }
+
   hasQuorum(service: ServiceName): boolean {
     return this.#availability().hasQuorum(service)
   }

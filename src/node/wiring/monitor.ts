@@ -44,6 +44,7 @@ export function startMonitor(
     diskBytes: (node) => storeReports.store(node)?.diskBytes || null,
     slowNodes: () => ranges.slowNodes.list(),
     tolerance: () => readiness.tolerance(),
+    isCutOff: () => readiness.isCutOff(),
     balancing: () => balanceController.progress(),
     clock,
   })

@@ -40,11 +40,51 @@ test.each<[string, Faults, string]>([
   ['its inbox replica has halted', { d: { halted: new Set(['inbox-1']) } }, ''],
   ['all replicas have halted', each('abcde', { halted: new Set(['dist-1']) }), ''],
   ['two nodes are down', each('ab', DOWN), ''],
-  ['three nodes are down', each('cde', DOWN), 'ab'],
-  ['three nodes without clients are down', each('cde', { up: false, servesClients: false }), ''],
+  ['three nodes are down, with the quorum of one data range', each('cde', DOWN), ''],
+  ['three nodes are down, with all quorums', each('bcd', DOWN), 'ae'],
+  ['three nodes without clients are down', each('bcd', { up: false, servesClients: false }), ''],
 ])('nodes that report not ready when %s', (_name, faults, expected) => {
   const running = [...'abcde'].filter((id) => faults[id]?.up !== false)
   expect(running.filter((id) => viewFrom(id, faults).reasonToUseOtherNode() !== null).join('')).toBe(expected)
+})
+
+/** Returns the nodes that are ready while the network is split between `side` and the other nodes. */
+function readyInSplit(side: string, ranges: RangeState[]): string {
+  const rest = [...'abcde'].filter((id) => !side.includes(id)).join('')
+  const viewOf = (id: string) => viewFrom(id, each(side.includes(id) ? rest : side, DOWN), ranges)
+  return [...'abcde'].filter((id) => viewOf(id).reasonToUseOtherNode() === null).join('')
+}
+
+const rangesOf = (service: ServiceName, voters: string) => voters.split(' ').map((ids) => range(service, ids))
+
+test.each([
+  ['abc', 'abc', 'abc', 'ab'],
+  ['bcd', 'bcd', 'bcd', 'cde'],
+  ['abc', 'abc', 'cde', 'ab'],
+  ['abc', 'abc abd cde', 'abc', 'ab'],
+  ['abc', 'abc bcd cde', 'abc', 'ab'],
+  ['abc', 'cde', 'abc', 'abcde'],
+  ['abc cde', 'abc cde', 'abc', 'abcde'],
+  ['abc cde', 'abc bcd cde', 'abc', 'cde'],
+])(
+  'ab is split from cde, with dist on %s, inbox on %s and retain on %s: %s are ready',
+  (dist, inbox, retain, ready) => {
+    const data = [
+      ...rangesOf('dist', dist),
+      ...rangesOf('inbox', inbox),
+      range('retain', retain),
+      range('stream', 'cde'),
+    ]
+    for (const meta of ['abc', 'abcde']) expect(readyInSplit('ab', [range('cluster', meta), ...data])).toBe(ready)
+  },
+)
+
+test('wherever the ranges are, a split in two leaves a side ready', () => {
+  const subsets = Array.from({ length: 31 }, (_, mask) => [...'abcde'].filter((_, bit) => mask & (1 << bit)).join(''))
+  for (const voters of subsets.filter(({ length }) => length % 2 === 1)) {
+    const ranges = [...rangesOf('dist', 'abc bde'), ...rangesOf('inbox', `${voters} ace`)]
+    for (const side of subsets.slice(1, 16)) expect(readyInSplit(side, ranges)).not.toBe('')
+  }
 })
 
 test('whichever links fail, at least one node stays ready', () => {

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { hasMajority, isCutOff } from '../../../src/kv/controller/quorum-check.ts'
+import { hasMajority } from '../../../src/kv/controller/quorum-check.ts'
 
 const voter = (store: string) => ({ store, replica: 1, role: 'voter' }) as const
 const rangeOn = (...stores: string[]) => ({
@@ -11,11 +11,4 @@ test.each([
   ['one of three, and a learner', ['a', 'z'], false],
 ])('%s', (_, near, expected) => {
   expect(hasMajority(rangeOn('a', 'b', 'c'), new Set(near))).toBe(expected)
-})
-
-test('a node is cut off from a service only if none of its ranges has a quorum', () => {
-  const ranges = [rangeOn('a', 'b', 'c'), rangeOn('c', 'd', 'e')]
-  expect(isCutOff(ranges, new Set(['a', 'd']))).toBe(true)
-  expect(isCutOff(ranges, new Set(['a', 'b']))).toBe(false)
-  expect(isCutOff([], new Set(['a']))).toBe(false)
 })
