@@ -1,4 +1,5 @@
 import { BanAdmin } from '../admin/bans/ban-admin.ts'
+import { clusterTolerance } from '../admin/monitor/tolerance.ts'
 import { followRecords } from '../admin/tenants/records.ts'
 import { Tokens } from '../admin/users/tokens.ts'
 import { withNodeNamesInErrors } from '../api/error-names.ts'
@@ -265,7 +266,7 @@ async function serve(
     encryption: cluster.encryption(),
     listeners,
     health: health(),
-    tolerance: ranges.readiness.tolerance(),
+    tolerance: clusterTolerance(ranges, cluster.names),
     balancing: ranges.balanceController.progress(),
     damage: repair.status(),
     backup: backups.status(),

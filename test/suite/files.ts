@@ -233,6 +233,7 @@ export const LONG: readonly string[] = [
   'cluster/node/roles',
   'cluster/node/scrub',
   'cluster/node/slow-node',
+  'cluster/node/small-side',
   'cluster/node/upgrade',
   'cluster/underlay/processes/namespaces',
   'cluster/underlay/processes/processes',

@@ -45,6 +45,7 @@ export const GUARANTEES: Tests = {
   ],
   'More machines carry more': ['world/scale: 3 nodes come to rest', 'world/scale: 6 nodes come to rest'],
   'A slow node costs no more than a dead one': ['world/slow-nodes: stops mattering to the others'],
+  'One side of a partition serves': ['world/network-splits: five nodes', 'kv/controller/availability: is split from'],
   'Faults heal': ['world/bounds: the majority recovers', 'world/takeover: after kill -9', 'world/temporary-faults'],
   'During an upgrade': ['world/releases', 'compat/upgrade/rolling: a rolling upgrade from'],
 }

@@ -140,9 +140,16 @@ export class BrokerWorld {
 
   /** Drops all traffic between the machine and the other nodes. */
   isolate(machine: Machine): void {
-    for (const other of this.machines.filter((each) => each !== machine)) {
-      this.cut(machine, other)
-      this.cut(other, machine)
+    this.split([machine])
+  }
+
+  /** Drops all traffic between `side` and the other nodes. */
+  split(side: readonly Machine[]): void {
+    for (const other of this.machines.filter((each) => !side.includes(each))) {
+      for (const machine of side) {
+        this.cut(machine, other)
+        this.cut(other, machine)
+      }
     }
   }
 

@@ -5,7 +5,6 @@ import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { Member, MemberList } from '../../cluster/member-list.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
 import type { BalancingProgress } from '../../kv/balance/index.ts'
-import type { FailureTolerance } from '../../kv/controller/availability.ts'
 import type { SlowNode } from '../../kv/controller/slow-nodes.ts'
 import type { MonitorRpc, Vitals } from '../../rpc/generated/monitor.ts'
 import type { SilentNode } from '../../rpc/generated/node.ts'
@@ -16,6 +15,7 @@ import type { DamageStatus, NodeStatus } from '../node-service/status.ts'
 import type { StoreInfo } from '../ranges/stores.ts'
 import { type ClusterHealth, clusterHealth, type NodeCondition } from './cluster-health.ts'
 import { type MergedHistory, mergeHistories } from './history.ts'
+import type { ClusterTolerance } from './tolerance.ts'
 
 export interface MonitorOptions {
   monitors: ServiceClient<MonitorRpc>
@@ -26,7 +26,7 @@ export interface MonitorOptions {
   /** Returns the size of the disk that holds a node's data directory, or null if it is not reported. */
   diskBytes(node: NodeId): number | null
   slowNodes(): SlowNode[]
-  tolerance(): FailureTolerance
+  tolerance(): ClusterTolerance
   isCutOff(): boolean
   balancing(): BalancingProgress
   clock: Clock
@@ -54,7 +54,7 @@ interface DiskSize {
 
 export interface ClusterOverview extends ClusterHealth {
   name: string
-  tolerance: FailureTolerance
+  tolerance: ClusterTolerance
   balancing: BalancingProgress
   nodes: NodeOverview[]
 }

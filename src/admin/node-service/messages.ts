@@ -17,7 +17,15 @@ export function statusToProto(status: NodeStatus): proto.NodeStatus {
     ...status,
     cluster: { ...cluster, stopped: cluster.stopped ?? null },
     health: { ...health, degraded: health.degraded ?? null, draining: health.draining === true },
-    tolerance: tolerance === null ? null : { ...tolerance, zones: tolerance.zones ?? null },
+    tolerance:
+      tolerance === null
+        ? null
+        : {
+            ...tolerance,
+            zones: tolerance.zones ?? null,
+            networkSplits: tolerance.networkSplits ?? null,
+            twoFailuresCommand: tolerance.twoFailuresCommand ?? null,
+          },
     balancing,
     damage: status.damage ?? null,
     backup: status.backup ?? null,
@@ -36,7 +44,13 @@ export function statusFromProto(status: proto.NodeStatus): NodeStatus {
     tolerance:
       tolerance === null
         ? undefined
-        : { ...tolerance, limitedBy: [...tolerance.limitedBy], zones: tolerance.zones ?? undefined },
+        : {
+            ...tolerance,
+            limitedBy: [...tolerance.limitedBy],
+            zones: tolerance.zones ?? undefined,
+            networkSplits: tolerance.networkSplits ?? undefined,
+            twoFailuresCommand: tolerance.twoFailuresCommand ?? undefined,
+          },
     balancing: balancing === null ? undefined : { ...balancing, pending: [...balancing.pending] },
     damage: status.damage ?? undefined,
     backup: status.backup ?? undefined,

@@ -1,7 +1,7 @@
 import type { Health } from '../../base/health.ts'
 import type { BalancingProgress } from '../../kv/balance/index.ts'
-import type { FailureTolerance } from '../../kv/controller/availability.ts'
 import type * as proto from '../../rpc/generated/node.ts'
+import type { ClusterTolerance } from '../monitor/tolerance.ts'
 
 /** A node's status, as `GET /status` shows it. Nodes of older releases omit the optional fields. */
 export interface NodeStatus
@@ -12,7 +12,7 @@ export interface NodeStatus
   cluster: ClusterSummary
 
   health: Omit<Health, 'degraded'> & { degraded?: boolean | undefined }
-  tolerance?: FailureTolerance | undefined
+  tolerance?: ClusterTolerance | undefined
   balancing?: BalancingProgress | undefined
   damage?: DamageStatus | undefined
   backup?: proto.BackupStatus | undefined

@@ -28,6 +28,24 @@ const TOLERANCE = object({
       nodesWithoutZone: list(TEXT, 'Up to 10 voters that have no zone. They count as failing with each zone.'),
     }),
   ),
+  networkSplits: Type.Optional(
+    object({
+      tolerates: field(
+        'string',
+        'The splits in two that leave one side with all quorums: `any-split`, `zone-splits` or `not-every-split`.',
+      ),
+      cause: orNull(
+        'string',
+        'Why ranges are apart: `load`, `size`, `roles`, `replica-counts`, `disabled`, `upgrade` or `moving`.',
+      ),
+      apart: list(TEXT, "Up to 10 ranges whose voters differ from the others'."),
+      decidedBy: list(TEXT, 'The nodes, or for `zone-splits` the zones, whose votes decide which side serves.'),
+      message: field('string', 'The same, for an operator to read.'),
+    }),
+  ),
+  twoFailuresCommand: Type.Optional(
+    field('string', 'Present if there are enough nodes to tolerate two failures, but too few replicas.'),
+  ),
 })
 export const BACKUP_STATUS = object({
   lastSuccess: orNull('string', 'When the last verified backup of the whole cluster began, in ISO 8601.'),

@@ -105,8 +105,7 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
     const counts = `${members} members, ${alive} alive${stopped > 0 ? `, ${stopped} stopped` : ''}`
     lines.push(`  cluster    ${name} (${id ?? 'not formed yet'}), ${counts}`)
   }
-  if (tolerance !== undefined && cluster?.id !== null) lines.push(`  tolerates  ${formatTolerance(tolerance)}`)
-  if (tolerance?.zones !== undefined && cluster?.id !== null) lines.push(`             ${formatZones(tolerance.zones)}`)
+  if (tolerance !== undefined && cluster?.id !== null) lines.push(...toleranceLines(tolerance))
   for (const { message } of slowNodes) {
     if (!reasons.some((reason) => reason.message === message))
       lines.push(`  demoted    ${formatLine(message).trimEnd()}`)
@@ -134,6 +133,15 @@ function formatBalancing({ finished, pendingRanges, pending }: BalancingProgress
   if (pendingRanges === 0) return 'not finished: waiting for the leaders of some ranges to report their state'
   const more = pendingRanges > pending.length ? ` and ${pendingRanges - pending.length} more` : ''
   return `not finished: ${pending.join(', ')}${more}`
+}
+
+function toleranceLines(tolerance: FailureTolerance): string[] {
+  const { zones, twoFailuresCommand, networkSplits } = tolerance
+  const lines = [`  tolerates  ${formatTolerance(tolerance)}`]
+  if (zones !== undefined) lines.push(`             ${formatZones(zones)}`)
+  if (twoFailuresCommand !== undefined) lines.push(`             to tolerate 2 node failures: ${twoFailuresCommand}`)
+  if (networkSplits !== undefined) lines.push(`  network    ${formatLine(networkSplits.message).trimEnd()}`)
+  return lines
 }
 
 function formatTolerance({ nodeFailures, limitedBy, rangesWithoutQuorum }: FailureTolerance): string {

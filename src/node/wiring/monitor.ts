@@ -1,5 +1,6 @@
 import { Monitor } from '../../admin/monitor/monitor.ts'
 import { MONITOR_SERVICE, MonitorServer } from '../../admin/monitor/service.ts'
+import { clusterTolerance } from '../../admin/monitor/tolerance.ts'
 import type { ApiRoute } from '../../api/index.ts'
 import { monitorRoutes } from '../../api/v1/monitor.ts'
 import type { RangeAdminServices } from '../../api/v1/ranges.ts'
@@ -43,7 +44,7 @@ export function startMonitor(
     stores,
     diskBytes: (node) => storeReports.store(node)?.diskBytes || null,
     slowNodes: () => ranges.slowNodes.list(),
-    tolerance: () => readiness.tolerance(),
+    tolerance: () => clusterTolerance(ranges, cluster.names),
     isCutOff: () => readiness.isCutOff(),
     balancing: () => balanceController.progress(),
     clock,

@@ -220,6 +220,23 @@ export interface FailureTolerance {
   rangesWithoutQuorum: number
   /** Absent if no node has a zone. */
   zones: ZoneTolerance | null
+  /** Absent on a single node, and while the node does not know all ranges. */
+  networkSplits: NetworkSplits | null
+  /** Present if the cluster has enough nodes to tolerate two failures, but too few replicas. */
+  twoFailuresCommand: string | null
+}
+
+/** Which splits of the network in two leave one side with all quorums. */
+export interface NetworkSplits {
+  /** `any-split`, `zone-splits` or `not-every-split`. */
+  tolerates: string
+  /** Why the ranges have different voters. Absent for `any-split`. */
+  cause: string | null
+  /** Up to 10 ranges whose voters differ from the others'. */
+  apart: readonly string[]
+  /** The nodes, or for `zone-splits` the zones, whose votes decide which side serves. */
+  decidedBy: readonly string[]
+  message: string
 }
 
 export interface ZoneTolerance {

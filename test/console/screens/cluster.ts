@@ -22,6 +22,7 @@ export function clusterTests(harness: Harness): void {
     const page = await harness.open('/cluster')
     const dialog = page.getByRole('dialog')
     await rowOf(page, 'Ranges by node', 'inbox-1').getByText('Leader', { exact: true }).waitFor()
+    await page.getByText('the side with 2 of n1, n2, n3 serves all clients').waitFor()
     await harness.checkAccessibility(page)
 
     await button(page, 'Rebalance clients').click()

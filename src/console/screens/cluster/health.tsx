@@ -89,6 +89,17 @@ export function HealthBanner(props: { overview: Overview; isStale: boolean; with
           </strong>
         )}
       </div>
+      {!props.withNodes && tolerance.networkSplits !== undefined && (
+        <small class="cluster-health-splits">
+          <Text value={tolerance.networkSplits.message} max={1000} />.
+          {tolerance.twoFailuresCommand !== undefined && (
+            <>
+              {' '}
+              To tolerate two node failures, run <code>{tolerance.twoFailuresCommand}</code>.
+            </>
+          )}
+        </small>
+      )}
     </section>
   )
 }
