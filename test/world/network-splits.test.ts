@@ -5,6 +5,7 @@ import { encodeUser } from '../../src/auth/builtin/records.ts'
 import { GuardedAuth } from '../../src/auth/guard.ts'
 import { hashPasswordForMosquitto } from '../../src/auth/password.ts'
 import { fewerInCi } from '../suite/long.ts'
+import { moveVoter } from './move-voter.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
@@ -173,6 +174,21 @@ test.for([
     it.machines.filter((machine) => isInPart(machine) === partServes),
   )
 })
+
+test.for(['aaabbb', 'aabbcc'])(
+  'with ranges apart in %s, the zones that status names serve',
+  { tags: 'long' },
+  async (zones) => {
+    const it = await securedCluster(4, zones)
+    await moveVoter(it, 'inbox')
+    const splits = splitsOf(it.machines[0]!)!
+    expect(splits).toMatchObject({ tolerates: 'zone-splits', cause: 'disabled', apart: ['inbox-1'] })
+    await expectToServe(
+      it,
+      it.machines.filter(({ zone }) => splits.decidedBy.slice(0, 2).includes(zone!)),
+    )
+  },
+)
 
 test('a side of two serves after it has lost power during the split', { tags: 'long' }, async () => {
   const it = await securedCluster(1, '-----')

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
+import { moveVoter } from './move-voter.ts'
 import type { Machine } from './node.ts'
 import { settle, settledCluster, votersFor } from './settled-cluster.ts'
 import { until } from './spread-cluster.ts'
@@ -34,14 +35,21 @@ function blockRpc(it: BrokerWorld, machine: Machine): void {
   it.wires.partition([machine.rpcAddress], others)
 }
 
+/** Returns two machines that have the quorum of the service's range, and of no other. */
+async function separateQuorum(it: BrokerWorld, service: 'inbox' | 'retain'): Promise<Machine[]> {
+  const outsider = await moveVoter(it, service)
+  const partner = votersFor(it, service).find((machine) => machine !== outsider)
+  return it.machines.filter((machine) => machine === outsider || machine === partner)
+}
+
 test.each(seeds(2))('two of five nodes down: the survivors are degraded and name the range, seed %i', async (seed) => {
   const it = await settledCluster(seed, 5)
   expect(toleranceOf(it.machines[0]!)).toEqual({
     nodeFailures: 1,
-    limitedBy: ['dist-1', 'inbox-1', 'retain-1'],
+    limitedBy: ['cluster-1', 'dist-1', 'inbox-1', 'retain-1'],
     rangesWithoutQuorum: 0,
   })
-  const down = votersFor(it, 'retain').slice(0, 2)
+  const down = await separateQuorum(it, 'retain')
   for (const machine of down) it[seed % 2 === 0 ? 'kill' : 'crash'](machine)
   await expectToStayReady(it, it.up, 20_000)
   const reason = `Range retain-1 has no quorum: 1 of 3 voters reachable (down: ${namesOf(down)})`
@@ -64,21 +72,26 @@ test.each(seeds(2))('two of five nodes down: the survivors are degraded and name
   await until(it, () => toleranceOf(bystander).nodeFailures === 1)
 })
 
-test('in a partition the minority is not ready, even if it holds the quorum of a range', async () => {
+test('a side without routes and sessions is not ready, even if it holds the quorum of another range', async () => {
   const it = await settledCluster(3, 5)
-  const minority = votersFor(it, 'retain').slice(0, 2)
+  const minority = await separateQuorum(it, 'retain')
   const majority = it.machines.filter((machine) => !minority.includes(machine))
-  for (const a of minority) {
-    for (const b of majority) {
-      it.cut(a, b)
-      it.cut(b, a)
-    }
-  }
+  it.split(minority)
   await expectToStayReady(it, majority, 20_000)
   expect(minority.map(stateOf)).toEqual(['not ready', 'not ready'])
-  expect(textOf(minority[0]!)).toContain(`This node is in a minority: it cannot reach ${namesOf(majority)}`)
+  expect(textOf(minority[0]!)).toContain(
+    `This node is cut off from the quorums that clients need: it cannot reach ${namesOf(majority)}`,
+  )
   it.heal()
   await untilHealthy(it)
+})
+
+test('if one side has the routes and the other the sessions, both stay in the balancer', { tags: 'long' }, async () => {
+  const it = await settledCluster(3, 5)
+  it.split(await separateQuorum(it, 'inbox'))
+  await it.world.run(15_000)
+  await expectToStayReady(it, it.machines, 10_000)
+  expect(new Set(it.machines.map(stateOf))).toEqual(new Set(['degraded']))
 })
 
 test('one of three nodes down: the others are ready and tolerate no further failure', async () => {

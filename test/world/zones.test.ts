@@ -20,7 +20,7 @@ async function untilSpread(it: BrokerWorld): Promise<void> {
     return [range.id, [...new Set(zones)].map((zone) => zones.filter((each) => each === zone).length).sort()]
   })
   expect(Object.fromEntries(spreads)).toEqual({
-    'cluster-1': [1, 2, 2],
+    'cluster-1': [1, 1, 1],
     'dist-1': [1, 1, 1],
     'inbox-1': [1, 1, 1],
     'retain-1': [1, 1, 1],

@@ -17,5 +17,6 @@ export {
   SERVICE_RULES,
   type ServiceRules,
   SLOW_NODES,
+  serviceRules,
 } from './rules.ts'
 export { type SplitTolerance, splitTolerance } from './split-tolerance.ts'

@@ -14,7 +14,6 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
     const nodes = await fleet.star(5, ['--set', 'store.engine=auto'])
     await fleet.waitUntilFormed()
     const [first] = nodes as [NodeProcess]
-    await first.runUntilOk('balancers', 'off', 'range-spread')
     const votersOf = async (service: string) => {
       const { ranges } = (await first.get(`/api/v1/ranges?service=${service}`)) as RangeList
       const voters = ranges[0]!.replicas.filter(({ kind, note }) => kind === 'voter' && note === 'ok')
@@ -22,20 +21,33 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
     }
     await until(
       'the default replicas',
-      async () => (await votersOf('cluster')).length === 5 && (await tolerated(first)) === 1,
+      async () => (await votersOf('cluster')).length === 3 && (await tolerated(first)) === 1,
     )
     await until(async () =>
       expect((await first.run('status')).stdout).toContain(
-        'tolerates  1 node failure, limited by dist-1, inbox-1, retain-1',
+        'tolerates  1 node failure, limited by cluster-1, dist-1, inbox-1, retain-1',
       ),
     )
 
-    const [survivor, ...down] = await until(async () => {
+    // One range leaves the home copyset, so that it alone loses its quorum.
+    await until(async () => expect((await first.run('status')).stdout).toMatch(/In any split.*balancing {2}finished/s))
+    await first.runUntilOk('balancers', 'off', 'range-spread')
+    const home = await until(async () => {
       const voters = await votersOf('retain')
       expect(voters).toHaveLength(3)
       return voters as [NodeProcess, NodeProcess, NodeProcess]
     })
-    const names = down.map(({ name }) => name).join(', ')
+    const [survivor, partner, from] = home
+    const outsider = nodes.find((node) => !home.includes(node))!
+    await first.runUntilOk('ranges', 'move', 'retain-1', '--from', from.name, '--to', outsider.name)
+    await until(async () =>
+      expect((await first.run('status')).stdout).toContain('(retain-1), because the balancer range-spread is off'),
+    )
+    const down = [partner, outsider]
+    const names = down
+      .map(({ name }) => name)
+      .sort()
+      .join(', ')
     await Promise.all(down.map((node) => node.kill()))
     // Gossip has not declared them dead yet.
     await until(`the refusals advise restarting ${names}`, async () => {
@@ -58,7 +70,7 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
     const status = await survivor.runUntilOk('status', '--json')
     expect(JSON.parse(status.stdout)).toMatchObject({ degraded: true, details: { tolerance: { nodeFailures: 0 } } })
 
-    // Three of the meta range's five voters are still running, so recovering it from a crashed node would fork it.
+    // Two of the meta range's three voters are still running, so recovering it from a crashed node would fork it.
     const recover = (...args: string[]) => runCli(['recover', down[0]!.data, '--range', 'cluster-1', ...args])
     const refused = await recover('--yes')
     expect(refused).toMatchObject({ code: 1, stdout: expect.stringContaining('CANNOT: it has a quorum') })
