@@ -68,7 +68,7 @@ export interface UnderlayDriverOptions {
   port: number
   /**
    * `cluster.advertise`: the address that other nodes use, as `host`, `host:port` or `[ip6]:port`. Null means the
-   * listen address or, if that is a wildcard, the source address of the route to the first seed.
+   * listen address or, if that is a wildcard, the one of this host's addresses that its peers reach.
    */
   advertise: string | null
   /**

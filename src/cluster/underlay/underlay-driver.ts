@@ -3,15 +3,17 @@ import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { UnderlayDriverOptions } from './contract.ts'
-import { type ClusterId, METADATA_BYTES_MAX, type Metadata, metadataBytes } from './core/index.ts'
+import { type Address, type ClusterId, METADATA_BYTES_MAX, type Metadata, metadataBytes } from './core/index.ts'
 import { AddressResolver, type Lookup } from './shell/address-resolver.ts'
-import { type Endpoint, isLoopback } from './shell/addresses.ts'
+import { type Endpoint, endpointOf, isLoopback } from './shell/addresses.ts'
 import { checkExposure, checkOptions, checkSecrets, checkState } from './shell/check-options.ts'
 import { ShellCounters } from './shell/counters.ts'
 import { listenIp, resolveName } from './shell/dns.ts'
 import { findDuplicate } from './shell/duplicate-check.ts'
 import { Keyring } from './shell/keyring.ts'
 import { collectUnderlay } from './shell/metrics.ts'
+import { AddressProber, type GossipProbe } from './shell/probe.ts'
+import { Reachability } from './shell/reachability.ts'
 import { bindSockets } from './shell/sockets.ts'
 import { type SavedState, StateFile } from './shell/state-file.ts'
 import { Transport } from './shell/transport.ts'
@@ -23,6 +25,8 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
   readonly #counters = new ShellCounters()
   readonly #state: StateFile
   #transport: Transport | null = null
+  #prober: AddressProber | null = null
+  #reachability: Reachability | null = null
 
   constructor(options: UnderlayDriverOptions) {
     const state = new StateFile(options.statePath)
@@ -50,21 +54,29 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
     assert(metadataBytes(metadata) <= METADATA_BYTES_MAX, 'Metadata must fit into 512 bytes')
     const sockets = await bindSockets(ip, this.#options.port)
     try {
-      const resolver = new AddressResolver(this.#options, seeds, sockets)
+      const resolver = new AddressResolver(this.#options, seeds, sockets, saved.reachedIp)
       const { clock } = this.#options
       const run: UnderlayRun = {
         address: await resolver.first(),
         ephemeralPort: this.#options.port === 0,
         exposed: !isLoopback(ip),
         metadata,
-        connect: (handlers) => {
+        connect: (gossip) => {
+          const datagram = (from: Address, bytes: Uint8Array) => {
+            if (!this.#prober!.receive(bytes)) gossip.datagram(from, bytes)
+          }
+          const handlers = { ...gossip, datagram }
           this.#transport = new Transport({ clock, counters: this.#counters, sockets, keyring, handlers })
+          this.#prober = new AddressProber(this.#transport, clock)
           return this.#transport
         },
         lookup: (done) => void this.#lookup(resolver).then(done),
         freshClusterId: () => randomUUID() as string as ClusterId,
       }
-      this.run(run, () => this.#logListening(ip, keyring.encrypts))
+      this.run(run, () => {
+        this.#logListening(ip, keyring.encrypts)
+        this.#reachability = this.#watchReachability(resolver)
+      })
     } catch (error) {
       sockets.udp.close()
       sockets.tcp.close()
@@ -90,6 +102,48 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
     if (this.core !== null) collectUnderlay(this.core, this.#counters, sink)
   }
 
+  /** See {@link AddressProber.probe}. */
+  probe(address: Address): Promise<GossipProbe> {
+    assert(this.#prober !== null, 'The underlay cannot probe before it has started')
+    return this.#prober.probe(address, { clusterName: this.#options.clusterName, clusterId: this.cluster?.id ?? '' })
+  }
+
+  /** What is wrong with the paths to the seeds and the members, as sentences for an operator. */
+  get networkFaults(): readonly string[] {
+    return this.#reachability?.faults ?? []
+  }
+
+  protected override closing(): void {
+    this.#reachability?.stop()
+    this.#prober?.close()
+  }
+
+  #watchReachability(resolver: AddressResolver): Reachability {
+    const { clusterName, clock, log } = this.#options
+    const { id: sender, generation } = this.self
+    return new Reachability({
+      core: this.core!,
+      resolver,
+      probe: (address) => this.probe(address),
+      isReachedBy: (peer, address) =>
+        this.#prober!.isReachedBy(peer, address, {
+          clusterName,
+          clusterId: this.cluster?.id ?? '',
+          sender,
+          generation,
+        }),
+      keep: (address) => {
+        if (!resolver.isAutoDetected) return
+        resolver.reachedIp = endpointOf(address).host
+        this.saveReachedIp(resolver.reachedIp)
+        if (address !== this.self.address) this.step({ type: 'update', address })
+      },
+      clusterName,
+      clock,
+      log,
+    })
+  }
+
   /**
    * Throws if a running cluster member has this node's id, which means that this data directory is a copy of that
    * member's.
@@ -98,7 +152,7 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
     if (saved.cluster === null || saved.peers.length + seeds.length === 0) return
     const { clusterName, hostId, clock, random, port } = this.#options
     const sockets = await bindSockets(ip, port)
-    const resolver = new AddressResolver(this.#options, seeds, sockets)
+    const resolver = new AddressResolver(this.#options, seeds, sockets, saved.reachedIp)
     // Choose the nodes to contact when checking that no running member has this node's id. Prefer the peers remembered
     // from the last run. Without any such peers, resolve the seed addresses, which may be slow because of DNS.
     const [ownAddress, contacts] = await Promise.all([

@@ -246,6 +246,14 @@ export class UnderlayLoop implements UnderlayPort {
     return this.#running?.core ?? null
   }
 
+  /** See {@link SavedState.reachedIp}. */
+  protected saveReachedIp(reachedIp: string): void {
+    if (reachedIp !== this.saved.reachedIp) this.#save(Object.assign({}, this.saved, { reachedIp }), false)
+  }
+
+  /** Called when the loop stops running, before its transport is closed. */
+  protected closing(): void {}
+
   #makeCore({ address, ephemeralPort, exposed, metadata, freshClusterId }: UnderlayRun): Underlay {
     const { clock, random, clusterName, hostId, seeds, expect, profile, userData } = this.#options
     const { incarnation, cluster, peers } = this.#saved!
@@ -293,6 +301,7 @@ export class UnderlayLoop implements UnderlayPort {
     this.#running = null
     this.#cancelWake()
     running.lag.stop()
+    this.closing()
     await running.transport.close()
   }
 

@@ -39,6 +39,8 @@ export interface Member {
    * notices to one per second.
    */
   notifiedAtMs: number
+  /** The source address and the time of the member's latest datagram. */
+  lastDatagram: { from: Address; atMs: number } | null
 }
 
 /**
@@ -227,6 +229,7 @@ export class MemberTable {
       suspicion: null,
       reprobeAtMs: Number.POSITIVE_INFINITY,
       notifiedAtMs: Number.NEGATIVE_INFINITY,
+      lastDatagram: null,
     }
     this.#members.set(record.id, member)
     this.version++

@@ -149,6 +149,9 @@ export interface Payload {
   bytes: Uint8Array
 }
 
+/** The sender of a ping that only tests an address. Any node acknowledges it, whatever its cluster, and records nothing. */
+export const PROBE_SENDER = 'probe' as NodeId
+
 export const KNOWN_MAX = 16
 /**
  * Maximum size of the body of a membership protocol message, including any payload. The limit exists because the length

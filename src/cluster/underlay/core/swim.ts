@@ -354,6 +354,7 @@ export class Swim {
     if (replies.length > 0) this.outbox.send(from, ...replies)
     if (this.#leaving !== 'no') return
     const sender = this.#table.get(packet.sender)
+    if (sender?.record.generation === packet.generation) sender.lastDatagram = { from, atMs: now }
     // The packet proves that its sender is alive at the address `from`. If our member table lacks the sender or has an
     // outdated record of it, contact the sender to correct that.
     if (sender === undefined) this.#pushPullThrottled(from, now)

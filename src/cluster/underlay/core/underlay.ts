@@ -18,8 +18,8 @@ import {
   type Metadata,
   type UnderlayMember,
 } from './member.ts'
-import { viewOf } from './member-table.ts'
-import type { Packet } from './message.ts'
+import { type Member, viewOf } from './member-table.ts'
+import { type Message, type Packet, PROBE_SENDER } from './message.ts'
 import { checkSwimOptions, type SwimOptions } from './options.ts'
 import type { StorageNode, StrayNode } from './storage-watch.ts'
 import { Swim } from './swim.ts'
@@ -198,6 +198,16 @@ export class Underlay {
     return member === undefined ? null : Math.max(0, now - member.sinceMs)
   }
 
+  /** See {@link Member.lastDatagram}. */
+  lastDatagram(id: NodeId): Member['lastDatagram'] {
+    return this.#swim?.find(id)?.lastDatagram ?? null
+  }
+
+  /** The addresses of the seeds at the last lookup. */
+  get seeds(): readonly Address[] {
+    return this.#seeds
+  }
+
   /** See {@link ClusterBootstrap.isStorageLost}. */
   isStorageLost(now: number): boolean {
     return this.#forming.isStorageLost(now)
@@ -298,6 +308,7 @@ export class Underlay {
     this.counters.datagramBytesReceived += bytes.length
     const packet = this.#decode(bytes, this.#options.swim.packetBytesMax)
     if (packet === null) return
+    if (packet.sender === PROBE_SENDER) return void this.#datagrams.push({ to: from, bytes: this.#probeReply(packet) })
     if (packet.sender === this.#record.id && packet.generation === this.#generation)
       return this.#form({ type: 'self', from }, now)
     const ours = this.#swim !== null && packet.clusterId === this.#forming.cluster?.id
@@ -315,19 +326,31 @@ export class Underlay {
 
   #request(request: number, bytes: Uint8Array, now: number): void {
     this.counters.exchangeBytesReceived += bytes.length
-    const packet = this.#ofOurCluster(bytes)
-    if (packet === null) this.#answers.push({ request, bytes: null })
+    const packet = this.#decode(bytes, FRAME_BYTES_MAX)
+    if (packet?.sender === PROBE_SENDER)
+      this.#answers.push({ request, bytes: this.#probeReply(packet, { type: 'alive', record: this.self }) })
+    else if (packet === null || this.#ofOurCluster(packet) === null) this.#answers.push({ request, bytes: null })
     else this.#step({ type: 'request', request, packet }, now)
   }
 
   #exchanged(exchange: number, bytes: Uint8Array | null, now: number): void {
     this.counters.exchangeBytesReceived += bytes?.length ?? 0
-    this.#step({ type: 'exchanged', exchange, packet: bytes === null ? null : this.#ofOurCluster(bytes) }, now)
+    const packet = bytes === null ? null : this.#decode(bytes, FRAME_BYTES_MAX)
+    this.#step({ type: 'exchanged', exchange, packet: packet && this.#ofOurCluster(packet) }, now)
   }
 
-  #ofOurCluster(bytes: Uint8Array): Packet | null {
-    const packet = this.#decode(bytes, FRAME_BYTES_MAX)
-    if (packet === null) return null
+  #probeReply({ messages: [ping] }: Packet, ...more: Message[]): Uint8Array {
+    const ack: Message = { type: 'ack', seq: ping?.type === 'ping' ? ping.seq : 0, id: this.#record.id }
+    return joinPacket(this.#header(), [ack, ...more].map(encodeMessage))
+  }
+
+  #header(): Uint8Array {
+    const { clusterName, hostId } = this.#options
+    const clusterId = this.#forming.cluster?.id ?? ''
+    return encodeHeader({ clusterName, clusterId, sender: hostId, generation: this.#generation })
+  }
+
+  #ofOurCluster(packet: Packet): Packet | null {
     if (this.#swim !== null && packet.clusterId === this.#forming.cluster?.id) return packet
     this.counters.foreignCluster++
     return null
@@ -339,7 +362,8 @@ export class Underlay {
     if (packet === 'oversized') this.counters.oversized++
     else if (packet === 'version') this.counters.otherVersion++
     else if (packet === 'malformed') this.counters.malformed++
-    else if (packet.clusterName !== this.#options.clusterName) this.counters.foreignName++
+    else if (packet.clusterName !== this.#options.clusterName && packet.sender !== PROBE_SENDER)
+      this.counters.foreignName++
     else {
       this.counters.unknownMessages += packet.unknown
       return packet
@@ -377,9 +401,7 @@ export class Underlay {
       else if (event.type === 'duplicate-id' && event.refused) this.#refused = true
     }
     if (this.#forming.hellos.length === 0) return
-    const { clusterName, hostId } = this.#options
-    const clusterId = this.#forming.cluster?.id ?? ''
-    const header = encodeHeader({ clusterName, clusterId, sender: hostId, generation: this.#generation })
+    const header = this.#header()
     for (const { to, hello } of this.#forming.hellos) {
       const bytes = joinPacket(header, [encodeMessage(hello)])
       this.#datagrams.push({ to, bytes })

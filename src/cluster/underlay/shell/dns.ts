@@ -15,7 +15,7 @@ export const resolveName: Resolve = async (name) => {
 }
 
 /** True if a socket bound to `ip` can send to the address family of `target`. */
-function reaches(ip: string, target: string): boolean {
+export function reaches(ip: string, target: string): boolean {
   return normalIp(ip) === '::' || isIP(normalIp(ip)) === isIP(normalIp(target))
 }
 
@@ -73,13 +73,19 @@ export interface AdvertiseOptions {
 
 /**
  * Returns the address that other nodes should use. In order of preference: the configured one, the listen address, the
- * source address of the route to the first reachable seed, and the first non-loopback interface.
+ * source address of the route to a seed, and the first non-loopback interface. Seeds on this host come last, because a
+ * host's own name often resolves to an address that no other host reaches, such as Debian's 127.0.1.1.
  */
 export async function advertisedAddress(options: AdvertiseOptions, resolve: Resolve): Promise<Address> {
   const { advertise, ip, port, seeds } = options
   if (advertise === null) {
     if (!isWildcard(ip)) return addressOf(ip, port)
-    for (const seed of await seeds()) {
+    const own = interfaceIps()
+    const rank = (seed: Address) => {
+      const { host } = endpointOf(seed)
+      return isLoopback(host) ? 2 : Number(own.includes(host))
+    }
+    for (const seed of (await seeds()).toSorted((a, b) => rank(a) - rank(b))) {
       const out = await outgoingIp(seed)
       if (out !== null) return addressOf(out, port)
     }
@@ -95,10 +101,10 @@ export async function advertisedAddress(options: AdvertiseOptions, resolve: Reso
 }
 
 /**
- * Returns the source address that the kernel would use to reach `seed`, or null if there is no route. Sends nothing.
+ * Returns the source address that the kernel would use to reach `peer`, or null if there is no route. Sends nothing.
  */
-function outgoingIp(seed: Address): Promise<string | null> {
-  const { host, port } = endpointOf(seed)
+export function outgoingIp(peer: Address): Promise<string | null> {
+  const { host, port } = endpointOf(peer)
   return new Promise((resolve) => {
     const socket = createSocket(isIP(host) === 6 ? 'udp6' : 'udp4')
     const end = (ip: string | null) => {
@@ -106,14 +112,23 @@ function outgoingIp(seed: Address): Promise<string | null> {
       resolve(ip)
     }
     socket.once('error', () => end(null))
-    socket.connect(port, host, () => end(socket.address().address))
+    socket.once('connect', () => end(socket.address().address))
+    socket.connect(port, host)
   })
 }
 
+/** Returns the IP addresses of this host, or none if a sandbox forbids listing them. */
+export function interfaceIps(): string[] {
+  try {
+    return Object.values(networkInterfaces()).flatMap((list = []) => list.map(({ address }) => normalIp(address)))
+  } catch {
+    return []
+  }
+}
+
 function firstInterfaceIp(wildcard: string): string {
-  const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? [])
   // Skip IPv6 link-local addresses, which are not routable.
-  const usable = all.filter(({ address }) => reaches(wildcard, address) && !/^fe[89ab]/i.test(address))
-  const outside = preferIpv4(usable.filter(({ address }) => !isLoopback(address)).map(({ address }) => address))
+  const usable = interfaceIps().filter((address) => reaches(wildcard, address) && !/^fe[89ab]/i.test(address))
+  const outside = preferIpv4(usable.filter((address) => !isLoopback(address)))
   return outside[0] ?? (isIP(wildcard) === 6 ? '::1' : '127.0.0.1')
 }

@@ -162,21 +162,14 @@ export class MembershipLog {
       return `${this.#seeds === '' ? 'No seed is set' : 'The only seed is this node'}: waiting briefly to be contacted by an existing cluster before founding a new one`
     if (reason === 'expecting') {
       const waits = `Waiting for ${expect} nodes that all see each other; this node sees ${sees}`
-      return sees > 1 ? waits : `${waits} (itself). ${NO_REPLY_ADVICE}`
+      return sees > 1 ? waits : `${waits} (itself)`
     }
     return (
       `Waiting for a member of cluster "${this.#name}" at ${this.#seeds}: this node never founds a cluster itself. ` +
-      `To found one, start the first node without seeds or with itself as its only seed, or set cluster.expect on all. ${NO_REPLY_ADVICE}`
+      `To found one, start the first node without seeds or with itself as its only seed, or set cluster.expect on all`
     )
   }
 }
-
-/**
- * The advice that is logged when no other node replies to gossip. It lists several causes, because this node cannot
- * tell them apart: peers silently drop packets with a wrong secret.
- */
-const NO_REPLY_ADVICE =
-  'If the other nodes are running, check that cluster.secret and cluster.name match and that cluster.port is open for UDP and TCP in both directions'
 
 const REFUSALS: { readonly [reason: string]: string } = {
   plain: 'they are not encrypted, but this node has a cluster.secret',

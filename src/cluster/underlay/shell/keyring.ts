@@ -1,5 +1,6 @@
 import { createCipheriv, createDecipheriv, type KeyObject, randomFillSync } from 'node:crypto'
 import { deriveSecretKey } from '../../../base/io/secret-keys.ts'
+import { WIRE_VERSION } from '../core/wire.ts'
 
 /**
  * The first byte of an encrypted gossip packet, which has this layout:
@@ -64,6 +65,14 @@ export class Keyring {
     return this.#keys.length > 0
   }
 
+  /**
+   * The response to a request that cannot be opened: only the first byte of this node's packets. Opening it fails with
+   * the fault that describes the mismatch, and it holds no ciphertext against which to guess the secret.
+   */
+  get refusal(): Uint8Array {
+    return Uint8Array.of(this.encrypts ? SEALED : WIRE_VERSION)
+  }
+
   seal(bytes: Uint8Array, kind: PacketKind): Uint8Array {
     const key = this.#keys[0]
     if (key === undefined) return bytes
@@ -90,6 +99,11 @@ export class Keyring {
     }
     return 'undecryptable'
   }
+}
+
+/** True for another node's {@link Keyring.refusal}. */
+export function isRefusal(bytes: Uint8Array): boolean {
+  return bytes.length === 1 && (bytes[0] === SEALED || bytes[0] === WIRE_VERSION)
 }
 
 function openWith(key: KeyObject, nonce: Uint8Array, bytes: Uint8Array, kind: PacketKind): Uint8Array | null {

@@ -12,6 +12,8 @@ export interface SavedState extends Persistent {
   clusterName: string
   /** True if the node has left its cluster permanently. Its id must not be used again. */
   left: boolean
+  /** The detected IP address at which another host has reached this node. Only a hint, which older releases ignore. */
+  reachedIp?: string
 }
 
 /**
@@ -98,8 +100,8 @@ export class StateFile {
 }
 
 function textOf(state: SavedState): string {
-  const { clusterName, incarnation, cluster, peers, left } = state
-  return `${JSON.stringify({ format: FORMAT, clusterName, incarnation, cluster, peers, left }, null, 2)}\n`
+  const { clusterName, incarnation, cluster, peers, left, reachedIp } = state
+  return `${JSON.stringify({ format: FORMAT, clusterName, incarnation, cluster, peers, left, reachedIp }, null, 2)}\n`
 }
 
 function parseState(text: string): SavedState | null {
@@ -110,12 +112,19 @@ function parseState(text: string): SavedState | null {
     return null
   }
   if (content === null || typeof content !== 'object' || content.format !== FORMAT) return null
-  const { clusterName, incarnation, peers, left } = content
+  const { clusterName, incarnation, peers, left, reachedIp } = content
   const cluster = parseCluster(content.cluster)
   if (typeof clusterName !== 'string' || clusterName === '' || cluster === undefined) return null
   if (!Number.isSafeInteger(incarnation) || (incarnation as number) < 0 || !Array.isArray(peers)) return null
   const known = peers.filter((peer): peer is Address => typeof peer === 'string' && isAddress(peer))
-  return { clusterName, incarnation: incarnation as number, cluster, peers: known, left: left === true }
+  return {
+    clusterName,
+    incarnation: incarnation as number,
+    cluster,
+    peers: known,
+    left: left === true,
+    ...(typeof reachedIp === 'string' && { reachedIp }),
+  }
 }
 
 /** Parses the cluster identity from the state file. Returns undefined if it is invalid. */

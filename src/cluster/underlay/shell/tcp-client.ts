@@ -21,6 +21,12 @@ export interface ExchangeClientOptions {
   localAddress: string | undefined
 }
 
+/**
+ * Why an exchange got no response. The connection was `refused`, had no route (`unreachable`) or ran into the `timeout`.
+ * Or it was established, and then stayed `silent` or was `closed`.
+ */
+export type ExchangeFailure = 'refused' | 'unreachable' | 'timeout' | 'silent' | 'closed'
+
 /** Maximum number of concurrent outgoing connections. */
 export const EXCHANGES_MAX = 64
 
@@ -37,7 +43,10 @@ export class ExchangeClient {
    * Starts a gossip exchange over TCP and calls `ended` once: with the response, or with null after a failure, a
    * timeout or if none was expected. Returns false, without calling it, if too many exchanges are in flight.
    */
-  begin(exchange: OutgoingExchange, ended: (bytes: Buffer | null | 'oversized') => void): boolean {
+  begin(
+    exchange: OutgoingExchange,
+    ended: (bytes: Buffer | null | 'oversized', failure: ExchangeFailure) => void,
+  ): boolean {
     if (this.#sockets.size >= EXCHANGES_MAX) return false
     const { clock, frameBytesMax, localAddress } = this.#options
     const { to, bytes, answered, timeoutMs, graceMs = 0, onConnect } = exchange
@@ -45,13 +54,20 @@ export class ExchangeClient {
     this.#sockets.add(socket)
     const reader = new FrameReader(frameBytesMax)
     let result: Buffer | null | 'oversized' = null
-    const destroy = () => void socket.destroy()
+    let failure: ExchangeFailure = 'unreachable'
+    const destroy = () => {
+      failure = socket.connecting ? 'timeout' : 'silent'
+      socket.destroy()
+    }
     let cancel = clock.after(timeoutMs, () => {
       if (socket.connecting || graceMs === 0) destroy()
       else cancel = clock.after(graceMs, destroy)
     })
-    socket.on('error', () => {})
+    socket.on('error', ({ code }: NodeJS.ErrnoException) => {
+      if (code === 'ECONNREFUSED') failure = 'refused'
+    })
     socket.on('connect', () => {
+      failure = 'closed'
       if (answered) socket.write(frameOf(bytes))
       else socket.end(frameOf(bytes))
       if (graceMs > 0) onConnect?.()
@@ -64,7 +80,7 @@ export class ExchangeClient {
     socket.on('close', () => {
       cancel()
       this.#sockets.delete(socket)
-      ended(result)
+      ended(result, failure)
     })
     return true
   }

@@ -37,6 +37,8 @@ export interface TransportOptions {
 export class Transport {
   /** The gossip encryption keys. Replaced when the cluster secrets change. */
   keyring: Keyring
+  /** The source address of outgoing connections. If undefined, the kernel chooses. */
+  readonly localAddress: string | undefined
   readonly #counters: ShellCounters
   readonly #sockets: Sockets
   readonly #handlers: TransportHandlers
@@ -49,9 +51,9 @@ export class Transport {
     this.#counters = counters
     this.#sockets = sockets
     this.#handlers = handlers
-    const localAddress = isWildcard(sockets.ip) ? undefined : sockets.ip
+    this.localAddress = isWildcard(sockets.ip) ? undefined : sockets.ip
     const frameBytesMax = SEALED_FRAME_BYTES_MAX
-    this.#client = new ExchangeClient({ clock, frameBytesMax, localAddress })
+    this.#client = new ExchangeClient({ clock, frameBytesMax, localAddress: this.localAddress })
     const onFrame = (request: number, bytes: Buffer, from: Socket) => this.#onFrame(request, bytes, from)
     this.#server = new ExchangeServer(sockets.tcp, { clock, counters, frameBytesMax, onFrame })
     sockets.udp.on('message', (bytes, from) => this.#onDatagram(bytes, from))
@@ -116,7 +118,7 @@ export class Transport {
   #onFrame(request: number, bytes: Buffer, socket: Socket): void {
     const from = socket.remoteAddress ?? 'unknown'
     const opened = this.#open(bytes, 'request', from)
-    if (opened === null) this.#server.answer(request, null)
+    if (opened === null) this.#server.answer(request, this.keyring.refusal)
     else this.#handlers.request(request, opened, from)
   }
 
