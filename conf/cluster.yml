@@ -75,7 +75,7 @@ cluster:
   #port: 7946
   # Address at which other nodes reach this one: host, host:port or [ip6]:port. With an IPv6 address and
   # cluster.host 0.0.0.0, every host of 0.0.0.0 is read as ::. If unset: cluster.host, or if that is a
-  # wildcard, the local address that routes to the seeds.
+  # wildcard, the local address that the other nodes reach.
   #advertise:
   # Nodes to join through, each as host:port. A DNS name expands to all its addresses. Without seeds, the node
   # bootstraps a new cluster.
@@ -99,6 +99,9 @@ rpc:
   #host:
   # TCP port (gRPC); 0 picks a free one. (an integer from 0 to 65535)
   #port: 7947
+  # Address at which other nodes reach the RPC port, if a port mapping changes it. If unset: rpc.port at
+  # rpc.host, or if that is cluster.host or a wildcard, at the advertised gossip host.
+  #advertise:
   # 'auto' requires rpc.tls if it is set, and otherwise encrypts links between hosts with cluster.secret.
   # 'mixed' also admits nodes and clients without rpc.tls, while a cluster changes over. 'off' does not
   # encrypt with the secret, as in a service mesh. (one of auto, mixed, off)

@@ -26,6 +26,9 @@ export interface HealthReason {
 /** The `part` of a problem with `rpc.tls`. A node that has one could not rejoin its cluster after a restart. */
 export const CERTIFICATE_PART = 'certificate'
 
+/** The `part` of a fault on the path to a seed or a member. It is a warning, and does not decide readiness. */
+export const NETWORK_PART = 'network'
+
 /** The `part` of the reason why a node runs without its store. Such a node is never ready. */
 export const STANDBY_PART = 'standby'
 

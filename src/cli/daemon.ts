@@ -7,13 +7,14 @@ import { findHolder, inUse } from '../node/data-dir/lock.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
 import type { Failure } from './report-error.ts'
+import { formatLine } from './table.ts'
 
 /** The start-up result that the background process sends to its parent over IPC. */
-export type DaemonMessage = { type: 'ready'; pid: number } | ({ type: 'failed' } & Failure)
+export type DaemonMessage = { type: 'ready'; pid: number; warnings?: string[] } | ({ type: 'failed' } & Failure)
 
 const START_SECONDS_MAX = 120
 
-/** Starts a node in a detached process, waits until it is ready, and prints its pid. */
+/** Starts a node in a detached process, waits until it is ready, and prints its pid and why it cannot join. */
 export async function startDaemon(flags: ConfigFlags): Promise<number> {
   // Check the configuration and the lock first, so that these errors appear on the terminal before anything is spawned.
   const { config } = loadFlags(flags)
@@ -25,6 +26,7 @@ export async function startDaemon(flags: ConfigFlags): Promise<number> {
   child.disconnect()
   child.unref()
   if (message.type === 'failed') throw new CommandError(message.exitCode, message.message)
+  for (const warning of message.warnings ?? []) process.stderr.write(`warning: ${formatLine(warning)}`)
   process.stdout.write(`${message.pid}\n`)
   return EXIT.ok
 }

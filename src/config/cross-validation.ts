@@ -7,7 +7,7 @@ import { isLoopback } from '../base/io/loopback.ts'
 import { maskUrl } from '../base/redaction.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
 import { isTag, TAGS_MAX } from '../cluster/tags.ts'
-import { parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
+import { isWildcard, parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
 import { SECRETS_MAX } from '../cluster/underlay/shell/keyring.ts'
 import { CONNECTORS_MAX, checkDefinition, isConnectorName, NAME_RULE } from '../connectors/definition.ts'
 import { checkSink } from '../events/sinks/filter.ts'
@@ -201,6 +201,11 @@ function checkCluster({ cluster, rpc }: Config): string[] {
   }
   if (cluster.advertise !== null && parseEndpoint(cluster.advertise, 1) === null) {
     problems.push(`cluster.advertise: "${cluster.advertise}" is not allowed; must be host, host:port or [ip6]:port`)
+  }
+  if (rpc.advertise !== null && isWildcard(parseEndpoint(rpc.advertise, 1)?.host ?? '::')) {
+    problems.push(
+      `rpc.advertise: "${rpc.advertise}" is not allowed; must be host, host:port or [ip6]:port, and no wildcard`,
+    )
   }
   if (cluster.secret.length > SECRETS_MAX) problems.push(`cluster.secret: must have at most ${SECRETS_MAX} entries`)
   if (cluster.secret.length > 0 || cluster.insecure) return problems

@@ -25,7 +25,7 @@ export const CLUSTER_OPTIONS = {
   advertise: {
     type: 'string',
     default: null,
-    absent: 'cluster.host, or if that is a wildcard, the local address that routes to the seeds',
+    absent: 'cluster.host, or if that is a wildcard, the local address that the other nodes reach',
     sentence:
       'Address at which other nodes reach this one: host, host:port or [ip6]:port. With an IPv6 address and cluster.host 0.0.0.0, every host of 0.0.0.0 is read as ::.',
   },
@@ -64,6 +64,14 @@ export const CLUSTER_OPTIONS = {
 export const RPC_OPTIONS = {
   host: { type: 'string', default: null, absent: 'cluster.host', sentence: 'Address to listen on for RPC.' },
   port: { type: 'integer', default: 7947, min: 0, max: 65_535, sentence: 'TCP port (gRPC); 0 picks a free one.' },
+  advertise: {
+    type: 'string',
+    default: null,
+    absent: 'rpc.port at rpc.host, or if that is cluster.host or a wildcard, at the advertised gossip host',
+    pattern: '^(?!\\d+$)[!-~]{1,128}$',
+    allowed: 'host, host:port or [ip6]:port, in at most 128 characters',
+    sentence: 'Address at which other nodes reach the RPC port, if a port mapping changes it.',
+  },
   encryption: {
     type: 'choice',
     default: 'auto',

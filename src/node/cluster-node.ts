@@ -6,7 +6,7 @@ import type { ClusterSummary } from '../admin/node-service/status.ts'
 import { civilClock } from '../base/civil-time.ts'
 import type { Random } from '../base/clock.ts'
 import type { ClusterClock } from '../base/cluster-clock.ts'
-import type { HealthReason } from '../base/health.ts'
+import { type HealthReason, NETWORK_PART } from '../base/health.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
@@ -25,7 +25,7 @@ import { isStateful, servicesOf } from '../cluster/roles.ts'
 import { tagsOf } from '../cluster/tags.ts'
 import { isAddress } from '../cluster/underlay/core/member.ts'
 import { type Address, UnderlayDriver, type UnderlayNotice } from '../cluster/underlay/index.ts'
-import { addressOf, isWildcard } from '../cluster/underlay/shell/addresses.ts'
+import { addressOf, isWildcard, parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
 import { STORAGE_DOWN, STORAGE_LOST } from '../cluster/underlay/shell/event-log.ts'
 import type { Config } from '../config/index.ts'
 import type { EncryptionStatus } from '../rpc/generated/node.ts'
@@ -337,6 +337,11 @@ export class ClusterNode {
     this.underlay.setUserData(this.#setup.hasUserData())
   }
 
+  /** Reports the gossip addresses that cannot be reached, and why. */
+  networkFaults(): HealthReason[] {
+    return this.underlay.networkFaults.map((message) => ({ part: NETWORK_PART, message }))
+  }
+
   /**
    * Reports the nodes whose wall clock differs from this node's by more than a minute. Clock skew alone does not make
    * this node unready.
@@ -422,6 +427,8 @@ function foundersExpected({ cluster, node }: Config): number {
  * port is advertised. Peers combine it with this node's gossip address, which may change.
  */
 function advertisedRpcAddress({ cluster, rpc }: Config, port: number): string {
+  const named = rpc.advertise === null ? null : parseEndpoint(rpc.advertise, port)
+  if (named !== null) return addressOf(named.host, named.port)
   if (rpc.host === cluster.host || isWildcard(rpc.host)) return String(port)
   return addressOf(rpc.host, port)
 }

@@ -550,6 +550,7 @@ function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repai
     ...cluster.clocks(),
     ...cluster.strays(),
     ...waiting,
+    ...cluster.networkFaults(),
     ...reasons,
     ...(workers?.health() ?? []),
   ]

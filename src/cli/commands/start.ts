@@ -1,5 +1,6 @@
 import { join } from 'node:path'
-import { STANDBY_PART } from '../../base/health.ts'
+import { setTimeout as delay } from 'node:timers/promises'
+import { NETWORK_PART, STANDBY_PART } from '../../base/health.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Config } from '../../config/index.ts'
 import type { ConfigSource, RunningNode } from '../../node/contract.ts'
@@ -16,6 +17,8 @@ import { startLogRotation } from '../log-file.ts'
 import { describeFailure, printFailure } from '../report-error.ts'
 
 const READY_POLL_MS = 100
+/** How long `start --daemon` waits for a node to join through its seeds, or to find out why it cannot. */
+const JOIN_MS_MAX = 10_000
 
 /** Runs a node in this process until a signal stops it. Resolves with the exit code. */
 export async function start(flags: ConfigFlags): Promise<number> {
@@ -81,7 +84,9 @@ async function runNode(
     publish(node)
     if ((await Promise.race([node.admitted(), stopRequested])) !== 'stop') {
       announce(node, config, { log, path: dataDir.path, startedMs })
-      await notifyParent({ type: 'ready', pid: process.pid })
+      const isWatched = process.send !== undefined && config.cluster.seeds.length > 0
+      const faults = isWatched ? await joinFaults(node, stopRequested) : []
+      await notifyParent({ type: 'ready', pid: process.pid, warnings: faults })
     }
     await Promise.race([stopRequested, node.left])
   }
@@ -200,6 +205,20 @@ function consoleUrl(apiAddress: string): string {
  */
 function waitsFor(node: RunningNode): { message: string }[] {
   return node.health().reasons.filter(({ part }) => part === 'cluster' || part === STANDBY_PART)
+}
+
+/** Waits until the node has joined its cluster or has found an obstacle. Returns what is wrong. */
+async function joinFaults(node: RunningNode, stopRequested: Promise<'stop'>): Promise<string[]> {
+  const endMs = performance.now() + JOIN_MS_MAX
+  for (;;) {
+    const waiting = waitsFor(node)
+    const faults = node
+      .health()
+      .reasons.filter(({ part }) => part === NETWORK_PART || (part === 'rpc' && waiting.length > 0))
+    if (waiting.length === 0 || faults.length > 0 || performance.now() >= endMs)
+      return [...waiting, ...faults].map(({ message }) => message)
+    if ((await Promise.race([delay(READY_POLL_MS), stopRequested])) === 'stop') return []
+  }
 }
 
 /** Prints the log line that announces the node as ready, once the node has joined a cluster. */

@@ -7,6 +7,8 @@ export interface NodeView {
   id: string
   name: string
   zone: string | null
+  /** The advertised RPC address. */
+  rpc?: string | null
   /** The node is reachable by gossip. Its RPC links may still be down. */
   up: boolean
   /** The node has the `mqtt` role. */
@@ -162,10 +164,13 @@ export class Availability {
     if (cut.length > 0) {
       const names = this.#list(cut.map(({ id }) => id))
       const starved = (this.#self.shortOfCpu ? [this.#self] : cut).filter(({ shortOfCpu }) => shortOfCpu)
+      const dialled = cut.filter(({ id }) => this.#self.failedLinks.has(id))
+      if (cut.some(({ failedLinks }) => failedLinks.has(this.#self.id))) dialled.unshift(this.#self)
+      const addresses = dialled.slice(0, LISTED_MAX).map(({ rpc, name }) => rpc ?? name)
       const hint =
         starved.length > 0
           ? `too little CPU time on ${this.#list(starved.map(({ id }) => id))}`
-          : 'check the RPC port, the rpc.tls certificates and the MTU of the path'
+          : `check the TCP port at ${addresses.join(', ')} (rpc.port, or rpc.advertise if it is mapped), the rpc.tls certificates and the MTU of the path`
       reasons.push({ part: 'rpc', message: `RPC links with ${names} are down while gossip works: ${hint}` })
     }
     const ranges = this.#ranges.flatMap((range) => {

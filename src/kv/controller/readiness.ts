@@ -4,7 +4,7 @@ import { type Health, type HealthReason, healthFrom } from '../../base/health.ts
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { identityOf, liveMembers, parentOf } from '../../cluster/member-metadata.ts'
+import { identityOf, liveMembers, parentOf, rpcAddressOf } from '../../cluster/member-metadata.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { MemberRecord, UnderlayMember, UnderlayPort } from '../../cluster/underlay/index.ts'
@@ -71,6 +71,7 @@ export class Readiness implements MetricSource {
   /** The last result and a text of its inputs. Rating every range at each tick would keep an idle node busy. */
   #cached: { inputs: string; availability: Availability } | null = null
   #loggedState = 'ready'
+  #loggedLinkFault = ''
   #stopTimer = () => {}
 
   constructor(options: ReadinessOptions) {
@@ -109,7 +110,7 @@ export class Readiness implements MetricSource {
     const isJoining = metadata?.missing === true && underlay.members().length > 0
     if (isJoining || (meta().cluster === null && catalog.leaderless().gaps.includes('cluster'))) {
       const message = "Waiting for the cluster's metadata from another node"
-      return healthFrom(false, [{ part: 'cluster', message }, ...blocking])
+      return healthFrom(false, [{ part: 'cluster', message }, ...blocking, ...this.#linkFaults()])
     }
     const availability = this.#availability()
     const refusals = this.#refusals()
@@ -183,6 +184,17 @@ export class Readiness implements MetricSource {
       'Zones that may fail before a range loses its quorum, as this node sees it. Absent if no node has a zone',
       zones.failures,
     )
+  }
+
+  /** Reports failed links to a joining node. Links that have merely not opened yet do not count. */
+  #linkFaults(): HealthReason[] {
+    const { underlay, keys } = this.#options
+    const reportsSelf = ({ id }: MemberRecord) =>
+      decodeReport(keys.get(id, REPORT)).failedLinks.includes(underlay.self.id)
+    if (this.linksDown().length === 0 && !underlay.members().some(reportsSelf)) return []
+    return this.#availability()
+      .problems()
+      .filter(({ part }) => part === 'rpc')
   }
 
   #blocking(): HealthReason[] {
@@ -267,6 +279,7 @@ export class Readiness implements MetricSource {
       id: host.id,
       name,
       zone,
+      rpc: rpcAddressOf(host),
       up,
       // A node with a fault reports that it is not ready only if clients could connect to another node instead. A
       // worker process of another node is no such alternative, because clients cannot address a particular worker.
@@ -313,9 +326,12 @@ export class Readiness implements MetricSource {
 
   #logChange({ ready, degraded, reasons }: Health): void {
     const state = degraded ? 'degraded' : ready ? 'ready' : 'not ready'
+    const { log } = this.#options
+    const [fault] = this.#starting && reasons[0]?.part === 'cluster' ? this.#linkFaults() : []
+    if (fault !== undefined && fault.message !== this.#loggedLinkFault) log.warn({}, fault.message)
+    this.#loggedLinkFault = fault?.message ?? ''
     if (this.#starting || state === this.#loggedState) return
     this.#loggedState = state
-    const { log } = this.#options
     if (state === 'ready') log.info({}, 'Node is ready again')
     else log.warn({ reasons: reasons.map(({ message }) => message).join('; ') }, `Node is ${state}`)
   }

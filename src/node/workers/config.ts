@@ -20,7 +20,7 @@ export function workerConfig(config: Config, index: number, dataPath: string, se
     ...config,
     node: { ...node, roles: ['mqtt'], workers: 1, workerPortsFrom: null, data: workerPath(dataPath, index) },
     cluster: { ...cluster, port: gossipPort, advertise: hostOf(cluster.advertise), seeds: [seed], expect: null },
-    rpc: { ...rpc, port: gossipPort === 0 ? 0 : gossipPort + 1 },
+    rpc: { ...rpc, port: gossipPort === 0 ? 0 : gossipPort + 1, advertise: hostOf(rpc.advertise) },
     store: { ...store, cacheBytes: STORE_CACHE_BYTES, memtableBytes: STORE_CACHE_BYTES, acceptLoss: false },
     connectors: {},
     mqtt: {

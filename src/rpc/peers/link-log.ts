@@ -18,6 +18,7 @@ export class LinkLog {
   readonly #options: Pick<PeersOptions, 'log' | 'clock' | 'hasStopped'>
   readonly #host: NodeId
   readonly #kind: LinkKind
+  readonly #addressOf: () => string
   #isOpen = false
   // The fields below track what has been seen and logged since the connection to the peer was lost. They are reset when
   // it reconnects.
@@ -27,10 +28,16 @@ export class LinkLog {
   #warnedRefused = false
   #warnedBlackHole = false
 
-  constructor(options: Pick<PeersOptions, 'log' | 'clock' | 'hasStopped'>, host: NodeId, kind: LinkKind) {
+  constructor(
+    options: Pick<PeersOptions, 'log' | 'clock' | 'hasStopped'>,
+    host: NodeId,
+    kind: LinkKind,
+    addressOf: () => string,
+  ) {
     this.#options = options
     this.#host = host
     this.#kind = kind
+    this.#addressOf = addressOf
   }
 
   stateChanged(state: LinkState): void {
@@ -58,8 +65,8 @@ export class LinkLog {
       this.#warnedRefused = true
       log.warn(
         fields,
-        `Node ${this.#host} refused the RPC handshake: check that cluster.secret and cluster.name match, ` +
-          "and that no other node has taken that node's address",
+        `Node ${this.#host} refused the RPC handshake: check that no other node has its address ` +
+          `${this.#addressOf()} (cluster.advertise, rpc.advertise)`,
       )
     }
   }
@@ -92,7 +99,7 @@ export class LinkLog {
     this.#warnedDown = true
     log.warn(
       { host: this.#host, kind: this.#kind, downMs },
-      `Cannot connect to node ${this.#host}: check that it is running and that its RPC port is reachable`,
+      `Cannot connect to node ${this.#host}: check that it is running and that its RPC address ${this.#addressOf()} is reachable (rpc.port, rpc.advertise)`,
     )
   }
 

@@ -36,7 +36,7 @@ export class OutgoingLink {
     this.#peer = peer
     this.kind = kind
     this.#addressOf = addressOf
-    this.#log = new LinkLog(context, peer, kind)
+    this.#log = new LinkLog(context, peer, kind, addressOf)
     const { clock, schedule, random, authenticator, cluster, node, incarnation, deadlines, defer } = context
     const options = context.links[kind]
     const meters = context.meters[kind]

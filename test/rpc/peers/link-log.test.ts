@@ -12,7 +12,12 @@ function brokenLink() {
   const at = (level: string) => (_fields: object, line: string) => void lines.push(`${level}: ${line}`)
   const log = memberNameLogger({ debug() {}, info: at('info'), warn: at('warn'), error: at('error') }, () => 'n2')
   const clock = { ...systemClock, monotonic: () => nowMs }
-  const link = new LinkLog({ log, clock, hasStopped: () => peer.stopped }, '7f3a' as NodeId, 'raft')
+  const link = new LinkLog(
+    { log, clock, hasStopped: () => peer.stopped },
+    '7f3a' as NodeId,
+    'raft',
+    () => '10.0.0.2:7947',
+  )
   link.stateChanged('open')
   link.stateChanged('waiting')
   const retryFor = (ms: number) => {
@@ -47,7 +52,7 @@ test('a link that stays down without an announced stop logs one warning per outa
   retryFor(LINK_DOWN_WARN_MS - 500)
   expect(warnings()).toEqual([])
   retryFor(60_000)
-  expect(warnings()).toEqual([expect.stringMatching(/^warn: Cannot connect to node n2: /)])
+  expect(warnings()).toEqual([expect.stringMatching(/^warn: Cannot connect to node n2: .* 10.0.0.2:7947 .*rpc.port/)])
   link.stateChanged('open')
   link.stateChanged('waiting')
   retryFor(LINK_DOWN_WARN_MS)

@@ -132,10 +132,10 @@ export class Reachability {
   }
 
   async #checkSeed(seed: Address): Promise<string | null> {
-    const { core, resolver, clusterName } = this.#options
+    const { core, clusterName } = this.#options
     const probe = await this.#options.probe(seed)
-    // Silence is worth a report only if this node waits to join, and a firewall or cluster.host may be the cause.
-    if (!showsNode(probe) && (core.cluster !== null || resolver.isLocal(seed))) return null
+    // A member does not need its seeds to be running.
+    if (!showsNode(probe) && core.cluster !== null) return null
     const fault = describeProbe(probe, { clusterName })
     const record = probe.responder?.record ?? null
     if (fault !== null || record === null || record.address === seed || record.id === core.self.id) return fault

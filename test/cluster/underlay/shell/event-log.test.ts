@@ -55,7 +55,7 @@ test.each<[UnderlayNotice, string]>([
   ],
   [{ type: 'forgotten', host: view() }, 'info: Node h2 .* was removed from the member list'],
   [{ type: 'waiting', reason: 'expecting', sees: 2, expect: 3 }, 'info: Waiting for 3 nodes .* this node sees 2'],
-  [{ type: 'waiting', reason: 'expecting', sees: 1, expect: 3 }, 'info: Waiting .* \\(itself\\). .*cluster.secret'],
+  [{ type: 'waiting', reason: 'expecting', sees: 1, expect: 3 }, 'info: Waiting .* \\(itself\\)$'],
   [{ type: 'waiting', reason: 'listening', sees: 1, expect: 0 }, 'info: The only seed is this node'],
   [
     { type: 'waiting', reason: 'seeds-silent', sees: 1, expect: 0 },

@@ -122,14 +122,14 @@ test('requests and responses with the wrong encryption are refused', async () =>
   sealed.transport.send({ to: plain.address, bytes })
   await until(
     'all refused',
-    () => sealed.received.length === 2 && plain.received.length === 1 && other.received.length === 1,
+    () => sealed.received.length === 2 && plain.received.length === 1 && other.received.length === 2,
   )
   expect(sealed.received.toSorted()).toEqual([
     `refused plain from ${plain.address}`,
     'refused undecryptable from 127.0.0.1',
   ])
   expect(plain.received).toEqual([`refused encrypted from ${sealed.address}`])
-  expect(other.received).toEqual(['exchanged 7 nothing'])
+  expect(other.received).toEqual([`refused undecryptable from ${sealed.address}`, 'exchanged 7 nothing'])
 })
 
 test('no handler is called after close', async () => {
