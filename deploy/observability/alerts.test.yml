@@ -205,6 +205,17 @@ tests:
               summary: 'n3 is demoted, cause: network'
               do: '`flockmq status` compares it with its peers. Check its CPU limit, network or disk. It returns by itself.'
       - { alertname: FlockmqNodeDemoted, eval_time: 3m, exp_alerts: [] }
+  - name: differing settings alert once, and not during a rolling restart
+    interval: 1m
+    input_series:
+      - { series: 'flockmq_cluster_settings_differing{instance="a"}', values: 1x45 0x9 2x70 }
+      - { series: 'flockmq_cluster_settings_differing{instance="b"}', values: 1x45 0x9 2x70 }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 45m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 120m
+        exp_samples:
+          - { labels: '{alertname="FlockmqSettingsDiffer"}', value: 1 }
   - name: a drain alerts only after an hour
     interval: 1m
     input_series:
@@ -230,6 +241,7 @@ tests:
     input_series:
       - { series: 'flockmq_cluster_tolerated_zone_failures{instance="a"}', values: 0x120 }
       - { series: 'flockmq_cluster_zones{instance="a"}', values: 3x120 }
+      - { series: 'flockmq_cluster_settings_differing{instance="a"}', values: 1x120 }
       - { series: 'flockmq_cluster_slow_node{instance="a", node="n3", cause="cpu"}', values: 2x120 }
       - { series: 'flockmq_backup_last_attempt_timestamp_seconds{instance="a"}', values: 1x120 }
       - { series: 'up{job="flockmq", instance="a"}', values: 0x120 }
@@ -296,6 +308,7 @@ tests:
           - { labels: '{alertname="FlockmqNoZoneFailureTolerated"}', value: 1 }
           - { labels: '{alertname="FlockmqClusterSplit"}', value: 1 }
           - { labels: '{alertname="FlockmqNodeDemoted"}', value: 1 }
+          - { labels: '{alertname="FlockmqSettingsDiffer"}', value: 1 }
           - { labels: '{alertname="FlockmqNodeSlow"}', value: 1 }
           - { labels: '{alertname="FlockmqNodeOverloaded"}', value: 1 }
           - { labels: '{alertname="FlockmqConnectionsShed"}', value: 1 }

@@ -62,6 +62,14 @@ groups:
         annotations:
           summary: '{{ $labels.node }} is demoted, cause: {{ $labels.cause }}'
           do: '`flockmq status` compares it with its peers. Check its CPU limit, network or disk. It returns by itself.'
+      - alert: FlockmqSettingsDiffer
+        # Settings differ during every rolling restart that changes one. Every node reports the same number.
+        expr: max(flockmq_cluster_settings_differing) > 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: 'Settings that differ between nodes: {{ $value }}'
+          do: '`flockmq status` names the keys, the values and the nodes. Correct the files, and reload or restart those nodes.'
       - alert: FlockmqNodeSlow
         expr: flockmq_event_loop_delay_seconds{quantile="0.99"} > 0.25
         for: 5m

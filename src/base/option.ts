@@ -32,6 +32,11 @@ interface Described {
   readonly live?: boolean
   /** Declares the option, and all options within it, reloadable. Without it, a change needs a restart. */
   readonly reload?: Reload
+  /**
+   * The node roles that use the option, if it should be equal on all nodes that have one of them. Nodes then report
+   * differences. The options within it inherit this.
+   */
+  readonly equalOn?: readonly string[]
 }
 
 interface Scalar extends Described {

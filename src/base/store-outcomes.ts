@@ -1,4 +1,13 @@
 import { errorMessage, isTemporary } from './errors.ts'
+import type { NodeId } from './ids.ts'
+
+/** What the other nodes report about their configuration files. */
+export interface PeerConfigurations {
+  /** Whether a node is known to need no more than `limit` for a configuration key. One that is down is not. */
+  allows(node: NodeId, key: string, limit: number): boolean
+  /** Calls `listener` whenever a node's state or configuration may have changed. */
+  watch(listener: () => void): void
+}
 
 interface Refusal {
   reason: string
@@ -11,6 +20,8 @@ interface Refusal {
 export class StoreOutcomes<Definition extends object> {
   readonly #records: () => ReadonlyMap<string, unknown>
   readonly #outcomes = new WeakMap<Definition, 'stored' | Refusal>()
+  /** For each limit of a stored definition that is still higher than configured, whether it may be lowered now. */
+  readonly #postponed = new WeakMap<Definition, (() => boolean)[]>()
 
   /** @param records returns this node's copy of the stored records, by key */
   constructor(records: () => ReadonlyMap<string, unknown>) {
@@ -30,15 +41,28 @@ export class StoreOutcomes<Definition extends object> {
   /** Whether to store a definition now. A refused one is due again when its record changes, or another is deleted. */
   isDue(key: string, definition: Definition): boolean {
     const outcome = this.#outcomes.get(definition)
-    if (typeof outcome !== 'object') return !this.isStored(key, definition)
+    if (typeof outcome !== 'object')
+      return !this.isStored(key, definition) || this.#postponed.get(definition)?.some((isAgreed) => isAgreed()) === true
     const records = this.#records()
     return records.get(key) !== outcome.record || records.size < outcome.count
   }
 
+  /**
+   * Returns the value to store for a limit whose decrease deletes messages. The stored one stays until the other nodes
+   * with this definition agree, and the definition is then due again.
+   */
+  limitOf(definition: Definition, configured: number, stored: number, isAgreed: () => boolean): number {
+    if (configured >= stored || isAgreed()) return configured
+    this.#postponed.set(definition, [...(this.#postponed.get(definition) ?? []), isAgreed])
+    return stored
+  }
+
   /** Returns why the cluster has refused the definition, or null if it is stored. Throws if the caller should retry. */
   async attempt(key: string, definition: Definition, store: () => Promise<void>): Promise<string | null> {
+    const earlier = this.#postponed.get(definition)?.length ?? 0
     try {
       await store()
+      this.#postponed.get(definition)?.splice(0, earlier)
       this.#outcomes.set(definition, 'stored')
       return null
     } catch (error) {

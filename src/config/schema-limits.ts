@@ -7,6 +7,7 @@ const MIB = 1024 * KIB
 export const LIMIT_OPTIONS = {
   packetBytesMax: {
     type: 'integer',
+    equalOn: ['mqtt'],
     default: MIB,
     min: KIB,
     max: 16 * MIB,

@@ -68,6 +68,7 @@ export const LISTENER_OPTIONS = {
   },
   auth: {
     type: 'string',
+    equalOn: ['mqtt'],
     path: true,
     default: null,
     absent: 'plugins.auth applies',
@@ -77,6 +78,7 @@ export const LISTENER_OPTIONS = {
   },
   authFile: {
     type: 'group',
+    equalOn: ['mqtt'],
     sentence:
       "This listener's own options of `auth: 'file'`. If `path` is set, they replace all of `plugins.authFile`.",
     options: { ...AUTH_FILE_OPTIONS, path: { ...AUTH_FILE_OPTIONS.path, absent: 'plugins.authFile applies' } },
@@ -129,6 +131,7 @@ export const LISTENER_OPTIONS = {
       },
       crl: {
         type: 'string',
+        equalOn: ['mqtt'],
         reload: 'if-set',
         path: true,
         default: null,
@@ -138,17 +141,20 @@ export const LISTENER_OPTIONS = {
       },
       requireClientCert: {
         type: 'boolean',
+        equalOn: ['mqtt'],
         default: false,
         sentence: 'Rejects clients without a certificate signed by `ca` or `tenantCas`.',
       },
       tenantFromCert: {
         type: 'choice',
+        equalOn: ['mqtt'],
         default: 'none',
         choices: ['none', 'cn', 'o', 'ou'],
         sentence: "Field of the client certificate's subject that names the tenant.",
       },
       userFromCert: {
         type: 'choice',
+        equalOn: ['mqtt'],
         default: 'none',
         choices: ['none', 'cn', 'o', 'ou'],
         sentence:
@@ -156,6 +162,7 @@ export const LISTENER_OPTIONS = {
       },
       roleFromCert: {
         type: 'choice',
+        equalOn: ['mqtt'],
         default: 'none',
         choices: ['none', 'cn', 'o', 'ou'],
         sentence:
@@ -163,6 +170,7 @@ export const LISTENER_OPTIONS = {
       },
       certRole: {
         type: 'string',
+        equalOn: ['mqtt'],
         default: null,
         absent: 'such clients are refused',
         sentence:
@@ -170,6 +178,7 @@ export const LISTENER_OPTIONS = {
       },
       clientIdFromCert: {
         type: 'choice',
+        equalOn: ['mqtt'],
         default: 'none',
         choices: ['none', 'cn', 'o', 'ou'],
         sentence: "Field of the client certificate's subject that replaces the client id.",

@@ -3,6 +3,7 @@ import { AUTH_HTTP_OPTIONS } from '../auth/http/options.ts'
 import { JWT_OPTIONS } from '../auth/jwt/options.ts'
 import { AUTH_POSTGRES_OPTIONS } from '../auth/postgres/options.ts'
 import type { OptionTable } from '../base/option.ts'
+import { ROLES } from '../cluster/roles.ts'
 import { SINK_OPTIONS } from '../events/sinks/options.ts'
 
 const module = <Absent extends string, Sentence extends string>(absent: Absent, sentence: Sentence) =>
@@ -19,12 +20,14 @@ export const PLUGIN_OPTIONS = {
   },
   tenantFromUser: {
     type: 'boolean',
+    equalOn: ['mqtt'],
     default: true,
     sentence:
       'Whether the text before the first / of a user name is the tenant. If false, a / is an ordinary character of the name, in logins and in users and ACL files.',
   },
   storeVerifiers: {
     type: 'boolean',
+    equalOn: ROLES,
     default: true,
     sentence:
       'Whether the cluster stores password verifiers, which spare logins their slow hash after a restart. They need a cluster.secret outside the data directory. If false, the node erases them when it starts.',

@@ -8,6 +8,7 @@ export const RANGE_OPTIONS = {
     min: 1,
     max: 9,
     unit: 'count',
-    sentence: 'Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes.',
+    sentence:
+      'Number of voting replicas of each range: 1, 3, 5, 7 or 9. Capped by the number of nodes. If nodes differ, the highest applies.',
   },
 } as const satisfies OptionTable

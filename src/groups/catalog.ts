@@ -3,6 +3,7 @@ import { BrokerError } from '../base/errors.ts'
 import type { NodeId, TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import { quoted } from '../base/option-mapping.ts'
+import type { PeerConfigurations } from '../base/store-outcomes.ts'
 import { ConfiguredDefinitions } from '../kv/catalog/configured.ts'
 import { CatalogCopy } from '../kv/catalog/copy.ts'
 import { ChangeFinisher } from '../kv/catalog/finisher.ts'
@@ -18,7 +19,12 @@ import { GROUP_KIND, type GroupRecord } from './records.ts'
 const REDECLARE_MS = 5 * 60_000
 
 export interface GroupCatalogParts extends ChangeParts {
-  ranges: { meta: MetaAccess['local']; metaRanges: MetaAccess['meta']; led(service: 'cluster'): readonly unknown[] }
+  ranges: {
+    meta: MetaAccess['local']
+    metaRanges: MetaAccess['meta']
+    clusterSettings?: PeerConfigurations
+    led(service: 'cluster'): readonly unknown[]
+  }
   node: string
   log: Logger
 }
@@ -39,7 +45,8 @@ export class GroupCatalog implements GroupAdmin {
     const copy = new CatalogCopy(GROUP_KIND, ranges.meta, log)
     const changes = new GroupChanges(parts, copy, meta)
     const self = parts.node as NodeId
-    const configured = new ConfiguredDefinitions({ copy, changes, self, log }, groupFileRules(changes, meta))
+    const peers = ranges.clusterSettings
+    const configured = new ConfiguredDefinitions({ copy, changes, self, peers, log }, groupFileRules(changes, meta))
     const leadsMetadata = () => this.#leadsMetadata
     this.configured = configured
     this.#parts = parts
@@ -47,6 +54,7 @@ export class GroupCatalog implements GroupAdmin {
     this.#copy = copy
     this.#changes = changes
     this.#finisher = new ChangeFinisher({ copy, changes, configured, leadsMetadata, clock, log })
+    peers?.watch(() => this.#finisher.schedule())
     this.#timer = new DeadlineTimer(clock, () => void this.#redeclare())
     copy.follow((_, record, before) => {
       if (before !== null && before.filter !== record?.filter) inbox.declared.set(groupKeyOf(before), null)

@@ -7,6 +7,8 @@ import { checkSameFilter, type GroupChanges } from './changes.ts'
 import type { GroupOptions } from './definition.ts'
 import { type GroupRecord, RETIRED_SECTION } from './records.ts'
 
+const LIMITS = ['messagesMax', 'bytesMax'] as const
+
 export interface ConfiguredGroup extends Named {
   options: GroupOptions
 }
@@ -17,14 +19,16 @@ export function configuredGroups(groups: Readonly<Record<string, GroupOptions>>)
 
 export function groupFileRules(changes: GroupChanges, meta: MetaSettings): FileRules<GroupRecord, ConfiguredGroup> {
   return {
-    async recordOf(group, stored) {
+    async recordOf(group, stored, agreed) {
       if (stored === null) await checkNotRetired(meta, group)
-      const record = await changes.recordOf(group, group.options, stored)
+      const options = { ...group.options }
+      for (const limit of LIMITS) options[limit] &&= agreed(limit, options[limit])
+      const record = await changes.recordOf(group, options, stored)
       return record.wasConfigured ? record : { ...record, wasConfigured: true }
     },
     checkCompatible: ({ options }, stored) => checkSameFilter(options, stored),
     missedFilters: ({ options }, stored) => (stored?.state === 'collecting' ? [] : [options.filter]),
-    retentions: ['messagesMax', 'bytesMax'],
+    retentions: LIMITS,
     withdrawn:
       'Group was removed from the configuration but keeps collecting: delete it and its messages with `flockmq groups delete`',
   }

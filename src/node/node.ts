@@ -20,7 +20,6 @@ import type { MetricSource } from '../base/metrics.ts'
 import { hasMatchingRole } from '../cluster/roles.ts'
 import { usesAuth } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
-import type { Replication } from '../kv/controller/rules.ts'
 import { type MqttParts, MqttServer, NODE_REGISTRY_GATE } from '../mqtt/index.ts'
 import type { Listener } from '../mqtt/listener/contract.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
@@ -47,6 +46,7 @@ import type { OpenedEngine } from './repair/open-store.ts'
 import type { Repair } from './repair/repair.ts'
 import { DamageWatch } from './repair/watch.ts'
 import { type Services, startServices } from './services.ts'
+import { reportOf } from './settings/report.ts'
 import type { ShutdownBudget } from './shutdown-budget.ts'
 import { followSplitPoints } from './split-points.ts'
 import { ticketSecrets } from './ticket-secrets.ts'
@@ -271,6 +271,7 @@ async function serve(
     damage: repair.status(),
     backup: backups.status(),
     slowNodes: ranges.slowNodes.list(),
+    settings: ranges.clusterSettings.comparison(),
   })
   cluster.control.serving = true
   const rebalance = startRebalance(parts, health)
@@ -398,6 +399,7 @@ function sharedTlsState({ config, context }: Assembly): Pick<MqttParts, 'ticketS
 /** Gives the plugins the tenant settings, users and roles that are stored in the cluster. */
 function connectPlugins(plugins: Assembly['plugins'], ranges: RangeNode, log: Logger): void {
   followRecords(ranges.meta, plugins.settings, log)
+  ranges.clusterSettings.shareTenantsWith(plugins.settings)
   plugins.attachRecords(ranges.records)
 }
 
@@ -441,7 +443,7 @@ function openRanges(
     demoteWhenSlow: config.node.demoteWhenSlow,
     clusterName: config.cluster.name,
     banned: (error) => exitOnClusterRejection(explainRemoval(error, cluster, context.dataPath), context),
-    replication: replicationOf(config),
+    settings: reportOf({ config, hidden: context.configSource?.initial.hidden ?? new Set() }),
   })
   return ranges
 }
@@ -572,8 +574,4 @@ function ownListeners({ addresses }: ClusterNode): ListenerInfo[] {
     { name: 'cluster', type: 'udp+tcp', address: addresses.gossip },
     { name: 'rpc', type: 'grpc', address: addresses.rpc },
   ]
-}
-
-function replicationOf({ dist, inbox, retain }: Config): Replication {
-  return { dist: dist.replicas, inbox: inbox.replicas, retain: retain.replicas }
 }

@@ -26,7 +26,7 @@ import type { NodeUsage } from '../kv/controller/pressure-meter.ts'
 import { hasMajority } from '../kv/controller/quorum-check.ts'
 import { Readiness } from '../kv/controller/readiness.ts'
 import { MetaRecordStore } from '../kv/controller/record-store.ts'
-import { type Replication, rulesOf } from '../kv/controller/rules.ts'
+import { keepingVoters, type Replication, rulesOf } from '../kv/controller/rules.ts'
 import { SizeEstimator } from '../kv/controller/size-estimator.ts'
 import { type NodeCapacity, SlowNodes } from '../kv/controller/slow-nodes.ts'
 import { SPLIT_POINTS_GATE, SplitPoints } from '../kv/controller/split-points.ts'
@@ -46,6 +46,8 @@ import { SCRUB_INTERVAL_MS } from '../kv/store/scrub/contract.ts'
 import { type ServeOptions, Store } from '../kv/store/store.ts'
 import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import type { Peers } from '../rpc/index.ts'
+import { ClusterSettings } from './settings/cluster-settings.ts'
+import type { SettingsReport } from './settings/report.ts'
 import { TimelineKeeper } from './timeline-keeper.ts'
 
 /** The part of `ClusterNode` that the range layer uses. */
@@ -60,7 +62,8 @@ export interface RangeCluster {
 export interface RangeNodeOptions {
   cluster: RangeCluster
   clusterName: string
-  replication: Replication
+  /** The settings of this node that its peers compare with theirs, including the replica counts. */
+  settings: SettingsReport
   engine: Engine
   /** True if this node's disk has lost writes that the node had already acknowledged. */
   lossy: boolean
@@ -100,6 +103,7 @@ const META_DEADLINE_MS = 10_000
 export class RangeNode implements MetricSource {
   readonly store: Store
   readonly storeReports: StoreReports
+  readonly clusterSettings: ClusterSettings
   readonly splitPoints: SplitPoints
   readonly meta = new MetaObserver()
   readonly metaRanges: MetaRanges
@@ -128,8 +132,9 @@ export class RangeNode implements MetricSource {
   readonly #keySpaces = new Map<ServiceName, MetaKeySpace>()
   readonly #unwatch: () => void
   #mayBootstrap: boolean
-  /** The last valid balancer rules, cached by metadata revision. */
-  #rules: { revision: number; rules: Rules } | null = null
+  /** The last valid balancer rules, cached by metadata revision. A change of the nodes or their settings resets that. */
+  #rules: { revision: number | null; rules: Rules; isAgreed: boolean } | null = null
+  #keptRules: { base: Rules; reports: number; rules: Rules } | null = null
 
   constructor(options: RangeNodeOptions) {
     const { cluster, engine, clock, random, log } = options
@@ -151,11 +156,12 @@ export class RangeNode implements MetricSource {
     this.store = this.#createStore(peers.pacer.work)
     this.#links.attach(this.store)
     this.storeReports = new StoreReports(cluster.overlay.keys, clock)
+    this.clusterSettings = this.#createClusterSettings()
     this.splitPoints = new SplitPoints(cluster.overlay.keys)
     this.#sizes = new SizeEstimator(engine, clock, (service, key) => this.splitKeyNear(service, key))
     this.#mayBootstrap = mayBootstrap(cluster)
     this.metadata = new MetadataCopy(this.meta, id, clock)
-    this.currentMetadata = new MetadataCopy(this.meta, id, clock, cluster.incarnation)
+    this.currentMetadata = new MetadataCopy(this.meta, id, clock, cluster.incarnation, () => this.#hasPeerSettings())
     this.metaRanges = this.#serveMeta()
     this.timeline = this.#createTimelineKeeper()
     this.records = new MetaRecordStore({
@@ -305,7 +311,7 @@ export class RangeNode implements MetricSource {
   }
 
   get replication(): Replication {
-    return this.#options.replication
+    return this.clusterSettings.replication()
   }
 
   /** Returns a key near `key` at which the service's data can be split into two ranges, or null if there is none. */
@@ -318,29 +324,40 @@ export class RangeNode implements MetricSource {
     return (await this.#sizes.measure(range)).middle
   }
 
-  /** Returns the effective balancer rules. */
+  /** Returns the effective balancer rules. Configuration reduces no voters until all storage nodes have reported theirs. */
   rules(): Rules {
+    const { rules: base, isAgreed } = this.#configuredRules()
+    if (isAgreed) return base
+    const [kept, reports] = [this.#keptRules, this.storeReports.version]
+    if (kept?.base === base && kept.reports === reports) return kept.rules
+    const rules = keepingVoters(base, this.meta.state, this.storeReports.ranges())
+    this.#keptRules = { base, reports, rules }
+    return rules
+  }
+
+  #configuredRules(): { rules: Rules; isAgreed: boolean } {
     const { revision } = this.meta.state
-    if (this.#rules?.revision === revision) return this.#rules.rules
+    if (this.#rules?.revision === revision) return this.#rules
     const before = this.#rules?.rules
     let rules: Rules
     try {
-      rules = this.#withValidSplitKeys(rulesOf(this.#options.replication, this.meta.state))
+      rules = this.#withValidSplitKeys(rulesOf(this.replication, this.meta.state))
     } catch (error) {
       this.#options.log.error(
         { err: error },
         'Invalid range balancer rules in the cluster metadata: keeping the previous ones',
       )
-      rules = before ?? rulesOf(this.#options.replication, new MetaObserver().state)
+      rules = before ?? rulesOf(this.replication, new MetaObserver().state)
     }
-    this.#rules = { revision, rules }
-    return rules
+    this.#rules = { revision, rules, isAgreed: this.clusterSettings.haveStorageNodesReported() }
+    return this.#rules
   }
 
   collect(sink: MetricSink): void {
     this.store.collect(sink)
     this.readiness.collect(sink)
     this.slowNodes.collect(sink)
+    this.clusterSettings.collect(sink)
     const { refused, malformed } = this.#links
     sink.counter(
       'flockmq_store_packets_refused_total',
@@ -391,6 +408,7 @@ export class RangeNode implements MetricSource {
     this.#sizes.stop()
     this.storeReports.stop()
     this.splitPoints.stop()
+    this.clusterSettings.stop()
     await this.store.close()
     this.matchLeases.stop()
   }
@@ -401,6 +419,7 @@ export class RangeNode implements MetricSource {
     this.readiness.stop()
     this.slowNodes.stop()
     this.matchLeases.stop()
+    this.clusterSettings.stop()
     this.store.abandon()
   }
 
@@ -487,6 +506,23 @@ export class RangeNode implements MetricSource {
       log,
       defer,
     })
+  }
+
+  #createClusterSettings(): ClusterSettings {
+    const { cluster, clock, log } = this.#options
+    const { underlay, overlay } = cluster
+    const settings = new ClusterSettings({ underlay, keys: overlay.keys, meta: this.meta, clock, log })
+    settings.watch(() => {
+      if (this.#rules !== null) this.#rules.revision = null
+    })
+    settings.publish(this.#options.settings)
+    return settings
+  }
+
+  /** A node gossips its settings, if its release has any to report, before its first store report. */
+  #hasPeerSettings(): boolean {
+    const nodes = this.#options.cluster.underlay.members().filter((member) => parentOf(member) === undefined)
+    return nodes.every(({ id, state }) => state !== 'alive' || this.storeReports.store(id) !== null)
   }
 
   #createCatalog(): RangeCatalog {

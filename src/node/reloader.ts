@@ -14,7 +14,7 @@ export interface ReloadTarget {
    * Applies the settings that can change without a restart, from an already validated configuration. Resolves with the
    * names of the configuration sections whose referenced files were loaded.
    */
-  apply(config: Config, previous: Config, ambiguous: LoadedConfig['ambiguous']): Promise<string[]>
+  apply(config: Config, previous: Config, keys: Pick<LoadedConfig, 'ambiguous' | 'hidden'>): Promise<string[]>
   /** Returns the services' warnings about a change that was applied. */
   warnings(before: Config, after: Config): string[]
 }
@@ -78,7 +78,7 @@ export class ConfigReloader implements NodeConfiguration {
     if (restartRequired.length > 0) problems.push(...(await this.#target.check(next.config)))
     if (problems.length > 0) throw new BrokerError('CONFIG_INVALID', [...new Set(problems)].join('\n'))
 
-    const files = await this.#target.apply(config, previous.config, effective.ambiguous)
+    const files = await this.#target.apply(config, previous.config, effective)
     this.#current = effective
     this.#restartRequired = restartRequired
     const warnings = next.warnings.filter((warning) => !previous.warnings.includes(warning))

@@ -12,6 +12,7 @@ import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import type { QueueingDelay } from '../base/queueing-delay.ts'
 import type { Scheduler } from '../base/scheduler.ts'
+import type { PeerConfigurations } from '../base/store-outcomes.ts'
 import type { Config, LoadedConfig } from '../config/index.ts'
 import type { DistService } from '../dist/index.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
@@ -114,6 +115,8 @@ export interface ServiceRanges {
   meta: MetaAccess['local']
   /** The client of the range that stores the cluster metadata. */
   metaRanges: MetaAccess['meta']
+  /** The configurations of the other nodes. By default, there are none. */
+  clusterSettings?: PeerConfigurations
   /** Returns the ranges of a key space that this node leads. */
   led(service: ServiceName): readonly RangeDescriptor[]
   /** Returns a key space that is created on first use. */

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../base/errors.ts'
 import { DEFAULT_TENANT, type TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
@@ -5,10 +6,18 @@ import type { SettingsPlugin } from '../plugin/contract.ts'
 import type { PluginFailure, PluginGuard } from '../plugin/guard.ts'
 import { withGroupFallbacks } from './group-limits.ts'
 import type { PrefixSetting } from './prefixes.ts'
-import { defaultSettings, parseSettings, sameSettings, type TenantSettings } from './settings.ts'
+import { RETAINING, retainMost } from './retaining-settings.ts'
+import { defaultSettings, parseSettings, sameSetting, sameSettings, type TenantSettings } from './settings.ts'
 
 /** Overrides from the configuration, by tenant. The entry `default` applies to all tenants. */
 export type ConfiguredSettings = { readonly [tenant: string]: Partial<TenantSettings> }
+
+/** The overrides in another node's configuration, as it reports them. They are not validated yet. */
+export interface PeerSettings {
+  tenants: Readonly<Record<string, Readonly<Record<string, unknown>>>>
+  /** Set if `tenants` has only the entry `default`, because there are too many. */
+  tenantsDigest?: string
+}
 
 export interface SettingsSourceOptions {
   configured: ConfiguredSettings
@@ -55,6 +64,7 @@ export class SettingsSource {
   readonly #listeners = new Set<SettingsListener>()
   #defaults = defaultSettings()
   #configured: ConfiguredSettings
+  #peers: readonly PeerSettings[] = []
   /** Overrides set at run time through the API or CLI, by tenant and for all tenants. */
   readonly #set = new Map<TenantId, Partial<TenantSettings>>()
   #setForAll: Partial<TenantSettings> = {}
@@ -103,6 +113,13 @@ export class SettingsSource {
     this.#rebuildBase()
   }
 
+  /** Replaces the configurations of the other nodes, which count as {@link retainMost} describes. */
+  configurePeers(peers: readonly PeerSettings[]): void {
+    if (sameSetting(peers, this.#peers)) return
+    this.#peers = peers
+    this.#rebuildBase()
+  }
+
   /**
    * Replaces the overrides set through the API or CLI.
    * @param tenant null for all tenants
@@ -146,6 +163,19 @@ export class SettingsSource {
     const provided = this.#provided(tenant)
     const plugin = provided === null || provided === 'failed' ? {} : provided
     return { ...common, configured: this.#configuredOf(tenant), set: this.#set.get(tenant) ?? {}, plugin }
+  }
+
+  /** Merges a tenant's layers. Each peer's file takes the place of this node's in turn, so commands override both alike. */
+  resolve(tenant: TenantId | null, layers: SettingLayers): TenantSettings {
+    const settings = mergeLayers(layers)
+    for (const { tenants, tenantsDigest } of this.#peers) {
+      const theirs: { [Source in SettingSource]?: Partial<TenantSettings> } = { ...layers }
+      theirs['configured-for-all'] = retainingOf(tenants.default, layers['configured-for-all'])
+      if (tenant !== null && tenant !== DEFAULT_TENANT && tenantsDigest === undefined)
+        theirs.configured = retainingOf(tenants[tenant], layers.configured)
+      if (!isDeepStrictEqual(theirs, layers)) retainMost(settings, mergeLayers(theirs))
+    }
+    return settings
   }
 
   /**
@@ -198,11 +228,16 @@ export class SettingsSource {
 
   /** True if the plugin, the API or the configuration may override settings for this specific tenant. */
   #hasOwn(tenant: TenantId): boolean {
-    return this.#options.plugin !== null || this.#set.has(tenant) || Object.hasOwn(this.#configured, tenant)
+    return this.#options.plugin !== null || this.#set.has(tenant) || this.#isConfigured(tenant)
+  }
+
+  #isConfigured(tenant: TenantId): boolean {
+    if (tenant === DEFAULT_TENANT) return false
+    return Object.hasOwn(this.#configured, tenant) || this.#peers.some(({ tenants }) => Object.hasOwn(tenants, tenant))
   }
 
   #common(): TenantSettings {
-    return Object.assign(mergeLayers(this.layers(null)), this.#suspended)
+    return Object.assign(this.resolve(null, this.layers(null)), this.#suspended)
   }
 
   /**
@@ -250,8 +285,8 @@ export class SettingsSource {
   #merge(tenant: TenantId, provided: Partial<TenantSettings> | null): TenantSettings {
     const configured = this.#configuredOf(tenant)
     const set = this.#set.get(tenant)
-    if (provided === null && set === undefined && Object.keys(configured).length === 0) return this.#base
-    const merged = mergeLayers({ ...this.layers(null), configured, set: set ?? {}, plugin: provided ?? {} })
+    if (provided === null && set === undefined && !this.#isConfigured(tenant)) return this.#base
+    const merged = this.resolve(tenant, { ...this.layers(null), configured, set: set ?? {}, plugin: provided ?? {} })
     return Object.assign(merged, this.#suspended)
   }
 
@@ -294,6 +329,16 @@ export class SettingsSource {
 function mergeLayers(layers: SettingLayers): TenantSettings {
   const [defaults, ...overrides] = SETTING_SOURCES.map((source) => layers[source])
   return Object.assign({}, defaults as TenantSettings, withGroupFallbacks(Object.assign({}, ...overrides)))
+}
+
+/** Returns `own` with a peer's values for the settings that retain data. One that is withheld or invalid stays as in `own`. */
+function retainingOf(
+  reported: Readonly<Record<string, unknown>> = {},
+  own: Partial<TenantSettings> = {},
+): Partial<TenantSettings> {
+  const kept = Object.entries(own).filter(([name]) => !RETAINING.includes(name) || name in reported)
+  const given = Object.entries(reported).filter(([name, value]) => RETAINING.includes(name) && value !== null)
+  return Object.assign(Object.fromEntries(kept), parseSettings(Object.fromEntries(given)).settings)
 }
 
 /** Removes undefined values, so that `{ a: undefined }` overrides nothing. */

@@ -93,7 +93,7 @@ async function prepare(it: BrokerWorld, scenario: Scenario): Promise<void> {
     groupOrderKeys,
     queueOrderedGroups: true,
   }
-  it.onStart = (node) => node.settings.configure({ [TENANT]: settings })
+  it.onStart = (node) => node.configure({ [TENANT]: settings })
   it.wires.delayMs = scenario.apartMs
   const writeMsMax = oneOf(it.world.random, [5, 20])
   for (const { node, process } of it.machines) {

@@ -17,6 +17,7 @@ import { MqttServer } from '../../src/mqtt/index.ts'
 import { syncPeersWithMembership } from '../../src/node/links.ts'
 import { RangeNode, type RangeNodeOptions } from '../../src/node/range-node.ts'
 import { type Services, startServices } from '../../src/node/services.ts'
+import type { SettingsReport } from '../../src/node/settings/report.ts'
 import { ShutdownBudget } from '../../src/node/shutdown-budget.ts'
 import { noRedirect } from '../../src/plugin/index.ts'
 import { LINK_OPTIONS } from '../../src/rpc/link/core/index.ts'
@@ -24,6 +25,7 @@ import type { LinkTransport, WireEvents } from '../../src/rpc/link/transport.ts'
 import { watchAlive } from '../../src/rpc/live-members.ts'
 import { LinkedPeers } from '../../src/rpc/peers/peers.ts'
 import { Quotas, SettingsSource } from '../../src/tenant/index.ts'
+import type { ConfiguredSettings } from '../../src/tenant/settings-source.ts'
 import { secretOf } from '../rpc/link/sim-links.ts'
 import type { SimulatedProcess } from '../sim/world.ts'
 import { Budget, type Costs } from './budget.ts'
@@ -62,6 +64,12 @@ export class Machine {
   zone: string | null = null
   /** Takes effect at the next start. */
   demoteWhenSlow = true
+  /** What its configuration file sets. Takes effect at the next start. */
+  settings: SettingsReport = {
+    values: { 'dist.replicas': 3, 'inbox.replicas': 3, 'retain.replicas': 3 },
+    defaults: {},
+    tenants: { default: SETTINGS, [PRESENCE_TENANT]: { presence: true } },
+  }
   /** The feature gates that its node declares. Takes effect at the next start. */
   gates = ALL_GATES
   /** The CPU quota that the node can read. What it really gets is `EventLoop.cores`. */
@@ -208,7 +216,7 @@ export class Node {
     this.ranges = new RangeNode({
       cluster: { underlay: this.gossip, overlay, peers: this.peers, incarnation },
       clusterName: 'sim',
-      replication: { dist: 3, inbox: 3, retain: 3 },
+      settings: machine.settings,
       ...machine.storage(engine),
       hangMs: HANG_MS,
       // The balancers start before the MQTT server exists.
@@ -232,12 +240,13 @@ export class Node {
     this.events = events
     events.add({ name: 'sim', types: null, report: (event) => it.heard(machine.name, event) })
     const settings = new SettingsSource({
-      configured: { default: SETTINGS, [PRESENCE_TENANT]: { presence: true } },
+      configured: machine.settings.tenants,
       plugin: null,
       logger: log,
     })
     this.settings = settings
     followRecords(this.ranges.meta, settings, log)
+    this.ranges.clusterSettings.shareTenantsWith(settings)
     this.quotas = new Quotas({ clock, settings, events })
     const plugins = { settings, events, quotas: this.quotas, reservedTopics: new ReservedTopics() }
     this.services = startServices({
@@ -293,6 +302,12 @@ export class Node {
         perSecond: EVICTIONS_PER_SECOND,
       }),
     )
+  }
+
+  /** Reloads the section `tenants` of the configuration. */
+  configure(tenants: ConfiguredSettings): void {
+    this.settings.configure(tenants)
+    this.ranges.clusterSettings.publish({ ...this.machine.settings, tenants })
   }
 
   get ready(): boolean {

@@ -117,10 +117,10 @@ function secondsOf(ms: number): string {
 /** Applies to the running nodes, and to their later incarnations. */
 function turnPresenceOn(it: BrokerWorld): void {
   const configured = { default: { presence: true } }
-  for (const { node } of it.up) node!.settings.configure(configured)
+  for (const { node } of it.up) node!.configure(configured)
   const { onStart } = it
   it.onStart = (node) => {
     onStart(node)
-    node.settings.configure(configured)
+    node.configure(configured)
   }
 }

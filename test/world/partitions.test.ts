@@ -39,7 +39,7 @@ class Group {
 
   configure(settings: Partial<TenantSettings>): void {
     tenants[this.tenant] = settings
-    for (const { node } of it.up) node!.settings.configure({ ...tenants })
+    for (const { node } of it.up) node!.configure({ ...tenants })
   }
 
   connect(id: string, fields: Partial<IConnectPacket> = {}): Promise<ScriptedClient> {

@@ -20,7 +20,7 @@ const ALL = '$presence/+'
 afterEach(() => void vi.restoreAllMocks())
 
 function configure(it: BrokerWorld, settings: Partial<TenantSettings>): void {
-  for (const { node } of it.up) node!.settings.configure({ [TENANT]: settings })
+  for (const { node } of it.up) node!.configure({ [TENANT]: settings })
 }
 
 async function single(settings: Partial<TenantSettings> = {}) {
@@ -354,7 +354,7 @@ test('a state is published even if its leader has not learned a wider pattern ye
   const narrow = { presence: true, presenceClientIds: ['meter-*'] }
   const stored = () => it.world.resolve(other.node!.services.parts.retain.get(tenant, '$presence/pump'))
   configure(it, { presence: true })
-  leader.node!.settings.configure({ [TENANT]: narrow })
+  leader.node!.settings.set(tenant, narrow)
   await connected(it, other, { id: 'pump' })
   await it.world.run(3_000)
   expect(isPresenceState((await stored())!)).toBe(true)

@@ -53,7 +53,7 @@ test('an inbox range is split once, near the key that a rule names', async () =>
   const { ranges } = it.machines[0]!.node!
   const steering = new BalancerAdmin({
     meta: ranges.metaRanges,
-    replication: ranges.replication,
+    replication: () => ranges.replication,
     now: () => 0,
     state: () => ranges.meta.state,
 

@@ -15,7 +15,7 @@ const LOOK_MS = 250
 export function balancerAdminOf({ ranges }: Node): BalancerAdmin {
   return new BalancerAdmin({
     meta: ranges.metaRanges,
-    replication: ranges.replication,
+    replication: () => ranges.replication,
     now: () => 0,
     state: () => ranges.meta.state,
 

@@ -7,7 +7,7 @@ import { shownState } from '../../cluster/underlay/index.ts'
 import type { BalancingProgress } from '../../kv/balance/index.ts'
 import type { SlowNode } from '../../kv/controller/slow-nodes.ts'
 import type { MonitorRpc, Vitals } from '../../rpc/generated/monitor.ts'
-import type { SilentNode } from '../../rpc/generated/node.ts'
+import type { SettingsComparison, SilentNode } from '../../rpc/generated/node.ts'
 import type { ServiceClient } from '../../rpc/index.ts'
 import { SLOT_MS } from '../../telemetry/history.ts'
 import type { NodeNames } from '../node-names.ts'
@@ -25,6 +25,7 @@ export interface MonitorOptions {
   stores(): StoreInfo[]
   /** Returns the size of the disk that holds a node's data directory, or null if it is not reported. */
   diskBytes(node: NodeId): number | null
+  settings(): SettingsComparison
   slowNodes(): SlowNode[]
   tolerance(): ClusterTolerance
   isCutOff(): boolean
@@ -56,6 +57,7 @@ export interface ClusterOverview extends ClusterHealth {
   name: string
   tolerance: ClusterTolerance
   balancing: BalancingProgress
+  settings: SettingsComparison
   nodes: NodeOverview[]
 }
 
@@ -86,7 +88,7 @@ export class Monitor {
     const tolerance = this.#options.tolerance()
     const balancing = this.#options.balancing()
     const health = clusterHealth(nodes, tolerance, this.#options.isCutOff())
-    return { name: cluster.name, ...health, tolerance, balancing, nodes }
+    return { name: cluster.name, ...health, tolerance, balancing, settings: this.#options.settings(), nodes }
   }
 
   /** Returns the last `seconds` of a tenant's traffic, or of all traffic. */

@@ -30,6 +30,7 @@ export function statusToProto(status: NodeStatus): proto.NodeStatus {
     damage: status.damage ?? null,
     backup: status.backup ?? null,
     encryption: status.encryption ?? null,
+    settings: status.settings ?? null,
     slowNodes: status.slowNodes ?? [],
   }
 }
@@ -55,6 +56,7 @@ export function statusFromProto(status: proto.NodeStatus): NodeStatus {
     damage: status.damage ?? undefined,
     backup: status.backup ?? undefined,
     encryption: status.encryption ?? undefined,
+    settings: status.settings ?? undefined,
     slowNodes: [...status.slowNodes],
   }
 }

@@ -7,7 +7,7 @@ import type { ClusterTolerance } from '../monitor/tolerance.ts'
 export interface NodeStatus
   extends Omit<
     proto.NodeStatus,
-    'cluster' | 'health' | 'tolerance' | 'balancing' | 'damage' | 'backup' | 'encryption' | 'slowNodes'
+    'cluster' | 'health' | 'tolerance' | 'balancing' | 'damage' | 'backup' | 'encryption' | 'slowNodes' | 'settings'
   > {
   cluster: ClusterSummary
 
@@ -17,6 +17,7 @@ export interface NodeStatus
   damage?: DamageStatus | undefined
   backup?: proto.BackupStatus | undefined
   encryption?: proto.EncryptionStatus | undefined
+  settings?: proto.SettingsComparison | undefined
   slowNodes?: proto.SlowNode[] | undefined
 }
 

@@ -32,7 +32,7 @@ export interface BalancerAdminOptions {
   meta: MetaRanges
   /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
   state(): MetaState
-  replication: Replication
+  replication(): Replication
   /** Returns the effective balancer rules. */
   rules(): Rules
   /** Returns the state of all nodes and ranges, from which a dry run of the balancers computes its plan. */
@@ -132,7 +132,7 @@ export class BalancerAdmin {
       const services = Object.assign({}, rules().services, { [service]: {} })
       built.set(`services.${service}.voters`, String(serviceRules({ ...rules(), services }, service).voters))
     }
-    const configured = new Map(configuredTexts(replication, textsOf(state())))
+    const configured = new Map(configuredTexts(replication(), textsOf(state())))
     const set = new Map(textsOf(state()))
     const effective = textsFrom(rules(), [...SERVICES, ...keySpaces])
     return effective.map(([name, value]): RuleInfo => {
@@ -163,7 +163,7 @@ export class BalancerAdmin {
     }
     const others = textsOf(state()).filter(([other]) => other !== name)
     const texts: RuleText[] = [...others, [name, value]]
-    rulesFromTexts(replication, texts)
+    rulesFromTexts(replication(), texts)
     await this.#write(name, new TextEncoder().encode(value), state().setting(BALANCER_SECTION, name)?.version ?? 0)
     const shown = this.#allRules().find((rule) => rule.name === name)!
     return { ...shown, value, source: 'set' }
@@ -174,7 +174,7 @@ export class BalancerAdmin {
     this.#checkName(name)
     const { replication, state, meta } = this.#options
     rulesFromTexts(
-      replication,
+      replication(),
       textsOf(state()).filter(([other]) => other !== name),
     )
     // Deleting the balancer rule needs its current version. Ask the leader of the cluster metadata for it, because a
@@ -183,7 +183,7 @@ export class BalancerAdmin {
     const current = response.type === 'setting' ? response.setting : null
     if (current !== null) await this.#write(name, null, current.version)
     const shown = this.#allRules().find((rule) => rule.name === name)!
-    const source = configuredTexts(replication, textsOf(state())).some(([other]) => other === name)
+    const source = configuredTexts(replication(), textsOf(state())).some(([other]) => other === name)
       ? 'configuration'
       : 'default'
     return { ...shown, value: shown.otherwise, source }

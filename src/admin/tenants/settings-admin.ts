@@ -16,6 +16,7 @@ import {
   type SettingLayers,
   type SettingSource,
   type SettingsSource,
+  sameSetting,
 } from '../../tenant/index.ts'
 import { presencePatternWarnings } from '../../tenant/presence-clients.ts'
 import { ineffectiveSettings, type NodeLimits } from '../../tenant/settings-warnings.ts'
@@ -27,7 +28,7 @@ export interface SettingsAdminOptions {
   /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
   state(): MetaState
   gates: Pick<MetaSettings, 'requireGate'>
-  settings: Pick<SettingsSource, 'layers'>
+  settings: Pick<SettingsSource, 'layers' | 'resolve'>
   /** This node's own limits, which cap the tenant settings. Other nodes may be configured differently. */
   limits: NodeLimits
   log: Logger
@@ -174,20 +175,26 @@ function listOf(
   tenant: TenantId | null,
   layers: SettingLayers,
   version: number,
-  { limits, state }: SettingsAdminOptions,
+  { limits, state, settings: merger }: SettingsAdminOptions,
 ): SettingList {
   const sources = SETTING_SOURCES.toReversed()
   const names = Object.keys(SETTINGS) as SettingName[]
   const groups = Object.keys(SETTING_GROUPS) as SettingGroup[]
   const sourceOf = (name: SettingName) => sources.find((each) => layers[each]?.[name] !== undefined)!
   const fallbacks: Partial<Record<SettingName, SettingName>> = GROUP_FALLBACKS
+  const values = merger.resolve(tenant, layers)
   const settings = names.map((name): SettingInfo => {
     const decisive = [name, fallbacks[name] ?? name].find((each) => sourceOf(each) !== 'default') ?? name
-    const source = sourceOf(decisive)
+    const own = sourceOf(decisive)
+    // Any other value comes from the configuration of another node.
+    const source = sameSetting(values[name], layers[own]![decisive])
+      ? own
+      : tenant === null
+        ? 'configured-for-all'
+        : 'configured'
     const group = groups.find((each) => name in SETTING_GROUPS[each])!
-    return { name, value: layers[source]![decisive]!, source, group, ...SETTINGS[name] }
+    return { name, value: values[name], source, group, ...SETTINGS[name] }
   })
-  const values = Object.fromEntries(settings.map(({ name, value }) => [name, value])) as TenantSettings
   const warnings = [...ineffectiveSettings(values, limits)].map(([name, reason]) => `${name}: has no effect ${reason}`)
   warnings.push(...presencePatternWarnings(values.presenceClientIds).map((text) => `presenceClientIds: ${text}`))
   for (const name of ordinaryPrefixes(state())) {

@@ -63,6 +63,13 @@ const SLOW_NODE = object({
   stage: field('string', '`demoted`, `evicting`, `withdrawn` or `returning`. It refuses clients in all but the first.'),
   message: field('string', 'The measurements and their consequence, for an operator to read.'),
 })
+const SETTINGS_COMPARISON = object({
+  differing: field('integer', 'The number of configuration keys that should be equal, but differ between nodes.'),
+  differences: list(
+    object({ key: TEXT, values: list(object({ value: TEXT, nodes: TEXTS })), message: TEXT }),
+    'The first 20 of them.',
+  ),
+})
 const BALANCING = object({
   finished: field(
     'boolean',
@@ -86,6 +93,7 @@ export const STATUS = partial(
   {
     tolerance: TOLERANCE,
     balancing: BALANCING,
+    settings: SETTINGS_COMPARISON,
     damage: DAMAGE,
     backup: BACKUP_STATUS,
     encryption: object({
@@ -161,6 +169,7 @@ export const OVERVIEW = object({
   partitioned: field('boolean', 'Running nodes cannot reach each other, or this node is cut off from the quorums.'),
   tolerance: TOLERANCE,
   balancing: BALANCING,
+  settings: Type.Optional(SETTINGS_COMPARISON),
   nodes: list(
     object({
       ...NODE,

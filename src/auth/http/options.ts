@@ -13,6 +13,7 @@ export const AUTH_HTTP_OPTIONS = {
   },
   checkUrl: {
     type: 'string',
+    equalOn: ['mqtt'],
     default: null,
     absent: "the authentication webhook's response must contain the permissions",
     ...URL_PATTERN,
@@ -61,6 +62,7 @@ export const AUTH_HTTP_OPTIONS = {
   },
   whenDown: {
     type: 'choice',
+    equalOn: ['mqtt'],
     default: 'refuse',
     choices: ['refuse', 'remember'],
     sentence:

@@ -30,13 +30,20 @@ export const JWT_OPTIONS = {
   },
   algorithms: {
     type: 'list',
+    equalOn: ['mqtt'],
     default: ['RS256', 'ES256', 'EdDSA'],
     choices: ALGORITHMS,
     sentence: 'Accepted signature algorithms.',
   },
-  issuer: { type: 'list', default: [], sentence: 'Accepted issuers (iss claim). An empty list accepts any.' },
+  issuer: {
+    type: 'list',
+    equalOn: ['mqtt'],
+    default: [],
+    sentence: 'Accepted issuers (iss claim). An empty list accepts any.',
+  },
   audience: {
     type: 'list',
+    equalOn: ['mqtt'],
     default: [],
     sentence: 'Accepted audiences (aud claim). An empty list also accepts tokens issued for other services.',
   },
@@ -50,6 +57,7 @@ export const JWT_OPTIONS = {
   },
   expiryRequired: {
     type: 'boolean',
+    equalOn: ['mqtt'],
     default: true,
     sentence: 'Whether a token must have an expiry time (exp claim). A connection is closed when its token expires.',
   },
@@ -88,6 +96,7 @@ export const JWT_OPTIONS = {
   },
   permissionsClaim: {
     type: 'string',
+    equalOn: ['mqtt'],
     default: null,
     absent: 'a valid token allows everything within its tenant',
     sentence: 'Claim that contains the permissions, by topic pattern. A token without this claim is allowed nothing.',

@@ -32,6 +32,7 @@ export const AUTH_POSTGRES_OPTIONS = {
   },
   noMatch: {
     type: 'choice',
+    equalOn: ['mqtt'],
     default: 'deny',
     choices: ['deny', 'allow'],
     sentence: 'Decision for a topic that no row of the ACL query matches. Topics that begin with $ always need a row.',

@@ -111,6 +111,9 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
       lines.push(`  demoted    ${formatLine(message).trimEnd()}`)
   }
   if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
+  const { differing = 0, differences = [] } = details.settings ?? {}
+  for (const { message } of differences) lines.push(`  differs    ${formatLine(message).trimEnd()}`)
+  if (differing > differences.length) lines.push(`             and ${differing - differences.length} more settings`)
   if (details.backup !== undefined && cluster?.id !== null) lines.push(`  backup     ${formatBackup(details.backup)}`)
   for (const text of details.encryption?.warnings ?? []) lines.push(`  encryption ${formatLine(text).trimEnd()}`)
   if (damage !== undefined) {

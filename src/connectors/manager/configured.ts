@@ -3,7 +3,7 @@ import { errorMessage } from '../../base/errors.ts'
 import type { Gate } from '../../base/feature-gates.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { StoreOutcomes } from '../../base/store-outcomes.ts'
+import { type PeerConfigurations, StoreOutcomes } from '../../base/store-outcomes.ts'
 import type { ConnectorDefinition } from '../contract.ts'
 import { kindOf } from '../kinds.ts'
 import { localFilter } from '../options.ts'
@@ -17,6 +17,8 @@ import {
   needsBridgeStateGate,
 } from './records.ts'
 
+const LIMITS = ['messagesMax', 'bytesMax'] as const
+
 interface Declaration {
   name: string
   definition: ConnectorDefinition
@@ -25,12 +27,13 @@ interface Declaration {
 /**
  * Copies the connectors in this node's configuration file to the cluster's storage. It never deletes a connector. Each
  * is written once per node start, and once per reload that changes it, so nodes with different files do not keep
- * overwriting each other. The node that wrote last wins.
+ * overwriting each other. The node that wrote last wins, except with a lower backlog limit.
  */
 export class ConfiguredConnectors {
   readonly #catalog: ConnectorCatalog
   readonly #self: NodeId
   readonly #log: Logger
+  readonly #peers: PeerConfigurations | undefined
   #declarations = new Map<string, Declaration>()
   readonly #outcomes = new StoreOutcomes<Declaration>(() => this.#catalog.records)
 
@@ -39,7 +42,9 @@ export class ConfiguredConnectors {
     catalog: ConnectorCatalog,
     self: NodeId,
     log: Logger,
+    peers: PeerConfigurations | undefined,
   ) {
+    this.#peers = peers
     this.#catalog = catalog
     this.#self = self
     this.#log = log
@@ -132,11 +137,28 @@ export class ConfiguredConnectors {
     return undefined
   }
 
-  async #declare(key: string, { name, definition }: Declaration): Promise<void> {
+  /** Returns the definition to store. It lowers no backlog limit that the file of another node still needs. */
+  #agreed(declaration: Declaration, stored: ConnectorRecord): ConnectorDefinition {
+    const { name, definition } = declaration
+    const backlog = { ...definition.backlog }
+    for (const option of LIMITS) {
+      const [setting, configured] = [`connectors.${name}.backlog.${option}`, backlog[option]]
+      const isAgreed = (): boolean =>
+        this.#catalog.declarers(stored).every((node) => this.#peers?.allows(node, setting, configured) ?? true)
+      backlog[option] = this.#outcomes.limitOf(declaration, configured, stored.definition.backlog[option], isAgreed)
+    }
+    return { ...definition, backlog }
+  }
+
+  async #declare(key: string, declaration: Declaration): Promise<void> {
+    const { name, definition } = declaration
     const catalog = this.#catalog
     let replaced = false
     const edit = (stored: ConnectorRecord | null): ConnectorRecord => {
-      const next = stored === null ? catalog.created(name, definition) : catalog.redefined(stored, definition)
+      const next =
+        stored === null
+          ? catalog.created(name, definition)
+          : catalog.redefined(stored, this.#agreed(declaration, stored))
       replaced = stored !== null && next !== stored
       return next.declaredBy.includes(this.#self)
         ? next
@@ -151,8 +173,8 @@ export class ConfiguredConnectors {
         "Connector updated from this node's configuration",
       )
     }
-    for (const option of ['messagesMax', 'bytesMax'] as const) {
-      const [stored, configured] = [before?.backlog[option] ?? 0, definition.backlog[option]]
+    for (const option of LIMITS) {
+      const [stored, configured] = [before?.backlog[option] ?? 0, record.definition.backlog[option]]
       if (!replaced || configured >= stored) continue
       const fields = Object.assign(logFields(record), { option, stored, configured })
       this.#log.warn(fields, 'Stored backlog limit corrected to the lower value of the configuration')

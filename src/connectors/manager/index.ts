@@ -9,7 +9,7 @@ export type { ConnectorManager }
 
 export interface ConnectorsOptions
   extends Omit<CatalogOptions, 'queues'>,
-    Pick<ManagerOptions, 'startRunner' | 'nodes'>,
+    Pick<ManagerOptions, 'startRunner' | 'nodes' | 'peers'>,
     Pick<ControlOptions, 'test' | 'nodeName'> {
   self: NodeId
   /** The `connectors` section of this node's configuration. */
@@ -20,7 +20,7 @@ export interface ConnectorsOptions
 /** Creates this node's connector manager, and the connector operations that the admin API calls. */
 export function createConnectors(options: ConnectorsOptions): { manager: ConnectorManager; control: ConnectorControl } {
   const catalog = new ConnectorCatalog(options)
-  const configured = new ConfiguredConnectors(options.definitions, catalog, options.self, options.log)
+  const configured = new ConfiguredConnectors(options.definitions, catalog, options.self, options.log, options.peers)
   const manager = new ConnectorManager({ ...options, catalog, configured })
   return { manager, control: new ConnectorOperations({ ...options, catalog, manager }) }
 }

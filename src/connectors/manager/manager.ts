@@ -3,6 +3,7 @@ import { DeadlineTimer } from '../../base/deadline-timer.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import { RetriedTasks, type WantedTask } from '../../base/retried-tasks.ts'
+import type { PeerConfigurations } from '../../base/store-outcomes.ts'
 import type {
   ConnectorDefinition,
   ConnectorQueues,
@@ -19,6 +20,8 @@ export interface ManagerOptions {
   self: NodeId
   catalog: ConnectorCatalog
   configured: ConfiguredConnectors
+  /** The configurations of the other nodes. By default, there are none. */
+  peers?: PeerConfigurations
   queues: Pick<ConnectorQueues, 'setConnectors'>
   startRunner: StartRunner
   /** Returns the nodes that are currently available to run connectors. */
@@ -97,7 +100,8 @@ export class ConnectorManager {
    * decide which messages are queued for connectors.
    */
   follow(): void {
-    const { catalog, queues } = this.#options
+    const { catalog, queues, peers } = this.#options
+    peers?.watch(() => this.#schedule(0))
     this.#unfollow = catalog.follow(() => {
       queues.setConnectors([...catalog.records.values()].map((record) => catalog.connectorOf(record)))
       this.#schedule(0)

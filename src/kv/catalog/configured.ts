@@ -2,15 +2,22 @@ import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { StoreOutcomes } from '../../base/store-outcomes.ts'
+import { type PeerConfigurations, StoreOutcomes } from '../../base/store-outcomes.ts'
 import type { CatalogChanges } from './changes.ts'
 import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, keyOf, type Named, titleOf } from './kind.ts'
 
 /** How the definitions of a configuration file become records of their kind. */
 export interface FileRules<Entry, Definition> {
-  /** Returns the record to store, or `stored` itself if it matches. Throws if the definition is refused. */
-  recordOf(definition: Definition, stored: Entry | null): Entry | Promise<Entry>
+  /**
+   * Returns the record to store, or `stored` itself if it matches. Throws if the definition is refused.
+   * @param agreed returns the value to store for one of the {@link retentions}
+   */
+  recordOf(
+    definition: Definition,
+    stored: Entry | null,
+    agreed: (option: keyof Entry & string, configured: number) => number,
+  ): Entry | Promise<Entry>
   /** Throws if the definition can never replace the record. */
   checkCompatible(definition: Definition, stored: Entry): void
   /** Returns the definition's topic filters whose messages are not stored so far. */
@@ -25,6 +32,7 @@ interface ConfiguredParts<Entry extends CatalogEntry> {
   copy: CatalogCopy<Entry>
   changes: CatalogChanges<Entry>
   self: NodeId
+  peers: PeerConfigurations | undefined
   log: Logger
 }
 
@@ -112,10 +120,15 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry & { version: numbe
   }
 
   async #declare(key: string, definition: Definition): Promise<void> {
-    const { copy, changes, self } = this.#parts
+    const { copy, changes, self, peers } = this.#parts
     let replaced = null as Entry | null
     const record = await changes.change<Entry>(key, async (stored) => {
-      const next: Entry = await this.#rules.recordOf(definition, stored)
+      const next: Entry = await this.#rules.recordOf(definition, stored, (option, configured) => {
+        if (stored === null || peers === undefined) return configured
+        const setting = `${copy.kind.section}.${definition.name}.${option}`
+        const isAgreed = (): boolean => copy.declarers(stored).every((node) => peers.allows(node, setting, configured))
+        return this.#outcomes.limitOf(definition, configured, stored[option] as number, isAgreed)
+      })
       replaced = next.version === stored?.version ? null : stored
       return next.declaredBy.includes(self) ? next : { ...next, declaredBy: [...copy.declarers(next), self] }
     })

@@ -4,6 +4,7 @@ import type { MetaObserver } from '../meta/index.ts'
 
 /** A CONNECT waits for the metadata only this long after the node's start, so that a node that reaches no seed serves clients. */
 const EXPECTED_MS = 3_000
+const POLL_MS = 20
 
 /**
  * Tracks whether a new node has received the cluster metadata. Until then, the node treats every feature gate as closed and
@@ -17,15 +18,28 @@ export class MetadataCopy {
   #arrival: Promise<void> | null = null
   #endWait = (): void => {}
 
-  /** @param incarnation if given, the copy counts only once it lists this start of the node, and so has all earlier changes */
-  constructor(meta: Pick<MetaObserver, 'follow'>, self: NodeId, clock: Clock, incarnation = 0) {
+  /**
+   * @param incarnation if given, the copy counts only once it lists this start of the node, and so has all earlier changes
+   * @param hasGossip a further condition, which is awaited for at most `EXPECTED_MS` after the metadata has arrived
+   */
+  constructor(
+    meta: Pick<MetaObserver, 'follow'>,
+    self: NodeId,
+    clock: Clock,
+    incarnation = 0,
+    hasGossip = (): boolean => true,
+  ) {
     this.#clock = clock
     this.#untilMs = clock.monotonic() + EXPECTED_MS
+    const finish = (leftMs: number): void => {
+      if (leftMs > 0 && !hasGossip()) return void clock.after(POLL_MS, () => finish(leftMs - POLL_MS))
+      this.#missing = false
+      this.#endWait()
+    }
     const unfollow = meta.follow((_change, { members }) => {
       if ((members.get(self)?.incarnation ?? -1) < incarnation) return
       unfollow()
-      this.#missing = false
-      this.#endWait()
+      finish(EXPECTED_MS)
     })
   }
 

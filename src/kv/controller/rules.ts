@@ -1,13 +1,16 @@
+import { roleOf } from '../../base/key-spaces.ts'
 import { MATCHING, ROLES } from '../../cluster/roles.ts'
 import {
   CPU_BALANCING,
   checkRules,
   HOME_COPYSET,
   LOAD_BALANCING,
+  type RangeView,
   type Rules,
   type RuleText,
   rulesFrom,
 } from '../balance/index.ts'
+import { serviceRules } from '../balance/rules.ts'
 import type { MetaState } from '../meta/index.ts'
 
 /**
@@ -31,7 +34,7 @@ const OLDER_DEFAULTS: readonly RuleText[] = [['mergeCoolDownMs', '3600000']]
 const decoder = new TextDecoder()
 
 /**
- * Returns this node's configured range balancing rules, overridden by those that operators have set. Throws
+ * Returns the configured range balancing rules, overridden by those that operators have set. Throws
  * CONFIG_INVALID if they conflict.
  */
 export function rulesOf(replication: Replication, state: MetaState): Rules {
@@ -72,6 +75,28 @@ export function rulesFromTexts(replication: Replication | null, texts: readonly 
   const rules = rulesFrom([...configured, ...own, ...texts])
   checkRules(rules)
   return rules
+}
+
+/**
+ * Raises each service's voter count to what its ranges have now, unless an operator has set it. This applies while the
+ * configuration of a storage node is unknown. A range in a change is skipped, because it lists its old and new voters.
+ */
+export function keepingVoters(
+  rules: Rules,
+  state: MetaState,
+  ranges: readonly Pick<RangeView, 'descriptor' | 'busy'>[],
+): Rules {
+  const kept = { ...rules, services: { ...rules.services } }
+  for (const { descriptor, busy } of ranges) {
+    const { service, replicas } = descriptor
+    // A range with an even count is replacing a voter.
+    const voters = Math.min(9, replicas.filter(({ role }) => role === 'voter').length | 1)
+    if (busy || voters <= serviceRules(kept, service).voters) continue
+    const commands = [`services.${service}.voters`, `services.${roleOf(service)}.voters`]
+    if (!rules.voters && commands.every((name) => state.setting(BALANCER_SECTION, name) === null))
+      kept.services[service] = Object.assign({}, kept.services[service], { voters })
+  }
+  return kept
 }
 
 /** Returns the configured voter counts as rules, or none if the operators' rules `set` replace them with `voters`. */

@@ -57,6 +57,7 @@ export function openConnectors(parts: Omit<NodeParts, 'mqtt'>): NodeConnectors {
     control.setRemoteSession(connector, clientId)
   const { manager, control } = createConnectors({
     self: cluster.underlay.self.id,
+    peers: ranges.clusterSettings,
     definitions: config.connectors,
     meta: ranges.metaRanges,
     local: ranges.meta,

@@ -43,6 +43,7 @@ export function startMonitor(
     names: cluster.names,
     stores,
     diskBytes: (node) => storeReports.store(node)?.diskBytes || null,
+    settings: () => ranges.clusterSettings.comparison(),
     slowNodes: () => ranges.slowNodes.list(),
     tolerance: () => clusterTolerance(ranges, cluster.names),
     isCutOff: () => readiness.isCutOff(),

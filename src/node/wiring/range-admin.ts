@@ -34,7 +34,7 @@ export function createRangeAdminServices(
   }
   const balancerAdmin = new BalancerAdmin({
     meta: ranges.metaRanges,
-    replication: ranges.replication,
+    replication: () => ranges.replication,
     names,
     state: () => ranges.meta.state,
     rules: () => ranges.rules(),

@@ -12,6 +12,7 @@ import { apiTokens, maskConfiguredSecrets, mqttOptions } from '../options.ts'
 import { PendingDefinitions } from '../pending-definitions.ts'
 import type { Plugins } from '../plugins.ts'
 import { ConfigReloader } from '../reloader.ts'
+import { reportOf } from '../settings/report.ts'
 import type { WorkerPool } from '../workers/pool.ts'
 import type { NodeConnectors } from './connectors.ts'
 import type { NodeParts } from './parts.ts'
@@ -26,6 +27,7 @@ export interface ReloadParts {
   config: Config
   context: ServingContext
   cluster: ClusterNode
+  ranges: NodeParts['ranges']
   plugins: Plugins
   /** Null in a worker. */
   configured: FollowedConfiguration | null
@@ -60,7 +62,7 @@ export function createReloader(parts: ReloadParts): ConfigReloader {
   const source = context.configSource ?? fixedSource(config)
   return new ConfigReloader(
     source,
-    { check, warnings, apply: (next, previous, ambiguous) => apply(parts, next, previous, ambiguous) },
+    { check, warnings, apply: (next, previous, keys) => apply(parts, next, previous, keys) },
     context.log,
   )
 }
@@ -89,7 +91,7 @@ async function apply(
   parts: ReloadParts,
   config: Config,
   previous: Config,
-  ambiguous: LoadedConfig['ambiguous'],
+  { ambiguous, hidden }: Pick<LoadedConfig, 'ambiguous' | 'hidden'>,
 ): Promise<string[]> {
   const { cluster, plugins, configured, logLevels, mqtt, listening } = parts
   const api = await parts.api()
@@ -101,6 +103,7 @@ async function apply(
     cluster.rpcAccess.setTokens(tokens)
   }
   plugins.settings.configure(config.tenants)
+  parts.ranges.clusterSettings.publish(reportOf({ config, hidden }))
   mqtt?.setLimits(mqttOptions(config))
   for (const each of configured?.configurations ?? []) each.apply(config, ambiguous)
 

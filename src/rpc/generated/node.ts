@@ -121,6 +121,31 @@ export interface NodeStatus {
   slowNodes: readonly SlowNode[]
   /** Absent if the node runs an older release that does not report it. */
   encryption: EncryptionStatus | null
+  /** Absent if the node runs an older release that does not report it. */
+  settings: SettingsComparison | null
+}
+
+/** The settings that should be equal on all nodes, but are not. */
+export interface SettingsComparison {
+  /** The number of keys that differ. */
+  differing: number
+  /** The first 20 of them. */
+  differences: readonly SettingDifference[]
+}
+
+export interface SettingDifference {
+  /** The configuration key, such as `retain.replicas`. */
+  key: string
+  /** The most common value comes first. */
+  values: readonly ConfiguredValue[]
+  /** The key, the values, the nodes and the remedy, for an operator to read. */
+  message: string
+}
+
+export interface ConfiguredValue {
+  value: string
+  /** The names of the nodes that have it. */
+  nodes: readonly string[]
 }
 
 /** A node that leads no ranges because it is much slower than its peers, or has a failed link. */

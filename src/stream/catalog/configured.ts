@@ -27,9 +27,10 @@ export function configuredStreams(configured: ConfiguredOptions, ambiguous?: Amb
 
 export function streamFileRules(changes: StreamChanges): FileRules<CatalogRecord, ConfiguredStream> {
   return {
-    recordOf({ guesses = [], ...definition }, stored) {
+    recordOf({ guesses = [], ...definition }, stored, agreed) {
       if (stored === null) return changes.created(definition)
       for (const field of guesses) definition[field] = Math.max(definition[field], stored[field])
+      for (const field of RETENTIONS) definition[field] = agreed(field, definition[field])
       return redefined(stored, definition)
     },
     checkCompatible: (definition, stored) => void redefined(stored, definition),

@@ -2,6 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { NodeId, TenantId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { PeerConfigurations } from '../../base/store-outcomes.ts'
 import { ConfiguredDefinitions } from '../../kv/catalog/configured.ts'
 import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
@@ -27,6 +28,7 @@ type ConfiguredStreams = ConfiguredDefinitions<CatalogRecord, ConfiguredStream>
 export interface MetadataRanges {
   meta: MetaAccess['local']
   metaRanges: MetaAccess['meta']
+  clusterSettings?: PeerConfigurations
   led(service: 'cluster'): readonly unknown[]
 }
 
@@ -54,12 +56,17 @@ export class StreamCatalog implements MetricSource {
     const { ranges, node, clock, log } = options
     const copy = new LocalCopy(ranges.meta, log)
     const changes = new StreamChanges(options, copy, { meta: ranges.metaRanges, local: ranges.meta })
-    const configured = new ConfiguredDefinitions({ copy, changes, self: node as NodeId, log }, streamFileRules(changes))
+    const peers = ranges.clusterSettings
+    const configured = new ConfiguredDefinitions(
+      { copy, changes, self: node as NodeId, peers, log },
+      streamFileRules(changes),
+    )
     const leadsMetadata = () => ranges.led('cluster').length > 0
     this.#copy = copy
     this.#changes = changes
     this.#configured = configured
     this.#finisher = new ChangeFinisher({ copy, changes, configured, leadsMetadata, clock, log })
+    peers?.watch(() => this.#finisher.schedule())
     this.repairer = new StreamRepairer(options, copy, changes)
     this.recorder = new StreamRecorder(options, copy, changes, this.repairer)
     this.meter = new StreamMeter(options, copy, this.recorder)

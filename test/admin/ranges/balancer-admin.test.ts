@@ -37,7 +37,7 @@ function world({ late = false } = {}) {
   const known = late ? new MetaObserver().state : state
   const balancerAdmin = new BalancerAdmin({
     meta: { mutate, query } as unknown as MetaRanges,
-    replication: REPLICATION,
+    replication: () => REPLICATION,
     now: () => 0,
     state: () => known,
     rules: () => rulesOf(REPLICATION, state),

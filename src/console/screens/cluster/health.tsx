@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import type { Result } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { href } from '../../router.ts'
-import { Badge, Icon, Text, type Tone } from '../../ui/index.ts'
+import { Badge, Icon, Notice, Text, type Tone } from '../../ui/index.ts'
 
 export type Overview = Result<'GET /overview'>
 export type ClusterNode = Overview['nodes'][number]
@@ -37,6 +37,19 @@ export function NodeLink({ id, name }: { id: string; name: string }): VNode {
     <a href={href(['cluster', 'nodes', id])}>
       <Text value={name} />
     </a>
+  )
+}
+
+export function SettingDifferences({ overview: { settings } }: { overview: Overview }): VNode | null {
+  if (!settings?.differing) return null
+  return (
+    <Notice tone="warn" title={`The nodes differ in ${plural(settings.differing, 'setting')}.`}>
+      {settings.differences.map(({ key, message }) => (
+        <p key={key}>
+          <Text value={message} max={1000} />
+        </p>
+      ))}
+    </Notice>
   )
 }
 

@@ -5,7 +5,7 @@ import { formatBytes, formatCount, formatRate, plural, UNKNOWN } from '../../for
 import { useRoute } from '../../router.ts'
 import { Badge, Button, Card, Loaded, Page, Table, Text } from '../../ui/index.ts'
 import { Connectivity } from './connectivity.tsx'
-import { HealthBanner, NodeLink, NodeState, type Overview } from './health.tsx'
+import { HealthBanner, NodeLink, NodeState, type Overview, SettingDifferences } from './health.tsx'
 import { NodeActions } from './maintenance.tsx'
 import { DiskUsage, formatCpu, NodePage } from './node.tsx'
 import { RangePage } from './range.tsx'
@@ -33,6 +33,7 @@ function ClusterPage({ overview }: { overview: Resource<Overview> }): VNode {
         {(data) => (
           <>
             <HealthBanner overview={data} isStale={overview.error !== null} />
+            <SettingDifferences overview={data} />
             <RebalanceProgress />
             {data.partitioned && <Connectivity nodes={data.nodes} />}
             <Nodes overview={data} />

@@ -1,0 +1,181 @@
+import { storedProfile } from '../../admin/members/profiles.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { NodeId } from '../../base/ids.ts'
+import type { Logger } from '../../base/logging.ts'
+import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { PeerConfigurations } from '../../base/store-outcomes.ts'
+import { identityOf, parentOf } from '../../cluster/member-metadata.ts'
+import type { Keys } from '../../cluster/overlay/index.ts'
+import { isStateful } from '../../cluster/roles.ts'
+import type { UnderlayPort } from '../../cluster/underlay/index.ts'
+import { SERVICE_RULES } from '../../kv/balance/rules.ts'
+import type { Replication } from '../../kv/controller/rules.ts'
+import type { MetaObserver } from '../../kv/meta/index.ts'
+import type { SettingsComparison } from '../../rpc/generated/node.ts'
+import type { SettingsSource } from '../../tenant/index.ts'
+import { compareSettings } from './compare.ts'
+import type { SettingsReport } from './report.ts'
+import { CHUNKS_MAX, decodeReport, encodeReport } from './report-codec.ts'
+
+/** The prefix of the gossip keys, which end in the number of the chunk. Older releases relay them, and read none. */
+const PREFIX = 'settings/'
+/** A difference is logged only after this time, so that reloading all nodes together causes no warning. */
+const WARN_AFTER_MS = 10_000
+const REPLICA_COUNTS = [9, 7, 5, 3, 1]
+
+export interface ClusterSettingsOptions {
+  underlay: Pick<UnderlayPort, 'self' | 'members' | 'member' | 'on'>
+  keys: Keys
+  meta: Pick<MetaObserver, 'state' | 'follow'>
+  clock: Clock
+  log: Logger
+}
+
+interface Reporter {
+  name: string
+  version: string
+  roles: readonly string[]
+  bytes: Buffer
+  report: SettingsReport
+  /** False while the node is down. Its last report then still protects data, but agrees to nothing. */
+  isCurrent: boolean
+}
+
+/** Gossips this node's settings, and holds those of all nodes, so that no node acts on its own file alone. */
+export class ClusterSettings implements MetricSource, PeerConfigurations {
+  readonly #options: ClusterSettingsOptions
+  readonly #nodes = new Map<NodeId, Reporter>()
+  readonly #listeners = new Set<() => void>()
+  readonly #unwatch: (() => void)[]
+  #comparison: SettingsComparison | null = null
+  #warned: readonly string[] = []
+  #cancelWarning: (() => void) | null = null
+
+  constructor(options: ClusterSettingsOptions) {
+    const { underlay, keys, meta } = options
+    this.#options = options
+    this.#unwatch = [
+      keys.watch(PREFIX, ({ host }) => this.#read(host)),
+      underlay.on((notice) => 'host' in notice && this.#read(notice.host.id)),
+      meta.follow((change) => change.type === 'gone' && this.#read(change.gone.host as NodeId)),
+    ]
+    for (const { id } of underlay.members()) this.#read(id)
+  }
+
+  /** Replaces this node's report. A worker publishes none, because it has its node's configuration. */
+  publish(report: SettingsReport): void {
+    const { underlay, keys } = this.#options
+    if (parentOf(underlay.self) !== undefined) return
+    const chunks = encodeReport(report)
+    if (this.#nodes.get(underlay.self.id)?.bytes.equals(Buffer.concat(chunks))) return
+    for (let at = chunks.length; at < CHUNKS_MAX; at++) keys.delete(PREFIX + at)
+    for (const [at, chunk] of chunks.entries()) keys.set(PREFIX + at, chunk)
+  }
+
+  watch(listener: () => void): void {
+    this.#listeners.add(listener)
+  }
+
+  comparison(): SettingsComparison {
+    return (this.#comparison ??= compareSettings([...this.#nodes.values()]))
+  }
+
+  /** Returns the highest replica counts that the nodes report. */
+  replication(): Replication {
+    const highest = (service: keyof Replication): number => {
+      const counts = Array.from(this.#nodes.values(), ({ report }) => report.values[`${service}.replicas`])
+      return REPLICA_COUNTS.find((count) => counts.includes(count)) ?? SERVICE_RULES.voters
+    }
+    return { dist: highest('dist'), inbox: highest('inbox'), retain: highest('retain') }
+  }
+
+  /** Whether every storage node is up and has reported. A registered member whose roles are unknown counts as one. */
+  haveStorageNodesReported(): boolean {
+    const { underlay, meta } = this.#options
+    if (!meta.state.members.has(underlay.self.id)) return false
+    const ids = [...meta.state.members.keys(), ...underlay.members().map(({ id }) => id)] as NodeId[]
+    return ids.every((id) => {
+      if (this.#nodes.get(id)?.isCurrent || this.#isRemoved(id)) return true
+      const record = id === underlay.self.id ? underlay.self : underlay.member(id)
+      const roles = (record === null ? storedProfile(meta.state, id) : identityOf(record))?.roles ?? []
+      return roles.length > 0 && !isStateful(roles)
+    })
+  }
+
+  allows(node: NodeId, key: string, limit: number): boolean {
+    if (node === this.#options.underlay.self.id || this.#isRemoved(node)) return true
+    const reporter = this.#nodes.get(node)
+    if (!reporter?.isCurrent) return false
+    const value = reporter.report.values[key]
+    return typeof value !== 'number' || value <= limit
+  }
+
+  /** Keeps `settings` supplied with the tenant settings of the other nodes that serve clients. */
+  shareTenantsWith(settings: Pick<SettingsSource, 'configurePeers'>): void {
+    const { self } = this.#options.underlay
+    const own = parentOf(self) ?? self.id
+    const update = (): void => {
+      const peers = [...this.#nodes].filter(([id, { roles }]) => id !== own && roles.includes('mqtt'))
+      settings.configurePeers([...new Set(peers.map(([, { report }]) => report))])
+    }
+    this.watch(update)
+    update()
+  }
+
+  collect(sink: MetricSink): void {
+    if (parentOf(this.#options.underlay.self) !== undefined) return
+    const help = 'Settings that should be equal, but differ between nodes.'
+    sink.gauge('flockmq_cluster_settings_differing', help, this.comparison().differing)
+  }
+
+  stop(): void {
+    for (const unwatch of this.#unwatch) unwatch()
+    this.#cancelWarning?.()
+  }
+
+  #isRemoved(id: NodeId): boolean {
+    const { underlay, meta } = this.#options
+    return meta.state.gone.has(id) || underlay.member(id)?.state === 'left'
+  }
+
+  #read(id: NodeId): void {
+    const { underlay, clock } = this.#options
+    const [before, now] = [this.#nodes.get(id), this.#reporterOf(id)]
+    if (now === undefined) this.#nodes.delete(id)
+    else this.#nodes.set(id, now)
+    if (before?.report !== now?.report || before?.name !== now?.name) {
+      this.#comparison = null
+      if (parentOf(underlay.self) === undefined) {
+        this.#cancelWarning?.()
+        this.#cancelWarning = clock.after(WARN_AFTER_MS, () => this.#warn())
+      }
+    }
+    for (const listener of this.#listeners) listener()
+  }
+
+  #reporterOf(id: NodeId): Reporter | undefined {
+    const { underlay, keys } = this.#options
+    if (this.#isRemoved(id)) return undefined
+    const record = id === underlay.self.id ? underlay.self : underlay.member(id)
+    const last = this.#nodes.get(id)
+    const outdated = last && { ...last, isCurrent: false }
+    if (record === null || underlay.member(id)?.state === 'dead') return outdated
+    const { name, version, roles } = identityOf(record)
+    const bytes = Buffer.concat(Array.from({ length: CHUNKS_MAX }, (_, at) => keys.get(id, PREFIX + at) ?? []).flat())
+    const equal = [...this.#nodes.values()].find((other) => other.bytes.equals(bytes))
+    const report = equal?.report ?? (bytes.length === 0 ? null : decodeReport(bytes))
+    if (report !== null) return { name, version, roles, bytes: equal?.bytes ?? bytes, report, isCurrent: true }
+    // A node that has gone back to an older release would never replace its last report.
+    return last?.version === version ? outdated : undefined
+  }
+
+  /** Logs each key once for as long as it differs. */
+  #warn(): void {
+    const { log } = this.#options
+    const { differences } = this.comparison()
+    for (const { key, message } of differences)
+      if (!this.#warned.includes(key)) log.warn({ key }, `Setting differs between nodes: ${message}`)
+    if (differences.length === 0 && this.#warned.length > 0) log.info({}, 'Settings no longer differ between nodes')
+    this.#warned = differences.map(({ key }) => key)
+  }
+}

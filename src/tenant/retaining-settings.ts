@@ -1,0 +1,25 @@
+/**
+ * The tenant settings by which one node can delete what clients of other nodes have stored. Any node writes its limits to
+ * the queues that it publishes to, and any leader deletes presence states. So if the nodes' files differ, every node uses
+ * the value that keeps the most.
+ */
+import { sameSetting, type TenantSettings } from './settings.ts'
+
+const LIMITS = ['queueMessagesMax', 'queueBytesMax', 'groupQueueMessagesMax', 'groupQueueBytesMax'] as const
+const POLICIES = ['queueDropPolicy', 'groupQueueDropPolicy'] as const
+
+/** The settings that {@link retainMost} reads. */
+export const RETAINING = [...LIMITS, ...POLICIES, 'queueQos0', 'groupMembersMax', 'presence', 'presenceClientIds']
+
+/** Changes `own` so that it keeps all data that another node's settings keep. */
+export function retainMost(own: TenantSettings, peer: TenantSettings): void {
+  for (const name of LIMITS) own[name] = Math.max(own[name], peer[name])
+  for (const name of POLICIES) if (peer[name] === 'refuse') own[name] = 'refuse'
+  own.queueQos0 ||= peer.queueQos0
+  // For these two, 0 and an empty list mean no limit.
+  const members = [own.groupMembersMax, peer.groupMembersMax]
+  own.groupMembersMax = members.includes(0) ? 0 : Math.max(...members)
+  const [ours, theirs] = [own.presenceClientIds, peer.presenceClientIds]
+  if (!peer.presence || ours.length === 0 || sameSetting(ours, theirs)) return
+  own.presenceClientIds = theirs.length === 0 ? theirs : [...new Set([...ours, ...theirs])]
+}
