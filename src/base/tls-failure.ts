@@ -48,15 +48,21 @@ export function describeRejectedCertificate(error: unknown): string {
  * is not logged.
  *
  * @param log must be rate limited
+ * @param describe returns the reason to log, or null to log nothing
  */
-export function logTlsFailures(server: TlsServer, listener: string, log: Logger): void {
+export function logTlsFailures(
+  server: TlsServer,
+  listener: string,
+  log: Logger,
+  describe: (error: TlsError) => string | null = describeTlsError,
+): void {
   // Read the remote address now: Node.js caches it, so it can still be logged after the socket has closed.
   server.on('connection', (socket) => void socket.remoteAddress)
   server.on('tlsClientError', (error, socket) => {
     const { remoteAddress: address, bytesRead } = socket._parent ?? socket
     if (bytesRead === 0 && error.code === 'ECONNRESET') return
     const { authorizationError } = socket
-    const reason = authorizationError ? describeRejectedCertificate(authorizationError) : describeTlsError(error)
-    log.warn({ listener, address, reason }, 'TLS handshake failed')
+    const reason = authorizationError ? describeRejectedCertificate(authorizationError) : describe(error)
+    if (reason !== null) log.warn({ listener, address, reason }, 'TLS handshake failed')
   })
 }

@@ -409,6 +409,11 @@ const rules: [string, string[], string | null][] = [
     ['cluster.host=::', ...['cert', 'key', 'ca'].map((name) => `rpc.tls.${name}=x`)],
     null,
   ],
+  [
+    'optional certificates as the only authentication',
+    ['rpc.encryption=mixed', ...['cert', 'key', 'ca'].map((name) => `rpc.tls.${name}=x`)],
+    'rpc.encryption: "mixed" admits nodes without a certificate',
+  ],
   ['a cluster with cluster.insecure', ['cluster.host=0.0.0.0', 'cluster.insecure=true'], null],
   ['a cluster on loopback', ['cluster.host=::1'], null],
   ['half a certificate', ['rpc.tls.cert=x', 'rpc.tls.ca=x'], 'rpc.tls: set all of cert, key and ca'],

@@ -44,7 +44,8 @@ tls:
 httpDevices:
   enabled: false
 
-# Mutual TLS between nodes.
+# Certificates between nodes. Without them, the cluster secret encrypts their traffic.
+# To add them to a running cluster, see "Encryption between nodes" in docs/secrets.md.
 rpcTls:
   # A Secret with the keys tls.crt, tls.key and ca.crt. Use a CA that signs nothing else.
   secretName: ""

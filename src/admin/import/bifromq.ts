@@ -249,7 +249,7 @@ function convertRpc(settings: Settings, conversion: Conversion): void {
     conversion.note(
       'permissive',
       settings.subject(`${section}.enableSSL`),
-      'connections between nodes are not encrypted; set all keys of rpc.tls',
+      'connections between nodes use no certificates; set all keys of rpc.tls',
     )
 }
 

@@ -2,7 +2,7 @@ import type { Socket } from 'node:net'
 import { createServer, type Server } from 'node:tls'
 import { assert } from '../../base/assert.ts'
 import type { Logger } from '../../base/logging.ts'
-import { logTlsFailures } from '../../base/tls-failure.ts'
+import { describeTlsError, logTlsFailures } from '../../base/tls-failure.ts'
 import { type Protection, type ProtectionSettings, protectionsOf } from '../protection.ts'
 import { HANDSHAKE_MS_MAX, listenerTls, type PreSharedKey, type TlsOptions } from './credentials.ts'
 
@@ -16,6 +16,13 @@ export interface TlsAcceptorOptions extends ProtectionSettings {
 const HANDSHAKE_RECORD = 22
 /** OpenSSL's errors when a server has neither a certificate nor the client's pre-shared key. */
 const NO_KEY = /NO_SUITABLE_SIGNATURE_ALGORITHM|NO_SHARED_(CIPHER|SIGNATURE_ALGORITHMS)/
+
+/** Explains a failed handshake on a port without certificates. Nodes routinely abandon attempts around a restart. */
+function describeKeyFailure(error: NodeJS.ErrnoException): string | null {
+  if (error.code === 'ECONNRESET' || error.code === 'EPIPE') return null
+  if (!NO_KEY.test(error.code ?? '')) return describeTlsError(error)
+  return 'the client has another cluster.secret, or expects rpc.tls, which this node does not have'
+}
 
 /** Runs the TLS handshake on the connections of the RPC port that need one. TLS and plain text can share the port. */
 export class TlsAcceptor {
@@ -63,11 +70,7 @@ export class TlsAcceptor {
   #createServer(): Server {
     const { tls, handshakeLog } = this.#options
     const server = createServer(listenerTls(tls, this.#keys), this.#serve)
-    server.on('tlsClientError', (error: NodeJS.ErrnoException & { reason?: string }) => {
-      if (tls !== null || !NO_KEY.test(error.code ?? '')) return
-      error.reason = 'the client has another cluster.secret, or expects rpc.tls, which this node does not have'
-    })
-    if (handshakeLog) logTlsFailures(server, 'rpc', handshakeLog)
+    if (handshakeLog) logTlsFailures(server, 'rpc', handshakeLog, tls === null ? describeKeyFailure : describeTlsError)
     // Node.js reports a handshake that has timed out, but leaves its connection open.
     return server.on('tlsClientError', (_error, socket) => socket.destroy())
   }

@@ -1,5 +1,6 @@
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
+import { connect as connectHttp2 } from 'node:http2'
 import { type AddressInfo, connect, createServer, type Server } from 'node:net'
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls'
 import { afterAll, describe, expect, onTestFinished, test } from 'vitest'
@@ -165,6 +166,15 @@ test('a node with rpc.tls neither accepts nor dials anything weaker, whatever is
     await expect(call(other, strict)).rejects.toThrow('unreachable')
     await expect(call(strict, other)).rejects.toThrow('unreachable')
   }
+})
+
+test('where certificates are optional, a client without a token is not taken for the holder of one', async () => {
+  const tokens = [{ name: 'ops', token: 't', role: 'admin', tenant: null } as const]
+  const session = connectHttp2(`http://${(await start('a', { secrets: [], tokens, ...MIXED })).address}`)
+  const headers = { ':method': 'POST', ':path': MATCH.path, 'content-type': 'application/grpc' }
+  const [response] = await once(session.request(headers).end(), 'response')
+  session.destroy()
+  expect(decodeURI(response['grpc-message'])).toContain('Missing token')
 })
 
 test('the key is needed on both sides: its identity or a trusted certificate is not enough', async () => {
