@@ -162,7 +162,7 @@ describe('start, status, stop', () => {
     const folder = newPath()
     expect(await runCli(['init', folder, '--tls'])).toMatchObject({ code: 0 })
     const [data, file] = [join(folder, 'data'), join(folder, 'flockmq.yml')]
-    const local = ['api.host=127.0.0.1', 'mqtt.listeners.tls.enabled=false']
+    const local = ['api.host=127.0.0.1', 'cluster.host=127.0.0.1', 'mqtt.listeners.tls.enabled=false']
     const node = await startNode(data, '-c', file, ...local.flatMap((setting) => ['--set', setting]))
     const [, port] = await node.waitFor(/^listening {2}api \S+ https:\S+:(\d+)$/m)
     const ready = (cause: string) => ({ code: 0, stdout: expect.stringMatching(new RegExp(`^ready, .*\\n.*${cause}`)) })

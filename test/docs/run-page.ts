@@ -41,6 +41,10 @@ export interface TerminalOptions {
   env?: Record<string, string>
   /** Further ports that the page names, by the environment variable that overrides each. */
   ports?: Record<string, number>
+  /** A command that enters a network namespace. The page keeps its own ports there. */
+  prefix?: readonly string[]
+  /** Shell scripts to put on the PATH, by name. */
+  commands?: Record<string, string>
 }
 
 export function blocksOf(markdown: string): Block[] {
@@ -62,7 +66,7 @@ export async function runPage(markdown: string): Promise<void> {
 export class Terminal {
   readonly #root = mkdtempSync(join(tmpdir(), 'flockmq-docs-'))
   readonly home = join(this.#root, 'home')
-  readonly #shell: string
+  readonly #shell: string[]
   readonly #env: Record<string, string>
   /** The free port that replaces each port of the page. */
   readonly #ports = new Map<string, string>()
@@ -71,16 +75,19 @@ export class Terminal {
   #restore = ''
 
   static async open(options: TerminalOptions = {}): Promise<Terminal> {
-    const defaults = Object.entries({ ...DEFAULT_PORTS, ...options.ports })
+    const defaults = options.prefix ? [] : Object.entries({ ...DEFAULT_PORTS, ...options.ports })
     const terminal = new Terminal(options, defaults, await freePorts(defaults.length))
     onTestFinished(() => terminal.#close())
     symlinkSync(await builtMain(), join(terminal.#root, 'flockmq'))
     return terminal
   }
 
-  private constructor({ shell = 'sh', env }: TerminalOptions, defaults: [string, number][], free: number[]) {
+  private constructor({ shell = 'sh', env, prefix = [], commands = {} }: TerminalOptions, defaults: [string, number][], free: number[]) {
     mkdirSync(this.home)
-    this.#shell = shell
+    this.#shell = [...prefix, shell]
+    for (const [name, script] of Object.entries(commands)) {
+      writeFileSync(join(this.#root, name), `#!/bin/sh -e\n${script}\n`, { mode: 0o755 })
+    }
     const path = [this.#root, dirname(process.execPath), process.env.PATH].join(delimiter)
     const { NODE_COMPILE_CACHE } = process.env
     this.#env = { ...env, HOME: this.home, PATH: path, ...(NODE_COMPILE_CACHE && { NODE_COMPILE_CACHE }) }
@@ -144,7 +151,7 @@ export class Terminal {
   #spawn(script: string): CliProcess {
     const options = { cwd: this.home, env: this.#env }
     const shell = new CliProcess(
-      spawn(this.#shell, ['-ec', this.#restore + script], { ...options, stdio: ['ignore', 'pipe', 'pipe'] }),
+      spawn(this.#shell[0]!, [...this.#shell.slice(1), '-ec', this.#restore + script], { ...options, stdio: ['ignore', 'pipe', 'pipe'] }),
     )
     this.#started.push(shell)
     return shell

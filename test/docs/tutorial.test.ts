@@ -20,9 +20,11 @@ const SLEEPS: Record<string, string> = {
 const STEPS = PAGE.replaceAll(/^sleep \d+$/gm, (line) => `until ${SLEEPS[line] ?? line}; do sleep 0.5; done`)
   .split(/^(?=## )/m)
   .slice(1, -1)
+  // tutorial-cluster.test.ts follows the steps with three nodes.
+  .filter((step) => !/^## (8|9|10|Remove)\b/.test(step))
 const DEVICES = ['sensor-1', 'sensor-2', 'sensor-3']
 /** `flockmq init --tls` listens on every address. */
-const LOOPBACK = { FLOCKMQ_API_HOST: '127.0.0.1', FLOCKMQ_MQTT_LISTENERS_TLS_HOST: '127.0.0.1' }
+const LOOPBACK = { FLOCKMQ_CLUSTER_HOST: '127.0.0.1', FLOCKMQ_API_HOST: '127.0.0.1', FLOCKMQ_MQTT_LISTENERS_TLS_HOST: '127.0.0.1' }
 
 function skipsShell(shell: string): boolean {
   if (process.env.CI || spawnSync(shell, ['-c', 'true']).status === 0) return false

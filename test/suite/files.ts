@@ -264,6 +264,7 @@ export const LONG: readonly string[] = [
   'docs/history',
   'docs/rules',
   'docs/tutorial',
+  'docs/tutorial-cluster',
   'durability/bad-disk',
   'durability/check-cli',
   'durability/slow-disk',
