@@ -180,6 +180,7 @@ test.each<[RegExp, string, Case]>([
   [/already has a node named alpha/, OPEN, { invitee: { host: 'alpha' } }],
   [/alpha already listens at/, OPEN, { invitee: { addresses: ['198.51.100.1'] } }],
   [/is this machine.*--local/, OPEN, { invitee: { addresses: ['127.0.1.1'] } }],
+  [/is this node's address/, 'cluster: { advertise: a }', { set: ['cluster.advertise=a'] }],
   [/above 65535/, OPEN, { invitee: { portOffset: 60_000 } }],
   [/need a node with TLS/, OPEN, { invitee: { tlsNames: ['b'] } }],
   [/--set api.host=ADDRESS/, `${OPEN}api: { host: 198.51.100.1, token: t }`, {}],
@@ -195,6 +196,11 @@ test.each<[RegExp, string, Case]>([
 
 const encoded = (fields: Partial<Invitation> = {}) =>
   encodeInvitation({ host: 'beta', isLocal: false, seeds: [ALPHA.address], settings: {}, files: [], ...fields })
+
+test("--join drops the seeds that are this machine's addresses", () => {
+  const config = unpackInvitation(written('b', encoded({ seeds: ['127.0.0.1:7946', ALPHA.address] })), {})
+  expect(loadFlags({ config }).config.cluster.seeds).toEqual([ALPHA.address])
+})
 
 test('an invitation is unpacked once, however it was saved, and overwrites nothing', () => {
   const file = written('beta.invite', encoded())

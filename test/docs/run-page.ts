@@ -82,7 +82,11 @@ export class Terminal {
     return terminal
   }
 
-  private constructor({ shell = 'sh', env, prefix = [], commands = {} }: TerminalOptions, defaults: [string, number][], free: number[]) {
+  private constructor(
+    { shell = 'sh', env, prefix = [], commands = {} }: TerminalOptions,
+    defaults: [string, number][],
+    free: number[],
+  ) {
     mkdirSync(this.home)
     this.#shell = [...prefix, shell]
     for (const [name, script] of Object.entries(commands)) {
@@ -151,7 +155,10 @@ export class Terminal {
   #spawn(script: string): CliProcess {
     const options = { cwd: this.home, env: this.#env }
     const shell = new CliProcess(
-      spawn(this.#shell[0]!, [...this.#shell.slice(1), '-ec', this.#restore + script], { ...options, stdio: ['ignore', 'pipe', 'pipe'] }),
+      spawn(this.#shell[0]!, [...this.#shell.slice(1), '-ec', this.#restore + script], {
+        ...options,
+        stdio: ['ignore', 'pipe', 'pipe'],
+      }),
     )
     this.#started.push(shell)
     return shell

@@ -48,7 +48,9 @@ test.skipIf(Network.unavailableReason() !== null).each([
         if (holder !== null) process.kill(holder.pid, 'SIGKILL')
       }
     })
-    const steps = PAGE.replaceAll(/ (three-hosts|one-host)$/gm, (_all, mode) => (mode === layout ? '' : ' not-run')).split(/^## /m)
+    const steps = PAGE.replaceAll(/ (three-hosts|one-host)$/gm, (_all, mode) =>
+      mode === layout ? '' : ' not-run',
+    ).split(/^## /m)
     const follow = (title: string) => terminal.runPage(steps.find((step) => step.split('\n')[0]!.includes(title))!)
 
     for (const title of ['Start', 'password', 'Record']) await follow(title)

@@ -24,7 +24,11 @@ const STEPS = PAGE.replaceAll(/^sleep \d+$/gm, (line) => `until ${SLEEPS[line] ?
   .filter((step) => !/^## (8|9|10|Remove)\b/.test(step))
 const DEVICES = ['sensor-1', 'sensor-2', 'sensor-3']
 /** `flockmq init --tls` listens on every address. */
-const LOOPBACK = { FLOCKMQ_CLUSTER_HOST: '127.0.0.1', FLOCKMQ_API_HOST: '127.0.0.1', FLOCKMQ_MQTT_LISTENERS_TLS_HOST: '127.0.0.1' }
+const LOOPBACK = {
+  FLOCKMQ_CLUSTER_HOST: '127.0.0.1',
+  FLOCKMQ_API_HOST: '127.0.0.1',
+  FLOCKMQ_MQTT_LISTENERS_TLS_HOST: '127.0.0.1',
+}
 
 function skipsShell(shell: string): boolean {
   if (process.env.CI || spawnSync(shell, ['-c', 'true']).status === 0) return false

@@ -11,7 +11,7 @@ export interface Invitation {
   /** Whether the node is meant for the machine of the node that invited it. */
   isLocal: boolean
   seeds: string[]
-  /** The content of the configuration file. Paths in the node's directory are written by {@link pathInDirectory}. */
+  /** The content of the configuration file, without the seeds. Paths in the node's directory are written by {@link pathInDirectory}. */
   settings: Record<string, unknown>
   files: { name: string; base64: string; isPublic: boolean }[]
 }

@@ -27,15 +27,17 @@ export function unpackInvitation(file: string, flags: ConfigFlags): string {
   const idFile = join(directory, OWN_NAMES.id)
   if (existsSync(idFile) && readNamedFile('--join', idFile).toString().trim() === id) return config
 
-  // A node whose only seed is itself would found a second cluster.
+  // Machines can share an address, such as Docker's bridge. A node whose only seed is itself would found a second cluster.
   const own = ownAddresses()
-  if (!isLocal && seeds.every((seed) => own.includes(parseEndpoint(seed, 1)?.host ?? ''))) {
+  const others = seeds.filter((seed) => isLocal || !own.includes(parseEndpoint(seed, 1)?.host ?? ''))
+  if (others.length === 0) {
     throw usageError(
       `"${file}" is for another machine, but this one has the address of its seeds (${seeds.join(', ')}).\n` +
         `For a second node here, run \`flockmq invite ${host} --local 10\`. Behind NAT, set cluster.advertise on the first node.`,
     )
   }
   const content = withPaths(settings, (name) => literal(join(directory, name)))
+  content.cluster = Object.assign({ seeds: others }, content.cluster)
   const files: NewFile[] = [
     ...invitation.files.map(({ name, base64, isPublic }) => ({ name, text: Buffer.from(base64, 'base64'), isPublic })),
     { name: basename(config), text: HEADER + stringify(content, { lineWidth: 0 }) },

@@ -14,7 +14,7 @@ export interface Inviter {
   /** The configuration as this command reads it. */
   loaded: LoadedConfig
   /** The configuration in effect, with its secrets masked. */
-  running: { config: Record<string, unknown>; sources: Record<string, unknown> }
+  running: { config: object; sources: Record<string, unknown> }
   members: readonly { name: string; state: string; address: string }[]
   /** The IP addresses of its machine. */
   addresses: readonly string[]
@@ -44,8 +44,16 @@ export async function planInvitation(
   if (differing.length > 0) {
     throw usageError(
       `The node runs with other values of ${differing.join(', ')}.\n` +
-        'Give this command the same -c, --set and environment variables. If you changed the file, restart the node first.',
+        "Give this command the node's -c and environment variables, or those keys with --set. If you changed the file, restart the node first.",
     )
+  }
+  const { advertise } = loaded.config.cluster
+  if (
+    loaded.origins.get('cluster.advertise') === '--set' &&
+    !isLocal &&
+    advertise === (running.config as Config).cluster.advertise
+  ) {
+    throw usageError(`--set applies to the new node, but cluster.advertise=${advertise} is this node's address`)
   }
   const name = loaded.origins.get('node.name') === '--set' ? loaded.config.node.name : host.slice(0, NAME_LENGTH_MAX)
   const warnings = checkVacancy(inviter, invitee, name)
@@ -61,7 +69,6 @@ export async function planInvitation(
   const replaced = new Map<string, unknown>(certificates.paths)
     .set('node.name', literal(name))
     .set('node.data', pathInDirectory(OWN_NAMES.data))
-    .set('cluster.seeds', seeds)
   const derived = deriveSettings(loaded, { replaced, portOffset, attachments })
   return {
     invitation: { host, isLocal, seeds, settings: derived.settings, files: attachments.files },
@@ -87,7 +94,7 @@ function checkVacancy({ loaded, members, addresses: own }: Inviter, invitee: Inv
     )
   }
   if (namesakes.length === 0) return []
-  return [`a node named ${name} is down: use this invitation only to replace it`]
+  return [`a node named ${name} is down: the new node will replace it permanently`]
 }
 
 /** Returns the members' addresses, and this machine's others: a node without peers may advertise the wrong one. */

@@ -104,8 +104,8 @@ export function deriveSettings(
  * Returns the keys in which the running node differs from the loaded configuration, other than by `--set`. That happens
  * if it was started with other variables or flags, or its file has changed. Secrets are masked, so only their presence counts.
  */
-export function differingKeys(loaded: LoadedConfig, running: { config: Values; sources: Values }): string[] {
-  const [ours, theirs] = [maskConfig(loaded).config, running.config].map((config) => {
+export function differingKeys(loaded: LoadedConfig, running: { config: object; sources: Values }): string[] {
+  const [ours, theirs] = [maskConfig(loaded).config, running.config as Values].map((config) => {
     const values = new Map<string, unknown>()
     mapSettings(SCHEMA, config, '', ({ key, value }) => {
       values.set(key, value)
