@@ -126,12 +126,10 @@ describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped witho
         all.map(({ name }) => [name, zoneOf(name)]),
       )
     })
-    // Moves between equally good nodes would pass through a fourth voter while the zone fails.
-    await repeatCommand('balancers off', () => release.command(all[0]!, 'balancers off range-spread'))
     await until(async () => {
       const zones = Object.values(await release.voters()).map((names) => names.map(zoneOf).join(''))
-      // The metadata has five voters, of which no zone may hold three.
-      expect(zones).toEqual([expect.stringMatching(/^(abbcc|aabcc|aabbc)$/), 'abc', 'abc', 'abc'])
+      expect(zones).toEqual(['abc', 'abc', 'abc', 'abc'])
+      expect(new Set(Object.values(await release.voters()).map(String)).size).toBe(1)
     })
     for (const pod of all.slice(0, 2)) release.running.get(pod)!.kill('SIGKILL')
     await release.servesClients(all[2]!)
@@ -153,7 +151,7 @@ describe.skipIf(!canRun && !process.env.CI)('layouts of the chart (skipped witho
     for (const { stdout } of running.values()) expect(stdout).toMatch(/Cannot read the zone from Kubernetes/)
     await until(async () => {
       expect(await release.voters()).toMatchObject({
-        'cluster-1': Array(5).fill(expect.not.stringContaining('clients')),
+        'cluster-1': Array(3).fill(expect.not.stringContaining('clients')),
         'dist-1': ['flockmq-dist-0'],
         'inbox-1': ['flockmq-inbox-0', 'flockmq-inbox-1', 'flockmq-inbox-2'],
         'retain-1': ['flockmq-retain-0'],

@@ -180,7 +180,9 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     start(pods.all[2]!)
     await scaleTo(5)
     await succeed('decommission flockmq-5', NODE_UNREACHABLE)
+    // The following tests place the data ranges by hand, and need a meta range that survives any two pods.
     await succeed('balancers off range-spread')
+    await succeed('balancers set services.cluster.voters 5')
     await settled()
   })
 

@@ -4,7 +4,7 @@ import { Decommissioner } from '../../src/admin/ranges/decommission.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import type { Member } from '../../src/cluster/member-list.ts'
 import type { Machine } from './node.ts'
-import { settledCluster, votersFor } from './settled-cluster.ts'
+import { FIVE_META_VOTERS, settledCluster, votersFor } from './settled-cluster.ts'
 import { led, until, votersOf } from './spread-cluster.ts'
 import type { BrokerWorld } from './world.ts'
 
@@ -65,7 +65,7 @@ test('dead nodes that a range needs are not decommissioned, and restarting one h
 })
 
 test('a decommission that has begun does not ban a node while a range needs it', async () => {
-  const it = await settledCluster(2, 5)
+  const it = await settledCluster(2, 5, FIVE_META_VOTERS)
   const down = votersFor(it, 'retain').slice(0, 2)
   for (const machine of down) it.kill(machine)
   const [departure] = it.up.map((machine) => departureOf(it, machine))

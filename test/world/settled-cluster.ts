@@ -1,19 +1,24 @@
+import type { RuleText } from '../../src/kv/balance/index.ts'
 import { serviceRules } from '../../src/kv/balance/rules.ts'
 import type { RangeDescriptor } from '../../src/kv/range/coprocessor.ts'
 import type { Machine } from './node.ts'
 import { balancerAdminOf, setRule, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
-export function settledCluster(seed: number, nodes: number): Promise<BrokerWorld> {
-  return settle(new BrokerWorld({ seed, nodes }))
+/** With these rules, the meta range outlives the quorum of a data range. */
+export const FIVE_META_VOTERS: readonly RuleText[] = [['services.cluster.voters', '5']]
+
+export function settledCluster(seed: number, nodes: number, rules: readonly RuleText[] = []): Promise<BrokerWorld> {
+  return settle(new BrokerWorld({ seed, nodes }), rules)
 }
 
-/** Starts all nodes and waits until the default replica counts are reached and nothing moves any more. */
-export async function settle(it: BrokerWorld): Promise<BrokerWorld> {
+/** Starts all nodes and waits until the replica counts are reached and nothing moves any more. */
+export async function settle(it: BrokerWorld, rules: readonly RuleText[] = []): Promise<BrokerWorld> {
   const count = it.machines.length
   it.start(it.machines[0]!)
   await it.untilReady()
   await setRule(it, 'coolDownMs', '500')
+  for (const [name, value] of rules) await setRule(it, name, value)
   for (const machine of it.machines) it.start(machine)
   const isSettled = () => {
     const { ranges } = it.machines[0]!.node!

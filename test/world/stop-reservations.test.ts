@@ -11,7 +11,7 @@ import { MetaSettings } from '../../src/kv/controller/meta-settings.ts'
 import { reservedNodes, STOP_RESERVATIONS_GATE } from '../../src/kv/controller/stop-reservations.ts'
 import { seeds } from '../sim/seeds.ts'
 import type { Machine } from './node.ts'
-import { settle, settledCluster, votersFor } from './settled-cluster.ts'
+import { FIVE_META_VOTERS, settle, settledCluster, votersFor } from './settled-cluster.ts'
 import { led, setRule, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
@@ -81,7 +81,7 @@ test.each(seeds(2, 1).flatMap((seed) => [3, 5, 7].map((nodes) => [nodes, seed] a
 )
 
 test('the meta range counts like any other', async () => {
-  const it = await settledCluster(1, 5)
+  const it = await settledCluster(1, 5, FIVE_META_VOTERS)
   for (const service of ['dist', 'inbox', 'retain']) await setRule(it, `services.${service}.voters`, '1')
   await until(it, () => led(it).length === 3 && led(it).every((range) => votersOf(range).length === 1))
   await it.world.run(5_000)
@@ -151,7 +151,7 @@ test('a failed write gives no permission while the meta range has a quorum', asy
 })
 
 test('without a quorum of the meta range, the check alone decides', async () => {
-  const it = await settledCluster(1, 5)
+  const it = await settledCluster(1, 5, FIVE_META_VOTERS)
   const [first, second] = votersFor(it, 'inbox') as [Machine, Machine]
   for (const machine of it.machines) if (machine !== first && machine !== second) it.kill(machine)
   await until(it, () => it.up.every(({ node }) => !node!.ranges.readiness.hasQuorum('cluster')))

@@ -39,9 +39,16 @@ export interface DecommissionPlan {
  * current replicas, so a leaderless range might need a replica on the dead store.
  */
 export function decommissionPlan(state: ClusterState, nowMs: number, rules: Rules, store: string): DecommissionPlan {
-  const stores = state.stores.map((view) => (view.id === store ? { ...view, decommissioning: true } : view))
   const enabled = { ...rules.enabled, decommission: true }
-  const cluster = new ClusterView({ ...state, stores }, nowMs, { ...rules, enabled })
+  const viewIf = (decommissioning: boolean) => {
+    const stores = state.stores.map((view) => (view.id === store ? { ...view, decommissioning } : view))
+    return new ClusterView({ ...state, stores }, nowMs, { ...rules, enabled })
+  }
+  const [before, cluster] = [viewIf(false), viewIf(true)]
+  // A store without a vote matters too, if it is the only replacement for a voter that is leaving.
+  const relying = cluster.ranges.filter(
+    (range) => storesOf(range, 'voter').includes(store) || cluster.voterCount(range) < before.voterCount(range),
+  )
   const held = cluster.ranges.filter((range) => holds(range, store))
   const refused = held.flatMap((range) => objection(cluster, range, store) ?? [])
   const leaderless = cluster.ranges.filter((range) => range.leaderStore === null && !holds(range, store))
@@ -62,7 +69,7 @@ export function decommissionPlan(state: ClusterState, nowMs: number, rules: Rule
     store,
     refused,
     restart: [...new Set(needed)].filter((id) => !cluster.alive(id)),
-    warnings: held.flatMap((range) => warning(cluster, range, store) ?? []),
+    warnings: relying.flatMap((range) => warning(cluster, range) ?? []),
     replicas: held.length,
     leaders,
     done: held.length === 0 && refused.length === 0,
@@ -98,10 +105,10 @@ function objection(cluster: ClusterView, range: RangeView, store: string): strin
   return null
 }
 
-function warning(cluster: ClusterView, range: RangeView, store: string): string | null {
+function warning(cluster: ClusterView, range: RangeView): string | null {
   const voters = storesOf(range, 'voter').length
   const after = cluster.voterCount(range)
-  if (!storesOf(range, 'voter').includes(store) || after >= voters) return null
+  if (after >= voters) return null
   // With three voters, the meta range is as safe as the data by default. Data with more voters has its own warning.
   if (range.descriptor.service === 'cluster' && after >= 3) return null
   const loss = Math.floor(after / 2)

@@ -66,8 +66,6 @@ test('rebalancing moves clients and their sessions to a new node', async () => {
       [`mqtt.listeners.tcp.port=${port}`, `mqtt.rebalance.reference=127.0.0.1:${port}`].flatMap((set) => ['--set', set])
     const n1 = fleet.add(at(first))
     await n1.start()
-    // This balancer would move a voter to the second node after 30 s.
-    await n1.runUntilOk('balancers', 'off', 'range-spread')
     const clients: Client[] = []
     for (let i = 0; i < 12; i++) clients.push(await connect(first, `c${i}`, i % 3 === 0 ? 4 : 5))
     for (const { id, mqtt } of clients) await mqtt.subscribeAsync(`to/${id}`, { qos: 1 })
