@@ -8,6 +8,7 @@ import type { clusterRoutes } from '../api/v1/cluster.ts'
 import type { configRoutes } from '../api/v1/config.ts'
 import type { connectorRoutes } from '../api/v1/connectors.ts'
 import type { diagnosticRoutes } from '../api/v1/diagnostics.ts'
+import type { doctorRoutes } from '../api/v1/doctor.ts'
 import type { eventRoutes } from '../api/v1/events.ts'
 import type { gateRoutes } from '../api/v1/feature-gates.ts'
 import type { maintenanceRoutes } from '../api/v1/maintenance.ts'
@@ -45,6 +46,7 @@ type Route =
         | typeof configRoutes
         | typeof connectorRoutes
         | typeof diagnosticRoutes
+        | typeof doctorRoutes
         | typeof eventRoutes
         | typeof gateRoutes
         | typeof maintenanceRoutes

@@ -11,6 +11,7 @@ import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import type { Scheduler } from '../base/scheduler.ts'
 import type { CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
+import type { CertificateState } from '../mqtt/listener/contract.ts'
 import { EventLoopDelay } from '../telemetry/event-loop-delay.ts'
 import { MetricReader } from '../telemetry/metric-reader.ts'
 import { Exposition } from '../telemetry/prometheus.ts'
@@ -64,7 +65,9 @@ export interface Api {
   /** The base URL, such as `http://127.0.0.1:8091`. */
   address: string
   /** Metrics of the HTTPS certificate, which the caller adds to the node's metrics; null without TLS. */
-  metrics: MetricSource | null
+  metrics: CertificateState | null
+  /** Returns the response of `/metrics`. */
+  scrape(): Promise<Buffer>
   /**
    * Replaces the configured tokens. If a caller loses access, its downloads are aborted, and all event streams end and
    * must authenticate again.
@@ -92,11 +95,8 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   const authenticator = new ApiAuthenticator(tokens, clock, log, options.storedTokens)
   let configured = tokens
   const server = createServer(authenticator, tls?.credentials ?? null, options)
-  addProbes(
-    server,
-    options,
-    new Exposition(new MetricReader([delay, streams, ...options.metrics], log, options.scheduler)),
-  )
+  const exposition = new Exposition(new MetricReader([delay, streams, ...options.metrics], log, options.scheduler))
+  addProbes(server, options, exposition)
   if (options.probesOnly)
     for (const path of ['/api/*', '/', '/console', '/console/*']) server.all(path, guarded('anybody'), refuseApi)
   else {
@@ -116,6 +116,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   return {
     address: formatAddress(tls === null ? 'http' : 'https', server.server.address() as AddressInfo),
     metrics: tls?.metrics ?? null,
+    scrape: () => exposition.render(),
     setTokens: (next) => {
       if (revokesAccess(configured, next)) streams.endAll()
       configured = next

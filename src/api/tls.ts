@@ -2,15 +2,15 @@ import type { Server as HttpServer } from 'node:http'
 import { Server } from 'node:tls'
 import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logging.ts'
-import type { MetricSource } from '../base/metrics.ts'
 import { logTlsFailures } from '../base/tls-failure.ts'
 import { tlsPolicy } from '../base/tls-policy.ts'
 import { CertificateReloader, type CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
 import type { Credentials, PemFiles } from '../mqtt/listener/certificates.ts'
+import type { CertificateState } from '../mqtt/listener/contract.ts'
 
 interface Tls {
   credentials: Pick<Credentials, 'cert' | 'key'> & ReturnType<typeof tlsPolicy>
-  metrics: MetricSource
+  metrics: CertificateState
   /** Reloads the certificate whenever its files change. Returns a function that stops watching. */
   watch(server: HttpServer): () => void
   refresh(files: TlsOptions['tls']): Promise<boolean>

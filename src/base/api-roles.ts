@@ -34,6 +34,8 @@ export const ROLE_OF = {
   'GET /decommission/{node}': 'read',
   'POST /decommission/{node}': 'admin',
   'DELETE /decommission/{node}': 'admin',
+  'GET /doctor': 'operate',
+  'GET /doctor/bundle': 'admin',
   'GET /drain/{node}': 'read',
   'POST /drain/{node}': 'operate',
   'DELETE /drain/{node}': 'operate',

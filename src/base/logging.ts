@@ -11,6 +11,8 @@ export interface Logger {
   info(fields: object, message: string): void
   warn(fields: object, message: string): void
   error(fields: object, message: string): void
+  /** Returns a logger that adds these fields to each line. */
+  child?(fields: object): Logger
 }
 
 export const silentLogger: Logger = { debug() {}, info() {}, warn() {}, error() {} }

@@ -25,6 +25,7 @@ import { addTraffic } from './commands/traffic-rules.ts'
 import { collect, examples, integerFrom, WATCH, withConfig, withNode } from './common-options.ts'
 import { completionScript, SHELLS } from './completion.ts'
 import { startDaemon } from './daemon.ts'
+import { addDoctor } from './doctor/command.ts'
 import { normalizeFlagValues } from './flag-values.ts'
 import { addGroups } from './groups/command.ts'
 import { addImport } from './import/command.ts'
@@ -52,11 +53,11 @@ Exit codes:
   4  status: the node is not ready; members: it is not in a cluster yet;
      ranges: a range has no leader, or none exists yet; explain: the list may be incomplete;
      safe-to-stop: a quorum needs the node; salvage: the backup may be incomplete;
-     request: no reply arrived in time`
+     request: no reply arrived in time; doctor: it has found an error`
 
 /** The headings of `flockmq --help` with their commands, in display order. */
 const COMMAND_GROUPS = {
-  'Node:': ['init', 'invite', 'start', 'stop', 'status', 'log-level', 'drain', 'safe-to-stop'],
+  'Node:': ['init', 'invite', 'start', 'stop', 'status', 'doctor', 'log-level', 'drain', 'safe-to-stop'],
   'Messages:': ['pub', 'sub', 'request', 'retained', 'delayed', 'rules', 'streams', 'connectors', 'bench'],
   'Clients:': ['sessions', 'queues', 'groups', 'presence', 'subs', 'kick', 'explain', 'trace', 'traces', 'top'],
   'Tenants and users:': [
@@ -92,6 +93,7 @@ export function createProgram(finish: (exitCode: number) => void): Command {
   addInvite(program, finish)
   addStart(program, finish)
   addControl(program, finish)
+  addDoctor(program, finish)
   addMembers(program, finish)
   addClients(program, finish)
   addQueues(program, finish)

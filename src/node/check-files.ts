@@ -71,13 +71,19 @@ async function checkEndpoints({ node, mqtt, api, rpc }: Config): Promise<string[
   return problems
 }
 
-async function certificateWarnings({ node, mqtt, api, rpc }: Config): Promise<string[]> {
-  const endpoints: Record<string, PemFiles> = { api: { ...api.tls, ca: null }, rpc: rpc.tls }
-  for (const [name, { enabled, tls }] of Object.entries(mqtt.listeners)) {
-    if (enabled && node.roles.includes('mqtt')) endpoints[`mqtt.listeners.${name}`] = tls
-  }
+/** Lists the endpoints that have a certificate, each by the configuration key above its `tls`. */
+export function tlsEndpoints({ node, mqtt, api, rpc }: Config): { endpoint: string; host: string; files: PemFiles }[] {
+  const listeners = Object.entries(mqtt.listeners).filter(([, { enabled }]) => enabled && node.roles.includes('mqtt'))
+  return [
+    { endpoint: 'api', host: api.host, files: { ca: null, ...api.tls } },
+    { endpoint: 'rpc', host: rpc.host, files: rpc.tls },
+    ...listeners.map(([name, { host, tls }]) => ({ endpoint: `mqtt.listeners.${name}`, host, files: tls })),
+  ].filter(({ files }) => files.cert !== null)
+}
+
+async function certificateWarnings(config: Config): Promise<string[]> {
   const warnings: string[] = []
-  for (const [endpoint, files] of Object.entries(endpoints)) {
+  for (const { endpoint, files } of tlsEndpoints(config)) {
     const credentials = await loadCredentials(endpoint, files).catch(() => null)
     const context = { endpoint, isMutual: endpoint === 'rpc', nowMs: Date.now() }
     const fault = credentials && (await findFault(credentials, context))

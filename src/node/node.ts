@@ -55,6 +55,7 @@ import { type NodeAudit, openAudit } from './wiring/audit.ts'
 import { backupFreshness } from './wiring/backup.ts'
 import { followClaim } from './wiring/claim.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
+import { wireDoctor } from './wiring/doctor.ts'
 import { evictWhenSlow } from './wiring/maintenance.ts'
 import { explainRemoval, followRegistry, openReplacement } from './wiring/members.ts'
 import { startMonitor } from './wiring/monitor.ts'
@@ -225,7 +226,7 @@ export async function assemble(given: Assembly): Promise<Omit<NodeRun, 'stopped'
  * HTTP server. Then announces this node to the other nodes.
  */
 async function serve(
-  { context, stops, stop, budget, repair }: Assembly,
+  { context, stops, stop, budget, repair, served: { engine } }: Assembly,
   parts: NodeParts & { clock: ClusterClock },
   started: StartedParts,
 ): Promise<Omit<NodeRun, 'stopped'>> {
@@ -292,7 +293,8 @@ async function serve(
     ...audit.routes,
   )
   const { routes: monitorRoutes, usage } = startMonitor(parts, rangeAdmin, stops)
-  adminRoutes.push(...monitorRoutes)
+  const examined = { context, rangeAdmin, reloader, listening, status, usage, engine, api: () => starting }
+  adminRoutes.push(...monitorRoutes, ...wireDoctor(parts, examined))
   const allRoutes = [...clusterRoutes(cluster, status), ...nodeRoutes(parts, rangeAdmin), ...adminRoutes]
   const routes = withNodeNamesInErrors(allRoutes, cluster.names)
   const starting: Promise<Api | null> = isWorker

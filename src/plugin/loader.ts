@@ -53,10 +53,13 @@ export async function adoptPlugin<Plugin>(
 ): Promise<Plugin> {
   const fail = (problem: string, cause?: unknown) =>
     new BrokerError('PLUGIN_FAILED', `Cannot load ${kind} plugin "${specifier}": ${problem}`, { cause })
+  // The field keeps the plugin's own lines, which may hold anything, out of support bundles.
+  const logger = context.logger.child?.({ loggedBy: specifier }) ?? context.logger
   let exported: unknown
   try {
     exported = await source()
-    if (typeof exported === 'function') exported = await (exported as (context: PluginContext) => unknown)(context)
+    if (typeof exported === 'function')
+      exported = await (exported as (context: PluginContext) => unknown)({ ...context, logger })
   } catch (cause) {
     throw fail(cause instanceof Error ? cause.message.split('\n')[0]! : String(cause), cause)
   }

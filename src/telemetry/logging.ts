@@ -2,10 +2,12 @@ import { destination, pino } from 'pino'
 import { escapeJson, escapeLines, escapeText } from '../base/escape.ts'
 import type { Logger, LogLevel } from '../base/logging.ts'
 import { maskTokens } from '../base/token-masking.ts'
+import { isWarningOrError, logEntryOf, RecentLog } from './recent-log.ts'
 
 /** A logger whose level can be changed at run time. */
 export interface LeveledLogger extends Logger {
   level: string
+  readonly recent?: RecentLog
 }
 
 export interface LogOptions {
@@ -25,8 +27,13 @@ export function createLogger(options: LogOptions, fields: object | null = null):
   const lines = destination({ fd: 1, sync: true, maxLength: WAITING_MAX, retryEAGAIN: () => false })
   lines.on('error', () => {})
   const format = options.format === 'json' ? escapeJson : (line: string) => formatPretty(JSON.parse(line))
-  const output = { write: (line: string) => lines.write(maskTokens(format(line))) }
-  return pino({ level: options.level, base: fields, formatters: { level: (level) => ({ level }) } }, output)
+  const recent = new RecentLog()
+  const write = (line: string) => {
+    lines.write(maskTokens(format(line)))
+    if (isWarningOrError(line)) recent.add(logEntryOf(JSON.parse(line)))
+  }
+  const log = pino({ level: options.level, base: fields, formatters: { level: (level) => ({ level }) } }, { write })
+  return Object.assign(log, { recent })
 }
 
 /** Returns the minimum severity that a broker event needs in order to be logged, given the node's log level. */

@@ -60,7 +60,7 @@ test('changing the cluster, connectors or tenant settings requires the role admi
     ...['put /balancers/rules/{name}', 'delete /balancers/rules/{name}', 'post /ranges/{id}/{act}'],
     ...['post /decommission/{node}', 'delete /decommission/{node}'],
     ...['put /traffic/{prefix}', 'delete /traffic/{prefix}', 'put /gates/hold', 'delete /gates/hold'],
-    ...['get /config', 'post /config/reload', 'post /restore/{backup}'],
+    ...['get /config', 'get /doctor/bundle', 'post /config/reload', 'post /restore/{backup}'],
     ...['put /restores/{backup}', 'delete /restores', 'post /backup/attempt', 'post /backup/success'],
   ]
   expect(await operationsWith('x-role', 'admin')).toEqual(

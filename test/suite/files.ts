@@ -191,6 +191,7 @@ export const PROCESSES: readonly string[] = []
 export const LONG: readonly string[] = [
   'admin/backup/restore-clients',
   'admin/backup/schedule',
+  'admin/doctor/hosts',
   'admin/import/differential/differential',
   'admin/import/mosquitto-db-bridges',
   'admin/import/mosquitto-db-large',

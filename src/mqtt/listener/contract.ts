@@ -201,8 +201,8 @@ export interface Listener {
   /** The TCP port that the listener is bound to, or 0 for a unix socket. */
   readonly port: number
   readonly counters: Readonly<ListenerCounters>
-  /** Metrics on the expiry and reloads of the listener's certificates; null without TLS. */
-  readonly certificates: MetricSource | null
+  /** Null without TLS. */
+  readonly certificates: CertificateState | null
   /** The CAs and CRLs in use; null without TLS. */
   readonly trust: CertificateTrust | null
   /** Reloads the certificates. If they are unusable, it rejects and the previous ones stay in use. */
@@ -241,6 +241,12 @@ export interface ListenerCounters extends CertificateCounters {
   handshakeTimeouts: number
   /** Number of handshakes during which the client disconnected. */
   handshakeAborted: number
+}
+
+/** The certificates of an endpoint, with the metrics on their expiry and reloads. */
+export interface CertificateState extends MetricSource {
+  /** Why new connections fail, or would fail after a restart. Null if the files are in use and valid. */
+  readonly problem: string | null
 }
 
 export interface CertificateCounters {

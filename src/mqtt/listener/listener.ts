@@ -2,7 +2,6 @@ import { type AddressInfo, createServer, type Server, Socket } from 'node:net'
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { type Logger, silentLogger } from '../../base/logging.ts'
-import type { MetricSource } from '../../base/metrics.ts'
 import { TokenBucket } from '../../base/token-bucket.ts'
 import type { AdmissionControl, Ticket } from '../admission/index.ts'
 import type { Admission } from './admission.ts'
@@ -189,7 +188,7 @@ export class OpenListener implements Listener {
     return host.includes(':') ? `[${host}]:${this.port}` : `${host}:${this.port}`
   }
 
-  get certificates(): MetricSource | null {
+  get certificates(): CertificateReloader | null {
     return this.#certificates
   }
 

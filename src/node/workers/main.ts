@@ -67,6 +67,7 @@ class WorkerNode {
         return
       case 'poll':
         this.#sendUpdates()
+        this.#sendLog()
         control.limitMemory(this.#config, command.othersBytes)
         return send({ type: 'report', report: control.report() })
       case 'barriers':
@@ -144,8 +145,14 @@ class WorkerNode {
     if (updates.length > 0) send({ type: 'connections', updates })
   }
 
+  #sendLog(): void {
+    const entries = this.#log.recent?.entries.splice(0) ?? []
+    if (entries.length > 0) send({ type: 'logged', entries })
+  }
+
   #fail(error: unknown): void {
     this.#log.error({ err: error }, 'Worker failed: exiting')
+    this.#sendLog()
     process.exit(1)
   }
 }

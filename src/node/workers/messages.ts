@@ -7,6 +7,7 @@ import type { Config } from '../../config/index.ts'
 import type { AcceptUpdate, DrainOrder, RedirectControl, RedirectRequest } from '../../mqtt/index.ts'
 import type { CertificatesInUse } from '../../mqtt/listener/certificate-reloader.ts'
 import type { NodeStats } from '../../telemetry/node-stats.ts'
+import type { LogEntry } from '../../telemetry/recent-log.ts'
 import type { DefinitionBarriers } from '../pending-definitions.ts'
 
 /** The first message to a worker. The configuration is sent over IPC because it holds secrets. */
@@ -47,6 +48,8 @@ export type WorkerRequest = { type: 'metrics' } | { type: 'reload'; config: Conf
 
 export type WorkerMessage =
   | { type: 'damaged'; detail: string }
+  /** The warnings and errors since the last such message. */
+  | { type: 'logged'; entries: LogEntry[] }
   | { type: 'report'; report: WorkerReport }
   | { type: 'connections'; updates: AcceptUpdate[] }
   | { type: 'duplicate'; listener: string }

@@ -291,6 +291,7 @@ export class WorkerPool {
         program,
         start: { ...start, certificatesInUse: this.#options.certificatesInUse },
         clock,
+        recentLog: log.recent,
         connectionsMax: this.#options.connectionsPerProcessMax,
         updated: (update) => this.#credits.get(update.listener)?.updated(worker.process!, update),
         duplicated: (listener, handle) => this.#credits.get(listener)!.listener.socket.addSpare(handle),

@@ -1,6 +1,7 @@
 import { type ChildProcess, fork, type SendHandle } from 'node:child_process'
 import type { Clock } from '../../base/clock.ts'
 import type { AcceptedConnection, AcceptUpdate, ServerHandle, SharedListener } from '../../mqtt/index.ts'
+import type { RecentLog } from '../../telemetry/recent-log.ts'
 import type { CreditHolder } from './accept-credit.ts'
 import type {
   MetricSample,
@@ -33,6 +34,8 @@ export interface WorkerProcessOptions {
   program: string
   start: WorkerStart
   clock: Clock
+  /** Receives the worker's warnings and errors. */
+  recentLog?: RecentLog | undefined
   /** The connections that the open file limit allows in the worker. */
   connectionsMax: number
   /** Called when the worker's load and credit have been changed by an update. */
@@ -196,6 +199,10 @@ export class WorkerProcess implements CreditHolder {
 
   #receive(message: WorkerMessage, handle: ServerHandle | undefined): void {
     if (message.type === 'duplicate') return handle && this.#options.duplicated(message.listener, handle)
+    if (message.type === 'logged') {
+      for (const entry of message.entries) this.#options.recentLog?.add(entry)
+      return
+    }
     if (this.#hasEnded) return
     if (message.type === 'damaged') {
       if (this.damage === null) this.send({ type: 'stop' })

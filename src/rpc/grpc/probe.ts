@@ -81,11 +81,12 @@ async function attempt(
     const cause = code ?? message
     if (signal.aborted && isConnected)
       return failed('timeout', "accepts a connection, but does not respond: check the node's load and the path's MTU")
-    if (signal.aborted) return failed('timeout', 'does not respond: open that TCP port in the firewall')
+    if (signal.aborted)
+      return failed('timeout', 'does not respond: open that TCP port in the firewall, or correct rpc.advertise')
     if (code === 'ECONNREFUSED')
       return failed(
         'refused',
-        'refuses connections: check that the node runs, its rpc.host and rpc.port, and the firewall',
+        'refuses connections: check that the node runs, its rpc.host, rpc.port and rpc.advertise, and the firewall',
       )
     if (!isConnected) return failed('unreachable', `is unreachable (${cause}): check the address and the routes`)
     return failed(

@@ -156,8 +156,8 @@ export function checkDiskPressure(
  * Returns the free space below which writes are rejected, plus `margin` times the reserve. A compaction must
  * always fit: without it, deleting data frees nothing, and one that runs out of space can fail a write.
  */
-function requiredBytes(
-  { diskBytes = 0, compactionBytes = 0 }: EngineStats,
+export function requiredBytes(
+  { diskBytes = 0, compactionBytes = 0 }: Pick<EngineStats, 'diskBytes' | 'compactionBytes'>,
   limits: PressureLimits,
   margin: number,
 ): number {

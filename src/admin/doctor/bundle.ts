@@ -1,0 +1,52 @@
+/** Assembles the support bundle, and bounds its size. */
+import type { DoctorReport } from './report.ts'
+
+const MIB = 1024 * 1024
+const PART_BYTES_MAX = 2 * MIB
+/** Maximum size of the parts of all nodes together. */
+const NODES_BYTES_MAX = 24 * MIB
+
+const CONTENTS =
+  'Contains addresses, host names, file paths, rules, client ids, topics, and the names of tenants and users. ' +
+  'Contains no passwords, tokens, keys or message payloads.'
+
+/** Sections such as `status` and `metrics`. */
+export type BundlePart = Record<string, unknown>
+
+export interface Bundle {
+  contents: string
+  createdAt: string
+  report: DoctorReport
+  cluster: BundlePart
+  nodes: BundlePart[]
+}
+
+export function bundleOf(report: DoctorReport, cluster: BundlePart, nodes: BundlePart[], nowMs: number): Bundle {
+  const createdAt = new Date(nowMs).toISOString()
+  return { contents: CONTENTS, createdAt, report, cluster: JSON.parse(encodePart(cluster, PART_BYTES_MAX)), nodes }
+}
+
+export function partBytesMax(nodes: number): number {
+  return Math.min(PART_BYTES_MAX, Math.floor(NODES_BYTES_MAX / nodes))
+}
+
+/**
+ * Returns a part as JSON. While it exceeds `bytesMax`, its largest section is shortened: a list loses its first half,
+ * and anything else is left out. The field `shortened` names those sections.
+ */
+export function encodePart(part: BundlePart, bytesMax: number): string {
+  const sections = { ...part }
+  const shortened = new Set<string>()
+  const sizeOf = (name: string) => JSON.stringify(sections[name] ?? null).length
+  for (;;) {
+    const json = JSON.stringify({ shortened: [...shortened], ...sections })
+    const names = Object.keys(sections)
+    if (Buffer.byteLength(json) <= bytesMax || names.length === 0) return json
+    const sizes = names.map(sizeOf)
+    const largest = names[sizes.indexOf(Math.max(...sizes))]!
+    const value = sections[largest]
+    if (Array.isArray(value) && value.length > 1) sections[largest] = value.slice(value.length >> 1)
+    else delete sections[largest]
+    shortened.add(largest)
+  }
+}

@@ -1,0 +1,114 @@
+import { healthNotices } from '../../admin/doctor/diagnose.ts'
+import { warning } from '../../admin/doctor/report.ts'
+import { DOCTOR_SERVICE, Doctor } from '../../admin/doctor/service.ts'
+import type { NodeStatus } from '../../admin/node-service/status.ts'
+import { PAGE_MAX } from '../../admin/ranges/range-collector.ts'
+import type { Api, ApiRoute } from '../../api/index.ts'
+import { doctorRoutes } from '../../api/v1/doctor.ts'
+import type { RangeAdminServices } from '../../api/v1/ranges.ts'
+import { wallClock } from '../../base/clock.ts'
+import { errorMessage } from '../../base/errors.ts'
+import { CERTIFICATE_PART } from '../../base/health.ts'
+import { maskConfig } from '../../config/index.ts'
+import type { Listener } from '../../mqtt/listener/contract.ts'
+import type { Notice } from '../../rpc/generated/doctor.ts'
+import type { ServingContext } from '../contract.ts'
+import { readLogFile } from '../doctor/log-file.ts'
+import { certificatesOf, hostsOf, platform, resourcesOf } from '../doctor/machine.ts'
+import { checkPorts, memberTargets } from '../doctor/ports.ts'
+import type { ConfigReloader } from '../reloader.ts'
+import { connectionsOf, type NodeParts } from './parts.ts'
+
+interface Sources {
+  context: ServingContext
+  rangeAdmin: RangeAdminServices
+  reloader: ConfigReloader
+  listening: readonly Listener[]
+  status(): NodeStatus
+  usage(): { memoryBytes: number }
+  engine: { stats(): { compactionBytes?: number | undefined } }
+  /** Resolves with the HTTP server once it has started, or with null in a worker. */
+  api(): Promise<Api | null>
+}
+
+/** Serves the `Doctor` gRPC service, and returns the HTTP API routes that collect its results from all nodes. */
+export function wireDoctor(parts: NodeParts, sources: Sources): ApiRoute[] {
+  const { cluster, clock, log } = parts
+  const { context, rangeAdmin, reloader, status, usage, engine, api } = sources
+  const machine = async () => {
+    const { config } = reloader.current
+    const { compactionBytes = 0 } = engine.stats()
+    const used = { connections: connectionsOf(parts), memoryBytes: usage().memoryBytes, compactionBytes }
+    const certificates = await certificatesOf(config, context.certificatesInUse)
+    return { hosts: hostsOf(config), certificates, resources: await resourcesOf(config, used) }
+  }
+  const doctor = new Doctor({
+    doctors: cluster.services.client(DOCTOR_SERVICE),
+    members: cluster.members,
+    wall: wallClock(clock),
+    sharedNotices: () => sharedNotices(status()),
+    facts: async () => {
+      const members = cluster.memberList.withWorkers()
+      const clusterId = cluster.underlay.cluster?.id ?? null
+      const ports = await checkPorts({
+        cluster: parts.config.cluster,
+        clusterId,
+        members: memberTargets(members),
+        knownAddresses: members.filter(({ state }) => state !== 'left').map(({ address }) => address),
+        probeGossip: (address) => cluster.underlay.probe(address),
+        probeRpc: (address, id) => cluster.probeRpc(address, id),
+      })
+      return { ports, isMember: clusterId !== null, notices: await ownNotices(sources), ...(await machine()) }
+    },
+    bundlePart: async () => {
+      const metrics = String((await (await api())?.scrape()) ?? '').split('\n')
+      const earlier = (await readLogFile(context.dataPath)).filter(
+        ({ time }) => Date.parse(time) < performance.timeOrigin,
+      )
+      return {
+        version: context.version,
+        platform: platform(),
+        ...(await machine()),
+        ...maskConfig(reloader.current),
+        status: status(),
+        members: cluster.memberList.withWorkers(),
+        log: [...earlier, ...(log.recent?.entries ?? [])],
+        // A section of their own lets the metrics of many tenants be shortened first.
+        metrics: metrics.filter((line) => /^\w/.test(line) && !line.includes('tenant="')),
+        tenantMetrics: metrics.filter((line) => line.includes('tenant="')),
+      }
+    },
+    clusterPart: async () => ({
+      ...(await rangeAdmin.collector
+        .list({ service: null, id: null, after: '', limit: PAGE_MAX })
+        .catch((error: unknown) => ({ error: errorMessage(error) }))),
+      stores: rangeAdmin.stores(),
+      gates: rangeAdmin.gates.list(),
+    }),
+  })
+  cluster.services.serve(DOCTOR_SERVICE, doctor)
+  return doctorRoutes(doctor)
+}
+
+async function ownNotices({ status, reloader, listening, api }: Sources): Promise<Notice[]> {
+  const { health, encryption } = status()
+  const { restartRequired } = reloader.describe()
+  const certificates = [...listening.map((listener) => listener.certificates), (await api())?.metrics]
+  return [
+    ...healthNotices(health),
+    ...certificates.flatMap((each) =>
+      each?.problem ? { isError: true, part: CERTIFICATE_PART, message: each.problem } : [],
+    ),
+    ...(encryption?.warnings ?? []).map((message) => warning('encryption', message)),
+    ...reloader.current.warnings.map((message) => warning('config', message)),
+    ...restartRequired.map((key) => warning('config', `${key} has changed: restart the node to apply it`)),
+  ]
+}
+
+function sharedNotices({ settings, tolerance }: NodeStatus): Notice[] {
+  const notices = settings?.differences.map(({ message }) => warning('settings', message)) ?? []
+  const splits = tolerance?.networkSplits
+  if (splits?.tolerates === 'not-every-split' && splits.cause !== 'moving')
+    notices.push(warning('partitions', splits.message))
+  return notices
+}

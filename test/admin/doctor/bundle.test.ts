@@ -1,0 +1,50 @@
+import { stdSerializers } from 'pino'
+import { describe, expect, test } from 'vitest'
+import { encodePart } from '../../../src/admin/doctor/bundle.ts'
+import { BrokerError } from '../../../src/base/errors.ts'
+import { parseLog } from '../../../src/node/doctor/log-file.ts'
+import { formatPretty } from '../../../src/telemetry/logging.ts'
+import { RecentLog } from '../../../src/telemetry/recent-log.ts'
+
+const { err } = stdSerializers
+const FORMATS = { json: (record: object) => `${JSON.stringify(record)}\n`, pretty: formatPretty }
+
+describe.each(['json', 'pretty'] as const)('a log in the format %s', (format) => {
+  test.each<[string, object, string]>([
+    ["a connector's error", { connector: 'pg', problem: 'invalid input: "PLANTED" topic=PLANTED' }, '"connector":"pg"'],
+    ["a plugin's error", { plugin: 'p', err: err(new BrokerError('UNAVAILABLE', 'PLANTED')) }, 'UNAVAILABLE'],
+    ['an unexpected error', { err: err(new SyntaxError('PLANTED\n    at PLANTED:1:2')) }, 'bundle.test.ts'],
+    [
+      "an error's fields",
+      { err: err(Object.assign(new BrokerError('TIMEOUT', 'No quorum'), { input: 'PLANTED' })) },
+      'No quorum',
+    ],
+    ['a user name', { user: 'PLANTED', reason: 'bad credentials', count: 2 }, '"reason":"bad credentials","count":2'],
+    ['a JWT', { clientId: 'eyJhbGciOiJIUzI1NiJ9.PLANTED.PLANTED' }, '[token]'],
+  ])('is read without %s', (_, fields, kept) => {
+    const line = (level: string) => FORMATS[format]({ level, time: 0, ...fields, msg: 'It failed' })
+    const entries = parseLog(`PLANTED cut line\n${line('info')}${line('error')}PLANTED output\n{"level":"warn","ti`)
+    expect(entries).toMatchObject([{ time: '1970-01-01T00:00:00.000Z', level: 'error', msg: 'It failed' }])
+    expect(JSON.stringify(entries)).toContain(kept)
+    expect(JSON.stringify(entries)).not.toContain('PLANTED')
+  })
+})
+
+test('the recent log is bounded, and a storm of one warning displaces no other', () => {
+  const recent = new RecentLog()
+  const add = (msg: string) => recent.add({ time: '', level: 'warn', msg })
+  add('rare')
+  for (let i = 0; i < 1_000; i++) add('storm')
+  expect(recent.entries.map(({ msg }) => msg)).toEqual(['rare', ...Array(20).fill('storm')])
+  for (let i = 0; i < 1_000; i++) add(`warning ${i}`)
+  expect(recent.entries).toHaveLength(300)
+})
+
+test('a large part keeps its small sections and the end of its log, and names what is shortened', () => {
+  const json = encodePart(
+    { version: '1', log: Array.from({ length: 1_000 }, (_, i) => i), config: 'é'.repeat(9_000) },
+    500,
+  )
+  expect(Buffer.byteLength(json)).toBeLessThanOrEqual(500)
+  expect(JSON.parse(json)).toEqual({ shortened: ['config', 'log'], version: '1', log: expect.arrayContaining([999]) })
+})
