@@ -63,7 +63,13 @@ test('without any input, every option has its default', () => {
     secret: [],
     insecure: false,
   })
-  expect(config.rpc).toEqual({ host: '127.0.0.1', port: 7947, tls: { cert: null, key: null, ca: null } })
+  expect(config.rpc).toEqual({
+    host: '127.0.0.1',
+    port: 7947,
+    advertise: null,
+    encryption: 'auto',
+    tls: { cert: null, key: null, ca: null },
+  })
   expect(config.api).toEqual({
     host: '127.0.0.1',
     port: 8091,
