@@ -6,8 +6,7 @@ import { dataDirectoryError } from '../node/data-dir/errors.ts'
 import { findHolder, inUse } from '../node/data-dir/lock.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { type ConfigFlags, loadFlags } from './load-config.ts'
-import type { Failure } from './report-error.ts'
-import { formatLine } from './table.ts'
+import { type Failure, printFailure } from './report-error.ts'
 
 /** The start-up result that the background process sends to its parent over IPC. */
 export type DaemonMessage = { type: 'ready'; pid: number; warnings?: string[] } | ({ type: 'failed' } & Failure)
@@ -26,7 +25,7 @@ export async function startDaemon(flags: ConfigFlags): Promise<number> {
   child.disconnect()
   child.unref()
   if (message.type === 'failed') throw new CommandError(message.exitCode, message.message)
-  for (const warning of message.warnings ?? []) process.stderr.write(`warning: ${formatLine(warning)}`)
+  for (const warning of message.warnings ?? []) printFailure(`warning: ${warning}`)
   process.stdout.write(`${message.pid}\n`)
   return EXIT.ok
 }

@@ -19,6 +19,7 @@ const ENTER_HOST = 'hostname "$1" && mount --bind "$2" /etc/hosts && shift 2 && 
 export class Network {
   readonly #run = process.pid % SUBNETS
   readonly #count: number
+  readonly #containers = new Map<number, string>()
   #forwarder: ChildProcess | null = null
   #hosts: { readonly directory: string; readonly names: readonly string[] } | null = null
 
@@ -53,7 +54,7 @@ export class Network {
 
   /** Returns the command prefix that runs a program in the namespace. */
   prefix(index: number): string[] {
-    const enter = ['ip', 'netns', 'exec', this.#space(index)]
+    const enter = ['ip', 'netns', 'exec', this.#containers.get(index) ?? this.#space(index)]
     const name = this.#hosts?.names[index]
     if (name === undefined) return enter
     const isolate = ['unshare', '--uts', '--mount', '--propagation', 'private']
@@ -72,6 +73,37 @@ export class Network {
         (name, index) => `${name === own && ownName === 'loopback' ? '127.0.1.1' : this.address(index)} ${name}\n`,
       )
       writeFileSync(join(directory, own), `127.0.0.1 localhost\n${lines.join('')}`)
+    }
+  }
+
+  /** Gives every host the same first address, at which no other host reaches it, like Vagrant's NAT interface. */
+  shareFirstAddress(address: string): void {
+    for (let index = 0; index < this.#count; index++)
+      ip('-n', this.#space(index), 'addr', 'add', `${address}/32`, 'dev', 'lo')
+  }
+
+  /**
+   * Makes `prefix` start programs at 172.17.0.2, behind the host's NAT, as Docker's bridge network does.
+   * @param ports the container's port for each published port of the host, for TCP and UDP
+   */
+  addContainer(index: number, ports: Readonly<Record<number, number>>): void {
+    const host = this.#space(index)
+    const container = `${host}c`
+    this.#containers.set(index, container)
+    ip('netns', 'add', container)
+    ip('-n', host, 'link', 'add', 'docker0', 'type', 'veth', 'peer', 'name', 'eth0', 'netns', container)
+    ip('-n', host, 'addr', 'add', '172.17.0.1/16', 'dev', 'docker0')
+    ip('-n', host, 'link', 'set', 'docker0', 'up')
+    ip('-n', container, 'addr', 'add', '172.17.0.2/16', 'dev', 'eth0')
+    for (const device of ['lo', 'eth0']) ip('-n', container, 'link', 'set', device, 'up')
+    ip('-n', container, 'route', 'add', 'default', 'via', '172.17.0.1')
+    ip('netns', 'exec', host, 'sysctl', '-qw', 'net.ipv4.ip_forward=1')
+    this.iptables(index, '-t nat -A POSTROUTING -s 172.17.0.2 -j MASQUERADE')
+    for (const [outside, inside] of Object.entries(ports)) {
+      for (const protocol of ['tcp', 'udp']) {
+        const match = `-d ${this.address(index)} -p ${protocol} --dport ${outside}`
+        this.iptables(index, `-t nat -A PREROUTING ${match} -j DNAT --to 172.17.0.2:${inside}`)
+      }
     }
   }
 
@@ -159,6 +191,7 @@ export class Network {
 
   end(): void {
     this.#forwarder?.stdin?.end()
+    for (const container of this.#containers.values()) spawnSync('ip', ['netns', 'del', container])
     if (this.#hosts !== null) rmSync(this.#hosts.directory, { recursive: true, force: true })
     for (let index = 0; index < this.#count; index++) {
       spawnSync('ip', ['link', 'del', this.#near(index)])

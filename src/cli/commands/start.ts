@@ -215,7 +215,7 @@ async function joinFaults(node: RunningNode, stopRequested: Promise<'stop'>): Pr
     const faults = node
       .health()
       .reasons.filter(({ part }) => part === NETWORK_PART || (part === 'rpc' && waiting.length > 0))
-    if (waiting.length === 0 || faults.length > 0 || performance.now() >= endMs)
+    if (waiting.length === 0 || faults.some(({ part }) => part === NETWORK_PART) || performance.now() >= endMs)
       return [...waiting, ...faults].map(({ message }) => message)
     if ((await Promise.race([delay(READY_POLL_MS), stopRequested])) === 'stop') return []
   }

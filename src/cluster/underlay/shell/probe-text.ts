@@ -8,14 +8,14 @@ const BEHIND_NAT = 'Behind NAT or a port mapping, set cluster.advertise and rpc.
 export interface ProbeTarget {
   clusterName: string
   /** The node that advertises the probed address. Absent for a seed, where any node may reply. */
-  member?: { id: string; name: string } | undefined
+  member?: { id: string; name: string; isWorker?: boolean } | undefined
 }
 
 /** Returns what a probe found wrong and what to do, or null if the address works. */
 export function describeProbe(probe: GossipProbe, { clusterName, member }: ProbeTarget): string | null {
   const { address, udp, tcp, responder } = probe
   const target = member === undefined ? `Seed ${address}` : `Node ${member.name} at ${address}`
-  const port = `port ${endpointOf(address).port} (cluster.port)`
+  const port = portOf(address, member?.isWorker === true)
   if (responder !== null && member !== undefined && responder.id !== member.id)
     return `${target} is unreachable: another node replies there. Set cluster.advertise on ${member.name} to an address that all nodes reach, and rpc.advertise if its ports are mapped`
   if (responder !== null && responder.clusterName !== clusterName)
@@ -42,6 +42,10 @@ export function describeLoopback(setting: 'cluster.host' | 'cluster.advertise', 
 }
 
 /** Describes that the node `name` has tried this node's advertised address in vain. */
-export function describeUnreached(name: string, own: Address): string {
-  return `Node ${name} cannot reach this node at ${own}: open UDP and TCP port ${endpointOf(own).port} (cluster.port), or set cluster.advertise to an address that all nodes reach, and rpc.advertise if ports are mapped`
+export function describeUnreached(name: string, own: Address, isWorker: boolean): string {
+  return `Node ${name} cannot reach this node at ${own}: open UDP and TCP ${portOf(own, isWorker)}, or set cluster.advertise to an address that all nodes reach, and rpc.advertise if ports are mapped`
+}
+
+function portOf(address: Address, isWorker: boolean): string {
+  return `port ${endpointOf(address).port} (${isWorker ? 'node.workerPortsFrom' : 'cluster.port'})`
 }

@@ -13,6 +13,8 @@ const CHECKS_MAX = 8
 const RECHECK_MS = 60_000
 /** A member that is marked dead counts as running for this long after its last datagram. */
 const RUNNING_MS = 30_000
+/** How long a member has to correct its address before its fault is reported. */
+const GRACE_MS = 5_000
 /** Maximum number of faults that are reported at one time. */
 const FAULTS_MAX = 8
 
@@ -53,8 +55,8 @@ export class Reachability {
   faults: readonly string[] = []
   readonly #options: ReachabilityOptions
   #paths = new Map<NodeId, Path>()
-  /** The members on other hosts that have reached this node at its address. */
-  readonly #reachedBy = new Set<NodeId>()
+  /** The members on other hosts that have reached this node, each with the address that it reached. */
+  readonly #reachedBy = new Map<NodeId, Address>()
   #lastSeedFaults: readonly string[] = []
   #cancel: () => void
   #stopped = false
@@ -70,10 +72,11 @@ export class Reachability {
   }
 
   async #round(): Promise<void> {
-    const { core, clock, log } = this.#options
+    const { core, resolver, clock, log } = this.#options
     const members = core.members().filter(({ state }) => state !== 'left')
     const ids = new Set(members.map(({ id }) => id))
-    for (const id of this.#reachedBy) if (!ids.has(id)) this.#reachedBy.delete(id)
+    for (const [id, address] of this.#reachedBy)
+      if (!ids.has(id) || !resolver.isLocal(address)) this.#reachedBy.delete(id)
     const running = members.filter((member) => this.#isRunning(member))
     this.#paths = new Map(running.map((member) => [member.id, this.#pathTo(member)]))
     const dueMs = ({ id }: UnderlayMember) => this.#paths.get(id)!.dueMs
@@ -154,17 +157,17 @@ export class Reachability {
       this.#options.isReachedBy(this.#sourceOf(member), own),
     ])
     if (isReached === true && !this.#stopped && own === core.self.address) {
-      this.#reachedBy.add(member.id)
+      this.#reachedBy.set(member.id, own)
       this.#options.keep(own)
     }
     const fault = this.#describe(probe, member)
     const { failedMs, isUnreached: wasUnreached } = path
     path.isUnreached = isReached === false
     path.failedMs = fault === null ? null : (failedMs ?? clock.monotonic())
-    path.faults = path.isUnreached && wasUnreached ? [describeUnreached(nameOf(member), own)] : []
+    path.faults = path.isUnreached && wasUnreached ? [describeUnreached(nameOf(member), own, isWorker(core.self))] : []
     if (fault !== null || isReached !== true) path.dueMs = clock.monotonic()
     // A member that accepts the connection and stays silent is slow, which is not the network's fault.
-    if (fault === null || failedMs === null || probe.tcp === 'silent') return
+    if (fault === null || failedMs === null || probe.tcp === 'silent' || clock.monotonic() - failedMs < GRACE_MS) return
     if (probe.responder?.id === member.id || (last !== null && last.atMs > failedMs)) path.faults.push(fault)
   }
 
@@ -184,7 +187,7 @@ export class Reachability {
       const witnesses = [member, ...members.filter(mayDepend)]
       const replies = await Promise.all(witnesses.map((it) => this.#options.isReachedBy(this.#sourceOf(it), address)))
       if (this.#stopped || !replies.every((isReached) => isReached === true)) continue
-      for (const { id } of witnesses) this.#reachedBy.add(id)
+      for (const { id } of witnesses) this.#reachedBy.set(id, address)
       log.info({ address, previous }, `Advertising ${address}: node ${nameOf(member)} does not reach ${previous}`)
       this.#paths.clear()
       return this.#options.keep(address)
@@ -193,7 +196,10 @@ export class Reachability {
 
   #describe(probe: GossipProbe, record: MemberRecord): string | null {
     const { clusterName } = this.#options
-    return describeProbe(probe, { clusterName, member: { id: record.id, name: nameOf(record) } })
+    return describeProbe(probe, {
+      clusterName,
+      member: { id: record.id, name: nameOf(record), isWorker: isWorker(record) },
+    })
   }
 }
 
@@ -204,4 +210,8 @@ function showsNode({ responder, tcp }: GossipProbe): boolean {
 
 function nameOf({ id, metadata }: MemberRecord): string {
   return metadata.get('name') ?? id
+}
+
+function isWorker({ metadata }: MemberRecord): boolean {
+  return metadata.has('parent')
 }
