@@ -59,6 +59,7 @@ export class StoreOutcomes<Definition extends object> {
 
   /** Returns why the cluster has refused the definition, or null if it is stored. Throws if the caller should retry. */
   async attempt(key: string, definition: Definition, store: () => Promise<void>): Promise<string | null> {
+    // A successful attempt replaces the postponed limits, and a failed one keeps the earlier ones.
     const earlier = this.#postponed.get(definition)?.length ?? 0
     try {
       await store()
@@ -66,6 +67,7 @@ export class StoreOutcomes<Definition extends object> {
       this.#outcomes.set(definition, 'stored')
       return null
     } catch (error) {
+      this.#postponed.get(definition)?.splice(earlier)
       if (isTemporary(error)) throw error
       const [reason, records] = [errorMessage(error), this.#records()]
       this.#outcomes.set(definition, { reason, record: records.get(key), count: records.size })

@@ -7,7 +7,7 @@ import { gunzipSync, gzipSync } from 'node:zlib'
 import { VALUE_BYTES_MAX } from '../../cluster/overlay/core/options.ts'
 import type { SettingsReport } from './report.ts'
 
-/** An eighth of what a node may gossip. It holds about 5,000 tenants with random names, or 30,000 with numbered ones. */
+/** An eighth of what a node may gossip. It holds about 5,000 tenants with random names. */
 export const CHUNKS_MAX = 8
 const JSON_BYTES_MAX = 4 * 2 ** 20
 

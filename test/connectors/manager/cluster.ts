@@ -27,6 +27,9 @@ export class FakeCluster {
   queued = 0
   hasMetaQuorum = true
   hasInboxQuorum = true
+  /** Whether the other nodes' files allow a lower limit. */
+  filesAgree = true
+  readonly onFilesChanged: (() => void)[] = []
   readonly #listeners = new Set<MetaListener>()
   readonly #random = seededRandom(1)
   #nowMs = 0
@@ -88,6 +91,10 @@ export class FakeCluster {
     const warn = (_: object, message: string) => void this.warnings.push(message)
     const node = createConnectors({
       self,
+      peers: {
+        allows: (other) => other === self || this.filesAgree,
+        watch: (listener) => this.onFilesChanged.push(listener),
+      },
       definitions: Object.fromEntries(Object.entries(configured).map(([key, input]) => [key, parseDefinition(input)])),
       meta: this.#meta,
       local: {

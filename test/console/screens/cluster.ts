@@ -75,6 +75,16 @@ export function clusterTests(harness: Harness): void {
     await harness.checkAccessibility(page)
   })
 
+  test('names a setting that differs between nodes', { tags: 'long' }, async () => {
+    const real = await cluster.api<object>('GET', '/overview')
+    const message = 'retain.replicas is 3 on n1, n2; 1 on n3: configure the same value on every node'
+    const settings = { differing: 1, differences: [{ key: 'retain.replicas', values: [], message }] }
+    const page = await harness.open('/cluster')
+    await page.route('**/api/v1/overview', (route) => route.fulfill({ json: { ...real, settings } }))
+    expect(await page.locator('.notice', { hasText: message }).textContent()).toContain('differ in 1 setting.')
+    await harness.checkAccessibility(page)
+  })
+
   test('marks a killed node and its replicas, and recovers when the node restarts', async () => {
     const { api } = cluster.nodes[2]!
     const page = await harness.open('/cluster')
