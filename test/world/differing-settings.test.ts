@@ -6,7 +6,7 @@ import { reportOf } from '../../src/node/settings/report.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION } from './scripted-client.ts'
 import { settledCluster, votersFor } from './settled-cluster.ts'
-import { setRule, until } from './spread-cluster.ts'
+import { setRule, until, votersOf } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
 const QUIET_MS = 15_000
@@ -34,9 +34,7 @@ async function restart(it: BrokerWorld, machine: Machine, ...settings: string[])
 
 const leaderOf = (it: BrokerWorld) => it.up.find(({ node }) => node!.ranges.led('retain').length > 0)
 const hasVoters = (it: BrokerWorld, count: number) => () =>
-  leaderOf(it)
-    ?.node!.ranges.led('retain')[0]!
-    .replicas.filter(({ role }) => role === 'voter').length === count
+  leaderOf(it) !== undefined && votersOf(leaderOf(it)!.node!.ranges.led('retain')[0]!).length === count
 
 test('replicas are reduced only once every storage node is up and has the lower count', async () => {
   const it = await settledCluster(1, 4)

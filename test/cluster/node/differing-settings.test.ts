@@ -29,7 +29,7 @@ test("a fourth node's weaker file costs no replica, and every node names the dif
     writeFileSync(file, String(weaker))
     const login = ['-c', file]
     const set = ['plugins.authNone.beyondLoopback=true']
-    const fourth = fleet.add(['-c', file], { host: '127.0.0.1', token, certificate, set, workers: 2 })
+    const fourth = fleet.add(['-c', file], { host: '127.0.0.1', token, certificate, set, engine: 'auto', workers: 2 })
     await fourth.start()
     await fleet.ready()
     for (const balancer of ['range-spread', 'leader-spread'])
