@@ -12,7 +12,8 @@ export async function moveVoter(it: BrokerWorld, service: 'inbox' | 'retain'): P
   const to = it.machines.find((machine) => !voters.includes(machine) && machine.zone === from.zone)!
   const { store } = leader.node!.ranges
   await it.world.resolve(store.change(`${service}-1`, [{ store: to.hostId, role: 'learner' }]))
-  await it.world.run(400)
+  const lagOf = () => store.ranges().find(({ descriptor }) => descriptor.service === service)!.lag[to.hostId]
+  await it.world.runUntil(() => lagOf() === 0, 10_000)
   const swap = [{ store: to.hostId, role: 'voter' } as const, { store: from.hostId, role: 'none' } as const]
   await it.world.resolve(store.change(`${service}-1`, swap))
   await until(it, () => votersFor(it, service).includes(to) && !votersFor(it, service).includes(from))

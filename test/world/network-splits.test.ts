@@ -97,9 +97,9 @@ async function expectToServe(it: BrokerWorld, serving: Machine[], meanwhile = as
   for (let step = 0; step < 40; step++) {
     if (step % 4 === 0) for (const [at, client] of residents.entries()) devices.attempt(client, `${at}/${step}`)
     await it.world.run(500)
-    expect(readyOf(serving)).toEqual(namesOf(serving))
+    // The other side has 10 s to notice.
+    expect(readyOf(step < 19 ? serving : it.machines), `step ${step}`).toEqual(namesOf(serving))
   }
-  expect(readyOf(others)).toEqual([])
   expect(namesOf(serving.filter(({ index }) => residents[index]!.closed))).toEqual([])
   expect(await it.world.resolve(residents[serving[0]!.index]!.publish('down', 'queued'))).toMatchObject({ code: 0 })
   await meanwhile()

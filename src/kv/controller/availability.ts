@@ -125,7 +125,8 @@ export class Availability {
     if (!this.isCutOff()) return null
     const down = this.#down()
     if (down.every((id) => this.#view.nodes.get(id)?.servesClients === false)) return null
-    return `This node is cut off from the quorums that clients need: it cannot reach ${this.#list(down)}`
+    const silent = [...this.#view.nodes.values()].filter((node) => this.#isSilent(node)).map(({ id }) => id)
+    return `This node is cut off from the quorums that clients need: it cannot reach ${this.#list([...down, ...silent])}`
   }
 
   /**
@@ -286,13 +287,21 @@ export class Availability {
     return node.up && !node.draining && !node.blocked && (node.servesClients || !this.#self.servesClients)
   }
 
-  /** Counts a service's ranges by whether a majority of their voters is up. Keys without a known range count as one. */
+  /** Counts a service's ranges by whether a majority of their voters is reachable. Unknown ranges count as one. */
   #quorums(service: ServiceName): { held: number; lost: number } {
     const { nodes, gaps } = this.#view
-    const side = new Set([...nodes.values()].filter(({ up }) => up).map(({ id }) => id))
+    const side = new Set([...nodes.values()].filter((node) => node.up && !this.#isSilent(node)).map(({ id }) => id))
     const ranges = this.#ranges.filter(({ descriptor }) => descriptor.service === service)
     const held = ranges.filter(({ descriptor }) => hasMajority(descriptor, side)).length
     return { held, lost: ranges.length - held + Number(gaps.includes(service)) }
+  }
+
+  /**
+   * True if the link to a live node has failed, and no gossip from that node confirms it. It is then probably beyond a
+   * partition. Gossip alone would show that late, because an isolated node probes ever more slowly.
+   */
+  #isSilent({ id, up, failedLinks }: NodeView): boolean {
+    return up && this.#self.failedLinks.has(id) && !failedLinks.has(this.#self.id)
   }
 
   #down(): string[] {

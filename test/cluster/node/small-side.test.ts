@@ -13,7 +13,7 @@ const healthOf = (node: NodeProcess) => node.get('/readyz') as Promise<Health>
 
 /** Connects over TLS with a password, a persistent session and a will. `got` collects the topics that arrive. */
 async function device(node: NodeProcess, clientId: string): Promise<{ client: MqttClient; got: string[] }> {
-  const client = mqtt.connect(`mqtts://${node.host}:${node.port('tls')}`, {
+  const client = mqtt.connect(node.mqttUrl, {
     clientId,
     username: 'device',
     password: 'secret',
@@ -40,6 +40,7 @@ test.skipIf(reason !== null)(
     onTestFinished(() => fleet.end().finally(() => network.end()))
     await fleet.addSecured(5)
     await fleet.startAll()
+    await fleet.gatesOpen()
     await fleet.ready()
     const { nodes } = fleet
     const first = nodes[0]!

@@ -79,6 +79,14 @@ test.each([
   },
 )
 
+test('a failed link counts as a partition before gossip does, unless its other end reports it too', () => {
+  const ranges = [range('dist', 'abc'), range('inbox', 'abc')]
+  const faults = { a: links('b'), c: DOWN }
+  expect(viewFrom('a', faults, ranges).reasonToUseOtherNode()).toMatch(/is cut off .* cannot reach b, c$/)
+  expect(viewFrom('b', faults, ranges).reasonToUseOtherNode()).toBeNull()
+  expect(viewFrom('a', { b: links('a'), ...faults }, ranges).reasonToUseOtherNode()).toBeNull()
+})
+
 test('wherever the ranges are, a split in two leaves a side ready', () => {
   const subsets = Array.from({ length: 31 }, (_, mask) => [...'abcde'].filter((_, bit) => mask & (1 << bit)).join(''))
   for (const voters of subsets.filter(({ length }) => length % 2 === 1)) {
