@@ -86,6 +86,7 @@ function couldTolerateTwo({ stores, ranges }: ClusterState, rules: Rules): boole
   const hostsOf = (role: string) =>
     stores.filter(({ roles, decommissioning }) => roles.includes(role) && !decommissioning)
   return (
+    rules.homeAware &&
     STATEFUL_ROLES.every((role) => hostsOf(role).length >= TWO_FAILURES_VOTERS) &&
     ranges.some(({ descriptor }) => serviceRules(rules, descriptor.service).voters < TWO_FAILURES_VOTERS)
   )
