@@ -101,7 +101,8 @@ describe.skipIf(Network.unavailableReason() !== null)('a founder that has lost i
       await member.ready()
 
       for (const index of [1, 2]) network.cut(index, 0)
-      await founder.restart()
+      await founder.kill()
+      await founder.start()
       expect((await founder.fetch('GET', '/readyz')).status).toBe(503)
       expect(await healthOf(founder)).toContain('founded a second one')
       expect(
