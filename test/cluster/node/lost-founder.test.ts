@@ -109,7 +109,7 @@ describe.skipIf(Network.unavailableReason() !== null)('a founder that has lost i
         await new Promise((resolve) => device(founder).once('error', resolve).once('connect', resolve)),
       ).toMatchObject({ code: 0x88 })
       await until(async () => expect(await founder.metric('flockmq_retain_topics')).toBe(1))
-      expect(await founder.run('backup', join(fleet.directory, 'saved'))).toMatchObject({ code: 0 })
+      expect(await founder.run('backup', join(fleet.directory, 'saved'), ...founder.args)).toMatchObject({ code: 0 })
 
       await loseDisk()
       network.join()
