@@ -558,10 +558,13 @@ function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repai
     ...reasons,
     ...(workers?.health() ?? []),
   ]
-  all.push(...services.parts.barriers.health())
+  const barriers = services.parts.barriers.health()
+  all.push(...barriers)
+  // The main process waits for its workers to be ready, and reports this for the whole node.
+  const isSeparated = barriers.some(({ part }) => part === 'cluster') && !cluster.isWorker(cluster.underlay.self.id)
   all.push(...cluster.rpcAccess.health(), ...(mqtt?.health() ?? []), ...(workers?.overload() ?? []))
   if (!ranges.balanceController.draining)
-    return healthFrom(ready && waiting.length === 0 && cluster.claimedBy === null && !workers?.starting, all)
+    return healthFrom(ready && waiting.length === 0 && !isSeparated && !workers?.starting, all)
   const drained = { part: 'node', message: 'The node is draining: clients are moved to other nodes' }
   return { ...healthFrom(false, [drained, ...all]), draining: true }
 }

@@ -132,6 +132,7 @@ export class RangeNode implements MetricSource {
   readonly #keySpaces = new Map<ServiceName, MetaKeySpace>()
   readonly #unwatch: () => void
   #mayBootstrap: boolean
+  #abandonedMetadata: MetaObserver['state'] | null = null
   /** The last valid balancer rules, cached by metadata revision. A change of the nodes or their settings resets that. */
   #rules: { revision: number | null; rules: Rules; isAgreed: boolean } | null = null
   #keptRules: { base: Rules; reports: number; rules: Rules } | null = null
@@ -207,6 +208,11 @@ export class RangeNode implements MetricSource {
 
   isCaughtUp(): boolean {
     return !this.currentMetadata.missing
+  }
+
+  /** True while `meta` still shows the cluster that this node has dissolved. */
+  get hasAbandonedMetadata(): boolean {
+    return this.meta.state === this.#abandonedMetadata
   }
 
   /** True once the cluster has recorded this incarnation of the node. */
@@ -394,6 +400,7 @@ export class RangeNode implements MetricSource {
    */
   async dissolve(): Promise<void> {
     this.#mayBootstrap = false
+    this.#abandonedMetadata = this.meta.state
     await this.store.reset()
     this.#options.clock.reset()
   }

@@ -1,19 +1,23 @@
 import { describeClaim } from '../../cluster/underlay/shell/event-log.ts'
 import type { Barrier } from '../../mqtt/index.ts'
 import type { NodeParts } from './parts.ts'
+import { hasCurrentMetadata } from './workers.ts'
 
 const CHECK_MS = 1_000
-const REJOINING = 'Refusing clients until this node has rejoined its cluster'
+const REJOINING = 'Refusing clients until this node has the metadata of the cluster that it has joined'
 
 /**
  * Disconnects and refuses all clients while an older cluster claims this node: see `ClusterIdentity.claimed`. If they
- * leave no data behind, the node then joins that cluster. Returns a stop function.
+ * leave no data behind, the node then joins that cluster. Any node that has dissolved its own cluster refuses clients
+ * until it has the metadata of the other. Returns a stop function.
  */
 export function followClaim({ cluster, ranges, services, workers, clock }: Omit<NodeParts, 'mqtt'>): () => void {
   let cancel = () => {}
   const check = () => {
+    cancel()
     const { claimedBy } = cluster
-    const notice = claimedBy !== null ? describeClaim(claimedBy) : ranges.registered ? null : REJOINING
+    const notice =
+      claimedBy !== null ? describeClaim(claimedBy) : hasCurrentMetadata({ cluster, ranges }) ? null : REJOINING
     const barriers = notice === null ? [] : [barrierOf(notice)]
     services.parts.barriers.set('cluster', barriers)
     workers?.setNodeBarriers(barriers)
@@ -21,7 +25,9 @@ export function followClaim({ cluster, ranges, services, workers, clock }: Omit<
     if (notice !== null) cancel = clock.after(CHECK_MS, check)
   }
   if (cluster.claimedBy !== null) check()
-  const unwatch = cluster.underlay.on(({ type }) => type === 'claimed' && check())
+  const unwatch = cluster.underlay.on(({ type }) => {
+    if (type === 'claimed' || (type === 'adopted' && ranges.hasAbandonedMetadata)) check()
+  })
   return () => {
     unwatch()
     cancel()

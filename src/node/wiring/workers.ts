@@ -136,5 +136,6 @@ export function workerControl(parts: WorkerParts): WorkerControl {
 
 /** Whether the local copy of the cluster's metadata has every change from before this process started. */
 export function hasCurrentMetadata({ cluster, ranges }: Pick<NodeParts, 'cluster' | 'ranges'>): boolean {
-  return ranges.meta.state.members.get(cluster.underlay.self.id)?.incarnation === cluster.incarnation
+  const { underlay, incarnation } = cluster
+  return !ranges.hasAbandonedMetadata && ranges.meta.state.members.get(underlay.self.id)?.incarnation === incarnation
 }
