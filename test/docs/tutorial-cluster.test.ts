@@ -56,6 +56,8 @@ test.skipIf(Network.unavailableReason() !== null).each([
     for (const title of ['Start', 'password', 'Record']) await follow(title)
     expect(await follow('three nodes')).not.toContain('flockmq: warning')
     if (layout === 'three-hosts') {
+      const { details } = JSON.parse((await terminal.run('flockmq status --json')).stdout)
+      expect(details.encryption.links).toMatchObject([{ protection: 'secret' }, { protection: 'secret' }])
       const publish = '--ca tls-ca.pem -u app --password-file app.password -q 1 -t a -m b'
       await terminal.run(`flockmq pub --url mqtts://${network.address(1)}:8883 ${publish}`)
       const restart = 'flockmq stop -c flockmq-beta/flockmq.yml && flockmq start --join beta.invite --daemon'
