@@ -15,12 +15,18 @@ import { afterAll, afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { createServerCertificate } from '../../src/cli/certs/run.ts'
 import { type InitFlags, init } from '../../src/cli/init/init.ts'
 import type { CertificateFlags } from '../../src/cli/invite/certificates.ts'
-import { encodeInvitation, type Invitation, pathInDirectory } from '../../src/cli/invite/invitation.ts'
+import {
+  decodeInvitation,
+  encodeInvitation,
+  type Invitation,
+  pathInDirectory,
+} from '../../src/cli/invite/invitation.ts'
 import { unpackInvitation } from '../../src/cli/invite/join.ts'
 import { type Invitee, type Inviter, planInvitation } from '../../src/cli/invite/plan.ts'
 import { loadFlags } from '../../src/cli/load-config.ts'
 import { maskConfig } from '../../src/config/index.ts'
 import { checkFiles } from '../../src/node/check-files.ts'
+import { frozen } from '../formats.ts'
 import { repeatCommand } from '../support/repeat.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from './run-cli.ts'
 
@@ -193,6 +199,35 @@ test.each<[RegExp, string, Case]>([
 ])('invite refuses with %s', async (message, yaml, options) => {
   await expect(grow(written('a.yml', yaml), options)).rejects.toThrow(message)
 })
+
+const FORMAT_1 = `# Holds the secrets of a FlockMQ cluster. On b, run: flockmq start --join FILE
+-----BEGIN FLOCKMQ INVITATION-----
+lVdsbtHYqfSqiJr5aUYLqIS/axdBD+19Rdd9uLnPnMh7ImZvcm1hdCI6MSwiaG9zdCI6ImIiLCJp
+c0xvY2FsIjp0cnVlLCJzZWVkcyI6WyJhOjEiXSwic2V0dGluZ3MiOnsiayI6IiR7ZGlyZWN0b3J5
+fWYifSwiZmlsZXMiOlt7Im5hbWUiOiJmIiwiYmFzZTY0IjoiZUE9PSIsImlzUHVibGljIjp0cnVl
+fV19
+-----END FLOCKMQ INVITATION-----
+`
+
+frozen<Invitation>(
+  'invitation',
+  {
+    encode: (value) => Buffer.from(encodeInvitation(value)),
+    decode: (bytes) => decodeInvitation(Buffer.from(bytes).toString()).invitation,
+  },
+  {
+    'format 1': [
+      {
+        host: 'b',
+        isLocal: true,
+        seeds: ['a:1'],
+        settings: { k: pathInDirectory('f') },
+        files: [{ name: 'f', base64: 'eA==', isPublic: true }],
+      },
+      Buffer.from(FORMAT_1).toString('hex'),
+    ],
+  },
+)
 
 const encoded = (fields: Partial<Invitation> = {}) =>
   encodeInvitation({ host: 'beta', isLocal: false, seeds: [ALPHA.address], settings: {}, files: [], ...fields })

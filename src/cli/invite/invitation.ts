@@ -57,8 +57,8 @@ export function decodeInvitation(text: string): { id: string; invitation: Invita
   const bytes = Buffer.from(body.slice(0, body.indexOf(END)), 'base64')
   const [checksum, json] = [bytes.subarray(0, CHECKSUM_BYTES), bytes.subarray(CHECKSUM_BYTES)]
   if (!checksum.equals(checksumOf(json))) throw new Error('it was edited or damaged; copy it again')
-  const content = parseObject(json.toString())
-  if (Number(content.format) > FORMAT) throw new Error('a later release wrote it; upgrade FlockMQ on this machine')
+  const { format, ...content } = parseObject(json.toString())
+  if (Number(format) > FORMAT) throw new Error('a later release wrote it; upgrade FlockMQ on this machine')
   if (!isInvitation(content)) throw new Error('its content is invalid; create it again with `flockmq invite`')
   for (const { name } of content.files) checkedName(name)
   withPaths(content.settings, checkedName)
