@@ -341,3 +341,7 @@ test.each([
   const { mqtt, api } = inspect({ set }).config
   expect([mqtt.listeners.tcp!.host, api.host]).toEqual([expected, '127.0.0.1'])
 })
+
+test.each(['17947', '0.0.0.0:17947', 'host:port', 'h'.repeat(129)])('rpc.advertise=%s is refused', (address) => {
+  expect(inspect({ set: [`rpc.advertise=${address}`] }).problems.join()).toMatch(/rpc\.advertise.*host:port/)
+})

@@ -40,12 +40,13 @@ test("a worker has its own ports, the node's advertised host, and nothing that r
     'node.workers=4',
     'node.workerPortsFrom=8000',
     'cluster.advertise=[::1]:7000',
+    'rpc.advertise=[::1]:7001',
     'mqtt.sys.enabled=true',
   ]
   expect(workerConfig(load(settings), 2, '/data', '[::1]:7000')).toMatchObject({
     node: { roles: ['mqtt'], workers: 1, data: '/data/workers/2' },
     cluster: { port: 8002, advertise: '::1', seeds: ['[::1]:7000'] },
-    rpc: { port: 8003 },
+    rpc: { port: 8003, advertise: '::1' },
     mqtt: { sys: { enabled: false }, limits: { tlsProcessesMax: 0, heldBytesMax: 2 ** 29 } },
   })
 })
