@@ -18,12 +18,15 @@ describe.skipIf(Network.unavailableReason() !== null)('doctor on separate hosts'
   const nodes: CliProcess[] = []
   let network: Network
   let fleet: Fleet
-  let init: { files: string[]; password: string }
+  let init: { password: string }
 
   const path = (name: string) => join(fleet.directory, name)
   const set = (...settings: string[]) => settings.flatMap((setting) => ['--set', setting])
-  const configOf = (host: number) => init.files.filter((file) => file.endsWith('.yml'))[host]
-  const flagsOf = (host: number) => ['--data', path(`data-${host}`), ...(host === DELTA ? [] : ['-c', configOf(host)!])]
+  const flagsOf = (host: number) => [
+    '--data',
+    path(`data-${host}`),
+    ...(host === DELTA ? [] : ['-c', path('init/flockmq.yml')]),
+  ]
   const run = (host: number, ...args: string[]) => runCli([...args, ...flagsOf(host)], { prefix: network.prefix(host) })
 
   async function start(host: number, ...args: string[]): Promise<void> {
@@ -82,7 +85,7 @@ describe.skipIf(Network.unavailableReason() !== null)('doctor on separate hosts'
         .trim()
         .split('\n'),
     )
-    const hash = /passwordHash: .*\$([^'"\s]+)/.exec(readFileSync(configOf(ALPHA)!, 'utf8'))![1]!
+    const hash = /passwordHash: .*\$([^'"\s]+)/.exec(readFileSync(path('init/flockmq.yml'), 'utf8'))![1]!
     const bundle = readFileSync(path('bundle.json'), 'utf8')
     for (const secret of [...secrets, init.password, hash]) expect(bundle).not.toContain(secret.trim())
   })
