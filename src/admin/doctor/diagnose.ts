@@ -1,5 +1,6 @@
 /** Derives the findings of `flockmq doctor` from the facts of all nodes. It does no I/O. */
 import type { Health } from '../../base/health.ts'
+import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { Notice } from '../../rpc/generated/doctor.ts'
 import { certificateNotices, resourceNotices } from './limits.ts'
 import { networkFindings } from './network.ts'
@@ -8,7 +9,18 @@ import { type DoctorReport, type ExaminedNode, type Finding, finding, groupsOf, 
 /** NTP keeps clocks within milliseconds, so a larger difference means that it does not run. */
 const CLOCK_DIFFERENCE_MS_MAX = 5_000
 /** The health reasons that a lost node or link causes. Each can cause the later ones. */
-const CONNECTIVITY_PARTS = ['network', 'rpc', 'cluster', 'members', 'slow', 'range', 'ranges', 'node']
+const CONNECTIVITY_PARTS = [
+  'network',
+  'rpc',
+  'cluster',
+  'members',
+  'slow',
+  ...STATEFUL_ROLES,
+  'range',
+  'ranges',
+  'node',
+  'workers',
+]
 /** The health reasons with which a ready node still serves every client. */
 const HARMLESS_PARTS = ['admission', 'clock', 'members', 'slow']
 /** The start of a notice about a file that several endpoints may share. */
@@ -18,9 +30,10 @@ const TLS_KEY = /\S+\.tls\.\w+(?=: )/
 export function diagnose(nodes: readonly ExaminedNode[], shared: readonly Notice[], nowMs: number): DoctorReport {
   const network = networkFindings(nodes)
   const findings = [...network, ...clockFindings(nodes), ...versionFindings(nodes)]
+  const probed = new Set(nodes.flatMap(({ facts }) => facts?.ports.map(({ message }) => message) ?? []))
   const rank = ({ check }: Finding) => CONNECTIVITY_PARTS.indexOf(check)
   for (const reported of reportedFindings(nodes, nowMs).sort((a, b) => rank(a) - rank(b))) {
-    if (network.some(({ message }) => message.includes(withoutNodes(reported)))) continue
+    if (probed.has(withoutNodes(reported))) continue
     const cause = findings.find((other) => explains(other, reported))
     if (cause === undefined) findings.push(reported)
     else cause.related.push(reported.message)

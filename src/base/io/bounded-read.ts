@@ -52,6 +52,16 @@ export async function readRegularFile(path: string, bytesMax: number): Promise<B
   return await poll(path, new Reading(stats, bytesMax, 0))
 }
 
+/** Reads up to `bytesMax` from the end of a regular file. */
+export async function readFileEnd(path: string, bytesMax: number): Promise<Buffer> {
+  const stats = await stat(path)
+  requireKind(stats, false)
+  const file = await open(path, NONBLOCKING)
+  const reading = file.read({ buffer: Buffer.alloc(bytesMax), position: Math.max(0, stats.size - bytesMax) })
+  const { buffer, bytesRead } = await reading.finally(() => file.close())
+  return buffer.subarray(0, bytesRead)
+}
+
 /** Like {@link readBoundedFile}, for the start of a process. A running node calls it only {@link withoutStalling}. */
 export function readStartupFileSync(path: string, bytesMax: number): Buffer {
   if (stallDeadlineMs === null && INHERITED.test(path)) return readBoundedFileSync(path, bytesMax)

@@ -1,5 +1,5 @@
-import { open } from 'node:fs/promises'
 import { join } from 'node:path'
+import { readFileEnd } from '../../base/io/bounded-read.ts'
 import { isWarningOrError, type LogEntry, logEntryOf, RecentLog } from '../../telemetry/recent-log.ts'
 import { LOG_FILE } from '../data-dir/data-dir.ts'
 
@@ -10,17 +10,7 @@ const PRETTY_FIELD = / (\w+)=((?:"(?:[^"\\]|\\.)*"|[^\s"])*)/g
 
 /** Returns the latest warnings and errors in the log file of `start --daemon`, or none if it cannot be read. */
 export async function readLogFile(dataPath: string): Promise<LogEntry[]> {
-  const file = await open(join(dataPath, LOG_FILE)).catch(() => null)
-  if (file === null) return []
-  try {
-    const position = Math.max(0, (await file.stat()).size - TAIL_BYTES)
-    const { buffer, bytesRead } = await file.read({ buffer: Buffer.alloc(TAIL_BYTES), position })
-    return parseLog(buffer.toString('utf8', 0, bytesRead))
-  } catch {
-    return []
-  } finally {
-    await file.close()
-  }
+  return parseLog(String(await readFileEnd(join(dataPath, LOG_FILE), TAIL_BYTES).catch(() => '')))
 }
 
 /** Reads both log formats. Other output, such as that of a plugin, is skipped. */

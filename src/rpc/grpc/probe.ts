@@ -34,6 +34,8 @@ const TIMEOUT_MS = 2_000
 const DEFAULT_PORT = 7947
 /** A node authenticates a call before it looks up the method, so the method need not exist. */
 const PATH = '/flockmq.Probe/Handshake'
+/** Fills more than one Ethernet frame, so that the probe finds a path that drops large packets. HPACK cannot shrink it. */
+const PADDING = { padding: '~'.repeat(2_000) }
 const CALLER = 'probe' as NodeId
 const ID = /^[\w-]{1,64}$/
 
@@ -104,7 +106,7 @@ async function authenticate(
   { cluster, secrets, member }: ProbeOptions,
   mayProve: boolean,
 ): Promise<[ProbeResult['outcome'], NodeId | null, string]> {
-  const greeting = await call(session, {})
+  const greeting = await call(session, PADDING)
   const challenge = String(greeting[NODE_AUTH.challenge] ?? '')
   const named = String(greeting[NODE_AUTH.node] ?? '')
   const node = ID.test(named) ? (named as NodeId) : null

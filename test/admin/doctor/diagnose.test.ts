@@ -114,7 +114,7 @@ describe('the network', () => {
     report(nodes[0]!, 'network', 'Fix e:7946')
     report(nodes[0]!, 'disk', 'Disk almost full')
     expect(formatReport(diagnose(nodes, [warning('settings', 'They differ')], NOW_MS)).split('\n')).toEqual([
-      'error    network: a, b, c, d cannot reach e. Fix e:7946',
+      'error    network: a, b, c, d cannot reach e. Fix e:7946. If it is not running, start it or decommission it',
       '         - a, b, c, d: Range r1 has no quorum',
       'error    disk: a: Disk almost full',
       'warning  settings: They differ',
@@ -140,6 +140,7 @@ describe('the network', () => {
   ])('a silent seed of a node with isMember=%s: %s', (isMember, severity) => {
     const [node] = cluster()
     Object.assign(node!.facts!, { isMember, ports: checksOf('seed', () => true) })
+    if (!isMember) for (const part of ['dist', 'cluster']) report(node!, part, 'Waiting')
     expect(linesOf([node!])).toEqual([`${severity} a cannot reach seed. Fix seed:7946`])
   })
 })
