@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
 import { seeds } from '../sim/seeds.ts'
 import type { Machine } from './node.ts'
-import { connected } from './scripted-client.ts'
 import { led, SERVICES, setRule, spreadCluster, until, votersOf } from './spread-cluster.ts'
 import { Traffic } from './traffic.ts'
 import type { BrokerWorld } from './world.ts'
@@ -39,24 +38,18 @@ test.each(seeds(3, 1))(
 )
 
 test.each(seeds(2, 1))(
-  'a joining node takes its share of busy services, which return when quiet, and clients see no pause, seed %i',
+  'a joining node takes its share of pre-split services, which return without their keys, and clients see no pause, seed %i',
   async (seed) => {
     const it = await spreadCluster(seed, 1)
     const [from, to, , late] = it.machines as Four
     const traffic = await Traffic.start(it, from, to)
-    for (const service of SERVICES) {
-      await setRule(it, `services.${service}.rangesMax`, '3')
-      await setRule(it, `services.${service}.splitLoad`, '1')
-    }
-    // The traffic does not write routes.
-    await connected(it, from, { id: 'routes', filters: Array.from({ length: 100 }, (_, i) => `routes/${i}`) })
     it.start(late)
     // In total there are 27 voters and 10 leaders, including the leader of the meta range.
     await until(it, () => votes(it, late).length >= 6 && leads(late).length >= 2 && isAtRest(it))
     expect(late.node!.ready).toBe(true)
     expect(new Set(votes(it, late).map(({ service }) => service))).toEqual(new Set(SERVICES))
     expect(led(it).map((range) => votersOf(range).length)).toEqual(Array(9).fill(3))
-    for (const service of SERVICES) await setRule(it, `services.${service}.splitLoad`, '20000')
+    for (const service of SERVICES) await setRule(it, `services.${service}.preSplit`, '')
     await until(it, () => votes(it, late).length === 0 && isAtRest(it))
     await expectNoPause(traffic)
     expect(led(it).map(votersOf)).toEqual(Array(9).fill(['n1', 'n2', 'n3']))
@@ -67,7 +60,7 @@ test.each(seeds(2, 1))('a node is replaced after a long outage, and no sooner, s
   const it = await spreadCluster(seed, 1)
   const [first, second, lost, late] = it.machines as Four
   it.start(late)
-  await until(it, () => late.node!.ready && isAtRest(it))
+  await until(it, () => votes(it, late).length >= 6 && isAtRest(it))
   await setRule(it, 'replaceDeadAfterMs', String(DEAD_MS))
   const held = votes(it, lost).length
   it.crash(lost)

@@ -41,7 +41,9 @@ export function spreadCauses(view: SpreadView, services: readonly string[]): Map
     if (service === 'cluster') continue
     // Every node that serves clients holds all routes, wherever their voters are.
     const size = service === 'dist' ? 0 : sizeRatio(view, ranges, view.homeOf(service))
-    const requests = requestRatio(view, ranges)
+    // Split keys announce a load, so the ranges are spread before it arrives.
+    const isPreSplit = view.service(ranges[0]!).preSplit.length > 0
+    const requests = isPreSplit ? Number.POSITIVE_INFINITY : requestRatio(view, ranges)
     const ratio = Math.max(size, requests)
     if (ratio >= RETURN_FRACTION) causes.set(service, { cause: size > requests ? 'size' : 'load', byCount: ratio > 1 })
     else if (warm.length > 1 && loaded.includes(service)) causes.set(service, { cause: 'load', byCount: false })

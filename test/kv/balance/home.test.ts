@@ -118,7 +118,8 @@ test.each([
         return promoted(world.settle())
       }
       expect(movesAt(0.9)).toEqual([])
-      expect(new Set(movesAt(1.1))).toEqual(new Set(['n4', 'n5', 'n6']))
+      movesAt(1.1)
+      expect(inbox.flatMap(votersOf).sort().join()).toBe('n1,n1,n2,n2,n3,n3,n4,n4,n5,n5,n6,n6')
       expect(world.tolerance).toMatchObject({ tolerates: zones === '' ? 'not-every-split' : 'zone-splits', cause })
       expect(world.copysets('cluster', 'dist', 'retain', 'stream')).toEqual(['n1,n2,n3'])
       for (const ratio of [0.6, 1.1, 0.6]) expect(movesAt(ratio)).toEqual([])
@@ -127,6 +128,15 @@ test.each([
     }
   },
 )
+
+test('a pre-split service is spread before any load, and returns when its keys are removed', () => {
+  const world = new QuietWorld(6).set(['services.inbox.preSplit', '40,80,c0'])
+  expect(new Set(promoted(world.settle()))).toEqual(new Set(['n4', 'n5', 'n6']))
+  expect(world.tolerance.cause).toBe('load')
+  expect(world.copysets('cluster', 'dist', 'retain', 'delayed', 'stream')).toEqual(['n1,n2,n3'])
+  world.set().settle()
+  world.expectTogether(3)
+})
 
 test('a pause in the load moves nothing, and the last busy range returns', () => {
   const world = new QuietWorld(6)
@@ -174,7 +184,7 @@ function promoted(plan: readonly Proposal[]): string[] {
   return changes.filter(({ to }) => to === 'voter').map(({ store }) => store)
 }
 
-/** A cluster that n1 has founded, with every service and pre-split ranges. */
+/** A cluster that n1 has founded, with every service and several ranges of two of them. */
 class QuietWorld {
   readonly cluster = new Cluster()
   rules!: Rules
@@ -186,7 +196,9 @@ class QuietWorld {
   constructor(nodes: number, zones = '') {
     this.#zones = zones
     for (const service of SERVICES) this.cluster.addRange(service, service, ['n1'])
-    this.set().addNodes(nodes).settle()
+    this.set(['services.inbox.preSplit', '40,80,c0'], ['services.stream.preSplit', '80']).addNodes(1).settle()
+    this.set()
+    this.addNodes(nodes - 1).settle()
   }
 
   get ranges(): ModelRange[] {
@@ -198,11 +210,7 @@ class QuietWorld {
   }
 
   set(...texts: RuleText[]): this {
-    const splits: RuleText[] = [
-      ['services.inbox.preSplit', '40,80,c0'],
-      ['services.stream.preSplit', '80'],
-    ]
-    this.rules = rulesFromTexts({ dist: 3, inbox: 3, retain: 3 }, [...splits, ...texts])
+    this.rules = rulesFromTexts({ dist: 3, inbox: 3, retain: 3 }, [['enabled.merge', 'false'], ...texts])
     return this
   }
 

@@ -34,10 +34,10 @@ test('each side of a split starts with half of the load, whichever is reported f
 test('a peak is remembered for the window, and the age restarts with new boundaries', () => {
   const meter = new LoadMeter()
   const observe = (writeLoad: number, second: number, descriptor = WHOLE) =>
-    meter.observe({ descriptor, writeLoad, queryLoad: 0 }, second * 1_000, 60_000)
+    meter.observe({ descriptor, writeLoad, queryLoad: 2 * writeLoad }, second * 1_000, 60_000)
   observe(0, 0)
   observe(900, 10)
-  expect(observe(1, 70)).toEqual({ peakWriteLoad: 900, resizedForMs: 70_000 })
-  expect(observe(0, 75)).toEqual({ peakWriteLoad: 1, resizedForMs: 75_000 })
+  expect(observe(1, 70)).toEqual({ peakWriteLoad: 900, peakQueryLoad: 1_800, resizedForMs: 70_000 })
+  expect(observe(0, 75)).toEqual({ peakWriteLoad: 1, peakQueryLoad: 2, resizedForMs: 75_000 })
   expect(observe(0, 80, descriptorOf('r1', 2)).resizedForMs).toBe(0)
 })
