@@ -78,7 +78,7 @@ cluster:
   # wildcard, the local address that the other nodes reach.
   #advertise:
   # Nodes to join through, each as host:port. A DNS name expands to all its addresses. Without seeds, the node
-  # bootstraps a new cluster.
+  # bootstraps a new cluster, unless one contacts it first.
   seeds: [ node-1:7946, node-2:7946, node-3:7946 ]
   # Number of nodes that bootstrap a new cluster together, once they all see each other. Set the same value on
   # each. (an integer from 1 to 256) If unset: a node with seeds waits until one of the seeds belongs to a

@@ -1,10 +1,16 @@
 import { errorMessage, isTemporary } from './errors.ts'
 import type { NodeId } from './ids.ts'
 
+/** A maximum, or the policy that applies when it is reached. */
+export type Limit = number | string
+
+/** The policies with which a full queue drops no acknowledged message. */
+const LOSSLESS_POLICIES: readonly Limit[] = ['backpressure', 'refuse']
+
 /** What the other nodes report about their configuration files. */
 export interface PeerConfigurations {
   /** Whether a node is known to need no more than `limit` for a configuration key. One that is down is not. */
-  allows(node: NodeId, key: string, limit: number): boolean
+  allows(node: NodeId, key: string, limit: Limit): boolean
   /** Calls `listener` whenever a node's state or configuration may have changed. */
   watch(listener: () => void): void
 }
@@ -20,7 +26,7 @@ interface Refusal {
 export class StoreOutcomes<Definition extends object> {
   readonly #records: () => ReadonlyMap<string, unknown>
   readonly #outcomes = new WeakMap<Definition, 'stored' | Refusal>()
-  /** For each limit of a stored definition that is still higher than configured, whether it may be lowered now. */
+  /** For each limit of a stored definition that is still safer than configured, whether it may change now. */
   readonly #postponed = new WeakMap<Definition, (() => boolean)[]>()
 
   /** @param records returns this node's copy of the stored records, by key */
@@ -48,11 +54,20 @@ export class StoreOutcomes<Definition extends object> {
   }
 
   /**
-   * Returns the value to store for a limit whose decrease deletes messages. The stored one stays until the other nodes
-   * with this definition agree, and the definition is then due again.
+   * Returns the value to store for a limit that protects messages. If the stored one keeps more, it stays until the
+   * other nodes with this definition agree, and the definition is then due again.
    */
-  limitOf(definition: Definition, configured: number, stored: number, isAgreed: () => boolean): number {
-    if (configured >= stored || isAgreed()) return configured
+  limitOf<Value extends Limit>(
+    definition: Definition,
+    configured: Value,
+    stored: Value,
+    isAgreed: () => boolean,
+  ): Value {
+    const isWeaker =
+      typeof stored === 'number'
+        ? Number(configured) < stored
+        : configured !== stored && LOSSLESS_POLICIES.includes(stored)
+    if (!isWeaker || isAgreed()) return configured
     this.#postponed.set(definition, [...(this.#postponed.get(definition) ?? []), isAgreed])
     return stored
   }

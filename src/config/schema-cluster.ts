@@ -33,7 +33,7 @@ export const CLUSTER_OPTIONS = {
     type: 'list',
     default: [],
     sentence:
-      'Nodes to join through, each as host:port. A DNS name expands to all its addresses. Without seeds, the node bootstraps a new cluster.',
+      'Nodes to join through, each as host:port. A DNS name expands to all its addresses. Without seeds, the node bootstraps a new cluster, unless one contacts it first.',
   },
   expect: {
     type: 'integer',

@@ -23,6 +23,7 @@ export function groupFileRules(changes: GroupChanges, meta: MetaSettings): FileR
       if (stored === null) await checkNotRetired(meta, group)
       const options = { ...group.options }
       for (const limit of LIMITS) options[limit] &&= agreed(limit, options[limit])
+      options.dropPolicy &&= agreed('dropPolicy', options.dropPolicy)
       const record = await changes.recordOf(group, options, stored)
       return record.wasConfigured ? record : { ...record, wasConfigured: true }
     },

@@ -1,12 +1,14 @@
 import { expect, test } from 'vitest'
-import { describeSplits } from '../../src/admin/monitor/tolerance.ts'
+import { describeSplits, twoFailuresCommand } from '../../src/admin/monitor/tolerance.ts'
 import { formatDetails } from '../../src/cli/commands/stop-status.ts'
-import type { SplitTolerance } from '../../src/kv/balance/index.ts'
+import type { RuleText, SplitTolerance } from '../../src/kv/balance/index.ts'
+import { rulesFromTexts } from '../../src/kv/controller/rules.ts'
 
 const TOGETHER: SplitTolerance = { tolerates: 'any-split', cause: null, apart: [] }
 const ZONED: SplitTolerance = { tolerates: 'zone-splits', cause: 'load', apart: ['inbox-2'] }
 const APART: SplitTolerance = { tolerates: 'not-every-split', cause: 'size', apart: ['inbox-2'] }
-const votersIn = (zones: string) => [...zones].map((zone, at) => ({ name: `n${at + 1}`, zone }))
+const votersIn = (zones: string, hasMqttRole = true) =>
+  [...zones].map((zone, at) => ({ name: `n${at + 1}`, zone, hasMqttRole }))
 
 test.each([
   [TOGETHER, 'a', 'n1', 'the side with n1 serves'],
@@ -34,4 +36,20 @@ test('status shows the deciding nodes and the command for two failures', () => {
     '  network    In any split in two, the side with 2 of n1, n2, n3 serves all clients',
     '',
   ])
+})
+
+test.each([TOGETHER, ZONED])('$tolerates names the mqtt role only if the voters lack it', (tolerance) => {
+  expect(describeSplits(tolerance, votersIn('abc', false)).message).toContain('if it has a node with the mqtt role')
+  expect(describeSplits(tolerance, votersIn('abc')).message).not.toContain('mqtt')
+})
+
+test.each([
+  [{}, 'flockmq balancers set voters 5'],
+  [{ voters: '5' }, undefined],
+  [{ voters: '5', 'services.inbox.voters': '3' }, 'flockmq balancers set services.inbox.voters 5'],
+  [{ 'services.dist.voters': '3' }, 'flockmq balancers set services.dist.voters 5 && flockmq balancers set voters 5'],
+])('with the rules %j, two failures need: %s', (texts, command) => {
+  const set = Object.entries(texts) as RuleText[]
+  const rules = rulesFromTexts({ dist: 3, inbox: 3, retain: 3 }, set)
+  expect(twoFailuresCommand(['cluster', 'dist', 'inbox', 'retain'], rules, set)).toBe(command)
 })

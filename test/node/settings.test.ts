@@ -71,6 +71,11 @@ describe('comparison', () => {
 })
 
 describe('the report', () => {
+  test("has a connector's default policy", () => {
+    const { values } = report('connectors.c.type=http connectors.c.url=http://127.0.0.1 connectors.c.out.0.filter=a')
+    expect(values['connectors.c.backlog.whenFull']).toBe('backpressure')
+  })
+
   test('does not depend on any secret', () => {
     const withSecret = (secret: string) => {
       const { config } = load(

@@ -125,3 +125,18 @@ test('the limits of a stream and a declared group are lowered once all files agr
   expect(await daysAfter(1, it.machines.slice(0, 2))).toEqual([1, 1])
   expect(await daysAfter(9, it.machines.slice(2))).toEqual([9, 9])
 })
+
+test('a group keeps `refuse` and its limit until every file sets weaker ones', async () => {
+  const it = await settledCluster(5, 3)
+  const after = async (machines: Machine[], ...options: string[]) => {
+    for (const machine of machines) reload(machine, ...['filter=a', ...options].map((text) => `groups.g.${text}`))
+    await it.world.run(QUIET_MS)
+    const group = await it.world.resolve(machines[0]!.node!.services.parts.groups.get('default' as TenantId, 'g'))
+    return [group.dropPolicy, group.messagesMax]
+  }
+  const weaker = ['dropPolicy=oldest', 'messagesMax=10']
+  expect(await after(it.machines, 'dropPolicy=refuse')).toEqual(['refuse', 1_000_000])
+  expect(await after(it.machines.slice(2), ...weaker)).toEqual(['refuse', 1_000_000])
+  expect(await after(it.machines.slice(0, 2), ...weaker)).toEqual(['oldest', 10])
+  expect(await after(it.machines.slice(2), 'dropPolicy=refuse')).toEqual(['refuse', 10])
+})

@@ -1,13 +1,17 @@
 /** Describes for an operator which failures and network splits a cluster survives. */
+import { roleOf } from '../../base/key-spaces.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import {
   type ClusterState,
   type Rules,
+  type RuleText,
   type SplitTolerance,
   serviceRules,
   splitTolerance,
 } from '../../kv/balance/index.ts'
 import type { FailureTolerance } from '../../kv/controller/availability.ts'
+import { textsOf } from '../../kv/controller/rules.ts'
+import type { MetaObserver } from '../../kv/meta/index.ts'
 import type { NetworkSplits } from '../../rpc/generated/node.ts'
 import type { NodeNames } from '../node-names.ts'
 
@@ -21,6 +25,7 @@ export interface ClusterTolerance extends FailureTolerance {
 export interface ToleranceSources {
   readiness: { tolerance(): FailureTolerance }
   balanceController: { clusterState(self: null): ClusterState }
+  meta: Pick<MetaObserver, 'state'>
   rules(): Rules
 }
 
@@ -44,24 +49,28 @@ export function clusterTolerance(sources: ToleranceSources, names: Pick<NodeName
   const isAlone = new Set(state.stores.map(({ id }) => names.of(id))).size < 2
   if (isAlone || state.ranges.length === 0 || (state.gaps ?? []).length > 0) return tolerance
   tolerance.networkSplits = describeSplits(splitTolerance(state, rules), votersOf(state, names))
-  if (couldTolerateTwo(state, rules))
-    tolerance.twoFailuresCommand = `flockmq balancers set voters ${TWO_FAILURES_VOTERS}`
+  const services = state.ranges.map(({ descriptor }) => descriptor.service)
+  if (rules.homeAware && hasNodesForTwoFailures(state))
+    tolerance.twoFailuresCommand = twoFailuresCommand(services, rules, textsOf(sources.meta.state))
   return tolerance
 }
 
 interface Voter {
   name: string
   zone: string
+  hasMqttRole: boolean
 }
 
 /** @param voters the voters of any one range, which stands for all if they survive the same splits */
 export function describeSplits({ tolerates, cause, apart }: SplitTolerance, voters: readonly Voter[]): NetworkSplits {
   const described = (decidedBy: string[], message: string) => ({ tolerates, cause, apart, decidedBy, message })
   const quorum = Math.floor(voters.length / 2) + 1
+  const mayLackMqtt = voters.filter(({ hasMqttRole }) => !hasMqttRole).length >= quorum
+  const serves = `serves all clients${mayLackMqtt ? ', if it has a node with the mqtt role' : ''}`
   if (cause === null) {
     const names = voters.map(({ name }) => name).sort()
     const side = names.length === 1 ? names[0] : `${quorum} of ${names.join(', ')}`
-    return described(names, `In any split in two, the side with ${side} serves all clients`)
+    return described(names, `In any split in two, the side with ${side} ${serves}`)
   }
   const why = `ranges are on different nodes${apart.length > 0 ? ` (${apart.join(', ')})` : ''}, because ${CAUSES[cause]}`
   if (tolerates !== 'zone-splits')
@@ -71,7 +80,7 @@ export function describeSplits({ tolerates, cause, apart }: SplitTolerance, vote
   const main = zones.find((zone) => votesOf(zone) >= quorum)
   const votes = zones.map((zone) => `${votesOf(zone)} in ${zone}`).join(', ')
   const side = main === undefined ? `${quorum} of the voters (${votes})` : `zone ${main}`
-  const message = `In a split between zones, the side with ${side} serves all clients. Other splits can affect both sides: ${why}`
+  const message = `In a split between zones, the side with ${side} ${serves}. Other splits can affect both sides: ${why}`
   return described(main === undefined ? zones : [main], message)
 }
 
@@ -79,15 +88,28 @@ function votersOf({ stores, ranges }: ClusterState, names: Pick<NodeNames, 'of'>
   const { descriptor } = ranges.find((range) => range.descriptor.service === 'dist') ?? ranges[0]!
   return descriptor.replicas
     .filter(({ role }) => role === 'voter')
-    .map(({ store }) => ({ name: names.of(store), zone: stores.find(({ id }) => id === store)?.zone ?? '' }))
+    .map(({ store }) => {
+      const host = stores.find(({ id }) => id === store)
+      return { name: names.of(store), zone: host?.zone ?? '', hasMqttRole: host?.roles.includes('mqtt') ?? true }
+    })
 }
 
-function couldTolerateTwo({ stores, ranges }: ClusterState, rules: Rules): boolean {
+function hasNodesForTwoFailures({ stores }: ClusterState): boolean {
   const hostsOf = (role: string) =>
     stores.filter(({ roles, decommissioning }) => roles.includes(role) && !decommissioning)
-  return (
-    rules.homeAware &&
-    STATEFUL_ROLES.every((role) => hostsOf(role).length >= TWO_FAILURES_VOTERS) &&
-    ranges.some(({ descriptor }) => serviceRules(rules, descriptor.service).voters < TWO_FAILURES_VOTERS)
-  )
+  return STATEFUL_ROLES.every((role) => hostsOf(role).length >= TWO_FAILURES_VOTERS)
+}
+
+/** @param set the rules that operators have set. Those of a service take precedence over `voters`. */
+export function twoFailuresCommand(
+  services: readonly string[],
+  rules: Rules,
+  set: readonly RuleText[],
+): string | undefined {
+  const texts = new Map(set)
+  const ruleOf = (service: string): string =>
+    [`services.${service}.voters`, `services.${roleOf(service)}.voters`].find((name) => texts.has(name)) ?? 'voters'
+  const names = services.filter((service) => serviceRules(rules, service).voters < TWO_FAILURES_VOTERS).map(ruleOf)
+  const commands = [...new Set(names)].sort().map((name) => `flockmq balancers set ${name} ${TWO_FAILURES_VOTERS}`)
+  return commands.join(' && ') || undefined
 }

@@ -3,7 +3,7 @@ import { errorMessage } from '../../base/errors.ts'
 import type { Gate } from '../../base/feature-gates.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { type PeerConfigurations, StoreOutcomes } from '../../base/store-outcomes.ts'
+import { type Limit, type PeerConfigurations, StoreOutcomes } from '../../base/store-outcomes.ts'
 import type { ConnectorDefinition } from '../contract.ts'
 import { kindOf } from '../kinds.ts'
 import { localFilter } from '../options.ts'
@@ -27,7 +27,7 @@ interface Declaration {
 /**
  * Copies the connectors in this node's configuration file to the cluster's storage. It never deletes a connector. Each
  * is written once per node start, and once per reload that changes it, so nodes with different files do not keep
- * overwriting each other. The node that wrote last wins, except with a lower backlog limit.
+ * overwriting each other. The node that wrote last wins, except with a backlog that keeps less.
  */
 export class ConfiguredConnectors {
   readonly #catalog: ConnectorCatalog
@@ -137,16 +137,18 @@ export class ConfiguredConnectors {
     return undefined
   }
 
-  /** Returns the definition to store. It lowers no backlog limit that the file of another node still needs. */
+  /** Returns the definition to store. It weakens no backlog limit or policy that the file of another node still needs. */
   #agreed(declaration: Declaration, stored: ConnectorRecord): ConnectorDefinition {
     const { name, definition } = declaration
     const backlog = { ...definition.backlog }
-    for (const option of LIMITS) {
-      const [setting, configured] = [`connectors.${name}.backlog.${option}`, backlog[option]]
+    const agreed = <Value extends Limit>(option: keyof typeof backlog, configured: Value): Value => {
+      const setting = `connectors.${name}.backlog.${option}`
       const isAgreed = (): boolean =>
         this.#catalog.declarers(stored).every((node) => this.#peers?.allows(node, setting, configured) ?? true)
-      backlog[option] = this.#outcomes.limitOf(declaration, configured, stored.definition.backlog[option], isAgreed)
+      return this.#outcomes.limitOf(declaration, configured, stored.definition.backlog[option] as Value, isAgreed)
     }
+    for (const option of LIMITS) backlog[option] = agreed(option, backlog[option])
+    backlog.whenFull = agreed('whenFull', backlog.whenFull)
     return { ...definition, backlog }
   }
 

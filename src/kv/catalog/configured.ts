@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { errorMessage } from '../../base/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
-import { type PeerConfigurations, StoreOutcomes } from '../../base/store-outcomes.ts'
+import { type Limit, type PeerConfigurations, StoreOutcomes } from '../../base/store-outcomes.ts'
 import type { CatalogChanges } from './changes.ts'
 import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, keyOf, type Named, titleOf } from './kind.ts'
@@ -11,12 +11,12 @@ import { type CatalogEntry, keyOf, type Named, titleOf } from './kind.ts'
 export interface FileRules<Entry, Definition> {
   /**
    * Returns the record to store, or `stored` itself if it matches. Throws if the definition is refused.
-   * @param agreed returns the value to store for one of the {@link retentions}
+   * @param agreed returns the value to store for one of the {@link retentions}, or for a drop policy
    */
   recordOf(
     definition: Definition,
     stored: Entry | null,
-    agreed: (option: keyof Entry & string, configured: number) => number,
+    agreed: <Value extends Limit>(option: keyof Entry & string, configured: Value) => Value,
   ): Entry | Promise<Entry>
   /** Throws if the definition can never replace the record. */
   checkCompatible(definition: Definition, stored: Entry): void
@@ -127,7 +127,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry & { version: numbe
         if (stored === null || peers === undefined) return configured
         const setting = `${copy.kind.section}.${definition.name}.${option}`
         const isAgreed = (): boolean => copy.declarers(stored).every((node) => peers.allows(node, setting, configured))
-        return this.#outcomes.limitOf(definition, configured, stored[option] as number, isAgreed)
+        return this.#outcomes.limitOf(definition, configured, stored[option] as typeof configured, isAgreed)
       })
       replaced = next.version === stored?.version ? null : stored
       return next.declaredBy.includes(self) ? next : { ...next, declaredBy: [...copy.declarers(next), self] }

@@ -3,7 +3,7 @@ import type { Clock } from '../../base/clock.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import type { PeerConfigurations } from '../../base/store-outcomes.ts'
+import type { Limit, PeerConfigurations } from '../../base/store-outcomes.ts'
 import { identityOf, parentOf } from '../../cluster/member-metadata.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import { isStateful } from '../../cluster/roles.ts'
@@ -102,12 +102,14 @@ export class ClusterSettings implements MetricSource, PeerConfigurations {
     })
   }
 
-  allows(node: NodeId, key: string, limit: number): boolean {
+  allows(node: NodeId, key: string, limit: Limit): boolean {
     if (node === this.#options.underlay.self.id || this.#isRemoved(node)) return true
     const reporter = this.#nodes.get(node)
     if (!reporter?.isCurrent) return false
     const value = reporter.report.values[key]
-    return typeof value !== 'number' || value <= limit
+    if (typeof value === 'number' && typeof limit === 'number') return value <= limit
+    // A file without the definition reports no value. One that omits the limit reports 'not set', and needs the stored one.
+    return value === undefined || value === limit
   }
 
   /** Keeps `settings` supplied with the tenant settings of the other nodes that serve clients. */

@@ -206,18 +206,21 @@ describe('connectors from the configuration', () => {
     expect(cluster.warnings).toEqual(['Cannot apply a connector definition from the configuration file'])
   })
 
-  test('a lower backlog limit waits for the other files, while the rest of the definition applies', async () => {
+  test('a lower backlog limit or dropOldest waits for the other files, while the rest of the definition applies', async () => {
     cluster.filesAgree = false
     const control = cluster.start('n1', { hook: HOOK })
     await cluster.run()
-    cluster.start('n2', { hook: { ...OTHER, backlog: { messagesMax: 5 } } })
+    cluster.start('n2', { hook: { ...OTHER, backlog: { messagesMax: 5, whenFull: 'dropOldest' } } })
     await cluster.run(10_000)
     const stored = async () => (await control.get(TENANT, 'hook')).definition
-    expect(await stored()).toMatchObject({ url: OTHER.url, backlog: { messagesMax: 1_000_000 } })
+    expect(await stored()).toMatchObject({
+      url: OTHER.url,
+      backlog: { messagesMax: 1_000_000, whenFull: 'backpressure' },
+    })
     cluster.filesAgree = true
     for (const listener of cluster.onFilesChanged) listener()
     await cluster.run()
-    expect(await stored()).toMatchObject({ backlog: { messagesMax: 5 } })
+    expect(await stored()).toMatchObject({ backlog: { messagesMax: 5, whenFull: 'dropOldest' } })
   })
 
   test('removal from every file keeps the backlog, and hands the connector to the API', async () => {
