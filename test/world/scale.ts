@@ -4,6 +4,7 @@
  */
 import { table } from '../../bench/report.ts'
 import { RULES } from '../../src/kv/balance/rules.ts'
+import { SAMPLING } from '../../src/kv/store/replica/load-stats.ts'
 import { slowedBy } from './budget.ts'
 import { Fleet } from './fleet.ts'
 import { LivenessWatch } from './liveness.ts'
@@ -74,10 +75,14 @@ export async function simulateScale(options: ScaleOptions, log: Log = () => {}):
   // make the balancers split without CPU pressure.
   const { spreadLoad } = RULES
   RULES.spreadLoad = spreadLoad / options.slowdown
+  // Without this, a split key would be the median of a few dozen samples, and the halves would be uneven.
+  const { commandsPerKey } = SAMPLING
+  SAMPLING.commandsPerKey = Math.ceil(commandsPerKey / options.slowdown)
   try {
     return await measure(options, log)
   } finally {
     RULES.spreadLoad = spreadLoad
+    SAMPLING.commandsPerKey = commandsPerKey
   }
 }
 

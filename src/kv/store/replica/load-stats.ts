@@ -4,11 +4,11 @@ import { cutAt } from '../../range/boundary.ts'
 
 /**
  * A busy range is split at the median of a sample of the keys that recent commands used. This is the size of that
- * sample. One command in `COMMANDS_PER_KEY` is sampled, so it covers the last 8,192 commands. With this size, each half
+ * sample. One command in `commandsPerKey` is sampled, so it covers the last 8,192 commands. With this size, each half
  * gets 50 % of the load, with a standard error of 3 percentage points.
  */
 const KEYS_KEPT = 256
-const COMMANDS_PER_KEY = 32
+export const SAMPLING = { commandsPerKey: 32 }
 /** Minimum number of sampled command keys needed to suggest a key at which to split a busy range. */
 const KEYS_MIN = 16
 /** A split must leave at least this fraction of the load on each side. */
@@ -23,7 +23,7 @@ export class LoadStats {
   refused = 0
   readonly #keys: Uint8Array[] = []
   #at = 0
-  #until = COMMANDS_PER_KEY
+  #until = SAMPLING.commandsPerKey
   /**
    * The cached key at which to split the range. It is computed from a sample of the keys of commands, and is valid
    * until that sample changes.
@@ -36,7 +36,7 @@ export class LoadStats {
    */
   noteCommands(count: number, keys: readonly Uint8Array[]): void {
     this.commands += count
-    for (this.#until -= keys.length; this.#until <= 0; this.#until += COMMANDS_PER_KEY) {
+    for (this.#until -= keys.length; this.#until <= 0; this.#until += SAMPLING.commandsPerKey) {
       // Copy the key: it may be a view that keeps a whole network frame alive.
       this.#keys[this.#at] = new Uint8Array(cutAt(keys[keys.length - 1 + this.#until]!))
       this.#at = (this.#at + 1) % KEYS_KEPT
