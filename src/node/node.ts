@@ -264,7 +264,6 @@ async function serve(
     connections: connectionsOf(parts),
     tags: config.node.tags,
     cluster: cluster.summary(),
-    encryption: cluster.encryption(),
     listeners,
     health: health(),
     tolerance: clusterTolerance(ranges, cluster.names),
@@ -272,6 +271,7 @@ async function serve(
     damage: repair.status(),
     backup: backups.status(),
     slowNodes: ranges.slowNodes.list(),
+    encryption: cluster.encryption(),
     settings: ranges.clusterSettings.comparison(),
   })
   cluster.control.serving = true
