@@ -166,9 +166,9 @@ describe('start, status, stop', () => {
     const node = await startNode(data, '-c', file, ...local.flatMap((setting) => ['--set', setting]))
     const [, port] = await node.waitFor(/^listening {2}api \S+ https:\S+:(\d+)$/m)
     const ready = (cause: string) => ({ code: 0, stdout: expect.stringMatching(new RegExp(`^ready, .*\\n.*${cause}`)) })
-    expect(await runCli(['status', '--data', data])).toMatchObject(ready('self-signed certificate'))
+    expect(await runCli(['status', '--data', data])).toMatchObject(ready('unable to verify the first certificate'))
     const elsewhere = { cwd: join(data, 'store'), env: { FLOCKMQ_API_PORT: port! } }
-    expect(await runCli(['status'], elsewhere)).toMatchObject(ready('self-signed certificate'))
+    expect(await runCli(['status'], elsewhere)).toMatchObject(ready('unable to verify the first certificate'))
     rmSync(join(folder, 'api-token'))
     expect(await runCli(['status', '-c', file])).toMatchObject(ready('an API token is required'))
   })

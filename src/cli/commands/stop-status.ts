@@ -65,7 +65,7 @@ async function fetchStatus(target: FoundTarget): Promise<Status> {
     const isLocal = pid !== null || target.defaultMqttUrl !== undefined
     const { ready, degraded = false, reasons } = await getReadiness(target, isLocal)
     const details = await fetchDetails(target)
-    const queueProblems = ready && details.detailsError === undefined ? await fetchProblems(target) : undefined
+    const queueProblems = ready && details.details.hostId !== undefined ? await fetchProblems(target) : undefined
     return { pid, api, ready, degraded, reasons, ...details, queueProblems }
   } catch (error) {
     return unreachable(`${api} is unreachable: ${errorMessage(error)}`)
