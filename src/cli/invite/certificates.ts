@@ -100,7 +100,7 @@ function findCaKey(issuer: PemCertificate | undefined, caFiles: string[], named:
 function cannotIssue(section: string, file: string, leaf: PemCertificate): Error {
   const lines = isSelfSigned(leaf)
     ? [
-        `${section}: "${file}" is self-signed, so whoever trusts it accepts no other certificate.`,
+        `${section}: "${file}" is self-signed, so clients that trust it accept no other certificate.`,
         'Pass --copy-key to use it on both nodes, or replace it: see docs/certificates.md#replacing-a-self-signed-certificate-or-a-ca',
       ]
     : [
