@@ -1,12 +1,12 @@
-import { delayedService } from '../delayed/service/index.ts'
-import { distService } from '../dist/service/index.ts'
-import { groupsService } from '../groups/service/index.ts'
-import { inboxService } from '../inbox/service/index.ts'
-import { presenceService } from '../presence/service/index.ts'
-import { retainService } from '../retain/service/index.ts'
-import { rulesService } from '../rules/service/index.ts'
-import { streamService } from '../stream/service/index.ts'
+import { delayedService } from './delayed/index.ts'
 import type { ServiceDescriptor } from './descriptor.ts'
+import { distService } from './dist/index.ts'
+import { groupsService } from './groups/index.ts'
+import { inboxService } from './inbox/index.ts'
+import { presenceService } from './presence/index.ts'
+import { retainService } from './retain/index.ts'
+import { rulesService } from './rules/index.ts'
+import { streamService } from './stream/index.ts'
 
 /** To register a service, add its descriptor here. Services open, start and stop in this order. */
 const REGISTERED = [

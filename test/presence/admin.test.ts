@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../src/base/ids.ts'
 import { encodePresence, presenceTopic } from '../../src/base/presence.ts'
-import { PresenceAdmin, type PresenceParts } from '../../src/presence/service/admin.ts'
 import { type RetainPageRequest, topicKey } from '../../src/retain/index.ts'
+import { PresenceAdmin, type PresenceParts } from '../../src/services/presence/admin.ts'
 import { MESSAGE } from '../admin/backup/sample.ts'
 
 const tenant = 'acme' as TenantId

@@ -2,7 +2,7 @@ import { type BackupCursor, decodeCursor, encodeCursor } from '../../../src/admi
 import { encodeBlock, encodePreamble } from '../../../src/admin/backup/format/blocks.ts'
 import { type BackupRecord, decodeRecords, encodeRecords } from '../../../src/admin/backup/format/index.ts'
 import { type BackupPage, decodePage, encodePage } from '../../../src/admin/backup/pages.ts'
-import { decodeProgress, encodeProgress, type StreamProgress } from '../../../src/stream/service/backup-export.ts'
+import { decodeProgress, encodeProgress, type StreamProgress } from '../../../src/services/stream/backup-export.ts'
 import { frozen } from '../../formats.ts'
 import { DELAYED, FORMAT, STREAM, STREAM_MESSAGE, STREAM_SUBSCRIPTION } from './sample.ts'
 

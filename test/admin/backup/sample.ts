@@ -11,9 +11,9 @@ import {
 } from '../../../src/admin/backup/format/index.ts'
 import type { TenantId } from '../../../src/base/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/base/message.ts'
-import type { DelayedRecord } from '../../../src/delayed/service/backup.ts'
 import { backupFormat } from '../../../src/services/backup.ts'
-import type { StreamDefinitionRecord, StreamMessageRecord } from '../../../src/stream/service/backup-records.ts'
+import type { DelayedRecord } from '../../../src/services/delayed/backup.ts'
+import type { StreamDefinitionRecord, StreamMessageRecord } from '../../../src/services/stream/backup-records.ts'
 
 export const FORMAT = backupFormat()
 

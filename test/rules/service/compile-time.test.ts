@@ -1,8 +1,8 @@
 import { setImmediate as settle } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../../src/base/ids.ts'
-import { type AdminParts, RuleAdmin } from '../../../src/rules/service/admin.ts'
-import { CompileTime } from '../../../src/rules/service/compile-time.ts'
+import { type AdminParts, RuleAdmin } from '../../../src/services/rules/admin.ts'
+import { CompileTime } from '../../../src/services/rules/compile-time.ts'
 import { rulesOf } from '../core.ts'
 
 test("a tenant's requests compile for a tenth of the time, also if they fail, and do not delay another tenant", async () => {

@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
+import { LagMeter } from '../../../src/services/stream/lag.ts'
 import type { StreamRecord } from '../../../src/stream/contract.ts'
 import { queryStream } from '../../../src/stream/query.ts'
-import { LagMeter } from '../../../src/stream/service/lag.ts'
 import { offsetsBetween } from '../../../src/stream/span.ts'
 import { headKey, OFFSET_MAX, partitionName, segmentKey } from '../../../src/stream/store/schema.ts'
 import { EVERYTHING, messageOf, STREAM, StoreHarness } from './harness.ts'

@@ -1,0 +1,37 @@
+import { DelayedService } from '../../delayed/node.ts'
+import { nameDelayed, reconcileDelayed } from '../../delayed/store/reconcile.ts'
+import type { RunningService, ServiceDescriptor } from '../descriptor.ts'
+import { DelayedAdmin } from './admin.ts'
+import { DELAYED_BACKUP } from './backup.ts'
+import { delayedOutlet } from './outlet.ts'
+import { DelayedPrefix } from './prefix.ts'
+import { delayedRoutes } from './routes.ts'
+import { DELAYED_SALVAGE } from './salvage.ts'
+
+export const delayedService = {
+  keySpace: {
+    name: 'delayed',
+    nameRecord: nameDelayed,
+    salvage: DELAYED_SALVAGE,
+    reconcile: reconcileDelayed,
+  },
+  backup: DELAYED_BACKUP,
+  open(context) {
+    const { ranges, ledIds, settings, clock } = context
+    const service = new DelayedService({
+      ...context,
+      space: ranges.keySpace('delayed'),
+      led: () => ledIds('delayed'),
+      isOpen: (gate) => ranges.isOpen(gate),
+    })
+    const delayed = service.client
+    return {
+      parts: { delayed },
+      prefixes: [new DelayedPrefix(context, delayed)],
+      start: (router) => service.start(delayedOutlet({ ...context, router })),
+      routes: () => delayedRoutes(new DelayedAdmin({ delayed, settings, clock })),
+      collect: (sink) => service.collect(sink),
+      drain: (msMax) => service.stop(msMax),
+    } satisfies RunningService
+  },
+} satisfies ServiceDescriptor

@@ -1,0 +1,52 @@
+import { DeadLetterAdmin } from '../../admin/queues/dead-letter-admin.ts'
+import { BrokerError } from '../../base/errors.ts'
+import { GroupCatalog } from '../../groups/catalog.ts'
+import { configuredGroups } from '../../groups/configured.ts'
+import { GROUP_KIND } from '../../groups/records.ts'
+import { isDeclared } from '../../kv/catalog/kind.ts'
+import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../descriptor.ts'
+import { GROUP_BACKUP } from './backup.ts'
+import { restoreDefinitions, restoreQueues } from './mend.ts'
+import { groupRoutes } from './routes.ts'
+import { GroupViews } from './views.ts'
+
+export const groupsService = {
+  sections: [{ name: GROUP_KIND.section, verify, isConfigured: (value) => isDeclared(GROUP_KIND.decode(value)) }],
+  backup: GROUP_BACKUP,
+  mend: { before: restoreDefinitions, after: restoreQueues },
+  open(context) {
+    const { inbox, settings, clock } = context
+    const groups = new GroupCatalog(context)
+    return {
+      parts: { groups },
+      start: () => groups.start(),
+      configuration: configurationOf(groups),
+      routes: ({ names }) =>
+        groupRoutes({
+          groups,
+          settings,
+          views: new GroupViews({ queues: inbox.queues, names, clock }),
+          deadLetters: new DeadLetterAdmin(inbox.deadLetters, clock),
+        }),
+      collect: () => {},
+      stop: () => groups.stop(),
+    } satisfies RunningService
+  },
+} satisfies ServiceDescriptor
+
+function verify({ value }: { value: Uint8Array }): void {
+  if (GROUP_KIND.decode(value) === null) throw new BrokerError('INVALID_ARGUMENT', "A group's definition is unreadable")
+}
+
+function configurationOf(catalog: GroupCatalog): ServiceConfiguration {
+  return {
+    apply: (config) => catalog.configure(config.groups),
+    applied: (msMax) => catalog.whenConfigured(msMax),
+    pending: () => catalog.configured.notInEffect(),
+    conflicts: (config) => catalog.configured.conflicts(configuredGroups(config.groups)),
+    warnings: (before, after) =>
+      Object.entries(before.groups)
+        .filter(([name, { tenant }]) => after.groups[name]?.tenant !== tenant)
+        .map(([name]) => `groups.${name}: keeps collecting; delete it and its messages with \`flockmq groups delete\``),
+  }
+}

@@ -1,0 +1,61 @@
+import { Type } from '@sinclair/typebox'
+import { choice, field, list, nullable, object, optional, TEXT } from '../../api/schema.ts'
+import { MESSAGE_OUTPUT } from '../../api/v1/message-schemas.ts'
+import { QUEUE, QUEUE_DETAILS } from '../../api/v1/queues.ts'
+import { NEXT } from '../../api/v1/session-schemas.ts'
+import { warned } from '../../api/v1/user-schemas.ts'
+import { GROUP_OPTIONS } from '../../groups/definition.ts'
+import { FAILURE_REASONS } from '../../inbox/index.ts'
+
+export const NAME = field('string', 'The NAME in `$share/NAME/FILTER`: up to 128 letters, digits and _ . : @ -')
+export const FILTER = field('string', GROUP_OPTIONS.filter.sentence)
+
+function describe(option: { sentence: string; default: unknown; absent?: string; allowed?: string }): string {
+  const allowed = option.allowed === undefined ? '' : ` Values: ${option.allowed}.`
+  return `${option.sentence}${allowed} Default: ${option.absent ?? option.default}.`
+}
+
+function settingsWith<Name extends 'integer' | 'string'>(numeric: Name | readonly Name[]) {
+  const { messagesMax, bytesMax, dropPolicy, orderKey, window, ackTimeoutSeconds, attemptsMax } = GROUP_OPTIONS
+  return {
+    messagesMax: field(numeric, describe(messagesMax)),
+    bytesMax: field(numeric, describe(bytesMax)),
+    dropPolicy: choice(dropPolicy.choices, { type: 'string', description: describe(dropPolicy) }),
+    orderKey: field('string', describe(orderKey)),
+    window: field(numeric, describe(window)),
+    ackTimeoutSeconds: field(numeric, describe(ackTimeoutSeconds)),
+    attemptsMax: field(numeric, describe(attemptsMax)),
+  }
+}
+
+/** As in the configuration file, a number may be text with a unit, such as `1GiB` or `2m`. */
+export const CHANGES = optional(settingsWith(['integer', 'string']))
+
+const DEFINITION = {
+  tenant: TEXT,
+  name: NAME,
+  filter: FILTER,
+  subscription: field('string', 'What workers subscribe to. It is also the name of the queue.'),
+  ...settingsWith('integer'),
+  state: choice(['starting', 'collecting'], { type: 'string' }),
+  createdAt: Type.String({ format: 'date-time' }),
+  declaredBy: list(TEXT, 'The nodes whose configuration file defines the group. If any do, the API cannot change it.'),
+  ...optional({ error: field('string', 'Why `queue` is null.') }),
+}
+
+export const GROUP = warned({ ...DEFINITION, queue: nullable(QUEUE_DETAILS) })
+export const GROUPS = object({ groups: list(warned({ ...DEFINITION, queue: nullable(QUEUE) })) })
+
+export const DEAD_LETTERS = object({
+  deadLetters: list(
+    object({
+      sequence: field('integer', 'The position that the message had in the queue.'),
+      attempts: field('integer'),
+      reason: choice(FAILURE_REASONS, { type: 'string', description: 'Why the last attempt failed.' }),
+      client: field('string', 'The worker of the last attempt.'),
+      time: Type.String({ format: 'date-time', description: 'When the last attempt failed.' }),
+      message: MESSAGE_OUTPUT,
+    }),
+  ),
+  next: NEXT,
+})

@@ -1,0 +1,43 @@
+import type { Gate } from '../../base/feature-gates.ts'
+import { isPresenceState, isPresenceTopic, PRESENCE_CLIENT_IDS_GATE } from '../../base/presence.ts'
+import { Presence } from '../../presence/publisher.ts'
+import { PresenceRepair } from '../../presence/repair.ts'
+import type { RunningService, ServiceDescriptor } from '../descriptor.ts'
+import { PresenceAdmin } from './admin.ts'
+import { PRESENCE_BACKUP } from './backup.ts'
+import { presenceRoutes } from './routes.ts'
+
+/** Presence has no key space. `inbox` records each change with its session, and `retain` keeps the published states. */
+export const presenceService = {
+  backup: PRESENCE_BACKUP,
+  open({ ranges, inbox, retain, settings, clock, log }) {
+    const isOpen = (gate: Gate) => ranges.isOpen(gate)
+    const admin = new PresenceAdmin({ retain, settings, isOpen, clock })
+    let publisher: Presence | undefined
+    let repair: PresenceRepair | undefined
+    return {
+      prefixes: [
+        {
+          kind: 'reserved',
+          reason: 'only the broker publishes there while presence is on',
+          matches: (_tenant, topic) => isPresenceTopic(topic),
+          isOn: (tenant) => settings.of(tenant).presence,
+          owner: { origin: 'presence', wrote: isPresenceState },
+        },
+      ],
+      start: (router) => {
+        publisher = new Presence({ router, retain, settings, clock, log })
+        inbox.announcePresenceTo(publisher)
+        const led = () => ranges.led('retain')
+        // Every node that has this gate also encodes control characters in topics.
+        const isUpgraded = () => isOpen(PRESENCE_CLIENT_IDS_GATE)
+        repair = new PresenceRepair({ retain, settings, led, isUpgraded, clock, log })
+      },
+      routes: () => presenceRoutes(admin),
+      collect: (sink) => publisher?.collect(sink),
+      // `inbox` waits for the pending states when it leaves.
+      drain: async () => repair?.stop(),
+      stop: () => admin.stop(),
+    } satisfies RunningService
+  },
+} satisfies ServiceDescriptor

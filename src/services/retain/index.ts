@@ -1,0 +1,19 @@
+import { nameRetained, reconcileRetained } from '../../retain/store/reconcile.ts'
+import type { ServiceDescriptor } from '../descriptor.ts'
+import { RETAIN_SALVAGE } from './salvage.ts'
+
+export const retainService = {
+  keySpace: {
+    name: 'retain',
+    nameRecord: nameRetained,
+    salvage: RETAIN_SALVAGE,
+    reconcile: reconcileRetained,
+  },
+  open: ({ retain, ledIds }) => ({
+    collect: (sink) => {
+      const { topics, bytes } = retain.stats(ledIds('retain'))
+      sink.gauge('flockmq_retain_topics', 'Retained messages in ranges that this node leads', topics)
+      sink.gauge('flockmq_retain_bytes', 'Bytes of retained messages in ranges that this node leads', bytes)
+    },
+  }),
+} satisfies ServiceDescriptor

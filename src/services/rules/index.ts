@@ -1,0 +1,84 @@
+import { RULES_SERVICE } from '../../admin/rules-rpc.ts'
+import type { TenantId } from '../../base/ids.ts'
+import { SPARKPLUG_PREFIX } from '../../base/sparkplug.ts'
+import { MetaSettings } from '../../kv/controller/meta-settings.ts'
+import type { Router } from '../../mqtt/index.ts'
+import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../descriptor.ts'
+import { RuleAdmin } from './admin.ts'
+import { checkList, RULES_BACKUP } from './backup.ts'
+import { RuleCatalog } from './catalog.ts'
+import { ChangeFilter } from './change-filter.ts'
+import { ConfiguredRules } from './configured.ts'
+import { ChangeMemory } from './memory.ts'
+import { CONFIGURED_SECTION, RULES_SECTION } from './records.ts'
+import { ruleRoutes } from './routes.ts'
+import { rulesServer } from './rpc.ts'
+import { RuleStatistics } from './statistics.ts'
+import { RulesStep, ruleHost } from './step.ts'
+
+export const rulesService = {
+  sections: [
+    { name: RULES_SECTION, restricts: true, verify: checkList },
+    { name: CONFIGURED_SECTION, verify: checkList, isConfigured: () => true },
+  ],
+  backup: RULES_BACKUP,
+  open({ ranges, node, settings, retain, ledIds, clock, random, log }) {
+    let router: Router | null = null
+    const local = ranges.meta
+    const meta = new MetaSettings({ meta: ranges.metaRanges, local }, clock)
+    const hostOf = (tenant: TenantId) => ruleHost(router!, tenant)
+    const statistics = new RuleStatistics(clock)
+    const settingsOf = (tenant: TenantId) => settings.of(tenant)
+    const changed = () => router?.topics.invalidate()
+    const catalog = new RuleCatalog({ local, log, statistics, hostOf, settingsOf, changed })
+    const configured = new ConfiguredRules({ meta, local, catalog, node, clock, log, hostOf })
+    const memory = new ChangeMemory({
+      clock,
+      random,
+      step: (tenant, key, step) => retain.lastValues.step(tenant, key, step, settings.of(tenant).changedTopicsMax),
+      isOpen: (gate) => ranges.isOpen(gate),
+      catchUp: () => meta.catchUp(),
+    })
+    const changes = new ChangeFilter(memory, clock)
+    return {
+      rules: new RulesStep((tenant) => catalog.of(tenant), changes, clock),
+      prefixes: [
+        {
+          kind: 'reserved',
+          reason: 'only the broker publishes there while "sparkplugAware" is on',
+          matches: (_tenant, topic) => topic.startsWith(SPARKPLUG_PREFIX),
+          isOn: (tenant) => settings.of(tenant).sparkplugAware,
+          builtInRules: true,
+        },
+      ],
+      start: (started) => {
+        router = started
+      },
+      configuration: configured as ServiceConfiguration,
+      routes: ({ rpc }) => {
+        rpc.serve(RULES_SERVICE, rulesServer(meta, catalog, statistics))
+        const nodes = rpc.client(RULES_SERVICE)
+        return ruleRoutes(new RuleAdmin({ meta, catalog, nodes, clock, hostOf, check: router!.checkRuled }))
+      },
+      collect: (sink) => {
+        statistics.collect(sink)
+        changes.collect(sink)
+        sink.gauge(
+          'flockmq_rule_remembered_values',
+          'Values that rules with `changed` remember, in ranges that this node leads',
+          retain.lastValues.count(ledIds('retain')),
+        )
+        sink.gauge(
+          'flockmq_rules_broken',
+          'Stored rules that cannot run, counted by each process that needed them',
+          catalog.brokenCount(),
+        )
+      },
+      stop: () => {
+        configured.stop()
+        catalog.stop()
+        memory.stop()
+      },
+    } satisfies RunningService
+  },
+} satisfies ServiceDescriptor

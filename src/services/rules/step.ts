@@ -1,0 +1,244 @@
+/** The row that rules add to the publish stage. Hot path for topics that have a rule (benchmark: `rules`). */
+import { createHash } from 'node:crypto'
+import { type CivilMs, civilNow } from '../../base/civil-time.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { TenantId } from '../../base/ids.ts'
+import type { Message } from '../../base/message.ts'
+import type { MessageCheck, Move, Output, Problem, PublishContext, Router, RulesRow, Ruling } from '../../mqtt/index.ts'
+import { NO_VALUE } from '../../retain/index.ts'
+import type {
+  RuleContext,
+  RuleFailure,
+  RuleHost,
+  RuleOutput,
+  RuleResult,
+  RuleSet,
+  RuleWarning,
+} from '../../rules/contract.ts'
+import { isBuiltInName } from '../../rules/sparkplug.ts'
+import type { ChangeFilter } from './change-filter.ts'
+import type { Candidate } from './held-message.ts'
+
+const NO_OUTPUTS: readonly Output[] = []
+/** The traits of an output. One without a trait has not reached all receivers of one that has it. */
+const RELIABLE = 1
+const RETAINED = 2
+
+/** The rules of one tenant. */
+export interface RunningRules {
+  readonly set: RuleSet
+  /** Identifies this state of the stored rules on every node. It differs even after an edit that restores an earlier one. */
+  readonly version: string
+  /** Records when a rule failed, and the topic that was sent. */
+  failed(failure: RuleFailure, topic: string): void
+  warned(ruleIndex: number, warning: RuleWarning, topic: string): void
+}
+
+export function ruleHost(router: Pick<Router, 'topics'>, tenant: TenantId): RuleHost {
+  return { tenant, topicProblem: (topic, rule) => router.topics.writeProblem(tenant, topic, isBuiltInName(rule)) }
+}
+
+/** The circumstances of the message that is being evaluated. Each is computed only if a rule reads it. */
+class Circumstances implements RuleContext {
+  user = ''
+  readonly #clock: Clock
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  get time(): CivilMs {
+    return civilNow(this.#clock)
+  }
+}
+
+export class RulesStep implements RulesRow {
+  readonly #rulesOf: (tenant: TenantId) => RunningRules | null
+  readonly #clock: Clock
+  readonly #current: Circumstances
+  readonly #changes: ChangeFilter
+
+  /** @param rulesOf returns null for a tenant without rules. Call `Topics.invalidate` when its results change. */
+  constructor(rulesOf: (tenant: TenantId) => RunningRules | null, changes: ChangeFilter, clock: Clock) {
+    this.#changes = changes
+    this.#rulesOf = rulesOf
+    this.#clock = clock
+    this.#current = new Circumstances(clock)
+  }
+
+  matches(tenant: TenantId, topic: string): boolean {
+    return this.#rulesOf(tenant)?.set.matches(topic) ?? false
+  }
+
+  apply(tenant: TenantId, input: Message, { user = '' }: PublishContext, check: MessageCheck): Ruling {
+    const rules = this.#rulesOf(tenant)!
+    const current = this.#current
+    current.user = user
+    const result = rules.set.evaluate(input, current)
+    for (const failure of result.failures) rules.failed(failure, input.topic)
+    for (const { ruleIndex, warning } of result.warnings) rules.warned(ruleIndex, warning, input.topic)
+    const { verdict } = result
+    const message = verdict === 'pass' || verdict === 'set-aside' ? result.message : null
+    const problem = message === null || message === input ? null : check(tenant, message, false)
+    const refusal = problem === null ? result.reason : this.#blame(rules, input, result, problem)
+    if (refusal !== null) return { message: null, outputs: NO_OUTPUTS, refusal, hold: null }
+    if (result.outputs.length + result.comparisons.length === 0)
+      return { message, outputs: NO_OUTPUTS, refusal, hold: null }
+    const outputs: Output[] = []
+    for (const made of result.outputs) {
+      const output = new CountedOutput(rules, made, input.topic)
+      const why = check(tenant, output.message, output.isBuiltIn)
+      if (why === null) {
+        outputs.push(output)
+        continue
+      }
+      output.failed(why)
+      const counters = rules.set.counters[made.ruleIndex]!
+      uncount(rules.set, made)
+      // The rule drops the message in favour of this output, so acknowledging it would lose both.
+      if (verdict === 'drop' && made.rule === result.rule) {
+        counters.dropped--
+        counters.refused++
+        return { message: null, outputs: NO_OUTPUTS, refusal: refusalBy(made.rule, why.why), hold: null }
+      }
+    }
+    // After a change of the rules, outputs without `changed` must not overtake those that are still held.
+    if (result.comparisons.length === 0 && !this.#changes.isHolding(tenant, input))
+      return { message, outputs, refusal, hold: null }
+    const candidates = candidatesOf(tenant, rules, result, outputs, this.#changes.epoch)
+    return { message, outputs, refusal, hold: this.#holder(tenant, candidates) }
+  }
+
+  /** This is a separate method, so that {@link apply} allocates no closure context. */
+  #holder(tenant: TenantId, candidates: readonly Candidate[]): Ruling['hold'] {
+    return (held) => this.#changes.hold(tenant, held, candidates)
+  }
+
+  flushed(tenant: TenantId, publisher: string): Promise<void> | null {
+    return this.#changes.flushed(tenant, publisher)
+  }
+
+  preview(tenant: TenantId, input: Message, user: string): Message[] {
+    const { verdict, message, outputs } = this.#trace(this.#rulesOf(tenant)!.set, input, user).result
+    const made = outputs.map((output) => output.message)
+    return verdict === 'pass' || verdict === 'set-aside' ? [message, ...made] : made
+  }
+
+  move(tenant: TenantId, topic: string): Move | null {
+    const set = this.#rulesOf(tenant)?.set
+    const move = set?.move(topic, this.#current) ?? null
+    return move && { topic: move.topic, count: countMoved.bind(null, set!.counters, move.ruleIndexes) }
+  }
+
+  #trace(rules: RuleSet, input: Message, user: string): ReturnType<RuleSet['trace']> {
+    return rules.trace(input, { user, time: civilNow(this.#clock) })
+  }
+
+  /**
+   * Counts a changed message that the tenant may not publish against the rule that caused it, and returns the reason
+   * for refusing it. That is the first rule to set RETAIN if RETAIN is the problem, and otherwise the last to change it.
+   */
+  #blame(rules: RunningRules, input: Message, result: RuleResult, { field, why }: Problem): string {
+    const { steps } = this.#trace(rules.set, input, this.#current.user)
+    const { counters, definitions } = rules.set
+    const found =
+      field === 'retain'
+        ? steps.findIndex(({ message }) => message?.retain === true)
+        : steps.findLastIndex(({ message }) => message !== null)
+    const index = Math.max(0, found)
+    countError(
+      rules,
+      index,
+      `${steps[index]!.outcome === 'set-aside' ? 'otherwise' : 'set'}.${field}`,
+      why,
+      input.topic,
+    )
+    counters[index]!.refused++
+    for (const output of result.outputs) uncount(rules.set, output)
+    return refusalBy(definitions[index]!.name, why)
+  }
+}
+
+class CountedOutput implements Output {
+  readonly message: Message
+  readonly rule: string
+  readonly item: number
+  readonly isBuiltIn: boolean
+  readonly #rules: RunningRules
+  readonly #index: number
+  readonly #sentTopic: string
+
+  constructor(rules: RunningRules, { message, rule, ruleIndex, item }: RuleOutput, sentTopic: string) {
+    this.message = message
+    this.rule = rule
+    this.item = item
+    this.isBuiltIn = rules.set.definitions[ruleIndex]!.builtIn === true
+    this.#rules = rules
+    this.#index = ruleIndex
+    this.#sentTopic = sentTopic
+  }
+
+  failed({ field, why }: Problem): void {
+    countError(this.#rules, this.#index, `publish.${field}`, why, this.#sentTopic)
+  }
+}
+
+/** @param allowed those outputs of `result` that the tenant may publish */
+function candidatesOf(
+  tenant: TenantId,
+  rules: RunningRules,
+  result: RuleResult,
+  allowed: readonly Output[],
+  epoch: string,
+): Candidate[] {
+  return result.comparisons.map(({ ruleIndex, names, family, value, everyMs }) => {
+    const rule = rules.set.definitions[ruleIndex]!.name
+    const counters = rules.set.counters[ruleIndex]!
+    const own = allowed.filter((output) => output.rule === rule)
+    const hasAll = own.length === result.outputs.filter((output) => output.rule === rule).length
+    const first = own[0]?.message
+    return {
+      rule,
+      keys: names.map((name) => digest(tenant, name)),
+      family: family && digest(tenant, family),
+      value: value === null || !hasAll ? NO_VALUE : digest(rules.version + epoch, value),
+      traits: (first?.qos ? RELIABLE : 0) | (first?.retain ? RETAINED : 0),
+      everyMs,
+      hasOutputs: own.length > 0,
+      count(isPublished) {
+        if (isPublished) counters.published += own.length
+        else counters.skipped++
+      },
+    }
+  })
+}
+
+/** Returns 132 bits of a hash, so that a record's size does not depend on its topic or value. */
+function digest(scope: string, text: string): string {
+  return createHash('sha256').update(`${scope}\0${text}`).digest('base64url').slice(0, 22)
+}
+
+/** Takes an output that is not published out of its rule's counters. */
+function uncount({ definitions, counters }: RuleSet, { ruleIndex }: RuleOutput): void {
+  if (definitions[ruleIndex]!.changed === undefined) counters[ruleIndex]!.published--
+}
+
+function countMoved(counters: RuleSet['counters'], ruleIndexes: readonly number[]): void {
+  for (const index of ruleIndexes) {
+    counters[index]!.matched++
+    counters[index]!.modified++
+  }
+}
+
+function refusalBy(rule: string, why: string): string {
+  return `Rule "${rule}" refused the message: ${why}`
+}
+
+/** @param why has no text from the message */
+function countError(rules: RunningRules, ruleIndex: number, field: string, why: string, topic: string): void {
+  const counters = rules.set.counters[ruleIndex]!
+  const rule = rules.set.definitions[ruleIndex]!.name
+  counters.errors++
+  counters.lastError = { rule, ruleIndex, field, position: null, message: why, redacted: why }
+  rules.failed(counters.lastError, topic)
+}

@@ -1,0 +1,80 @@
+import { isDeclared } from '../../kv/catalog/kind.ts'
+import { decodeRecord, STREAMS_SECTION } from '../../stream/catalog/records.ts'
+import { StreamService } from '../../stream/node.ts'
+import { nameStreamRecord, reconcileStreams } from '../../stream/store/reconcile.ts'
+import { AREA, parseKey } from '../../stream/store/schema.ts'
+import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../descriptor.ts'
+import { StreamAdmin } from './admin.ts'
+import { STREAM_BACKUP } from './backup.ts'
+import { FieldQueries } from './field-queries.ts'
+import { StreamHistory } from './history.ts'
+import { restoreStreams } from './mend.ts'
+import { ReaderSearch } from './reader-search.ts'
+import { STREAM_READERS_SERVICE, streamReadersServer } from './readers-rpc.ts'
+import { StreamReceiver } from './receiver.ts'
+import { barRestoringStreams } from './restore-barriers.ts'
+import { streamRoutes } from './routes.ts'
+import { STREAM_SALVAGE } from './salvage.ts'
+
+export const streamService = {
+  keySpace: {
+    name: 'stream',
+    nameRecord: nameStreamRecord,
+    salvage: STREAM_SALVAGE,
+    reconcile: reconcileStreams,
+    restore: restoreStreams,
+    isUserData: (key) => parseKey(key).rest[0] === AREA.segments,
+  },
+  sections: [{ name: STREAMS_SECTION, isConfigured: (value) => isDeclared(decodeRecord(value)) }],
+  backup: STREAM_BACKUP,
+  open(context) {
+    const { ranges, ledIds, inbox, clock, log } = context
+    const streams = new StreamService({
+      ...context,
+      space: ranges.keySpace('stream'),
+      led: () => ledIds('stream'),
+    })
+    const { store, catalog } = streams
+    const { meter } = catalog
+    barRestoringStreams(catalog, context.barriers)
+    return {
+      parts: { streams },
+      receivers: [new StreamReceiver(context, catalog.recorder)],
+      usage: {
+        changes: () => meter.changes(),
+        of: (tenant) => ({ streamBytes: meter.bytesOf(tenant) }),
+        watch: (listener) => meter.watch(listener),
+      },
+      start: () => streams.start(),
+      configuration: configurationOf(streams),
+      routes: ({ names, rpc, hasClients }) => {
+        if (hasClients) rpc.serve(STREAM_READERS_SERVICE, streamReadersServer(streams.readers))
+        return streamRoutes({
+          admin: new StreamAdmin({ streams, names, clock }),
+          history: new StreamHistory(store, clock),
+          fields: new FieldQueries(store, clock, context.scheduler),
+          clock,
+          log,
+          readers: new ReaderSearch({ nodes: rpc.client(STREAM_READERS_SERVICE), inbox, store, clock }),
+        })
+      },
+      collect: (sink) => streams.collect(sink),
+      stop: () => streams.stop(),
+    } satisfies RunningService
+  },
+} satisfies ServiceDescriptor
+
+function configurationOf({ catalog }: StreamService): ServiceConfiguration {
+  return {
+    apply: (config, ambiguous) => catalog.configure(config.streams, ambiguous),
+    applied: (msMax) => catalog.configured(msMax),
+    pending: () => catalog.notInEffect(),
+    conflicts: (config) => catalog.conflicts(config.streams),
+    warnings: (before, after) =>
+      Object.entries(before.streams)
+        .filter(([name, { tenant }]) => after.streams[name]?.tenant !== tenant)
+        .map(
+          ([name]) => `streams.${name}: keeps recording; delete it and its messages with \`flockmq streams delete\``,
+        ),
+  }
+}
