@@ -10,7 +10,8 @@ export interface Row {
 }
 
 const PAGE = readFileSync('docs/metrics.md', 'utf8')
-const ROW = /^\| `(flockmq_\w+)` \| (\w+) \| ([\w, ]*?) ?\| (.+) \|$/gm
+const ROW = /^\| `(flockmq_\w+)`(?: \{([\w, ]*)\})?(?: \((\w+)\))? \| ([^|]+) \|$/gm
+const SECTION_LABELS = /^Unless a row gives its own, the labels are \{(.+)\}\.$/m
 
 const sections = PAGE.split('\n## Metric reference\n')[1]!
   .split('\n### ')
@@ -18,11 +19,11 @@ const sections = PAGE.split('\n## Metric reference\n')[1]!
 
 /** The documented metrics. `section` is empty for a row that is above the first heading. */
 export const TABLE: readonly Row[] = sections.flatMap(({ title, text }) =>
-  [...text.matchAll(ROW)].map(([, name, type, labels, meaning]) => {
+  [...text.matchAll(ROW)].map(([, name, labels = SECTION_LABELS.exec(text)?.[1], type, meaning]) => {
     return {
       name: name!,
-      type: type!,
-      labels: labels === '' ? [] : labels!.split(', '),
+      type: type ?? (name!.endsWith('_total') ? 'counter' : 'gauge'),
+      labels: labels ? labels.split(', ') : [],
       meaning: meaning!,
       section: title,
     }
@@ -34,7 +35,7 @@ export const SECTIONS: readonly string[] = sections.slice(1).map(({ title }) => 
 
 /** Returns the page with the given help texts, by metric name, in place of the current descriptions. */
 export function pageWithHelp(help: ReadonlyMap<string, string>): string {
-  return PAGE.replace(ROW, (row, name: string, _type, _labels, meaning: string) => {
+  return PAGE.replace(ROW, (row, name: string, _labels, _type, meaning: string) => {
     return `${row.slice(0, -`${meaning} |`.length)}${help.get(name) ?? meaning} |`
   })
 }
