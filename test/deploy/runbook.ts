@@ -1,4 +1,4 @@
-/** Reads the commands of docs/disaster-recovery.md, and plays the device that they must not lose. */
+/** Reads the manual's commands for backups and recovery, and plays the device that they must not lose. */
 import { readFileSync } from 'node:fs'
 import { connectAsync, type IClientOptions } from 'mqtt'
 import { expect } from 'vitest'
@@ -13,7 +13,8 @@ const DEVICE = { clientId: 'device', clean: false, properties: { sessionExpiryIn
 
 /** Returns the code blocks under a third-level heading. */
 export function stepsOf(heading: string): string[] {
-  const sections = readFileSync('docs/disaster-recovery.md', 'utf8').split(/^#+ /m)
+  const pages = ['docs/backup.md', 'docs/disaster-recovery.md']
+  const sections = pages.flatMap((page) => readFileSync(page, 'utf8').split(/^#+ /m))
   return blocksOf(sections.find((text) => text.startsWith(`${heading}\n`))!).map(({ content }) => content)
 }
 

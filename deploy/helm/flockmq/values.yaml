@@ -112,7 +112,7 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# A CronJob that backs up the cluster to a volume, which outlives `helm uninstall`. See docs/disaster-recovery.md.
+# A CronJob that backs up the cluster to a volume, which outlives `helm uninstall`. See docs/backup.md.
 backup:
   enabled: false
   schedule: "17 */6 * * *"
