@@ -8,6 +8,7 @@ export type GateRelease = (typeof GATE_RELEASES)[number]
  * A new gate needs a row here with the last release, and one in docs/upgrading.md.
  */
 export const FEATURE_GATES = {
+  /** Followers truncate the log entries that every replica has. */
   'short-logs': '0.1.0',
 
   'fast-takeover': '0.2.0-early',
@@ -28,8 +29,11 @@ export const FEATURE_GATES = {
   streams: '0.2.0-late',
 
   'cpu-balancing': '0.3.0',
+  /** A failed node's wills do not wait for a scan of all stored sessions. */
   'indexed-sweep': '0.3.0',
+  /** A node looks up the stored sessions of its connecting clients in batches. */
   'session-lookups': '0.3.0',
+  /** Only main processes keep client ids unique, so that other nodes need not send claims to each worker. */
   'node-registry': '0.3.0',
   'civil-time': '0.3.0',
   'stream-marks': '0.3.0',
@@ -44,7 +48,9 @@ export const FEATURE_GATES = {
 
   'queue-admin': '0.4.0',
   'queue-limits': '0.4.0',
+  /** Also lets a session pass its dropped messages in one step. */
   'delivery-windows': '0.4.0',
+  /** With three voters, a follower's read takes one round trip instead of two. */
   'read-witness': '0.4.0',
   'backup-times': '0.4.0',
   scrub: '0.4.0',

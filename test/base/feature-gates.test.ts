@@ -23,7 +23,8 @@ test('docs/upgrading.md lists every gate under its release', () => {
     .slice(1)
     .flatMap((table) => {
       const release = table.slice(0, table.indexOf(' |')).replace(/^(early|late) (.*)/, '$2-$1')
-      return [...table.matchAll(/^\| `([^`]+)` \|/gm)].map(([, gate]) => [gate, release])
+      const cells = table.match(/(?<=^\| `)[^|]+(?=` \|)/gm)!
+      return cells.flatMap((cell) => cell.split('`, `')).map((gate) => [gate, release])
     })
   expect(listed.sort()).toEqual(Object.entries(FEATURE_GATES).sort())
 })
