@@ -194,8 +194,10 @@ function checkListeners(listeners: [string, ListenerConfig][]): string[] {
     const namedTls = mentions('tls', 'mtls', 'ssl', 'mqtts', 'wss', 'https', 'secure') && !mentions('no', 'non')
     const namedWebSocket = mentions('ws', 'wss', 'websocket', 'websockets')
     // Warn about a listener without TLS on a standard TLS port, unless it uses the PROXY protocol. In that case it is
-    // behind a proxy that may terminate TLS.
-    const hasTlsPort = (port === 8883 || port === 8084) && proxyProtocol === 'off' && type !== 'unix'
+    // behind a proxy that may terminate TLS. The second node of a local cluster has its WebSocket on 127.0.0.1:8084.
+    const isLocalWebSocket = type === 'ws' && listener.host === '127.0.0.1'
+    const hasTlsPort =
+      (port === 8883 || (port === 8084 && !isLocalWebSocket)) && proxyProtocol === 'off' && type !== 'unix'
     if (!usesTls(type) && (namedTls || hasTlsPort)) {
       const plain = { tcp: 'TCP', ws: 'WebSocket', unix: 'Unix socket', http: 'HTTP' }[
         type as 'tcp' | 'ws' | 'unix' | 'http'

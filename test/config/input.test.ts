@@ -281,6 +281,8 @@ describe('warnings', () => {
     [['plugins.sinks.a.type=log', 'plugins.sinks.a.url=http://a'], 'plugins.sinks.a.url: has no effect'],
     [['mqtt.listeners.tls.port=1'], 'mqtt.listeners.tls: is plain TCP without TLS, despite its name'],
     [['mqtt.listeners.tcp.port=8883'], 'despite port 8883'],
+    [['mqtt.listeners.ws.port=8084'], null],
+    [[...http, 'mqtt.listeners.ws.port=8084', 'mqtt.listeners.ws.host=0.0.0.0'], 'despite port 8084'],
     [['mqtt.listeners.tcp.port=8883', 'mqtt.listeners.tcp.proxyProtocol=on'], null],
     [['mqtt.listeners.insecure.port=1'], null],
     [['mqtt.listeners.websocket.port=1'], 'does not accept WebSocket'],
