@@ -13,6 +13,7 @@
  */
 import type { Clock } from './clock.ts'
 import { TenantFairQueue } from './fair-queue.ts'
+import { restMs } from './rest.ts'
 
 /** `admitted` is the part of the arrivals and departures that admission control has started. It goes before the rest. */
 export type WorkClass = 'live' | 'admitted' | 'arrival' | 'background'
@@ -44,7 +45,7 @@ const FRESH_MS = 0.1
 const STEPS_MAX = 1_024
 const ASYNC_STEPS_MAX = 64
 /** A job rests twice as long as it works, so that most live messages find the event loop free. A short job never rests. */
-const REST = { factor: 2, msMax: 50, afterMs: 1_000 }
+const PACE = { share: 1 / 3, msMin: 0, msMax: 50, afterMs: 1_000 }
 
 const ORDER: readonly WorkClass[] = ['live', 'admitted', 'arrival', 'background']
 
@@ -175,9 +176,9 @@ export class Scheduler {
     return (stepMs) => {
       const hadInput = this.inputAtMs > checkedMs
       checkedMs = clock.monotonic()
-      const restMs = Math.floor(Math.min(REST.msMax, REST.factor * stepMs))
-      if (!hadInput || restMs === 0 || checkedMs - beganMs < REST.afterMs) return null
-      return new Promise((resolve) => clock.after(restMs, resolve))
+      const ms = Math.floor(restMs(PACE, stepMs))
+      if (!hadInput || ms === 0 || checkedMs - beganMs < PACE.afterMs) return null
+      return new Promise((resolve) => clock.after(ms, resolve))
     }
   }
 

@@ -10,6 +10,7 @@ import type { TenantId } from '../base/ids.ts'
 import type { Logger } from '../base/logging.ts'
 import { type Message, NO_BYTES } from '../base/message.ts'
 import { PRESENCE_PREFIX, presenceStateOf, presenceTopic, withCurrentTopic } from '../base/presence.ts'
+import { type Pace, restMs } from '../base/rest.ts'
 import { isValidTopicName } from '../base/topic.ts'
 import type { RangeDescriptor } from '../kv/range/coprocessor.ts'
 import type { TenantSettings } from '../plugin/index.ts'
@@ -20,9 +21,8 @@ import { READ_BYTES_MAX } from './state-keys.ts'
 /** The repair checks for unscanned ranges at an interval that doubles, because leaders change mostly after a start. */
 const CHECK_MS_MIN = 1_000
 const CHECK_MS_MAX = 300_000
-/** The pause after each read. It keeps the scan below a tenth of a core. */
-const PAUSE_MS = 50
-/** Maximum deletions in flight. Each batch is followed by a pause. */
+const PACE: Pace = { share: 0.1, msMin: 50, msMax: 100 }
+/** Maximum deletions in flight. Each batch is followed by a rest. */
 const DELETES_MAX = 125
 /**
  * An excluded client that was recorded at CONNECT still gets an offline state. A tenant with patterns is therefore
@@ -126,14 +126,16 @@ export class PresenceRepair {
 
   /** The scan ends early if the tenant's patterns change, so that correcting a wrong one saves the remaining states. */
   async #scan(tenant: TenantId, { start, end }: Range, schedule: Schedule): Promise<void> {
-    const { retain, log } = this.#parts
+    const { retain, clock, log } = this.#parts
     const isCurrent = () => this.#schedules.get(tenant) === schedule
     const first = topicKey(tenant, PRESENCE_PREFIX)
     let after: Uint8Array | null = start !== undefined && Buffer.compare(start, first) > 0 ? start : first
     let count = 0
     while (after !== null && isCurrent() && (end === undefined || Buffer.compare(after, end) < 0)) {
       const request = { after, messagesMax: PAGE_MESSAGES_MAX, bytesMax: READ_BYTES_MAX }
+      const beganMs = clock.monotonic()
       const page = await retain.match(tenant, `${PRESENCE_PREFIX}+`, request)
+      const pauseMs = restMs(PACE, clock.monotonic() - beganMs)
       const excluded: Message[] = []
       for (const message of page.messages) {
         if (isExcluded(message, schedule.patterns)) excluded.push(message)
@@ -143,16 +145,11 @@ export class PresenceRepair {
         const batch = isCurrent() ? excluded.splice(0, DELETES_MAX) : []
         await Promise.all(batch.map((message) => this.#delete(tenant, message)))
         count += batch.length
-        await this.#pause()
+        if (!this.#isStopped) await new Promise<void>((resolve) => (this.#cancel = clock.after(pauseMs, resolve)))
       } while (excluded.length > 0 && isCurrent())
       after = page.next
     }
     if (count > 0) log.info({ tenant, count }, 'Deleted the presence states of clients that presenceClientIds excludes')
-  }
-
-  async #pause(): Promise<void> {
-    if (this.#isStopped) return
-    await new Promise<void>((resolve) => (this.#cancel = this.#parts.clock.after(PAUSE_MS, resolve)))
   }
 
   /**

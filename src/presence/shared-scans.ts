@@ -6,6 +6,7 @@ import { type Clock, within } from '../base/clock.ts'
 import { FairPool, type Share, tenantHolder } from '../base/fair-pool.ts'
 import type { TenantId } from '../base/ids.ts'
 import type { PresenceState } from '../base/presence.ts'
+import { AWAITED, extendRest } from '../base/rest.ts'
 import type { Retain, RetainStats } from '../retain/index.ts'
 import type { OfflineOrder, Position } from './offline-window.ts'
 import { PresenceScan, type ScanScope } from './scan.ts'
@@ -15,10 +16,6 @@ const WAIT_MS = 1_000
 /** A result is reused for this many times the cost of its scan, so constant polling takes a twentieth of a core. */
 const REUSE_FACTOR = 20
 const REUSE_MS_MIN = 1_000
-/** Each step reserves this many times its cost, so all scans together read for at most half of the time. */
-const TURN_FACTOR = 2
-/** The cost of a step is its duration, up to this limit. A longer step has waited, as for an election. */
-const STEP_COST_MS_MAX = 25
 const RETRY_MS = 1_000
 /** A scan ends after this long without a request, unless it covers the whole tenant and is making progress. */
 const ABANDON_MS = 15_000
@@ -73,7 +70,7 @@ export class SharedScans {
     reserve: 0,
     refusal: 'Too many scans of presence states are in progress on this node: retry later',
   })
-  /** No scan takes its next step before this time. See `TURN_FACTOR`. */
+  /** No scan takes its next step before this time. All scans share one pace. */
   #reservedUntilMs = 0
   #cancelSweep: (() => void) | null = null
 
@@ -180,17 +177,18 @@ export class SharedScans {
       const pauseMs = run.failure === null ? this.#reservedUntilMs - clock.monotonic() : RETRY_MS
       await new Promise<void>((resolve) => clock.after(Math.max(0, pauseMs), resolve))
       if (entry.run !== run) return
-      const stepMs = clock.monotonic()
-      if (stepMs - entry.requestedMs > ABANDON_MS && (!isWhole || run.failure !== null)) return this.#end(entry)
+      const beganMs = clock.monotonic()
+      if (beganMs - entry.requestedMs > ABANDON_MS && (!isWhole || run.failure !== null)) return this.#end(entry)
       try {
         isComplete = await scan.step(this.#retain)
         run.failure = null
       } catch (error) {
         run.failure = error
       }
-      const costMs = Math.min(clock.monotonic() - stepMs, STEP_COST_MS_MAX)
-      run.costMs += costMs
-      this.#reservedUntilMs = Math.max(this.#reservedUntilMs, stepMs) + TURN_FACTOR * costMs
+      const stepMs = clock.monotonic() - beganMs
+      // A longer step has waited, as for an election.
+      run.costMs += Math.min(stepMs, AWAITED.msMax)
+      this.#reservedUntilMs = extendRest(this.#reservedUntilMs, clock.monotonic(), AWAITED, stepMs)
       if (entry.run !== run) return
     }
     const staleMs = clock.monotonic() + Math.max(REUSE_MS_MIN, REUSE_FACTOR * run.costMs)

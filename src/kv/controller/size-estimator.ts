@@ -1,4 +1,5 @@
 import type { Clock } from '../../base/clock.ts'
+import { AWAITED, type Pace, restMs, SCAN_STEP_MS, STEADY } from '../../base/rest.ts'
 import { compareBytes, compareStarts } from '../engine/bytes.ts'
 import type { Engine } from '../engine/engine.ts'
 import { rowsOf } from '../engine/scan.ts'
@@ -42,18 +43,10 @@ const KEEP_BYTES = 256 * 2 ** 20
  * family.
  */
 const FAMILY_MS = 1_000
-/** A background scan works for 2 ms and then pauses for 400 ms, which uses 0.5 % of a core. */
-const SLICE_MS = 2
 const SLICE_RECORDS = 512
-const PAUSE_MS = 400
-/**
- * At that rate a scan covers at most 1,280 keys per second, which writes can outrun. If the column family has grown by
- * `GROWTH_BYTES` since a range was last measured, its scan pauses only this long, and uses up to 10 % of a core.
- */
-const GROWING_PAUSE_MS = 20
+const SLOW: Pace = { share: 0.005, msMin: 400, msMax: 1_000 }
+/** Writes can outrun a `SLOW` scan. It becomes `STEADY` if the family has grown this much since the range was measured. */
 const GROWTH_BYTES = 64 * 2 ** 20
-/** The pause between the time slices of a range size scan when a caller is waiting for the result. */
-const URGENT_PAUSE_MS = 2
 /** With 512 to 1,024 marks, one scan can divide 100 GB into ranges of the default size. */
 const MARKS_MAX = 1_024
 
@@ -78,8 +71,6 @@ export class SizeEstimator {
   readonly #indexes = new Map<string, number>()
   readonly #waiting: Scan[] = []
   #scan: Scan | null = null
-  /** The time before which `#scan` does not continue, unless its family grows. */
-  #scanDueMs = 0
   /** The oversized scans that are running or ended less than `KEEP_MS` ago. They run beside `#scan`, one at a time. */
   #oversized: Scan[] = []
   #stopTimer: (() => void) | null = null
@@ -149,20 +140,16 @@ export class SizeEstimator {
     return bytes
   }
 
-  /**
-   * Measures the range's size immediately by scanning its keys. Unlike a background scan, this one takes only short
-   * pauses, so it uses a significant part of a CPU core.
-   */
-  measure(descriptor: RangeDescriptor): Promise<RangeSize> {
+  /** Measures the range's size immediately by scanning its keys, which takes up to half of a core. */
+  async measure(descriptor: RangeDescriptor): Promise<RangeSize> {
+    const clock = this.#clock
     const scan = createScan(descriptor, 1, Number.POSITIVE_INFINITY)
-    return new Promise((resolve) => {
-      const go = (): void => {
-        if (this.#stopped) return resolve({ bytes: 0, middle: null })
-        if (!this.#step(scan)) return void this.#clock.after(URGENT_PAUSE_MS, go)
-        resolve(this.#partOf(scan, descriptor))
-      }
-      go()
-    })
+    while (!this.#stopped) {
+      const beganMs = clock.monotonic()
+      if (this.#step(scan)) return this.#partOf(scan, descriptor)
+      await new Promise<void>((resolve) => clock.after(restMs(AWAITED, clock.monotonic() - beganMs), resolve))
+    }
+    return UNMEASURED
   }
 
   stop(): void {
@@ -179,10 +166,11 @@ export class SizeEstimator {
     if (!this.#baselines.has(descriptor.id)) this.#baselines.set(descriptor.id, this.#bytesOf(descriptor.service))
     this.#indexes.set(descriptor.id, index)
     this.#waiting.push(createScan(descriptor, 2 ** 20, splitBytes))
-    this.#stopTimer ??= this.#clock.after(PAUSE_MS, () => this.#slice())
+    this.#stopTimer ??= this.#clock.after(SLOW.msMin, () => this.#slice())
   }
 
   #slice(): void {
+    const beganMs = this.#clock.monotonic()
     this.#stopTimer = null
     this.#oversized = this.#oversized.filter((each) => !this.#isExpired(each))
     const oversized = this.#oversized.find(({ endedMs }) => endedMs === null)
@@ -191,15 +179,13 @@ export class SizeEstimator {
     if (scan === null && oversized === undefined) return
     // The ranges that wait for this scan count too.
     const isGrowing = scan !== null && [scan, ...this.#waiting].some(({ descriptor }) => this.#hasGrown(descriptor))
-    const nowMs = this.#clock.monotonic()
-    if (scan !== null && (oversized === undefined || isGrowing || nowMs >= this.#scanDueMs)) {
-      this.#scanDueMs = nowMs + PAUSE_MS
+    if (scan !== null) {
       if (this.#step(scan)) this.#end(scan)
       if (scan.bytes > scan.splitBytes) this.#oversized.push(scan)
       if (scan.bytes > scan.splitBytes || scan.endedMs !== null) this.#scan = null
     }
-    const isUrgent = isGrowing || oversized !== undefined
-    this.#stopTimer = this.#clock.after(isUrgent ? GROWING_PAUSE_MS : PAUSE_MS, () => this.#slice())
+    const pace = isGrowing || oversized !== undefined ? STEADY : SLOW
+    this.#stopTimer = this.#clock.after(restMs(pace, this.#clock.monotonic() - beganMs), () => this.#slice())
   }
 
   #hasGrown({ id, service }: RangeDescriptor, bytes = GROWTH_BYTES): boolean {
@@ -209,7 +195,7 @@ export class SizeEstimator {
   /** Continues scanning the range's keys for a short, bounded time. Returns true at the end of the range. */
   #step(scan: Scan): boolean {
     const { service, end } = scan.descriptor
-    const untilMs = this.#clock.monotonic() + SLICE_MS
+    const untilMs = this.#clock.monotonic() + SCAN_STEP_MS
     let records = 0
     for (const row of rowsOf(this.#engine.cursor(service, { start: scan.from, end }))) {
       if (records >= SLICE_RECORDS || (records % 32 === 31 && this.#clock.monotonic() >= untilMs)) {

@@ -1,7 +1,8 @@
 import type { Clock } from '../../base/clock.ts'
+import { type Pace, restMs } from '../../base/rest.ts'
 
 /** The share of a node's time that one tenant's requests may spend on compiling and testing rules. */
-const SHARE = 0.1
+const PACE: Pace = { share: 0.1, msMin: 0, msMax: 10_000 }
 /** The bytes of JSON that the API reads or writes in 1 ms. That happens outside of the measured work. */
 const BYTES_PER_MS = 100_000
 
@@ -31,18 +32,13 @@ export class CompileTime {
       bytes = bytesOf?.(result) ?? 0
       return result
     } finally {
-      this.#pause(tenant, (this.#clock.monotonic() - beganMs + Math.floor(bytes / BYTES_PER_MS)) * (1 / SHARE - 1))
+      const ms = restMs(PACE, this.#clock.monotonic() - beganMs + Math.floor(bytes / BYTES_PER_MS))
+      if (ms > 0) this.#waits.set(tenant, this.#rest(tenant, ms))
     }
   }
 
-  #pause(tenant: string, ms: number): void {
-    if (ms === 0) return
-    const wait = new Promise<void>((resolve) => {
-      this.#clock.after(ms, () => {
-        this.#waits.delete(tenant)
-        resolve()
-      })
-    })
-    this.#waits.set(tenant, wait)
+  async #rest(tenant: string, ms: number): Promise<void> {
+    await new Promise<void>((resolve) => this.#clock.after(ms, resolve))
+    this.#waits.delete(tenant)
   }
 }

@@ -2,6 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { SizeEstimator } from '../../../src/kv/controller/size-estimator.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
+import { ManualClock } from '../../plugin/helpers.ts'
 import { World } from '../../sim/world.ts'
 
 const KEYS = 3_000
@@ -157,4 +158,18 @@ test('a range that is written is measured again as soon as its family has grown 
   sizes.of(descriptor(), 2)
   await world.run(5_000)
   expect(sizes.of(descriptor(), 2).bytes).toBe(KEYS * 40_006 + 256 * (2 ** 20 + 6))
+})
+
+test('a scan continues soon after a step that stalled for an hour', async () => {
+  const { engine, descriptor } = await setup(40_000)
+  const clock = new ManualClock()
+  const sizes = new SizeEstimator(engine, clock, (_service, at) => at)
+  const cursor = engine.cursor.bind(engine)
+  vi.spyOn(engine, 'cursor').mockImplementationOnce((...args) => {
+    clock.nowMs += 3_600_000
+    return cursor(...args)
+  })
+  sizes.of(descriptor(), 1)
+  clock.advance(3_600_000 + 4_000)
+  expect(sizes.of(descriptor(), 1).bytes).toBe(KEYS * 40_006)
 })

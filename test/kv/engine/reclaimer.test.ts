@@ -52,6 +52,7 @@ test.each([
   ['scans take a hundredth of the time', { scanMs: 2_000, outcome: 'unneeded' }, false, 3],
   ['a family is padded once a minute', { scanMs: 10, outcome: 'compacted' }, false, 10],
   ['a full disk is scanned more often', { scanMs: 2_500, outcome: 'unneeded' }, true, 60],
+  ['a full disk rests for a minute after a stalled scan', { scanMs: 3_600_000, outcome: 'unneeded' }, true, 10],
   ['a full disk retries a failure every 20 s', { scanMs: 10, outcome: 'failed' }, true, 30],
   ['a full disk retries an exception every 20 s', null, true, 30],
 ] as const)('in ten minutes of writes, %s', async (_name, result, urgent, count) => {

@@ -1,4 +1,5 @@
 import { statfsSync } from 'node:fs'
+import { type Pace, restMs } from '../../../base/rest.ts'
 import { diskSpace } from '../disk/disk-space.ts'
 import { HOLES_KEY, Holes } from '../disk/holes.ts'
 import {
@@ -28,6 +29,7 @@ import { WriteObstacle } from './write-guard.ts'
 const MIB = 1024 * 1024
 /** The free space that a background transaction needs, as the size of a group that needs as much. */
 const BACKGROUND_GROUP_BYTES = 64 * 1024
+const BACKGROUND_PACE: Pace = { share: 0.5, msMin: 0, msMax: 5_000 }
 const NO_SPACE_RETRY_MS = 1_000
 
 export interface LmdbWriterOptions {
@@ -139,7 +141,7 @@ export class LmdbBatchWriter implements BatchWriter {
       if (!this.#hasWork()) return
       const startedMs = performance.now()
       try {
-        this.#schedule(Math.max(this.#step(), performance.now() - startedMs))
+        this.#schedule(Math.max(this.#step(), restMs(BACKGROUND_PACE, performance.now() - startedMs)))
       } catch (error) {
         if (!(error instanceof WriteObstacle || error instanceof LayoutError)) throw error
         this.#store.reportDamage(error.message)

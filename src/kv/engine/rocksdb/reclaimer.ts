@@ -1,5 +1,6 @@
 import type { Clock } from '../../../base/clock.ts'
 import { isBulk } from '../../../base/key-spaces.ts'
+import { restMs, STEADY } from '../../../base/rest.ts'
 import { startWorker } from '../disk/start-worker.ts'
 import type { Erasures, FamilySpan } from './erasures.ts'
 import type { DatabaseFiles } from './files.ts'
@@ -42,13 +43,10 @@ export interface ReclaimerOptions {
 const TICK_MS = 1_000
 /** A family whose files change is being compacted by RocksDB anyway. On a roomy disk, they must be stable this long. */
 const STABLE_MS = 5_000
-/**
- * After a check, its subject rests for `factor` times the check's duration, which bounds the reads. It rests at least
- * for `msMin`, or for `paddedMsMin` if it was padded, which bounds the extra writes under a steady load.
- */
-const REST = {
-  roomy: { factor: 100, msMin: 10_000, paddedMsMin: 60_000 },
-  urgent: { factor: 4, msMin: 2_000, paddedMsMin: 8_000 },
+/** The pace of a subject's checks bounds the reads. After padding, `paddedMsMin` applies, which bounds the extra writes. */
+const PACES = {
+  roomy: { share: 1 / 101, msMin: 10_000, msMax: 1_800_000, paddedMsMin: 60_000 },
+  urgent: { share: 0.2, msMin: 2_000, msMax: 60_000, paddedMsMin: 8_000 },
 }
 /** On a nearly full disk, an unchanged subject is checked again after this time, because a compaction may now fit. */
 const RECHECK_MS = 20_000
@@ -56,8 +54,6 @@ const RECHECK_MS = 20_000
 const FAILURE_COST_MS = 5_000
 /** The pause after a pass that erased spans, which bounds the extra writes while purges keep arriving. */
 const ERASE_REST_MS = 15_000
-/** The fraction of the time that the garbage collector works while it runs. */
-const COLLECTOR_DUTY = 0.1
 /** A call of `hurry` lasts this long. The store repeats it while the disk is nearly full. */
 const URGENT_MS = 2_000
 
@@ -139,15 +135,15 @@ export class Reclaimer {
     if (family === null && !isLogDue) return
     this.#pass = this.#runPass(family, urgent).then(() => {
       this.#pass = null
-      this.#logDueMs = this.#options.clock.monotonic() + REST.urgent.msMin
+      this.#logDueMs = this.#options.clock.monotonic() + PACES.urgent.msMin
     })
   }
 
   #isDue({ bytes, resizedMs, dirty, checkedMs, costMs, padded }: Subject, nowMs: number, urgent: boolean): boolean {
     if (bytes < garbageBytesMin(this.#options.tuning, urgent)) return false
     if (!dirty && !(urgent && nowMs - checkedMs >= RECHECK_MS)) return false
-    const { factor, msMin, paddedMsMin } = REST[urgent ? 'urgent' : 'roomy']
-    if (nowMs - checkedMs < Math.max(padded ? paddedMsMin : msMin, factor * costMs)) return false
+    const pace = PACES[urgent ? 'urgent' : 'roomy']
+    if (nowMs - checkedMs < restMs(pace, costMs, padded ? pace.paddedMsMin : pace.msMin)) return false
     return urgent || nowMs - resizedMs >= STABLE_MS
   }
 
@@ -176,7 +172,7 @@ export class Reclaimer {
     if (shared.running) return
     if (this.#collectingSinceMs !== null) {
       subject.checkedMs = nowMs
-      subject.costMs = (nowMs - this.#collectingSinceMs) * COLLECTOR_DUTY
+      subject.costMs = (nowMs - this.#collectingSinceMs) * STEADY.share
       this.#collectingSinceMs = null
     }
     if (!this.#isDue(subject, nowMs, urgent)) return

@@ -1,6 +1,7 @@
 import type Binding from 'rocksdb/binding.js'
 import type { Column, Database } from 'rocksdb/binding.js'
 import type { Clock } from '../../../base/clock.ts'
+import { restMs, SCAN_STEP_MS, STEADY } from '../../../base/rest.ts'
 import { keyAfter } from '../bytes.ts'
 import { isEnvironmentError } from '../disk/errors.ts'
 import {
@@ -38,12 +39,6 @@ export interface ValueGcSource {
  * this many bytes plus twice the size that survived the last collection.
  */
 const SLACK_BYTES = 64 * 1024 * 1024
-/**
- * The garbage collector for stored values works for at most `SLICE_MS`, and then pauses for `REST_MS`. It therefore
- * uses a tenth of a core, and a collection may take minutes.
- */
-const REST_MS = 20
-const SLICE_MS = 2
 const ROWS = 256
 const READ_BYTES_MAX = 256 * 1024
 /**
@@ -56,7 +51,7 @@ type Phase = 'count' | 'idle' | 'mark' | 'wait' | 'remove'
 
 /**
  * A mark-and-sweep garbage collector for values that RocksDB stores once for several keys. It deletes those that no key
- * refers to any more, working in short steps so that the node stays responsive.
+ * refers to any more, working in short steps so that the node stays responsive. A collection may take minutes.
  *
  * It deletes only values written before the collection began, because later keys never refer to those. Deletion waits
  * until no open cursor can still see the value. After a crash, the next collection starts over.
@@ -144,15 +139,21 @@ export class ValueGc {
     this.#scheduleSlice()
   }
 
-  #scheduleSlice(): void {
-    if (!this.#stopped) this.#stopTimer ??= this.#source.clock.after(REST_MS, () => this.#slice())
+  #scheduleSlice(stepMs = 0): void {
+    if (!this.#stopped) this.#stopTimer ??= this.#source.clock.after(restMs(STEADY, stepMs), () => this.#slice())
   }
 
   #slice(): void {
     this.#stopTimer = null
     if (this.#stopped) return
+    const { clock } = this.#source
+    const beganMs = clock.monotonic()
     try {
-      this.#work()
+      if (this.#phase === 'count') this.#count()
+      else if (this.#phase === 'mark') this.#mark()
+      else if (this.#phase === 'wait' && this.#cursorsClosed()) this.#phase = 'remove'
+      if (this.#phase === 'remove') this.#remove()
+      else if (this.#phase !== 'idle') this.#scheduleSlice(clock.monotonic() - beganMs)
     } catch (error) {
       const corruption = corruptionOf(error)
       if (corruption === null && !isEnvironmentError(error)) throw error
@@ -162,14 +163,6 @@ export class ValueGc {
       this.#usedBytes = this.#bytes
       if (corruption !== null) this.#source.onDamage(corruption.reason)
     }
-  }
-
-  #work(): void {
-    if (this.#phase === 'count') this.#count()
-    else if (this.#phase === 'mark') this.#mark()
-    else if (this.#phase === 'wait' && this.#cursorsClosed()) this.#phase = 'remove'
-    if (this.#phase === 'remove') this.#remove()
-    else if (this.#phase !== 'idle') this.#scheduleSlice()
   }
 
   #count(): void {
@@ -225,7 +218,7 @@ export class ValueGc {
   }
 
   /**
-   * Continues the garbage collector's scan of a column family for at most `SLICE_MS`. Returns true if the scan has
+   * Continues the garbage collector's scan of a column family for at most `SCAN_STEP_MS`. Returns true if the scan has
    * reached the end or `visit` returned false.
    */
   #walk(
@@ -234,7 +227,7 @@ export class ValueGc {
     visit: (key: Uint8Array, value: Uint8Array) => boolean,
   ): boolean {
     const { binding, clock } = this.#source
-    const until = clock.monotonic() + SLICE_MS
+    const until = clock.monotonic() + SCAN_STEP_MS
     const bounds = { gte: this.#from, ...(end === undefined ? {} : { lt: end }) }
     const options = { column, values, fillCache: false, highWaterMarkBytes: READ_BYTES_MAX, ...bounds }
     return withIterator(this.#source, options, (iterator) => {

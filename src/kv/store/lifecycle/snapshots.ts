@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib'
 import type { Clock } from '../../../base/clock.ts'
 import type { Logger } from '../../../base/logging.ts'
+import { type Pace, restMs, SCAN_STEP_MS } from '../../../base/rest.ts'
 import { TokenBucket } from '../../../base/token-bucket.ts'
 import { STRICT } from '../../engine/damage.ts'
 import { isReadFailure } from '../../engine/disk/errors.ts'
@@ -77,18 +78,13 @@ const SENDERS_MAX = 2
 /** Maximum concurrent incoming snapshots. A new store receives snapshots of all its ranges at about the same time. */
 const RECEIVERS_MAX = 4
 const BURST_BYTES = 1 << 20
-/**
- * Reading data for outgoing snapshots blocks the event loop and delays writes. So reading pauses after this many ms,
- * but not before one chunk has been read. The pause lasts as long as the reading did. Measured with the benchmark
- * `ranges move`.
- */
-const READ_MS = 2
+/** Reading for outgoing snapshots blocks the event loop. A step reads at least one chunk (benchmark: `ranges move`). */
+const READ_PACE: Pace = { share: 0.5, msMin: 0, msMax: 100 }
 /**
  * A busy node runs the store's loop only in rounds, up to 25 ms apart. Reading may then take as long as it has waited
  * beyond its pause, up to this many ms. Otherwise a copy would advance by one chunk per round.
  */
 const READ_MS_MAX = 10
-const REST_MS_MAX = 100
 /**
  * A replica cannot vote while it receives a snapshot. So during an election, the snapshot is aborted if its sender has
  * been silent for this long.
@@ -283,7 +279,7 @@ export class Snapshots {
 
   /** Lets the snapshots take turns to send one message, until none has any or the time is up. */
   #sendAll(nowMs: number): void {
-    const readMs = Math.min(Math.max(READ_MS, nowMs - this.#restUntilMs), READ_MS_MAX)
+    const readMs = Math.min(Math.max(SCAN_STEP_MS, nowMs - this.#restUntilMs), READ_MS_MAX)
     let tookMs = 0
     // The iteration also visits an entry that is added again.
     for (const [stream, outgoing] of this.#sending) {
@@ -296,7 +292,7 @@ export class Snapshots {
       tookMs = this.#options.clock.monotonic() - nowMs
       if (tookMs >= readMs) break
     }
-    if (tookMs >= READ_MS) this.#restUntilMs = nowMs + tookMs + Math.min(tookMs, REST_MS_MAX)
+    if (tookMs >= SCAN_STEP_MS) this.#restUntilMs = nowMs + tookMs + restMs(READ_PACE, tookMs)
   }
 
   /** Sends a snapshot's next message. Returns false if none is due. */

@@ -1,11 +1,10 @@
 import type { Clock } from '../../../base/clock.ts'
+import { extendRest, type Pace } from '../../../base/rest.ts'
 
 /** The periodic pass takes at most this share of the event loop, which includes waiting for the disk. */
-const TIME_SHARE = 0.035
+const PACE: Pace = { share: 0.035, msMin: 0, msMax: 5_000 }
 /** It also reads at most this many bytes per second, which is 136 GB a day. */
 export const SCRUB_BYTES_PER_SECOND = 1.5 * 2 ** 20
-/** The longest pause after one segment. A process that was suspended during a segment would otherwise rest for hours. */
-const REST_MS_MAX = 5_000
 
 /** Limits the rate of a store's periodic scrub, including its work for other leaders. */
 export class ScrubBudget {
@@ -27,13 +26,14 @@ export class ScrubBudget {
 
   /** Accounts for work that began at the monotonic time `startMs` and has just ended. */
   spend(startMs: number, bytes: number): void {
-    const costMs = Math.max((this.#clock.monotonic() - startMs) / TIME_SHARE, (1_000 * bytes) / SCRUB_BYTES_PER_SECOND)
-    this.#paidMs = Math.max(this.#paidMs, startMs) + Math.min(costMs, REST_MS_MAX)
+    const nowMs = this.#clock.monotonic()
+    const bytesPaidMs = startMs + (1_000 * bytes) / SCRUB_BYTES_PER_SECOND
+    this.#paidMs = extendRest(this.#paidMs, nowMs, PACE, nowMs - startMs, bytesPaidMs - nowMs)
   }
 
   /** Delays the next segment that this store starts, by default until its own work is paid for. */
   rest(restMs = this.restMs): void {
-    this.#resumeMs = Math.max(this.#resumeMs, this.#clock.monotonic() + Math.min(restMs, REST_MS_MAX))
+    this.#resumeMs = Math.max(this.#resumeMs, this.#clock.monotonic() + Math.min(restMs, PACE.msMax))
   }
 
   allowsWithin(ms: number): boolean {
